@@ -74,6 +74,9 @@ def cluster(raft: str, transport: str, free: Iterator[int], settings: list[str])
     members = ",".join(f"127.0.0.1:{port}" for port in ports)
     with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as nodes:
         init = [raft, "init", folder, "--members", members, "--transport", transport]
+        # Versions before 0.6.0 generate no secret, and do not have this flag.
+        if b"--insecure" in subprocess.check_output([raft, "init", "--help"]):
+            init.append("--insecure")
         subprocess.run(init, check=True, stdout=subprocess.DEVNULL)
         for number in (1, 2, 3):
             serve = [raft, "serve", "--config", f"{folder}/n{number}.toml"]

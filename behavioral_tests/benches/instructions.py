@@ -80,7 +80,8 @@ class Cluster:
         self.folder, self.dumps = bed.folder, 0
         library, ports = self.folder / "lockstep.so", [next(FREE) for _ in range(3)]
         subprocess.run(["cc", "-O2", "-shared", "-fPIC", "-o", library, HERE / "counts/lockstep.c"], check=True)
-        subprocess.check_output([bed.raft, "init", self.folder / "nodes", "--members", ",".join(f"127.0.0.1:{it}" for it in ports)])
+        members = ",".join(f"127.0.0.1:{it}" for it in ports)
+        subprocess.check_output([bed.raft, "init", self.folder / "nodes", "--insecure", "--members", members])
         variables = {"LD_PRELOAD": str(library), "GLIBC_TUNABLES": TUNABLES, "RAFT_ELECTION": "3s", "RAFT_HEARTBEAT": "200ms"}
         nodes = []
         for number, port in enumerate(ports, 1):

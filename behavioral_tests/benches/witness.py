@@ -35,7 +35,7 @@ class Cluster:
         nodes = [Server(str(number), next(FREE), 0) for number in (1, 2, 3)]
         cluster = cls(bed, bed.folder / f"cluster-{nodes[0].port}", has_witness, nodes)
         members = ",".join(f"127.0.0.1:{node.port}" for node in nodes)
-        subprocess.check_output([bed.raft, "init", cluster.folder, "--members", members])
+        subprocess.check_output([bed.raft, "init", cluster.folder, "--insecure", "--members", members])
         for node in nodes:
             cluster.start(node)
         return cluster

@@ -180,6 +180,10 @@ fn names_that_are_known_only_later_are_waited_for() {
     for transport in TRANSPORTS {
         names.tell("127.0.0.1 localhost\n");
         let mut cluster = bootstrap("store.test", transport);
+        for node in cluster.all() {
+            // An unknown name may turn out to lead beyond loopback.
+            cluster.set(node, "RAFT_CLUSTER_INSECURE", "true");
+        }
         cluster.start_all();
         for node in cluster.all() {
             let is_told = |line: &String| line.contains("WARN") && line.contains("store.test");

@@ -88,7 +88,7 @@ class Raft(Servers):
         super().__init__(folder, network)
         self.program = program
         self.environment["RAFT_CLIENT_PROTECTED"] = "false"
-        run(program, "init", str(folder / "cluster"), "--members", ",".join(f"{host}:{PORT}" for host in self.hosts))
+        run(program, "init", str(folder / "cluster"), "--insecure", "--members", ",".join(f"{host}:{PORT}" for host in self.hosts))
 
     def data(self, host: str) -> Path:
         return self.folder / f"cluster/n{self.hosts.index(host) + 1}"

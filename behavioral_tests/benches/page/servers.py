@@ -101,7 +101,9 @@ class Bed(contextlib.ExitStack):
         program = program or self.raft
         ports, folder, started = [next(FREE) for _ in range(nodes)], tempfile.mkdtemp(dir=self.folder), []
         members = ",".join(f"127.0.0.1:{port}" for port in ports)
-        subprocess.check_output([program, "init", folder, "--members", members])
+        # Versions before 0.6.0 generate no secret, and do not have this flag.
+        flags = ["--insecure"] if b"--insecure" in subprocess.check_output([program, "init", "--help"]) else []
+        subprocess.check_output([program, "init", folder, *flags, "--members", members])
         for number, port in enumerate(ports, 1):
             values = [*self.certificate(str(number)), "required", "required"] if tls else []
             keys = (f"RAFT_TLS_{key}" for key in ("CERTIFICATE", "KEY", "AUTHORITY", "CLIENTS", "PEERS"))

@@ -89,13 +89,14 @@ pub fn peak_of(id: u32) -> Option<u64> {
     Some(bytes("VmHWM:")?.saturating_sub(bytes("RssFile:")?))
 }
 
-/// Creates a cluster in a directory with `raft init`.
+/// Creates a cluster in a directory with `raft init`. Its nodes have no secret.
 pub fn init(directory: &Path, ports: &Ports, nodes: u16) {
     let members: Vec<String> = (0..nodes).map(|number| ports.address(number).to_string()).collect();
     let mut command = raft();
     command.arg("init").arg(directory).args(["--members", &members.join(",")]);
     let output = command.output().expect("it runs");
     assert!(output.status.success(), "{output:?}");
+    testbed::configuration::remove_secret(directory, nodes.into()).expect("its files");
 }
 
 /// A process and the lines that it prints. It is killed when this is dropped.

@@ -10,6 +10,7 @@ mod command_line;
 mod demo;
 mod doctor;
 pub mod encryption;
+mod exposure;
 mod forming;
 mod full_ports;
 mod hostile;

@@ -209,7 +209,7 @@ fn one_flag_closes_a_cluster_and_new_files_carry_that_along() {
     assert_private(&directory.join("c/n1.toml"));
 
     let create = |line: &str| succeeds(&mut run(&format!("{line} --members {three}")));
-    assert!(create("restore b.raft open").contains("files: client.password, cluster.secret, TLS;"));
+    assert!(create("restore b.raft open").contains("files: client.password, TLS;"));
     assert!(create("restore b.raft anew --secure").contains("files: TLS;"));
     assert!(!create("restore b.raft same --like c/n1.toml").contains("not included"));
     assert!(!create("recover saved --from c/n1").contains("not included"));

@@ -334,7 +334,7 @@ fn listening_beyond_this_machine_is_warned_of_once() {
     let line = node.log_where(|line| line.contains(" WARN "));
     let expected = format!(
         "reachable from other hosts: clients at {everywhere} need no password; set \
-         client.password and cluster.secret, or restrict access to these ports"
+         client.password, or restrict access to this port"
     );
     assert!(line.ends_with(&expected), "{line}");
     let loopback = Cluster::bootstrap(1);

@@ -123,6 +123,8 @@ pub struct Config {
     pub secret: Secret,
     /// What this node accepts, too.
     pub second_secret: Secret,
+    /// Whether other hosts may reach the peer port without a secret or a certificate.
+    pub insecure: bool,
     /// The file with the certificate that applications get instead of the node's own.
     pub public_certificate: Option<PathBuf>,
     /// The file with its private key.
@@ -165,7 +167,7 @@ impl Default for Config {
             transport: Transport::default(),
             client_listen: String::new(),
             password: None,
-            protected: false,
+            protected: true,
             client_timeout: Duration::from_millis(2_500),
             max_request: 64 << 20,
             max_clients: 10_000,
@@ -193,6 +195,7 @@ impl Default for Config {
             maxmemory_policy: POLICIES[0],
             secret: Secret::default(),
             second_secret: Secret::default(),
+            insecure: false,
             public_certificate: None,
             public_certificate_key: None,
             password_file: None,

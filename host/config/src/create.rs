@@ -108,13 +108,15 @@ fn create(
     transport: Transport,
     protection: &Protection,
 ) -> Result<Created, Failure> {
-    #[cfg(feature = "libzmq")]
-    if transport == Transport::LibZmq && protection.secret.is_some() {
+    if !transport.supports_secret() && protection.secret.is_some() {
         let text = "the libzmq transport does not support a secret; use zeromq or tcp";
         return Err(Failure::new(exit::USAGE, text));
     }
     let nodes: Vec<CreatedNode> = newcomers.iter().map(|member| node(directory, member)).collect();
     check(&nodes, newcomers, members, transport)?;
+    for (node, member) in nodes.iter().zip(newcomers) {
+        protection.check(configuration(ClusterId(0), node, member, members))?;
+    }
     let is_new = directory.symlink_metadata().is_err();
     fs::create_dir_all(directory).map_err(|error| cannot_create(directory, &error))?;
     let _alone = unfinished::lock(directory)?;
@@ -280,7 +282,6 @@ fn configuration(
         members: members.to_vec(),
         client_listen: member.client.clone(),
         peer_listen: member.peer.clone(),
-        protected: true,
         unavailable: Unavailable::Loading,
         sentinel: crate::resolution::sentinel_beside(&member.client),
         ..Config::default()

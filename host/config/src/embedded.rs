@@ -9,9 +9,10 @@ use servers::storage::identity::by_names;
 use crate::document::{Document, Value};
 use crate::members::{self, line};
 use crate::resolution::Reading;
-use crate::tls::{Mode, Tls};
+use crate::tls::Tls;
 use crate::{
-    Address, Config, ConfigError, KEYS, Member, Origin, Transport, environment, password, values,
+    Address, Config, ConfigError, KEYS, Member, Origin, Transport, environment, password,
+    placeholders, values,
 };
 
 /// The beginnings of the keys that only `raft serve` uses. Files and variables may have them.
@@ -44,8 +45,6 @@ pub struct Sources {
     pub members: Option<Vec<String>>,
     /// The members with which `Node::start` has created the cluster.
     pub first_members: Option<Vec<String>>,
-    /// Other hosts may connect without a secret or a certificate.
-    pub is_insecure: bool,
     /// A configuration file.
     #[cfg(feature = "files")]
     pub file: Option<PathBuf>,
@@ -123,7 +122,8 @@ impl Sources {
             );
         }
         reading.config.is_standalone |= is_alone;
-        self.check_exposure(&reading.config)?;
+        check_exposure(&reading.config)?;
+        placeholders::rotation_warning(&reading.config).inspect(|line| log::warn!("{line}"));
         fix_paths(&mut reading.config)?;
         Ok(reading.config)
     }
@@ -131,11 +131,15 @@ impl Sources {
     fn document(&self) -> Result<(&Path, Document), ConfigError> {
         #[cfg(feature = "files")]
         {
+            use crate::protective_variables::{check_file, check_process};
             if self.reads_environment {
+                check_process()?;
                 crate::strangers(std::env::vars_os()).iter().for_each(|line| log::warn!("{line}"));
             }
             if let Some(file) = &self.file {
-                return Ok((file, Document::open(Some(file))?));
+                let document = Document::open(Some(file))?;
+                check_file(&document.file, &document.variables)?;
+                return Ok((file, document));
             }
         }
         Ok((Path::new(""), Document { file: "Node::builder".to_owned(), ..Document::default() }))
@@ -192,25 +196,6 @@ impl Sources {
         let client = address.with_port(members::peer_port(address.port())).to_string();
         Some(Member { name, client, peer: address.to_string() })
     }
-
-    /// Whoever reaches a port can read or replace all data.
-    fn check_exposure(&self, config: &Config) -> Result<(), ConfigError> {
-        let ports = [
-            (&config.client_listen, config.tls.client_certificates),
-            (&config.peer_listen, config.tls.peers == Mode::Required),
-        ];
-        let is_local = |address| Address::read(address).is_ok_and(|it| it.is_loopback());
-        match ports.iter().find(|(address, is_certified)| !is_certified && !is_local(address)) {
-            Some((address, _)) if !config.needs_secret() && !self.is_insecure => Err(wrong(
-                "secret",
-                format!(
-                    "other hosts could read and change all data at {address}. Require a secret or \
-                     certificates (feature `tls`), or call Builder::insecure on a trusted network"
-                ),
-            )),
-            _ => Ok(()),
-        }
-    }
 }
 
 impl Given {
@@ -224,6 +209,22 @@ impl Given {
         };
         Err(wrong(self.setter, format!("{}: {why}", self.key)))
     }
+}
+
+/// The administrative port has no password, so it needs the same protection as the peer port.
+fn check_exposure(config: &Config) -> Result<(), ConfigError> {
+    let address = if config.exposes(&config.client_listen, config.tls.client_certificates) {
+        &config.client_listen
+    } else if config.exposes_peer_port() {
+        &config.peer_listen
+    } else {
+        return Ok(());
+    };
+    let text = format!(
+        "other hosts could read and change all data at {address}. Require a secret or \
+         certificates (feature `tls`), or call Builder::insecure on a trusted network"
+    );
+    Err(wrong("secret", text))
 }
 
 /// Makes the paths absolute that a node uses while it runs, since the application may change its

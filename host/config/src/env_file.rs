@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use crate::document::{Document, Found, Value};
 use crate::misspelled_variables::has_prefix;
+use crate::protective_variables::is_credential;
 use crate::systemd::{self, Assignment};
 use crate::{ConfigError, MEMBERS_VARIABLE, file, key, strangers, unquoted};
 
@@ -52,9 +53,10 @@ pub fn parse(file: &str, text: &str) -> Result<Document, ConfigError> {
 
 /// Describes a value that a shell or Docker would read differently. Nodes that got their secret
 /// from the same line in different ways would not accept each other.
-fn ambiguity(Assignment { value, written, .. }: &Assignment) -> Option<&'static str> {
+fn ambiguity(Assignment { name, value, written, .. }: &Assignment) -> Option<&'static str> {
     let expands = value.starts_with(['$', '`']) || value.contains("$(") || value.contains("${");
-    if expands && !written.starts_with('\'') {
+    // Credentials may be random text, and have a check of their own for every source.
+    if expands && !is_credential(name) && !written.starts_with('\'') {
         Some(
             "variables and commands are not expanded; write the value itself, in single quotes if \
              it contains a $",

@@ -1,6 +1,5 @@
-//! The keys of the configuration, each with its description and its range. The file, the
-//! environment, the flags, `raft init` and `raft check-config` all use this table. The defaults are
-//! those of [`Config`].
+//! The keys of the configuration, each with its description and its range. Files, variables, flags,
+//! `raft init` and `raft check-config` all use this table. The defaults are those of [`Config`].
 
 use std::time::Duration;
 
@@ -13,16 +12,10 @@ use super::document::quoted;
 use super::tls::Mode;
 use super::values::{
     NEVER, choice, cluster_id, duration, duration_or_never, listen_address, listen_address_or_off,
-    log_level, name, optional_file, path, show_duration, show_file, size, whole_number, yes_or_no,
+    log_level, name, optional_file, path, set, show_duration, show_file, size, whole_number,
+    yes_or_no,
 };
 use super::{Key, LogFormat, Transport, Unavailable, password, secret};
-
-/// The value of `client.sentinel` and `http.listen` with which a node does not listen there.
-pub const OFF: &str = "off";
-
-fn set<T>(field: &mut T, read: Result<T, impl Into<String>>) -> Result<(), String> {
-    read.map(|value| *field = value).map_err(Into::into)
-}
 
 /// All keys, in the order of the file.
 pub static KEYS: &[Key] = &[
@@ -138,6 +131,14 @@ pub static KEYS: &[Key] = &[
         comment: "a file that holds the second secret instead",
         read: |config, value| set(&mut config.second_secret.file, optional_file(value)),
         show: |config| show_file(config.second_secret.file.as_ref()),
+    },
+    Key {
+        name: "cluster.insecure",
+        short: "cluster-insecure",
+        required: false,
+        comment: "whether other hosts may reach the peer port without a secret or TLS",
+        read: |config, value| set(&mut config.insecure, yes_or_no(value)),
+        show: |config| config.insecure.to_string(),
     },
     Key {
         name: "peer.listen",
@@ -281,8 +282,7 @@ pub static KEYS: &[Key] = &[
         name: "tls.clients",
         short: "tls-clients",
         required: false,
-        comment: "TLS for clients: \"off\" or \"required\"; \"allowed\" and \"preferred\" also \
-                  accept plaintext",
+        comment: "TLS for clients: \"off\" or \"required\"; \"allowed\" and \"preferred\" also accept plaintext",
         read: |config, value| set(&mut config.tls.clients, choice(value, Mode::NAMES)),
         show: |config| quoted(config.tls.clients.name()),
     },

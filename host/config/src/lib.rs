@@ -13,6 +13,7 @@ pub mod embedded;
 #[cfg(feature = "files")]
 mod env_file;
 mod environment;
+mod exposure;
 pub mod file;
 mod key;
 mod keys;
@@ -27,6 +28,9 @@ mod misspelled_variables;
 #[cfg(feature = "files")]
 mod parsing;
 mod password;
+mod placeholders;
+#[cfg(feature = "files")]
+mod protective_variables;
 #[cfg(feature = "files")]
 pub mod redis_conf;
 mod resolution;
@@ -56,7 +60,7 @@ pub use address::{Address, NoAddress, PEER_PORT_OFFSET};
 pub use config::{ClientMode, Config, POLICIES};
 pub use environment::{MEMBERS_VARIABLE, PASSWORD_VARIABLE, USER_VARIABLE, unquoted};
 pub use key::Key;
-pub use keys::{KEYS, OFF};
+pub use keys::KEYS;
 #[cfg(feature = "files")]
 pub use loading::{check, load, read};
 #[cfg(feature = "files")]
@@ -65,6 +69,7 @@ pub use password::Password;
 #[cfg(feature = "files")]
 pub use template::template;
 pub use unavailable::Unavailable;
+pub use values::OFF;
 
 use document::Value;
 
@@ -106,6 +111,15 @@ impl Transport {
         ("tcp", Transport::Tcp),
     ];
 
+    /// Returns whether nodes can authenticate each other over it with `cluster.secret`.
+    pub fn supports_secret(self) -> bool {
+        #[cfg(feature = "libzmq")]
+        if self == Transport::LibZmq {
+            return false;
+        }
+        true
+    }
+
     /// Returns a network of this kind. `peers` has the members' addresses by their names.
     pub fn network(
         self,
@@ -134,7 +148,7 @@ pub struct Loaded {
     pub member_lines: Vec<usize>,
     /// Path of the file.
     pub file: String,
-    /// Warnings about unknown variables.
+    /// Warnings, such as about unknown variables.
     pub warnings: Vec<String>,
 }
 

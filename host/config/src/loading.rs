@@ -7,7 +7,8 @@ use crate::env_file::Variables;
 use crate::local_node::{CONFIG_VARIABLE, DATA_VARIABLE, PACKAGE_SETTINGS};
 use crate::resolution::{PACKAGE_DATA, Reading};
 use crate::{
-    ConfigError, Loaded, Member, environment, members, parsing, strangers, systemd, unquoted,
+    ConfigError, Loaded, Member, environment, members, parsing, protective_variables, strangers,
+    systemd, unquoted,
 };
 
 /// A configuration file, and the env file that has named it, if any.
@@ -17,6 +18,8 @@ pub(crate) struct Sources {
     pub document: Document,
     /// The variables of that env file, which take precedence over the document.
     pub service: Variables,
+    /// The path of that env file.
+    service_file: String,
 }
 
 impl Sources {
@@ -26,13 +29,13 @@ impl Sources {
         let Some(named) = given.variables.get(CONFIG_VARIABLE).and_then(|it| unquoted(&it.0))
         else {
             let file = file.map(Path::to_owned).unwrap_or_default();
-            return Ok(Sources { file, document: given, service: Variables::new() });
+            return Ok(Sources { file, document: given, ..Sources::default() });
         };
         let (file, mut service) = (PathBuf::from(named), given.variables);
         service.entry(DATA_VARIABLE.to_owned()).or_insert((PACKAGE_DATA.to_owned(), 0));
         let mut document = Document::open(Some(&file))?;
         document.warnings.extend(given.warnings);
-        Ok(Sources { file, document, service })
+        Ok(Sources { file, document, service, service_file: given.file })
     }
 
     /// Returns a variable of this process, or else of the env file.
@@ -78,7 +81,10 @@ fn read_here(
     flags: &[(&str, String)],
     own: fn(&[Member]) -> Option<String>,
 ) -> Result<Loaded, ConfigError> {
-    let Sources { file, document, .. } = sources;
+    let Sources { file, document, service, service_file } = sources;
+    protective_variables::check_file(service_file, service)?;
+    protective_variables::check_file(&document.file, &document.variables)?;
+    protective_variables::check_process()?;
     let reading = Reading::of(file, document, |name| sources.variable(name), flags, own)?;
     let mut loaded = reading.finish(document);
     loaded.warnings.extend(strangers(std::env::vars_os()));
@@ -93,5 +99,6 @@ pub fn read(
     flags: &[(&str, String)],
 ) -> Result<Loaded, ConfigError> {
     let document = parsing::parse(&file.display().to_string(), text)?;
+    protective_variables::check_file(&document.file, &document.variables)?;
     Ok(Reading::of(file, &document, environment, flags, |_| None)?.finish(&document))
 }

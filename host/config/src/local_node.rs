@@ -149,6 +149,13 @@ impl LocalNode {
         Ok(reading.config.secret.value)
     }
 
+    /// Returns `cluster.second_secret`.
+    pub fn second_secret(&self) -> Result<secret::Secret, ConfigError> {
+        let mut reading = self.read(|name| secret::SECOND.contains(&name))?;
+        reading.complete_secrets()?;
+        Ok(reading.config.second_secret)
+    }
+
     /// Returns the settings of TLS.
     pub fn tls(&self) -> Result<Tls, ConfigError> {
         Ok(self.read(|name| name.starts_with("tls."))?.config.tls)

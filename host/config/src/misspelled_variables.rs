@@ -17,17 +17,19 @@ pub(super) fn has_prefix(name: &str) -> bool {
     name.get(..PREFIX.len()).is_some_and(|begin| begin.eq_ignore_ascii_case(PREFIX))
 }
 
+/// Returns whether a node or a subcommand reads this variable.
+pub(super) fn is_known(name: &str) -> bool {
+    [AT, MEMBERS_VARIABLE, PASSWORD_VARIABLE, USER_VARIABLE].contains(&name)
+        || [CONFIG_VARIABLE, PASSWORD_FILE_VARIABLE].contains(&name)
+        || super::tls::VARIABLES.contains(&name)
+        || super::key::accepted().any(|key| key.variable() == name)
+}
+
 /// Returns a warning for each unknown variable with this program's prefix, with the most similar
 /// known one.
 pub fn strangers(variables: impl Iterator<Item = (OsString, OsString)>) -> Vec<String> {
-    let ours = |name: &str| {
-        [AT, MEMBERS_VARIABLE, PASSWORD_VARIABLE, USER_VARIABLE].contains(&name)
-            || [CONFIG_VARIABLE, PASSWORD_FILE_VARIABLE].contains(&name)
-            || super::tls::VARIABLES.contains(&name)
-            || super::key::accepted().any(|key| key.variable() == name)
-    };
     let strange = |(name, value): &(String, String)| {
-        has_prefix(name) && !ours(name) && !is_of_orchestrator(name, value)
+        has_prefix(name) && !is_known(name) && !is_of_orchestrator(name, value)
     };
     let text = |text: OsString| text.to_string_lossy().into_owned();
     let mut lines: Vec<String> = variables

@@ -11,7 +11,7 @@ use crate::document::{Document, Value};
 use crate::secret::Secret;
 use crate::{
     Address, Config, ConfigError, KEYS, Key, MEMBERS_VARIABLE, Member, OFF, Origin, Password,
-    Unavailable, address, environment, key, members, password, secret, standalone,
+    Unavailable, address, environment, key, members, password, placeholders, secret, standalone,
 };
 #[cfg(feature = "files")]
 use crate::{Loaded, Setting};
@@ -63,6 +63,9 @@ impl Reading {
     pub fn complete(&mut self, own: fn(&[Member]) -> Option<String>) -> Result<(), ConfigError> {
         self.complete_secrets()?;
         self.complete_password()?;
+        if let Some((key, expected)) = placeholders::find(&self.config) {
+            return Err(self.wrong(key, &expected));
+        }
         if self.config.forms_itself {
             self.complete_forming(own)?;
         }
@@ -187,7 +190,6 @@ impl Reading {
                  generate it with `openssl rand -hex 32`",
             ));
         }
-        self.config.protected |= self.is_unsaid("client.protected");
         if self.is_unsaid("client.unavailable") {
             self.config.unavailable = Unavailable::Loading;
         }
@@ -296,12 +298,6 @@ impl Reading {
         if config.standby && (config.witness || config.is_standalone) {
             return Err(self.wrong("node.standby", "false on a witness or a standalone node"));
         }
-        let is_exposed = Address::read(&config.peer_listen).is_ok_and(|it| !it.is_loopback());
-        if config.is_standalone && is_exposed && !config.needs_secret() {
-            return Err(
-                self.wrong("peer.listen", "a loopback address, until cluster.secret is set")
-            );
-        }
         if config.sentinel != OFF
             && let Err(expected) = Address::read(&config.sentinel)
         {
@@ -372,7 +368,8 @@ impl Reading {
             .map(|(key, origin)| Setting { key: key.name, value: (key.show)(&self.config), origin })
             .collect();
         let member_lines = document.members.iter().map(|member| member.line).collect();
-        let warnings = document.warnings.clone();
+        let mut warnings = document.warnings.clone();
+        warnings.extend(placeholders::rotation_warning(&self.config));
         Loaded { config: self.config, settings, member_lines, file: self.file, warnings }
     }
 }

@@ -38,7 +38,7 @@ impl Secret {
     }
 
     /// Returns whether it is the word that stands for nodes without a secret.
-    pub(crate) fn says_none(&self) -> bool {
+    pub fn says_none(&self) -> bool {
         self.value.as_ref().is_some_and(|word| word.expose().eq_ignore_ascii_case(NONE.as_bytes()))
     }
 

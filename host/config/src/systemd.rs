@@ -8,6 +8,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::str::Chars;
 
+use crate::protective_variables::is_credential;
 use crate::{ConfigError, KEYS, misspelled_variables};
 
 /// The prefixes of the variables that the package's units use, besides this program's own.
@@ -19,6 +20,8 @@ const COMMENTS: [char; 2] = ['#', ';'];
 
 const ONE_PER_LINE: &str =
     "write one NAME=VALUE on each line, with a name such as RAFT_CLIENT_PASSWORD";
+const COMMENT_IN_VALUE: &str = "a comment would become part of the value; put the comment on its \
+                                own line. To keep it in the value, put the whole value in single quotes";
 const CONTINUED: &str =
     "it continues an earlier line, which has an open quote or ends with a backslash";
 
@@ -30,9 +33,12 @@ pub(crate) struct Assignment<'a> {
     pub value: String,
     /// The value with its quotes and backslashes.
     pub written: &'a str,
+    /// The value includes what looks like a comment, outside of quotes.
+    has_comment: bool,
 }
 
-/// Fails if systemd would drop a line of this file. The unit decides whether the file must exist.
+/// Fails if systemd would drop a line of this file, or make a comment part of a credential. The unit
+/// decides whether the file must exist.
 pub fn require_no_dropped_line(path: &Path) -> Result<(), ConfigError> {
     match fs::read(path) {
         // systemd accepts comments in any 8-bit encoding.
@@ -42,7 +48,7 @@ pub fn require_no_dropped_line(path: &Path) -> Result<(), ConfigError> {
     }
 }
 
-/// Returns the assignments of a text in their order, or an error for the first line that is lost.
+/// Returns the assignments of a text in their order, or an error for the first line that is misread.
 pub(crate) fn parse(file: impl Display, text: &str) -> Result<Vec<Assignment<'_>>, ConfigError> {
     let lost = |line: usize, name: Option<&str>, why: &str| {
         let text = format!("systemd would ignore {}: {why}", name.unwrap_or("this line"));
@@ -69,6 +75,10 @@ pub(crate) fn parse(file: impl Display, text: &str) -> Result<Vec<Assignment<'_>
             // The line was copied from a unit file.
             if assignment.name == "Environment" {
                 return Err(lost(line, settings_in(assignment.written).next(), ONE_PER_LINE));
+            }
+            if assignment.has_comment && is_credential(assignment.name) {
+                let text = format!("{}: {COMMENT_IN_VALUE}", assignment.name);
+                return Err(ConfigError::new(format!("{file}:{line}"), text));
             }
             assignments.push(assignment);
         }
@@ -161,12 +171,16 @@ impl<'a> Scanner<'a> {
             return None;
         }
         self.rest = start.chars();
-        let (line, value) = (self.line, self.value());
-        Some(Assignment { line, name, value, written: self.read_since(start).trim() })
+        // A value is any number of quoted parts, and then the rest of the line.
+        let (line, quoted) = (self.line, self.quoted_parts());
+        let (follows_blank, rest) = (self.read_since(start).ends_with(BLANKS), self.rest.as_str());
+        let value = quoted + &self.bare_value();
+        let mut words = self.read_since(rest).split(BLANKS).skip(usize::from(!follows_blank));
+        let has_comment = words.any(|word| word.starts_with(COMMENTS));
+        Some(Assignment { line, name, value, written: self.read_since(start).trim(), has_comment })
     }
 
-    /// A value is any number of quoted parts, and then the rest of the line.
-    fn value(&mut self) -> String {
+    fn quoted_parts(&mut self) -> String {
         let mut value = String::new();
         while let Some(opening) = self.next_of(&[' ', '\t', '\'', '"']) {
             if BLANKS.contains(&opening) {
@@ -183,7 +197,7 @@ impl<'a> Scanner<'a> {
                 }
             }
         }
-        value + &self.bare_value()
+        value
     }
 
     fn bare_value(&mut self) -> String {

@@ -3,6 +3,7 @@
 mod file;
 mod keys;
 mod member_line;
+mod protection;
 mod systemd;
 mod user_input;
 mod values;

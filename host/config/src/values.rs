@@ -7,9 +7,16 @@ use std::time::Duration;
 use console::units;
 use log::LevelFilter;
 
-use super::OFF;
 use super::address::Address;
 use super::document::{Value, quoted};
+
+/// The value of `client.sentinel` and `http.listen` with which a node does not listen there.
+pub const OFF: &str = "off";
+
+/// Stores a value that was read.
+pub(super) fn set<T>(field: &mut T, read: Result<T, impl Into<String>>) -> Result<(), String> {
+    read.map(|value| *field = value).map_err(Into::into)
+}
 
 /// Returns a value that is text, without surrounding blanks.
 pub(super) fn text(value: &Value) -> Option<&str> {

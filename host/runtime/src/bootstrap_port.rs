@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use admin::protocol::protection::PING_AS_CLIENT;
 use admin::protocol::report;
 use admin::server::resp_server::{self, Connection};
 use admin::{Dialer, Reply, Unanswered};
@@ -193,10 +194,11 @@ async fn answer(
     has_secret: bool,
     replies: watch::Receiver<Replies>,
 ) -> Option<()> {
+    let mut is_node = connection.knows_secret();
     loop {
         let words = connection.request().await?;
-        let reply = match connection.knows_secret() || (!has_secret && words == [OFFER.as_bytes()])
-        {
+        is_node &= words != PING_AS_CLIENT.map(str::as_bytes);
+        let reply = match is_node || (!has_secret && words == [OFFER.as_bytes()]) {
             true => replies.borrow().for_nodes.clone(),
             false => replies.borrow().for_clients.clone(),
         };

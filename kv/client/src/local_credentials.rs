@@ -1,28 +1,32 @@
-//! The credentials of the node on this host. By default, a connection uses its certificates and its
-//! secret only after a refusal, so other clusters stay within reach, and a node that waits still
-//! says why.
+//! The credentials of the node on this host. A connection uses its secret whenever it can, and its
+//! certificates if the other end requires TLS. Must never continue in clear text silently.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::io;
-use std::sync::OnceLock;
+use std::sync::{Mutex, OnceLock, PoisonError};
 
 use config::local_node::LocalNode;
+use console::logging;
 use tls::Connector;
 
-use crate::login;
+use crate::{Client, login, reason};
 
-/// A connector if the node has what it takes, or why that cannot be read.
-type Cached = OnceLock<Result<Option<Connector>, String>>;
+/// The addresses about which [`warn_of_clear_text`] has warned.
+static WARNED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+
+/// A value that is read when it is first needed, or why it cannot be read.
+type Cached<T> = OnceLock<Result<T, String>>;
 
 pub struct Credentials {
     node: LocalNode,
-    certified: Cached,
-    /// Without and with certificates around it.
-    secret: [Cached; 2],
+    certified: Cached<Option<Connector>>,
+    /// A connector for each secret, without and with certificates around it.
+    secrets: [Cached<Vec<Connector>>; 2],
 }
 
 impl Credentials {
-    /// Returns `None` if the node has nothing that could answer a refusal.
+    /// Returns `None` if the node has nothing that could protect a connection or explain a refusal.
     pub fn of(node: LocalNode) -> Option<Credentials> {
         let is_bare = node.unread.is_none()
             && node.secret() == Ok(None)
@@ -31,42 +35,94 @@ impl Credentials {
         (!is_bare).then(|| Credentials {
             node,
             certified: Cached::new(),
-            secret: Default::default(),
+            secrets: Default::default(),
         })
     }
 
-    /// Returns a connector with one layer more than `used`, if that answers this refusal.
-    pub fn answer(
-        &self,
-        refusal: &str,
-        used: Option<&Connector>,
-    ) -> io::Result<Option<&Connector>> {
-        let found = match (login::is_about_tls(refusal), used) {
-            (true, None) => self.certified.get_or_init(|| {
-                Connector::of_node(&self.node.tls().map_err(|error| error.to_string())?)
-            }),
-            (false, _) if !used.is_some_and(Connector::has_secret) => self.with_secret(used),
-            _ => return Ok(None),
-        };
-        let code = refusal.split(' ').next().unwrap_or_default();
-        let failed = |why: &dyn Display| {
-            login::denied(&format!("{code} cannot log in with the node's settings: {why}."))
-        };
-        let needs_settings = login::is_about_password(refusal) || login::is_about_tls(refusal);
+    /// Returns a connector with the node's certificates, if this refusal asks for TLS.
+    pub fn certificates_for(&self, refusal: Option<&str>) -> io::Result<Option<&Connector>> {
+        let Some(refusal) = refusal.filter(|it| login::is_about_tls(it)) else { return Ok(None) };
+        let found = self.certified.get_or_init(|| {
+            Connector::of_node(&self.node.tls().map_err(|error| error.to_string())?)
+        });
         match (found, &self.node.unread) {
-            (Err(why), _) => Err(failed(why)),
-            (Ok(None), Some(why)) if needs_settings => Err(failed(why)),
+            (Err(why), _) => Err(unreadable(refusal, why)),
+            (Ok(None), Some(why)) => Err(unreadable(refusal, why)),
             (Ok(found), _) => Ok(found.as_ref()),
         }
     }
 
-    /// Returns a connector that adds the node's secret to `used`, if the node has one.
-    pub fn with_secret(&self, used: Option<&Connector>) -> &Result<Option<Connector>, String> {
-        self.secret[usize::from(used.is_some())].get_or_init(|| {
-            match self.node.secret().map_err(|error| error.to_string())? {
-                Some(secret) => Ok(Some(used.cloned().unwrap_or_default().with_secret(&secret))),
-                None => self.node.password().map(|_| None).map_err(|error| error.to_string()),
+    /// Returns the connectors that add one of the node's secrets to `used`, with which `client` has
+    /// connected. Fails if it was refused, and settings that might have helped cannot be read.
+    pub fn secrets_for(
+        &self,
+        client: &Client,
+        used: Option<&Connector>,
+        refusal: Option<&str>,
+    ) -> io::Result<&[Connector]> {
+        if refusal.is_some_and(login::is_about_tls) {
+            return Ok(&[]);
+        }
+        let found = self.secrets[usize::from(used.is_some())].get_or_init(|| self.connectors(used));
+        match (found, refusal) {
+            (Err(why), Some(refusal)) => Err(unreadable(refusal, why)),
+            (Err(why), None) => {
+                warn_of_clear_text(client, why);
+                Ok(&[])
             }
-        })
+            (Ok(found), Some(refusal)) if found.is_empty() => {
+                let unread = self.node.unread.clone().filter(|_| login::is_about_password(refusal));
+                let why = self.node.password().err().or(unread);
+                why.map_or(Ok(&[]), |why| Err(unreadable(refusal, &why)))
+            }
+            (Ok(found), _) => Ok(found),
+        }
+    }
+
+    fn connectors(&self, used: Option<&Connector>) -> Result<Vec<Connector>, String> {
+        let Some(first) = self.node.secret().map_err(|error| error.to_string())? else {
+            return Ok(Vec::new());
+        };
+        let second = self.node.second_secret().unwrap_or_default();
+        let secrets = [&first].into_iter().chain(second.get());
+        Ok(secrets.map(|secret| used.cloned().unwrap_or_default().with_secret(secret)).collect())
+    }
+
+    /// Decides whether `client` may continue with a node that accepts none of the secrets. It may if
+    /// no network sees clear text, or if the settings admit nodes without a secret.
+    pub fn allow_without_secret(&self, client: &Client, error: io::Error) -> io::Result<()> {
+        let stream = client.stream.get_ref();
+        if stream.is_encrypted()
+            || stream.socket().peer_addr()?.ip().to_canonical().is_loopback()
+            || self.node.second_secret().is_ok_and(|second| second.says_none())
+        {
+            warn_of_clear_text(client, &reason(&error));
+            return Ok(());
+        }
+        if error.kind() != io::ErrorKind::PermissionDenied {
+            return Err(error);
+        }
+        let text = format!(
+            "{error}. Use that node's secret, or set RAFT_CLUSTER_SECOND_SECRET=none to connect \
+             without encryption"
+        );
+        Err(io::Error::new(error.kind(), text))
+    }
+}
+
+fn unreadable(refusal: &str, why: &dyn Display) -> io::Error {
+    let code = refusal.split(' ').next().unwrap_or_default();
+    login::denied(&format!("{code} cannot log in with the node's settings: {why}."))
+}
+
+/// Warns once for each address, unless certificates encrypt the connection.
+fn warn_of_clear_text(client: &Client, why: &str) {
+    let address = client.address();
+    if !client.stream.get_ref().is_encrypted()
+        && WARNED.lock().unwrap_or_else(PoisonError::into_inner).insert(address.to_owned())
+    {
+        logging::say(&format!(
+            "raft: warning: the connection to {address} is not encrypted: {why}"
+        ));
     }
 }

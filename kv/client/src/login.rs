@@ -5,6 +5,7 @@ use std::io;
 use std::net::TcpStream;
 use std::sync::{Arc, LazyLock, OnceLock, PoisonError, RwLock};
 
+use admin::protocol::protection::PING_AS_CLIENT;
 use admin::{Dialer, Unanswered};
 use config::local_node::{LocalNode, PASSWORD_FILE_VARIABLE, path_in};
 use config::{PASSWORD_VARIABLE, Password, USER_VARIABLE, Unavailable};
@@ -20,7 +21,9 @@ use crate::{CallError, Client, Reply};
 struct Enabled {
     /// Requests `AUTH`, to be tried in this order.
     logins: OnceLock<Vec<Vec<Vec<u8>>>>,
-    /// The same with the password in the package's settings.
+    /// Set if they are the operator's choice, rather than the password of this host's node.
+    is_chosen: OnceLock<()>,
+    /// The request `AUTH` with the password in the package's settings.
     packaged: OnceLock<Vec<Vec<u8>>>,
     /// Set if connections are encrypted.
     connector: OnceLock<Connector>,
@@ -113,6 +116,9 @@ fn set_logins(
     let user = variable(USER_VARIABLE).and_then(|text| config::unquoted(text.trim()));
     let given = variable(PASSWORD_VARIABLE);
     let is_unnamed = own.is_none() && user.is_none() && given.is_none() && in_file.is_none();
+    if !is_unnamed {
+        into.is_chosen.get_or_init(|| ());
+    }
     let of_node = is_unnamed.then(|| LocalNode::open().ok()?.password().ok()?).flatten();
     // Quotes are mostly left over from a file of variables, but may belong to the password.
     let readings = [given.as_deref().and_then(config::unquoted), given].into_iter().flatten();
@@ -136,9 +142,9 @@ pub fn prefer(user: Option<Vec<u8>>, password: Option<Vec<u8>>) {
     }
 }
 
-/// Lets all later connections prove the secret of the node on this host, even if they would be let
-/// in without it. This is for commands that must work without a leader: a restarted node needs one
-/// to learn what other clients may do.
+/// Lets all later connections that prove the secret act as a node does, whichever user or password
+/// was given. This is for commands that must work without a leader: a restarted node needs one to
+/// learn what other clients may do.
 pub fn prefer_secret() {
     PREFERS_SECRET.get_or_init(|| ());
 }
@@ -236,44 +242,68 @@ pub fn dialer() -> Dialer {
 }
 
 impl Client {
-    /// Logs in over a connection of `dial`, which is called again if the node wants another kind.
+    /// Logs in over a connection of `dial`, which is called again for each layer of encryption that
+    /// the settings of this host's node add. Nothing but `PING` is sent before that.
     pub(crate) fn logged_in(
         dial: impl Fn(Option<&Connector>) -> io::Result<Client>,
     ) -> io::Result<Client> {
         let enabled = enabled();
         let (mut connector, local) =
             (enabled.connector.get(), enabled.local.get().and_then(Option::as_ref));
-        loop {
+        let open = |connector| {
             let mut client = dial(connector)?;
             // A certificate is refused with the first reply, which must not be that to a write.
             let probes = local.is_some() || client.stream.get_ref().is_encrypted();
-            if probes && let Some(refusal) = client.probe()? {
-                if let Some(local) = local
-                    && let Some(better) = local.answer(&refusal, connector)?
-                {
-                    connector = Some(better);
-                    continue;
-                }
-                if refusal.starts_with("DENIED ") {
-                    return Err(denied(&refusal));
-                }
-            }
-            // If the node has another secret, the ordinary login may still succeed.
-            if PREFERS_SECRET.get().is_some()
-                && !connector.is_some_and(Connector::has_secret)
-                && let Some(Ok(Some(with_secret))) = local.map(|it| it.with_secret(connector))
-                && let Ok(mut proven) = dial(Some(with_secret))
-                && let Ok(None) = proven.probe()
+            let refusal = if probes { client.probe(&["PING"])? } else { None };
+            io::Result::Ok((client, refusal))
+        };
+        let (mut client, mut refusal) = open(connector)?;
+        if let Some(local) = local.filter(|_| !connector.is_some_and(Connector::has_secret)) {
+            if connector.is_none()
+                && let Some(certified) = local.certificates_for(refusal.as_deref())?
             {
-                return Ok(proven);
+                connector = Some(certified);
+                (client, refusal) = open(connector)?;
             }
-            return client.log_in().map(|()| client);
+            let secrets = local.secrets_for(&client, connector, refusal.as_deref())?;
+            if let Some((first, others)) = secrets.split_first() {
+                drop(client); // it may hold the node's last free connection
+                let proven = others.iter().fold(dial(Some(first)), |result, other| {
+                    result.or_else(|error| dial(Some(other)).map_err(|_| error))
+                });
+                let error = match proven {
+                    Ok(proven) => return proven.log_in_after_secret(&enabled),
+                    Err(error) => error,
+                };
+                // This also tells a node that has just stopped from one that refuses the secret.
+                (client, refusal) = open(connector)?;
+                if refusal.is_some() {
+                    return Err(error);
+                }
+                local.allow_without_secret(&client, error)?;
+            }
+        }
+        match refusal {
+            Some(refusal) if refusal.starts_with("DENIED ") => Err(denied(&refusal)),
+            _ => client.log_in().map(|()| client),
         }
     }
 
+    /// The secret has logged this connection in, but a user or password that was chosen overrides it.
+    fn log_in_after_secret(mut self, enabled: &Enabled) -> io::Result<Client> {
+        if PREFERS_SECRET.get().is_some() {
+            return self.probe(&["PING"]).map(|_| self);
+        }
+        self.probe(&PING_AS_CLIENT)?;
+        if enabled.is_chosen.get().is_some() || USER.get().or(PASSWORD.get()).is_some() {
+            self.log_in()?;
+        }
+        Ok(self)
+    }
+
     /// Returns the node's refusal, unless a password of this process may answer it.
-    fn probe(&mut self) -> io::Result<Option<String>> {
-        self.send(&["PING"])?;
+    fn probe(&mut self, ping: &[&str]) -> io::Result<Option<String>> {
+        self.send(ping)?;
         let reply = self.receive()?;
         let is_full = reply.is_full();
         Ok(match reply {

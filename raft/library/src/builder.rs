@@ -167,9 +167,8 @@ impl<A: Application> Builder<A> {
 
     /// Allows the node to listen on a non-loopback address without a secret or certificates. Anyone
     /// who can connect to its ports can then read and change all data.
-    pub fn insecure(mut self) -> Self {
-        self.sources.is_insecure = true;
-        self
+    pub fn insecure(self) -> Self {
+        self.with("insecure", "cluster.insecure", true)
     }
 
     /// Serves `/metrics`, `/livez` and `/readyz` at this address, without authentication.

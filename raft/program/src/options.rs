@@ -217,9 +217,12 @@ pub struct Init {
 // What keeps strangers out of new nodes. A doc comment would replace the help of the subcommand.
 #[derive(Debug, StructOpt)]
 pub struct Protection {
-    /// Generates a cluster secret and a client password
+    /// Generates a client password, in addition to the cluster secret
     #[structopt(long)]
     pub secure: bool,
+    /// Generates no cluster secret; anyone who can reach a peer port can change all data
+    #[structopt(long, conflicts_with = "secure")]
+    pub insecure: bool,
     /// Copies the secret and the password from another node's configuration file
     #[structopt(long, value_name = "FILE", parse(from_os_str))]
     pub like: Option<PathBuf>,

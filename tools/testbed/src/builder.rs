@@ -11,6 +11,7 @@ use config::create;
 use config::{Address, Transport};
 
 use crate::cluster::Cluster;
+use crate::configuration;
 
 /// The timing of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -195,7 +196,8 @@ impl Builder {
         if self.transport != Transport::default() {
             init.args(["--transport", &self.transport.to_string()]);
         }
-        run_init(&mut init).map(drop)
+        run_init(&mut init)?;
+        configuration::remove_secret(directory, addresses.len())
     }
 }
 

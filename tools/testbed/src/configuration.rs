@@ -1,6 +1,4 @@
-//! Sends a node's frames through the proxies: writes a copy of its configuration in which the
-//! peers' addresses are those of the proxies. Must never change the original file: a node that is
-//! started with it talks to its peers directly.
+//! Adapts the configuration files of `raft init` to tests.
 
 use std::fs;
 use std::path::Path;
@@ -9,9 +7,27 @@ use anyhow::{Context, ensure};
 
 use super::links::Links;
 
+/// Removes the generated secret from the files of this many nodes in a directory, so that a test
+/// decides by its variables whether they have one. Works for the files of every version.
+///
+/// # Errors
+/// If a file cannot be read or written.
+pub fn remove_secret(directory: &Path, nodes: usize) -> anyhow::Result<()> {
+    for file in (1..=nodes).map(|number| directory.join(format!("n{number}.toml"))) {
+        let text = fs::read_to_string(&file);
+        let text = text.with_context(|| format!("cannot read {}", file.display()))?;
+        if let Some(line) = text.lines().find(|line| line.starts_with("secret = ")) {
+            fs::write(&file, text.replace(line, "secret = \"\""))
+                .with_context(|| format!("cannot write {}", file.display()))?;
+        }
+    }
+    Ok(())
+}
+
 /// Reads `file`, the configuration of node `number`, and writes a copy to `behind`, with each
 /// peer's address replaced by that of the link to it. Members are numbered in the file's order,
 /// from 1. The data directory is written as an absolute path; all else stays the same.
+/// The original file is not changed, so a node that is started with it talks to its peers directly.
 ///
 /// # Errors
 /// If a file cannot be read or written, or the configuration is wrong.

@@ -17,6 +17,10 @@ pub const TLS_CLIENTS: &str = "tls.clients";
 pub const TLS_PEERS: &str = "tls.peers";
 const CERTIFICATES: &str = "tls.client_certificates";
 
+/// The request by which a connection that has proved the secret says that it is no node. During
+/// bootstrap, it then gets the reason for waiting instead of the node's offer.
+pub const PING_AS_CLIENT: [&str; 2] = ["PING", "client"];
+
 /// Whether a node insists on each kind of protection, as far as that is known.
 pub type Locks = BTreeMap<String, bool>;
 

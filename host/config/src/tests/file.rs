@@ -54,7 +54,7 @@ fn a_short_file_is_filled_up_with_the_documented_defaults() {
     };
     let expected = Config {
         password: None,
-        protected: false,
+        protected: true,
         name: "1".into(),
         data: PathBuf::from("conf/n1"),
         cluster: ClusterId(0xc1),

@@ -15,9 +15,9 @@ fn other_value(key: &str) -> &'static str {
         "node.standalone"
         | "node.witness"
         | "node.standby"
-        | "client.protected"
+        | "cluster.insecure"
         | "tls.client_certificates" => "true",
-        "cluster.readmit" => "false",
+        "cluster.readmit" | "client.protected" => "false",
         "cluster.id" => r#""00000000000000c1""#,
         "cluster.secret" | "cluster.second_secret" | "client.password" => SECRET,
         "peer.listen" | "client.listen" | "client.sentinel" | "http.listen" => r#""[::1]:7009""#,

@@ -80,10 +80,10 @@ fn an_ambiguous_value_is_refused() {
         let parsed = env_file::parse("f", &format!("RAFT_CLIENT_PASSWORD={value}"));
         parsed.is_err_and(|error| error.text().contains("ambiguous"))
     };
-    for value in [r"a\b", r#""a\"b""#, "'a' # b", "'a", r#""a"b"#] {
+    for value in [r"a\b", r#""a\"b""#, "'a", r#""a"b"#] {
         assert!(is_refused(value), "{value}");
     }
-    for value in ["a #b", r"'a\b'", r#""a b""#, "it's", "", "'$a'"] {
+    for value in ["'a #b'", r"'a\b'", r#""a b""#, "it's", "", "'$a'"] {
         assert!(!is_refused(value), "{value}");
     }
 }

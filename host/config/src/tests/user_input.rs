@@ -48,12 +48,12 @@ fn a_host_alone_gets_the_port_that_it_would_have_by_default() {
 
 #[test]
 fn an_env_file_means_the_same_however_it_is_saved() {
-    let clean = standalone("RAFT_STORAGE_SNAPSHOT=4GiB\nRAFT_CLIENT_PASSWORD=a #b").expect("valid");
-    assert_eq!((clean.snapshot, &clean.password), (4 << 30, &Password::new("a #b")));
+    let clean = standalone("RAFT_STORAGE_SNAPSHOT=4GiB\nRAFT_CLIENT_PASSWORD=a#b").expect("valid");
+    assert_eq!((clean.snapshot, &clean.password), (4 << 30, &Password::new("a#b")));
     for text in [
-        "\u{feff}RAFT_STANDALONE = Yes\r\n\r\n; a\r\nRAFT_STORAGE_SNAPSHOT='4Gi'\r\nRAFT_CLIENT_PASSWORD=\"a #b\"",
+        "\u{feff}RAFT_STANDALONE = Yes\r\n\r\n; a\r\nRAFT_STORAGE_SNAPSHOT='4Gi'\r\nRAFT_CLIENT_PASSWORD=\"a#b\"",
         "# a\nOPTIONS=\nRAFT_STANDALONE=0\nRAFT_STANDALONE=true\n  RAFT_STORAGE_SNAPSHOT=4096M \n\
-         RAFT_CLIENT_PASSWORD='a #b'\n# it's $5",
+         RAFT_CLIENT_PASSWORD='a#b'\n# it's $5",
     ] {
         assert_eq!(read(text).as_ref(), Ok(&clean), "{text}");
     }
@@ -79,7 +79,7 @@ fn a_password_file_has_one_line_and_never_leaves_the_node_open() {
 fn mistakes_name_their_cause_and_no_password() {
     for (more, cause) in [
         ("RAFT_CLUSTER_MEMBERS=a,b,c", "either this or cluster.members"),
-        ("RAFT_PEER_LISTEN=0.0.0.0", "a loopback address, until cluster.secret is set"),
+        ("RAFT_DATA=$HOME/raft", "not expanded"),
         ("RAFT_HTTP_LISTEN=true", "f:2: http.listen = \"true\": expected HOST:PORT"),
         ("RAFT_HTTP_LISTEN=9001", "the host is missing"),
         ("RAFT_HTTP_LISTEN=::1:9001", "in brackets"),

@@ -31,6 +31,7 @@ pub fn check_config(options: options::CheckConfig) -> anyhow::Result<()> {
     let file = file("check-config", options.file.as_deref(), false)?;
     let loaded = config::check(file.as_deref())
         .map_err(|error| Failure::new(exit::CONFIGURATION, error.to_string()))?;
+    exposure(&loaded)?;
     let config = &loaded.config;
     let ending = tls::check(config).map_err(|why| Failure::new(exit::CONFIGURATION, why))?;
     let warnings = ending.into_iter().chain(listen::readable_secrets(&loaded));
@@ -45,6 +46,12 @@ pub fn check_config(options: options::CheckConfig) -> anyhow::Result<()> {
     }
     print::text(effective(&loaded))?;
     Ok(())
+}
+
+/// Fails if the node would be open to other hosts.
+pub fn exposure(loaded: &Loaded) -> Result<(), Failure> {
+    let refusal = |why| Failure::new(exit::CONFIGURATION, format!("{}: {why}", loaded.file));
+    loaded.config.check_exposure().map_err(refusal)
 }
 
 /// Returns the configuration file of a node, which needs one unless a variable says who its members

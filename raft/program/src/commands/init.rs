@@ -25,10 +25,9 @@ pub fn init(options: options::Init) -> anyhow::Result<()> {
     }
     let transport = options.transport.unwrap_or_default();
     let ([directory], members) = paths_and_members("init", [options.folder], options.members)?;
-    let protection = match &options.protection {
-        options::Protection { secure: false, like: None } => Protection::default(),
-        asked => protection::of_new_cluster(asked, None)?,
-    };
+    // Without `--secure`, the variables of a node on this host do not reach the new files.
+    let former = (!options.protection.secure).then(Protection::default);
+    let protection = protection::of_new_cluster(&options.protection, former, transport)?;
     let cluster = create_cluster(None, &directory, &members, transport, &protection)?;
     print::text(report(&directory, &cluster, &protection, |_| false))?;
     listen::warn_of_outgoing_ports(&cluster.nodes);
@@ -44,7 +43,9 @@ fn join(options: &options::Init, cluster: &str, member: &str) -> anyhow::Result<
     let (cluster, locks) = existing(cluster)?;
     let has = |key: &str| locks.get(key) == Some(&true);
     let beside = || protection::found_in(protection::files_in(&directory), cluster.cluster);
-    let protection = options.protection.like.is_none().then(beside).flatten().unwrap_or(given);
+    let mut protection = options.protection.like.is_none().then(beside).flatten().unwrap_or(given);
+    protection.insecure |= options.protection.insecure;
+    protection.had_tls |= has(locks::TLS_PEERS);
     if protection.secret.is_none() && (has(locks::SECRET) || options.protection.secure) {
         let text = "a new node needs the secret of its cluster: pass a member's configuration file \
              with --like, or set $RAFT_CLUSTER_SECRET or $RAFT_CLUSTER_SECRET_FILE. Nothing was \
@@ -163,10 +164,10 @@ pub fn report(
                 "set client.password in each file, or clients on other hosts are refused\n",
             );
         }
-        if protection.secret.is_none() {
+        if protection.secret.is_some() {
             text.push_str(
-                "anyone who can reach a peer port has full access to the data: --secure prevents \
-                 that\n",
+                "on each host, set $RAFT_CONFIG to the node's file, so that raft commands use the \
+                 secret\n",
             );
         }
     }

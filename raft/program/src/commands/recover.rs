@@ -45,7 +45,7 @@ pub fn recover(options: options::Recover) -> anyhow::Result<()> {
     let files =
         beside.flat_map(|directory| protection::files_in(directory.parent().unwrap_or(&directory)));
     let former = protection::found_in(files, cluster);
-    let protection = protection::of_new_cluster(&options.protection, former)?;
+    let protection = protection::of_new_cluster(&options.protection, former, transport)?;
     let (content, done) = read()?;
     restore::begin(content, &done, &directory, &members, transport, &protection)
 }

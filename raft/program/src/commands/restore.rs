@@ -30,13 +30,15 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
         let given = [options.file.clone(), options.folder.clone()];
         let ([file, directory], members) =
             init::paths_and_members("restore", given, options.members.clone())?;
-        let protection = protection::of_new_cluster(&options.protection, None)?;
-        let (content, done) = read(open(&file)?, &options)?;
         let transport = options.transport.unwrap_or_default();
+        let protection = protection::of_new_cluster(&options.protection, None, transport)?;
+        let (content, done) = read(open(&file)?, &options)?;
         return begin(content, &done, &directory, &members, transport, &protection);
     };
-    if options.protection.secure || options.protection.like.is_some() {
-        let text = "--secure and --like need DIR and --members; see raft restore --help";
+    let options::Protection { secure, insecure, like } = &options.protection;
+    if *secure || *insecure || like.is_some() {
+        let text =
+            "--secure, --insecure and --like need DIR and --members; see raft restore --help";
         return Err(Failure::new(exit::USAGE, text).into());
     }
     if let Some(path) = &options.save {

@@ -36,6 +36,7 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
         guard::die_with_parent(parent)?;
     }
     let loaded = load(&options)?;
+    check_config::exposure(&loaded)?;
     let mut config = loaded.config.clone();
     #[cfg(feature = "grpc")]
     if let Some(address) = &options.grpc {

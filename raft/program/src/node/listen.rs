@@ -8,7 +8,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use config::create::{CreatedNode, PEER_PORT_OFFSET};
-use config::tls::Mode;
 use config::{Config, Loaded, OFF, Origin, Setting};
 use console::exit::Failure;
 use runtime::ports::{claim, port};
@@ -41,37 +40,25 @@ pub fn for_sentinel(config: &Config) -> Option<Claimed> {
     claimed.inspect_err(told).ok()
 }
 
-/// Logs a warning if other hosts can connect to this node.
+/// Logs what happens to clients on other hosts, if they can connect and the node has no password.
 pub fn warn_if_exposed(config: &Config) {
-    let mut exposed = Vec::new();
-    if config.password.is_none()
-        && !config.tls.client_certificates
-        && !is_loopback(&config.client_listen)
+    if config.password.is_some()
+        || config.tls.client_certificates
+        || is_loopback(&config.client_listen)
     {
-        if config.protected {
-            log::log!(
-                if config.is_standalone { log::Level::Info } else { log::Level::Warn },
-                "protected mode refuses clients on other hosts unless the default user has a \
-                 password: set client.password, or client.protected = false"
-            );
-        } else {
-            exposed.push(format!("clients at {} need no password", config.client_listen));
-        }
+        return;
     }
-    if config.tls.peers != Mode::Required
-        && !config.needs_secret()
-        && !is_loopback(&config.peer_listen)
-    {
-        exposed.push(format!(
-            "peers at {} are neither encrypted nor authenticated",
-            config.peer_listen
-        ));
-    }
-    if !exposed.is_empty() {
-        let exposed = exposed.join(", and ");
+    if config.protected {
+        log::log!(
+            if config.is_standalone { log::Level::Info } else { log::Level::Warn },
+            "protected mode refuses clients on other hosts unless the default user has a \
+             password: set client.password, or client.protected = false"
+        );
+    } else {
         log::warn!(
-            "reachable from other hosts: {exposed}; set client.password and cluster.secret, or \
-             restrict access to these ports"
+            "reachable from other hosts: clients at {} need no password; set client.password, or \
+             restrict access to this port",
+            config.client_listen
         );
     }
 }
@@ -146,7 +133,7 @@ pub fn readable_secrets(loaded: &Loaded) -> Vec<String> {
 pub fn check_grpc(config: &Config, address: &str) -> Result<(), Failure> {
     let conflict = if config.password.is_some() {
         "client.password"
-    } else if config.tls.clients == Mode::Required {
+    } else if config.tls.clients == config::tls::Mode::Required {
         "tls.clients = \"required\""
     } else if config.protected && !is_loopback(address) {
         "client.protected, unless it listens at 127.0.0.1"

@@ -9,6 +9,7 @@ use std::time::Duration;
 use admin::protocol::protection::{Locks, PASSWORD, SECRET, TLS_CLIENTS, TLS_PEERS, USERS};
 use client::status::{ClusterStatus, TroubleStatus};
 use client::{Client, Reply, login};
+use config::Transport;
 use config::create::{CreatedNode, Protection};
 use console::exit::{self, Failure};
 use messages::ClusterId;
@@ -77,17 +78,21 @@ pub fn given(options: &options::Protection) -> Result<Protection, Failure> {
     found.map_err(|error| Failure::new(exit::CONFIGURATION, error.to_string()))
 }
 
-/// Returns the protection of a new cluster: what is given, else that of `former`, and with
-/// `--secure` a new password and a new secret where there is none.
+/// Returns the protection of a new cluster: what is given, else that of `former`. A missing secret
+/// is generated, and with `--secure` also a missing password.
 pub fn of_new_cluster(
     options: &options::Protection,
     former: Option<Protection>,
+    transport: Transport,
 ) -> Result<Protection, Failure> {
     let mut protection =
         former.filter(|_| options.like.is_none()).map_or_else(|| given(options), Ok)?;
     if options.secure {
         protection.password.get_or_insert_with(tls::draw);
-        protection.secret.get_or_insert_with(tls::draw);
+    }
+    protection.insecure |= options.insecure;
+    if transport.supports_secret() && !options.insecure {
+        protection.require_secret(tls::draw);
     }
     Ok(protection)
 }
