@@ -21,6 +21,7 @@ mod queue;
 mod set;
 #[cfg(test)]
 mod tests;
+mod undo;
 mod value;
 mod wire;
 
@@ -33,5 +34,6 @@ pub use machine::Objects;
 pub use map::Map;
 pub use queue::Queue;
 pub use set::Set;
+pub(crate) use undo::Undos;
 pub use value::{EncodesAs, Value};
 pub use wire::{Kind, MAX_NAME, MAX_VALUE, Receipt};

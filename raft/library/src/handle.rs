@@ -22,6 +22,7 @@ pub use self::events::{Event, Events};
 pub use self::leader::Leader;
 pub use self::session::TypedSession;
 use crate::application::codec;
+use crate::batteries::Undos;
 use crate::monitoring::{Leadership, Snapshot, Status};
 use crate::route::{self, Route};
 use crate::{Application, Consistency, Error, ErrorKind, ProposeError};
@@ -47,6 +48,7 @@ use crate::{Application, Consistency, Error, ErrorKind, ProposeError};
 /// request that was already sent, so a command may still be applied.
 pub struct Handle<A> {
     pub(crate) running: Running,
+    pub(crate) undos: Undos,
     application: PhantomData<fn() -> A>,
 }
 
@@ -68,7 +70,11 @@ impl Barrier {
 
 impl<A> Clone for Handle<A> {
     fn clone(&self) -> Handle<A> {
-        Handle::new(self.running.clone())
+        Handle {
+            running: self.running.clone(),
+            undos: self.undos.clone(),
+            application: PhantomData,
+        }
     }
 }
 
@@ -181,7 +187,7 @@ impl<A: Application> Handle<A> {
 
 impl<A> Handle<A> {
     pub(crate) fn new(running: Running) -> Handle<A> {
-        Handle { running, application: PhantomData }
+        Handle { running, undos: Undos::default(), application: PhantomData }
     }
 
     pub(crate) fn route(&self, placement: Placement) -> Route {
@@ -283,10 +289,14 @@ impl<A> Handle<A> {
     /// node is the leader, finishes the work in progress, and stops. When this returns, the node's
     /// threads have exited, and its ports and files are closed.
     ///
+    /// It first waits, up to the request timeout, until the [batteries](crate::batteries) have given
+    /// back the items and locks that cancelled calls had taken.
+    ///
     /// # Errors
     /// Returns an error if the node failed before or during the shutdown. Having been removed from
     /// the cluster does not count as a failure.
     pub async fn shutdown(&self) -> Result<(), Error> {
+        self.undos.wait(None, &self.running, self.running.config().client_timeout).await;
         self.running.stop();
         match self.ended().await {
             Err(error) if error.kind() == ErrorKind::Removed => Ok(()),

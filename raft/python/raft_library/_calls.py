@@ -1,6 +1,7 @@
 """Calls that are under way, and the three ways to make one: blocking, asyncio and `submit`."""
 
 import asyncio
+import contextlib
 import itertools
 import math
 import threading
@@ -81,6 +82,44 @@ class Call(Generic[R]):
             raise error
         raise _errors.BY_NAME[kind](content)
 
+    def _abandon(self) -> None:
+        """Stop the call's waiting, because nobody will ask for its result again."""
+        self._pending.abandon()
+
+
+class Taking(Call[R]):
+    """A call that takes an item or a lock, and gives it back unless somebody gets the result."""
+
+    __slots__ = ("_give_back",)
+
+    def __init__(
+        self,
+        pending: _native.Pending,
+        convert: Callable[[Any], R],
+        give_back: Callable[[Any], None],
+    ) -> None:
+        super().__init__(pending, convert)
+        self._give_back: Callable[[Any], None] | None = give_back
+
+    def __del__(self) -> None:
+        self._abandon()
+
+    def _unwrap(self) -> R:
+        self._give_back = None
+        return super()._unwrap()
+
+    def _abandon(self) -> None:
+        give_back, self._give_back = self._give_back, None
+        if give_back is None:
+            return
+        super()._abandon()
+        with contextlib.suppress(_errors.Stopped):  # in a forked child, the call is the parent's
+            # The task ends at once. If that interrupts it, the library gives back what it has taken.
+            self._pending.wait(math.inf)
+            match self._pending.outcome():
+                case "value", content if (taken := _native.decode(content)) is not None:
+                    give_back(taken)
+
 
 class Method(Generic[P, R]):
     """A method of a replicated object. Calling it blocks until the result is there."""
@@ -96,7 +135,7 @@ class Method(Generic[P, R]):
         try:
             return call.result()
         finally:
-            call._pending.abandon()  # after Ctrl-C, stop waiting for a lock or an item
+            call._abandon()  # after Ctrl-C, stop waiting for a lock or an item
 
     async def aio(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
         """Make the call without blocking the event loop."""
@@ -104,7 +143,7 @@ class Method(Generic[P, R]):
         try:
             return await call
         finally:
-            call._pending.abandon()
+            call._abandon()
 
     def submit(self, /, *args: P.args, **kwargs: P.kwargs) -> Call[R]:
         """Start the call, and return at once."""

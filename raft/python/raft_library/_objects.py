@@ -2,12 +2,13 @@
 
 import contextlib
 import contextvars
+import functools
 import queue
 from collections.abc import Callable, Iterator
 from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
 
 from . import _native
-from ._calls import Call, Method
+from ._calls import Call, Method, Taking
 from ._errors import LeaseExpired, OutcomeUnknown, Stopped, Unavailable
 
 P = ParamSpec("P")
@@ -50,8 +51,11 @@ class _Object:
     def _call(
         self, operation: str, *arguments: object, convert: Callable[[Any], Any] | None = None
     ) -> Call[Any]:
+        return Call(self._start(operation, *arguments), convert)
+
+    def _start(self, operation: str, *arguments: object) -> _native.Pending:
         encoded = _native.encode({operation: list(arguments)}, "an argument at ")
-        return Call(self._node.operate(self._name, encoded), convert)
+        return self._node.operate(self._name, encoded)
 
 
 class Counter(_Object):
@@ -153,7 +157,7 @@ class Queue(_Object):
 
     @_operation
     def get(self, timeout: float | None = None) -> Call[Any]:
-        """Wait for an item, and remove it. It is lost if the caller dies or is cancelled just then.
+        """Wait for an item, and remove it. A cancelled call leaves it in the queue.
 
         Raises:
             queue.Empty: There was no item for `timeout` seconds.
@@ -172,7 +176,8 @@ class Queue(_Object):
                 put_back[0].result()
                 raise
 
-        return self._call("QueueGet", _timeout(timeout), convert=convert)
+        give_back = functools.partial(self._node.put_back, self._name)
+        return Taking(self._start("QueueGet", _timeout(timeout)), convert, give_back)
 
     @_operation
     def size(self) -> Call[int]:
@@ -214,7 +219,8 @@ class Lock(_Object):
                 raise TimeoutError(f"the lock {self._name!r} is held")
             return token
 
-        return self._call("LockAcquire", self._lease, _timeout(timeout), convert=convert)
+        pending = self._start("LockAcquire", self._lease, _timeout(timeout))
+        return Taking(pending, convert, functools.partial(self._node.release, self._name))
 
     @_operation
     def renew(self, token: int) -> Call[bool]:

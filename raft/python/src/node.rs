@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
-use raft::batteries::Batteries;
+use raft::batteries::{Batteries, Token};
 use raft::{Builder, Handle, Role, Untyped};
 use tokio::runtime::Runtime;
 use tokio::sync::Notify;
@@ -185,6 +185,19 @@ impl Node {
                 outcome => outcome,
             }
         }))
+    }
+
+    /// Starts to return an item to the front of a queue.
+    fn put_back(&self, name: &str, item: &[u8]) -> PyResult<()> {
+        let queue = self.started()?.batteries.queue::<Bytes>(name);
+        let started = queue.put_back(&Bytes::copy_from_slice(item));
+        started.map_err(|error| PyValueError::new_err(error.to_string()))
+    }
+
+    /// Starts to release a lock.
+    fn release(&self, name: &str, token: u64) -> PyResult<()> {
+        self.started()?.batteries.lock(name).release_in_background(Token(token));
+        Ok(())
     }
 
     fn ready(&self, timeout: Option<f64>) -> PyResult<Pending> {

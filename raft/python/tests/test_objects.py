@@ -1,6 +1,8 @@
 """The counter, the dictionary, the queue and the lock, and the fixture for the server."""
 
 import asyncio
+import contextlib
+import itertools
 import queue
 import socket
 from concurrent.futures import ThreadPoolExecutor
@@ -78,6 +80,60 @@ def test_a_cancelled_task_stops_waiting_for_an_item(node: raft.Node[Store]) -> N
         asyncio.run(asyncio.wait_for(jobs.get.aio(), 0.1))
     jobs.put("job")
     assert jobs.get(timeout=5) == "job"
+
+
+def test_timeouts_neither_lose_nor_repeat_nor_reorder_items(site: Site) -> None:
+    jobs = site.cluster(Store)[0].queue("jobs")
+    items = [None, bytes(5000), *range(40)]
+    for item in items:
+        jobs.put(item)
+
+    async def get() -> Any:
+        for attempt in itertools.count():
+            with contextlib.suppress(TimeoutError):
+                return await asyncio.wait_for(jobs.get.aio(timeout=0), 0.0002 * 1.5**attempt)
+
+    assert [asyncio.run(get()) for _ in items] == items
+    with pytest.raises(queue.Empty):
+        jobs.get(timeout=0)
+
+
+def test_a_task_that_is_cancelled_too_late_gives_back_its_result(node: raft.Node[Store]) -> None:
+    jobs, lock = node.queue("jobs"), node.lock("lock", lease=TIMEOUT)
+    jobs.put("first")
+    jobs.put("second")
+
+    async def cancel_late() -> None:
+        tasks = [asyncio.create_task(jobs.get.aio()), asyncio.create_task(lock.acquire.aio())]
+        await asyncio.sleep(0)
+        until(lambda: jobs.size() == 1)  # blocks the loop, so the tasks do not see their results
+        for task in tasks:
+            task.cancel()
+        await asyncio.wait(tasks)
+
+    asyncio.run(cancel_late())
+    assert (jobs.get(timeout=0), jobs.get(timeout=0), jobs.size()) == ("first", "second", 0)
+    assert lock.release(lock.acquire(timeout=0))
+
+
+def test_a_dropped_call_keeps_only_what_it_has_delivered(node: raft.Node[Store]) -> None:
+    jobs, lock = node.queue("jobs"), node.lock("lock", lease=TIMEOUT)
+    waiting = jobs.get.submit()
+    with pytest.raises(TimeoutError):
+        waiting.result(0.05)
+    del waiting
+    jobs.put("job")
+    get, acquire = jobs.get.submit(), lock.acquire.submit()
+    until(get.done)
+    until(acquire.done)
+    del get, acquire
+    assert jobs.get.submit(timeout=0).result() == "job"
+    token = lock.acquire.submit(timeout=0).result()
+    with pytest.raises(queue.Empty):
+        jobs.get(timeout=0)
+    with pytest.raises(TimeoutError):
+        lock.acquire(timeout=0)
+    assert lock.release(token)
 
 
 def test_threads_and_tasks_hold_a_lock_one_at_a_time(site: Site) -> None:

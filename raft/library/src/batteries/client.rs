@@ -11,7 +11,7 @@ use servers::group::requests::pending::Placement;
 use servers::node::mailbox::Mailbox;
 use tokio::sync::Semaphore;
 
-use super::Error;
+use super::{Error, Undos};
 use crate::blocking::run_blocking;
 use crate::route::Route;
 use crate::session::{Outcome, Session};
@@ -36,9 +36,17 @@ pub struct Batteries {
     timeout: Duration,
 }
 
+/// Identifies a command that may have been sent, and whose outcome is not known.
+#[derive(Clone, Copy)]
+pub(super) struct Unanswered {
+    session: u64,
+    number: u64,
+}
+
 #[derive(Debug)]
 struct ClientState {
     route: Route,
+    undos: Undos,
     writes: Semaphore,
     /// Sessions and the times of their last use, oldest first.
     idle: Mutex<Vec<(Session, Instant)>>,
@@ -52,6 +60,7 @@ impl Batteries {
     pub fn new(node: &Handle<Untyped>) -> Batteries {
         let shared = ClientState {
             route: node.route(Placement::Anywhere),
+            undos: node.undos.clone(),
             writes: Semaphore::new(MAX_WRITES),
             idle: Mutex::default(),
             lines: Mutex::default(),
@@ -101,7 +110,21 @@ impl Batteries {
         })
     }
 
-    pub(super) async fn propose(&self, command: Bytes) -> Result<Bytes, Error> {
+    pub(super) fn undos(&self) -> &Undos {
+        &self.shared.undos
+    }
+
+    /// Waits until an object has got back what cancelled calls had taken from it.
+    pub(super) async fn wait_for_undos(&self, name: &Bytes) {
+        self.shared.undos.wait(Some(name), &self.shared.route.running, self.timeout).await;
+    }
+
+    /// If this fails or is dropped while the command may take effect, `unanswered` identifies it.
+    pub(super) async fn propose(
+        &self,
+        command: Bytes,
+        unanswered: &mut Option<Unanswered>,
+    ) -> Result<Bytes, Error> {
         let begun = Instant::now();
         let _permit = match self.shared.writes.try_acquire() {
             Ok(permit) => permit,
@@ -115,14 +138,17 @@ impl Batteries {
         };
         let mut session = self.session(begun).await?;
         let reply = loop {
-            let cause = match session.propose(command.clone()).await {
+            let number = session.last_number() + 1;
+            *unanswered = Some(Unanswered { session: session.id(), number });
+            let mut result = session.propose(command.clone()).await;
+            if let Err(ProposeError::Unresolved { .. }) = result
+                && let Some(reply) = self.resolve(&mut session, number, begun).await?
+            {
+                result = Ok(reply);
+            }
+            *unanswered = None;
+            let cause = match result {
                 Ok(reply) => break reply,
-                Err(cause @ ProposeError::Unresolved { number, .. }) => {
-                    match self.resolve(&mut session, number, begun).await? {
-                        Some(reply) => break reply,
-                        None => cause,
-                    }
-                }
                 Err(ProposeError::AnswerNotKept) => return Err(Error::NotUnderstood),
                 Err(ProposeError::SessionEnded) => {
                     self.idle().clear(); // they were unused for longer
@@ -135,6 +161,13 @@ impl Batteries {
         };
         self.idle().push((session, Instant::now()));
         Ok(reply)
+    }
+
+    /// Returns the reply to a command, or `None` if it was not applied and never will be.
+    pub(super) async fn outcome(&self, command: Unanswered) -> Result<Option<Bytes>, Error> {
+        let Unanswered { session, number } = command;
+        let mut session = Session::resume(self.shared.route.clone(), session, number);
+        self.resolve(&mut session, number, Instant::now()).await
     }
 
     async fn session(&self, begun: Instant) -> Result<Session, Error> {
@@ -150,7 +183,7 @@ impl Batteries {
         }
     }
 
-    /// Returns the reply to a command, or `None` if it was not applied and never will be.
+    /// Like [`outcome`](Self::outcome), in an open session and for a call that started at `begun`.
     async fn resolve(
         &self,
         session: &mut Session,

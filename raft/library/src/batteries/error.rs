@@ -58,7 +58,8 @@ pub enum Error {
     Witness,
     /// The write **may have taken effect**, or may still take effect later, but at most once. To
     /// find out, call [`Handle::resume_session`](crate::Handle::resume_session) on any node, and
-    /// then [`TypedSession::outcome`](crate::TypedSession::outcome).
+    /// then [`TypedSession::outcome`](crate::TypedSession::outcome). If the write takes an item
+    /// or a lock, that is given back as soon as the node learns the outcome.
     Unresolved {
         /// The session's id.
         session: u64,

@@ -9,6 +9,7 @@ use serde::Serialize;
 use servers::os::clock::now;
 use states::{Micros, Time};
 
+use super::client::Unanswered;
 use super::wire::{self, ItemPosition, Read, Refusal, Taken, Write};
 use super::{Batteries, Error, Kind, MAX_NAME, Value};
 
@@ -26,13 +27,76 @@ pub struct Handle {
     name: Bytes,
 }
 
+/// A write that takes an item or a lock. It is undone if this is dropped before its reply is known.
+struct Taking<'a> {
+    object: &'a Handle,
+    write: Write,
+    unanswered: Option<Unanswered>,
+}
+
+impl Drop for Taking<'_> {
+    fn drop(&mut self) {
+        if let Some(command) = self.unanswered {
+            let write = self.write.clone();
+            self.object.in_background(|object| async move { object.undo(write, command).await });
+        }
+    }
+}
+
 impl Handle {
     pub fn new(batteries: &Batteries, kind: Kind, name: &str) -> Handle {
         Handle { batteries: batteries.clone(), kind, name: name.to_owned().into() }
     }
 
     pub async fn write<R: Value>(&self, write: Write) -> Result<R, Error> {
-        self.result(&self.batteries.propose(self.request(write)?).await?)
+        self.result(&self.batteries.propose(self.request(write)?, &mut None).await?)
+    }
+
+    /// Like [`write`](Self::write), for one that takes an item or a lock. If the call is cancelled or
+    /// ends without an outcome, that is given back.
+    pub async fn write_or_undo<R: Value>(&self, write: Write) -> Result<R, Error> {
+        let request = self.request(&write)?;
+        self.batteries.wait_for_undos(&self.name).await;
+        let mut taking = Taking { object: self, write, unanswered: None };
+        self.result(&self.batteries.propose(request, &mut taking.unanswered).await?)
+    }
+
+    /// Starts a task that gives something back. Its requests are retried as long as the node runs.
+    pub fn in_background<F>(&self, task: impl FnOnce(Handle) -> F)
+    where
+        F: Future<Output = Result<(), Error>> + Send + 'static,
+    {
+        let batteries = self.batteries.clone().with_patience(Duration::MAX);
+        let object = Handle { batteries, kind: self.kind, name: self.name.clone() };
+        self.batteries.undos().start(self.name.clone(), task(object));
+    }
+
+    async fn undo(&self, write: Write, command: Unanswered) -> Result<(), Error> {
+        let Some(reply) = self.batteries.outcome(command).await? else { return Ok(()) };
+        // A refused write has taken nothing.
+        match write {
+            Write::Take(place) if let Ok(Taken::Value(item)) = self.result(&reply) => {
+                self.put_back(place, item).await
+            }
+            Write::TakeIf(place, item) if self.result(&reply) == Ok(true) => {
+                self.put_back(place, item).await
+            }
+            Write::Acquire(_) if let Ok(Some(token)) = self.result(&reply) => {
+                self.write::<bool>(Write::Release(token)).await.map(drop)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Inserts an item where it was taken, or at the end if the list has become too short for that.
+    pub async fn put_back(&self, place: ItemPosition, item: Bytes) -> Result<(), Error> {
+        if let ItemPosition::Index(index) = place {
+            match self.write(Write::Insert(index, item.clone())).await {
+                Err(Error::OutOfRange { .. }) => {}
+                result => return result,
+            }
+        }
+        self.write::<u64>(Write::Push(item, None)).await.map(drop)
     }
 
     pub async fn read<R: Value>(&self, read: Read) -> Result<R, Error> {
@@ -50,13 +114,13 @@ impl Handle {
     /// Removes and returns an item. One that is too long for a session to remember is read first,
     /// and then removed if it is still there.
     pub async fn take(&self, place: ItemPosition) -> Result<Option<Bytes>, Error> {
-        match self.write(Write::Take(place)).await? {
+        match self.write_or_undo(Write::Take(place)).await? {
             Taken::Nothing => return Ok(None),
             Taken::Value(value) => return Ok(Some(value)),
             Taken::TooLong => {}
         }
         while let Some(value) = self.item(place).await? {
-            if self.write(Write::TakeIf(place, value.clone())).await? {
+            if self.write_or_undo(Write::TakeIf(place, value.clone())).await? {
                 return Ok(Some(value));
             }
         }
@@ -81,6 +145,7 @@ impl Handle {
             () = mailbox.applied_beyond(LogIndex(u64::MAX), end) => None,
         };
         loop {
+            self.batteries.wait_for_undos(&self.name).await;
             let mailbox = self.batteries.node().await?; // another one after healing
             let applied = mailbox.published().status().applied_index;
             let found = attempt().await?;

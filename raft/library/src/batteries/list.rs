@@ -47,12 +47,12 @@ impl<T: Value> List<T> {
         self.0.write(Write::Replace(index, storable::<T>(item)?)).await
     }
 
-    /// Removes and returns the item at an index.
+    /// Removes and returns the item at an index. If the call is cancelled, the item is put back.
     pub async fn remove(&self, index: u64) -> Result<Option<T>, Error> {
         self.0.take(ItemPosition::Index(index)).await?.map(decode).transpose()
     }
 
-    /// Removes and returns the last item.
+    /// Removes and returns the last item. If the call is cancelled, the item is put back.
     pub async fn pop(&self) -> Result<Option<T>, Error> {
         self.0.take(ItemPosition::Last).await?.map(decode).transpose()
     }

@@ -32,13 +32,15 @@ impl Lock {
     /// Tries to acquire the lock for the duration `lease`, and returns its fencing token. Returns
     /// `None` if the lock is already held, even by the caller. The lease starts at some point
     /// during this call, so to be safe, measure it from before the call.
+    ///
+    /// If the future is dropped or returns [`Error::Unresolved`], a lock that it has acquired is
+    /// [released](Lock::release_in_background).
     pub async fn try_acquire(&self, lease: Duration) -> Result<Option<Token>, Error> {
-        self.0.write(Write::Acquire(micros(lease))).await
+        self.0.write_or_undo(Write::Acquire(micros(lease))).await
     }
 
     /// Waits until the lock is free, acquires it for the duration `lease`, and returns its fencing
-    /// token. Callers that share a [`Batteries`] client or its clones are served in FIFO order. If
-    /// the future is dropped, the lock may stay held until the lease expires.
+    /// token. Callers that share a [`Batteries`] client or its clones are served in FIFO order.
     pub async fn acquire(&self, lease: Duration) -> Result<Token, Error> {
         loop {
             if let Some(token) = self.acquire_within(lease, Duration::MAX).await? {
@@ -48,7 +50,7 @@ impl Lock {
     }
 
     /// Like [`acquire`](Self::acquire), but returns `None` if the lock is still held after
-    /// `timeout`. Unlike dropping the future of `acquire`, this never leaves the lock held.
+    /// `timeout`.
     pub async fn acquire_within(
         &self,
         lease: Duration,
@@ -69,6 +71,13 @@ impl Lock {
     /// Releases the lock. Returns `false` if the token no longer holds it.
     pub async fn release(&self, token: Token) -> Result<bool, Error> {
         self.0.write(Write::Release(token.0)).await
+    }
+
+    /// Like [`release`](Self::release), but does not wait, so it can be called from a destructor.
+    /// Later calls of this node that acquire the lock wait for it, as does
+    /// [`shutdown`](crate::Handle::shutdown).
+    pub fn release_in_background(&self, token: Token) {
+        self.0.in_background(|it| async move { Lock(it).release(token).await.map(drop) });
     }
 
     /// Returns the fencing token of the current holder, or `None` if the lock is free.

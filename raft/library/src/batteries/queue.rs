@@ -46,7 +46,10 @@ impl<T: Value> Queue<T> {
     }
 
     /// Removes and returns the oldest item, or returns `None` without waiting if the queue is
-    /// empty. The item may be lost if this call is cancelled.
+    /// empty.
+    ///
+    /// If the future is dropped or returns [`Error::Unresolved`], an item that it has removed is
+    /// [put back](Queue::put_back).
     pub async fn pop(&self) -> Result<Option<T>, Error> {
         self.0.take(ItemPosition::Index(0)).await?.map(decode).transpose()
     }
@@ -57,10 +60,19 @@ impl<T: Value> Queue<T> {
         self.0.wait_for(timeout, attempt).await
     }
 
+    /// Returns an item that was popped to the front of the queue. This happens in the background, so
+    /// it can be called from a destructor. Later calls of this node that take an item wait for it,
+    /// as does [`shutdown`](crate::Handle::shutdown).
+    pub fn put_back(&self, item: &(impl EncodesAs<T> + ?Sized)) -> Result<(), Error> {
+        let item = storable::<T>(item)?;
+        self.0.in_background(|it| async move { it.put_back(ItemPosition::Index(0), item).await });
+        Ok(())
+    }
+
     /// Leases the oldest item for the duration `lease`, waiting up to `timeout` if the queue is
     /// empty. Unless the item is [acknowledged](Queue::acknowledge) with the returned receipt
     /// before the lease expires, it returns to the front of the queue, so it is not lost if the
-    /// consumer crashes.
+    /// consumer crashes or this call is cancelled.
     pub async fn take(
         &self,
         lease: Duration,

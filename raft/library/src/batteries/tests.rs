@@ -1,5 +1,6 @@
 //! Tests of what users of the batteries are promised.
 
+mod cancellation;
 mod cluster;
 mod encoding;
 mod examples;

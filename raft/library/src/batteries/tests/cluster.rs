@@ -10,28 +10,28 @@ use crate::batteries::{Batteries, Error, Kind, MAX_NAME, MAX_VALUE, Objects};
 use crate::testing::{TypedCluster, typed_cluster};
 use crate::{Handle, Node, Role, Untyped};
 
-const TIMEOUT: Duration = Duration::from_millis(500);
+pub const TIMEOUT: Duration = Duration::from_millis(500);
 /// Longer than anything takes on a busy machine.
-const LONG: Duration = Duration::from_secs(60);
+pub const LONG: Duration = Duration::from_secs(60);
 const MOMENT: Duration = Duration::from_millis(5);
 
-struct Cluster(TypedCluster<Untyped>);
+pub struct Cluster(TypedCluster<Untyped>);
 
 impl Cluster {
-    async fn of(size: usize) -> Cluster {
+    pub async fn of(size: usize) -> Cluster {
         let builder = || Node::builder_of_bytes("objects", Objects::default).timeout(TIMEOUT);
         Cluster(typed_cluster(size, builder).await.expect("it starts"))
     }
 
-    async fn start(&mut self, number: usize) {
+    pub async fn start(&mut self, number: usize) {
         self.0.restart(number).await.expect("it starts");
     }
 
-    async fn stop(&self, number: usize) {
+    pub async fn stop(&self, number: usize) {
         self.node(number).shutdown().await.expect("a healthy disk");
     }
 
-    async fn leader(&self) -> usize {
+    pub async fn leader(&self) -> usize {
         let leads = |node: &Handle<_>| node.status().is_some_and(|it| it.role == Role::Leader);
         loop {
             match self.0.nodes.iter().position(leads) {
@@ -41,11 +41,11 @@ impl Cluster {
         }
     }
 
-    fn node(&self, number: usize) -> &Handle<Untyped> {
+    pub fn node(&self, number: usize) -> &Handle<Untyped> {
         &self.0.nodes[number]
     }
 
-    fn batteries(&self, number: usize) -> Batteries {
+    pub fn batteries(&self, number: usize) -> Batteries {
         Batteries::new(self.node(number)).with_patience(LONG)
     }
 }
