@@ -3,6 +3,7 @@
 
 mod drills;
 mod mistakes;
+mod rclone;
 mod watching;
 
 use std::fs;

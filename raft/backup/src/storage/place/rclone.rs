@@ -10,11 +10,13 @@ use std::fs::File;
 use std::io::{self, ErrorKind, Seek};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
-use std::sync::OnceLock;
+use std::process::{Child, Command, Output, Stdio};
+use std::sync::{Mutex, OnceLock, PoisonError};
 
 use admin::backup_file::Target;
 use console::{logging, text};
+use rustix::fs::Mode;
+use rustix::process::umask;
 use serde::Deserialize;
 
 use super::{Listing, Storage, UNFINISHED};
@@ -231,9 +233,11 @@ impl Rclone {
         if self.is_in_background {
             command.process_group(0);
         }
-        let done = command.stdin(input).stdout(output).output().map_err(|error| {
-            io::Error::other(format!("it is an rclone path, but rclone cannot be run: {error}"))
-        })?;
+        command.stdin(input).stdout(output).stderr(Stdio::piped());
+        let done =
+            spawn_private(&mut command).and_then(Child::wait_with_output).map_err(|error| {
+                io::Error::other(format!("it is an rclone path, but rclone cannot be run: {error}"))
+            })?;
         let kind = match done.status.code() {
             Some(0) => return Ok(done),
             Some(3 | 4) => ErrorKind::NotFound,
@@ -242,6 +246,17 @@ impl Rclone {
         let why = reason(&String::from_utf8_lossy(&done.stderr));
         Err(io::Error::new(kind, format!("rclone: {}", why.unwrap_or(done.status.to_string()))))
     }
+}
+
+/// Starts a process whose files and directories only their owner can access. rclone has no option
+/// for that, and safe Rust cannot set a child's umask, so the child inherits it.
+fn spawn_private(command: &mut Command) -> io::Result<Child> {
+    static UMASK: Mutex<()> = Mutex::new(());
+    let _exclusive = UMASK.lock().unwrap_or_else(PoisonError::into_inner);
+    let usual = umask(Mode::RWXG | Mode::RWXO);
+    let child = command.spawn();
+    umask(usual);
+    child
 }
 
 /// Returns the directory of a path, and its last part, which is empty at the root of a remote.
