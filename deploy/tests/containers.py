@@ -59,7 +59,7 @@ class Compose(Containers):
         inside = (*self.podman, "exec", "one")
         until("a node", lambda: run(*inside, "raft", "cli", "dbsize"))
         self.assertIn("refused", attempt(*inside, "raft", "follow", "--plan", f"rediss://{address}:1").stderr)
-        self.start(*inside, "raft", "follow", f"redis://{address}")
+        self.start(*inside, "raft", "follow", "--allow-less-protection", f"redis://{address}")
         until("it follows", lambda: run(*inside, "raft", "cli", "get", "moved") == "yes\n")
 
     def test_one_variable_runs_a_standalone_node_that_refuses_other_hosts(self):

@@ -231,8 +231,9 @@ fn the_old_server_has_its_own_tls_user_and_password() {
         let (code, text) = outcome(&mut with(url, flags));
         assert!(code != Some(0) && text.contains(why) && !text.contains("s3cr"), "{url}: {text}");
     }
+    let mut following = with("rediss://mover:@HOST", &all);
     let mut follower =
-        caught_up(with("rediss://mover:@HOST", &all).env("REDIS_PASSWORD", "s3cr@t"));
+        caught_up(following.arg("--allow-less-protection").env("REDIS_PASSWORD", "s3cr@t"));
     send(&redis, "set a 1; wait 1 0");
     let mut client = cluster.client(1);
     ask(&mut client, &["AUTH", "ours"]);
@@ -247,7 +248,7 @@ fn servers_that_cannot_be_followed_leave_the_cluster_as_it_is() {
     for (settings, why) in [
         (&["--cluster-enabled", "yes"][..], "is part of a Redis Cluster"),
         (&["--rename-command", "psync", ""], "use raft import"),
-        (&["--user", "default", "on", "nopass", "+@all", "-psync"], "+psync +replconf"),
+        (&["--user", "default", "on", "nopass", "~*", "+@all", "-psync"], "+psync +replconf"),
     ] {
         assert_eq!(fails(&mut follow(&Redis::start(settings).url(), &cluster), why), Some(1));
     }

@@ -35,6 +35,52 @@ fn refused(command: &mut Command, code: i32, parts: &[&str]) {
 }
 
 #[test]
+#[ignore = "slow"]
+fn the_database_in_a_url_is_honoured_or_refused() {
+    let (cluster, directory) = (Cluster::start_new(1, &[]), tempfile::tempdir().unwrap());
+    let old = commands("SET k old; SELECT 3; SET k old; SELECT 4; SET k old; SET other old");
+    fs::write(directory.path().join("old.aof"), old).unwrap();
+    let at = |database: &str, line: &str| {
+        let mut command = raft();
+        command.env("RAFT_AT", format!("redis://{}{database}", cluster.address(1)));
+        command.args(line.split(' ')).current_dir(&directory);
+        command
+    };
+    let run = |database: &str, line: &str| done(&at(database, line).output().unwrap());
+    let values = || ["/0", "/3", "/4"].map(|database| run(database, "cli get k")).concat();
+    run("/0", "import old.aof");
+    run("/0", "backup all.raft");
+    for database in ["/0", "/3", "/4"] {
+        run(database, "cli set k new");
+    }
+    for (database, line) in [
+        ("/3", "import old.aof"),
+        ("/0", "import old.aof --replace"),
+        ("/3", "backup three.raft --keys k"),
+        ("/3", "archive place"),
+        ("/3", "bench"),
+        ("/3", "switch redis://old.example --yes"),
+        ("/0", "follow redis://old.example --replace"),
+    ] {
+        refused(&mut at(database, line), 2, &["names database", &format!("remove {database}")]);
+    }
+    refused(&mut at("/3", "import all.raft --keys other"), 1, &["in database 3"]);
+    assert!(run("/3", "import all.raft --keys * --dry-run").starts_with("keep [3] k\nwould"));
+    assert_eq!(values(), "new\nnew\nnew\n");
+
+    run("/3", "cli config set changes-max-bytes 1mb");
+    let mut watch = Process::start(&mut at("/4", "watch --count 1"));
+    watch.log_where(|line| line.contains("watching from"));
+    assert!(run("/3", "import all.raft --keys k --overwrite").contains("all.raft: 1 key\n"));
+    assert_eq!(values(), "new\nold\nnew\n");
+    run("/0", "import old.aof --keys k --overwrite");
+    assert_eq!(values(), "old\nold\nnew\n");
+    run("", "import all.raft --keys k --overwrite");
+    assert_eq!(values(), "old\nold\nold\n");
+    assert_eq!(watch.line().unwrap().split(' ').nth(1), Some("4"));
+}
+
+#[test]
 fn files_come_in_whole_or_not_at_all() {
     let (cluster, directory) = (Cluster::start_new(3, &[]), tempfile::tempdir().unwrap());
     let file = |name: &str, bytes: &[u8]| {

@@ -1,6 +1,7 @@
 //! Moving in from Redis or Valkey, and out again.
 
 mod compare;
+mod dangers;
 pub mod follow;
 mod follow_faults;
 mod follow_refusals;

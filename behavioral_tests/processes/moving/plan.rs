@@ -42,9 +42,9 @@ fn moves_with_users_and_functions(name: &str, rules: &str, lua: Option<&str>) {
             }
         }))
     };
-    plan(&redis.url(), &Cluster::start_new(1, &[]), &[], 0, &["without the password", "\"app\""]);
+    let (flags, told) = (["--allow-less-protection"], ["without a password", "\"app\""]);
+    plan(&redis.url(), &Cluster::start_new(1, &[]), &flags, 0, &told);
     let mut it = Move::begin(redis, 1);
-    it.follower.log_where(|line| line.contains("without the password"));
     let before = observe(it.redis.stranger());
     it.ends_with(&["--yes"], 1, &["requires a password", "--allow-less-protection"]);
     it.is_as_before();

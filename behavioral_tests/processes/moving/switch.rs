@@ -31,7 +31,8 @@ impl Move {
     pub fn begin(redis: Redis, nodes: usize) -> Move {
         let cluster = Cluster::start_new(nodes, &[]);
         run(&mut redis.client(), &["set a 1", "select 3", "rpush b x y"]);
-        let follower = Process::start(&mut command("follow", &redis.url(), &cluster));
+        let mut follow = command("follow", &redis.url(), &cluster);
+        let follower = Process::start(follow.arg("--allow-less-protection"));
         await_some("the full copy", || (phase(&cluster) == bulk("following")).then_some(()));
         Move { redis, cluster, follower }
     }

@@ -1,10 +1,11 @@
-//! Who can get at the data before a switch and after it, in either direction: the users that have
-//! to be carried over, and the protection that would be lost. Changes nothing.
+//! Who can get at the data on each side of a migration, in either direction: the users that have to
+//! be carried over, and the protection that would be lost. Changes nothing.
 
 use std::collections::BTreeMap;
 
 use anyhow::{Context, anyhow, bail};
 use client::{Client, Reply};
+use console::exit;
 use messages::Level;
 
 use crate::acl_translation::{self, Account};
@@ -51,6 +52,36 @@ impl Guard {
     fn namesake(&self, of: &Account) -> Option<&Account> {
         self.accounts().find(|account| account.name == of.name)
     }
+}
+
+/// Returns a sentence for each way in which a copy in the cluster would be easier to get at than the
+/// old server's data. Until the switch, the copy has none of the old server's users.
+pub fn exposures(server: &Server, ours: &Ours) -> anyhow::Result<Vec<String>> {
+    // Unlike the list of users, this needs no permission. Only a rule for all keys covers this key.
+    let read = request!["GET", "\0raft follow\0"];
+    let is_denied = |reply: &Reply| matches!(reply, Reply::Error(it) if it.starts_with("NOAUTH") || it.starts_with("NOPERM"));
+    let is_restricted = match server.anonymous().connect() {
+        Ok(mut stranger) => is_denied(&server.call(&mut stranger, &read)?),
+        Err(failure) if failure.code() == exit::UNAVAILABLE => bail!(failure),
+        Err(_) => true,
+    };
+    if !is_restricted && !server.uses_tls() {
+        return Ok(Vec::new());
+    }
+    let access = Access { from: Guard::of_old(server)?, to: Guard::of_ours(ours)? };
+    let mut all = Vec::from_iter(access.lost_tls());
+    if is_restricted {
+        if !is_denied(&ours.ask_anonymously(read)?) {
+            let new = access.to.client.address();
+            all.push(format!(
+                "Clients can read all keys at {new} without a password, unlike at {server}. Set \
+                 client.password on the nodes."
+            ));
+        }
+        let others = access.to.accounts().filter(|account| !account.is_default());
+        all.extend(others.filter_map(|account| access.gained_access(account)));
+    }
+    Ok(all)
 }
 
 /// The server that has the data, and the one that takes over.
@@ -114,31 +145,40 @@ impl Access {
         {
             all.push(format!("{old} requires a password, and {new} does not."));
         }
-        if from.requires_tls && !to.requires_tls {
-            all.push(format!("{old} requires TLS, and {new} does not."));
-        }
+        all.extend(self.lost_tls());
         if !from.asks_password && from.accounts().any(Account::is_initial) {
             return all;
         }
-        for account in to.accounts().filter(|account| account.has("on")) {
-            let before = from.namesake(account);
-            let how = match before {
-                _ if account.is_default() && default.is_some() => continue,
-                _ if !account.is_default()
-                    && account.needs_no_password()
-                    && !before.is_some_and(Account::needs_no_password) =>
-                {
-                    "can log in without a password"
-                }
-                // Its password, checked above, is that of the operator.
-                Some(before) if before.is_default() && !before.has("on") => continue,
-                Some(before) if !before.has("on") => "is enabled",
-                Some(before) if account.exceeds(before) => "has additional permissions",
-                _ => continue,
-            };
-            all.push(format!("User {} {how} at {new}, unlike at {old}.", shown(&account.name)));
-        }
+        let kept = to.accounts().filter(|account| !account.is_default() || default.is_none());
+        all.extend(kept.filter_map(|account| self.gained_access(account)));
         all
+    }
+
+    fn lost_tls(&self) -> Option<String> {
+        let (old, new) = (self.from.client.address(), self.to.client.address());
+        (self.from.requires_tls && !self.to.requires_tls)
+            .then(|| format!("{old} requires TLS, and {new} does not."))
+    }
+
+    /// Returns a sentence if a user of the destination can do more there than at the source.
+    fn gained_access(&self, account: &Account) -> Option<String> {
+        let before = self.from.namesake(account);
+        let how = match before {
+            _ if !account.has("on") => return None,
+            _ if !account.is_default()
+                && account.needs_no_password()
+                && !before.is_some_and(Account::needs_no_password) =>
+            {
+                "can log in without a password"
+            }
+            // Its password, which is checked separately, is that of the operator.
+            Some(before) if before.is_default() && !before.has("on") => return None,
+            Some(before) if !before.has("on") => "is enabled",
+            Some(before) if account.exceeds(before) => "has additional permissions",
+            _ => return None,
+        };
+        let (old, new) = (self.from.client.address(), self.to.client.address());
+        Some(format!("User {} {how} at {new}, unlike at {old}.", shown(&account.name)))
     }
 
     /// Returns a sentence for each user that the destination has already, and that clients will

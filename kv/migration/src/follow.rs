@@ -41,9 +41,10 @@ use self::receiver::{Copy, Receiver};
 use self::report::Report;
 use self::spool::{Reach, Spool, SpoolDirectory};
 use self::stream::Stream;
+use crate::access_comparison::exposures;
 use crate::dry_run_store::Rehearsal;
 use crate::files::{self, Drops, Put, Summary};
-use crate::inventory::{EXPOSED, FENCE, Ours};
+use crate::inventory::{FENCE, Ours};
 use crate::link::{self, Feeder, Link, Phase, Status};
 use crate::source_server::{Info, Server};
 
@@ -73,6 +74,8 @@ pub struct FollowRequest<'a> {
     pub spool_limit: u64,
     /// Whether the first copy may replace data that did not come from this master.
     pub replace: bool,
+    /// Whether the cluster may protect the data less than the master does.
+    pub allow_less_protection: bool,
 }
 
 /// Follows until the link is ended. Leaves threads behind, so the process must end after this.
@@ -93,11 +96,8 @@ pub fn follow(request: FollowRequest) -> anyhow::Result<()> {
         Err(failure) if failure.code() == exit::UNAVAILABLE && was_followed => Start::Resume,
         Err(failure) => bail!(failure),
     };
-    if matches!(start, Start::Begin { .. })
-        && server.asks_password().is_ok_and(|asks| asks)
-        && Ours::at(at).asks_password().is_ok_and(|asks| !asks)
-    {
-        logging::say(&format!("warning: {EXPOSED}"));
+    if !request.allow_less_protection {
+        check_protection(server, at, &start)?;
     }
     let level = info(at, "raft")?.and_then(|it| it.number("raft_level")).map(Level);
     let level = level.unwrap_or_default().max(Level::OLDEST_SERVED);
@@ -106,6 +106,23 @@ pub fn follow(request: FollowRequest) -> anyhow::Result<()> {
     let Err(error) = follower.run(start);
     follower.report.end();
     if is_shut_out_by_switch(&error, server) { Ok(()) } else { explain(error) }
+}
+
+/// Fails if the cluster protects the data less than the server does.
+fn check_protection(server: &Server, at: Option<&str>, start: &Start) -> anyhow::Result<()> {
+    let found = match (exposures(server, &Ours::at(at)), start) {
+        // A link must resume even while a side is down. It was checked when it began.
+        (Err(_), Start::Resume) => return Ok(()),
+        (found, _) => found?,
+    };
+    if !found.is_empty() {
+        bail!(
+            "the data would be less protected in the cluster. {} Correct that, or use \
+             --allow-less-protection",
+            found.join(" ")
+        );
+    }
+    Ok(())
 }
 
 /// A switch may give the cluster a password before this process has seen the link end.

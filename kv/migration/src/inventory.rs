@@ -8,15 +8,11 @@ use console::text;
 use store::scope::DATABASES;
 
 use crate::renamed_commands;
-use crate::requests::{self, bytes, items, number, request};
+use crate::requests::{self, Request, bytes, items, number, request};
 use crate::source_server::{Info, Server, TIMEOUT};
 
 /// The setting that fences the old server, and its value.
 pub const FENCE: (&str, &str) = ("min-replicas-to-write", "1000");
-
-/// The warning for a cluster that has no password while the old server has one.
-pub const EXPOSED: &str = "clients can read the data from the cluster without the password that \
-    the old server requires; set client.password to prevent that";
 
 /// The settings that change what clients see.
 const SETTINGS: [&str; 2] = ["maxmemory-policy", "notify-keyspace-events"];
@@ -46,11 +42,15 @@ impl Ours {
 
     /// Returns whether clients have to log in at that node.
     pub fn asks_password(&self) -> anyhow::Result<bool> {
+        let reply = self.ask_anonymously(request!["PING"])?;
+        Ok(matches!(reply, Reply::Error(it) if it.starts_with("NOAUTH")))
+    }
+
+    /// Returns that node's reply to a client that has not logged in.
+    pub fn ask_anonymously(&self, request: Request) -> anyhow::Result<Reply> {
         let mut node = self.connect()?;
-        requests::send(&mut node, &[request!["RESET"], request!["PING"]])?;
-        Ok(
-            matches!(&requests::receive(&mut node, 2)?[1], Reply::Error(it) if it.starts_with("NOAUTH")),
-        )
+        requests::send(&mut node, &[request!["RESET"], request])?;
+        Ok(requests::receive(&mut node, 2)?.remove(1))
     }
 }
 
@@ -139,14 +139,22 @@ pub fn further_databases(old: &mut Client) -> anyhow::Result<Option<String>> {
     }))
 }
 
-/// Returns a warning if Sentinels watch the old server.
+/// Returns a sentence about the Sentinels that watch the old server, if there are any.
 pub fn sentinels(server: &Server, old: &mut Client) -> anyhow::Result<Option<String>> {
     let reply = server.call(old, &["PUBSUB", "NUMSUB", "__sentinel__:hello"])?;
-    let count = items(&reply).get(1).and_then(number).filter(|count| *count > 0);
-    Ok(count.map(|count| {
+    let count = match items(&reply).get(1).and_then(number) {
+        Some(count) => count as usize,
+        // `PUBSUB` may be forbidden. A Sentinel also names its connections.
+        None => String::from_utf8_lossy(bytes(&server.call(old, &["CLIENT", "LIST"])?))
+            .split(' ')
+            .filter(|field| field.starts_with("name=sentinel-") && field.ends_with("-pubsub"))
+            .count(),
+    };
+    Ok((count > 0).then(|| {
         format!(
-            "Sentinels monitor {server}: {count}. Stop them before the switch, or they may choose \
-             a master that is not fenced."
+            "Sentinels monitor {server}: {count}. They may promote a replica that is not fenced, \
+             and its writes would be lost. Stop them before the switch, or use raft switch \
+             --allow-sentinels"
         )
     }))
 }

@@ -312,7 +312,7 @@ impl Plan<'_> {
             ));
         }
         self.warnings.extend(crate::incompatibilities::warnings(server, old, &self.info)?);
-        self.warnings.extend(inventory::sentinels(server, old)?);
+        self.warnings.extend(inventory::sentinels(server, old)?.map(|text| text + "."));
         self.warnings.extend(inventory::why_no_fence(server, old)?.map(|why| why + "."));
         Ok(())
     }

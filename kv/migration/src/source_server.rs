@@ -126,9 +126,14 @@ impl Server {
         self.tls.is_some()
     }
 
+    /// Returns this server as a client without credentials sees it.
+    pub(crate) fn anonymous(&self) -> Server {
+        Server { user: None, password: None, ..self.clone() }
+    }
+
     /// Returns whether clients have to log in.
     pub(crate) fn asks_password(&self) -> Result<bool, Failure> {
-        match (Server { user: None, password: None, ..self.clone() }).connect() {
+        match self.anonymous().connect() {
             Ok(_) => Ok(false),
             Err(failure) if failure.code() == exit::UNAVAILABLE => Err(failure),
             Err(failure) => Ok(!failure.to_string().contains("NOPERM ")),

@@ -57,6 +57,9 @@ pub struct Options {
     /// Switches even if the destination lacks a password, TLS or restrictions of the source
     #[structopt(long, conflicts_with = "compare")]
     allow_less_protection: bool,
+    /// Switches even if Sentinels monitor the old server, and may promote one of its replicas
+    #[structopt(long, conflicts_with = "compare")]
+    allow_sentinels: bool,
     /// Maximum time that writes are paused; after that, the switch is aborted
     #[structopt(long, value_name = "DURATION", default_value = "2s", parse(try_from_str = argument_parsers::duration))]
     pause: Duration,
@@ -166,14 +169,25 @@ pub fn switch(server: &Server, at: Option<&str>, options: &Options) -> anyhow::R
     }
     let inward = (!options.back).then(|| Inward::begin(server, &ours, options)).transpose()?;
     let settings = inventory::settings(&mut access.from.client, &mut access.to.client);
-    settings.iter().chain(&inventory::sentinels(server, &mut old)?).for_each(|text| say(text));
+    settings.iter().for_each(|text| say(text));
+    check_sentinels(server, options).context("not switched")?;
     let accounts = users::choose(&mut access, options, &user).context("not switched")?;
     users::check_protection(&access, &accounts, options).context("not switched")?;
     let mut way: Box<dyn Way> = match inward {
         Some(inward) => Box::new(inward),
         None => Box::new(Outward::begin(server, &ours, &access.from, options, &user)?),
     };
-    guide(&mut *way, &ours, &accounts, options, &user)
+    guide(&mut *way, server, &ours, &accounts, options, &user)
+}
+
+/// Fails if Sentinels watch the old server, and no flag allows it.
+fn check_sentinels(server: &Server, options: &Options) -> anyhow::Result<()> {
+    if !options.allow_sentinels
+        && let Some(refusal) = inventory::sentinels(server, &mut server.connect()?)?
+    {
+        bail!(refusal);
+    }
+    Ok(())
 }
 
 fn compare(server: &Server, ours: &Ours, options: &Options, user: &User) -> anyhow::Result<()> {
@@ -210,6 +224,7 @@ fn compare(server: &Server, ours: &Ours, options: &Options, user: &User) -> anyh
 
 fn guide(
     way: &mut dyn Way,
+    server: &Server,
     ours: &Ours,
     accounts: &[Account],
     options: &Options,
@@ -219,6 +234,8 @@ fn guide(
     let feed = FeedOn::new(ours.cluster()?).map_err(unswitched)?;
     let (others, default) = accounts.split_at(accounts.partition_point(|it| !it.is_default()));
     let worker = prepare(way, ours.cluster()?, others, options, user).map_err(unswitched)?;
+    // A Sentinel may have been restarted during the comparison.
+    check_sentinels(server, options).map_err(unswitched)?;
     let start = Instant::now();
     let opened = behind_fence(way, &worker, options, user).map_err(NotOpened::Surely);
     let tally = match opened.and_then(|tally| way.open().map(|()| tally)) {

@@ -80,7 +80,13 @@ fn dispatch(options: Options) -> anyhow::Result<()> {
         Options::WhyNoLeader(options) => commands::why::no_leader(options),
         Options::Member(options) => commands::member::member(options),
         Options::Inspect(options) => commands::inspect::inspect(options),
-        Options::Bench(options) => benchmark::bench(options),
+        Options::Bench(options) => {
+            if options.uses_running_servers() {
+                let why = "a benchmark uses database 0";
+                commands::database::refuse(options.at.as_deref(), false, why)?;
+            }
+            benchmark::bench(options)
+        }
         Options::Completions(options) => commands::completions::completions(options),
         #[cfg(feature = "grpc")]
         Options::Conformance(options) => commands::conformance::conformance(options),

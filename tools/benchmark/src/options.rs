@@ -28,7 +28,7 @@ pub struct Bench {
     pub(crate) load: Load,
     /// Servers to benchmark [default: $RAFT_AT, else the local node]
     #[structopt(long, value_name = "HOST:PORT,...")]
-    pub(crate) at: Option<String>,
+    pub at: Option<String>,
     /// Process IDs of the servers, to measure their CPU time and memory
     #[structopt(long, value_name = "PID,...", use_delimiter = true)]
     pub(crate) pid: Vec<u32>,
@@ -44,6 +44,13 @@ pub struct Bench {
     pub(crate) kind: Option<Kind>,
     #[structopt(flatten)]
     pub(crate) output: Output,
+}
+
+impl Bench {
+    /// Returns whether the load goes to the servers of `--at`, and not to temporary ones.
+    pub fn uses_running_servers(&self) -> bool {
+        self.kind.is_none() && self.cluster.is_none()
+    }
 }
 
 // Subcommands. A doc comment here would replace the help of `raft bench`.

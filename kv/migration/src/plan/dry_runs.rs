@@ -5,7 +5,7 @@ use console::progress::Progress;
 use console::text;
 
 use super::Plan;
-use crate::access_comparison::{Access, Guard};
+use crate::access_comparison::{Access, Guard, exposures};
 use crate::acl_translation;
 use crate::compare::{Kinship, Pair};
 use crate::dry_run_store::Rehearsal;
@@ -42,8 +42,13 @@ impl Plan<'_> {
 
     pub(super) fn users(&mut self, ours: &Ours) -> anyhow::Result<()> {
         let (from, to) = (Guard::of_old(self.request.server)?, Guard::of_ours(ours)?);
-        if from.asks_password && !to.asks_password {
-            self.warnings.push(format!("Until the switch, {}.", inventory::EXPOSED));
+        for text in exposures(self.request.server, ours)? {
+            match self.request.allow_less_protection {
+                true => self.warnings.push(text),
+                false => {
+                    self.obstacles.push(format!("{text} --allow-less-protection accepts that."))
+                }
+            }
         }
         let mut access = Access { from, to };
         let mut missing = access.missing().unwrap_or_else(|error| {

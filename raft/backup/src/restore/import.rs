@@ -40,6 +40,8 @@ pub struct Settings<'a> {
     pub drops: &'a Drops,
     /// For [`load_all`]: removes the data that the cluster holds, instead of failing.
     pub replace: bool,
+    /// For [`merge_keys`]: the only database whose keys are imported.
+    pub database: Option<u8>,
     /// For [`merge_keys`]: replaces keys that exist.
     pub overwrite: bool,
     /// For [`merge_keys`]: gives keys the time to live that they had when the backup was made.
@@ -119,8 +121,9 @@ pub fn merge_keys(
     }
     let (state, _) = source::select(source, None, settings.drops, Some(patterns))?;
     let (store, name) = (&state.content.replicated.0, text::plain(&state.name));
-    if store.is_empty() {
-        let text = format!("no key in {name} matches {patterns}");
+    if merging::selected(store, settings.database).next().is_none() {
+        let scope = settings.database.map(|it| format!(" in database {it}")).unwrap_or_default();
+        let text = format!("no key in {name} matches {patterns}{scope}");
         return Err(unchanged(Failure::new(exit::FAILED, text)).into());
     }
     let moment = settings.keep_ttl.then_some((state.moment.0 / 1_000).cast_signed());

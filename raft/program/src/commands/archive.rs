@@ -15,6 +15,7 @@ use console::signals::{self, Hangup};
 use tokio::runtime::{Builder, LocalOptions};
 use tokio::sync::oneshot;
 
+use super::database;
 use crate::options;
 
 /// Runs the subcommand.
@@ -22,6 +23,7 @@ pub fn archive(options: options::Archive) -> anyhow::Result<()> {
     let root = options.place.as_deref().map(Place::new).transpose()?;
     let cluster = Cluster::new(options.at.as_deref())?;
     let (Some(root), false) = (root, options.forget) else { return Ok(reports::forget(cluster)?) };
+    database::refuse(options.at.as_deref(), false, "an archive covers all databases")?;
     let claim = |address| runtime::ports::claim(address, |_| Ok(()), "HTTP", "--metrics");
     let port = options.metrics.as_deref().map(claim).transpose()?;
     ownership::require_cluster(&cluster, "an archive")?;

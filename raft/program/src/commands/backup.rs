@@ -7,6 +7,7 @@ use client::cluster::Cluster;
 use console::exit::{self, Failure};
 use console::{logging, print};
 
+use super::database;
 use crate::options;
 
 /// Runs the subcommand.
@@ -17,6 +18,7 @@ pub fn backup(options: options::Backup) -> anyhow::Result<()> {
         let text = "--target, --drop-unsupported and --users need --format rdb";
         return Err(Failure::new(exit::USAGE, text).into());
     }
+    database::refuse(options.at.as_deref(), false, "a backup covers all databases")?;
     if options.allow_stale {
         client::login::prefer_secret();
     }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use console::print;
 use migration::follow::FollowRequest;
 
+use super::database;
 use crate::options::Follow;
 
 /// The directory for large temporary files: `/tmp` is often in memory.
@@ -15,6 +16,7 @@ pub fn follow(options: Follow) -> anyhow::Result<()> {
     let named = || std::env::var_os("TMPDIR").filter(|path| !path.is_empty()).map(PathBuf::from);
     let spool = options.spool.or_else(named).unwrap_or_else(|| ON_DISK.into());
     let (at, drops, replace) = (options.at.as_deref(), &options.drops, options.replace);
+    database::refuse(at, replace, "all databases are migrated together")?;
     let request = FollowRequest {
         server: &server,
         at,
@@ -22,6 +24,7 @@ pub fn follow(options: Follow) -> anyhow::Result<()> {
         spool: &spool,
         spool_limit: options.spool_limit,
         replace,
+        allow_less_protection: options.allow_less_protection,
     };
     if options.plan {
         return migration::plan::plan(request);

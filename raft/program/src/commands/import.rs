@@ -9,6 +9,7 @@ use console::exit::{self, Failure};
 use console::print;
 use migration::link::Link;
 
+use super::database;
 use crate::options;
 
 /// Runs the subcommand.
@@ -21,6 +22,7 @@ pub fn import(options: options::Import) -> anyhow::Result<()> {
         users: options.users.as_deref(),
         drops: &options.drops,
         replace: options.replace,
+        database: database::named(options.at.as_deref()),
         overwrite: options.overwrite,
         keep_ttl: options.keep_ttl,
         dry_run: options.dry_run,
@@ -28,6 +30,8 @@ pub fn import(options: options::Import) -> anyhow::Result<()> {
     if let Some(patterns) = Patterns::of(&options.keys) {
         return import_keys(&settings, patterns, cluster);
     }
+    let why = "only an import with --keys, such as --keys '*', can be limited to one";
+    database::refuse(options.at.as_deref(), options.replace, why)?;
     let link = Link::new(Cluster::new(options.at.as_deref())?);
     let Imported { name, is_from_redis, key_count, summary, users } =
         import::load_all(&settings, &mut cluster, link)?;

@@ -7,6 +7,7 @@ pub mod cli;
 pub mod completions;
 #[cfg(feature = "grpc")]
 pub mod conformance;
+pub mod database;
 pub mod demo;
 pub mod doctor;
 pub mod follow;

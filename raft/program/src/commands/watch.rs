@@ -9,6 +9,7 @@ use client::cluster::Cluster;
 use console::exit::{self, Failure};
 use console::{logging, print, text};
 
+use super::database;
 use crate::options;
 
 /// Milliseconds that one request waits for a change.
@@ -23,6 +24,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// Runs the subcommand.
 pub fn watch(options: options::Watch) -> anyhow::Result<()> {
     let mut cluster = Cluster::new(options.at.as_deref())?.with_timeout(TIMEOUT);
+    let database = database::named(options.at.as_deref());
     let mut cursor = options.from.map_or(b"$".to_vec(), |from| from.trim().into());
     let mut left = options.count.map_or(usize::MAX, usize::from);
     let (mut has_begun, mut is_interrupted) = (false, false);
@@ -30,7 +32,7 @@ pub fn watch(options: options::Watch) -> anyhow::Result<()> {
         let mut words = vec![b"RAFT.CHANGES", &cursor[..], b"MATCH", options.pattern.as_bytes()];
         // The first request turns `$` into a cursor at once, so that a lost reply loses no change.
         words.extend([&b"BLOCK"[..], BLOCK.as_bytes()].into_iter().filter(|_| has_begun));
-        let changes = match ask(&mut cluster, &words) {
+        let mut changes = match ask(&mut cluster, &words) {
             Ok((next, changes)) => {
                 if !has_begun {
                     let from = if cursor == b"$" { &next } else { &cursor };
@@ -50,6 +52,7 @@ pub fn watch(options: options::Watch) -> anyhow::Result<()> {
                 return Err(failure.into());
             }
         };
+        changes.retain(|change| database.is_none_or(|number| !is_outside(change, number)));
         for change in changes.iter().take(left) {
             print::line(line(change).ok_or_else(|| foreign(cluster.address()))?)?;
         }
@@ -84,6 +87,11 @@ fn ask(cluster: &mut Cluster, words: &[&[u8]]) -> Result<(Vec<u8>, Vec<Reply>), 
         Reply::Error(error) => Err(Interruption::Lasting(said(exit::FAILED, &error))),
         _ => Err(Interruption::Lasting(foreign(&address))),
     }
+}
+
+fn is_outside(change: &Reply, database: u8) -> bool {
+    let Reply::Array(parts) = change else { return false };
+    matches!(parts.get(2), Some(Reply::Integer(number)) if *number != i64::from(database))
 }
 
 /// Formats a change: its cursor, its database, its event and its key.

@@ -28,6 +28,9 @@ pub struct Follow {
     /// Replaces the cluster's data, unless clients have written to it since a switch
     #[structopt(long)]
     pub replace: bool,
+    /// Copies the data even if the cluster lacks a password, TLS or restrictions of the old server
+    #[structopt(long)]
+    pub allow_less_protection: bool,
     /// Directory that buffers the full copy and the replication stream [default: $TMPDIR, else
     /// /var/tmp]
     #[structopt(long, value_name = "DIR", parse(from_os_str))]

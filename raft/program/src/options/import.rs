@@ -10,9 +10,10 @@ use structopt::StructOpt;
 /// Loads a backup or Redis files into a running cluster
 #[derive(Debug, StructOpt)]
 #[structopt(after_help = "\
-With --keys, the cluster stays online and keeps its other keys. Otherwise it
-must be empty, clients can neither read nor write until the import finishes, and
-it is emptied again if FILE turns out to be damaged.
+With --keys, the cluster stays online and keeps its other keys, and a database in
+the URL of --at limits the import to that one. Without --keys, the cluster must
+be empty, clients can neither read nor write until the import finishes, and it
+is emptied again if FILE turns out to be damaged.
 
 EXAMPLES:
     raft import monday.raft --keys 'user:*'

@@ -47,8 +47,13 @@ struct Merger {
     kept: usize,
 }
 
-/// Writes all keys of a store that have not expired. They keep the TTLs that they had at `moment`,
-/// in milliseconds since 1970, if that is given. Returns a summary.
+/// Returns the keys of one database, or else of all.
+pub fn selected(store: &Store, database: Option<u8>) -> impl Iterator<Item = Key<'_>> {
+    dump::keys(store).filter(move |key| database.is_none_or(|number| number == key.database))
+}
+
+/// Writes the selected keys of a store that have not expired. They keep the TTLs that they had at
+/// `moment`, in milliseconds since 1970, if that is given. Returns a summary.
 pub fn merge(
     store: &Store,
     cluster: Cluster,
@@ -59,7 +64,8 @@ pub fn merge(
         (settings.overwrite, moment.map_or(0, |it| now().as_millis() as i64 - it));
     let mut merger =
         Merger { cluster, client: None, database: 0, overwrites, delay, written: 0, kept: 0 };
-    let result = if settings.dry_run { merger.list_all(store) } else { merger.write_all(store) };
+    let keys = Vec::from_iter(selected(store, settings.database));
+    let result = if settings.dry_run { merger.list_all(&keys) } else { merger.write_all(&keys) };
     let Merger { written, kept, .. } = merger;
     let mut summary = counted(written, "key");
     if let Err(error) = result {
@@ -77,7 +83,7 @@ pub fn merge(
     if kept > 0 {
         summary += &format!("; kept {} (see --overwrite)", counted(kept, "existing key"));
     }
-    if let expired @ 1.. = store.len() - written - kept {
+    if let expired @ 1.. = keys.len() - written - kept {
         summary += &format!("; {expired} more had expired");
         if moment.is_none() {
             summary += " (see --keep-ttl)";
@@ -96,8 +102,7 @@ impl Merger {
     }
 
     /// Prints what would happen to each key.
-    fn list_all(&mut self, store: &Store) -> Result<(), Error> {
-        let keys = Vec::from_iter(dump::keys(store));
+    fn list_all(&mut self, keys: &[Key]) -> Result<(), Error> {
         let of_databases = keys.chunk_by(|one, next| one.database == next.database);
         for batch in of_databases.flat_map(|keys| keys.chunks(BATCH.0)) {
             let requests =
@@ -127,25 +132,25 @@ impl Merger {
         Ok(())
     }
 
-    fn write_all(&mut self, store: &Store) -> Result<(), Error> {
+    fn write_all(&mut self, keys: &[Key]) -> Result<(), Error> {
         let (mut progress, mut batch, mut size) = (Progress::default(), Vec::new(), 0);
         progress.begin("importing the keys");
-        for key in dump::keys(store) {
+        for key in keys {
             if key.database != self.database || batch.len() >= BATCH.0 || size >= BATCH.1 {
                 self.retry(|merger| merger.restore(&mut batch))?;
                 (self.database, size) = (key.database, 0);
             }
             progress
-                .show(|| format!("importing key {} of {}", self.written + self.kept, store.len()));
+                .show(|| format!("importing key {} of {}", self.written + self.kept, keys.len()));
             // Restoring it would delete the cluster's key.
-            if self.has_expired(&key) {
+            if self.has_expired(key) {
                 continue;
             }
             // A payload has the expiry times of its fields in it.
             let Some(payload) =
                 key.payload().filter(|_| self.delay == 0 || !key.has_expiring_fields())
             else {
-                self.retry(|merger| merger.assemble(&key))?;
+                self.retry(|merger| merger.assemble(key))?;
                 continue;
             };
             size += key.name().len() + payload.len();
