@@ -355,7 +355,11 @@ impl<S: Service> Driver<S> {
             false => return Ok(Directory::Empty(None)),
         };
         self.refuse_foreign(application::of(&disk)?)?;
-        Ok(directory::inspect(self.disk.insert(disk), self.lifecycle.settings(), creation::seed())?)
+        Ok(directory::inspect(
+            self.disk.insert(disk),
+            self.lifecycle.settings(),
+            creation::ticket(),
+        )?)
     }
 
     fn note(&mut self, found: Directory) {

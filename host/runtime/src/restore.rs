@@ -3,7 +3,6 @@
 //! Must never change the source.
 
 use std::cell::Cell;
-use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -109,7 +108,7 @@ fn of_backup(path: &Path, own: &Application) -> Read {
         let is_same = reader.cluster() == cluster && *reader.meta() == offered;
         let error = (!is_same).then(|| io::Error::other("it has changed since the node started"));
         let chunks = &mut Copying { reader, error };
-        creation::create_restored(disk, identity, &offered, chunks, BTreeSet::new())
+        creation::create_restored_application(disk, identity, &offered, chunks)
     };
     Ok((cluster, meta, Box::new(restore)))
 }
@@ -177,7 +176,7 @@ pub(crate) fn of_survivor(
         let (meta, chunks) = (&found.meta, &mut *chunks);
         match purpose {
             Purpose::Recovery => {
-                creation::create_restored(disk, identity, meta, chunks, BTreeSet::new())
+                creation::create_restored_application(disk, identity, meta, chunks)
             }
             Purpose::Takeover(plan) => {
                 creation::create_successor(disk, identity, meta, chunks, (cluster, plan.as_ref()))

@@ -100,13 +100,16 @@ def test_timeouts_neither_lose_nor_repeat_nor_reorder_items(site: Site) -> None:
 
 def test_a_task_that_is_cancelled_too_late_gives_back_its_result(node: raft.Node[Store]) -> None:
     jobs, lock = node.queue("jobs"), node.lock("lock", lease=TIMEOUT)
-    jobs.put("first")
-    jobs.put("second")
+    token = lock.acquire()
 
     async def cancel_late() -> None:
         tasks = [asyncio.create_task(jobs.get.aio()), asyncio.create_task(lock.acquire.aio())]
         await asyncio.sleep(0)
-        until(lambda: jobs.size() == 1)  # blocks the loop, so the tasks do not see their results
+        # These calls block the loop, so the tasks do not see their results.
+        lock.release(token)
+        jobs.put("first")
+        jobs.put("second")
+        until(lambda: jobs.size() == 1)
         for task in tasks:
             task.cancel()
         await asyncio.wait(tasks)

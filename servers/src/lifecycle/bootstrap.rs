@@ -1,11 +1,11 @@
 //! How nodes with empty directories and the same list of members bootstrap a cluster. Must never
 //! bootstrap one while a listed member has a directory of another, however late an answer comes.
 //!
-//! An empty directory gets a *ticket*, a random number that lasts until the directory is filled,
-//! and then is the node's id. The id of the cluster follows from the tickets of all members. In
-//! each round a node asks all others for their tickets, and for the cluster that they have *seen*:
-//! the one that follows from the answers of their own last round. The node bootstraps the cluster
-//! that all have seen.
+//! An empty directory gets a *ticket*, a partly random number that lasts until the directory is
+//! filled, and then is the node's id. The id of the cluster follows from the tickets of all
+//! members. In each round a node asks all others for their tickets, and for the cluster that they
+//! have *seen*: the one that follows from the answers of their own last round. The node bootstraps
+//! the cluster that all have seen.
 //!
 //! Each member has then held its ticket after all were drawn, so there was a moment at which all
 //! directories were empty. And no two clusters come of that: a node that has seen the ticket of a

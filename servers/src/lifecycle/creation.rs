@@ -11,6 +11,7 @@ use messages::{
 };
 use rand::Rng;
 
+use crate::lifecycle::restore_time;
 use crate::lifecycle::takeover::Plan;
 use crate::machine::Chunks;
 use crate::os::clock;
@@ -78,7 +79,7 @@ pub fn create_cluster_from(
     if let Some(Origin { meta, .. }) = &mut origin {
         let LogPosition { term, index: LogIndex(index) } = meta.position;
         let index = index.saturating_add(GAP).saturating_add(random.next_u64() % GAP);
-        meta.position = LogPosition { term, index: LogIndex(index) };
+        meta.position = LogPosition { term: restored_term(term), index: LogIndex(index) };
     }
     let cluster = ClusterId(random.next_u64());
     let ids: Vec<NodeId> = nodes.iter().map(|_| NodeId(random.next_u64())).collect();
@@ -114,6 +115,21 @@ pub fn create_restored(
     create_with_state(disk, (identity, identity.membership()), meta, chunks, superseded)
 }
 
+/// Like [`create_restored`], for an application, whose fencing tokens must also exceed those of
+/// earlier restores. If the clocks are behind the state, they only exceed those of its own cluster.
+pub fn create_restored_application(
+    disk: &mut impl Disk,
+    identity: &Identity,
+    meta: &SnapshotMeta,
+    chunks: &mut dyn Chunks,
+) -> Result<(), OpenError> {
+    let Some(position) = restore_time::position(meta.position, identity) else {
+        return create_restored(disk, identity, meta, chunks, BTreeSet::new());
+    };
+    let meta = SnapshotMeta { position, ..for_members(meta, identity.membership()) };
+    fill(slice::from_mut(disk), slice::from_ref(identity), &meta, chunks, &Options::default())
+}
+
 /// Like [`create_restored`], for the founder of a successor to the cluster `from`. The marks that
 /// version 0.4.0 wrote have no plan.
 pub fn create_successor(
@@ -142,8 +158,13 @@ fn create_with_state(
 ) -> Result<(), OpenError> {
     let mut meta = for_members(meta, members);
     Arc::make_mut(&mut meta.roles).superseded = superseded;
+    meta.position.term = restored_term(meta.position.term);
     meta.position.index = restored_index(meta.position.index, identity.cluster);
     fill(slice::from_mut(disk), slice::from_ref(identity), &meta, chunks, &Options::default())
+}
+
+fn restored_term(last: Term) -> Term {
+    Term(last.0.saturating_add(TERM_GAP))
 }
 
 /// Returns the index at which a cluster begins with the state of another after the entry `last`.
@@ -156,7 +177,8 @@ pub(super) fn restored_index(last: LogIndex, cluster: ClusterId) -> LogIndex {
 pub(super) fn remove_interrupted_restore(disk: &mut impl Disk) -> Result<(), OpenError> {
     let Some(cluster) = storage::cluster_of(disk) else { return Ok(()) };
     for position in snapshot::all(disk)? {
-        if position.index.0 >= GAP && position.index.0 % GAP == cluster.0 % GAP {
+        let follows_gap = position.index.0 >= GAP && position.index.0 % GAP == cluster.0 % GAP;
+        if follows_gap || restore_time::is_first_of(cluster, position) {
             let name = snapshot::name(position);
             disk.remove(&name)
                 .map_err(|error| WalError::new(disk.describe(&name), "remove", error))?;
@@ -172,10 +194,8 @@ fn fill(
     chunks: &mut dyn Chunks,
     options: &Options,
 ) -> Result<(), OpenError> {
-    let mut meta = meta.clone();
-    meta.position.term = Term(meta.position.term.0.saturating_add(TERM_GAP));
     disks.iter_mut().try_for_each(clear_interrupted)?;
-    snapshot_files::put(disks, identities[0].cluster, &meta, chunks)?;
+    snapshot_files::put(disks, identities[0].cluster, meta, chunks)?;
     for (disk, identity) in disks.iter_mut().zip(identities) {
         Wal::create_after_snapshot(meta.position, disk, identity.owner(), options, seed())?;
         Superblock::create(disk, identity, meta.level, Boot(0))?;
@@ -273,6 +293,11 @@ pub(crate) fn clear_interrupted(disk: &mut impl Disk) -> Result<(), OpenError> {
 pub fn demonstration(ports: &[u16], own: u16) -> Identity {
     let names: Vec<String> = ports.iter().map(u16::to_string).collect();
     by_names(&names, &own.to_string())
+}
+
+/// Returns a bootstrap ticket for a directory that is found empty now.
+pub fn ticket() -> u64 {
+    restore_time::ticket(clock::wall(), seed())
 }
 
 /// Returns a random seed for creating a directory.

@@ -25,6 +25,7 @@
 //! - `empty_directory`, `startup_checks`, `runtime_checks`, `quarantine`: the decisions in each
 //!   phase
 //! - `bootstrap`: how empty nodes agree on a new cluster
+//! - `restore_time`: where the log of a restored application begins
 //! - `members`: which members a new directory starts with
 //! - `roles`: which nodes may be a witness (a voter that keeps only recent writes) or a standby (a
 //!   learner at a second site)
@@ -44,6 +45,7 @@ mod members;
 pub mod offline_replay;
 mod probe_round;
 mod quarantine;
+pub mod restore_time;
 mod roles;
 mod runtime_checks;
 pub mod settings_checks;

@@ -37,6 +37,7 @@ mod priorities;
 mod read_times;
 mod removed_nodes;
 mod requests;
+mod restore_time;
 mod sessions;
 mod sharing;
 mod single_server;

@@ -20,9 +20,9 @@ impl<A: Application> Leader<A> {
     /// Returns the term of this leadership.
     ///
     /// A leader that was paused or partitioned may not know yet that it has been replaced, so pass
-    /// the term to external systems as a fencing token. A restored or recovered cluster starts a
-    /// billion terms above its backup or source directory, so terms repeat only if the same source
-    /// is used twice.
+    /// the term to external systems as a fencing token. A restored or recovered cluster derives its
+    /// first term from the time, so with correct clocks, terms also rise from one restore to the
+    /// next.
     pub fn term(&self) -> Term {
         self.term
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use admin::Dialer;
 use library::batteries::{Batteries, Objects};
@@ -205,19 +206,30 @@ fn a_node_that_restarts_without_the_state_during_the_bootstrap_is_no_initial_mem
 }
 
 #[tokio::test]
-async fn terms_rise_across_a_restore_and_a_recovery() {
-    let sites = [(); 3].map(|()| Site::new(1));
-    let backup = sites[0].directory.path().join("backup");
-    let builders = [counter(), counter().restore(&backup), counter().recover(sites[1].data(0))];
-    let mut terms = Vec::new();
-    for (site, builder) in sites.iter().zip(builders) {
-        let node = site.start(0, builder).await;
-        write(&node, 1).await;
-        if terms.is_empty() {
-            node.backup(&backup).await.unwrap();
+async fn tokens_rise_however_often_and_in_whatever_order_sources_are_restored() {
+    let sites = [1, 1, 3, 1, 1, 1, 1].map(Site::new);
+    let backup = |number: usize| sites[number].directory.path().join("backup");
+    let mut tokens = Vec::new();
+    for (number, site) in sites.iter().enumerate() {
+        let builder = |_| {
+            let builder = Node::builder_of_bytes("objects", Objects::default);
+            match number {
+                0 => builder,
+                1 | 2 | 5 => builder.restore(backup(0)),
+                3 | 4 => builder.restore(backup(1)),
+                _ => builder.recover(sites[1].data(0)),
+            }
+        };
+        let nodes = site.start_all(builder).await;
+        let lock = Batteries::new(&nodes[0]).lock(&number.to_string());
+        let token = lock.try_acquire(Duration::MAX).await.unwrap().expect("it is free");
+        for node in &nodes {
+            let holder = Batteries::new(node).lock(&number.to_string()).holder().await;
+            assert_eq!(holder, Ok(Some(token)));
         }
-        terms.push(node.status().unwrap().term.0);
-        node.shutdown().await.unwrap();
+        tokens.push((nodes[0].status().unwrap().term.0, token));
+        nodes[0].backup(backup(number)).await.unwrap();
+        shut_down(&nodes).await;
     }
-    assert!(terms.is_sorted_by(|old, new| old + 1_000_000_000 <= *new), "{terms:?}");
+    assert!(tokens.is_sorted_by(|old, new| old.0 < new.0 && old.1 < new.1), "{tokens:?}");
 }
