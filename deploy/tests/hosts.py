@@ -110,7 +110,7 @@ class Hosts(Site):
         print(f"the commands took {time.monotonic() - begun:.0f} s; ", end="", flush=True)
 
         self.check_installation()
-        password = self.on("a", login + "echo $RAFT_PASSWORD").strip()
+        password = self.on("a", "sudo sed -n s/^RAFT_CLIENT_PASSWORD=//p /etc/raft/raft.env").strip()
         check = self.write(lambda: [self.names[name] for name in NAMES], password)
         self.check_monitoring()
         for name in NAMES:

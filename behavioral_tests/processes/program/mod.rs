@@ -28,6 +28,7 @@ mod recover_doubts;
 mod recover_until;
 mod redis_conf;
 mod released;
+mod required_password;
 mod secret;
 mod serve;
 mod shell;

@@ -44,7 +44,6 @@ fn subcommands_and_an_emptied_node_log_in_with_the_password() {
     });
     failed(&run(&cluster, 1, "", &["status"]), 1, "Set $RAFT_PASSWORD");
     failed(&run(&cluster, 1, "guess", &["status"]), 1, "WRONGPASS");
-    done(&run(&cluster, 2, SECRET, &["cli", "acl", "setuser", "default", "off"]));
     let file = cluster.folder().join("backup");
     done(&run(&cluster, 2, SECRET, &["backup", file.to_str().expect("text")]));
     for line in

@@ -193,11 +193,12 @@ fn one_flag_closes_a_cluster_and_new_files_carry_that_along() {
     let second = Process::start(&mut within(directory, "serve --config far/n2.toml"));
     let open = "node 2 says: this node does not require client.password, as node 1 does";
     assert!(succeeds(&mut run(&format!("member add {two} --yes"))).contains(open));
-    assert!(succeeds(&mut run("status")).contains(open));
-    let without_login = succeeds(&mut within(directory, &format!("status --at {two}")));
-    assert!(without_login.contains(open), "{without_login}");
+    // The new node refuses clients as soon as it learns that the cluster requires a password.
+    let missing = "this node has no password, but its cluster requires one";
+    await_some("the warning", || succeeds(&mut run("status")).contains(missing).then_some(()));
+    fails(&mut within(directory, &format!("status --at {two}")), "its cluster requires one");
     succeeds(&mut run("cli acl setuser default >another"));
-    assert!(!succeeds(&mut run("status")).contains(open));
+    await_some("its end", || (!succeeds(&mut run("status")).contains(missing)).then_some(()));
 
     succeeds(&mut run("backup b.raft"));
     assert!(!succeeds(&mut run("cli raft.status")).contains(secret));

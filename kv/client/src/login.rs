@@ -23,6 +23,8 @@ struct Enabled {
     logins: OnceLock<Vec<Vec<Vec<u8>>>>,
     /// Set if they are the operator's choice, rather than the password of this host's node.
     is_chosen: OnceLock<()>,
+    /// Set if they name a user.
+    has_user: OnceLock<()>,
     /// The request `AUTH` with the password in the package's settings.
     packaged: OnceLock<Vec<Vec<u8>>>,
     /// Set if connections are encrypted.
@@ -41,6 +43,9 @@ static NEEDS_TLS: OnceLock<()> = OnceLock::new();
 
 /// Set by [`prefer_secret`].
 static PREFERS_SECRET: OnceLock<()> = OnceLock::new();
+
+/// Set by [`prefer_password`].
+static PREFERS_PASSWORD: OnceLock<()> = OnceLock::new();
 
 /// Set if no address was given. The package's password must not be sent to any other cluster.
 static IS_LOCAL: OnceLock<()> = OnceLock::new();
@@ -119,6 +124,9 @@ fn set_logins(
     if !is_unnamed {
         into.is_chosen.get_or_init(|| ());
     }
+    if user.is_some() {
+        into.has_user.get_or_init(|| ());
+    }
     let of_node = is_unnamed.then(|| LocalNode::open().ok()?.password().ok()?).flatten();
     // Quotes are mostly left over from a file of variables, but may belong to the password.
     let readings = [given.as_deref().and_then(config::unquoted), given].into_iter().flatten();
@@ -147,6 +155,12 @@ pub fn prefer(user: Option<Vec<u8>>, password: Option<Vec<u8>>) {
 /// learn what other clients may do.
 pub fn prefer_secret() {
     PREFERS_SECRET.get_or_init(|| ());
+}
+
+/// Lets all later connections log in with the password in the environment, even if they prove the
+/// secret. This is for commands that act as an application would.
+pub fn prefer_password() {
+    PREFERS_PASSWORD.get_or_init(|| ());
 }
 
 pub(crate) fn insist_on_tls() {
@@ -221,6 +235,7 @@ pub fn is_about_tls(error: &str) -> bool {
 /// Returns a node's error, with what to do if it is about the password or TLS.
 pub fn explained(error: &str) -> String {
     let (advice, variable) = match error.split(' ').next() {
+        Some("NOAUTH") if error.contains("client.password") => return text::plain(error),
         Some("NOAUTH") => ("Set", PASSWORD_VARIABLE),
         Some("WRONGPASS") if PASSWORD.get().is_some() => return text::plain(error),
         Some("WRONGPASS") => ("Check", PASSWORD_VARIABLE),
@@ -289,13 +304,17 @@ impl Client {
         }
     }
 
-    /// The secret has logged this connection in, but a user or password that was chosen overrides it.
+    /// The secret has logged this connection in, but a named user or a password on the command line
+    /// overrides it. A password in the environment usually does not, since it may be left over from
+    /// before `default` was disabled.
     fn log_in_after_secret(mut self, enabled: &Enabled) -> io::Result<Client> {
         if PREFERS_SECRET.get().is_some() {
             return self.probe(&["PING"]).map(|_| self);
         }
         self.probe(&PING_AS_CLIENT)?;
-        if enabled.is_chosen.get().is_some() || USER.get().or(PASSWORD.get()).is_some() {
+        let is_wanted = enabled.is_chosen.get().and(PREFERS_PASSWORD.get());
+        if is_wanted.or(enabled.has_user.get()).is_some() || USER.get().or(PASSWORD.get()).is_some()
+        {
             self.log_in()?;
         }
         Ok(self)

@@ -121,6 +121,10 @@ impl Access {
                     "it is limited to some databases, and the cluster does not support such rules"
                 );
             }
+            if *is_ours && account.is_default() {
+                // Its `reset` must not lock out the clients that use the nodes' password.
+                account.rules.push(redis_server::KEEP_NODE_PASSWORD.into());
+            }
             acl_translation::dry_run(client, &account.request()[3..])?;
             if *is_ours {
                 rehearsal.user(&account.request()).map_err(|why| anyhow!(why))?;

@@ -19,6 +19,8 @@ use std::path::{Path, PathBuf};
 pub(crate) use aof::producer;
 use console::exit::{self, Failure};
 pub(crate) use parsing::RejectedItem;
+pub use redis_server::KEEP_NODE_PASSWORD;
+
 pub use parsing::Summary;
 use parsing::{Item, Reading, Sink};
 use source::Source;

@@ -3,4 +3,5 @@
 pub mod hub_driver;
 pub mod maintenance;
 pub mod memory_limit;
+pub mod password_report;
 pub mod user_sync;

@@ -61,9 +61,12 @@ pub fn commands() -> BTreeSet<&'static str> {
     of_the_store.chain(commands::COMMANDS.iter().map(|command| command.name)).collect()
 }
 
+pub use connection::acl_rules::KEEP_NODE_PASSWORD;
+
 /// Checks an `ACL SETUSER` as the server does, and hashes its passwords. The error is the reply.
 pub fn users_for_the_log(request: &[u8]) -> Result<Vec<u8>, Vec<u8>> {
-    connection::acl_rules::for_the_log(route_target::classify(request), request)
+    connection::acl_rules::for_the_log(route_target::classify(request), request, None)
+        .map(|it| it.request)
 }
 
 /// Returns whether the server executes this command without changing a key.

@@ -31,7 +31,7 @@ pub async fn serve<B: Backend>(
     tokio::task::spawn_local(async move {
         let chores = async {
             tokio::join!(
-                user_sync::make_sure(&task_server, &*task_backend),
+                user_sync::keep_current(&task_server, &*task_backend),
                 maintenance::close_idle(&task_server),
                 maintenance::sample_rates(&task_server),
                 maintenance::save_in_background(&task_server, &*task_backend),

@@ -117,6 +117,7 @@ impl Slot {
             Slot::Store(command) | Slot::Once(Once::Do { command, .. }) => command.level,
             _ => Level::FIRST,
         };
+        let level = level.max(scope.level);
         let in_session = matches!(self, Slot::Once(_));
         (level > Level::FIRST || scope != Scope::default()).then_some(Scope {
             in_session,

@@ -286,11 +286,17 @@ impl RedisServer {
         self.guard.is_locked_by_users()
     }
 
-    /// Returns the warnings about memory and an open link.
-    pub fn warnings(&self) -> [Option<Trouble>; 4] {
+    /// Returns whether the node refuses clients because it lacks the password of its cluster.
+    pub fn is_password_missing(&self) -> bool {
+        self.guard.is_password_missing()
+    }
+
+    /// Returns the warnings about memory, an open link and the node's password.
+    pub fn warnings(&self) -> [Option<Trouble>; 5] {
         let (memory, now) = (&self.memory, (self.settings.clock)());
         let link = self.link.warning(|| memory.gauge().link, now);
-        [memory.pressure.warning(now), memory.warning(now), memory.shortfall_warning(now), link]
+        let shortfall = memory.shortfall_warning(now);
+        [memory.pressure.warning(now), memory.warning(now), shortfall, link, self.guard.warning()]
     }
 
     /// Returns a node's name and addresses: as the log states them, or as configured.

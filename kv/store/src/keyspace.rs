@@ -11,6 +11,7 @@ pub mod meter;
 pub mod node_local;
 pub mod notifications;
 pub mod pair;
+mod permissions;
 pub mod random;
 pub mod recent_reads;
 pub mod removals;

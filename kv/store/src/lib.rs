@@ -37,8 +37,8 @@ pub use protocol::limits::{MAX_REPLY, MAX_VALUE};
 pub use protocol::limits::{MAX_REQUEST, MAX_UNSTAGED};
 pub use protocol::{arguments, categories, glob, reply, scope};
 pub use state_machine::{
-    blocking_queries, event_commands, export, memory_commands, rdb_loading, snapshot_scan, staging,
-    subscriber_counts,
+    blocking_queries, event_commands, export, memory_commands, password_reports, rdb_loading,
+    snapshot_scan, staging, subscriber_counts,
 };
 pub use state_machine::{dump, transactions};
 

@@ -6,6 +6,7 @@ pub mod dump;
 pub mod event_commands;
 pub mod export;
 pub mod memory_commands;
+pub mod password_reports;
 mod prefetch;
 mod profiling;
 pub mod rdb_loading;
@@ -260,7 +261,7 @@ impl Store {
 
     /// Shows this node's server the users as they will be if a command of the log is applied.
     fn presume(&self, (scope, request): (Scope, Arguments)) {
-        if request.behind_name(b"acl").is_some() {
+        if request.behind_name(b"acl").or(request.behind_name(password_reports::NAME)).is_some() {
             self.presume_users(|users| {
                 let mut trial = Store::new();
                 (trial.state.users, trial.state.level, trial.request.scope) =

@@ -5,10 +5,12 @@
 //! - [`rule`]: the words of `ACL SETUSER`; `permissions`: to commands, keys and channels; [`user`]:
 //!   one user;
 //! - `registry`: all users; `checks`: whether a request is executed;
+//! - [`node_passwords`]: whether the password in each node's settings is required, or revoked;
 //! - [`mirror`]: the users as a node's server knows them; [`owner`]: whose reply a session keeps.
 
 pub(crate) mod checks;
 pub mod mirror;
+pub mod node_passwords;
 pub mod owner;
 mod permissions;
 pub(crate) mod registry;

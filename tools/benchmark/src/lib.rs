@@ -88,6 +88,7 @@ fn others(options: &Bench) -> anyhow::Result<()> {
         return Err(Failure::new(exit::USAGE, text).into());
     }
     client::login::enable_by_environment()?;
+    client::login::prefer_password();
     let cluster = Cluster::new(options.at.as_deref())?;
     let addresses = cluster.addresses().iter().map(|address| resolve(address));
     let addresses = addresses.collect::<Result<_, _>>()?;

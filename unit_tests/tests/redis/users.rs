@@ -1,16 +1,18 @@
 //! Passwords and users: what docs/security.md promises.
 
+use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::sync::atomic::Ordering;
 
 use config::Password;
-use messages::{Level, LogIndex, LogTime};
+use messages::{Level, LogIndex, LogTime, NodeId};
 use servers::group::api::Outcome;
 use servers::machine::{Applied, StateMachine};
 use store::scope::Scope;
+use store::users::UserId;
 use store::users::mirror::Mirror;
-use store::{Store, arguments};
+use store::{Store, arguments, password_reports};
 
 use crate::redis::Redis;
 use crate::resp_server::{Client, Open, open, open_at, pipeline};
@@ -318,20 +320,136 @@ fn nothing_runs_as_if_a_refused_select_or_watch_had_succeeded() {
     );
 }
 
+const WRONG: &str = "-WRONGPASS invalid username-password pair or user is disabled.";
+
 #[test]
-fn the_password_of_the_node_is_the_way_back_in() {
+fn rules_for_default_treat_the_nodes_password_as_redis_treats_requirepass() {
+    let cases = [
+        (">new", true),
+        ("-@all", true),
+        (">new <new", true),
+        ("reset on >new keepnodepass", true),
+        ("resetpass nopass", true),
+        ("off", false),
+        ("resetpass", false),
+        ("resetpass >new", false),
+        ("reset on >new", false),
+        ("nopass >new", false),
+        (">new <secret", false),
+        ("<secret", false),
+        ("resetpass >secret", true),
+    ];
+    for (rules, logs_in) in cases {
+        let server = with_password();
+        talk(
+            &mut server.connect(),
+            &format!(
+                "auth secret => +OK
+acl setuser default {rules} => +OK"
+            ),
+        );
+        let reply = server.connect().text("auth secret");
+        assert_eq!(reply.trim_end(), if logs_in { "+OK" } else { WRONG }, "{rules}");
+        talk(&mut server.connect(), "get a => -NOAUTH Authentication required.");
+    }
+}
+
+#[test]
+fn only_rules_for_default_revoke_the_nodes_password_and_only_once() {
     let server = with_password();
     talk(
         &mut server.connect(),
-        "auth secret => +OK\nacl users => *1 $7 default\nacl setuser default reset => +OK",
+        "auth secret => +OK
+acl setuser ann reset resetpass => +OK",
     );
     talk(
         &mut server.connect(),
         "auth secret => +OK
-         get a => -NOPERM this user has no permissions to run the 'get' command
-         acl setuser default ~* +@all => +OK
-         get a => $-1",
+         acl setuser default revoke-node-passwords => -ERR Error in ACL SETUSER modifier 'revoke-node-passwords': Syntax error
+         acl setuser default <secret => +OK
+         acl setuser default <secret => -ERR Error in ACL SETUSER modifier _ The password you are trying to remove from the user does not exist",
     );
+}
+
+#[test]
+fn the_nodes_password_has_only_the_permissions_of_default() {
+    let server = with_password();
+    talk(
+        &mut server.connect(),
+        "auth secret => +OK
+         acl setuser default -@all => +OK
+         acl setuser extra on => -NOPERM this user has no permissions to run the 'acl|setuser' command",
+    );
+}
+
+#[test]
+fn at_level_13_a_revocation_fails_as_a_whole() {
+    let server = open_at(Level::THIRTEENTH, |it| it.access.password = Password::new("secret"));
+    let refusal = "-ERR unknown command at this cluster's level; not applied: run `raft upgrade`";
+    talk(
+        &mut server.connect(),
+        &format!(
+            "auth secret => +OK
+             acl setuser default resetpass >new => {refusal}
+             auth new => {WRONG}
+             set a 1 => +OK
+             multi => +OK
+             set a 2 => +QUEUED
+             acl setuser default resetpass => +QUEUED
+             exec => {refusal}
+             get a => $1 1
+             acl setuser default off => +OK
+             auth secret => {WRONG}"
+        ),
+    );
+}
+
+#[test]
+fn the_secret_is_bound_by_the_rules_of_default_only_below_level_14() {
+    for (level, expected) in [(Level::THIRTEENTH, "-NOPERM"), (Level::FOURTEENTH, "+OK")] {
+        let (mut store, mut reply) = (Store::new(), Vec::new());
+        store.raise_level(level);
+        let at = |index| Applied { index: LogIndex(index), place: 0, time: LogTime(1) };
+        store.apply(at(1), &logged("acl setuser default reset"), &mut Vec::new());
+        let operator = Scope { user: UserId::OPERATOR, ..Scope::default() };
+        store.apply(
+            at(2),
+            &operator.around(&arguments::encode([&b"set"[..], b"a", b"1"])),
+            &mut reply,
+        );
+        assert!(reply.starts_with(expected.as_bytes()), "{level}");
+    }
+}
+
+#[test]
+fn a_password_is_required_once_all_members_have_one_and_snapshots_keep_that() {
+    let (mut store, mut index) = (Store::new(), 0);
+    store.raise_level(Level::NEWEST);
+    let mut apply = |store: &mut Store, command: &[u8]| {
+        let mut reply = Vec::new();
+        index += 1;
+        let at = Applied { index: LogIndex(index), place: 0, time: LogTime(1) };
+        store.apply(at, command, &mut reply);
+        String::from_utf8(reply).unwrap()
+    };
+    let members = BTreeSet::from([1, 2].map(NodeId));
+    for (node, has_password, expected) in [
+        (1, true, "+OK"),
+        (1, false, "+OK"),
+        (2, true, "+OK"),
+        (1, true, "-NOAUTH"),
+        (1, false, "-NOAUTH"),
+    ] {
+        apply(&mut store, &password_reports::command(NodeId(node), has_password, &members));
+        assert!(apply(&mut store, &logged("set a 1")).starts_with(expected), "{node}");
+        let (mut restored, mut chunks) = (store.fresh(), store.snapshot());
+        while let Some(chunk) = chunks.next() {
+            restored.restore(&chunk).unwrap();
+        }
+        assert_eq!(restored.digest(), store.digest());
+        restored.raise_level(Level::NEWEST);
+        store = restored;
+    }
 }
 
 fn logged(line: &str) -> Vec<u8> {

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use config::Config;
 use config::tls::Mode;
 
-/// The lock that all members share by their log: the user `default` has a password, or is off.
+/// The lock that all members share by their log: the user `default` has a password or is off, or
+/// the cluster requires the password that this node lacks.
 pub const USERS: &str = "users";
 /// Clients need a password.
 pub const PASSWORD: &str = "client.password";

@@ -176,11 +176,11 @@ impl Admin {
         &self,
         Present { status, limits, obstacle }: Present,
         needed_capacity: u64,
-        is_locked_by_users: bool,
+        is_locked_by_log: bool,
     ) -> String {
         let (_, check) = self.mailbox.published().checked_status();
         let mut locks = self.settings.locks.clone();
-        locks.insert(protection::USERS.to_owned(), is_locked_by_users);
+        locks.insert(protection::USERS.to_owned(), is_locked_by_log);
         let named = ClusterStatus {
             health: self.health(obstacle),
             disk: Some(self.mailbox.published().disk_usage().into()),

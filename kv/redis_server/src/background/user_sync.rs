@@ -5,6 +5,7 @@ use std::time::Duration;
 use servers::os::lazy_timer;
 use states::Time;
 
+use super::password_report;
 use crate::backend::Backend;
 use crate::server::RedisServer;
 use crate::server::access::Guard;
@@ -30,8 +31,9 @@ pub async fn ask_if_led(guard: &Guard, backend: &impl Backend, now: Time) -> boo
 }
 
 /// Asks for the users until they were told once. A node may take long to get them with the log.
-/// A witness never gets them that way, and keeps asking.
-pub async fn make_sure(server: &RedisServer, backend: &impl Backend) {
+/// A witness never gets them that way, and keeps asking. Any other node goes on to report its
+/// password.
+pub async fn keep_current(server: &RedisServer, backend: &impl Backend) {
     let (guard, clock) = (&server.guard, server.settings.clock);
     while guard.is_unsure() && !ask_if_led(guard, backend, clock()).await {
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -39,5 +41,8 @@ pub async fn make_sure(server: &RedisServer, backend: &impl Backend) {
     while !server.kind().holds_data() {
         lazy_timer::sleep(WITNESS_INTERVAL).await;
         ask_if_led(guard, backend, clock()).await;
+    }
+    if guard.is_mirrored {
+        password_report::keep_current(server, backend).await;
     }
 }

@@ -4,21 +4,36 @@
 use messages::Level;
 use store::arguments::{self, Arguments};
 use store::reply;
+use store::users::DEFAULT_NAME;
+use store::users::node_passwords::{FORGET, REVOKE};
 use store::users::rule::{self, Grant, MOST_WORDS, Rule, UNKNOWN_NAME};
 
 use crate::catalog::missing_commands;
 use crate::commands;
 use crate::handlers::acl::quoting;
 use crate::route_target::Slot;
-use crate::server::access;
+use crate::server::access::{self, Guard};
 
-/// Returns a request that changes users with its passwords hashed. The error is the reply.
-pub fn for_the_log(slot: Slot, request: &[u8]) -> Result<Vec<u8>, Vec<u8>> {
+/// The rule with which an `ACL SETUSER default` leaves the nodes' `client.password` as it is.
+pub const KEEP_NODE_PASSWORD: &[u8] = b"keepnodepass";
+
+/// A request that changes users, as the log gets it.
+pub struct Prepared {
+    pub request: Vec<u8>,
+    /// The level that its rules need.
+    pub level: Level,
+}
+
+/// Hashes the passwords of a request that changes users, and adds what it means for the password of
+/// the node with this `guard`. The error is the reply.
+pub fn for_the_log(slot: Slot, request: &[u8], guard: Option<&Guard>) -> Result<Prepared, Vec<u8>> {
     let Some(setuser) = slot.attempts(request).find(|attempt| attempt.name == "acl|setuser") else {
-        return Ok(request.to_vec());
+        return Ok(Prepared { request: request.to_vec(), level: Level::FIRST });
     };
     let (all, mut rules, mut error) = (Arguments::again(request), setuser.arguments, Vec::new());
-    if let Err(text) = rule::check_name(rules.shift()) {
+    let name = rules.shift();
+    let mut guard = guard.filter(|_| name == DEFAULT_NAME);
+    if let Err(text) = rule::check_name(name) {
         reply::error(&mut error, text);
         return Err(error);
     }
@@ -26,6 +41,10 @@ pub fn for_the_log(slot: Slot, request: &[u8]) -> Result<Vec<u8>, Vec<u8>> {
     let (mut words, mut count): (Vec<Vec<u8>>, usize) =
         (all.take(before).map(Vec::from).collect(), 0);
     while let Some(first) = rules.next() {
+        if first.eq_ignore_ascii_case(KEEP_NODE_PASSWORD) {
+            guard = None;
+            continue;
+        }
         let Some(word) = whole(first, &mut rules) else {
             let begin = "ERR Unmatched parenthesis in acl selector starting at";
             reply::error_bytes(&mut error, &quoting(begin, first, "."));
@@ -45,7 +64,37 @@ pub fn for_the_log(slot: Slot, request: &[u8]) -> Result<Vec<u8>, Vec<u8>> {
         }
         words.push(word);
     }
-    Ok(arguments::encode(words.iter().map(Vec::as_slice)))
+    let mut rules = words.split_off(before);
+    let addition = guard.and_then(|guard| effect_on_node_passwords(&mut rules, guard));
+    let level = if addition.is_some() { Level::FOURTEENTH } else { Level::FIRST };
+    let words = words.iter().chain(&rules).map(Vec::as_slice).chain(addition);
+    Ok(Prepared { request: arguments::encode(Vec::from_iter(words)), level })
+}
+
+/// Returns the word that tells the store what rules for `default` do to the nodes' passwords. Redis
+/// keeps `requirepass` among the passwords of that user, so the rules that remove those remove it.
+/// Rewrites the removal of this node's password so that the store, which lacks it, accepts that.
+fn effect_on_node_passwords(rules: &mut Vec<Vec<u8>>, guard: &Guard) -> Option<&'static [u8]> {
+    let users = guard.mirror.users();
+    let recorded = users.node_passwords();
+    let mut effect = None;
+    for word in std::mem::take(rules) {
+        match Rule::parse(&word, Level::NEWEST) {
+            Ok(Rule::AnyPassword(true)) => effect = Some(FORGET),
+            Ok(Rule::Reset | Rule::AnyPassword(false)) => effect = Some(REVOKE),
+            Ok(Rule::AddPassword(_)) if effect.is_some() => effect = Some(REVOKE),
+            Ok(Rule::RemovePassword(hash)) if guard.is_own_password(&hash) => {
+                if effect.is_none() && !recorded.are_revoked {
+                    rules.push([&b"#"[..], &hash].concat());
+                }
+                effect = Some(REVOKE);
+            }
+            _ => {}
+        }
+        rules.push(word);
+    }
+    // A cluster without such passwords keeps no record that would affect later ones.
+    effect.filter(|word| recorded.are_in_use() || (*word == REVOKE && guard.has_password()))
 }
 
 /// Returns the word for the log that begins with `first`. A selector may be split into several

@@ -9,14 +9,15 @@ use store::arguments::Arguments;
 use store::users::Refusal;
 use store::{MAX_UNSTAGED, OUT_OF_MEMORY, rows as stored};
 
+use super::acl_rules::{self, Prepared};
+use super::routing;
 use super::size_limit::SizeLimit;
 use super::transactions::{TOO_LONG, Transactions};
-use super::{acl_rules, routing};
 use crate::commands::{Command, Kind};
 use crate::exactly_once::Once;
 use crate::fetch::Fetch;
 use crate::route_target::{Slot, classify};
-use crate::server::access::{self, Ask};
+use crate::server::access::Ask;
 use crate::server::login::Login;
 use crate::server::memory_pressure::Pressure;
 use crate::server::reserved_connections;
@@ -110,7 +111,7 @@ impl Admission {
             (.., Err(denial)) => {
                 login.note(denial, transactions.is_open(), at);
                 let mut error = Vec::new();
-                denial.put(&mut error);
+                login.guard.put_refusal(denial, &mut error);
                 Err(error)
             }
             _ if self.only_listens
@@ -124,15 +125,18 @@ impl Admission {
             _ if request.len() > MAX_UNSTAGED && !slot.may_be_large() => {
                 Err(SizeLimit::OF_COMMAND.refusal("request"))
             }
-            _ if slot.changes_users() => acl_rules::for_the_log(slot, request).map(Some),
+            _ if slot.changes_users() => {
+                acl_rules::for_the_log(slot, request, Some(&login.guard)).map(Some)
+            }
             _ => Ok(None),
         };
+        transactions.scope.level = Level::FIRST;
         match replacement {
             Ok(None) => {}
-            Ok(Some(hashed)) => {
+            Ok(Some(Prepared { request, level })) => {
                 login.stay();
-                slot = classify(&hashed);
-                bytes.splice(begin.., hashed);
+                (slot, transactions.scope.level) = (classify(&request), level);
+                bytes.splice(begin.., request);
             }
             Err(mut error) => {
                 let is_stranger = checked == Err(Refusal::Stranger);
@@ -158,7 +162,7 @@ impl Admission {
         let in_doubt = guard.is_unsure() || login.is_unconfirmed();
         match slot {
             Slot::Own(command) if !matches!(command.kind, Kind::Watch) => match command.kind {
-                Kind::Login => self.may_name_user(command, request).then_some(Ask::IfLed),
+                Kind::Login => has_password(command, request).then_some(Ask::IfLed),
                 Kind::Users => Some(Ask::Always),
                 Kind::Fetch(Fetch::Backup | Fetch::Archive) => {
                     guard.is_mirrored.then_some(Ask::Always)
@@ -169,8 +173,7 @@ impl Admission {
                 Kind::Fetch(Fetch::Order | Fetch::Level) => {
                     guard.is_mirrored.then_some(Ask::BeforeAdminRequest)
                 }
-                // These are for when the cluster is lost, and no change of the users can lock out
-                // who has the secret or the node's password.
+                // These are for when the cluster is lost.
                 Kind::Fetch(Fetch::Takeover | Fetch::StaleBackup | Fetch::Digests)
                     if login.is_operator() =>
                 {
@@ -195,16 +198,9 @@ impl Admission {
             _ => None,
         }
     }
+}
 
-    /// Returns whether an `AUTH` or `HELLO` may have another password than this node's own.
-    fn may_name_user(&self, command: &Command, request: &[u8]) -> bool {
-        let mut words = Arguments::again(request);
-        let password = match command.name {
-            "hello" => {
-                words.find(|word| word.eq_ignore_ascii_case(b"auth")).and_then(|_| words.nth(1))
-            }
-            _ => words.last(),
-        };
-        password.is_some_and(|password| !self.login.guard.is_own_password(&access::hash(password)))
-    }
+/// Returns whether an `AUTH` or `HELLO` has a password.
+fn has_password(command: &Command, request: &[u8]) -> bool {
+    command.name != "hello" || Arguments::again(request).any(|it| it.eq_ignore_ascii_case(b"auth"))
 }

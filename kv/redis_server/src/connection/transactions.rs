@@ -227,7 +227,7 @@ impl Transactions {
         open.ends_batch |=
             slot.changes_users() || matches!(slot, Slot::Own(command) if command.ends_batch());
         let slot = if open.elsewhere { Slot::Said(NO_DATABASE) } else { slot };
-        open.after.user = self.scope.user;
+        (open.after.user, open.after.level) = (self.scope.user, self.scope.level);
         open.bytes.extend_from_slice(request);
         open.queued.push((open.bytes.len(), slot, open.after));
         Slot::Said(QUEUED)

@@ -2,7 +2,7 @@
 
 use servers::group::api::Status;
 use store::reply;
-use store::users::DEFAULT_NAME;
+use store::users::{DEFAULT_NAME, Refusal};
 
 use super::role;
 use crate::connection_state::{Call, ConnectionState};
@@ -48,6 +48,8 @@ impl ConnectionState {
         if guard.is_unsure() && is_new((call.node.status)()) {
             let word = settings.unavailable.word();
             reply::error(call.out, &format!("{word} this node does not know the users yet"));
+        } else if user == DEFAULT_NAME && guard.is_password_missing() {
+            guard.put_refusal(Refusal::Stranger, call.out);
         } else {
             guard.denials.borrow_mut().note_login(user, self.login.client, (settings.clock)());
             reply::error(call.out, "WRONGPASS invalid username-password pair or user is disabled.");

@@ -66,7 +66,7 @@ pub async fn check_permissions(
     login.check(|| route_target::classify(&request).attempts(&request)).map_err(|refusal| {
         let mut error = Vec::new();
         login.note(refusal, false, now);
-        refusal.put(&mut error);
+        guard.put_refusal(refusal, &mut error);
         error
     })
 }

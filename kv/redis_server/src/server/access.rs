@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use config::Password;
 use messages::Operation;
-use servers::group::api::{Batch, Outcome, Status};
+use servers::group::api::{Batch, Outcome, Status, Trouble};
 use servers::net::socket::Encryption;
 use states::{Role, Time};
 use store::users::mirror::Mirror;
 use store::users::rule::PasswordHash;
-use store::users::{DEFAULT_NAME, UserId, Users};
+use store::users::{DEFAULT_NAME, Refusal, UserId, Users};
 use subtle::ConstantTimeEq;
 
 use super::acl_log::Denials;
@@ -23,6 +23,14 @@ pub const PROTECTED: &[u8] =
     serves only clients at 127.0.0.1 and ::1. Set client.password (RAFT_CLIENT_PASSWORD), or \
     client.protected = false (RAFT_CLIENT_PROTECTED=false) if only trusted hosts can reach it\r\n";
 
+/// Says why a node serves no data although its own settings ask for no login.
+pub const PASSWORD_IS_MISSING: &str = "this node has no password, but its cluster requires one. Set \
+    client.password (RAFT_CLIENT_PASSWORD), and restart it. To do without, log in with the \
+    cluster's secret or at a node that has a password, and run: raft cli acl setuser default nopass";
+
+const PASSWORD_IS_REVOKED: &str = "client.password no longer logs clients in, because ACL SETUSER has \
+    removed it from the user default. Replace it with a password of that user, or add it again";
+
 /// Settings that decide who gets in.
 #[derive(Clone, Debug, Default)]
 pub struct Access {
@@ -30,6 +38,8 @@ pub struct Access {
     pub password: Option<Password>,
     /// Whether clients of other hosts are refused while they would need no password.
     pub protected: bool,
+    /// Whether the node is a witness, which has no data and so needs no password.
+    pub is_witness: bool,
     /// The encryption of all connections, also of those to the sentinel.
     pub encryption: Option<Arc<dyn Encryption>>,
     /// The mirror of the node's store. Without one, the server learns of users only when a client
@@ -54,6 +64,7 @@ pub enum Ask {
 pub struct Guard {
     password: Option<PasswordHash>,
     protected: bool,
+    is_witness: bool,
     pub mirror: Mirror,
     /// Whether the node's store keeps the mirror up to date.
     pub is_mirrored: bool,
@@ -81,6 +92,7 @@ impl Guard {
         Guard {
             password: access.password.as_ref().map(|password| hash(password.expose())),
             protected: access.protected,
+            is_witness: access.is_witness,
             mirror: access.users.clone().unwrap_or_default(),
             is_mirrored: access.users.is_some(),
             was_answered: Cell::new(false),
@@ -96,13 +108,49 @@ impl Guard {
         is_among(self.password.as_slice(), given)
     }
 
-    /// Returns whether clients have to log in.
-    pub fn is_locked(&self) -> bool {
-        self.has_password() || self.is_locked_by_users()
+    /// Returns whether the nodes' settings ask for a login: this node's own, or those that all
+    /// members have had.
+    pub fn needs_node_password(&self) -> bool {
+        self.has_password() || (!self.is_witness && self.mirror.requires_password())
     }
 
+    /// Returns whether clients have to log in.
+    pub fn is_locked(&self) -> bool {
+        self.needs_node_password() || self.is_locked_by_users()
+    }
+
+    /// Returns whether the user `default` has a password, or is off.
     pub fn is_locked_by_users(&self) -> bool {
         self.mirror.has_users() && self.mirror.users().get(UserId::ANONYMOUS).is_none()
+    }
+
+    /// Returns whether clients of `default` must log in, but this node has no password to check.
+    pub fn is_password_missing(&self) -> bool {
+        !self.has_password() && self.needs_node_password() && !self.is_locked_by_users()
+    }
+
+    /// Returns a warning if this node's password is missing, or has no effect.
+    pub fn warning(&self) -> Option<Trouble> {
+        let is_revoked = |own| {
+            let is_on = self.mirror.users().get(UserId::DEFAULT).is_some_and(|user| user.is_on);
+            is_on && self.verify(DEFAULT_NAME, own).is_none()
+        };
+        let (kind, text) = match &self.password {
+            None if self.is_password_missing() => ("password-missing", PASSWORD_IS_MISSING),
+            Some(own) if is_revoked(own) => ("password-revoked", PASSWORD_IS_REVOKED),
+            _ => return None,
+        };
+        Some(Trouble { kind, about: None, lasts: 0, text: text.to_owned() })
+    }
+
+    /// Appends the error for a request that is not let in.
+    pub fn put_refusal(&self, refusal: Refusal, out: &mut Vec<u8>) {
+        match refusal {
+            Refusal::Stranger if self.is_password_missing() => {
+                store::reply::error(out, &format!("NOAUTH {PASSWORD_IS_MISSING}"));
+            }
+            other => other.put(out),
+        }
     }
 
     /// Returns whether protected mode refuses a client at this address.
@@ -115,7 +163,7 @@ impl Guard {
 
     /// Returns whether every password is right for a user.
     pub fn takes_any_password(&self, users: &Users, name: &[u8]) -> bool {
-        !(name == DEFAULT_NAME && self.has_password())
+        !(name == DEFAULT_NAME && self.needs_node_password())
             && users.named(name).is_some_and(|(_, user)| user.takes_any_password)
     }
 
@@ -123,7 +171,10 @@ impl Guard {
     pub fn verify(&self, name: &[u8], given: &PasswordHash) -> Option<UserId> {
         let users = self.mirror.users();
         let (id, user) = users.named(name).filter(|(_, user)| user.is_on)?;
-        (is_among(&user.passwords, given) || self.takes_any_password(&users, name)).then_some(id)
+        let own_counts = name == DEFAULT_NAME && !users.node_passwords().are_revoked;
+        let is_right =
+            is_among(&user.passwords, given) || (own_counts && self.is_own_password(given));
+        (is_right || self.takes_any_password(&users, name)).then_some(id)
     }
 
     /// Returns whether the cluster has not told its users since this node started.

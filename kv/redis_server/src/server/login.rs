@@ -38,9 +38,6 @@ impl Login {
     pub fn log_in(&self, name: &[u8], password: &[u8]) -> bool {
         let given = access::hash(password);
         self.who.replace(match self.guard.verify(name, &given) {
-            _ if name == DEFAULT_NAME && self.guard.is_own_password(&given) => {
-                Who::User(UserId::OPERATOR)
-            }
             Some(user) if self.is_current.get() => Who::User(user),
             Some(_) => Who::Unconfirmed(name.to_vec(), given),
             None => return false,
@@ -48,7 +45,7 @@ impl Login {
         true
     }
 
-    /// Logs another node in, which has proved the cluster's secret.
+    /// Logs in a node or a subcommand that has proved the cluster's secret.
     pub fn log_in_as_node(&self) {
         self.who.replace(Who::User(UserId::OPERATOR));
     }
@@ -79,9 +76,16 @@ impl Login {
         *self.who.borrow() == Who::Anonymous
     }
 
-    /// Returns whether the client has proved the cluster's secret or this node's own password.
+    /// Returns whether the client needs no leader to vouch for it when the cluster is lost: it has
+    /// proved the cluster's secret, or this node's own password while no leader could be asked.
     pub fn is_operator(&self) -> bool {
-        *self.who.borrow() == Who::User(UserId::OPERATOR)
+        match &*self.who.borrow() {
+            Who::User(user) => *user == UserId::OPERATOR,
+            Who::Unconfirmed(name, given) => {
+                name == DEFAULT_NAME && self.guard.is_own_password(given)
+            }
+            Who::Anonymous => false,
+        }
     }
 
     pub fn is_unconfirmed(&self) -> bool {
@@ -98,14 +102,14 @@ impl Login {
     pub fn is_unrestricted(&self) -> bool {
         let guard = &self.guard;
         self.is_anonymous()
-            && !guard.has_password()
+            && !guard.needs_node_password()
             && !guard.mirror.has_users()
             && !guard.is_unsure()
     }
 
     fn user(&self) -> Option<UserId> {
         match &*self.who.borrow() {
-            Who::Anonymous => (!self.guard.has_password()).then_some(UserId::ANONYMOUS),
+            Who::Anonymous => (!self.guard.needs_node_password()).then_some(UserId::ANONYMOUS),
             Who::Unconfirmed(name, given) => self.guard.verify(name, given),
             Who::User(user) => Some(*user),
         }

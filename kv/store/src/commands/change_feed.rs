@@ -81,7 +81,7 @@ impl<'a> Request<'a> {
 
     fn wants(&self, view: View, change: Change) -> Result<bool> {
         let Some(key) = change.key else { return Ok(true) };
-        Ok(view.store.state.users.may_read(view.scope.user, key)
+        Ok(view.store.state.users.may_read(view.store.rules_of(view.scope.user), key)
             && self.pattern.map_or(Ok(true), |pattern| view.matches(pattern, key))?)
     }
 }

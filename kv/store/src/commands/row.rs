@@ -450,11 +450,11 @@ impl<'a> Call<'a> {
 
     #[inline]
     fn check_permissions(&self, View { store, scope, .. }: View) -> Result {
-        if store.state.users.are_initial() || store.is_fed() {
+        if !store.restricts(scope.user) || store.is_fed() {
             return Ok(());
         }
         let claim = self.row.claim(self.arguments.clone(), store.state.level);
-        store.state.users.admit(scope.user, claim).map_err(Refusal::error)
+        store.check_claim(scope.user, claim).map_err(Refusal::error)
     }
 }
 

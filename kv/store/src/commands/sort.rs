@@ -46,8 +46,9 @@ impl<'a> Sorting<'a> {
     fn parse(view: View, call: &mut Call<'a>) -> Result<Sorting<'a>> {
         let (may_store, arguments) = (call.row.is_write(), &mut call.arguments);
         let claim = call.row.claim(arguments.clone(), view.store.state.level);
+        let user = view.store.rules_of(view.scope.user);
         let may_read_any_key =
-            view.store.is_fed() || view.store.state.users.let_read_any_key(view.scope.user, &claim);
+            view.store.is_fed() || view.store.state.users.let_read_any_key(user, &claim);
         let mut sorting = Sorting {
             key: arguments.shift(),
             by: Some(ITSELF),

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use messages::Level;
+
 use crate::commands::row::Price::Forbidden;
 use crate::commands::row::{Call, NINTH, Row, container, row};
 use crate::keyspace::store::Store;
@@ -40,7 +42,11 @@ fn setuser(store: &mut Store, call: &mut Call) -> Result {
             (users.last, User::new(name))
         }
     };
+    let has_node_passwords = name == DEFAULT_NAME && store.state.level >= Level::FOURTEENTH;
     for word in &mut call.arguments {
+        if has_node_passwords && users.node_passwords.change(word) {
+            continue;
+        }
         let changed = Rule::parse(word, store.state.level).and_then(|rule| user.change(rule));
         changed.map_err(|reason| rule::refusal(word, reason))?;
     }

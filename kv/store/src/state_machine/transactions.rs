@@ -110,17 +110,18 @@ impl<'a> Transaction<'a> {
     /// Checks all permissions beforehand, so that a user who has lost one gets no part of the
     /// transaction.
     fn check(&self, view: View) -> Result<(), Refusal<'a>> {
-        if view.store.state.users.are_initial() {
+        if !view.store.restricts(view.scope.user) {
             return Ok(());
         }
-        let user = view.store.state.users.get(view.scope.user).ok_or(Refusal::Stranger)?;
+        let user = view.store.rules_of(view.scope.user);
+        let user = view.store.state.users.get(user).ok_or(Refusal::Stranger)?;
         let may_watch =
             |key| user.permissions().any(|permissions| permissions.may_access(key, Access::NONE));
         if let Some(key) = self.watched().find(|key| !may_watch(key)) {
             return Err(Refusal::Key(key));
         }
         self.calls(view).try_for_each(|(scope, row, arguments)| {
-            view.store.state.users.admit(scope.user, row.claim(arguments, view.store.state.level))
+            view.store.check_claim(scope.user, row.claim(arguments, view.store.state.level))
         })
     }
 
@@ -215,11 +216,11 @@ fn suffix(view: View, pair: &Pair) -> String {
 
 /// Checks a query for the versions of keys. A backup begins with one, so operators may always ask.
 fn check_watch<'a>(view: View, arguments: Arguments<'a>) -> Result<(), Refusal<'a>> {
-    if view.store.state.users.are_initial() || view.scope.user == UserId::OPERATOR {
+    if !view.store.restricts(view.scope.user) || view.scope.user == UserId::OPERATOR {
         return Ok(());
     }
     let claim = Claim::new("watch", TRANSACTION.and(FAST), &WATCHED, arguments);
-    view.store.state.users.admit(view.scope.user, claim)
+    view.store.check_claim(view.scope.user, claim)
 }
 
 /// Returns whether each key still has its version; `None` if `watched` is not a list of keys and

@@ -145,11 +145,24 @@ impl Users {
     /// # Errors
     /// If it must not be executed. Of several selectors, the one that got furthest gives the reason.
     pub fn admit<'a>(&self, id: UserId, claim: Claim<'a>) -> Result<(), Refusal<'a>> {
+        self.check(id, claim, false)
+    }
+
+    /// Checks a request of the operator as levels below 14 do: by the rules of `default`, except
+    /// that all of `@admin` is granted.
+    pub(crate) fn admit_operator_as_default<'a>(
+        &self,
+        claim: Claim<'a>,
+    ) -> Result<(), Refusal<'a>> {
+        let is_granted = claim.categories.meets(ADMIN);
+        self.check(UserId::DEFAULT, claim, is_granted)
+    }
+
+    fn check<'a>(&self, id: UserId, claim: Claim<'a>, is_granted: bool) -> Result<(), Refusal<'a>> {
         let user = self.get(id).ok_or(Refusal::Stranger)?;
-        let operates = id == UserId::OPERATOR && claim.categories.meets(ADMIN);
         let mut furthest = (0, Refusal::Command(claim.name));
         for permissions in user.permissions() {
-            match claim.check(permissions, operates) {
+            match claim.check(permissions, is_granted) {
                 Ok(()) => return Ok(()),
                 Err(refused) if refused.0 > furthest.0 => furthest = refused,
                 Err(_) => {}

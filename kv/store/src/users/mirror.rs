@@ -22,6 +22,8 @@ pub struct Mirror(Arc<MirrorState>);
 struct MirrorState {
     /// Spares the lock where there are no users.
     has_users: AtomicBool,
+    /// Spares the lock where no node has reported a password.
+    has_reports: AtomicBool,
     known: Mutex<Known>,
 }
 
@@ -39,6 +41,11 @@ impl Mirror {
         self.0.has_users.load(Ordering::Acquire)
     }
 
+    /// Returns whether the cluster requires every node to have a password.
+    pub fn requires_password(&self) -> bool {
+        self.0.has_reports.load(Ordering::Acquire) && self.users().node_passwords.is_required
+    }
+
     /// Returns the users.
     pub fn users(&self) -> Arc<Users> {
         let known = self.known();
@@ -46,10 +53,10 @@ impl Mirror {
         Arc::clone(newer.unwrap_or(&known.committed))
     }
 
-    /// Returns whether [`users`](Mirror::users) rests on entries that may never be committed.
+    /// Returns whether [`users`](Mirror::users) rests on `ACL` commands that may never be committed.
     pub fn is_presumed(&self) -> bool {
-        let version = self.users().version;
-        version > self.known().committed.version
+        let version = self.users().acl_version();
+        version > self.known().committed.acl_version()
     }
 
     /// Returns a query for the users, whose reply is for [`learn`](Mirror::learn).
@@ -77,11 +84,11 @@ impl Mirror {
     /// Presumes that no user can log in, until the cluster has answered.
     pub fn presume_locked(&self) {
         let all = [(UserId::DEFAULT, Arc::new(User::new(DEFAULT_NAME)))].into();
-        self.presume(Arc::new(Users { version: u64::MAX, last: UserId::DEFAULT, all }));
+        self.presume(Arc::new(Users { version: u64::MAX, all, ..Users::default() }));
     }
 
     pub(crate) fn publish(&self, users: Arc<Users>) {
-        self.0.has_users.store(true, Ordering::Release);
+        self.note_kinds_of_changes(&users);
         let mut known = self.known();
         if users.version > known.committed.version {
             known.committed = users;
@@ -90,8 +97,13 @@ impl Mirror {
 
     /// Presumes that the users will be these, until the cluster has answered.
     pub(crate) fn presume(&self, users: Arc<Users>) {
+        self.note_kinds_of_changes(&users);
         self.known().presumed = Some(users);
-        self.0.has_users.store(true, Ordering::Release);
+    }
+
+    fn note_kinds_of_changes(&self, users: &Users) {
+        self.0.has_users.fetch_or(!users.are_initial(), Ordering::Release);
+        self.0.has_reports.fetch_or(users.reports > 0, Ordering::Release);
     }
 
     fn known(&self) -> MutexGuard<'_, Known> {

@@ -1,13 +1,14 @@
 //! All users, and their encoding.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use messages::Level;
 use siphasher::sip::SipHasher13;
 
 use crate::protocol::arguments::{self, Arguments};
 use crate::protocol::user_id::UserId;
+use crate::users::node_passwords::NodePasswords;
 use crate::users::rule::Rule;
 use crate::users::user::User;
 
@@ -17,11 +18,21 @@ pub const DEFAULT_NAME: &[u8] = b"default";
 /// Marks the encoded users, also as a chunk of a snapshot.
 pub(crate) const MARK: &[u8] = b"users";
 
+/// Marks the part of the encoded users that holds [`NodePasswords`]. No user's part has that name,
+/// since each begins with an id of four bytes.
+const NODE_PASSWORDS: &[u8] = b"nodes";
+
+/// The rules of [`UserId::OPERATOR`].
+static OPERATOR: LazyLock<User> = LazyLock::new(|| User::unrestricted(DEFAULT_NAME));
+
 /// All users.
 #[derive(Clone, Debug)]
 pub struct Users {
     /// Number of changes so far.
     pub(crate) version: u64,
+    /// Number of those changes that were reports of nodes about their password.
+    pub(crate) reports: u64,
+    pub(crate) node_passwords: NodePasswords,
     pub(crate) last: UserId,
     pub(crate) all: BTreeMap<UserId, Arc<User>>,
 }
@@ -29,18 +40,32 @@ pub struct Users {
 impl Default for Users {
     fn default() -> Users {
         let all = BTreeMap::from([(UserId::DEFAULT, Arc::new(User::unrestricted(DEFAULT_NAME)))]);
-        Users { version: 0, last: UserId::DEFAULT, all }
+        let node_passwords = NodePasswords::default();
+        Users { version: 0, reports: 0, node_passwords, last: UserId::DEFAULT, all }
     }
 }
 
 impl Users {
-    /// Returns whether nobody has ever changed a user, so that everybody may do everything.
+    /// Returns whether nobody has ever changed a user, so that `default` may do everything.
     pub(crate) fn are_initial(&self) -> bool {
-        self.version == 0
+        self.acl_version() == 0
+    }
+
+    /// Returns the number of changes by `ACL` commands.
+    pub(crate) fn acl_version(&self) -> u64 {
+        self.version.saturating_sub(self.reports)
+    }
+
+    /// Returns what is recorded about the passwords in the nodes' settings.
+    pub fn node_passwords(&self) -> &NodePasswords {
+        &self.node_passwords
     }
 
     /// Returns the user that a client counts as; `None` if the client has to log in.
     pub fn get(&self, id: UserId) -> Option<&User> {
+        if id == UserId::OPERATOR {
+            return Some(&OPERATOR);
+        }
         let user = self.all.get(&id.account())?;
         (id != UserId::ANONYMOUS || (user.is_on && user.takes_any_password)).then_some(user)
     }
@@ -57,9 +82,9 @@ impl Users {
         all
     }
 
-    /// Encodes the users, each as the rules that make it; `None` while they are the initial ones.
+    /// Encodes the users, each as the rules that make it; `None` before the first change.
     pub(crate) fn encode(&self) -> Option<Vec<u8>> {
-        if self.are_initial() {
+        if self.version == 0 {
             return None;
         }
         let list = |parts: Vec<Vec<u8>>| arguments::encode(parts.iter().map(Vec::as_slice));
@@ -69,6 +94,10 @@ impl Users {
             parts.push(list(
                 [vec![id.0.to_le_bytes().into(), user.name.clone()], user.rules()].concat(),
             ));
+        }
+        if self.reports > 0 || self.node_passwords.are_in_use() {
+            let reports = self.reports.to_le_bytes().into();
+            parts.push(list(vec![NODE_PASSWORDS.into(), reports, self.node_passwords.encode()]));
         }
         Some(list(parts))
     }
@@ -80,6 +109,11 @@ impl Users {
         let mut users = Users { version, last: id(parts.next()?)?, ..Users::default() };
         for part in parts {
             let mut words = Arguments::decode(part)?;
+            if let Some(mut words) = words.behind_name(NODE_PASSWORDS) {
+                users.reports = u64::from_le_bytes(words.next()?.try_into().ok()?);
+                users.node_passwords = NodePasswords::decode(words.next()?)?;
+                continue;
+            }
             let (id, mut user) = (id(words.next()?)?, User::new(words.next()?));
             words.try_for_each(|word| user.change(Rule::parse(word, Level::NEWEST)?)).ok()?;
             users.all.insert(id, Arc::new(user));
@@ -87,7 +121,7 @@ impl Users {
         Some(users)
     }
 
-    /// Returns a hash of the users; 0 while they are the initial ones.
+    /// Returns a hash of the users; 0 before the first change.
     pub(crate) fn digest(&self) -> u64 {
         self.encode().map_or(0, |bytes| SipHasher13::new().hash(&bytes))
     }

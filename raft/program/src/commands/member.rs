@@ -94,7 +94,8 @@ fn add(change: &Change, address: &str, old: Option<&str>, votes: bool) -> anyhow
         if !login::is_about_password(&failure.to_string()) {
             return failure;
         }
-        let advice = "A new node has no ACL users yet, so log in with its client.password";
+        let advice =
+            "A new node has no ACL users yet, so log in with the secret or its client.password";
         Failure::new(failure.code(), format!("{failure}. {advice}"))
     })?;
     let new = Newcomer::new(own, node.address(), || begin(change))?;

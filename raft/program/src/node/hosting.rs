@@ -154,6 +154,7 @@ fn server_settings(
         access: Access {
             password: config.password.clone(),
             protected: config.protected && !config.tls.client_certificates,
+            is_witness: !config.kind().holds_data(),
             encryption: security.clients.clone(),
             users: Some(users),
         },

@@ -152,7 +152,7 @@ impl<'s> Caller<'s> {
                 Err(Invalid::Unknown) => return None,
             }
         };
-        Some(store.state.users.admit(scope.user, claim))
+        Some(store.check_claim(scope.user, claim))
     }
 
     fn emulate(&mut self, name: &str, arguments: &[&[u8]], reply: &mut Vec<u8>) {

@@ -18,6 +18,7 @@ pub fn cluster(options: &mut Cli) -> Result<Cluster, Failure> {
     let [user, password] = [options.user.take(), options.password.take()]
         .map(|given| given.filter(|given| !given.is_empty()).map(OsStringExt::into_vec));
     login::prefer(user, password);
+    login::prefer_password();
     let mut at = options.at.take().or(options.url.take()).or(host_and_port(options)?);
     let before = std::env::args_os().rev().nth(options.command.len());
     if before.is_none_or(|word| word != "--") {

@@ -106,6 +106,13 @@ pub fn for_warning(warning: &TroubleStatus, evidence: &Evidence) -> String {
         }
 
         "certificate" => format!("Renew the file named in the message on node {node}."),
+        "password-missing" => {
+            format!("Give node {node} the client.password of the other nodes, and restart it.")
+        }
+        "password-revoked" => format!(
+            "Set client.password on node {node} to a current password of the user default, and \
+             restart it."
+        ),
         "open" => format!("Set the key named in the message on node {node}, and restart it."),
         "no-member" => format!(
             "If node {node} was removed, stop it. Otherwise, add it with `raft member add`."

@@ -89,7 +89,9 @@ impl Backend for Clients {
     }
 
     fn why_not_ready(&self) -> Option<String> {
-        self.admin.why_not_ready()
+        let is_missing = self.server.is_password_missing();
+        let missing = || is_missing.then(|| "the cluster requires client.password".to_owned());
+        self.admin.why_not_ready().or_else(missing)
     }
 
     fn status(&self) -> Status {
@@ -100,7 +102,8 @@ impl Backend for Clients {
 
     fn describe(&self, server: &RedisServer, files: Option<Files>) -> Option<String> {
         let now = self.present(files);
-        Some(self.admin.describe(now, server.needed_capacity(), server.is_locked_by_users()))
+        let is_locked_by_log = server.is_locked_by_users() || server.is_password_missing();
+        Some(self.admin.describe(now, server.needed_capacity(), is_locked_by_log))
     }
 
     fn certificate_ends(&self) -> Vec<(&'static str, u64)> {

@@ -40,8 +40,7 @@ struct Newest {
 
 impl StoredUsers {
     /// Gives the mirror the users that the directory has stored for this cluster. If the file is
-    /// unreadable, only the node's own password and the cluster's secret let anybody in, until a leader
-    /// has answered.
+    /// unreadable, only the cluster's secret lets anybody in, until a leader has answered.
     pub fn load(directory: &Path, cluster: ClusterId, mirror: &Mirror) -> Arc<StoredUsers> {
         let path = directory.join(FILE);
         let is_readable = match fs::read(&path) {

@@ -1,0 +1,58 @@
+//! Reports to the log whether this node has a `client.password`, so that the cluster requires one
+//! once every member has had one. Must never add to the log while nothing changes.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use messages::{Level, NodeId, Operation};
+use servers::group::api::Batch;
+use servers::os::lazy_timer;
+use store::password_reports;
+
+use super::user_sync;
+use crate::backend::Backend;
+use crate::server::RedisServer;
+
+/// The time between two checks doubles from the first to the second of these. So a new cluster is
+/// protected at once, and an idle node seldom wakes.
+const FIRST_INTERVAL: Duration = Duration::from_millis(5);
+const LAST_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Keeps the log's record of this node up to date, and logs what is wrong with the node's password.
+/// The cluster must have told its users before. Never returns.
+pub async fn keep_current(server: &RedisServer, backend: &impl Backend) {
+    let (guard, clock) = (&server.guard, server.settings.clock);
+    let (mut interval, mut logged) = (FIRST_INTERVAL, None);
+    // A node reports its password once in each run. Otherwise the requirement would begin again
+    // as soon as the operator has ended it.
+    let mut was_recorded = false;
+    loop {
+        let (status, users) = (backend.status(), guard.mirror.users());
+        let holds_data = |node: &NodeId| server.kind_of(*node).holds_data();
+        let members: BTreeSet<NodeId> = status.membership.all().filter(holds_data).collect();
+        let recorded = users.node_passwords();
+        let mut wanted = recorded.clone();
+        was_recorded |= recorded.cover(status.id);
+        if !was_recorded || recorded.holders.contains(&status.id) {
+            wanted.report(status.id, guard.has_password(), &members);
+        }
+        let may_report = status.level >= Level::FOURTEENTH
+            && status.leader.is_some()
+            && members.contains(&status.id);
+        if may_report && wanted != *recorded {
+            let report = password_reports::command(status.id, guard.has_password(), &members);
+            let operations = vec![Operation::Command(report.into())];
+            // After a failure, the next check finds the same difference.
+            backend.submit(Batch { arrived: clock(), operations, stale: None }).await;
+            user_sync::ask_if_led(guard, backend, clock()).await;
+            was_recorded |= guard.mirror.users().node_passwords().cover(status.id);
+        }
+        let warning = guard.warning();
+        if let Some(new) = warning.as_ref().filter(|new| logged != Some(new.kind)) {
+            log::warn!("{}", new.text);
+        }
+        logged = warning.map(|warning| warning.kind);
+        lazy_timer::sleep(interval).await;
+        interval = LAST_INTERVAL.min(2 * interval);
+    }
+}
