@@ -16,6 +16,8 @@ RELEASED_RAFT=$program cargo test --test processes -- --ignored operator::
 
 if [ -x "$released/check" ]; then
     step "data, flags and users' programs of the released versions"
-    # Those programs reuse this project's built dependencies.
-    CHECK_TARGET=$PWD/target "$released/check" all --raft target/debug/raft
+    # Those programs reuse this project's built dependencies. The check `wheel` runs the Python program.
+    for part in open flags mixed formed roles library; do
+        CHECK_TARGET=$PWD/target "$released/check" $part --raft target/debug/raft
+    done
 fi

@@ -24,5 +24,10 @@ step "tests of the installed wheel"
 # From another directory, so that nothing imports the package's source.
 env -C "$work" PYTHONDONTWRITEBYTECODE=1 venv/bin/pytest -q -p no:cacheprovider "$package/tests"
 
+if [ -x ../shared/released/check ]; then
+    step "data and a user's program of the released Python package"
+    RAFT_PYTHON=$work/venv/bin/python ../shared/released/check python --raft "$work/venv/bin/raft"
+fi
+
 defer step "lints of the Python extension"
 defer cargo clippy --manifest-path "$package/Cargo.toml" --target-dir "$work/build" --locked -- -D warnings
