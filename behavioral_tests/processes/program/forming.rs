@@ -369,10 +369,12 @@ fn hosts_that_have_restored_one_backup_do_not_serve_side_by_side() {
         done(&site.run(node, &["restore", "monday.raft", &new, "--members", &own]));
         let directory = site.directory.path().join(new).join(NAMES[node]);
         fs::rename(directory, site.data(node)).expect("a folder");
-        site.start(node, &[])
+        let mut process = site.start(node, &[]);
+        logs(&mut process, ["until that host responds", "so it is not serving clients"][node]);
+        process
     });
-    for (node, process) in restored.iter_mut().enumerate() {
-        logs(process, "so it is not serving clients");
+    logs(&mut restored[0], "so it is not serving clients");
+    for node in 0..2 {
         assert!(!site.run(node, &["cli", "set", "lock", "mine", "nx"]).status.success());
     }
     restored[1].kill();

@@ -151,6 +151,8 @@ pub struct Found {
     pub kind: Option<NodeKind>,
     /// The directory has replaced a lost one.
     pub is_replacement: bool,
+    /// It holds the state of another cluster, and no node has run on it yet.
+    pub is_newly_restored: bool,
     /// It disagrees with other nodes, and may have the only right data.
     pub is_suspect: bool,
     /// The configuration lists other members than the first ones, and the log has no change. Or it

@@ -16,6 +16,7 @@ use crate::lifecycle::creation;
 use crate::lifecycle::takeover::{Marks, Stage};
 use crate::os::clock;
 use crate::storage::application::{self, Application};
+use crate::storage::format::snapshot;
 use crate::storage::{
     self, DirectoryDisk, Disk, Expected, Identity, OpenError, Options, Superblock, Wal, WalError,
 };
@@ -81,12 +82,14 @@ pub fn inspect(
             && !may_have_changed_members(disk)?
     };
     let is_replacement = began != Boot(0);
+    let is_newly_restored = kind.is_none() && !snapshot::all(disk)?.is_empty();
     Ok(Directory::Intact(Found {
         identity,
         level: first_level.max(known_incarnations.level()),
         incarnation,
         kind,
         is_replacement,
+        is_newly_restored,
         is_suspect,
         contradicts_list,
     }))

@@ -117,6 +117,7 @@ fn bootstrap(context: &mut Context, bootstrapper: &mut Bootstrapper, mut round: 
             );
         }
         Step::Bootstrap(identity) => {
+            context.has_bootstrapped = true;
             let text = format!(
                 "all members were empty, and have bootstrapped a cluster: this is {identity}"
             );

@@ -111,6 +111,8 @@ struct Context {
     /// Whether this process has ever seen its node in the membership. If so, it never joins as a
     /// new member.
     was_member: bool,
+    /// Whether this process has bootstrapped its cluster, and so has heard from all listed hosts.
+    has_bootstrapped: bool,
     /// Whether the data directory disagrees with other nodes but may hold the only correct data. If
     /// such a directory is damaged, the process exits instead of quarantining it. See
     /// [`Found::is_suspect`].
@@ -156,6 +158,7 @@ impl Lifecycle {
             cluster: settings.origin.pinned(),
             settings,
             was_member: false,
+            has_bootstrapped: false,
             has_disputed_data: false,
             awaited_membership_commit: None,
             now: Time(0),

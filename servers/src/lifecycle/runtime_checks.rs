@@ -9,13 +9,13 @@ use states::{Micros, Time};
 
 use super::host_reachability::LONGEST_WAIT;
 use super::probe_round::Round;
+use super::takeover::Marks;
 use super::{
-    Action, Context, HostAnswer, ListedHost, Origin, Phase, Report, Service, Standing, Warning,
-    bootstrap, quarantine, takeover,
+    Action, Context, Found, HostAnswer, ListedHost, Origin, Phase, Report, Service, Standing,
+    Warning, bootstrap, quarantine, takeover,
 };
 use crate::group::health::member_health::Integrity;
 use crate::os::log::Level::Warn;
-use crate::storage::Identity;
 use crate::storage::identity::has_hashed_ids;
 
 /// Interval at which the node looks at its own report.
@@ -84,7 +84,8 @@ enum Joining {
 }
 
 impl Running {
-    pub fn new(context: &mut Context, identity: &Identity, round: &Round) -> Running {
+    pub fn new(context: &mut Context, found: &Found, round: &Round) -> Running {
+        let identity = &found.identity;
         let is_pinned = context.settings.origin.pinned().is_some();
         let leader = round.leader().cloned();
         let is_member = leader.as_ref().is_none_or(|leader| leader.member(identity.node).is_some());
@@ -205,6 +206,10 @@ impl Running {
                     Neighbour::ForeignStandby(cluster)
                 }
                 (Some(cluster), _) => Neighbour::Foreign(cluster),
+                // A firewall may refuse connections, too.
+                (_, Some(HostAnswer::Down)) if is_new && is_unconfirmed(context, own) => {
+                    continue;
+                }
                 (_, Some(HostAnswer::Report(_) | HostAnswer::Empty(_) | HostAnswer::Down)) => {
                     Neighbour::Harmless
                 }
@@ -226,6 +231,7 @@ impl Running {
             };
             self.neighbours.insert(name.clone(), neighbour);
         }
+        self.confirm_restore(context, own);
         context.yield_to_successor(own, round, has_served);
         self.publish(context, own);
         let has_stopped = context.settings.marks.stop_of(own.cluster).is_some();
@@ -238,6 +244,19 @@ impl Running {
         }
         context.actions.push(Action::Stop);
         Some(context.request_directory_change_and_reinspect(Action::Quarantine))
+    }
+
+    /// Records that a restored cluster is the only one in its list, once that is known.
+    fn confirm_restore(&self, context: &mut Context, own: &Report) {
+        let is_harmless = |host: &ListedHost| {
+            host.member_in(own).is_some()
+                || matches!(self.neighbours.get(&host.name), Some(Neighbour::Harmless))
+        };
+        if context.settings.marks.unconfirmed.is_some()
+            && (has_precedence(context, own) || context.settings.others.iter().all(is_harmless))
+        {
+            context.mark(Marks { unconfirmed: None, ..context.settings.marks.clone() });
+        }
     }
 
     /// Returns whether this voter must not begin to serve, because a host that may run a successor has
@@ -287,7 +306,7 @@ impl Running {
         }
         let serves = has_precedence(context, own);
         let others = || context.settings.others.iter();
-        let conflicts = others().filter_map(|host| self.conflict(host, own, serves));
+        let conflicts = others().filter_map(|host| self.conflict(context, host, own, serves));
         if let Some(Conflict { stops, kind, text }) = conflicts.min_by_key(|it| !it.stops) {
             return (if stops { Service::OtherCluster } else { Service::Open }, Some((kind, text)));
         }
@@ -343,7 +362,13 @@ impl Running {
     }
 
     /// Describes why a listed host may serve the same clients for another cluster, if it may.
-    fn conflict(&self, host: &ListedHost, own: &Report, serves: bool) -> Option<Conflict> {
+    fn conflict(
+        &self,
+        context: &Context,
+        host: &ListedHost,
+        own: &Report,
+        serves: bool,
+    ) -> Option<Conflict> {
         let (name, member) = (&host.name, host.member_in(own));
         let other = |stops, text| Some(Conflict { stops, kind: "other-cluster", text });
         let foreign = |cluster: &ClusterId, stops: bool| {
@@ -359,12 +384,17 @@ impl Running {
         let unknown = |why: &str| {
             let text = format!(
                 "listed host {name} may belong to another cluster, so this node will not serve \
-                 clients until that host responds: {why}. If you shut that host down, restart this \
-                 node"
+                 clients until that host responds: {why}. If that host is to stay down, remove it \
+                 from cluster.members, and restart this node"
             );
             other(true, text)
         };
-        match (self.neighbours.get(name)?, member) {
+        let must_answer = !serves && member.is_none() && is_unconfirmed(context, own);
+        let Some(neighbour) = self.neighbours.get(name) else {
+            let why = "it has not answered since this restored node started";
+            return unknown(why).filter(|_| must_answer && self.has_asked);
+        };
+        match (neighbour, member) {
             (Neighbour::Foreign(cluster), None) if own.superseded.contains(cluster) => {
                 let text = format!(
                     "listed host {name} belongs to the cluster that this one has superseded: make it \
@@ -391,10 +421,10 @@ impl Running {
             (Neighbour::Busy, None) if !serves && !own.voters.is_empty() => {
                 unknown("it has no free connection")
             }
-            // Only `raft restore --members` makes a cluster of one voter on each listed host. In any
-            // other cluster, a new standby with a mistyped secret must not stop the voters.
+            // Only a restore makes a cluster on each listed host. In any other cluster, a new
+            // standby with a mistyped secret must not stop the voters.
             (Neighbour::Denying(why), None)
-                if !serves && own.voters.len() == 1 && !self.began_empty =>
+                if must_answer || (!serves && own.voters.len() == 1 && !self.began_empty) =>
             {
                 unknown(why)
             }
@@ -410,6 +440,11 @@ struct Conflict {
     /// The kind of the warning.
     kind: &'static str,
     text: String,
+}
+
+/// Returns whether the listed hosts that are no members may have restored clusters of their own.
+fn is_unconfirmed(context: &Context, own: &Report) -> bool {
+    context.settings.marks.unconfirmed == Some(own.cluster)
 }
 
 /// Returns whether this node may serve beside another cluster from its list: an operator has pinned

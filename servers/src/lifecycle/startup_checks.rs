@@ -9,6 +9,7 @@ use states::{Micros, Time};
 
 use super::probe_round::Round;
 use super::runtime_checks::Running;
+use super::takeover::Marks;
 use super::{Action, Context, Exit, Found, Origin, Phase, Start, roles};
 use crate::os::log::Level::Warn;
 
@@ -93,7 +94,14 @@ impl Intact {
         let members = round.leader().map(|leader| leader.members.clone());
         let members = members.unwrap_or_else(|| context.planned_members(identity.cluster));
         context.learn_from_peers(identity.cluster, round);
-        let running = Running::new(context, &identity, round);
+        if self.found.is_newly_restored
+            && !context.has_bootstrapped
+            && context.settings.origin.pinned().is_none()
+        {
+            let unconfirmed = Some(identity.cluster);
+            context.mark(Marks { unconfirmed, ..context.settings.marks.clone() });
+        }
+        let running = Running::new(context, &self.found, round);
         let is_detached = context.settings.marks.detaches(identity.cluster);
         let start = Start { identity, above, is_rolled_back, is_detached, members };
         context.actions.push(Action::Start(start));

@@ -71,7 +71,7 @@ fn neighbour(report: &Report, has_leader: bool) -> Neighbour<'_> {
 }
 
 impl Context {
-    fn mark(&mut self, marks: Marks) {
+    pub(super) fn mark(&mut self, marks: Marks) {
         if marks != self.settings.marks {
             self.settings.marks = marks.clone();
             self.actions.push(Action::Mark(marks));

@@ -146,23 +146,36 @@ impl Scene {
     }
 
     fn finds_intact(&mut self) {
+        self.finds_intact_with(|_| {});
+    }
+
+    fn finds_intact_with(&mut self, change: impl FnOnce(&mut Found)) {
         let (level, incarnation) = (Level::NINTH, INCARNATION);
         let is_suspect = self.own.integrity == Integrity::Suspect;
-        let found = Found {
+        let mut found = Found {
             identity: identity(),
             level,
             incarnation,
             is_replacement: false,
+            is_newly_restored: false,
             is_suspect,
             contradicts_list: false,
             kind: None,
         };
+        change(&mut found);
         self.tell(Fact::Directory(Directory::Intact(found)));
     }
 
     fn finds_damaged(&mut self, cluster: ClusterId) {
         let error = Damage { file: "superblock".into(), offset: 0, what: "garbage" }.into();
         self.tell(Fact::Directory(Directory::Damaged { cluster: Some(cluster), error }));
+    }
+
+    /// Begins a new process, with the same marks and changed settings.
+    fn restart_with(&mut self, change: impl FnOnce(&mut LifecycleSettings)) {
+        let mut settings = self.lifecycle.settings().clone();
+        change(&mut settings);
+        (self.lifecycle, self.actions) = (Lifecycle::new(settings), Vec::new());
     }
 
     fn has_logged(&self, words: &str) -> bool {
@@ -182,11 +195,16 @@ macro_rules! last {
 }
 
 mod members;
+mod restored;
 mod slow_hosts;
 mod takeover;
 
 fn has_quarantined(scene: &Scene) -> bool {
     last!(scene, Action::Quarantine => ()).is_some()
+}
+
+fn has_served(scene: &Scene) -> bool {
+    last!(scene, Action::Publish(Standing { service: Service::Open, .. }) => ()).is_some()
 }
 
 fn has_exited(scene: &Scene) -> bool {
@@ -433,62 +451,8 @@ fn a_witness_needs_no_memory_for_the_data() {
     assert!(creation(&scene).unwrap().identity.joined);
 }
 
-/// Node c alone, as after a restore, while the other listed hosts are down.
-fn restored(pinned: Option<ClusterId>) -> Scene {
-    let mut scene = Scene::new(Origin::Bootstrap(pinned));
-    [A, B].into_iter().for_each(|node| remove(&mut scene.own, node));
-    scene.own.leader = Some(C);
-    scene.answers.values_mut().for_each(|answer| *answer = HostAnswer::Down);
-    scene.finds_intact();
-    scene
-}
-
 fn foreign() -> HostAnswer {
     HostAnswer::Report(Report { cluster: ClusterId(8), ..report(A) })
-}
-
-#[test]
-fn a_minority_of_the_list_never_serves_beside_another_cluster() {
-    let mut scene = restored(None);
-    scene.answers.insert("a", foreign()); // it has started at the same moment
-    scene.pass(1);
-    scene.answers.remove("a"); // a partition
-    scene.pass(30);
-    assert_eq!(standing(&scene), (Service::OtherCluster, Some("other-cluster")));
-    assert_eq!(last!(scene, Action::Publish(Standing { service: Service::Open, .. }) => ()), None);
-    scene.answers.insert("a", HostAnswer::Down);
-    scene.pass(5);
-    assert_eq!(standing(&scene), (Service::Open, Some("listed-no-member")));
-    scene.own = report(C);
-    scene.pass(1);
-    assert_eq!(standing(&scene), (Service::Open, None));
-}
-
-#[test]
-fn a_minority_of_the_list_waits_for_a_running_host_to_tell_its_cluster() {
-    for answer in [HostAnswer::Busy, HostAnswer::Denied("wrong password".into())] {
-        let mut scene = restored(None);
-        scene.answers.insert("a", answer.clone());
-        scene.pass(5);
-        assert_eq!(standing(&scene), (Service::OtherCluster, Some("other-cluster")));
-        for later in [HostAnswer::Report(report(A)), answer] {
-            scene.answers.insert("a", later);
-            scene.pass(1);
-            assert_eq!(standing(&scene), (Service::Open, None));
-        }
-    }
-}
-
-#[test]
-fn a_pinned_id_or_most_of_the_list_serves_beside_another_cluster_and_warns() {
-    let mut most = restored(None);
-    most.own = report(C);
-    remove(&mut most.own, A);
-    for mut scene in [restored(Some(CLUSTER)), most] {
-        scene.answers.insert("a", foreign());
-        scene.pass(1);
-        assert_eq!(standing(&scene), (Service::Open, Some("other-cluster")));
-    }
 }
 
 #[test]

@@ -7,7 +7,7 @@ use messages::{ClusterId, LogIndex, LogPosition, NodeId};
 use super::{Plan, Sites};
 use crate::storage::Identity;
 
-/// What a data directory records of takeovers, beside the node's files.
+/// What a data directory records of takeovers and restores, beside the node's files.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Marks {
     /// Why the node takes no part in its cluster.
@@ -23,6 +23,9 @@ pub struct Marks {
     pub abandoned: BTreeSet<(ClusterId, ClusterId)>,
     /// The sites at the last forced takeover.
     pub sites: Sites,
+    /// The node's cluster, if that was restored without asking the other listed hosts, and they have
+    /// not answered since. They may have restored clusters of their own.
+    pub unconfirmed: Option<ClusterId>,
 }
 
 /// A node ignores the other members, and keeps its files.

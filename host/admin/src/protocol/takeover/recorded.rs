@@ -65,6 +65,8 @@ pub struct Recorded {
     withdrawn: BTreeSet<Id>,
     abandoned: BTreeSet<(Id, Id)>,
     sites: Sites,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unconfirmed: Option<Id>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -146,7 +148,8 @@ impl From<RecordedPlan> for Plan {
 }
 
 impl From<Marks> for Recorded {
-    fn from(Marks { stop, succession, plan, withdrawn, abandoned, sites }: Marks) -> Recorded {
+    fn from(marks: Marks) -> Recorded {
+        let Marks { stop, succession, plan, withdrawn, abandoned, sites, unconfirmed } = marks;
         let succession = succession.map(|it| RecordedSuccession {
             from: it.from.into(),
             to: it.to.into(),
@@ -168,6 +171,7 @@ impl From<Marks> for Recorded {
             withdrawn: ids(&withdrawn),
             abandoned: abandoned.into_iter().map(|(kept, it)| (kept.into(), it.into())).collect(),
             sites,
+            unconfirmed: unconfirmed.map(Id::from),
         }
     }
 }
@@ -196,6 +200,7 @@ impl From<Recorded> for Marks {
             withdrawn: ids(&recorded.withdrawn),
             abandoned: abandoned.map(|(kept, other)| (kept.into(), other.into())).collect(),
             sites: recorded.sites,
+            unconfirmed: recorded.unconfirmed.map(ClusterId::from),
         }
     }
 }

@@ -104,6 +104,7 @@ fn requests_and_marks_are_read_as_they_were_written_and_cut_ones_do_no_harm() {
             abandoned: [(from, to)].into(),
             sites: plan.sites.clone(),
             plan: Some(plan.clone()),
+            unconfirmed: Some(to),
         };
         let json = serde_json::to_string(&Recorded::from(marks.clone())).unwrap();
         assert_eq!(Marks::from(serde_json::from_str::<Recorded>(&json).unwrap()), marks);
