@@ -4,10 +4,12 @@
 use std::future::pending;
 use std::path::Path;
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use admin::server::takeover::{Asked, Requests};
 use config::Config;
+use config::tls::Mode;
 use console::exit::{self, Failure};
 use console::text;
 use messages::ClusterId;
@@ -122,7 +124,7 @@ impl<S: Service> Driver<S> {
     ///
     /// # Errors
     /// If the marks of a takeover cannot be read.
-    pub fn new(settings: DriverSettings, service: S) -> Result<Driver<S>, Failure> {
+    pub fn new(mut settings: DriverSettings, service: S) -> Result<Driver<S>, Failure> {
         let config = &settings.config;
         let others = config.members.iter().filter(|member| member.name != config.name);
         let host =
@@ -139,6 +141,7 @@ impl<S: Service> Driver<S> {
             is_standalone: config.is_standalone,
             kind: config.kind(),
             has_secret: config.secret.get().is_some(),
+            has_peer_tls: config.tls.peers != Mode::Off,
             marks,
             readmits: config.readmit,
             replacement_interval: REPLACEMENT_INTERVAL,
@@ -148,6 +151,9 @@ impl<S: Service> Driver<S> {
             election: config.election.into(),
         });
         let (facts, standing) = (mpsc::unbounded_channel(), watch::Sender::default());
+        let sender = facts.0.clone();
+        settings.security.stray_calls =
+            Arc::new(move |call| drop(sender.send(Fact::StrayCall(call))));
         Ok(Driver {
             settings,
             service,

@@ -35,6 +35,7 @@ pub fn network(config: &Config, start: &Start, security: &Security) -> Network {
     let peers = config.members.iter().map(|member| (member.name.clone(), member.peer.clone()));
     let (listen, peers) = (config.peer_listen.clone(), peers.collect());
     let network = config.transport.network(listen, peers, security.peers.clone());
+    let network = network.reporting_stray_calls(Arc::clone(&security.stray_calls));
     let is_listed = |member: &Contact| {
         config.members.iter().any(|listed| start.identity.member(&listed.name) == Some(member.node))
     };

@@ -7,6 +7,7 @@ use admin::{Certificates, Dialer};
 use config::Config;
 use console::exit::{self, Failure};
 use servers::net::socket::Encryption;
+use servers::transport::StrayCallListener;
 
 /// How a node protects its connections.
 #[derive(Clone)]
@@ -19,13 +20,21 @@ pub struct Security {
     pub dialer: Dialer,
     pub(crate) certificates: Arc<dyn Fn() -> Certificates + Send + Sync>,
     stop_tls: Arc<dyn Fn() + Send + Sync>,
+    /// Gets the authenticated calls that are meant for another node.
+    pub(crate) stray_calls: StrayCallListener,
 }
 
 impl Security {
     /// No encryption.
     pub fn plain() -> Security {
-        let (certificates, stop_tls) = (Arc::new(Certificates::default), Arc::new(|| ()));
-        Security { clients: None, peers: None, dialer: Dialer::plain(), certificates, stop_tls }
+        Security {
+            clients: None,
+            peers: None,
+            dialer: Dialer::plain(),
+            certificates: Arc::new(Certificates::default),
+            stop_tls: Arc::new(|| ()),
+            stray_calls: Arc::new(drop),
+        }
     }
 
     /// Ends the node's calls, and waits for all threads of its connections.
@@ -60,6 +69,7 @@ impl From<tls::NodeTls> for Security {
             peers: tls.for_peers(),
             dialer: Dialer::encrypted(move |to, socket| caller.connector().connect_to(to, socket)),
             stop_tls: Arc::new(move || stopped.stop()),
+            stray_calls: Arc::new(drop),
             certificates: Arc::new(move || {
                 let ends = tls.ends();
                 let warning = tls::expiry::warning(&ends);

@@ -11,6 +11,7 @@ use crate::lifecycle::bootstrap::{Bootstrapper, Offer};
 use crate::lifecycle::takeover::Marks;
 use crate::os::log;
 use crate::storage::{Identity, OpenError};
+use crate::transport::StrayCall;
 
 /// A disk that is lost twice within an hour needs a person.
 pub const REPLACEMENT_INTERVAL: Micros = Micros(3_600_000_000);
@@ -30,6 +31,8 @@ pub struct LifecycleSettings {
     pub kind: NodeKind,
     /// Only hosts that prove the cluster's secret can answer it.
     pub has_secret: bool,
+    /// It has a certificate for its peers, and checks theirs.
+    pub has_peer_tls: bool,
     /// What its directory records of takeovers.
     pub marks: Marks,
     /// Where its identity comes from.
@@ -49,6 +52,11 @@ pub struct LifecycleSettings {
 }
 
 impl LifecycleSettings {
+    /// Returns whether another node can prove anything to this one.
+    pub(super) fn has_credentials(&self) -> bool {
+        self.has_secret || self.has_peer_tls
+    }
+
     /// Returns the names of all listed hosts.
     pub(super) fn names(&self) -> BTreeSet<&str> {
         self.others.iter().map(|host| &*host.name).chain([&*self.name]).collect()
@@ -110,6 +118,8 @@ pub enum Fact {
     },
     /// The result of [`Action::Join`].
     Joined(Result<(), String>),
+    /// Another node has called the running one by mistake.
+    StrayCall(StrayCall),
     /// The deadline has passed. If the node runs, this has the report that others would get now.
     Tick(Option<Report>),
 }
@@ -288,7 +298,7 @@ impl Standing {
             }
             (_, _, Err(why)) => Some(why.to_string()),
             (Service::Open, _, Ok(())) => None,
-            (_, _, Ok(())) => Some("the node has not asked the listed hosts yet".to_owned()),
+            (_, _, Ok(())) => Some("the node is still looking for another cluster".to_owned()),
         }
     }
 }
@@ -299,11 +309,11 @@ pub enum Service {
     /// It does.
     #[default]
     Open,
-    /// Requests wait for one round, which may find another cluster.
+    /// Requests wait briefly, while the node looks for another cluster.
     Pending,
     /// It was removed while it was down or cut off, so its log does not say so.
     Removed,
-    /// A listed host belongs to another cluster, or may, and so could serve the same clients.
+    /// Another cluster claims this node or a listed host, or may, and so could serve the same clients.
     OtherCluster,
 }
 

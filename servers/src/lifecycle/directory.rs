@@ -170,6 +170,7 @@ pub fn prepare_hashed(
         is_standalone: false,
         kind: NodeKind::Data,
         has_secret: false,
+        has_peer_tls: false,
         marks: Marks::default(),
         replacement_interval: REPLACEMENT_INTERVAL,
         joins: false,

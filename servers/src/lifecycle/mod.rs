@@ -24,6 +24,7 @@
 //! - `host_reachability`: how long each host takes to answer
 //! - `empty_directory`, `startup_checks`, `runtime_checks`, `quarantine`: the decisions in each
 //!   phase
+//! - `stray_calls`: when calls from another cluster stop a running node
 //! - `bootstrap`: how empty nodes agree on a new cluster
 //! - `restore_time`: where the log of a restored application begins
 //! - `members`: which members a new directory starts with
@@ -50,6 +51,7 @@ mod roles;
 mod runtime_checks;
 pub mod settings_checks;
 mod startup_checks;
+mod stray_calls;
 pub mod takeover;
 
 use messages::{ClusterId, LogIndex, Term};
@@ -197,6 +199,11 @@ impl Lifecycle {
             Fact::Tick(_) => {}
             Fact::Answer { round, address, answer } => {
                 self.context.on_answer(round, address, answer)
+            }
+            Fact::StrayCall(call) => {
+                if let Phase::Running(running) = &mut self.phase {
+                    running.stray_calls.push(call);
+                }
             }
             Fact::Joined(result) => {
                 if let Phase::Running(running) = &mut self.phase {

@@ -9,6 +9,7 @@ use states::{Micros, Time};
 
 use super::host_reachability::LONGEST_WAIT;
 use super::probe_round::Round;
+use super::stray_calls::StrayCalls;
 use super::takeover::Marks;
 use super::{
     Action, Context, Found, HostAnswer, ListedHost, Origin, Phase, Report, Service, Standing,
@@ -59,6 +60,7 @@ pub(super) struct Running {
     next_successor_check: Time,
     /// See [`Standing::unmigrated`]. Only nodes of the builder answer questions.
     unmigrated: BTreeMap<NodeId, String>,
+    pub stray_calls: StrayCalls,
     standing: Standing,
 }
 
@@ -104,6 +106,8 @@ impl Running {
             marks: context.settings.marks.clone(),
         };
         context.actions.push(Action::Publish(standing.clone()));
+        let has_serving_peer =
+            round.reports().any(|it| it.voters.contains(&it.node) && !it.takeover.is_closed);
         Running {
             started: None,
             joining: Joining::No,
@@ -114,13 +118,12 @@ impl Running {
             neighbours: BTreeMap::new(),
             has_asked: false,
             awaits_successor: false,
-            has_serving_peer: round
-                .reports()
-                .any(|it| it.voters.contains(&it.node) && !it.takeover.is_closed),
+            has_serving_peer,
             was_warned: context.may_be_replaced(identity.cluster, round),
             began_empty: bootstrap::began_empty(identity),
             next_successor_check: context.now,
             unmigrated,
+            stray_calls: StrayCalls::new(&context.settings, found, has_serving_peer),
             standing,
         }
     }
@@ -274,7 +277,8 @@ impl Running {
         self.leader.take_if(|_| own.leader.is_some());
         let members = context.settings.others.iter().filter(|host| host.member_in(own).is_some());
         self.seen_members.extend(members.map(|it| it.name.clone()));
-        let (service, problem) = self.assess(context, own);
+        let assessed = self.assess(context, own);
+        let (service, problem) = self.stray_calls.restrict(context, own, assessed);
         let warning = problem.map(|(kind, text)| {
             let known = self.standing.warning.as_ref().filter(|known| known.text == text);
             if known.is_none() {

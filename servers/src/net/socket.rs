@@ -93,6 +93,11 @@ impl Socket {
         }
     }
 
+    /// Returns whether the other end has proved to be a node, by the secret or a certificate.
+    pub(crate) fn is_member(&self) -> bool {
+        matches!(&self.0, Kind::Encrypted(session, _) if session.is_member(None))
+    }
+
     /// Like [`Encrypted::knows_secret`].
     pub fn knows_secret(&self) -> bool {
         matches!(&self.0, Kind::Encrypted(session, _) if session.knows_secret())

@@ -65,7 +65,8 @@ use self::protocol::Protocol;
 use self::security::Security;
 use self::wake_flag::Bell;
 use super::{
-    Change, Counts, Lane, LinkFailure, MAX_FRAME, Network, OpenError, Record, Sent, Transport,
+    Change, Counts, Lane, LinkFailure, MAX_FRAME, Network, OpenError, Record, Sent,
+    StrayCallListener, Transport,
 };
 use crate::net::dns;
 use crate::net::listen::{Claimed, Listeners};
@@ -81,6 +82,8 @@ pub struct Lanes<P> {
     node: NodeId,
     /// Random number in the preambles of this transport's connections.
     start: u64,
+    /// Whether this node knows a leader.
+    has_leader: bool,
     /// The addresses of each peer.
     addresses: BTreeMap<NodeId, RecentAddresses>,
     security: Security,
@@ -141,6 +144,7 @@ impl<P: Protocol> Lanes<P> {
         let mut lanes = Lanes {
             node,
             start,
+            has_leader: false,
             addresses: BTreeMap::new(),
             security,
             inbound,
@@ -265,8 +269,8 @@ impl<P: Protocol> Transport for Lanes<P> {
         }
         self.bell.ring();
         for lane in LANES {
-            let (from, start) = (self.node, self.start);
-            let preamble = Preamble { lane, from, to: peer, start, number: 0 };
+            let (from, start, is_led) = (self.node, self.start, self.has_leader);
+            let preamble = Preamble { lane, from, to: peer, start, number: 0, is_led };
             self.links
                 .entry((lane, peer))
                 .and_modify(|link| link.reconnect(&place))
@@ -278,6 +282,15 @@ impl<P: Protocol> Transport for Lanes<P> {
     fn learn_members(&mut self, members: &[NodeId]) {
         self.links.iter_mut().for_each(|((_, peer), link)| link.is_member = members.contains(peer));
         self.bell.ring();
+    }
+
+    fn learn_leader(&mut self, has_leader: bool) {
+        self.has_leader = has_leader;
+        self.links.values_mut().for_each(|link| link.has_leader = has_leader);
+    }
+
+    fn report_stray_calls(&mut self, listener: StrayCallListener) {
+        self.record.stray_calls = Some(listener);
     }
 
     fn learn_name(&mut self, peer: NodeId, name: &str) {

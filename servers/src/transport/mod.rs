@@ -21,6 +21,7 @@ pub mod tcp;
 pub mod zeromq;
 
 use std::future::poll_fn;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::{fmt, io};
 
@@ -65,6 +66,21 @@ pub enum Change {
     /// The connection was established, for the first time or again.
     Found(NodeId),
 }
+
+/// A node that has proved the secret or a certificate has called this one's address, but expected
+/// another node there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StrayCall {
+    /// The caller.
+    pub from: NodeId,
+    /// The node that it expected.
+    pub to: NodeId,
+    /// The caller's cluster has a leader, and counts that node as a member.
+    pub is_led: bool,
+}
+
+/// Gets each [`StrayCall`]. It must not block.
+pub type StrayCallListener = Arc<dyn Fn(StrayCall) + Send + Sync>;
 
 /// Sends and receives whole frames. Used by one task, and by another thread while that
 /// task is busy; no call blocks.
@@ -118,6 +134,16 @@ pub trait Transport: Send {
         let _ = members;
     }
 
+    /// Learns whether this node knows a leader, for [`StrayCall::is_led`] at the other end.
+    fn learn_leader(&mut self, has_leader: bool) {
+        let _ = has_leader;
+    }
+
+    /// Tells a listener of all later stray calls, if the transport can authenticate callers.
+    fn report_stray_calls(&mut self, listener: StrayCallListener) {
+        let _ = listener;
+    }
+
     /// Learns a member's name, which its certificate must have if the transport asks for one.
     fn learn_name(&mut self, peer: NodeId, name: &str) {
         let _ = (peer, name);
@@ -142,11 +168,12 @@ pub trait Transport: Send {
     fn counts(&self) -> Counts;
 }
 
-/// The counters and changes of a transport over sockets.
+/// What a transport over sockets tells its node, apart from frames.
 #[derive(Default)]
 struct Record {
     counts: Counts,
     changes: Changes,
+    stray_calls: Option<StrayCallListener>,
 }
 
 /// Waits until `transport` may have a frame. Can be cancelled at any time without losing one.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use messages::NodeId;
 
-use super::{OpenError, Transport};
+use super::{OpenError, StrayCallListener, Transport};
 
 /// The names of all members of a cluster.
 type Members = BTreeMap<NodeId, String>;
@@ -47,6 +47,15 @@ impl Network {
             for (node, address) in more.iter().filter(|(node, _)| *node != own) {
                 transport.connect(*node, address);
             }
+            Ok(transport)
+        }))
+    }
+
+    /// Returns the same network with a listener for calls that are meant for other nodes.
+    pub fn reporting_stray_calls(self, listener: StrayCallListener) -> Network {
+        Network(Box::new(move |own, members| {
+            let mut transport = self.open(own, members)?;
+            transport.report_stray_calls(listener);
             Ok(transport)
         }))
     }

@@ -154,6 +154,7 @@ impl World {
             name: name(node),
             kind: NodeKind::Data,
             has_secret: false,
+            has_peer_tls: false,
             marks: Default::default(),
             directory: name(node),
             others: others

@@ -99,6 +99,7 @@ fn encoded_hello(choices: &mut Choices<'_>, marks: &mut Marks) {
         to: NodeId(choices.number()),
         start: choices.number(),
         number: choices.number(),
+        is_led: false,
     };
     let name = format!("{} {:?}", preamble.from, preamble.lane).into_bytes();
     let of_node = Said::Whole(Hello { name, preamble: Some(preamble) });

@@ -67,6 +67,19 @@ fn identity() -> Identity {
     Identity { cluster: CLUSTER, node: C, members, joined: false }
 }
 
+fn found() -> Found {
+    Found {
+        identity: identity(),
+        level: Level::NINTH,
+        incarnation: INCARNATION,
+        is_replacement: false,
+        is_newly_restored: false,
+        is_suspect: false,
+        contradicts_list: false,
+        kind: None,
+    }
+}
+
 fn remove(report: &mut Report, node: NodeId) {
     report.members.retain(|member| member.node != node);
     report.voters.remove(&node);
@@ -93,6 +106,7 @@ impl Scene {
             election: Micros(1_500_000),
             kind,
             has_secret: false,
+            has_peer_tls: false,
             marks: Default::default(),
         });
         let answers =
@@ -150,18 +164,7 @@ impl Scene {
     }
 
     fn finds_intact_with(&mut self, change: impl FnOnce(&mut Found)) {
-        let (level, incarnation) = (Level::NINTH, INCARNATION);
-        let is_suspect = self.own.integrity == Integrity::Suspect;
-        let mut found = Found {
-            identity: identity(),
-            level,
-            incarnation,
-            is_replacement: false,
-            is_newly_restored: false,
-            is_suspect,
-            contradicts_list: false,
-            kind: None,
-        };
+        let mut found = Found { is_suspect: self.own.integrity == Integrity::Suspect, ..found() };
         change(&mut found);
         self.tell(Fact::Directory(Directory::Intact(found)));
     }
@@ -197,6 +200,7 @@ macro_rules! last {
 mod members;
 mod restored;
 mod slow_hosts;
+mod stray_calls;
 mod takeover;
 
 fn has_quarantined(scene: &Scene) -> bool {

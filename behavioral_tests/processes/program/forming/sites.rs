@@ -221,19 +221,21 @@ fn only_a_restore_with_the_flag_supersedes_and_a_person_can_undo_that() {
     let alone = format!("c={}", site.address(2));
     let restored = |line| {
         site.ok(2, line);
-        let node = site.start(2, &[("RAFT_CLUSTER_MEMBERS", &alone)]);
-        site.await_key(2);
-        node
+        site.start(2, &[("RAFT_CLUSTER_MEMBERS", &alone)])
     };
-    let plain = restored("restore good");
+    let mut plain = restored("restore good");
+    logs(&mut plain, "another cluster counts this address");
     assert!(!site.ok(2, "cli raft.status").contains("superseded"));
+    site.await_key(0);
     drop(plain);
     let successor = restored("restore good --supersede");
+    site.await_key(2);
     logs(&mut a, "has superseded this one");
     site.await_own_status(1, "has superseded this one");
     site.ok(2, "backup newer");
     drop(successor);
     let later = restored("restore newer --supersede");
+    site.await_key(2);
     let status: Value = serde_json::from_str(&site.admin(2, &["raft.status"])).expect("JSON");
     assert_eq!(status["lifecycle"]["superseded"].as_array().map(Vec::len), Some(2));
     drop(later);

@@ -35,6 +35,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             .publish(self.parts.server.change_feed_buffer_mut().take().unwrap_or_default());
         if leadership != self.last_reported_leadership {
             (self.parts.on_leadership)(leadership);
+            self.parts.transport.lock().learn_leader(leadership.leader.is_some());
             self.log_change(leadership);
             self.last_reported_leadership = leadership;
         }

@@ -255,7 +255,10 @@ impl<P: Protocol> Inbound<P> {
         if !self.security.believes(&stream, hello.preamble.map(|preamble| preamble.from)) {
             return Err("its certificate does not name the member that it claims to be");
         }
-        if hello.preamble.is_some_and(|preamble| preamble.to != self.own) {
+        if let Some(preamble) = hello.preamble.filter(|preamble| preamble.to != self.own) {
+            if let Some(listener) = record.stray_calls.as_ref().filter(|_| stream.is_member()) {
+                listener(preamble.into());
+            }
             stream.say(&P::answer(self.own)); // tells the other end whom it has reached
             return Err("it is meant for another node");
         }

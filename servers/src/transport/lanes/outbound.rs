@@ -60,6 +60,8 @@ pub struct Link<P> {
     is_untried: bool,
     /// Whether the peer is called even if there is nothing to send.
     pub is_member: bool,
+    /// Whether this node knows a leader.
+    pub has_leader: bool,
     /// Whether a frame was dropped since the last attempt began or succeeded.
     is_wanted: bool,
 }
@@ -108,6 +110,7 @@ impl<P: Protocol> Link<P> {
             failure: None,
             is_untried: true,
             is_member: true,
+            has_leader: preamble.is_led,
             is_wanted: false,
         }
     }
@@ -175,6 +178,7 @@ impl<P: Protocol> Link<P> {
 
     fn begin_attempt(&mut self) {
         self.preamble.number += 1;
+        self.preamble.is_led = self.has_leader && self.is_member;
         self.is_wanted = false;
         let attempt = connect_attempt::begin::<P>(&self.place, &self.security, self.preamble);
         self.state = State::Connecting(attempt);

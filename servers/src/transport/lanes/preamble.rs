@@ -4,7 +4,7 @@
 
 use messages::NodeId;
 
-use crate::transport::Lane;
+use crate::transport::{Lane, StrayCall};
 
 /// Size of a preamble, in bytes.
 pub const LENGTH: usize = 40;
@@ -28,6 +28,8 @@ pub struct Preamble {
     pub start: u64,
     /// Number of connections of this lane that the transport has tried before.
     pub number: u64,
+    /// The opener knows a leader, and counts the other node as a member.
+    pub is_led: bool,
 }
 
 impl Preamble {
@@ -40,6 +42,7 @@ impl Preamble {
             Lane::Log => 1,
             Lane::Bulk => 2,
         };
+        bytes[6] = u8::from(self.is_led);
         let numbers = [self.from.0, self.to.0, self.start, self.number];
         for (place, number) in bytes[8..].chunks_exact_mut(8).zip(numbers) {
             place.copy_from_slice(&number.to_le_bytes());
@@ -59,12 +62,19 @@ impl Preamble {
         let mut number = || numbers.next().map(|bytes| u64::from_le_bytes(*bytes));
         let (from, to) = (NodeId(number()?), NodeId(number()?));
         let (start, number) = (number()?, number()?);
-        may_begin(bytes).then_some(Preamble { lane, from, to, start, number })
+        let is_led = bytes[6] & 1 == 1;
+        may_begin(bytes).then_some(Preamble { lane, from, to, start, number, is_led })
     }
 
     /// Returns the connection's name, which consists of node and lane.
     pub fn name(&self) -> Vec<u8> {
         name(self.from, self.lane)
+    }
+}
+
+impl From<Preamble> for StrayCall {
+    fn from(Preamble { from, to, is_led, .. }: Preamble) -> StrayCall {
+        StrayCall { from, to, is_led }
     }
 }
 

@@ -151,6 +151,7 @@ impl<M: StateMachine> Node<M> {
                 Some(_) | None => NodeKind::Data,
             },
             has_secret: false,
+            has_peer_tls: false,
             marks: Default::default(),
             others: listed.filter(|host| asks && host.name != name).collect(),
             name,

@@ -1,0 +1,119 @@
+//! A node stops serving when another cluster keeps calling it as one of its own members. That happens
+//! if the hosts in an outdated list have lost their disks, or were restored, and have bootstrapped a
+//! cluster without the members that joined later. Must never let a leftover host of a cluster that has
+//! no leader stop one that has served.
+
+use messages::NodeKind;
+use states::{Micros, Time};
+
+use super::{Context, Found, LifecycleSettings, Report, Service, bootstrap};
+use crate::transport::StrayCall;
+
+/// Time for which a starting node listens before it serves. Nodes call an absent member at least
+/// twice a second.
+const LISTEN: Micros = Micros(1_000_000);
+/// Time without a call after which the callers count as stopped.
+const QUIET: Micros = Micros(3_000_000);
+/// Number of election timeouts within which the nodes of a stopping cluster all give up their leader.
+const ELECTIONS: u64 = 3;
+
+/// Whether a node serves, and the kind and text of its gravest problem.
+type Assessment = (Service, Option<(&'static str, String)>);
+
+#[derive(Debug)]
+pub(super) struct StrayCalls {
+    /// The node is a first member of a cluster that no operator has vouched for by pinning its id.
+    may_yield: bool,
+    /// It listens before it serves. Beside a serving peer, that would only prolong a rolling restart.
+    listens: bool,
+    /// Its cluster has just begun without data, and has not served. So even callers without a leader
+    /// may have all that clients expect here.
+    is_blank: bool,
+    /// When the node first reported.
+    started: Option<Time>,
+    /// The calls since the last report.
+    unchecked: Vec<StrayCall>,
+    /// When the last call came that counts.
+    last_call: Option<Time>,
+    /// When the present series of calls from a cluster with a leader began.
+    led_since: Option<Time>,
+    /// That cluster serves. Silence then ends nothing, or both would serve during a partition.
+    is_lasting: bool,
+}
+
+impl StrayCalls {
+    pub fn new(settings: &LifecycleSettings, found: &Found, has_serving_peer: bool) -> StrayCalls {
+        let may_yield = settings.has_credentials()
+            && settings.origin.pinned().is_none()
+            && settings.kind != NodeKind::Witness
+            && !found.identity.joined;
+        StrayCalls {
+            may_yield,
+            // No cluster grows from a standalone node.
+            listens: !has_serving_peer && !settings.is_standalone,
+            is_blank: found.kind.is_none()
+                && !found.is_replacement
+                && bootstrap::began_empty(&found.identity),
+            started: None,
+            unchecked: Vec::new(),
+            last_call: None,
+            led_since: None,
+            is_lasting: false,
+        }
+    }
+
+    pub fn push(&mut self, call: StrayCall) {
+        self.unchecked.push(call);
+    }
+
+    /// Returns what the calls so far leave of a node's assessment.
+    pub fn restrict(&mut self, context: &Context, own: &Report, given: Assessment) -> Assessment {
+        let calls = std::mem::take(&mut self.unchecked);
+        if !self.may_yield || !own.superseded.is_empty() {
+            return given;
+        }
+        // Within one cluster, a stray call only shows that an address has changed.
+        let is_foreign =
+            |call: &&StrayCall| own.member(call.from).or(own.member(call.to)).is_none();
+        calls.iter().filter(is_foreign).for_each(|call| self.count(context, own, call.is_led));
+        if self.last_call.take_if(|last| context.now >= *last + QUIET).is_some() {
+            self.led_since = None;
+        }
+        let started = *self.started.get_or_insert(context.now);
+        match given {
+            (Service::Open | Service::Pending, _)
+                if self.is_lasting || self.last_call.is_some() =>
+            {
+                (Service::OtherCluster, Some(("other-cluster", describe(own))))
+            }
+            (Service::Open, problem) if self.listens && context.now < started + LISTEN => {
+                (Service::Pending, problem)
+            }
+            (service, problem) => {
+                self.is_blank &= service != Service::Open;
+                (service, problem)
+            }
+        }
+    }
+
+    fn count(&mut self, context: &Context, own: &Report, is_led: bool) {
+        if is_led || self.is_blank {
+            self.last_call = Some(context.now);
+        }
+        if is_led {
+            let since = *self.led_since.get_or_insert(context.now);
+            let has_lasted = context.now >= since + Micros(ELECTIONS * context.settings.election.0);
+            self.is_lasting |= has_lasted && own.leader.is_some();
+        }
+    }
+}
+
+fn describe(own: &Report) -> String {
+    format!(
+        "another cluster counts this address as one of its members, so this node is not serving \
+         clients. To return to that cluster, add its members to cluster.members, empty the data \
+         directory, and restart this node. To keep this cluster, stop the other one and restart \
+         this node, or set cluster.id to {:016x}",
+        own.cluster.0
+    )
+}
