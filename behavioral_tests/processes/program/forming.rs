@@ -30,6 +30,8 @@ struct Site {
     ports: Ports,
     directory: TempDir,
     listed: usize,
+    /// Only an application starts without one.
+    secret: Option<&'static str>,
     /// Without a password, anyone may connect, and no command is asked for the secret.
     has_password: bool,
     /// With it, all ports require TLS.
@@ -45,10 +47,17 @@ impl Site {
             ports,
             directory: tempfile::tempdir().expect("a folder"),
             listed: 3,
+            secret: Some(SECRET),
             has_password: true,
             authority: None,
             additions: OnceCell::new(),
         }
+    }
+
+    /// Returns a site whose ports require TLS. The nodes of an application have no secret then.
+    fn certified() -> Site {
+        let secret = (!is_embedded()).then_some(SECRET);
+        Site { secret, authority: Some(CertificateAuthority::default()), ..Site::new() }
     }
 
     /// Returns the current shape, unless the test sets up TLS itself. Node `c` is the witness.
@@ -83,10 +92,10 @@ impl Site {
         }
         command.envs(CALM).current_dir(self.directory.path()).envs([
             ("RAFT_CLUSTER_MEMBERS", &*self.members(self.listed)),
-            ("RAFT_CLUSTER_SECRET", SECRET),
             ("RAFT_NAME", NAMES[node]),
             ("RAFT_DATA", NAMES[node]),
         ]);
+        command.envs(self.secret.map(|secret| ("RAFT_CLUSTER_SECRET", secret)));
         if let Some(authority) = &self.authority {
             let (own, trusted) = (authority.member(NAMES[node]), authority.file());
             command.envs([("RAFT_TLS_CLIENTS", "required"), ("RAFT_TLS_PEERS", "required")]);

@@ -16,8 +16,8 @@ use messages::ClusterId;
 use servers::lifecycle::bootstrap::Offer;
 use servers::lifecycle::takeover::Plan;
 use servers::lifecycle::{
-    self, Action, Directory, Exit, Fact, Lifecycle, ListedHost, Origin, REPLACEMENT_INTERVAL,
-    Report, Standing, Start, creation, directory,
+    self, Action, Directory, Exit, Fact, HostAnswer, Lifecycle, ListedHost, Origin,
+    REPLACEMENT_INTERVAL, Report, Standing, Start, creation, directory,
 };
 use servers::net::SLOW_CONNECTION;
 use servers::node::start::RunningNode;
@@ -240,8 +240,15 @@ impl<S: Service> Driver<S> {
                     (self.settings.security.dialer.patient(), self.settings.application.clone());
                 // An answer that misses its round still tells the lifecycle that the host is slow.
                 let timeout = Duration::from_micros(timeout.0).max(SLOW_CONNECTION);
+                let (successions, report) =
+                    (self.settings.security.successions.clone(), self.report());
+                let has_secret = self.lifecycle.settings().has_secret;
                 self.in_background(move || {
                     let answer = bootstrap_port::ask(&dialer, &own, &address, timeout);
+                    let successor = report
+                        .filter(|own| answer.may_hide_successor(own.cluster, has_secret))
+                        .and_then(|own| successions?.find(&address, &own));
+                    let answer = successor.map_or(answer, HostAnswer::Successor);
                     Fact::Answer { round, address, answer }
                 });
             }
@@ -285,7 +292,14 @@ impl<S: Service> Driver<S> {
                     Fact::Joined(dialer.join(&cluster, &own).map_err(|error| error.to_string()))
                 });
             }
-            Action::Publish(standing) => drop(self.standing.send_replace(standing)),
+            Action::Publish(standing) => {
+                if let (Some(successions), Some(lineage)) =
+                    (&self.settings.security.successions, &standing.lineage)
+                {
+                    successions.announce(&self.settings.config.data, lineage);
+                }
+                self.standing.send_replace(standing);
+            }
             Action::Stop => self.stop_node().await?,
             Action::ClearRemovedDamage => {
                 self.node.iter().for_each(|node| node.mailbox().clear_removed_damage());

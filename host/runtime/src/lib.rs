@@ -4,7 +4,7 @@
 //! - [`Driver`] performs what the [lifecycle](servers::lifecycle) decides, and has a [`Service`]
 //!   start each incarnation; `bootstrap_port` answers until there is a cluster;
 //! - a [`Source`] has the state with which a restored cluster begins; [`takeover`] has the
-//!   files of a forced takeover;
+//!   files of a forced takeover, and `succession` proves one to nodes with outdated credentials;
 //! - [`node_settings`] turns a configuration into the settings of a node; [`ports`], [`memory_limit`] and
 //!   [`Security`] are what it needs of its host;
 //! - [`Embedded`] describes the service of an application, and [`Running`] is the handle to it;
@@ -25,6 +25,8 @@ pub mod ports;
 mod restore;
 mod security;
 pub mod stopping_nodes;
+#[cfg(feature = "tls")]
+mod succession;
 pub mod takeover;
 mod witness_machine;
 

@@ -1,11 +1,14 @@
 //! A node's secret and certificates. Without the feature `tls`, a configuration that has any must
 //! never start.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use admin::{Certificates, Dialer};
 use config::Config;
 use console::exit::{self, Failure};
+use messages::ClusterId;
+use servers::lifecycle::{Lineage, Report};
 use servers::net::socket::Encryption;
 use servers::transport::StrayCallListener;
 
@@ -22,6 +25,17 @@ pub struct Security {
     stop_tls: Arc<dyn Fn() + Send + Sync>,
     /// Gets the authenticated calls that are meant for another node.
     pub(crate) stray_calls: StrayCallListener,
+    pub(crate) successions: Option<Arc<dyn Successions>>,
+}
+
+/// Proves a takeover between nodes that refuse each other's credentials. Its methods block.
+pub(crate) trait Successions: Send + Sync {
+    /// Prepares the proof in a data directory, and gives it to the superseded clusters that ask.
+    fn announce(&self, data: &Path, lineage: &Lineage);
+
+    /// Returns the successor of this node's cluster, if the host of the member with this address for
+    /// clients proves that it runs one.
+    fn find(&self, address: &str, own: &Report) -> Option<ClusterId>;
 }
 
 impl Security {
@@ -33,6 +47,7 @@ impl Security {
             dialer: Dialer::plain(),
             certificates: Arc::new(Certificates::default),
             stop_tls: Arc::new(|| ()),
+            successions: None,
             stray_calls: Arc::new(drop),
         }
     }
@@ -69,6 +84,7 @@ impl From<tls::NodeTls> for Security {
             peers: tls.for_peers(),
             dialer: Dialer::encrypted(move |to, socket| caller.connector().connect_to(to, socket)),
             stop_tls: Arc::new(move || stopped.stop()),
+            successions: Some(Arc::new(tls.clone())),
             stray_calls: Arc::new(drop),
             certificates: Arc::new(move || {
                 let ends = tls.ends();

@@ -12,8 +12,6 @@ use servers::lifecycle::takeover::{Marks, Stage, Succession};
 use servers::storage::{self, DirectoryDisk, Superblock};
 
 const FILE: &str = "takeover";
-/// The file while it is written. Opening a directory removes files with this ending.
-const UNFINISHED: &str = "takeover.unfinished";
 
 /// Returns the marks of a data directory, and whether they were completed and should be stored.
 pub(crate) fn read_marks(data: &Path) -> Result<(Marks, bool), Failure> {
@@ -54,20 +52,29 @@ fn complete(succession: &mut Succession, data: &Path) {
 /// # Errors
 /// If the disk fails.
 pub fn write_marks(data: &Path, marks: Marks) -> Result<(), Failure> {
-    let (path, unfinished) = (data.join(FILE), data.join(UNFINISHED));
+    let path = data.join(FILE);
     let write = || -> io::Result<()> {
         if marks != Marks::default() {
-            let mut file = storage::private_file().create(true).truncate(true).open(&unfinished)?;
-            file.write_all(&serde_json::to_vec(&Recorded::from(marks))?)?;
-            file.sync_all()?;
-            fs::rename(&unfinished, &path)?;
-        } else if path.exists() {
+            return replace_file(data, FILE, &serde_json::to_vec(&Recorded::from(marks))?);
+        }
+        if path.exists() {
             fs::remove_file(&path)?;
         }
         storage::sync_directory(data)
     };
     let failed = |error| format!("cannot write {}: {error}", path.display());
     write().map_err(|error| Failure::new(exit::STORAGE, failed(error)))
+}
+
+/// Replaces a private file in a data directory, durably and at once.
+pub(crate) fn replace_file(data: &Path, name: &str, content: &[u8]) -> io::Result<()> {
+    // Opening a directory removes files with this ending.
+    let unfinished = data.join(format!("{name}.unfinished"));
+    let mut file = storage::private_file().create(true).truncate(true).open(&unfinished)?;
+    file.write_all(content)?;
+    file.sync_all()?;
+    fs::rename(&unfinished, data.join(name))?;
+    storage::sync_directory(data)
 }
 
 fn quarantines(data: &Path) -> impl Iterator<Item = PathBuf> {

@@ -4,6 +4,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use config::Config;
 use config::tls::Mode;
@@ -13,6 +14,7 @@ use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
+use rustls::sign::CertifiedKey;
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, ServerConfig,
     SignatureScheme,
@@ -53,6 +55,8 @@ pub struct Credentials {
     pub for_public: Option<Arc<ServerConfig>>,
     pub for_peers: Arc<ServerConfig>,
     pub outgoing: Outgoing,
+    /// The node's certificates and key.
+    pub own: Arc<CertifiedKey>,
     pub ends: Vec<End>,
 }
 
@@ -125,6 +129,9 @@ impl Files {
             for_peers: self.own.incoming(of_nodes)?,
             outgoing: Outgoing::new(&self.authority, Some((certificate, key)))?,
             ends: self.ends(&chain)?,
+            own: CertifiedKey::from_der(chain, key.key()?, &ring())
+                .map_err(|error| blame(certificate, key, &error))?
+                .into(),
         })
     }
 
@@ -201,6 +208,27 @@ impl Outgoing {
         };
         config.resumption = Resumption::disabled();
         Ok(Outgoing { settings: Arc::new(config), verifier })
+    }
+
+    /// Returns whether a member has signed a message. Its certificate may have expired since.
+    pub fn is_signed_by(
+        &self,
+        member: &str,
+        chain: &[CertificateDer],
+        message: &[u8],
+        signature: &[u8],
+    ) -> bool {
+        let verify = || {
+            let (own, between) = chain.split_first()?;
+            let second = Validity::of(own)?.last.min(UnixTime::now().as_secs());
+            let at = UnixTime::since_unix_epoch(Duration::from_secs(second));
+            let name = name_of(Some(member)).ok()?;
+            self.verifier.verify_server_cert(own, between, &name, &[], at).ok()?;
+            let own = webpki::EndEntityCert::try_from(own).ok()?;
+            let mut algorithms = ring().signature_verification_algorithms.all.iter();
+            algorithms.find_map(|it| own.verify_signature(*it, message, signature).ok())
+        };
+        verify().is_some()
     }
 
     /// Returns the settings for the port for clients at this `HOST:PORT`.

@@ -5,6 +5,7 @@
 //! - `secret`: the same for the secret of a cluster; [`expiry`]: when certificates end;
 //! - [`NodeTls`]: the TLS of a node, and the renewal of its files; `port`: its connections;
 //! - [`Connector`], [`Stream`]: connections of subcommands, without a runtime;
+//! - `succession`: how a successor proves itself to a cluster with outdated credentials;
 //! - `error_messages`: errors for people.
 
 #![cfg_attr(docsrs, doc(hidden))] // an internal of `raft-library`
@@ -17,6 +18,7 @@ mod pem;
 mod port;
 mod secret;
 mod stream;
+mod succession;
 #[cfg(feature = "testing")]
 pub mod testing;
 
@@ -30,6 +32,7 @@ pub use node::NodeTls;
 pub use secret::draw;
 pub use stream::{Connector, NO_TLS, Stream};
 pub use stream::{FULL, Foreign, full};
+pub use succession::Keyring;
 
 /// The name in the certificate of every node, and of no client. It is never looked up.
 const ANY_NODE: &str = "raft.internal";

@@ -1,11 +1,14 @@
 //! TLS at the ports of a node. Files are read, and handshakes accepted, on a thread of their own: a
 //! thousand clients that connect at once must not delay a heartbeat.
 
+use std::collections::BTreeSet;
+use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::Duration;
 
 use config::Config;
 use config::tls::Mode;
+use messages::ClusterId;
 use servers::net::socket::Encryption;
 use servers::os::log;
 use servers::os::threads::Threads;
@@ -17,6 +20,7 @@ use crate::credentials::{Credentials, Files};
 use crate::expiry::{self, End};
 use crate::port::Port;
 use crate::secret::Key;
+use crate::succession::{Credential, Keyring, Notices};
 use crate::{ANY_NODE, Connector};
 
 /// Interval at which the files are read again.
@@ -27,6 +31,8 @@ const RENEWAL: Duration = Duration::from_secs(1);
 pub struct NodeTls {
     clients: Port,
     peers: Port,
+    /// The keys of `cluster.secret` and `cluster.second_secret`.
+    keys: [Option<Key>; 2],
     stop: Arc<Notify>,
     threads: Threads,
 }
@@ -71,6 +77,7 @@ impl NodeTls {
             secret,
             second_secret,
             needs_secret: false,
+            notices: None,
         };
         let [secret, second_secret] = proofs("peers");
         let peers = Port {
@@ -80,9 +87,10 @@ impl NodeTls {
             secret,
             second_secret,
             needs_secret: config.needs_secret(),
+            notices: Some(Notices::default()),
             ..clients.clone()
         };
-        Ok(Some(NodeTls { clients, peers, stop, threads }))
+        Ok(Some(NodeTls { clients, peers, keys, stop, threads }))
     }
 
     /// Ends the thread, and waits for that. No handshakes are accepted afterwards.
@@ -109,6 +117,39 @@ impl NodeTls {
             certified: certified.filter(|_| *mode >= Mode::Preferred),
             secret: secret.as_ref().map(|proof| Arc::clone(&proof.outgoing)),
         }
+    }
+
+    /// Endorses a keyring with the node's present credentials, and from now on proves with it to the
+    /// `superseded` clusters that `own` is their successor.
+    pub fn announce(
+        &self,
+        keyring: &mut Keyring,
+        own: ClusterId,
+        superseded: &BTreeSet<ClusterId>,
+    ) {
+        let secrets = self.keys.iter().flatten().cloned().map(Credential::Secret);
+        for credential in secrets.chain(self.certificate()) {
+            keyring.endorse(&credential, own, superseded);
+        }
+        self.peers.notices.iter().for_each(|notices| notices.set(keyring, own, superseded));
+    }
+
+    /// Asks a member's port for peers which cluster has superseded `own`. Returns an answer only if
+    /// the host has once had this node's secret, or without one, that member's certificate.
+    pub fn ask_for_successor(
+        &self,
+        socket: TcpStream,
+        member: &str,
+        own: ClusterId,
+    ) -> Option<ClusterId> {
+        let secret = self.keys[0].clone().map(Credential::Secret);
+        secret.or_else(|| self.certificate())?.ask(socket, member, own)
+    }
+
+    fn certificate(&self) -> Option<Credential> {
+        let credentials = self.peers.credentials.borrow();
+        let all = credentials.as_ref().filter(|_| self.peers.mode != Mode::Off)?;
+        Some(Credential::Certificate(Arc::clone(&all.own), all.outgoing.clone()))
     }
 
     /// Returns when the certificates end that are in use.

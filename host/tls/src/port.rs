@@ -20,6 +20,7 @@ use tokio_rustls::{LazyConfigAcceptor, TlsConnector, TlsStream};
 
 use crate::credentials::Credentials;
 use crate::secret::{self, Proof};
+use crate::succession::{self, Notices};
 use crate::{explain, name_of, refusal};
 
 /// Maximum time of a handshake.
@@ -47,6 +48,8 @@ pub struct Port {
     pub secret: Option<Proof>,
     pub second_secret: Option<Proof>,
     pub needs_secret: bool,
+    /// What the port for peers tells superseded clusters, which need no credentials for that.
+    pub notices: Option<Notices>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -72,6 +75,10 @@ impl Port {
             let time_limit = if lack.is_some() { HANDSHAKE_LIMIT } else { Duration::MAX };
             match (timeout(time_limit, socket.first_byte()).await??, lack) {
                 (HANDSHAKE, _) => {}
+                (succession::REQUEST, _) if let Some(notices) = &self.notices => {
+                    timeout(HANDSHAKE_LIMIT, notices.answer(socket)).await??;
+                    return Err(io::ErrorKind::UnexpectedEof.into());
+                }
                 (_, None) => return Ok(socket),
                 (_, Some(lack)) => {
                     close(socket, self.refusal).await;

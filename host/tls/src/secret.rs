@@ -35,7 +35,7 @@ const PKCS8: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\
 
 /// The key that a secret stands for.
 #[derive(Clone, Debug)]
-pub struct Key(Arc<CertifiedKey>);
+pub struct Key(pub(crate) Arc<CertifiedKey>);
 
 /// The settings of rustls for one secret at one kind of port.
 #[derive(Clone)]
@@ -80,11 +80,20 @@ impl Key {
         Key(Arc::new(CertifiedKey::new(vec![public.into()], key)))
     }
 
+    /// Returns the name by which a caller tells which secret it has.
+    pub fn fingerprint(&self) -> [u8; 8] {
+        *digest::digest(&digest::SHA256, &self.0.cert[0]).as_ref().first_chunk().expect("32 bytes")
+    }
+
+    /// Returns the public key, with which its SubjectPublicKeyInfo ends.
+    pub fn public(&self) -> &[u8] {
+        self.0.cert[0].last_chunk::<32>().expect("a key of Ed25519")
+    }
+
     /// The kind of port is part of the handshake, so that nobody on the way can lead a connection
     /// to the other kind.
     pub fn proof(&self, port: &str) -> Proof {
-        let fingerprint = digest::digest(&digest::SHA256, &self.0.cert[0]);
-        let name = format!("{PROTOCOL}{port}/{}", hex(&fingerprint.as_ref()[..8]));
+        let name = format!("{PROTOCOL}{port}/{}", hex(&self.fingerprint()));
         let (key, verifier) = (&self.0, Arc::new(self.clone()));
 
         let mut incoming = ServerConfig::builder_with_provider(ring())

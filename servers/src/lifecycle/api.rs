@@ -182,12 +182,25 @@ pub enum HostAnswer {
     Busy,
     /// It has refused this node's credentials, for this reason.
     Denied(String),
+    /// It has given no report that this node can trust, but has proved that it runs this successor of
+    /// the node's cluster.
+    Successor(ClusterId),
     /// A node runs there that is too old to be understood. The text says what to do.
     Outdated(String),
     /// The host has refused the connection, so no node runs there.
     Down,
     /// Nothing is known, for this reason.
     Silent(String),
+}
+
+impl HostAnswer {
+    /// Returns whether the host may run a successor of the cluster `own`, without having proved it.
+    pub fn may_hide_successor(&self, own: ClusterId, has_secret: bool) -> bool {
+        match self {
+            HostAnswer::Report(its) => !has_secret && its.superseded.contains(&own),
+            answer => matches!(answer, HostAnswer::Denied(_)),
+        }
+    }
 }
 
 /// Something that a driver has to do.
@@ -278,6 +291,17 @@ pub struct Standing {
     pub unmigrated: Vec<String>,
     /// What its directory records of takeovers.
     pub marks: Marks,
+    /// Its place in a line of successors, if its cluster has taken over, or may be taken over.
+    pub lineage: Option<Lineage>,
+}
+
+/// What a node must be able to prove to superseded clusters, now or after a takeover.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Lineage {
+    /// Its cluster.
+    pub cluster: ClusterId,
+    /// The clusters that must stop for this one.
+    pub superseded: BTreeSet<ClusterId>,
 }
 
 impl Standing {

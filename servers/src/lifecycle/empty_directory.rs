@@ -90,6 +90,7 @@ fn bootstrap(context: &mut Context, bootstrapper: &mut Bootstrapper, mut round: 
             }
             HostAnswer::Empty(offer) => bootstrap::MemberAnswer::Empty(offer.clone()),
             HostAnswer::Busy => silence("it has no free connection"),
+            HostAnswer::Successor(_) => silence("it has other credentials"),
             HostAnswer::Down => silence("connection refused"),
             HostAnswer::Denied(why) | HostAnswer::Outdated(why) | HostAnswer::Silent(why) => {
                 silence(why)

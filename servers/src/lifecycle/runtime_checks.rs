@@ -92,7 +92,8 @@ impl Running {
         let leader = round.leader().cloned();
         let is_member = leader.as_ref().is_none_or(|leader| leader.member(identity.node).is_some());
         // Only its log tells whether it has to look for a successor first.
-        let may_have_stopped = context.settings.has_secret || context.settings.marks.stop.is_some();
+        let may_have_stopped =
+            context.settings.has_credentials() || context.settings.marks.stop.is_some();
         let is_open = is_pinned && is_member && !may_have_stopped;
         let service = if is_open { Service::Open } else { Service::Pending };
         let migrates =
@@ -104,6 +105,7 @@ impl Running {
             warning: None,
             unmigrated: unmigrated.values().cloned().collect(),
             marks: context.settings.marks.clone(),
+            lineage: None,
         };
         context.actions.push(Action::Publish(standing.clone()));
         let has_serving_peer =
@@ -226,6 +228,7 @@ impl Running {
                     Some(
                         HostAnswer::Busy
                         | HostAnswer::Denied(_)
+                        | HostAnswer::Successor(_)
                         | HostAnswer::Outdated(_)
                         | HostAnswer::Silent(_),
                     )
@@ -236,6 +239,7 @@ impl Running {
         }
         self.confirm_restore(context, own);
         context.yield_to_successor(own, round, has_served);
+        context.yield_to_proof(own, round);
         self.publish(context, own);
         let has_stopped = context.settings.marks.stop_of(own.cluster).is_some();
         if !own.integrity.needs_quarantine() || has_stopped {
@@ -287,8 +291,8 @@ impl Running {
             Warning { kind, since: known.map_or(context.now, |known| known.since), text }
         });
         let unmigrated = self.unmigrated.values().cloned().collect();
-        let standing =
-            Standing { service, warning, unmigrated, marks: context.settings.marks.clone() };
+        let (marks, lineage) = (context.settings.marks.clone(), context.lineage(own));
+        let standing = Standing { service, warning, unmigrated, marks, lineage };
         if standing != self.standing {
             self.standing = standing.clone();
             context.actions.push(Action::Publish(standing));

@@ -19,7 +19,7 @@ pub use self::marks::{Marks, Move, Receiver, Request, Stage, Stop, Succession};
 pub use self::peer_reports::Neighbour;
 pub use self::plan::{Plan, Sites, site_votes};
 use super::probe_round::Round;
-use super::{Action, Context, Creation, HostAnswer, Lifecycle, Origin, Phase, Report};
+use super::{Action, Context, Creation, HostAnswer, Lifecycle, Lineage, Origin, Phase, Report};
 pub use crate::group::health::report::TakeoverSummary as Summary;
 use crate::os::log::Level::Warn;
 
@@ -161,7 +161,7 @@ impl Context {
 
     /// Returns whether this node must ask before it serves, since a standby may have taken over.
     pub(super) fn expects_successor(&self, own: &Report) -> bool {
-        self.settings.has_secret && !(own.standbys.is_empty() && own.heirs.is_empty())
+        self.settings.has_credentials() && !(own.standbys.is_empty() && own.heirs.is_empty())
     }
 
     /// Returns whether a round before the start has found a cluster that may stop this one.
@@ -178,7 +178,7 @@ impl Context {
 
     /// Asks the silent members that may have taken over by force, or `all` silent members.
     pub(super) fn ask_for_successor(&mut self, own: &Report, all: bool) {
-        if !self.settings.has_secret {
+        if !self.settings.has_credentials() {
             return;
         }
         for member in &own.members {
@@ -209,6 +209,25 @@ impl Context {
         }));
         let own = neighbour(own, has_served && own.leader.is_some());
         self.mark(self.settings.marks.after_round(own, &others));
+    }
+
+    /// Stops this node if a host with other credentials has proved that it runs a successor.
+    pub(super) fn yield_to_proof(&mut self, own: &Report, round: &Round) {
+        for answer in round.answers() {
+            if let HostAnswer::Successor(successor) = answer {
+                self.mark(self.settings.marks.after_proof(own.cluster, *successor));
+            }
+        }
+    }
+
+    /// Returns what this node must be able to prove. It announces its cluster only when its report
+    /// would stop the superseded ones, too.
+    pub(super) fn lineage(&self, own: &Report) -> Option<Lineage> {
+        let summary = self.settings.marks.summary(own.cluster, own.last);
+        let mut superseded = own.superseded.clone();
+        superseded.retain(|_| !summary.is_tentative && !summary.is_superseded);
+        (self.expects_successor(own) || !own.superseded.is_empty())
+            .then_some(Lineage { cluster: own.cluster, superseded })
     }
 
     /// Returns the kind and the text of the warning of a node that is stopped, or whose successor

@@ -1,11 +1,8 @@
 //! Member lists that omit members, as `docs/members.md` describes them.
 
-use tls::testing::CertificateAuthority;
-
-use super::{Site, logs};
+use super::{SECRET, Site, logs};
 use crate::common::Process;
-use crate::common::cluster::await_some;
-use crate::program::output::failed;
+use crate::common::application::also_embedded;
 
 /// Starts five nodes, and restarts node a as their leader with a list of three.
 fn lead_with_a_short_list(site: &Site) -> [Process; 5] {
@@ -57,46 +54,40 @@ fn a_node_answers_a_member_that_its_list_omits() {
 }
 
 /// Lets node a bootstrap a cluster with a list of one, and b and c join it. Then a loses its disk.
-fn outgrow_the_list_of_a(site: &Site, settings: &[(&str, &str)]) -> [Process; 2] {
-    let a = start_alone(site, settings);
-    let others = [1, 2].map(|node| site.start(node, settings));
-    let votes = |list: &str| list.matches(" votes ").count() == 3;
-    await_some("three voters", || {
-        let list = site.raft(0, &["member", "list"]).envs(settings.iter().copied()).output();
-        votes(&String::from_utf8(list.ok()?.stdout).ok()?).then_some(())
-    });
+fn outgrow_the_list_of_a(site: &Site) -> [Process; 2] {
+    let a = site.start(0, &[("RAFT_CLUSTER_MEMBERS", &site.members(1))]);
+    let others = [1, 2].map(|node| site.start(node, &[]));
+    site.await_voters(3);
     drop(a);
     site.empty(0);
     others
 }
 
-fn start_alone(site: &Site, settings: &[(&str, &str)]) -> Process {
-    site.start(0, &[settings, &[("RAFT_CLUSTER_MEMBERS", &site.members(1))]].concat())
-}
-
 #[test]
 #[ignore = "slow"]
 fn an_emptied_host_with_an_outdated_list_does_not_serve_beside_its_cluster() {
-    let certified = Site { authority: Some(CertificateAuthority::default()), ..Site::new() };
-    for (site, settings) in [(Site::new(), &[][..]), (certified, &[("RAFT_CLUSTER_SECRET", "")])] {
-        let _others = outgrow_the_list_of_a(&site, settings);
-        let mut a = start_alone(&site, settings);
+    for site in [Site::new(), Site::certified()] {
+        let _others = outgrow_the_list_of_a(&site);
+        let mut a = site.start(0, &[("RAFT_CLUSTER_MEMBERS", &site.members(1))]);
         logs(&mut a, "another cluster counts this address");
-        let write = site.raft(0, &["cli", "set", "k", "v"]).envs(settings.iter().copied()).output();
-        failed(&write.expect("it runs"), 1, "another cluster");
+        assert!(!site.run(0, &["cli", "set", "k", "v"]).status.success());
 
         drop(a);
         site.empty(0);
-        logs(&mut site.start(0, settings), "has everything, and votes");
+        logs(&mut site.start(0, &[]), "has everything, and votes");
     }
 }
 
-#[test]
-#[ignore = "slow"]
 fn callers_that_prove_nothing_do_not_stop_a_new_cluster() {
-    let site = Site::new();
-    let _others = outgrow_the_list_of_a(&site, &[("RAFT_CLUSTER_SECRET", "")]);
-    let mut a = start_alone(&site, &[("RAFT_CLUSTER_SECOND_SECRET", "none")]);
+    let mut site = Site { secret: None, ..Site::new() };
+    let _others = outgrow_the_list_of_a(&site);
+    (site.secret, site.listed) = (Some(SECRET), 1);
+    let mut a = site.start(0, &[("RAFT_CLUSTER_SECOND_SECRET", "none")]);
     logs(&mut a, "it is meant for another node");
-    assert_eq!(site.ok(0, "cli set k v"), "OK\n");
+    site.awaits(0, &["cli", "set", "k", "v"], |reply| reply == "OK\n");
 }
+
+also_embedded![
+    an_emptied_host_with_an_outdated_list_does_not_serve_beside_its_cluster,
+    callers_that_prove_nothing_do_not_stop_a_new_cluster,
+];

@@ -1,5 +1,6 @@
 //! What a node concludes from the reports of other hosts: whether another cluster serves in the
-//! place of its own. Must only be given reports of hosts that have proved the cluster's secret.
+//! place of its own. Must only be given reports of hosts that have proved the cluster's secret,
+//! or a successor that has proved itself.
 
 use std::collections::BTreeSet;
 
@@ -84,6 +85,17 @@ impl Marks {
             && let Some(stop) = others.iter().find_map(|other| next.stop_for(own, *other))
         {
             next.stop = Some(stop);
+        }
+        next
+    }
+
+    /// Returns the marks after a host has proved that `successor` has superseded the node's cluster.
+    pub fn after_proof(&self, cluster: ClusterId, successor: ClusterId) -> Marks {
+        let mut next = self.clone();
+        if self.successor_of(cluster).is_none()
+            && self.abandoned_for(cluster).all(|it| it != successor)
+        {
+            next.stop = Some(Stop { cluster, successor: Some(successor), is_for_rival: false });
         }
         next
     }

@@ -54,6 +54,40 @@ fn only_a_successor_with_the_secret_stops_a_node() {
     }
 }
 
+#[test]
+fn a_proof_stops_a_node_with_outdated_credentials_unless_the_successor_is_abandoned() {
+    let cases = [
+        (HostAnswer::Successor(SUCCESSOR), false, true),
+        (HostAnswer::Successor(SUCCESSOR), true, false),
+        (HostAnswer::Denied("another secret".into()), false, false),
+    ];
+    for has_secret in [true, false] {
+        for (answer, is_abandoned, stops) in cases.clone() {
+            let mut scene = two_sites(has_secret);
+            scene.restart_with(|settings| {
+                settings.has_peer_tls = !has_secret;
+                settings.marks.abandoned.extend(is_abandoned.then_some((CLUSTER, SUCCESSOR)));
+            });
+            scene.answers.insert("b", answer);
+            scene.finds_intact();
+            scene.pass(10);
+            assert_eq!((stop(&scene).is_some(), has_served(&scene)), (stops, !stops));
+        }
+    }
+}
+
+#[test]
+fn a_successor_is_announced_only_by_a_node_that_has_its_entries() {
+    for (last, announced) in [(0, 0), (9, 1)] {
+        let mut scene = two_sites(true);
+        (scene.own.superseded, scene.own.last) = ([ClusterId(6)].into(), LogIndex(last));
+        scene.finds_intact();
+        scene.pass(1);
+        let lineage = last!(scene, Action::Publish(it) => it.lineage.clone()).flatten();
+        assert_eq!(lineage.unwrap().superseded.len(), announced);
+    }
+}
+
 /// Like [`two_sites`], when all voters have just started.
 fn after_an_outage() -> Scene {
     let mut scene = two_sites(true);

@@ -1,0 +1,62 @@
+//! The second site changes its credentials, and the first site returns with the old ones.
+
+use tls::testing::CertificateAuthority;
+
+use super::super::{NAMES, Site, logs};
+use crate::common::Process;
+use crate::common::application::also_embedded;
+
+const OTHER_SECRET: (&str, &str) = ("RAFT_CLUSTER_SECRET", "a secret that the first site lacks");
+
+impl Site {
+    /// Restarts all standbys at once, with further settings.
+    fn restart_second_site(&self, nodes: Vec<Process>, more: &[(&str, &str)]) -> Vec<Process> {
+        drop(nodes);
+        let settings = [more, &[("RAFT_STANDBY", "true")]].concat();
+        (2..5).map(|node| self.start(node, &settings)).collect()
+    }
+
+    fn first_site_stops(&self) {
+        for node in &mut [0, 1].map(|node| self.start_at_its_site(node)) {
+            logs(node, "has superseded this one");
+        }
+        assert!(!self.run(0, &["cli", "set", "lost", "yes"]).status.success());
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn another_secret_stops_the_first_site_only_after_a_takeover() {
+    let (mut site, mut nodes, _) = Site::two();
+    let _second = site.restart_second_site(nodes.split_off(2), &[OTHER_SECRET]);
+    drop(nodes);
+    let mut first = [0, 1].map(|node| site.start_at_its_site(node));
+    logs(&mut first[0], "does not accept this cluster.secret");
+    site.await_key(0);
+    drop(first);
+
+    let old = site.secret.replace(OTHER_SECRET.1);
+    site.await_no_leader();
+    site.ok(2, "takeover --force --yes");
+    site.secret = old;
+    site.first_site_stops();
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_first_site_stops_for_a_successor_with_another_ca() {
+    let (mut site, mut nodes, _) = Site { listed: NAMES.len(), ..Site::certified() }.start_both();
+    nodes.drain(..2);
+    site.await_no_leader();
+    site.ok(2, "takeover --force --yes");
+    let old = site.authority.replace(CertificateAuthority::default());
+    let _second = site.restart_second_site(nodes, &[]);
+    site.await_key(2);
+    let _new = std::mem::replace(&mut site.authority, old);
+    site.first_site_stops();
+}
+
+also_embedded![
+    another_secret_stops_the_first_site_only_after_a_takeover,
+    the_first_site_stops_for_a_successor_with_another_ca,
+];

@@ -1,0 +1,41 @@
+//! The file and the calls by which a successor proves itself to a cluster whose secret or
+//! certificates it no longer accepts.
+
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use admin::client::dialer;
+use messages::ClusterId;
+use servers::lifecycle::{Lineage, Report};
+use servers::os::log;
+use tls::{Keyring, NodeTls};
+
+use crate::security::Successions;
+use crate::takeover;
+
+/// The node's keyring. It outlasts a quarantine, and as a hidden file it prevents no bootstrap.
+const FILE: &str = ".succession-keys";
+/// Maximum time to connect, and for the answer.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+impl Successions for NodeTls {
+    fn announce(&self, data: &Path, Lineage { cluster, superseded }: &Lineage) {
+        let stored = fs::read(data.join(FILE)).ok().and_then(|bytes| Keyring::read(&bytes));
+        let mut keyring = stored.clone().unwrap_or_else(Keyring::generate);
+        NodeTls::announce(self, &mut keyring, *cluster, superseded);
+        // A node with a full disk must keep running. The next call tries again.
+        if stored.as_ref() != Some(&keyring)
+            && let Err(error) = takeover::replace_file(data, FILE, &keyring.bytes())
+        {
+            log::warn!("cannot write {}: {error}", data.join(FILE).display());
+        }
+    }
+
+    fn find(&self, address: &str, own: &Report) -> Option<ClusterId> {
+        let member = own.members.iter().find(|member| member.client == address)?;
+        let socket = dialer::connect(&member.peer, TIMEOUT).ok()?;
+        dialer::set_timeout(&socket, TIMEOUT).ok()?;
+        self.ask_for_successor(socket, &member.name, own.cluster)
+    }
+}
