@@ -34,7 +34,7 @@ groups:
         annotations:
           summary: "One more failure stops the cluster that {{ $labels.instance }} leads. Run raft status."
       - alert: RaftDataConflict
-        expr: raft_troubles{kind=~"other-cluster|diverged|suspect-data|wrong-data"} > 0
+        expr: raft_troubles{kind=~"other-cluster|diverged|suspect-data|disputed-data|wrong-data"} > 0
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -100,7 +100,7 @@ groups:
           summary: "{{ $labels.instance }} reports that writes have one copy less, so another failure may lose them. Run raft status."
       - alert: RaftWarning
         expr: >-
-          raft_troubles{kind!~"other-cluster|diverged|suspect-data|wrong-data|disk-low|disk-full|witness-full|one-copy"} > 0
+          raft_troubles{kind!~"other-cluster|diverged|suspect-data|disputed-data|wrong-data|disk-low|disk-full|witness-full|one-copy"} > 0
           unless (raft_troubles{kind="link"} and ignoring(kind) raft_link_silence_seconds)
         for: 5m
         labels: { severity: warning }

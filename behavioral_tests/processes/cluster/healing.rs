@@ -1,6 +1,7 @@
 //! Bytes that flip in a node's memory, log or snapshot are found, and healed without a command if
 //! that is safe. Otherwise nothing is erased, and the node says why.
 
+#[cfg(target_os = "linux")]
 mod disputes;
 
 use std::fs::{self, File, OpenOptions};
@@ -158,19 +159,6 @@ fn back_up(cluster: &Cluster, node: usize) -> (String, bool) {
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
-#[cfg_attr(target_os = "linux", ignore = "slow")]
-fn each_of_two_nodes_that_differ_gives_a_backup_of_its_own_data() {
-    let mut cluster = filled(2, &[]);
-    flip_in_memory(&mut cluster, 2);
-    assert_eq!(cluster.ask(1, &["SET", "after", "the last comparison"]), ok());
-    for (node, is_right) in [(1, true), (2, false)] {
-        let (said, has_value) = back_up(&cluster, node);
-        assert!(said.contains("unverified") && has_value == is_right, "{node}: {said}");
-    }
-}
-
-#[test]
 #[ignore = "slow"]
 fn a_leader_whose_log_rots_heals() {
     let mut cluster = filled(3, &[OFTEN]);
@@ -309,19 +297,6 @@ fn a_wrong_node_that_may_not_heal_serves_nobody_but_votes_also_after_a_start() {
     assert_nothing_quarantined(&cluster);
 }
 
-#[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
-#[cfg_attr(target_os = "linux", ignore = "slow")]
-fn two_nodes_that_differ_only_warn() {
-    let mut cluster = filled(2, &[OFTEN]);
-    flip_in_memory(&mut cluster, 2);
-    for node in cluster.all() {
-        cluster.log_where(node, |line| line.contains("no majority to determine which"));
-        assert_eq!(local_read(&cluster, node, "logged"), Some(bulk(IN_THE_LOG)));
-    }
-    assert_nothing_quarantined(&cluster);
-}
-
 also_embedded![
     #[cfg(target_os = "linux")]
     a_leader_whose_memory_flips_under_load_heals_and_no_write_is_lost,
@@ -334,9 +309,5 @@ also_embedded![
     #[cfg(target_os = "linux")]
     a_wrong_node_that_may_not_heal_serves_nobody_but_votes_also_after_a_start,
     #[cfg(target_os = "linux")]
-    two_nodes_that_differ_only_warn,
-    #[cfg(target_os = "linux")]
     a_backup_of_flipped_memory_is_taken_again_from_another_node,
-    #[cfg(target_os = "linux")]
-    each_of_two_nodes_that_differ_gives_a_backup_of_its_own_data,
 ];

@@ -269,7 +269,7 @@ fn body_length(line: &[u8]) -> usize {
 fn describe(refusal: NodeRefusal) -> &'static str {
     match refusal {
         NodeRefusal::WrongData => {
-            "this node's data differs from a majority's; not applied, safe to repeat at another"
+            "this node's data differs from another's; not applied, safe to repeat. See `raft status`"
         }
         NodeRefusal::OtherCluster => {
             "a listed host may serve another cluster; not applied. See `raft status`"

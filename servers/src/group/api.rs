@@ -44,7 +44,7 @@ pub const ANY_STALENESS_WITH_LEADER: Micros = Micros(u64::MAX - 1);
 /// The reason why this particular node rejects a batch, which another node might accept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeRefusal {
-    /// The node's data differs from that of a majority of the nodes.
+    /// The node's data differs from that of a majority of the nodes, or is disputed.
     WrongData,
     /// The node is not a member of the cluster, for example after its removal.
     NotAMember,

@@ -10,6 +10,7 @@
 mod admin;
 mod background;
 mod backups;
+mod disputes;
 mod events;
 mod health;
 mod health_evidence;
@@ -114,7 +115,7 @@ impl<M: StateMachine> Server<M> {
         let health = HealthTables::new(&settings, &replica, now);
         replica.config.pinned_bytes = snapshots.local.log_retention_bytes();
         replica.retains_log_for_offline_followers = is_on_disk;
-        replica.set_campaigning_disabled(health.own.withholds_data());
+        replica.set_campaigning_disabled(health.own.is_wrong_or_suspect());
         let mut server = Server {
             requests: RequestTables::new(&settings, replica.config.heartbeat),
             raft: Raft::new(replica, now, wall_time),
@@ -227,7 +228,9 @@ impl<M: StateMachine> Server<M> {
         self.update_machine_timer();
         let (log, commit) = (self.raft.replica.log(), self.raft.replica.commit_index());
         self.outbox.tasks.extend(self.startup_log_replay.task(log, commit, &self.applier));
-        self.take_snapshot_if_due();
+        if !self.health.own.awaits_rebuild() {
+            self.take_snapshot_if_due();
+        }
     }
 
     /// Returns the buffer that records the changes applied to the state machine, for subscribers.
@@ -286,7 +289,10 @@ impl<M: StateMachine> Server<M> {
         {
             // Record how far the followers' logs reach while this node, as leader, still knows.
             self.health.handshake.exchange_kept(&self.raft);
-            self.administer(Order::HandOver(None));
+            // In a dispute, the other node is about to restart as well.
+            if !self.health.own.awaits_rebuild() {
+                self.administer(Order::HandOver(None));
+            }
         }
     }
 

@@ -6,6 +6,7 @@ use messages::{Boot, ClusterId, GroupId, NodeId, NodeKind};
 use states::Micros;
 
 use crate::group::apply::sessions::Limits;
+use crate::group::health::local_state::Dispute;
 use crate::storage::KnownIncarnations;
 
 /// The usual [`ServerSettings::witness_log`].
@@ -57,6 +58,9 @@ pub struct ServerSettings {
     pub may_be_quarantined: bool,
     /// The data directory says that its data is [disputed](crate::storage::DISPUTED_DATA).
     pub is_disputed: bool,
+    /// The stage in which a dispute begins. [`Dispute::Found`] needs a lifecycle that can restart the
+    /// node.
+    pub first_dispute_stage: Dispute,
     /// The kind of the data directory. Whether a data node is a standby is in the log.
     pub kind: NodeKind,
     /// The node takes no part in its cluster, because of a forced takeover.
@@ -110,6 +114,7 @@ impl Default for ServerSettings {
             is_wrong: false,
             may_be_quarantined: false,
             is_disputed: false,
+            first_dispute_stage: Dispute::Tolerated,
             kind: NodeKind::Data,
             is_detached: false,
             witness_log: WITNESS_LOG,

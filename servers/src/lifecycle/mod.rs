@@ -25,6 +25,7 @@
 //! - `empty_directory`, `startup_checks`, `runtime_checks`, `quarantine`: the decisions in each
 //!   phase
 //! - `stray_calls`: when calls from another cluster stop a running node
+//! - `rebuild`: the restart of a node whose data is disputed
 //! - `bootstrap`: how empty nodes agree on a new cluster
 //! - `restore_time`: where the log of a restored application begins
 //! - `members`: which members a new directory starts with
@@ -46,6 +47,7 @@ mod members;
 pub mod offline_replay;
 mod probe_round;
 mod quarantine;
+mod rebuild;
 pub mod restore_time;
 mod roles;
 mod runtime_checks;
@@ -119,6 +121,8 @@ struct Context {
     /// such a directory is damaged, the process exits instead of quarantining it. See
     /// [`Found::is_suspect`].
     has_disputed_data: bool,
+    /// When the node was last restarted to rebuild disputed data.
+    rebuilt_at: Option<Time>,
     /// The leader's term, and its last log index when it first reported a logged membership in that
     /// term. Once the leader has committed this index, that membership is committed too, and a new
     /// data directory can rely on it.
@@ -162,6 +166,7 @@ impl Lifecycle {
             was_member: false,
             has_bootstrapped: false,
             has_disputed_data: false,
+            rebuilt_at: None,
             awaited_membership_commit: None,
             now: Time(0),
             wall_time: WallTime(0),

@@ -13,7 +13,7 @@ use super::stray_calls::StrayCalls;
 use super::takeover::Marks;
 use super::{
     Action, Context, Found, HostAnswer, ListedHost, Origin, Phase, Report, Service, Standing,
-    Warning, bootstrap, quarantine, takeover,
+    Warning, bootstrap, quarantine, rebuild, takeover,
 };
 use crate::group::health::member_health::Integrity;
 use crate::os::log::Level::Warn;
@@ -241,6 +241,9 @@ impl Running {
         context.yield_to_successor(own, round, has_served);
         context.yield_to_proof(own, round);
         self.publish(context, own);
+        if own.integrity == Integrity::RebuildDue {
+            return Some(rebuild::restart(context));
+        }
         let has_stopped = context.settings.marks.stop_of(own.cluster).is_some();
         if !own.integrity.needs_quarantine() || has_stopped {
             return None;
@@ -283,6 +286,7 @@ impl Running {
         self.seen_members.extend(members.map(|it| it.name.clone()));
         let assessed = self.assess(context, own);
         let (service, problem) = self.stray_calls.restrict(context, own, assessed);
+        let problem = problem.or_else(|| rebuild::warning(context, own));
         let warning = problem.map(|(kind, text)| {
             let known = self.standing.warning.as_ref().filter(|known| known.text == text);
             if known.is_none() {

@@ -32,6 +32,7 @@ use self::sync_latency::SlowSyncs;
 use self::witness::{Consumption, WitnessFacts};
 use crate::group::api::{Status, Trouble};
 use crate::group::health::digests::MachineWarnings;
+use crate::group::health::local_state::Dispute;
 use crate::group::health::member_health::Integrity;
 use crate::group::health::verdict::{Evidence, Situation, Verdict};
 use crate::group::server::Server;
@@ -82,8 +83,8 @@ pub struct Facts {
     pub integrity: Integrity,
     /// The nodes whose data differed from this node's when last compared, and at which index.
     pub differing: BTreeMap<NodeId, LogIndex>,
-    /// This node's data is [disputed](crate::storage::DISPUTED_DATA).
-    pub is_disputed: bool,
+    /// The stage of the dispute about this node's data, if there is one.
+    pub dispute: Option<Dispute>,
     /// What the state machine cannot do.
     pub machine: MachineWarnings,
     /// The silent members for which this leader waits before it raises the application's version.
@@ -180,7 +181,7 @@ impl Facts {
             conditions: server.conditions(),
             integrity: server.integrity(),
             differing: server.differing().clone(),
-            is_disputed: server.is_disputed(),
+            dispute: server.dispute(),
             machine: server.machine_warnings(),
             awaited_for_version: server.awaited_for_version(),
             is_level_too_low: server.follows_below_min_level(),

@@ -68,7 +68,8 @@ use messages::{Boot, Level, NodeKind};
 pub const WRONG_DATA: &str = "wrong-data";
 
 /// An empty file by which a directory remembers that its data differed from another data node's, and
-/// that no majority could decide between them. While it exists, the node never replaces its data.
+/// that no majority could decide between them. While it exists, the node does not heal from others, and
+/// the store serves no client.
 pub const DISPUTED_DATA: &str = "disputed-data";
 
 /// A node's data directory after opening. Its content may only change through `wal`.

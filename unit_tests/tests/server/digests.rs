@@ -2,7 +2,7 @@
 
 use messages::health::{HealthReport, StateDigest};
 use messages::{LogIndex, Membership, NodeId, Term};
-use servers::group::health::digests::{Digests, TICK};
+use servers::group::health::digests::{Digests, TICK, WithoutMajority};
 use servers::group::health::local_state::OwnHealth;
 use servers::group::health::member_health::Integrity;
 use states::{Micros, Time};
@@ -18,6 +18,11 @@ struct Nodes<const N: usize> {
     /// The nodes that hear nothing and say nothing.
     away: Vec<usize>,
     second: u64,
+    /// The nodes that report, but take no digests.
+    behind: Vec<usize>,
+    witness: Option<usize>,
+    /// What each node has last concluded without a majority, also between two reports.
+    undecided: [Option<WithoutMajority>; N],
 }
 
 type Three = Nodes<3>;
@@ -34,7 +39,16 @@ impl<const N: usize> Nodes<N> {
     fn agreed() -> Nodes<N> {
         let nodes = [(); N].map(|()| started());
         let health = [(); N].map(|()| OwnHealth::default());
-        let mut nodes = Nodes { nodes, health, states: [(1, 1); N], away: Vec::new(), second: 0 };
+        let mut nodes = Nodes {
+            nodes,
+            health,
+            states: [(1, 1); N],
+            away: Vec::new(),
+            second: 0,
+            behind: Vec::new(),
+            witness: None,
+            undecided: [None; N],
+        };
         assert!(nodes.outvoted_after(3).is_empty());
         nodes
     }
@@ -54,7 +68,7 @@ impl<const N: usize> Nodes<N> {
             self.nodes[0].ask(now, Term(1), Some(last), true);
             for &place in &there {
                 let (node, (quick, deep)) = (&mut self.nodes[place], self.states[place]);
-                while let Some(check) = node.take(last, false, now) {
+                while let Some(check) = node.take(last, self.behind.contains(&place), now) {
                     node.on_digest(StateDigest {
                         check,
                         value: if check.is_deep() { deep } else { quick },
@@ -66,9 +80,13 @@ impl<const N: usize> Nodes<N> {
                     .expect("one each second");
                 for &other in there.iter().filter(|other| **other != place) {
                     self.nodes[other].on_report(id(place), report.clone(), Term(1), now);
+                    let holds_data = |node| Some(node) != self.witness.map(id);
+                    let found =
+                        self.nodes[other].without_majority(id(other), &members, holds_data, now);
+                    self.undecided[other] = found.or(self.undecided[other]);
                 }
             }
-            for &place in &there {
+            for &place in there.iter().filter(|place| Some(**place) != self.witness) {
                 if let Some(finding) = self.nodes[place].finding(id(place), &members) {
                     self.health[place].step(finding);
                 }
@@ -102,6 +120,52 @@ fn three_different_digests_outvote_nobody() {
     assert!(three.outvoted_after(5).is_empty());
     assert_eq!(three.nodes[0].differing().len(), 2);
     assert!(three.with(Integrity::Suspect).is_empty());
+}
+
+const TIE: Option<WithoutMajority> = Some(WithoutMajority::Tie);
+
+#[test]
+fn a_majority_whose_digests_arrive_one_after_another_is_no_tie() {
+    for wrong in 0..5 {
+        let mut five = Nodes::<5>::agreed();
+        five.states[wrong] = (2, 2);
+        assert_eq!(five.outvoted_after(20), [wrong]);
+        assert!(!five.undecided.contains(&TIE), "{wrong}");
+    }
+}
+
+#[test]
+fn two_nodes_tie_unless_a_third_one_answers() {
+    for (witness, away, behind) in
+        [(Some(2), vec![], vec![]), (None, vec![2], vec![]), (None, vec![], vec![2])]
+    {
+        let mut three = Three::agreed();
+        (three.witness, three.away, three.behind) = (witness, away, behind);
+        three.states[2] = (0, 0);
+        three.outvoted_after(10);
+        assert!(!three.undecided[..2].contains(&TIE), "they agree");
+        three.states[1] = (2, 2);
+        assert!(three.outvoted_after(10).is_empty());
+        assert_eq!(three.undecided[..2], [TIE; 2]);
+    }
+}
+
+#[test]
+fn a_node_that_is_known_to_be_wrong_ties_with_nobody() {
+    let mut three = Three::agreed();
+    three.states[1] = (2, 2);
+    assert_eq!(three.outvoted_after(5), [1]);
+    three.away = vec![2];
+    three.outvoted_after(2 * INTERVAL);
+    assert_eq!(three.undecided[0], None);
+}
+
+#[test]
+fn two_of_four_data_nodes_that_agree_beside_a_witness_are_unopposed() {
+    let mut five = Nodes::<5>::agreed();
+    (five.witness, five.away, five.states[4]) = (Some(4), vec![2, 3], (0, 0));
+    five.outvoted_after(10);
+    assert_eq!(five.undecided[..2], [Some(WithoutMajority::Unopposed); 2]);
 }
 
 #[test]

@@ -2,9 +2,10 @@
 
 use messages::LogIndex;
 use servers::group::health::local_state::Finding::{
-    Agreed, Contradicted, Diverged, FirstSegment, Outvoted, QuarantineCalledOff,
+    Agreed, Contradicted, Disputed, Diverged, FirstSegment, Outvoted, QuarantineCalledOff,
+    Unopposed,
 };
-use servers::group::health::local_state::{Finding, OwnHealth, Reaction};
+use servers::group::health::local_state::{Dispute, Finding, OwnHealth, Reaction};
 use servers::group::health::member_health::Integrity;
 use servers::storage::Damage;
 
@@ -27,6 +28,27 @@ fn only_suspicion_ends_and_a_possibly_true_copy_is_never_given_up() {
         let reactions = Vec::from_iter(findings.into_iter().flat_map(|it| health.step(it)));
         assert_eq!(reactions.contains(&Reaction::MarkWrong), integrity == Integrity::WrongData);
         assert_eq!((health.integrity(), health.withholds_data()), (integrity, withholds), "{name}");
+    }
+}
+
+#[test]
+fn disputed_data_is_withheld_and_rebuilt_only_from_an_intact_log() {
+    use Dispute::{Found, Lasting, RebuildDue, Tolerated};
+    for (findings, expected) in [
+        (vec![Disputed(Tolerated)], (Integrity::Intact, false, false)),
+        (vec![Disputed(Found)], (Integrity::Disputed, true, true)),
+        (vec![Disputed(Found), Disputed(RebuildDue)], (Integrity::RebuildDue, true, true)),
+        (vec![Disputed(RebuildDue), damaged()], (Integrity::DamagedLog, true, false)),
+        (vec![Disputed(RebuildDue), Contradicted], (Integrity::Suspect, true, false)),
+        (vec![Disputed(Lasting), Disputed(Found)], (Integrity::Disputed, true, false)),
+        (vec![Disputed(Lasting), Agreed], (Integrity::Intact, false, false)),
+        (vec![Disputed(Found), Unopposed], (Integrity::Intact, false, false)),
+        (vec![Contradicted, Unopposed], (Integrity::Suspect, true, false)),
+    ] {
+        let (mut health, name) = (OwnHealth::default(), format!("{findings:?}"));
+        findings.into_iter().for_each(|finding| drop(health.step(finding)));
+        let found = (health.integrity(), health.withholds_data(), health.awaits_rebuild());
+        assert_eq!(found, expected, "{name}");
     }
 }
 

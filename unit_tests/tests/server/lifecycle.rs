@@ -197,6 +197,7 @@ macro_rules! last {
     };
 }
 
+mod disputes;
 mod members;
 mod restored;
 mod slow_hosts;
@@ -263,17 +264,6 @@ fn damage_that_compaction_has_removed_is_cleared_without_a_quarantine() {
     scene.finds_intact();
     scene.pass(4);
     assert!(last!(scene, Action::ClearRemovedDamage => ()).is_some() && !has_quarantined(&scene));
-}
-
-#[test]
-fn a_node_that_may_have_the_only_true_copy_keeps_its_files() {
-    for integrity in [Integrity::Suspect, Integrity::Diverged] {
-        let mut scene = Scene::created();
-        scene.own.integrity = integrity;
-        scene.finds_intact();
-        scene.pass(30);
-        assert!(!has_quarantined(&scene));
-    }
 }
 
 #[test]

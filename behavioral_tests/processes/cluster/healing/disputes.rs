@@ -1,40 +1,157 @@
-//! Two data nodes and a witness have no majority that could show which data is wrong. Neither data node
-//! may then replace its data with the other's, until an operator has emptied one.
+//! Data nodes differ, and no majority shows which is wrong. The store then serves nobody, and each node
+//! rebuilds its state. Neither replaces its data with the other's, until an operator has chosen one.
 
 use std::fs;
 
+use client::Reply;
 use serde_json::json;
 
 use super::{
-    IN_THE_LOG, OFTEN, VALUE, assert_nothing_quarantined, fill, flip_in_memory, flip_on_disk,
-    local_read, run,
+    IN_THE_LOG, OFTEN, VALUE, assert_nothing_quarantined, back_up, fill, filled, flip_in_memory,
+    flip_on_disk, local_read, run,
 };
+use crate::common::application::also_embedded;
 use crate::common::cluster::{Cluster, await_some, builder, bulk, is_refused, ok};
 use crate::common::raft;
 use crate::program::output::{done, failed};
 
-/// Returns a cluster whose leader has wrong data, with that node and the one that has the correct data.
-fn with_wrong_leader(settings: &[(&'static str, &'static str)]) -> (Cluster, usize, usize) {
-    let small = [OFTEN, ("RAFT_STORAGE_SNAPSHOT", "64KiB"), ("RAFT_STORAGE_SEGMENT", "1MiB")];
+/// Returns a cluster with a witness, its leader and its other data node.
+fn beside_witness(settings: &[(&'static str, &'static str)]) -> (Cluster, usize, usize) {
+    let small = [("RAFT_STORAGE_SNAPSHOT", "64KiB"), ("RAFT_STORAGE_SEGMENT", "1MiB")];
     let mut cluster = Cluster::create(&builder(3, &small).settings(settings).witness(true));
     cluster.start_all();
     fill(&cluster);
-    let wrong = cluster.leader();
-    let right = 3 - wrong;
+    let leader = cluster.leader();
+    (cluster, leader, 3 - leader)
+}
+
+fn is_marked(cluster: &Cluster, node: usize) -> bool {
+    cluster.data(node).join("disputed-data").exists()
+}
+
+/// Returns a cluster with a witness in which a rebuild has not helped, with the node whose snapshot is
+/// wrong, and the one that has the correct data.
+fn with_wrong_snapshot() -> (Cluster, usize, usize) {
+    let (mut cluster, wrong, right) = beside_witness(&[]);
     flip_in_memory(&mut cluster, wrong);
-    let is_marked = |node| cluster.data(node).join("disputed-data").exists();
-    await_some("the marks", || (is_marked(right) && is_marked(wrong)).then_some(()));
+    assert!(run(&cluster, wrong, &["snapshot"]).status.success());
+    run(&cluster, wrong, &["verify"]);
+    for node in [wrong, right] {
+        cluster.log_where(node, |line| line.contains("to rebuild the disputed data"));
+        cluster.log_where(node, |line| line.contains("no majority to determine which"));
+    }
     (cluster, wrong, right)
 }
 
+fn assert_serves_nobody(cluster: &Cluster, node: usize) {
+    let write = cluster.client(node).call(&["SET", "refused", "write"]).ok();
+    let read = cluster.client(node).call(&["GET", "account"]).ok();
+    for reply in [write, read, local_read(cluster, node, "account")] {
+        let is_disputed = matches!(&reply, Some(Reply::Error(it)) if it.contains("data differs"));
+        assert!(is_disputed, "node {node}: {reply:?}");
+    }
+}
+
+/// Returns whether a node's backup has the intact value, or `None` if the node gives no backup.
+fn backup_has_value(cluster: &Cluster, node: usize, flags: &[&str]) -> Option<bool> {
+    let words = [&["backup", "-", "--format", "redis", "--no-compare"], flags].concat();
+    let output = run(cluster, node, &words);
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).contains(VALUE))
+}
+
+/// Waits until the dispute of the first two nodes is over. They must never serve the wrong value.
+fn await_agreement(cluster: &Cluster) {
+    await_some("both serve", || {
+        let replies = [1, 2].map(|node| local_read(cluster, node, "account"));
+        let values = Vec::from_iter(replies.iter().flatten().filter(|it| !is_refused(it)));
+        assert!(values.iter().all(|it| **it != bulk(&VALUE.replace("100", "109"))), "{replies:?}");
+        (values == [&bulk(VALUE); 2] && !is_marked(cluster, 1) && !is_marked(cluster, 2))
+            .then_some(())
+    });
+    assert_eq!(cluster.ask(1, &["SET", "after", "the dispute"]), ok());
+}
+
+fn assert_rebuild_repairs(mut cluster: Cluster, wrong: usize) {
+    flip_in_memory(&mut cluster, wrong);
+    cluster.log_where(wrong, |line| line.contains("to rebuild the disputed data"));
+    await_agreement(&cluster);
+    cluster.log_where(wrong, |line| line.contains("test the memory of both hosts"));
+    assert_nothing_quarantined(&cluster);
+}
+
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
-#[cfg_attr(target_os = "linux", ignore = "slow")]
-fn a_disputed_node_with_a_damaged_log_keeps_its_files() {
-    let (mut cluster, _, right) = with_wrong_leader(&[]);
+#[ignore = "slow"]
+fn a_rebuild_repairs_a_leader_beside_a_witness() {
+    let (cluster, leader, _) = beside_witness(&[OFTEN]);
+    assert_rebuild_repairs(cluster, leader);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_rebuild_repairs_a_follower_beside_a_witness() {
+    let (cluster, _, follower) = beside_witness(&[OFTEN]);
+    assert_rebuild_repairs(cluster, follower);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_rebuild_repairs_one_of_two_nodes() {
+    assert_rebuild_repairs(filled(2, &[OFTEN]), 2);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_rebuild_repairs_one_of_three_nodes_while_another_is_down() {
+    let mut cluster = filled(3, &[OFTEN]);
+    cluster.kill(3);
+    assert_rebuild_repairs(cluster, 1);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_wrong_snapshot_stops_both_nodes_until_an_operator_empties_one() {
+    let (mut cluster, wrong, right) = with_wrong_snapshot();
+    for node in [wrong, right] {
+        assert_serves_nobody(&cluster, node);
+        assert_eq!(backup_has_value(&cluster, node, &[]), None);
+        assert_eq!(backup_has_value(&cluster, node, &["--allow-stale"]), Some(node == right));
+    }
+
+    cluster.kill_at_once(&[wrong, right]);
+    let recover = |nodes: &[usize]| {
+        let from = nodes.iter().flat_map(|node| ["--from".into(), cluster.data(*node)]);
+        raft().args(["recover", "--plan"]).args(from).output().expect("it runs")
+    };
+    failed(&recover(&[wrong, right]), 65, "is disputed");
+    assert!(
+        done(&recover(&[wrong])).contains("is disputed, so the new cluster may hold wrong data")
+    );
+    cluster.start(wrong);
+    assert_serves_nobody(&cluster, wrong);
+
+    cluster.kill(wrong);
+    fs::remove_dir_all(cluster.data(wrong)).expect("its directory");
+    cluster.start(right);
+    cluster.start_node(wrong).expect("it starts");
+    await_agreement(&cluster);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_disputed_node_with_a_damaged_log_keeps_its_memory_and_its_files() {
+    let (mut cluster, wrong, right) = beside_witness(&[]);
+    flip_in_memory(&mut cluster, wrong);
+    assert!(run(&cluster, wrong, &["snapshot"]).status.success());
+    assert_eq!(cluster.ask(wrong, &["SET", "a later page", &"x".repeat(8192)]), ok());
+    cluster.caught_up();
     flip_on_disk(&cluster, right, ".log", IN_THE_LOG);
+    // Unlike `raft verify`, a backup has the data compared before any files are scrubbed.
+    let backup = run(&cluster, wrong, &["backup", &cluster.folder().join("b").to_string_lossy()]);
+    assert!(!backup.status.success(), "{backup:?}");
     cluster.log_where(right, |line| line.contains("keeps its files for now: its data differs"));
-    assert_eq!(local_read(&cluster, right, "account"), Some(bulk(VALUE)));
+    cluster.log_where(right, |line| line.contains("no majority to determine which"));
+    assert_serves_nobody(&cluster, right);
+    assert!(is_marked(&cluster, right));
 
     cluster.kill(right);
     cluster.start_node(right).expect("it starts");
@@ -43,11 +160,13 @@ fn a_disputed_node_with_a_damaged_log_keeps_its_files() {
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
-#[cfg_attr(target_os = "linux", ignore = "slow")]
+#[ignore = "slow"]
 fn a_disputed_node_installs_no_snapshot_and_can_take_over() {
-    let (mut cluster, wrong, right) = with_wrong_leader(&[]);
-    cluster.kill(right);
+    let (mut cluster, wrong, right) = with_wrong_snapshot();
+    // The operator lets the wrong node serve alone.
+    cluster.kill_at_once(&[wrong, right]);
+    fs::remove_file(cluster.data(wrong).join("disputed-data")).expect("its mark");
+    cluster.start(wrong);
     for _ in 0..40 {
         assert_eq!(cluster.ask(wrong, &["SET", "filler", &"x".repeat(100_000)]), ok());
     }
@@ -65,37 +184,79 @@ fn a_disputed_node_installs_no_snapshot_and_can_take_over() {
     await_some("an offered snapshot", || {
         cluster.status(wrong)["members"][right - 1]["snapshot"].is_object().then_some(())
     });
-    cluster.log_where(right, |line| line.contains("kept data that differed"));
-    assert_eq!(local_read(&cluster, right, "account"), Some(bulk(VALUE)));
-    let has_value = |node, flags: &[&str]| {
-        let words = [&["backup", "-", "--format", "redis", "--no-compare"], flags].concat();
-        let output = run(&cluster, node, &words);
-        output.status.success().then(|| String::from_utf8_lossy(&output.stdout).contains(VALUE))
-    };
-    assert_eq!(has_value(wrong, &["--allow-stale"]), Some(false));
-    assert_eq!(has_value(right, &["--allow-stale"]), Some(true));
-    assert_eq!(has_value(right, &[]), None);
+    cluster.log_where(right, |line| line.contains("has had disputed data"));
+    assert_eq!(backup_has_value(&cluster, right, &["--allow-stale"]), Some(true));
 
     cluster.kill(wrong);
     fs::remove_dir_all(cluster.data(wrong)).expect("its directory");
     cluster.start_node(wrong).expect("it starts");
-    await_some("equal data", || run(&cluster, right, &["verify"]).status.success().then_some(()));
-    await_some("no mark", || (!cluster.data(right).join("disputed-data").exists()).then_some(()));
-    assert_eq!(cluster.ask(wrong, &["GET", "account"]), bulk(VALUE));
+    await_agreement(&cluster);
     assert_eq!(cluster.ask(wrong, &["GET", "newest"]), bulk("write"));
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
-#[cfg_attr(target_os = "linux", ignore = "slow")]
-fn a_disputed_node_is_neither_dispensable_nor_abandoned() {
-    let settings = [("RAFT_WITNESS_LOG", "1MiB"), ("RAFT_WITNESS_ABANDON_AFTER", "1s")];
-    let (mut cluster, wrong, right) = with_wrong_leader(&settings);
+#[ignore = "slow"]
+fn a_disputed_leader_gives_no_snapshot_to_a_third_node() {
+    let mut cluster = filled(3, &[("RAFT_STORAGE_SEGMENT", "1MiB")]);
+    cluster.kill(3);
+    flip_in_memory(&mut cluster, 1);
+    for _ in 0..2 {
+        for _ in 0..20 {
+            assert_eq!(cluster.ask(1, &["SET", "filler", &"x".repeat(100_000)]), ok());
+        }
+        for node in [1, 2] {
+            assert!(run(&cluster, node, &["snapshot"]).status.success());
+        }
+    }
+    run(&cluster, 1, &["verify"]);
+    for node in [1, 2] {
+        cluster.log_where(node, |line| line.contains("to rebuild the disputed data"));
+        cluster.log_where(node, |line| line.contains("no majority to determine which"));
+    }
+    cluster.start(3);
+    cluster.log_where(cluster.leader(), |line| line.contains("waiting for a snapshot"));
+    for node in [1, 2] {
+        assert_serves_nobody(&cluster, node);
+    }
+
+    cluster.kill_at_once(&[1, 2]);
+    fs::remove_dir_all(cluster.data(1)).expect("its directory");
+    fs::remove_file(cluster.data(2).join("disputed-data")).expect("its mark");
+    cluster.start(2);
+    cluster.start_node(1).expect("it starts");
+    await_agreement(&cluster);
+    assert_eq!(cluster.ask(3, &["GET", "account"]), bulk(VALUE));
+}
+
+fn two_nodes_of_an_application_that_differ_only_warn() {
+    let mut cluster = filled(2, &[OFTEN]);
+    flip_in_memory(&mut cluster, 2);
+    for node in cluster.all() {
+        cluster.log_where(node, |line| line.contains("no majority to determine which"));
+        assert_eq!(local_read(&cluster, node, "logged"), Some(bulk(IN_THE_LOG)));
+    }
+    assert_nothing_quarantined(&cluster);
+}
+
+fn each_of_two_nodes_of_an_application_gives_a_backup_of_its_own_data() {
+    let mut cluster = filled(2, &[]);
+    flip_in_memory(&mut cluster, 2);
+    assert_eq!(cluster.ask(1, &["SET", "after", "the last comparison"]), ok());
+    for (node, is_right) in [(1, true), (2, false)] {
+        let (said, has_value) = back_up(&cluster, node);
+        assert!(said.contains("unverified") && has_value == is_right, "{node}: {said}");
+    }
+}
+
+fn a_disputed_node_of_an_application_is_neither_dispensable_nor_abandoned() {
+    let settings = [OFTEN, ("RAFT_WITNESS_LOG", "1MiB"), ("RAFT_WITNESS_ABANDON_AFTER", "1s")];
+    let (mut cluster, wrong, right) = beside_witness(&settings);
+    flip_in_memory(&mut cluster, wrong);
     let health = await_some("a verdict that, of the voters, only the witness may stop", || {
         let health = cluster.status(wrong)["health"].take();
         let dispensable = health["dispensable"].as_array()?;
         let may_stop = ["1", "2", "3"].map(|name| dispensable.contains(&json!(name)));
-        (may_stop == [false, false, true]).then_some(health)
+        (may_stop == [false, false, true] && is_marked(&cluster, wrong)).then_some(health)
     });
     assert_eq!(health["survives"], 0);
 
@@ -107,19 +268,10 @@ fn a_disputed_node_is_neither_dispensable_nor_abandoned() {
     // The warning takes longer than `abandon_after`.
     cluster.log_where(wrong, |line| line.contains("has been silent"));
     assert!(!is_accepted());
-
-    cluster.kill(wrong);
-    let recover = |nodes: &[usize]| {
-        let from = nodes.iter().flat_map(|node| ["--from".into(), cluster.data(*node)]);
-        raft().args(["recover", "--plan"]).args(from).output().expect("it runs")
-    };
-    failed(&recover(&[wrong, right]), 65, "is disputed");
-    assert!(
-        done(&recover(&[wrong])).contains("is disputed, so the new cluster may hold wrong data")
-    );
-
-    fs::remove_dir_all(cluster.data(wrong)).expect("its directory");
-    cluster.start(right);
-    cluster.start_node(wrong).expect("it starts");
-    assert_eq!(cluster.ask(right, &["GET", "account"]), bulk(VALUE));
 }
+
+also_embedded![
+    two_nodes_of_an_application_that_differ_only_warn,
+    each_of_two_nodes_of_an_application_gives_a_backup_of_its_own_data,
+    a_disputed_node_of_an_application_is_neither_dispensable_nor_abandoned,
+];

@@ -59,6 +59,11 @@ struct Takeover {
 enum IntegrityName {
     Intact,
     Suspect,
+    // Released programs know no other name for data that is kept but not served.
+    #[serde(rename(serialize = "suspect"))]
+    Disputed,
+    #[serde(rename(serialize = "suspect"))]
+    RebuildDue,
     DamagedLog,
     #[serde(rename(serialize = "damaged-log"))]
     RemovedDamage,

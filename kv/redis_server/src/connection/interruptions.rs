@@ -4,6 +4,7 @@
 use std::io;
 use std::rc::Rc;
 
+use servers::group::api::{NodeRefusal, Outcome, Status};
 use states::Time;
 
 use super::Connection;
@@ -63,6 +64,13 @@ impl<B: Backend> Connection<B> {
         let Err(outcome) = guard.learn(self.submit(guard.question(arrived)).await?) else {
             return Ok(Told::Users);
         };
+        // A node that withholds its data gets no answer from any leader. It must still admit the
+        // commands that compare its data, as it would without one.
+        if matches!(outcome, Outcome::Refused(NodeRefusal::WrongData))
+            && !guard.needs_answer(ask, &Status { leader: None, ..self.backend.status() })
+        {
+            return Ok(Told::Nothing(ask));
+        }
         let mut error = Vec::new();
         let mut replies = Replies::of(Some(&outcome), &self.permit.server);
         replies.next(Asked { name: "acl", writes: false }, &mut error);

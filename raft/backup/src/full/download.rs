@@ -23,6 +23,9 @@ use crate::formats::content::{Checked, Keys};
 use crate::formats::timeline::Cursor;
 use crate::selection::until::time;
 
+const DISPUTED: &str = "the nodes hold different data, and no majority shows which is correct; there is \
+                        no backup. See `raft status`, or pass --allow-stale to copy this node's data";
+
 /// Maximum time until the node has a snapshot. A large memory may take long to write.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// Maximum time to wait for a part of it.
@@ -93,11 +96,17 @@ impl Backup {
     }
 }
 
-/// Fetches a node's snapshot. If more nodes hold different data, it fetches one of theirs instead.
+/// Fetches a node's snapshot. If more nodes hold different data, it fetches one of theirs instead. If
+/// as many do, a backup of the store fails unless it may be stale.
 pub fn fetch(cluster: &mut Cluster, target: &Target, request: Request) -> Result<Backup, Failure> {
     let first = fetch_with_retries(cluster, target, request)?;
     let others = match &first.comparison {
         Comparison::Differs(others) if !others.is_empty() => others,
+        Comparison::Differs(_)
+            if matches!(first.content, Checked::Store(_)) && !request.allows_stale =>
+        {
+            return Err(Failure::new(exit::UNAVAILABLE, DISPUTED));
+        }
         _ => return Ok(first),
     };
     let Ok(mut others) = Cluster::new(Some(&others.join(","))) else { return Ok(first) };

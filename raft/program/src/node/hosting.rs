@@ -23,6 +23,7 @@ use runtime::node_settings::{self, silent_after};
 use runtime::{NotStarted, Security, ports};
 use rustix::net::sockopt;
 use servers::group::api::Trouble;
+use servers::group::health::local_state::Dispute;
 use servers::lifecycle::{Standing, Start};
 use servers::machine::StateMachine;
 use servers::net::listen::Claimed;
@@ -93,6 +94,8 @@ pub fn start_store<M: StateMachine + 'static>(
     let is_wildcard =
         config.client_listen.parse().is_ok_and(|at: SocketAddr| at.ip().is_unspecified());
     let lacks_address = config.is_standalone && is_wildcard;
+    // Only the lifecycle, which also takes the requests for takeovers, can restart the node.
+    let first_dispute_stage = if takeover.is_some() { Dispute::Found } else { Dispute::Lasting };
     let admin =
         node_settings::admin_settings(config, identity, security, &Application::Store, takeover);
     let serve = move |mailbox: Mailbox| {
@@ -114,6 +117,7 @@ pub fn start_store<M: StateMachine + 'static>(
     );
     settings.on_leadership = Box::new(|now| logging::stands(now.term, now.role));
     settings.server.sentinel = Some(told);
+    settings.server.first_dispute_stage = first_dispute_stage;
     settings.log.retention = storage::retention::Policy {
         period: config.retention.into(),
         bytes: config.retention_size,

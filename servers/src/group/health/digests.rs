@@ -7,12 +7,15 @@
 //! Must never find a node outvoted, which gives up its files, by nodes whose data may be the copy
 //! of a wrong node's data.
 
+mod ties;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use messages::health::{CheckDepth, ConsistencyCheck, DataCondition, HealthReport, StateDigest};
 use messages::{LogIndex, Membership, NodeId, Term};
 use states::{Micros, Time, quorum};
 
+pub use self::ties::WithoutMajority;
 use crate::group::health::local_state::Finding;
 
 /// Interval of quick checks, and at which reports are repeated.
@@ -116,6 +119,8 @@ pub struct Digests {
     wanted: Option<CheckDepth>,
     /// The nodes whose last deep digest differed, with its index.
     differing: BTreeMap<NodeId, LogIndex>,
+    /// Since when this node has waited for the digests that could form a majority.
+    undecided_since: Option<Time>,
 }
 
 impl Digests {

@@ -11,6 +11,8 @@
 //!    └───────────────────────────────────────▶ Diverged ──────▶ a person decides
 //! ```
 //!
+//! Without a majority, a difference leads to a [`Dispute`] instead.
+//!
 //! Must never take back wrong data or damage while a quarantine may be under way, since another
 //! node could then rely on this one. So if compaction removes the damaged segments, the node first
 //! reports `RemovedDamage`. It is intact again only when the lifecycle has seen that.
@@ -28,8 +30,11 @@ pub enum Finding {
     Agreed,
     /// A majority has another digest.
     Contradicted,
-    /// Another data node has another digest, and no majority can decide between the two.
-    Disputed,
+    /// Another data voter has another digest, and no majority can decide between the two. The dispute
+    /// has reached this stage.
+    Disputed(Dispute),
+    /// No majority has this node's digest, but some data voter does, and none has another.
+    Unopposed,
     /// A confirmed majority has another digest after this entry.
     Outvoted(LogIndex),
     /// The node's log on disk is damaged.
@@ -46,6 +51,32 @@ pub enum Finding {
     CaughtUp,
     /// Frames have gone both ways with each voter that the leader hears.
     Connected,
+}
+
+/// The stage of a dispute. It only advances, until the nodes agree or a majority decides.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Dispute {
+    /// The node keeps serving, and only protects its files. In all other stages, it serves nobody.
+    Tolerated,
+    /// The node checks that it can rebuild its state from its files.
+    Found,
+    /// The lifecycle is to restart the node, which rebuilds its state.
+    RebuildDue,
+    /// The node has been rebuilt, or cannot be. It waits for the other node, or for an operator.
+    Lasting,
+}
+
+impl Dispute {
+    /// Returns whether the state in memory is about to be dropped. Until then the node takes no
+    /// snapshot, which would carry corruption to its files, and does not campaign.
+    pub fn awaits_rebuild(self) -> bool {
+        matches!(self, Dispute::Found | Dispute::RebuildDue)
+    }
+
+    /// Returns the stage in which a node starts if its directory is marked.
+    pub(crate) fn after_restart(self) -> Dispute {
+        if self.awaits_rebuild() { Dispute::Lasting } else { self }
+    }
 }
 
 /// Something that the server has to do.
@@ -69,7 +100,7 @@ pub struct OwnHealth {
     condition: DataCondition,
     damage: Option<DamagedPart>,
     is_suspect: bool,
-    is_disputed: bool,
+    dispute: Option<Dispute>,
     is_diverged: bool,
     has_caught_up: bool,
     is_connected: bool,
@@ -88,22 +119,22 @@ enum DamagedPart {
 
 impl OwnHealth {
     /// Creates the state of a node whose directory has these marks.
-    pub fn new(is_wrong: bool, is_suspect: bool, is_disputed: bool) -> OwnHealth {
+    pub fn new(is_wrong: bool, is_suspect: bool, dispute: Option<Dispute>) -> OwnHealth {
         let condition =
             if is_wrong { DataCondition::DivergedState } else { DataCondition::Healthy };
-        OwnHealth { condition, is_suspect, is_disputed, ..OwnHealth::default() }
+        OwnHealth { condition, is_suspect, dispute, ..OwnHealth::default() }
     }
 
     /// Updates the state with `finding`, and returns what the node must do about it.
     pub fn step(&mut self, finding: Finding) -> Vec<Reaction> {
         let (was_suspect, mut reactions) = (self.is_suspect, Vec::new());
-        let is_disputed = match finding {
-            Finding::Disputed => true,
-            Finding::Agreed | Finding::Outvoted(_) => false,
-            _ => self.is_disputed,
+        let dispute = match finding {
+            Finding::Disputed(stage) => self.dispute.max(Some(stage)),
+            Finding::Agreed | Finding::Unopposed | Finding::Outvoted(_) => None,
+            _ => self.dispute,
         };
-        if std::mem::replace(&mut self.is_disputed, is_disputed) != is_disputed {
-            reactions.push(Reaction::MarkDisputed(is_disputed));
+        if std::mem::replace(&mut self.dispute, dispute).is_some() != dispute.is_some() {
+            reactions.push(Reaction::MarkDisputed(dispute.is_some()));
         }
         match finding {
             Finding::Agreed => self.is_suspect = self.is_diverged,
@@ -136,7 +167,10 @@ impl OwnHealth {
                 (self.condition, self.damage) = (DataCondition::Healthy, None);
                 reactions.push(Reaction::ScrubAgain);
             }
-            Finding::Outvoted(_) | Finding::Disputed | Finding::QuarantineCalledOff => {}
+            Finding::Outvoted(_)
+            | Finding::Disputed(_)
+            | Finding::Unopposed
+            | Finding::QuarantineCalledOff => {}
             // The mark keeps the files even if the log, which records the halt, is damaged later.
             Finding::Diverged => (self.is_diverged, self.is_suspect) = (true, true),
             Finding::LacksState => self.has_caught_up = false,
@@ -162,14 +196,25 @@ impl OwnHealth {
             _ if self.is_suspect => Integrity::Suspect,
             _ if self.has_removed_damage() => Integrity::RemovedDamage,
             DataCondition::DamagedLog => Integrity::DamagedLog,
-            DataCondition::Healthy => Integrity::Intact,
+            DataCondition::Healthy => match self.dispute {
+                None | Some(Dispute::Tolerated) => Integrity::Intact,
+                Some(Dispute::Found | Dispute::Lasting) => Integrity::Disputed,
+                Some(Dispute::RebuildDue) => Integrity::RebuildDue,
+            },
         }
     }
 
-    /// Returns whether the node may have the only correct data, although it goes on serving. It must
-    /// then neither heal from another node nor install its snapshot.
-    pub fn is_disputed(&self) -> bool {
-        self.is_disputed
+    /// Returns the stage of the dispute, if there is one. The node may then have the only correct
+    /// data, so it does not heal from another node. Nor is it rebuilt from a damaged log.
+    pub fn dispute(&self) -> Option<Dispute> {
+        let can_rebuild = self.condition() == DataCondition::Healthy;
+        self.dispute
+            .map(|it| if it.awaits_rebuild() && !can_rebuild { Dispute::Lasting } else { it })
+    }
+
+    /// See [`Dispute::awaits_rebuild`].
+    pub fn awaits_rebuild(&self) -> bool {
+        self.dispute().is_some_and(Dispute::awaits_rebuild)
     }
 
     /// Returns the condition that others are told. Released programs know no finer conditions.
@@ -177,9 +222,15 @@ impl OwnHealth {
         if self.is_suspect { DataCondition::DivergedState } else { self.condition }
     }
 
-    /// Returns whether the node's data must reach no client and no other node.
-    pub fn withholds_data(&self) -> bool {
+    /// Returns whether a majority has contradicted the node, which then must not lead. A disputed node
+    /// may, since only a leader can have the data compared again.
+    pub fn is_wrong_or_suspect(&self) -> bool {
         self.condition() == DataCondition::DivergedState
+    }
+
+    /// Returns whether the node's data must reach no client.
+    pub fn withholds_data(&self) -> bool {
+        self.is_wrong_or_suspect() || self.dispute > Some(Dispute::Tolerated)
     }
 
     /// Returns whether [`Finding::CaughtUp`] or [`Finding::Connected`] is still missing.

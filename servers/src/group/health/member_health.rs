@@ -72,6 +72,10 @@ pub enum Integrity {
     Intact,
     /// A majority holds other data, but may have copied it from one wrong node.
     Suspect,
+    /// Another data voter holds other data, and no majority decides between the two.
+    Disputed,
+    /// Likewise, and the node is ready to rebuild its state from its files.
+    RebuildDue,
     /// The log on disk is damaged, so the node could not start again.
     DamagedLog,
     /// Compaction has removed the damaged segments. To the other nodes the log is still damaged,

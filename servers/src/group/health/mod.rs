@@ -42,6 +42,8 @@ pub(super) struct HealthTables {
     pub results: CheckResults,
     pub checked_snapshot: CheckedSnapshot,
     pub scrub: ScrubSchedule,
+    /// The earliest time at which disputed data is rebuilt.
+    pub rebuild_at: Time,
     pub handshake: Handshake,
     pub watermark: Watermark,
     pub new_voters: NewVoters,
@@ -59,13 +61,14 @@ impl HealthTables {
             own: OwnHealth::new(
                 settings.is_wrong,
                 settings.known_incarnations.is_suspect(),
-                settings.is_disputed,
+                settings.is_disputed.then(|| settings.first_dispute_stage.after_restart()),
             ),
             digests: Digests::new(settings.verify_every),
             comparison: None,
             results: CheckResults::default(),
             checked_snapshot: CheckedSnapshot::default(),
             scrub: ScrubSchedule::new(settings.verify_every, now),
+            rebuild_at: now,
             handshake: Handshake::new(
                 settings.incarnation,
                 settings.address.clone(),

@@ -68,7 +68,7 @@ pub enum Obstacle {
     FullWitness,
     /// The leader's log has grown too long, because its snapshots fail.
     FailingSnapshots,
-    /// The leader's data is wrong or suspect.
+    /// The leader's data is wrong, suspect or disputed.
     WrongData,
     /// The leader serves no clients, because another cluster may do so.
     OtherCluster,
@@ -144,7 +144,9 @@ impl Obstacle {
             Obstacle::FullDisks => "full disks: writes are refused",
             Obstacle::FullWitness => "the witness is full: writes are refused",
             Obstacle::FailingSnapshots => "the leader's snapshots fail: writes are refused",
-            Obstacle::WrongData => "the leader's data is wrong: reads and writes are refused",
+            Obstacle::WrongData => {
+                "the leader's data is wrong or disputed: reads and writes are refused"
+            }
             Obstacle::OtherCluster => {
                 "a listed host may belong to another cluster: reads and writes are refused"
             }

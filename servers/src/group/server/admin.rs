@@ -91,8 +91,10 @@ impl<M: StateMachine> Server<M> {
 
     /// Tells the rules whether this node is unfit to lead.
     pub(super) fn update_standing_back(&mut self) {
+        let own = &self.health.own;
+        let awaits_rebuild = own.awaits_rebuild() && self.state().role() != Role::Leader;
         self.raft.replica.set_campaigning_disabled(
-            self.admin.must_step_down || self.health.own.withholds_data(),
+            self.admin.must_step_down || own.is_wrong_or_suspect() || awaits_rebuild,
         );
     }
 

@@ -153,7 +153,7 @@ impl<M: StateMachine> Server<M> {
             Content::ForwardReplyAck(ack) => {
                 self.requests.long_replies.on_taken(from, ack, self.now)
             }
-            Content::SnapshotPart(_) if self.is_disputed() => {}
+            Content::SnapshotPart(_) if self.refuses_snapshots() => {}
             Content::SnapshotPart(part) => {
                 let input = self.snapshots.receiving.on_part(from, part);
                 self.step(input);

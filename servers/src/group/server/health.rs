@@ -171,25 +171,12 @@ impl<M: StateMachine> Server<M> {
         }
         self.advance_checked_snapshot(is_deep);
         let finding = self.health.digests.finding(self.replica().id, self.replica().membership());
-        if let Some(finding) = finding.or_else(|| self.is_in_dispute().then_some(Finding::Disputed))
-            && (is_stable || finding == Finding::Agreed)
-        {
+        if let Some(finding) = finding.filter(|it| is_stable || *it == Finding::Agreed) {
             self.find(finding);
         }
-    }
-
-    /// Returns whether this node differs from another data voter, and only an operator can decide
-    /// which of the two is right.
-    fn is_in_dispute(&self) -> bool {
-        let (differing, roster) = (self.differing(), self.roster());
-        !differing.is_empty()
-            && roster.data_voters().any(|voter| differing.contains_key(&voter))
-            && roster.is_needed_for_data_majority(self.replica().id)
-    }
-
-    /// Returns whether this node's data is [disputed](crate::storage::DISPUTED_DATA).
-    pub fn is_disputed(&self) -> bool {
-        self.health.own.is_disputed()
+        if is_stable {
+            self.advance_dispute();
+        }
     }
 
     fn report(&mut self) {

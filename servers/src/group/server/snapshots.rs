@@ -158,7 +158,7 @@ impl<M: StateMachine> Server<M> {
         let failed = self.snapshots.sending.give_up(self.now, self.raft.state());
         self.step(failed);
         self.snapshots.sending.prefer_voters(self.raft.replica.membership());
-        if self.health.own.withholds_data() {
+        if self.withholds_snapshots() {
             let aborted = self.snapshots.sending.abort();
             self.step(aborted);
         }

@@ -59,7 +59,7 @@ pub(super) struct View<'a> {
 
 type Check = fn(&View<'_>) -> Vec<Finding>;
 
-const CHECKS: [Check; 26] = [
+const CHECKS: [Check; 27] = [
     outsider,
     moved,
     no_leader,
@@ -80,6 +80,7 @@ const CHECKS: [Check; 26] = [
     refused,
     wrong_clocks,
     health::unwell,
+    health::disputed,
     health::undecided,
     health::machine,
     witness::budget,

@@ -6,6 +6,7 @@ use states::Micros;
 
 use super::checks::View;
 use super::log_suppression::Finding;
+use crate::group::health::local_state::Dispute;
 use crate::group::health::member_health::Integrity;
 
 /// Kind of the problem of a node that a majority has shown to be wrong.
@@ -60,8 +61,34 @@ pub(super) fn unwell(view: &View<'_>) -> Vec<Finding> {
     view.facts.conditions.iter().filter_map(finding).collect()
 }
 
+/// Finds that this node serves nobody because its data is disputed.
+pub(super) fn disputed(view: &View<'_>) -> Vec<Finding> {
+    let next = match view.facts.dispute {
+        None | Some(Dispute::Tolerated) => return Vec::new(),
+        Some(Dispute::Found | Dispute::RebuildDue) => {
+            "It is about to rebuild its state from its files"
+        }
+        Some(Dispute::Lasting) => {
+            "If this lasts, you must choose a copy: see \"When two data nodes differ\" in \
+             docs/witness.md"
+        }
+    };
+    vec![Finding {
+        what: "this node has had disputed data".to_owned(),
+        why: format!(
+            "it differed from another data node, and no majority shows which is wrong. It will not \
+             serve clients until the two agree. {next}"
+        ),
+        over: "this node's data is no longer disputed".to_owned(),
+        ..Finding::new("disputed-data", None, Micros(0))
+    }]
+}
+
 /// Finds the nodes that differ from this node while neither is shown to be wrong.
 pub(super) fn undecided(view: &View<'_>) -> Vec<Finding> {
+    if view.facts.dispute.is_some_and(Dispute::awaits_rebuild) {
+        return Vec::new(); // the advice to empty a node would come too early
+    }
     let is_right = |node| {
         view.facts.conditions.get(node).is_some_and(|it| *it != DataCondition::DivergedState)
     };
@@ -85,7 +112,8 @@ pub(super) fn undecided(view: &View<'_>) -> Vec<Finding> {
         }
     };
     // After a restart, only the mark in the directory is left until the next comparison.
-    let remembered = (view.facts.is_disputed && view.facts.differing.is_empty()).then(|| Finding {
+    let is_tolerated = view.facts.dispute == Some(Dispute::Tolerated);
+    let remembered = (is_tolerated && view.facts.differing.is_empty()).then(|| Finding {
         what: "this node has kept data that differed from another node's".to_owned(),
         why:
             "it will not accept a snapshot or heal until the two agree. See \"When two data nodes \

@@ -180,6 +180,9 @@ impl<M: StateMachine> Node<M> {
                 flips.wrong_in = None;
                 return Ok(());
             }
+            Integrity::Disputed | Integrity::RebuildDue => {
+                "stops in a dispute, although it is set to tolerate that"
+            }
             Integrity::WrongData if !flips.in_memory => "takes its right data for wrong",
             Integrity::WrongData if !will_note() && !is_noted() => {
                 "would serve its wrong data after a restart"

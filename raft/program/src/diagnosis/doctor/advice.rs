@@ -72,10 +72,13 @@ pub fn for_warning(warning: &TroubleStatus, evidence: &Evidence) -> String {
             "Keep the files of node {node}, because the majority may be wrong instead. Follow \"A \
              suspect node\" in docs/backups.md."
         ),
-        "differs" => "Do not empty a data directory before you know which node is wrong. Take a \
-                      backup from each with `raft backup --format redis --no-compare`, and compare \
-                      the sorted files."
-            .into(),
+        "differs" | "disputed-data" => {
+            "Do not empty a data directory before you know which node is wrong. Take a backup from \
+             each with `raft backup --format redis --no-compare --allow-stale`, and compare the \
+             sorted files."
+                .into()
+        }
+        "rebuilt" => "Test the memory of the data nodes' hosts.".into(),
         "snapshot-failed" | "digest-failed" => {
             format!("The server log of node {node} shows the disk or state machine error.")
         }

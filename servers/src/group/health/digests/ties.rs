@@ -1,0 +1,72 @@
+//! What a deep check says of this node when no digest has a majority, as with two data nodes, or
+//! while a third one is down.
+//!
+//! Must never report a tie only because the digests of a healthy majority arrive one after another.
+
+use std::collections::BTreeSet;
+
+use messages::health::DataCondition;
+use messages::{Membership, NodeId};
+use states::{Time, quorum};
+
+use super::{Digests, TIMEOUT, answer};
+
+/// The result of a deep check in which no digest has a majority.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WithoutMajority {
+    /// Another data voter has another digest.
+    Tie,
+    /// No data voter has another digest, and those with this one form a quorum with the witness.
+    Unopposed,
+}
+
+impl Digests {
+    /// Returns what the last deep check says of the node `id`, once no other digest is expected.
+    /// `holds_data` tells data nodes from a witness.
+    pub fn without_majority(
+        &mut self,
+        id: NodeId,
+        members: &Membership,
+        holds_data: impl Fn(NodeId) -> bool,
+        now: Time,
+    ) -> Option<WithoutMajority> {
+        if self.finding(id, members).is_some() {
+            self.undecided_since = None;
+            return None;
+        }
+        let own = self.deep()?;
+        let (mut agreeing, mut has_rival) = (BTreeSet::new(), false);
+        let (mut is_expected, mut is_computing) = (false, false);
+        for node in members.others(id).filter(|node| holds_data(*node)) {
+            let Some(peer) = self.peers.get(&node) else {
+                is_expected = true; // this node may have just started
+                continue;
+            };
+            match answer(&peer.report, own.check) {
+                _ if peer.report.data_condition == DataCondition::DivergedState => {}
+                Some(value) if value == own.value => drop(agreeing.insert(node)),
+                Some(_) => has_rival = true,
+                None if now < peer.heard + TIMEOUT => {
+                    is_expected = true;
+                    is_computing |= peer.report.is_deep_check_running;
+                }
+                None => {}
+            }
+        }
+        let accepts = |node| node == id || agreeing.contains(&node) || !holds_data(node);
+        let result = if has_rival {
+            WithoutMajority::Tie
+        } else if !agreeing.is_empty() && quorum::is_quorum(members, accepts) {
+            WithoutMajority::Unopposed
+        } else {
+            return None;
+        };
+        // A node that is far behind may never answer.
+        let since = *self.undecided_since.get_or_insert(now);
+        if is_computing || (is_expected && now < since + TIMEOUT) {
+            return None;
+        }
+        self.undecided_since = None;
+        Some(result)
+    }
+}
