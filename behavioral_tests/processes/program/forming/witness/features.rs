@@ -162,6 +162,27 @@ fn a_restarted_witness_enforces_the_same_users() {
 
 #[test]
 #[ignore = "slow"]
+fn a_witness_that_cannot_store_its_users_forgets_the_old_ones() {
+    let site = Site::new();
+    let [a, b, mut c] = site.with_witness(&WITNESS);
+    let mut client = site.log_in(0);
+    let logs_in = |password| site.call_anonymously(2, &["AUTH", "ops", password]) == ok();
+    assert_eq!(ask(&mut client, &["ACL", "SETUSER", "ops", "on", ">old", "+@all"]), ok());
+    await_some("the user at the witness", || logs_in("old").then_some(()));
+    let obstacle = site.data(2).join("witness-users.unfinished");
+    await_some("no write in progress", || fs::create_dir(&obstacle).ok());
+    assert_eq!(ask(&mut client, &["ACL", "SETUSER", "ops", "resetpass", ">new"]), ok());
+    await_some("the change at the witness", || logs_in("new").then_some(()));
+    logs(&mut c, "cannot write");
+    drop((a, b, c));
+
+    fs::remove_dir(obstacle).expect("it is empty");
+    let _c = site.start(2, &WITNESS);
+    assert!(!logs_in("old"));
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_prepared_witness_waits_for_the_restored_cluster_whatever_its_settings_pin() {
     let site = Site::new();
     let [a, b, c] = site.with_witness(&WITNESS);

@@ -81,13 +81,16 @@ impl StoredUsers {
         let (version, unsaved) = self.with_newest(|it| (it.version, it.unsaved.clone()));
         let Some(answer) = unsaved else { return };
         let written = self.write(&answer);
+        if written.is_err() {
+            drop(self.invalidate()); // the first error is the one to report
+        }
         self.with_newest(|newest| match written {
             Ok(()) => {
                 newest.unsaved.take_if(|_| newest.version == version);
                 newest.has_warned = false;
             }
             Err(error) if !std::mem::replace(&mut newest.has_warned, true) => log::warn!(
-                "cannot write {}: {error}. After a restart, this witness would have outdated users \
+                "cannot write {}: {error}. After a restart, no user could log in at this witness \
                  until a leader answers",
                 self.directory.join(FILE).display()
             ),
@@ -103,6 +106,13 @@ impl StoredUsers {
         file.sync_all()?;
         fs::rename(&unfinished, self.directory.join(FILE))?;
         storage::sync_directory(&self.directory)
+    }
+
+    /// Empties the file, so that a restart does not bring revoked passwords back. That needs no free
+    /// space, and an empty file counts as damaged.
+    fn invalidate(&self) -> io::Result<()> {
+        let path = self.directory.join(FILE);
+        storage::private_file().create(true).truncate(true).open(path)?.sync_all()
     }
 
     fn with_newest<T>(&self, act: impl FnOnce(&mut Newest) -> T) -> T {
