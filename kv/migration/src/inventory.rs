@@ -54,6 +54,11 @@ impl Ours {
     }
 }
 
+/// Returns whether clients have to log in at the cluster at these addresses, or it cannot be asked.
+pub fn may_ask_password(at: Option<&str>) -> bool {
+    Ours::at(at).asks_password().unwrap_or(true)
+}
+
 /// Connects to one of our nodes.
 pub fn connect(node: &str) -> anyhow::Result<Client> {
     Client::connect(node, TIMEOUT).map_err(|error| anyhow!("{node}: {}", client::reason(&error)))

@@ -16,3 +16,5 @@ mod renamed_commands;
 mod requests;
 pub mod source_server;
 pub mod switch;
+
+pub use self::inventory::may_ask_password;

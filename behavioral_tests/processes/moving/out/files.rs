@@ -83,6 +83,23 @@ fn what_the_target_cannot_hold_is_refused_by_its_name() {
 }
 
 #[test]
+fn the_exported_default_user_is_open_only_if_the_cluster_is() {
+    for password in [None, Some("ours")] {
+        let setting = password.map(|it| ("RAFT_CLIENT_PASSWORD", it));
+        let mut cluster = Cluster::bootstrap(1, setting.as_slice());
+        cluster.start_all();
+        let mut command = raft();
+        command.current_dir(cluster.folder()).envs(password.map(|it| ("RAFT_PASSWORD", it)));
+        command.args(["backup", "dump.rdb", "--format", "rdb", "--users", "users.acl", "--at"]);
+        let output = command.arg(cluster.address(1)).output().expect("it runs");
+        assert!(output.status.success(), "{output:?}");
+        let users = String::from_utf8(read(&cluster, "users.acl")).expect("text");
+        assert!(users.starts_with("user default on "), "{users}");
+        assert_eq!(users.contains("nopass"), password.is_none(), "{users}");
+    }
+}
+
+#[test]
 #[ignore = "needs redis-server"]
 fn users_go_along_and_a_flag_drops_the_times_of_fields() {
     let cluster = Cluster::start_new(1, &[]);

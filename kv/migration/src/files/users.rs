@@ -13,7 +13,7 @@ use store::Store;
 use super::source::lines;
 use crate::acl_translation::{self, Account};
 use crate::dry_run_store::Rehearsal;
-use crate::inventory::Ours;
+use crate::inventory::may_ask_password;
 use crate::quoting::shown;
 
 /// The usual name of the file.
@@ -78,10 +78,7 @@ impl Users {
 
     /// Leaves out a user `default` that would remove the password of the cluster at these addresses.
     pub fn keep_password(&mut self, at: Option<&str>) {
-        // A cluster that cannot be asked may have one.
-        if std::mem::take(&mut self.has_open_default)
-            && Ours::at(at).asks_password().unwrap_or(true)
-        {
+        if std::mem::take(&mut self.has_open_default) && may_ask_password(at) {
             self.requests.pop();
             let note = "The user default was not imported, since that would remove the password.";
             self.notes.push(note.to_owned());

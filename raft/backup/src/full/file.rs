@@ -93,7 +93,7 @@ pub fn take(
             rdb::check(&of_store.replicated.0, settings)?;
         }
         if let Some(users) = &users {
-            rdb::write_users(&of_store.replicated.0, settings, users)?;
+            rdb::write_users(&of_store.replicated.0, cluster.address(), settings, users)?;
         }
         write(&mut of_store, settings, &target)?;
         content = Checked::Store(of_store.into());

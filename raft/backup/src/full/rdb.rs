@@ -35,11 +35,16 @@ fn lose(what: &str, settings: &Settings) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Writes a line for each user.
-pub fn write_users(store: &Store, settings: &Settings, file: &Target) -> Result<(), Failure> {
+/// Writes a line for each user of the store, which was copied from the node at `source`.
+pub fn write_users(
+    store: &Store,
+    source: &str,
+    settings: &Settings,
+    file: &Target,
+) -> Result<(), Failure> {
     let mut lines = Vec::new();
     for user in export::users(store).sorted() {
-        let (name, rules) = (text::quoted(&user.name), rules_for_redis(user));
+        let (name, mut rules) = (text::quoted(&user.name), rules_for_redis(user));
         if settings.target == Some(Server::Redis62) && rules.iter().any(|rule| is_of_redis_7(rule))
         {
             lose(&format!("the user {name}, whose rules need Redis 7"), settings)?;
@@ -48,7 +53,16 @@ pub fn write_users(store: &Store, settings: &Settings, file: &Target) -> Result<
             continue;
         }
         if user.name == DEFAULT_NAME && user.is_on && user.takes_any_password {
-            logging::say("raft: in the ACL file, the user `default` has no password");
+            // In Redis, `nopass` would also override `requirepass`.
+            if migration::may_ask_password(Some(source)) {
+                rules.retain(|rule| rule != b"nopass");
+                logging::say(
+                    "raft: the nodes' password is not exported, so nobody can log in as `default` \
+                     until you add >PASSWORD to its line in the ACL file",
+                );
+            } else {
+                logging::say("raft: in the ACL file, the user `default` has no password");
+            }
         }
         lines.extend([b"user ", &user.name[..], b" ", &rules.join(&b' '), b"\n"].concat());
     }
