@@ -188,6 +188,9 @@ fn clear_text_leaves_loopback_only_with_consent() {
     let _node = Process::start(&mut run("serve --config c/n1.toml"));
     succeeds(&mut run("cli set a 1"));
     fails(run("cli set a 2").env(SECRET, OURS), "RAFT_CLUSTER_SECOND_SECRET=none");
+    let mut unreadable = run("cli set a 2");
+    unreadable.envs([("RAFT_CLUSTER_SECRET_FILE", "missing"), ("RAFT_PASSWORD", PASSWORD)]);
+    fails(&mut unreadable, "RAFT_CLUSTER_SECOND_SECRET=none");
     let told = succeeds(run("cli incr a").envs([(SECRET, OURS), (SECOND, "none")]));
     assert!(told.starts_with("2\n") && told.contains("is not encrypted"), "{told}");
 

@@ -74,11 +74,8 @@ fn a_wrong_directory_is_skipped() {
     }
 }
 
-#[test]
-#[ignore = "slow"]
-fn a_suspect_directory_is_named_and_is_the_second_choice() {
-    let (_cluster, [suspect, other]) = killed();
-    let disk = DirectoryDisk::open(&suspect).unwrap();
+fn mark_as_suspect(directory: &Path) {
+    let disk = DirectoryDisk::open(directory).unwrap();
     let expected = Superblock::read(&disk).unwrap().identity.expected();
     let Opened { wal, mut known_incarnations, .. } =
         storage::open(disk, &expected, &Options::default(), 1).unwrap();
@@ -92,9 +89,23 @@ fn a_suspect_directory_is_named_and_is_the_second_choice() {
         .unwrap();
     writer.sync().unwrap();
     drop(writer);
-    await_some("no forked child holds the lock", || DirectoryDisk::open_read_only(&suspect).ok());
+    await_some("no forked child holds the lock", || DirectoryDisk::open_read_only(directory).ok());
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_suspect_directory_is_used_only_if_it_is_named_alone() {
+    let (mut cluster, [suspect, other]) = killed();
+    mark_as_suspect(&suspect);
     assert!(recover(&[&suspect, &other], &[], 0, "other: 3 keys").contains("suspect: "));
     recover(&[&suspect], &[], 0, "one is suspect");
+
+    cluster.start_all();
+    cluster.ask(1, &["set", "d", "4"]);
+    cluster.kill_all();
+    let newer = copy(&cluster, "newer");
+    mark_as_suspect(&newer);
+    recover(&[&newer, &other], &[], 65, "has the most recent entries, but its data is suspect");
 }
 
 #[test]

@@ -190,9 +190,14 @@ fn one_flag_closes_a_cluster_and_new_files_carry_that_along() {
     assert!(!succeeds(&mut run(&join("c"))).contains("not included"));
     assert_eq!([&protection("like/n2.toml"), &protection("c/n2.toml")], [drawn, drawn]);
 
-    let second = Process::start(&mut within(directory, "serve --config far/n2.toml"));
+    let second = Process::start(
+        within(directory, "serve --config far/n2.toml").env("RAFT_CLUSTER_SECOND_SECRET", "none"),
+    );
+    let refusal = "does not require cluster.secret, as all members do";
+    let add = format!("member add {two} --yes");
+    await_some("the refusal", || outcome(&mut run(&add)).1.contains(refusal).then_some(()));
     let open = "node 2 says: this node does not require client.password, as node 1 does";
-    assert!(succeeds(&mut run(&format!("member add {two} --yes"))).contains(open));
+    assert!(succeeds(&mut run(&format!("{add} --allow-less-protection"))).contains(open));
     // The new node refuses clients as soon as it learns that the cluster requires a password.
     let missing = "this node has no password, but its cluster requires one";
     await_some("the warning", || succeeds(&mut run("status")).contains(missing).then_some(()));

@@ -12,6 +12,9 @@ use tls::Connector;
 
 use crate::{Client, login, reason};
 
+const WITHOUT_ENCRYPTION: &str =
+    "To connect without encryption, set RAFT_CLUSTER_SECOND_SECRET=none";
+
 /// The addresses about which [`warn_of_clear_text`] has warned.
 static WARNED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
@@ -66,9 +69,12 @@ impl Credentials {
         let found = self.secrets[usize::from(used.is_some())].get_or_init(|| self.connectors(used));
         match (found, refusal) {
             (Err(why), Some(refusal)) => Err(unreadable(refusal, why)),
-            (Err(why), None) => {
+            (Err(why), None) if self.may_omit_secret(client)? => {
                 warn_of_clear_text(client, why);
                 Ok(&[])
+            }
+            (Err(why), None) => {
+                Err(unreadable("DENIED", &format_args!("{why}. {WITHOUT_ENCRYPTION}")))
             }
             (Ok(found), Some(refusal)) if found.is_empty() => {
                 let unread = self.node.unread.clone().filter(|_| login::is_about_password(refusal));
@@ -88,24 +94,25 @@ impl Credentials {
         Ok(secrets.map(|secret| used.cloned().unwrap_or_default().with_secret(secret)).collect())
     }
 
-    /// Decides whether `client` may continue with a node that accepts none of the secrets. It may if
-    /// no network sees clear text, or if the settings admit nodes without a secret.
-    pub fn allow_without_secret(&self, client: &Client, error: io::Error) -> io::Result<()> {
+    /// Returns whether no network sees the client's clear text, or the settings admit nodes without a
+    /// secret.
+    fn may_omit_secret(&self, client: &Client) -> io::Result<bool> {
         let stream = client.stream.get_ref();
-        if stream.is_encrypted()
+        Ok(stream.is_encrypted()
             || stream.socket().peer_addr()?.ip().to_canonical().is_loopback()
-            || self.node.second_secret().is_ok_and(|second| second.says_none())
-        {
+            || self.node.second_secret().is_ok_and(|second| second.says_none()))
+    }
+
+    /// Decides whether `client` may continue with a node that accepts none of the secrets.
+    pub fn allow_without_secret(&self, client: &Client, error: io::Error) -> io::Result<()> {
+        if self.may_omit_secret(client)? {
             warn_of_clear_text(client, &reason(&error));
             return Ok(());
         }
         if error.kind() != io::ErrorKind::PermissionDenied {
             return Err(error);
         }
-        let text = format!(
-            "{error}. Use that node's secret, or set RAFT_CLUSTER_SECOND_SECRET=none to connect \
-             without encryption"
-        );
+        let text = format!("{error}. Use that node's secret. {WITHOUT_ENCRYPTION}");
         Err(io::Error::new(error.kind(), text))
     }
 }

@@ -163,12 +163,14 @@ fn create_with_state(
     fill(slice::from_mut(disk), slice::from_ref(identity), &meta, chunks, &Options::default())
 }
 
-fn restored_term(last: Term) -> Term {
-    Term(last.0.saturating_add(TERM_GAP))
+/// Returns the term in which a cluster begins with the state of another after an entry of the term `last`.
+pub fn restored_term(last: Term) -> Term {
+    let gap = if restore_time::follows_clock(last) { restore_time::TERM_GAP } else { TERM_GAP };
+    Term(last.0.saturating_add(gap))
 }
 
 /// Returns the index at which a cluster begins with the state of another after the entry `last`.
-pub(super) fn restored_index(last: LogIndex, cluster: ClusterId) -> LogIndex {
+pub fn restored_index(last: LogIndex, cluster: ClusterId) -> LogIndex {
     LogIndex((last.0 / GAP + 2).saturating_mul(GAP).saturating_add(cluster.0 % GAP))
 }
 

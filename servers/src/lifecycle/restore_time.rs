@@ -20,6 +20,14 @@ const TICK_MASK: u64 = (1 << TICK_BITS) - 1;
 const ENTRIES_PER_TICK: u64 = 1 << 13;
 /// The start of 2020. A clock that shows an earlier time has not been set.
 const EARLIEST_TICK: u64 = 1_577_836_800_000_000 / TICK_MICROS;
+/// Number of terms that a successor adds to one that [follows the clock](follows_clock). It stands for
+/// three hours, so that the clock soon passes it again, and for weeks of elections at a lost site.
+pub const TERM_GAP: u64 = 3 * 3_600_000_000 / TICK_MICROS;
+
+/// Returns whether a term descends from one that [`position`] has chosen.
+pub fn follows_clock(term: Term) -> bool {
+    term.0 >= EARLIEST_TICK
+}
 
 /// Returns the ticket for a directory that is found empty at this time.
 pub fn ticket(now: WallTime, random: u64) -> u64 {

@@ -1,6 +1,7 @@
 //! The position at which the log of a restored application begins.
 
 use messages::{ClusterId, LogIndex, LogPosition, NodeId, Term};
+use servers::lifecycle::creation::{restored_index, restored_term};
 use servers::lifecycle::restore_time::{is_first_of, position, ticket};
 use servers::storage::Identity;
 use states::WallTime;
@@ -26,6 +27,16 @@ fn all_hosts_use_the_latest_clock() {
         assert_eq!(restore(OLD, &[NOW - 60, NOW, 0], own), Some(expected));
     }
     assert!(is_first_of(ClusterId(5), expected) && !is_first_of(ClusterId(6), expected));
+}
+
+#[test]
+fn the_clock_passes_a_successor_of_a_restored_cluster_within_four_hours() {
+    let first = restore(OLD, &[NOW], 0).unwrap();
+    let index = restored_index(first.index, ClusterId(u64::MAX));
+    let successor = LogPosition { term: restored_term(first.term), index };
+    let second = restore(OLD, &[NOW + 4 * 3_600], 0).unwrap();
+    assert_eq!(successor.term, Term(225_001_350_000));
+    assert!(second.term > successor.term && second.index > successor.index);
 }
 
 #[test]

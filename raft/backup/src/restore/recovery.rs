@@ -89,7 +89,9 @@ pub fn look_at_all<'a>(
         return Err(ownership::refusal(foreign.directory.display(), &foreign.owner, advice));
     }
     // As voters compare logs: the later term first, then the longer log (paper, section 5.4.1).
-    left.sort_by_key(|node| (std::cmp::Reverse(node.last), node.is_suspect, node.damage.is_some()));
+    left.sort_by_key(|node| {
+        (std::cmp::Reverse(node.last), node.is_in_doubt(), node.damage.is_some())
+    });
     if let Some(other) = left.iter().find(|node| node.cluster != left[0].cluster) {
         let (one, two) = (left[0].directory.display(), other.directory.display());
         let text = format!("{one} and {two} belong to different clusters; nothing was changed");
@@ -99,6 +101,10 @@ pub fn look_at_all<'a>(
 }
 
 impl Left<'_> {
+    fn is_in_doubt(&self) -> bool {
+        self.is_suspect || self.is_disputed
+    }
+
     /// Returns the place to which its cluster was archived, if it was.
     pub fn archive(&self) -> Option<String> {
         ArchiveStatus::stored_in(self.directory).map(|report| report.place)
@@ -286,14 +292,20 @@ pub fn choose<'a>(
         return Err(Failure::new(exit::DATA, text));
     }
     let chosen = most_complete(&usable, until, say)?;
-    if chosen.is_suspect || chosen.is_disputed {
-        let doubt = if chosen.is_suspect { "suspect" } else { "disputed" };
-        say(format!(
-            "warning: {} is {doubt}, so the new cluster may hold wrong data. To use another \
-             directory, leave this one out",
-            chosen.directory.display()
-        ))?;
+    if !chosen.is_in_doubt() {
+        return Ok(chosen);
     }
+    let (name, doubt) =
+        (chosen.directory.display(), if chosen.is_suspect { "suspect" } else { "disputed" });
+    if let Some(other) = usable.iter().find(|node| node.kind.holds_data() && !node.is_in_doubt()) {
+        let text = format!(
+            "{name} has the most recent entries, but its data is {doubt}, unlike that of {}; nothing \
+             was changed. Recover each with --save, compare the results, and pass only the correct one",
+            other.directory.display()
+        );
+        return Err(Failure::new(exit::DATA, text));
+    }
+    say(format!("warning: {name} is {doubt}, so the new cluster may hold wrong data"))?;
     Ok(chosen)
 }
 

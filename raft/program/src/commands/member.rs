@@ -29,8 +29,14 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 pub fn member(options: Member) -> anyhow::Result<()> {
     match options {
         Member::List(options) => list(&options),
-        Member::Add(options) => add(&options.change, &options.node, None, !options.learner),
-        Member::Replace(options) => add(&options.change, &options.new, Some(&options.old), true),
+        Member::Add(options) => {
+            let may_be_open = options.allow_less_protection;
+            add(&options.change, &options.node, None, !options.learner, may_be_open)
+        }
+        Member::Replace(options) => {
+            let may_be_open = options.allow_less_protection;
+            add(&options.change, &options.new, Some(&options.old), true, may_be_open)
+        }
         Member::Promote(options) => {
             let status = begin(&options.change)?;
             carry_out(&options.change, &status, &Plan::promote(&status, &options.node)?)
@@ -88,7 +94,13 @@ fn part(member: &MemberStatus, kind: NodeKind) -> String {
 }
 
 /// Adds the node at this address, perhaps in the place of another.
-fn add(change: &Change, address: &str, old: Option<&str>, votes: bool) -> anyhow::Result<()> {
+fn add(
+    change: &Change,
+    address: &str,
+    old: Option<&str>,
+    votes: bool,
+    may_be_open: bool,
+) -> anyhow::Result<()> {
     let mut node = Cluster::new(Some(address))?;
     let own = status::ask(&mut node).map_err(|failure| {
         if !login::is_about_password(&failure.to_string()) {
@@ -101,6 +113,14 @@ fn add(change: &Change, address: &str, old: Option<&str>, votes: bool) -> anyhow
     let new = Newcomer::new(own, node.address(), || begin(change))?;
     let status = begin(change)?;
     let plan = Plan::add(&status, &new, votes, old)?;
+    let lacked = protection::lacked_by(&new.address, &status).join(", nor ");
+    if !lacked.is_empty() && !may_be_open {
+        let text = format!(
+            "the new node does not require {lacked}, as all members do, and would open the cluster. \
+             Set that and restart the node, or pass --allow-less-protection"
+        );
+        return Err(Failure::new(exit::CONFIGURATION, text).into());
+    }
     for open in protection::open_members(&status, Some((&new.member.name, &new.address))) {
         print::line(text::plain(&format!("node {} says: {}", open.node, open.text)))?;
     }

@@ -72,6 +72,19 @@ pub fn open_members(status: &ClusterStatus, newcomer: Option<(&str, &str)>) -> V
     nodes.iter().filter_map(warning).collect()
 }
 
+/// Returns the kinds of protection that the node at this address lacks, although all members have
+/// them. The password is not among them, since the cluster itself requires it of a new member.
+pub fn lacked_by(address: &str, status: &ClusterStatus) -> Vec<String> {
+    let mut lacked = ask(address, &status.cluster);
+    lacked.retain(|key, is_on| !*is_on && ![PASSWORD, USERS].contains(&key.as_str()));
+    let members = status.members.iter().map(|member| ask(&member.address, &status.cluster));
+    let members = Vec::from_iter(members);
+    let is_everywhere = |key: &String| {
+        members.iter().filter_map(|locks| locks.get(key)).min().is_some_and(|is_on| *is_on)
+    };
+    lacked.into_keys().filter(is_everywhere).collect()
+}
+
 /// Returns the protection that the command line and the environment state.
 pub fn given(options: &options::Protection) -> Result<Protection, Failure> {
     let found = options.like.as_deref().map_or_else(Protection::of_environment, Protection::like);

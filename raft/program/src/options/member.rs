@@ -49,6 +49,9 @@ pub struct MemberAdd {
     /// Adds it as a learner, which replicates the log but does not vote
     #[structopt(long)]
     pub learner: bool,
+    /// Adds it even if it does not require the secret or TLS that all members require
+    #[structopt(long)]
+    pub allow_less_protection: bool,
     #[structopt(flatten)]
     pub change: Change,
 }
@@ -82,6 +85,9 @@ pub struct MemberReplace {
     /// Client address of the new node
     #[structopt(value_name = "HOST:PORT")]
     pub new: String,
+    /// Adds it even if it does not require the secret or TLS that all members require
+    #[structopt(long)]
+    pub allow_less_protection: bool,
     #[structopt(flatten)]
     pub change: Change,
 }
