@@ -77,9 +77,15 @@ class Hosts(Site):
             said = self.on("b", "systemctl start raft || (journalctl --sync; journalctl --cursor-file=seen)")
             self.assertIn("systemd would ignore RAFT_CLIENT_PASSWORD", said, text)
 
-        for value, cause in ("a #b", "a comment"), ("'a' # b", "a comment"), ("$(openssl rand -hex 16)", "not expanded"):
+        for value, cause in (
+            ("a #b", "a comment"),
+            ("'a' # b", "a comment"),
+            ("$(openssl rand -hex 16)", "not expanded"),
+        ):
             self.assertEqual(check(f"RAFT_CLIENT_PASSWORD={value}"), "64\n", value)
-            self.assertIn(cause, self.on("b", "systemctl start raft || (journalctl --sync; journalctl --cursor-file=seen)"))
+            self.assertIn(
+                cause, self.on("b", "systemctl start raft || (journalctl --sync; journalctl --cursor-file=seen)")
+            )
 
         # `raft cli` takes the password from the file, so it logs in only if it reads the same one as systemd.
         plain = ["a#b", "'a #b'", " a\r", r"'a\b$'", '"a b"', "it's", r'"a\b"']
