@@ -10,6 +10,9 @@ use crate::prelude::Prelude;
 /// The base of these settings.
 const CHANGING: Setting = Setting { changes: true, loses: refusals, states: 900_000, ..PLAIN };
 
+/// Enough states to reach a change that a later leader ends, from before it has begun.
+const UNTIL_A_LATER_LEADER: usize = 3_000_000;
+
 pub(super) const C1: Setting = Setting {
     name: "C1",
     about: "n2 and n3 become voters beside n1, which may take that back",
@@ -30,6 +33,7 @@ pub(super) const C1: Setting = Setting {
         Mark::ChangeEndedByAnother,
         Mark::ChangeRolledBack,
     ],
+    states: UNTIL_A_LATER_LEADER,
     ..CHANGING
 };
 
@@ -61,6 +65,7 @@ pub(super) const C3: Setting = Setting {
         Mark::ChangeRolledBack,
         Mark::ChangeLost,
     ],
+    states: UNTIL_A_LATER_LEADER,
     ..CHANGING
 };
 
