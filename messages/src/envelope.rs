@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use crate::entry::SESSION_HEADER_BYTES;
 use crate::health::HealthReport;
+use crate::outcomes::OutcomeMessage;
 use crate::{
     Boot, CommandNumber, Entry, GroupId, LogIndex, LogPosition, LogTime, Message, SessionId,
     SnapshotPart, SnapshotPartReply, Term,
@@ -71,6 +72,9 @@ pub enum Content {
     /// The leader's answer to [`Content::DurableIndexesRequest`]: the highest committed index that is on disk,
     /// for the leader itself and for each data node that it has recently heard from.
     DurableIndexesReply(Vec<LogIndex>),
+    /// The results of an application's entries, or a request that concerns them. Requires
+    /// [`Level::FOURTEENTH`](crate::Level::FOURTEENTH).
+    Outcomes(OutcomeMessage),
 }
 
 /// A handshake request. It lists the sender's recent incarnations (process lifetimes) as recorded
@@ -259,6 +263,7 @@ impl Content {
             | Content::OfferToLeadWithPriority(_)
             | Content::DurableIndexesRequest
             | Content::DurableIndexesReply(_)
+            | Content::Outcomes(_)
             | Content::DurableCommitPosition(_)
             | Content::HealthReport(_) => 0,
         }
@@ -295,6 +300,7 @@ impl Content {
             }
             Content::ForwardReply(reply) => reply.outcome.size(),
             Content::ForwardReplyPart(part) => part.bytes.len(),
+            Content::Outcomes(message) => message.size(),
         };
         64 + body_size
     }

@@ -2,6 +2,7 @@
 //! The leader requests a digest (checksum) of the state at some log index, and the nodes compare
 //! their results. Requires [`Level::TENTH`](crate::Level::TENTH).
 
+use crate::outcomes::Fitness;
 use crate::{LogIndex, LogTime, NodeId};
 
 /// How thoroughly a consistency check examines a node's data.
@@ -96,6 +97,8 @@ pub struct HealthReport {
     pub application_version: u32,
     /// Whether the sender agrees that the cluster raises its level by itself.
     pub upgrade_consent: UpgradeConsent,
+    /// Whether the sender's program agrees with the recorded outcomes.
+    pub fitness: Fitness,
 }
 
 impl ConsistencyCheck {

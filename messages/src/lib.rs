@@ -12,6 +12,7 @@
 //! - [`envelope`]: all messages between nodes, including those that are handled outside Raft;
 //! - [`snapshot`]: snapshot metadata and transfer;
 //! - [`health`]: the reports by which nodes compare their data;
+//! - [`outcomes`] and [`field_hashes`]: what an application's entries have produced;
 //! - [`wire`]: the MessagePack encoding (specified in `docs/internals/wire.md`);
 //! - [`frame`]: the packet format, whose header is validated before the body is decoded;
 //! - [`error`]: decoding errors.
@@ -21,6 +22,7 @@
 pub mod entry;
 pub mod envelope;
 pub mod error;
+pub mod field_hashes;
 pub mod frame;
 pub mod health;
 pub mod ids;
@@ -28,6 +30,7 @@ pub mod kind;
 pub mod level;
 pub mod membership;
 pub mod message;
+pub mod outcomes;
 pub mod roles;
 pub mod snapshot;
 pub mod wire;

@@ -3,16 +3,21 @@
 
 use std::any::Any;
 
+use messages::field_hashes::FieldHashes;
 use messages::{Level, LogTime};
 use servers::machine::defrag::Pass;
 use servers::machine::typed::Timer;
-use servers::machine::{Applied, Chunks, DigestSteps, StateMachine, Unreadable};
+use servers::machine::{
+    Applied, Chunks, DigestSteps, FieldHashSteps, StateMachine, Unreadable, Upgrade,
+};
 
-/// A state machine whose type is erased. It forwards every call to that machine.
-pub struct BoxedMachine(Box<dyn Erased>);
+use crate::hashing_budget::HashingBudget;
+
+/// A state machine whose type is erased. It forwards every call to that machine, and measures its digests.
+pub struct BoxedMachine(Box<dyn Erased>, HashingBudget);
 
 /// Creates the state machine for each start of a node.
-pub(crate) type Factory = Box<dyn FnMut() -> BoxedMachine + Send>;
+pub type Factory = Box<dyn FnMut() -> BoxedMachine + Send>;
 
 /// Makes [`StateMachine::fresh`], which returns `Self`, available on a trait object.
 trait Erased: StateMachine {
@@ -28,7 +33,7 @@ impl<M: StateMachine + 'static> Erased for M {
 impl BoxedMachine {
     /// Erases the type of a state machine.
     pub fn new(machine: impl StateMachine + 'static) -> BoxedMachine {
-        BoxedMachine(Box::new(machine))
+        BoxedMachine(Box::new(machine), HashingBudget::new())
     }
 }
 
@@ -84,6 +89,7 @@ impl StateMachine for BoxedMachine {
     }
 
     fn restore(&mut self, chunk: &[u8]) -> Result<(), Unreadable> {
+        self.1.on_restored(chunk.len());
         self.0.restore(chunk)
     }
 
@@ -133,6 +139,48 @@ impl StateMachine for BoxedMachine {
 
     fn next_timer(&self, version: u32) -> Option<Timer> {
         self.0.next_timer(version)
+    }
+
+    fn set_version(&mut self, version: u32) {
+        self.0.set_version(version);
+    }
+
+    fn on_upgrade(&mut self, upgrade: Upgrade) {
+        self.0.on_upgrade(upgrade);
+    }
+
+    fn apply_and_hash(
+        &mut self,
+        at: Applied,
+        command: &[u8],
+        reply: &mut Vec<u8>,
+        outcome: &mut FieldHashes,
+    ) -> Result<(), String> {
+        self.0.apply_and_hash(at, command, reply, outcome)
+    }
+
+    fn field_hashes(&mut self) -> FieldHashSteps {
+        self.1.measure(|| self.0.field_hashes())
+    }
+
+    fn is_hashing_cheap(&mut self) -> bool {
+        self.1.spend()
+    }
+
+    fn refuse_if_unreadable(&self, command: &[u8]) -> Option<Vec<u8>> {
+        self.0.refuse_if_unreadable(command)
+    }
+
+    fn name_command(&self, command: &[u8]) -> Option<String> {
+        self.0.name_command(command)
+    }
+
+    fn why_unreadable(&self) -> Option<String> {
+        self.0.why_unreadable()
+    }
+
+    fn accept_differences(&mut self) {
+        self.0.accept_differences();
     }
 
     fn defragment(&mut self, pass: &mut Pass) {

@@ -44,11 +44,10 @@ async fn find(embedded: &Embedded, admin: Arc<Admin>) -> Option<Error> {
         let hosts = Vec::from_iter(embedded.config.members.iter().map(|it| it.client.clone()));
         let cluster = admin.settings.names.cluster;
         let asked = dialer.spawn(move |dialer| cluster_version(dialer, cluster, &hosts));
-        let needed = asked
-            .await
-            .ok()?
-            .filter(|needed| *needed > embedded.version && embedded.config.kind().holds_data())?;
-        let why = WalError::outdated(embedded.version, needed);
+        let needed = asked.await.ok()?.filter(|needed| {
+            *needed > embedded.program.version && embedded.config.kind().holds_data()
+        })?;
+        let why = WalError::outdated(embedded.program.version, needed);
         return Some(Error::of_kind(ErrorKind::Outdated, why));
     }
     // A node that was removed while it was down can be added again with its data.

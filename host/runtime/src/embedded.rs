@@ -11,6 +11,8 @@ use admin::server::takeover::Requests;
 use config::{Config, OFF};
 use console::exit::{self, Failure};
 use messages::{NodeKind, Term};
+use servers::group::outcomes::Program;
+use servers::group::server::ServerSettings;
 use servers::group::status::Leadership;
 use servers::lifecycle::takeover::Plan;
 use servers::lifecycle::{Directory, Standing, Start};
@@ -43,8 +45,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 pub struct Embedded {
     /// The application's name.
     pub application: String,
-    /// The version of this program.
-    pub version: u32,
+    /// The versions of this program.
+    pub program: Program,
     /// Its machine takes commands as bytes, so it may continue a directory of `Node::start`.
     pub is_untyped: bool,
     /// The lease that the node sets for the cluster while it leads.
@@ -204,6 +206,7 @@ impl Service for EmbeddedService<'_> {
         let serve = move |mailbox: Mailbox| async move {
             let admin = Admin::new(of_admin, mailbox, standing);
             published.send_replace(Some(Arc::clone(&admin)));
+            spawn_local(become_ready(Arc::clone(&admin)));
             if lease.is_some() || migrates {
                 spawn_local(state_membership(Arc::clone(&admin), lease, migrates));
             }
@@ -218,7 +221,15 @@ impl Service for EmbeddedService<'_> {
         };
         let network = node_settings::network(config, start, security);
         let mut node = node_settings::node_settings(config, start, network);
-        (node.server.version, node.server.sentinel) = (self.embedded.version, Some(OFF.to_owned()));
+        let Program { version, oldest_version, accepts_differences } = self.embedded.program;
+        let sentinel = Some(OFF.to_owned());
+        node.server = ServerSettings {
+            version,
+            oldest_version,
+            accepts_differences,
+            sentinel,
+            ..node.server
+        };
         let (leadership, interrupt) =
             (self.published.leadership.clone(), &self.published.interrupt);
         node.on_leadership = Box::new(move |new| tell(&leadership, new));
@@ -294,6 +305,17 @@ fn claim_ports(config: &Config) -> Result<(Claimed, Option<Claimed>), Failure> {
 
 fn claim(address: &str, what: &str, setter: &str) -> Result<Claimed, Failure> {
     ports::claim(address, |_| Ok(()), what, setter)
+}
+
+/// Reads until the node is ready, also if its application never waits for that. Only a read tells a
+/// follower how far it has to come.
+async fn become_ready(admin: Arc<Admin>) {
+    while admin.why_not_ready().is_some() {
+        if admin.mailbox.published().status().leader.is_some() {
+            admin.catch_up().await;
+        }
+        lazy_timer::sleep(POLL_INTERVAL).await;
+    }
 }
 
 /// Has a leader write its lease into the membership. A migrated cluster needs such an entry anyway.

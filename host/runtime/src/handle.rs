@@ -11,8 +11,8 @@ use messages::Operation;
 use servers::group::api::{Batch, Outcome};
 use servers::group::requests::pending::Placement;
 use servers::group::status::Leadership;
-use servers::machine::StateMachine;
 use servers::machine::typed::large_stack;
+use servers::monitoring::warnings::health::SET_ASIDE;
 use servers::node::mailbox::Mailbox;
 use servers::os::clock::now;
 use servers::os::log;
@@ -23,7 +23,7 @@ use tokio::runtime::{self, Handle};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
-use crate::boxed_machine::{BoxedMachine, Factory};
+use crate::boxed_machine::Factory;
 use crate::embedded::{Published, StartInterrupt};
 use crate::stopping_nodes::{self, End};
 use crate::{Embedded, Error, Source};
@@ -55,14 +55,7 @@ impl Running {
     ///
     /// # Errors
     /// If the node ends before that.
-    pub async fn launch<M: StateMachine + 'static>(
-        embedded: Embedded,
-        mut factory: impl FnMut() -> M + Send + 'static,
-    ) -> Result<Running, Error> {
-        Running::launch_boxed(embedded, Box::new(move || BoxedMachine::new(factory()))).await
-    }
-
-    async fn launch_boxed(embedded: Embedded, factory: Factory) -> Result<Running, Error> {
+    pub async fn launch(embedded: Embedded, factory: Factory) -> Result<Running, Error> {
         let mut directories = vec![&*embedded.config.data];
         if let Some(Source::Survivor(directory)) = &embedded.source {
             directories.push(directory);
@@ -142,11 +135,14 @@ impl Running {
     /// Waits until the node is ready, as `/readyz` means it.
     ///
     /// # Errors
-    /// If it ends before that.
+    /// If it ends before that, or if its program cannot continue the recorded state.
     pub async fn ready(&self) -> Result<(), Error> {
         while let Some(node) = self.next().await {
             if node.why_not_ready().is_none() {
                 return Ok(());
+            }
+            if let Some(refusal) = node.mailbox.published().checked_status().1.refusal {
+                return Err(Error::new(refusal));
             }
             node.catch_up().await; // only a read tells a follower how far it has to come
             self.sleep(POLL_INTERVAL).await;
@@ -161,7 +157,9 @@ impl Running {
             return Some(bootstrap.unwrap_or_else(|| "the node is not running".to_owned()));
         };
         let why = node.why_not_ready()?;
-        let status = node.mailbox.published().status();
+        let (status, check) = node.mailbox.published().checked_status();
+        let set_aside = status.troubles.iter().find(|it| it.kind == SET_ASIDE);
+        let why = check.refusal.or_else(|| Some(set_aside?.text.clone())).unwrap_or(why);
         // Followers hear only from their leader, so silence means something only without one.
         let is_silent = |id: &str| {
             let peer = status.peers.iter().find(|it| format!("{:016x}", it.id.0) == id);

@@ -15,10 +15,12 @@
 mod bootstrap_port;
 mod boxed_machine;
 mod cannot_serve;
+mod deploy_check;
 mod driver;
 mod embedded;
 mod error;
 mod handle;
+mod hashing_budget;
 pub mod memory_limit;
 pub mod node_settings;
 pub mod ports;
@@ -30,6 +32,8 @@ mod succession;
 pub mod takeover;
 mod witness_machine;
 
+pub use boxed_machine::{BoxedMachine, Factory};
+pub use deploy_check::check_deploy;
 pub use driver::{Driver, DriverSettings, DriverStage, Service};
 pub use embedded::Embedded;
 pub use error::{Error, ErrorKind, NotStarted};

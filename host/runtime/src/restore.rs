@@ -9,7 +9,9 @@ use std::path::{Path, PathBuf};
 
 use console::exit::{self, Failure};
 use messages::{Boot, ClusterId, Level, SnapshotMeta};
-use servers::group::snapshots::all_chunks;
+use servers::group::apply::sessions::Sessions;
+use servers::group::outcomes::Program;
+use servers::group::snapshots::{self, all_chunks, version_in};
 use servers::lifecycle::takeover::Plan;
 use servers::lifecycle::{Directory, bootstrap, creation, offline_replay};
 use servers::machine::{Chunks, StateMachine};
@@ -59,7 +61,14 @@ impl Source {
         match found {
             Directory::Empty(Some(bootstrapper)) if bootstrapper.offer().objection.is_none() => {
                 let read = match self {
-                    Source::Backup(_) => of_backup(path, application),
+                    Source::Backup(_) => {
+                        of_backup(path, application, embedded.0.program, machine()).map_err(
+                            |refusal| {
+                                embedded.1.set(refusal.is_outdated.then_some(Cause::Outdated));
+                                refusal.why
+                            },
+                        )
+                    }
                     Source::Survivor(_) => {
                         of_survivor(path, application, embedded, machine(), Purpose::Recovery)
                     }
@@ -86,22 +95,55 @@ impl Source {
 
 type Read = Result<(ClusterId, SnapshotMeta, Restore), String>;
 
-fn of_backup(path: &Path, own: &Application) -> Read {
+/// Why a program cannot begin with a backup.
+pub(crate) struct Refusal {
+    pub why: String,
+    is_outdated: bool,
+}
+
+impl From<String> for Refusal {
+    fn from(why: String) -> Refusal {
+        Refusal { why, is_outdated: false }
+    }
+}
+
+/// Reads a backup. The program must be able to load it before any directory is filled with it, or the
+/// next attempt would find that directory in use.
+pub(crate) fn of_backup(
+    path: &Path,
+    own: &Application,
+    program: Program,
+    mut machine: BoxedMachine,
+) -> Result<(ClusterId, SnapshotMeta, Restore), Refusal> {
     let name = path.display();
     let file = File::open(path).map_err(|error| format!("cannot open {name}: {error}"))?;
     let mut file = LooseFile::new(file, name.to_string());
     match backup::take_label(&mut file).map_err(describe)?.map(Application::Named) {
         Some(owner) if owner == *own => {}
-        Some(owner) => return Err(format!("{name} belongs to {owner}, not to {own}")),
+        Some(owner) => return Err(format!("{name} belongs to {owner}, not to {own}").into()),
         None => {
             return Err(format!(
                 "{name} is not a backup of {own}: it contains no application name"
-            ));
+            )
+            .into());
         }
     }
     let mut reader = backup::read(&file).map_err(describe)?;
     reader.verify(|_| {}).map_err(describe)?;
     let (cluster, meta) = (reader.cluster(), reader.meta().clone());
+    let stored = version_in(&mut backup::read(&file).map_err(describe)?).map_err(describe)?;
+    if stored > program.version {
+        let why =
+            format!("{name} needs version {stored} of the application, not {}", program.version);
+        return Err(Refusal { why, is_outdated: true });
+    }
+    if let Some(why) = program.refusal_of(stored) {
+        return Err(format!("{name}: {why}").into());
+    }
+    if machine.on_disk().is_none() {
+        let mut reader = backup::read(&file).map_err(describe)?;
+        snapshots::restore(&mut reader, &mut (machine, Sessions::default())).map_err(describe)?;
+    }
     let offered = meta.clone();
     let restore = move |disk: &mut DirectoryDisk, identity: &Identity| {
         let reader = backup::read(&file)?;
@@ -148,12 +190,10 @@ pub(crate) fn of_survivor(
         log::warn!("{name} is disputed, so the new cluster may hold wrong data");
     }
     let cluster = superblock.identity.cluster;
-    let mut found = offline_replay::read(&disk, cluster, machine, None).map_err(describe)?;
-    let (needed, version) = (found.state.1.version(), embedded.version);
-    if needed > version {
-        cause.set(Some(Cause::Outdated));
-        return Err(format!("{name} needs version {needed} of the application, not {version}"));
-    }
+    let found = offline_replay::read_application(&disk, cluster, machine, embedded.program);
+    let is_outdated = matches!(&found, Err(OpenError::Io(error)) if error.is_outdated());
+    cause.set(is_outdated.then_some(Cause::Outdated));
+    let mut found = found.map_err(|error| format!("{name}: {}", describe(error)))?;
     if found.meta.position.index.0 == 0 {
         return Err(format!("{name} holds no entries. Use another node's directory, or a backup"));
     }
@@ -187,7 +227,7 @@ pub(crate) fn of_survivor(
 }
 
 /// Leaves out the advice for a node that starts on such a file.
-fn describe(error: OpenError) -> String {
+pub(crate) fn describe(error: OpenError) -> String {
     match error {
         OpenError::Empty { file } => format!("{file} does not exist"),
         OpenError::Damaged(damage) => damage.to_string(),

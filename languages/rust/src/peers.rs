@@ -270,6 +270,7 @@ impl Peers {
             | Content::HandshakeReply(_)
             | Content::OfferToLeadWithPriority(_)
             | Content::DurableIndexesRequest
+            | Content::Outcomes(_)
             | Content::DurableIndexesReply(_)
             | Content::DurableCommitPosition(_)
             | Content::HealthReport(_)

@@ -6,6 +6,7 @@
 //! their defaults.
 
 use super::*;
+use crate::field_hashes::{FieldHash, FieldHashes};
 use crate::health::{
     CheckDepth, ConsistencyCheck, DataCondition, HealthReport, StateDigest, UpgradeConsent,
 };
@@ -14,6 +15,7 @@ use crate::message::{
     Message, PreVote, PreVoteReply, RecoveringReply, ReplyWithGeneration, RequestVote,
     RequestVoteReply, SnapshotReply, TermStart, Trust, WrongClock,
 };
+use crate::outcomes::{DigestKind, Fitness, OutcomeMessage, OutcomeRange, OutcomeRecord};
 use crate::{
     BatchOrigin, Boot, ClusterId, CommandNumber, Contact, Content, Envelope, FenceRecord, Forward,
     ForwardOutcome, ForwardReply, ForwardReplyAck, ForwardReplyPart, GroupId, HandshakeReply,
@@ -79,10 +81,38 @@ kinds! { Content {
         (HandshakeReply(HandshakeReply { receiver_incarnation: incarnation, incarnation_unknown_to_receiver: missing, receiver_durable_commit: kept, receiver_last_counted_generation: generation, min_generation_to_supersede: fence, no_later_incarnation_in_quorum: is_harmless }))
     10 [position] (DurableCommitPosition(position))
     11 [priority] (OfferToLeadWithPriority(priority))
-    12 [checks, digests, is_confirmed, condition, wants_check, is_checking, sentinel = String::new(); heard, version; consent]
-        (HealthReport(HealthReport { requested_checks: checks, digests, is_data_verified_by_peers: is_confirmed, data_condition: condition, wants_deep_check: wants_check, is_deep_check_running: is_checking, sentinel_address: sentinel, recently_heard_voters: heard, application_version: version, upgrade_consent: consent }))
+    12 [checks, digests, is_confirmed, condition, wants_check, is_checking, sentinel = String::new(); heard, version; consent; fitness]
+        (HealthReport(HealthReport { requested_checks: checks, digests, is_data_verified_by_peers: is_confirmed, data_condition: condition, wants_deep_check: wants_check, is_deep_check_running: is_checking, sentinel_address: sentinel, recently_heard_voters: heard, application_version: version, upgrade_consent: consent, fitness }))
     13 [] (DurableIndexesRequest)
     14 [held] (DurableIndexesReply(held))
+    15 [message] (Outcomes(message))
+} }
+
+kinds! { OutcomeMessage {
+    1 [range, decided] (Records { range, decided })
+    2 [after, wants_digest] (Request { after, wants_digest })
+    3 [applied, claim] (Repair { applied, claim })
+} }
+
+record! { OutcomeRange [after, through, records] }
+
+record! { OutcomeRecord [index, outcome; kind, digest] }
+
+record! { FieldHashes [version, fields] }
+
+record! { FieldHash [path, hash, is_default] }
+
+kinds! { DigestKind {
+    1 [] (Absent)
+    2 [] (Cheap)
+    3 [] (Costly)
+    4 [] (Pending)
+} }
+
+kinds! { Fitness {
+    1 [] (Fit)
+    2 [] (Reluctant)
+    3 [] (SetAside)
 } }
 
 record! { ConsistencyCheck [number, index, depth] }

@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 use std::{env, fs, io};
 
-use library::{Application, At, Handle, MemoryMachine, Node};
+use library::{Application, At, Handle, MemoryMachine, Node, Role};
 use tokio::task::JoinSet;
 
 const MAX_GROUPS: usize = 100;
@@ -74,9 +74,15 @@ async fn start(groups: usize, directory: &str, process: usize) -> Outcome<Vec<Ha
             [0, 1, 2].map(|process| format!("127.0.0.1:{}", 21_000 + 3 * group + process));
         let builder =
             Node::builder("counter", Counter::default).address(&members[process]).members(&members);
-        let node = builder.data(format!("{directory}/{group}-{process}")).start().await?;
+        // The measured process leads, which would otherwise be left to chance.
+        let builder = builder.priority(u64::from(process == 0));
+        nodes.push(builder.data(format!("{directory}/{group}-{process}")).start().await?);
+    }
+    for node in &nodes {
         node.ready().await?;
-        nodes.push(node);
+        if process == 0 {
+            node.watch_role().wait_for(|known| known.role == Role::Leader).await?;
+        }
     }
     Ok(nodes)
 }

@@ -4,11 +4,15 @@
 mod macros;
 
 pub(crate) mod codec;
+pub(crate) mod commands;
+mod context;
 pub(crate) mod digest;
 pub(crate) mod disk;
 mod exact;
+mod field_hashes;
 mod fields;
 mod host;
+mod losses;
 mod memory;
 pub(crate) mod nesting;
 mod snapshot;
@@ -39,67 +43,62 @@ use crate::{Builder, StateMachine};
 /// to 4 MiB. Values may be nested 2,048 levels deep, of which about 1,000 may be structs, tuples
 /// and collections.
 ///
-/// Values are stored with their field and variant names, so fields and variants may be reordered,
-/// but not renamed or removed.
+/// Values are stored with their field and variant names, so fields and variants may be reordered.
 ///
-/// # Rolling upgrades
+/// # Deploying a new version
 ///
-/// To upgrade, restart the nodes with the new program one at a time: call
-/// [`shutdown`](crate::Handle::shutdown), start the new program with the same settings, and wait for
-/// [`ready`](crate::Handle::ready). Old and new nodes apply the same log meanwhile, and new nodes read
-/// what old ones have stored.
+/// Restart the nodes with the new program one at a time: call [`shutdown`](crate::Handle::shutdown),
+/// start the new program with the same settings, and wait for [`ready`](crate::Handle::ready). The
+/// cluster raises its *version in force* once all members run a higher [`VERSION`](Self::VERSION).
 ///
-/// | change | what it needs |
+/// | to | raise the version, and |
 /// |---|---|
-/// | a new query, or a new field in a query or an answer | nothing: each node answers its own queries |
-/// | a new field in the state | `#[serde(default)]`, with the same default as in a new state; only commands of a new version may change it |
-/// | a new command | a higher [`VERSION`](Self::VERSION), and [`version_of`](Self::version_of) |
-/// | a new named field in a command | the same, and `#[serde(default, skip_serializing_if = "Option::is_none")]`, so that old nodes never see it |
-/// | a new field in a tuple | a new command instead |
-/// | another effect or reply for an existing command | a new command instead, since the log is applied again after a restart |
+/// | add a field to the state | give it `#[serde(default)]` |
+/// | add a command, or a field to one | name its version in [`version_of`](Self::version_of) |
+/// | change what a command does | branch on [`version_in_force`](Self::version_in_force) |
+/// | rename, convert or remove data | move or empty it in [`on_upgrade`](MemoryMachine::on_upgrade) |
 ///
-/// This is version 2 of an application, which adds `tag` to a command and `tags` to the state:
+/// One release later, raise [`OLDEST_VERSION`](Self::OLDEST_VERSION), and delete the old branch, the
+/// hook and the emptied field.
+///
+/// A program that breaks these rules changes no acknowledged data. A node that computes another result
+/// than its leader continues from the leader's state, with the warning `result-differed`. One that
+/// has no place for stored data does not start. [`check_deploy`](crate::testing::check_deploy) tells
+/// beforehand.
+///
+/// This version 2 refuses the overdrafts that version 1 has allowed:
 ///
 /// ```
 /// # extern crate library as raft;
-/// # use serde::{Deserialize, Serialize};
-/// #[derive(Clone, Default, Serialize, Deserialize)]
-/// struct Notes {
-///     texts: Vec<String>,
-///     #[serde(default)]
-///     tags: Vec<String>,
+/// # use raft::{Application, At, MemoryMachine};
+/// #[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
+/// struct Account {
+///     balance: i64,
 /// }
 ///
-/// #[derive(Serialize, Deserialize)]
-/// #[serde(deny_unknown_fields)]
-/// struct Add {
-///     text: String,
-///     #[serde(default, skip_serializing_if = "Option::is_none")]
-///     tag: Option<String>,
-/// }
-///
-/// impl raft::Application for Notes {
-///     type Command = Add;
-///     type Reply = ();
+/// impl Application for Account {
+///     type Command = i64;
+///     type Reply = bool;
 ///     type Query = ();
-///     type Answer = Vec<String>;
+///     type Answer = i64;
 ///
 ///     const VERSION: u32 = 2;
+/// }
 ///
-///     fn version_of(command: &Add) -> u32 {
-///         if command.tag.is_some() { 2 } else { 1 }
+/// impl MemoryMachine for Account {
+///     fn apply(&mut self, _: At, amount: i64) -> bool {
+///         if Self::version_in_force() >= 2 && self.balance + amount < 0 {
+///             return false;
+///         }
+///         self.balance += amount;
+///         true
+///     }
+///
+///     fn query(&self, (): ()) -> i64 {
+///         self.balance
 ///     }
 /// }
 /// ```
-///
-/// Commands with a tag fail with [`NotApplied`](crate::ProposeError::NotApplied) until all members
-/// run version 2, including learners and standbys. The cluster then switches to version 2
-/// automatically, as [`Handle::version`](crate::Handle::version) shows. You can roll back until
-/// that point; afterwards an older program stops with
-/// [`ErrorKind::Outdated`](crate::ErrorKind::Outdated).
-///
-/// While only some nodes have a new field in their state, the nodes log a warning that their data
-/// differs. The warning clears when the upgrade is complete, and no node needs repair.
 pub trait Application: Send + Sized + 'static {
     /// A request to change the state. Commands are replicated through the log, and applied on every
     /// node.
@@ -116,19 +115,27 @@ pub trait Application: Send + Sized + 'static {
     /// refuse to run in the cluster.
     const VERSION: u32 = 1;
 
+    /// The oldest version in force that this program can continue from. Raise it when you delete the
+    /// branches and the hook of an older version, so that data of that version is refused.
+    const OLDEST_VERSION: u32 = 1;
+
     /// Whether equal states have equal digests (checksums of the state) in all builds and versions
     /// of the application.
     ///
-    /// If `true`, a node whose digest differs from the majority's stops serving, and replaces its
-    /// data with a copy from the cluster. If `false`, a mismatch only raises a warning. The default
-    /// [digest](MemoryMachine::digest) changes whenever the state gains a field, so implement your
-    /// own before you enable this.
+    /// If `true`, a [digest](MemoryMachine::digest) of your own is also compared between versions,
+    /// and among nodes of one version a majority decides which node is wrong, instead of the leader.
     const STABLE_DIGEST: bool = false;
 
     /// Returns the lowest application [`VERSION`](Self::VERSION) that fully understands the given
     /// command. Proposing the command fails until the cluster has reached that version.
     fn version_of(_: &Self::Command) -> u32 {
         1
+    }
+
+    /// Returns the version in force, which is the same on all nodes at each log entry. Call it in a
+    /// command, a query or a timer. Elsewhere, as in a unit test, it returns [`VERSION`](Self::VERSION).
+    fn version_in_force() -> u32 {
+        context::version().map_or(Self::VERSION, |version| version.min(Self::VERSION))
     }
 }
 

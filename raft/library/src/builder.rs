@@ -6,17 +6,15 @@ use std::marker::PhantomData;
 #[cfg(feature = "tls")]
 use std::path::Path;
 use std::path::PathBuf;
-use std::pin::Pin;
 use std::time::Duration;
 
 use config::embedded::{Given, Sources, check_application};
 use messages::MAX_LEASE_MICROS;
-use runtime::{Embedded, Running, Source};
+use runtime::{BoxedMachine, Embedded, Factory, Running, Source};
+use servers::group::outcomes::Program;
 
 use crate::application::codec::is_untyped;
 use crate::{Application, Error, Handle, StateMachine, Untyped};
-
-type Starting = Pin<Box<dyn Future<Output = Result<Running, Error>> + Send>>;
 
 /// Configures and starts a node. Created by [`Node::builder`](crate::Node::builder).
 ///
@@ -32,12 +30,12 @@ type Starting = Pin<Box<dyn Future<Output = Result<Running, Error>> + Send>>;
 #[must_use]
 pub struct Builder<A> {
     application: String,
-    version: u32,
+    program: Program,
     sources: Sources,
     lease: Option<Duration>,
     source: Option<Source>,
     waits_to_be_added: bool,
-    launch: Box<dyn FnOnce(Embedded) -> Starting + Send>,
+    factory: Factory,
     typed: PhantomData<fn() -> A>,
 }
 
@@ -50,16 +48,20 @@ impl<A> fmt::Debug for Builder<A> {
 impl<A: Application> Builder<A> {
     pub(crate) fn new<M: StateMachine + 'static>(
         application: &str,
-        factory: impl FnMut() -> M + Send + 'static,
+        mut factory: impl FnMut() -> M + Send + 'static,
     ) -> Builder<A> {
         Builder {
             application: application.to_owned(),
-            version: A::VERSION,
+            program: Program {
+                version: A::VERSION,
+                oldest_version: A::OLDEST_VERSION,
+                accepts_differences: false,
+            },
             sources: Sources::default(),
             lease: None,
             source: None,
             waits_to_be_added: false,
-            launch: Box::new(|embedded| Box::pin(Running::launch(embedded, factory))),
+            factory: Box::new(move || BoxedMachine::new(factory())),
             typed: PhantomData,
         }
     }
@@ -117,6 +119,14 @@ impl<A: Application> Builder<A> {
     /// `raft member add`.
     pub fn wait_to_be_added(mut self) -> Self {
         self.waits_to_be_added = true;
+        self
+    }
+
+    /// Lets this program continue although it drops stored data that it has no place for, or although no
+    /// node can reproduce the recorded results. **Acknowledged data may change.** Use it for one start,
+    /// on all nodes, if the previous program cannot run any more.
+    pub fn accept_differences(mut self) -> Self {
+        self.program.accepts_differences = true;
         self
     }
 
@@ -285,12 +295,32 @@ impl<A: Application> Builder<A> {
     /// or belongs to another node or application. [`Handle::ended`] reports later failures.
     pub async fn start(self) -> Result<Handle<A>, Error> {
         let embedded = self.configure()?;
-        Ok(Handle::new((self.launch)(embedded).await?))
+        let (.., factory) = self.into_program();
+        Ok(Handle::new(Running::launch(embedded, factory).await?))
+    }
+
+    /// Returns the application's name, its program, and the factory of its state machines.
+    pub(crate) fn into_program(self) -> (String, Program, Factory) {
+        let Builder { application, program, mut factory, .. } = self;
+        let factory = move || {
+            let mut machine = factory();
+            if program.accepts_differences {
+                machine.accept_differences();
+            }
+            machine
+        };
+        (application, program, Box::new(factory))
     }
 
     fn configure(&self) -> Result<Embedded, Error> {
         check_application(&self.application).map_err(Error::new)?;
-        if self.version == 0 {
+        let Program { version, oldest_version, .. } = self.program;
+        if version > 0 && oldest_version > version {
+            return Err(Error::new(format!(
+                "the oldest version is {oldest_version}, but the program's is only {version}"
+            )));
+        }
+        if version == 0 {
             let source =
                 if is_untyped::<A>() { "Builder::version" } else { "Application::VERSION" };
             return Err(Error::new(format!("{source}: expected at least 1")));
@@ -307,7 +337,7 @@ impl<A: Application> Builder<A> {
         }
         Ok(Embedded {
             application: self.application.clone(),
-            version: self.version,
+            program: self.program,
             is_untyped: is_untyped::<A>(),
             lease: self.lease,
             source: self.source.as_ref().map(absolute).transpose().map_err(Error::new)?,
@@ -330,7 +360,14 @@ impl Builder<Untyped> {
     /// Call [`Handle::require_version`] before you propose a command that older versions do not
     /// understand.
     pub fn version(mut self, version: u32) -> Self {
-        self.version = version;
+        self.program.version = version;
+        self
+    }
+
+    /// Sets the oldest version in force that this program can continue from, which a typed state
+    /// machine declares in [`Application::OLDEST_VERSION`]. Default: 1.
+    pub fn oldest_version(mut self, version: u32) -> Self {
+        self.program.oldest_version = version;
         self
     }
 

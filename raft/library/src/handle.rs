@@ -3,6 +3,7 @@
 mod admin;
 mod events;
 mod leader;
+mod query_time;
 mod session;
 
 use std::fmt;
@@ -20,8 +21,9 @@ use tokio::sync::watch;
 pub use self::admin::Member;
 pub use self::events::{Event, Events};
 pub use self::leader::Leader;
+use self::query_time::LastTick;
 pub use self::session::TypedSession;
-use crate::application::codec;
+use crate::application::{codec, commands};
 use crate::batteries::Undos;
 use crate::monitoring::{Leadership, Snapshot, Status};
 use crate::route::{self, Route};
@@ -49,6 +51,7 @@ use crate::{Application, Consistency, Error, ErrorKind, ProposeError};
 pub struct Handle<A> {
     pub(crate) running: Running,
     pub(crate) undos: Undos,
+    last_tick: LastTick,
     application: PhantomData<fn() -> A>,
 }
 
@@ -73,6 +76,7 @@ impl<A> Clone for Handle<A> {
         Handle {
             running: self.running.clone(),
             undos: self.undos.clone(),
+            last_tick: self.last_tick.clone(),
             application: PhantomData,
         }
     }
@@ -107,6 +111,9 @@ impl<A: Application> Handle<A> {
         let shares = !codec::is_untyped::<A>();
         match route::propose(&self.running, command, placement, shares).await? {
             (reply, None) => Self::foreign_reply(&reply), // the leader has made it
+            (reply, Some(_)) if let Some(why) = commands::refusal::<A>(&reply) => {
+                Err(ProposeError::NotApplied(why))
+            }
             (reply, Some(_)) => {
                 codec::decode::<A, _>(&reply).map_err(ProposeError::UnreadableReply)
             }
@@ -124,12 +131,18 @@ impl<A: Application> Handle<A> {
         query: A::Query,
         consistency: Consistency,
     ) -> Result<A::Answer, ProposeError> {
-        let query = Operation::Query(codec::query::<A>(query).map_err(ProposeError::Invalid)?);
-        // The leader may run another program, with other types for queries and answers.
-        let placement =
-            if codec::is_untyped::<A>() { Placement::Anywhere } else { Placement::Here };
-        let (answer, _) =
-            self.route(placement).submit(query, consistency == Consistency::Stale).await?;
+        let query = codec::query::<A>(query).map_err(ProposeError::Invalid)?;
+        let is_stale = consistency == Consistency::Stale;
+        let answer = match codec::is_untyped::<A>() {
+            true => {
+                self.route(Placement::Anywhere).submit(Operation::Query(query), is_stale).await?.0
+            }
+            // The leader may run another program, with other types for queries and answers.
+            false if is_stale => {
+                self.route(Placement::Here).submit(Operation::Query(query), true).await?.0
+            }
+            false => self.query_at_logged_time(query).await?,
+        };
         codec::decode::<A, _>(&answer).map_err(ProposeError::Invalid)
     }
 
@@ -181,13 +194,21 @@ impl<A: Application> Handle<A> {
     }
 
     fn foreign_reply(bytes: &[u8]) -> Result<A::Reply, ProposeError> {
-        codec::foreign_reply::<A>(bytes).map_err(ProposeError::UnreadableReply)
+        match commands::refusal::<A>(bytes) {
+            Some(why) => Err(ProposeError::NotApplied(why)),
+            None => codec::foreign_reply::<A>(bytes).map_err(ProposeError::UnreadableReply),
+        }
     }
 }
 
 impl<A> Handle<A> {
     pub(crate) fn new(running: Running) -> Handle<A> {
-        Handle { running, undos: Undos::default(), application: PhantomData }
+        Handle {
+            running,
+            undos: Undos::default(),
+            last_tick: LastTick::default(),
+            application: PhantomData,
+        }
     }
 
     pub(crate) fn route(&self, placement: Placement) -> Route {
@@ -220,7 +241,8 @@ impl<A> Handle<A> {
     ///
     /// # Errors
     /// Fails if the node stops first, for example because it was [removed](ErrorKind::Removed) from
-    /// the cluster.
+    /// the cluster. Also fails if this program cannot reproduce the recorded results, and no other
+    /// node can provide them. The node then keeps voting until it is shut down.
     pub async fn ready(&self) -> Result<(), Error> {
         self.running.ready().await
     }
@@ -286,7 +308,7 @@ impl<A> Handle<A> {
     }
 
     /// Shuts the node down gracefully, for all clones of this handle: transfers leadership if the
-    /// node is the leader, finishes the work in progress, and stops. When this returns, the node's
+    /// node is the leader, finishes the work in progress, takes a snapshot, and stops. When this returns, the node's
     /// threads have exited, and its ports and files are closed.
     ///
     /// It first waits, up to the request timeout, until the [batteries](crate::batteries) have given

@@ -16,6 +16,7 @@ mod application;
 pub mod batteries;
 mod blocking;
 mod builder;
+mod deploy_check;
 mod handle;
 mod request;
 mod route;
@@ -29,7 +30,7 @@ pub use builder::Builder;
 pub use handle::Handle;
 pub use request::{Consistency, MAX_COMMAND, ProposeError};
 pub use runtime::Error;
-pub use servers::machine::Applied as At;
+pub use servers::machine::{Applied as At, Upgrade};
 
 pub use self::consensus::{Level, LogIndex, LogTime};
 pub use self::disk::{Note, SyncJob};
@@ -73,7 +74,12 @@ pub mod monitoring {
 ///
 /// Implement [`StateMachine`], and start it with [`Node::builder_of_bytes`].
 pub mod untyped {
-    pub use servers::machine::{Chunks, DigestSteps, StateMachine, Unreadable, one_chunk};
+    pub use messages::field_hashes::{
+        Agreement, FieldHashes, FieldPath, hash_bytes, hash_float, hash_integer,
+    };
+    pub use servers::machine::{
+        Chunks, DigestSteps, FieldHashSteps, StateMachine, Unreadable, one_chunk,
+    };
 
     pub use crate::application::Untyped;
 }

@@ -119,7 +119,7 @@ fn result(outcome: Outcome) -> Result<(Vec<Bytes>, Option<LogPosition>), Propose
         Outcome::Refused(refusal) => match refusal {
             NodeRefusal::Behind => "this node has not caught up with the leader",
             NodeRefusal::Deposed => return Err(ProposeError::Deposed),
-            NodeRefusal::WrongData => "this node's data differs from that of the majority",
+            NodeRefusal::WrongData => "this node's data differs from that of other nodes",
             NodeRefusal::OtherCluster => "the other members belong to another cluster",
             NodeRefusal::LevelTooLow => "the cluster's level is too low: run `raft upgrade`",
             NodeRefusal::NotAMember => "this node is not a member of the cluster",

@@ -2,7 +2,7 @@
 //!
 //! The nodes are real. They listen on free loopback ports, and have their logs in temporary
 //! directories that are deleted afterwards. [`typed_cluster`] starts nodes from a [`Builder`], and
-//! [`cluster`] from a byte-level [`StateMachine`].
+//! [`cluster`] from a byte-level [`StateMachine`]. [`check_deploy`] tries a new program on old data.
 //!
 //! ```
 //! # extern crate library as raft;
@@ -46,6 +46,7 @@ use config::PEER_PORT_OFFSET;
 use tempfile::TempDir;
 
 use crate::blocking::run_blocking;
+pub use crate::deploy_check::{CheckedDeploy, check_deploy};
 use crate::{Application, Builder, Error, Handle, Node, Role, StateMachine, Untyped};
 
 /// Maximum time to wait for a leader.

@@ -3,10 +3,11 @@
 use std::io::{self, Write};
 use std::time::SystemTime;
 
+use messages::field_hashes::{FieldHashes, FieldPath, hash_bytes};
 use messages::{Level, LogTime};
 
-use crate::Applied;
 use crate::typed::Timer;
+use crate::{Applied, Upgrade};
 
 /// A record of the node's own metadata, which an on-disk state machine must store atomically with
 /// each commit. It holds the position up to which the log has been applied, and the replies that
@@ -76,6 +77,40 @@ pub trait DiskStateMachine: Sized + Send + 'static {
         command: &[u8],
         reply: &mut Vec<u8>,
     ) -> io::Result<()>;
+
+    /// See [`StateMachine::apply_and_hash`](crate::StateMachine::apply_and_hash), whose result is the
+    /// inner one.
+    fn apply_and_hash(
+        &mut self,
+        (at, now): (Applied, SystemTime),
+        command: &[u8],
+        reply: &mut Vec<u8>,
+        outcome: &mut FieldHashes,
+    ) -> io::Result<Result<(), String>> {
+        let begin = reply.len();
+        self.apply(at, now, command, reply)?;
+        outcome.add(FieldPath::ROOT.at(at.place as u64), hash_bytes(&reply[begin..]));
+        Ok(Ok(()))
+    }
+
+    /// See [`StateMachine::set_version`](crate::StateMachine::set_version).
+    fn set_version(&mut self, _version: u32) {}
+
+    /// See [`StateMachine::on_upgrade`](crate::StateMachine::on_upgrade). The changes must stay in the
+    /// open transaction, like those of a command.
+    fn on_upgrade(&mut self, _: Upgrade) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// See [`StateMachine::refuse_if_unreadable`](crate::StateMachine::refuse_if_unreadable).
+    fn refuse_if_unreadable(&self, _command: &[u8]) -> Option<Vec<u8>> {
+        None
+    }
+
+    /// See [`StateMachine::name_command`](crate::StateMachine::name_command).
+    fn name_command(&self, _command: &[u8]) -> Option<String> {
+        None
+    }
 
     /// Runs a read-only query and appends its answer to `reply`. `now` is the current log time and
     /// wall-clock time. The query must see the changes of all applied commands, including those not

@@ -9,6 +9,7 @@ pub mod disposal;
 pub mod headroom;
 pub mod typed;
 
+use messages::field_hashes::{FieldHashes, FieldPath, hash_bytes};
 use messages::{Level, LogIndex, LogTime};
 
 /// Maximum number of commands in one log entry, and so in one client batch. [`Applied::revision`]
@@ -45,6 +46,25 @@ impl Applied {
     /// [`revision`](Applied::revision).
     pub fn index_of(revision: u64) -> LogIndex {
         LogIndex(revision / MAX_COMMANDS_PER_ENTRY)
+    }
+}
+
+/// A rise of the application's version, which happens at the same log entry on all nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Upgrade {
+    from: u32,
+    to: u32,
+}
+
+impl Upgrade {
+    /// Creates the rise from one version to a higher one, for example to test a hook.
+    pub fn new(from: u32, to: u32) -> Upgrade {
+        Upgrade { from, to }
+    }
+
+    /// Returns whether `version` comes into force with this rise. One rise may pass several versions.
+    pub fn reaches(self, version: u32) -> bool {
+        self.from < version && version <= self.to
     }
 }
 
@@ -217,6 +237,67 @@ pub trait StateMachine: Send {
         None
     }
 
+    /// Tells the machine the version of the application that is in force. Called before a snapshot is
+    /// restored, before the first command, and when the version rises.
+    fn set_version(&mut self, _version: u32) {}
+
+    /// Called at the log entry that raises the version in force, to move or convert data. It must be
+    /// deterministic. It is not called for a new cluster, whose state is already of its version.
+    fn on_upgrade(&mut self, _: Upgrade) {}
+
+    /// Like [`apply`](Self::apply), and adds the reply to the entry's `outcome`, which the nodes
+    /// compare. By default its bytes count.
+    ///
+    /// # Errors
+    /// Says why this program cannot read the command. The node then takes the leader's state.
+    fn apply_and_hash(
+        &mut self,
+        at: Applied,
+        command: &[u8],
+        reply: &mut Vec<u8>,
+        outcome: &mut FieldHashes,
+    ) -> Result<(), String> {
+        let begin = reply.len();
+        self.apply(at, command, reply);
+        outcome.add(FieldPath::ROOT.at(at.place as u64), hash_bytes(&reply[begin..]));
+        Ok(())
+    }
+
+    /// Like [`deep_digest`](Self::deep_digest), with a hash for each field, so that programs with
+    /// different fields can be compared. By default it is that digest, which only programs of the same
+    /// version compare, unless it is [stable](Self::has_stable_digest).
+    fn field_hashes(&mut self) -> FieldHashSteps {
+        let (steps, is_stable) = (self.deep_digest(), self.has_stable_digest());
+        Box::new(
+            std::iter::once(0).chain(steps).map(move |it| FieldHashes::of_digest(it, is_stable)),
+        )
+    }
+
+    /// Returns whether [`field_hashes`](Self::field_hashes) may be computed now, while a reply waits.
+    /// A node of the library measures that itself.
+    fn is_hashing_cheap(&mut self) -> bool {
+        false
+    }
+
+    /// Called at the leader for each command that another node has proposed. If this program cannot
+    /// read it, returns the command to append instead, which should only reply with an error.
+    fn refuse_if_unreadable(&self, _command: &[u8]) -> Option<Vec<u8>> {
+        None
+    }
+
+    /// Returns the name of a command for the server log, without its arguments.
+    fn name_command(&self, _command: &[u8]) -> Option<String> {
+        None
+    }
+
+    /// Explains the last error of [`restore`](Self::restore), for example by naming a field.
+    fn why_unreadable(&self) -> Option<String> {
+        None
+    }
+
+    /// Tells a new machine to drop stored data that it has no place for, instead of refusing it.
+    fn accept_differences(&mut self) {}
+
     /// Performs one incremental step of a memory defragmentation pass.
     fn defragment(&mut self, _: &mut defrag::Pass) {}
 
@@ -228,6 +309,9 @@ pub trait StateMachine: Send {
 /// An incremental computation of a state checksum: the digest is the wrapping sum of all items.
 /// Each item should take about a millisecond to compute.
 pub type DigestSteps = Box<dyn Iterator<Item = u64> + Send>;
+
+/// Like [`DigestSteps`], for [`StateMachine::field_hashes`].
+pub type FieldHashSteps = Box<dyn Iterator<Item = FieldHashes> + Send>;
 
 /// The state of a machine at one moment, to be written to a file on another thread.
 pub trait Chunks: Send {

@@ -15,6 +15,10 @@ use crate::StateMachine;
 /// cache. Subscribers to events see the prefix, as an error message.
 pub const ALTERED: &[u8] = b"\xc1an entry below level 12 cannot keep a reply such as Some(None)";
 
+/// The prefix of a query that runs at the time of the last applied entry, which no restart or new leader
+/// can take back. Its answer has the same prefix if it may depend on that time.
+pub const AT_ENTRY_TIME: &[u8] = b"\xc1\xfd";
+
 /// A command scheduled by the state machine, which the leader proposes once it is due.
 #[derive(Debug)]
 pub struct Timer {

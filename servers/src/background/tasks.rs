@@ -1,6 +1,7 @@
 //! Performs one background task on the calling thread. The [worker](super::worker) calls these
 //! functions, and so does the simulator, which has no threads.
 
+use crate::group::apply::applier::hash_state;
 use crate::group::apply::disk_machine::{self, OnDisk};
 use crate::group::background::{BackgroundEvent, BackgroundTask};
 use crate::group::snapshots::{Replicated, restore};
@@ -23,7 +24,7 @@ pub(super) fn digest(
     Some(BackgroundEvent::Digested(StateDigest { check, value }))
 }
 
-/// Does a task, except restoring. Returns its result, if there is one at once.
+/// Does a task, except one that needs a fresh state. Returns its result, if there is one at once.
 ///
 /// # Errors
 /// If the disk fails.
@@ -85,7 +86,11 @@ pub fn perform<D: Disk>(
         BackgroundTask::MarkAsDisputed(is_disputed) => {
             snapshot_files.mark(DISPUTED_DATA, is_disputed).map(|()| None)
         }
-        BackgroundTask::Restore(_) => Ok(None), // up to the driver, which has the state machine
+        BackgroundTask::HashState { index, steps } => {
+            Ok(Some(BackgroundEvent::StateHashed(index, hash_state(steps))))
+        }
+        // These are up to the driver, which has the state machine.
+        BackgroundTask::Restore(_) | BackgroundTask::SelfCheck(_) => Ok(None),
     }
 }
 

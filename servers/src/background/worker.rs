@@ -17,7 +17,9 @@ use states::{Micros, Time};
 use crate::background::pinned_snapshots::PartRequest;
 use crate::background::snapshot_pacing::{CheckPace, Demand, FAR_BEHIND, LONGEST_GAP, Pace};
 use crate::background::tasks::{digest, perform, restored};
+use crate::group::apply::applier::hash_state;
 use crate::group::background::{BackgroundEvent, BackgroundTask};
+use crate::group::outcomes::self_check::{Rebuilt, SelfCheckTask};
 use crate::group::snapshots::Replicated;
 use crate::machine::StateMachine;
 use crate::machine::disposal::{dispose_and_wait, trim};
@@ -46,6 +48,8 @@ pub enum WorkerReport<M> {
     ///
     /// [`Server::restored`]: crate::group::server::Server::restored
     Restored(SnapshotMeta, Replicated<M>),
+    /// The result of a self-check, which the driver passes to the server.
+    SelfChecked(Option<Box<Rebuilt<M>>>),
 }
 
 enum Assignment<M> {
@@ -54,6 +58,7 @@ enum Assignment<M> {
     /// A machine, and the function that drops it.
     Free(M, fn(M)),
     Restore(Whole, Replicated<M>),
+    SelfCheck(Box<SelfCheckTask>, Replicated<M>),
     Read(PartRequest),
     Survey(Outlook),
 }
@@ -130,7 +135,10 @@ impl<M: StateMachine + 'static> Worker<M> {
     pub fn submit(&self, task: BackgroundTask, fresh: impl FnOnce() -> Replicated<M>) {
         let assignment = match task {
             BackgroundTask::Restore(whole) => Assignment::Restore(whole, fresh()),
-            BackgroundTask::Take { .. } | BackgroundTask::Digest { .. } => {
+            BackgroundTask::SelfCheck(task) => Assignment::SelfCheck(task, fresh()),
+            BackgroundTask::Take { .. }
+            | BackgroundTask::Digest { .. }
+            | BackgroundTask::HashState { .. } => {
                 Assignment::BackgroundTask(task, Some(Arc::clone(&self.copies)))
             }
             other => Assignment::BackgroundTask(other, None),
@@ -272,6 +280,10 @@ where
         match assignment {
             Assignment::BackgroundTask(task, copy) => self.perform(task, copy)?,
             Assignment::Restore(whole, fresh) => self.restore(&whole, fresh)?,
+            Assignment::SelfCheck(task, fresh) => {
+                let rebuilt = task.run(&self.snapshot_files, fresh);
+                self.tell(WorkerReport::SelfChecked(rebuilt.map(Box::new)));
+            }
             Assignment::Read(request) => self.read(request),
             Assignment::Survey(outlook) => {
                 if let Some(usage) = self.snapshot_files.survey(outlook) {
@@ -319,6 +331,11 @@ where
                         .unwrap_or_else(|panic| Some(BackgroundEvent::NotDigested(check, panic.0)))
                 });
             }
+            BackgroundTask::HashState { index, steps } => self.spawn_check(move || {
+                let _copy = copy;
+                let digest = hash_state(steps.take_while(|_| checks.strong_count() > 0));
+                (checks.strong_count() > 0).then_some(BackgroundEvent::StateHashed(index, digest))
+            }),
             BackgroundTask::Scrub(only) => {
                 let (demand, mut pace) = (Arc::clone(&self.demand), CheckPace::default());
                 let reader = self.snapshot_files.scrubber(move || {

@@ -1,10 +1,12 @@
 //! The slow work that a server leaves to the background worker, and its results.
 
+use messages::field_hashes::FieldHashes;
 use messages::health::{ConsistencyCheck, StateDigest};
 use messages::{Entry, LogIndex, LogPosition, NodeId, SnapshotMeta, SnapshotPart, Term};
 use states::{DiskReadRange, Fetch};
 
-use crate::machine::{Chunks, DigestSteps};
+use crate::group::outcomes::self_check::SelfCheckTask;
+use crate::machine::{Chunks, DigestSteps, FieldHashSteps};
 use crate::storage::scrub::Found;
 use crate::storage::snapshot_files::{Checkpoint, InstalledSnapshot, Stored, Taken, Whole};
 
@@ -60,6 +62,15 @@ pub enum BackgroundTask {
         /// Its steps.
         steps: DigestSteps,
     },
+    /// Compute the digest for a record of outcomes. `BackgroundEvent::StateHashed` follows.
+    HashState {
+        /// The entry after which it was taken.
+        index: LogIndex,
+        /// Its steps.
+        steps: FieldHashSteps,
+    },
+    /// Replay this node's files into the result of `Server::fresh`. `Server::self_checked` follows.
+    SelfCheck(Box<SelfCheckTask>),
     /// Read the snapshot up to this position again, or else all files. `BackgroundEvent::Scrub`
     /// follows.
     Scrub(Option<LogPosition>),
@@ -110,6 +121,8 @@ pub enum BackgroundEvent {
     InstalledSnapshot(InstalledSnapshot),
     /// A deep digest is computed.
     Digested(StateDigest),
+    /// The digest of the state after this entry is computed.
+    StateHashed(LogIndex, FieldHashes),
     /// The state machine has panicked in a deep digest.
     NotDigested(ConsistencyCheck, String),
     /// The snapshot up to this position was read again, or else all files.

@@ -7,6 +7,7 @@
 //! - [`apply`]: committed entries on their way to the state machine;
 //! - [`snapshots`]: when to take one, receiving and sending;
 //! - [`health`]: whether this node's data can be trusted;
+//! - [`outcomes`]: whether an application's program reproduces what was acknowledged;
 //! - [`admin`]: leadership transfers, membership changes and upgrades.
 //!
 //! The rest is the server's interface: [`api`] for clients, and the [`outbox`] for the driver,
@@ -18,6 +19,7 @@ pub mod apply;
 pub mod background;
 pub mod health;
 pub mod outbox;
+pub mod outcomes;
 pub mod peers;
 pub mod requests;
 pub mod server;

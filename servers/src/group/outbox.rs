@@ -2,12 +2,14 @@
 //! and never reorder the messages to one peer on one lane.
 
 use bytes::Bytes;
+use messages::outcomes::OutcomeMessage;
 use messages::{Content, Envelope, GroupId, NodeId, Operation};
 use states::{Decision, Time};
 
 use crate::group::api::{Outcome, Token};
 use crate::group::background::BackgroundTask;
 use crate::group::requests::pending::Placement;
+use crate::storage::FileUpdate;
 pub use crate::storage::Job;
 use crate::transport::Lane;
 
@@ -18,10 +20,12 @@ pub type Parcel = (NodeId, Lane, Vec<Envelope>);
 /// well below their limit.
 const PARCEL_BYTES: usize = 1 << 20;
 
-/// Everything that a turn leaves to be done. The driver handles `sends` before `jobs`, and `jobs`
-/// before `replies`.
+/// Everything that a turn leaves to be done. The driver handles `outcome_updates` first, `sends`
+/// before `jobs`, and `jobs` before `replies`.
 #[derive(Default)]
 pub struct Outbox {
+    /// Changes of the file of outcomes, in this order.
+    pub outcome_updates: Vec<FileUpdate>,
     /// Messages that may leave at once.
     pub sends: Parcels,
     /// Work for the writer thread, in this order.
@@ -97,6 +101,7 @@ impl Outbox {
     /// Returns whether nothing is to be done.
     pub fn is_empty(&self) -> bool {
         self.sends.is_empty()
+            && self.outcome_updates.is_empty()
             && self.jobs.is_empty()
             && self.tasks.is_empty()
             && self.replies.is_empty()
@@ -104,12 +109,13 @@ impl Outbox {
     }
 }
 
-/// Returns the lane for a message. Appends and forwarded batches with their short replies share a
-/// lane, as do parts of snapshots and of long replies. Everything else is small and must not wait
+/// Returns the lane for a message. Appends, outcomes and forwarded batches with their short replies
+/// share a lane, as do parts of snapshots and of long replies. Everything else is small and must not wait
 /// for them.
 fn lane_of(content: &Content) -> Lane {
     match content {
         Content::Raft { message: messages::Message::AppendEntries(_), .. }
+        | Content::Outcomes(OutcomeMessage::Records { .. })
         | Content::Forward(_)
         | Content::ForwardReply(_) => Lane::Log,
         Content::SnapshotPart(_) | Content::ForwardReplyPart(_) => Lane::Bulk,
@@ -119,6 +125,7 @@ fn lane_of(content: &Content) -> Lane {
         | Content::HandshakeRequest(_)
         | Content::HandshakeReply(_)
         | Content::OfferToLeadWithPriority(_)
+        | Content::Outcomes(_)
         | Content::DurableIndexesRequest
         | Content::DurableIndexesReply(_)
         | Content::DurableCommitPosition(_)

@@ -10,6 +10,7 @@
 mod admin;
 mod background;
 mod backups;
+mod clean_stop;
 mod disputes;
 mod events;
 mod health;
@@ -19,8 +20,10 @@ mod levels;
 mod member_health;
 mod memory;
 mod on_disk;
+mod outcomes;
 mod read_only_turns;
 mod reads;
+mod repairs;
 mod requests;
 mod slow_machine;
 mod snapshots;
@@ -43,6 +46,7 @@ use crate::group::apply::replay::Replay;
 use crate::group::background::BackgroundTask;
 use crate::group::health::HealthTables;
 use crate::group::outbox::{Job, Outbox, Parcels};
+use crate::group::outcomes::OutcomeTables;
 use crate::group::peers::Peers;
 use crate::group::requests::RequestTables;
 use crate::group::requests::no_ops::NO_OP;
@@ -70,6 +74,8 @@ pub struct Server<M> {
     snapshots: SnapshotState<M>,
     /// State of the checks for diverged data, corrupt files and rolled-back data directories.
     health: HealthTables,
+    /// State of the checks that an application's program reproduces the recorded outcomes.
+    outcomes: OutcomeTables,
     /// State of leadership transfers, membership changes and upgrades.
     admin: AdminTables,
     /// Information about other nodes that Raft itself does not track, such as their incarnations.
@@ -109,7 +115,7 @@ impl<M: StateMachine> Server<M> {
             applier.is_stateless = true;
         }
         applier.set_node(replica.id, settings.incarnation);
-        applier.version = settings.version.max(1);
+        applier.set_program(settings.program());
         let is_on_disk = applier.machine.on_disk().is_some();
         let snapshots = SnapshotState::new(&settings, &replica, snapshot_size, is_on_disk);
         let health = HealthTables::new(&settings, &replica, now);
@@ -123,6 +129,7 @@ impl<M: StateMachine> Server<M> {
             startup_log_replay: Replay::new(settings.resident_bytes),
             snapshots,
             health,
+            outcomes: OutcomeTables::default(),
             admin: AdminTables::new(&settings, now),
             peers: Peers::default(),
             outbox: Outbox::default(),
@@ -192,6 +199,7 @@ impl<M: StateMachine> Server<M> {
     fn advance_recovery_and_upgrades(&mut self) {
         self.exceed_logged_incarnation();
         self.install_if_unloaded();
+        self.advance_outcomes();
         self.raise_version();
     }
 
@@ -203,9 +211,12 @@ impl<M: StateMachine> Server<M> {
         let budget = self.settings.apply_budget;
         let now = self.time_for_reads();
         let log = self.raft.replica.log();
-        for finished in self.applier.apply(log, &self.requests.pending, commit, budget, now) {
+        let results = self.applier.apply(log, &self.requests.pending, commit, budget, now);
+        self.publish_outcomes();
+        for finished in results {
             self.on_apply_result(finished);
         }
+        self.finish_outcomes();
         for id in self.requests.pending.due(self.now) {
             if self.requests.pending.get(id).is_some_and(|request| request.expires <= self.now) {
                 self.time_out(id);
@@ -228,8 +239,9 @@ impl<M: StateMachine> Server<M> {
         self.update_machine_timer();
         let (log, commit) = (self.raft.replica.log(), self.raft.replica.commit_index());
         self.outbox.tasks.extend(self.startup_log_replay.task(log, commit, &self.applier));
-        if !self.health.own.awaits_rebuild() {
+        if !self.health.own.awaits_rebuild() && !self.outcomes.repairs.has_claims() {
             self.take_snapshot_if_due();
+            self.publish_outcomes();
         }
     }
 
@@ -291,7 +303,7 @@ impl<M: StateMachine> Server<M> {
             self.health.handshake.exchange_kept(&self.raft);
             // In a dispute, the other node is about to restart as well.
             if !self.health.own.awaits_rebuild() {
-                self.administer(Order::HandOver(None));
+                self.administer(Order::HandOver(self.preferred_successor()));
             }
         }
     }
@@ -338,7 +350,8 @@ impl<M: StateMachine> Server<M> {
     /// On the leader, fetches the state machine's earliest timer. Clears the timer if this node is
     /// not the leader or its data is suspect.
     fn update_machine_timer(&mut self) {
-        match self.leader_log_time.is_some() && !self.health.own.withholds_data() {
+        let may_propose = !self.health.own.withholds_data() && !self.holds_commands();
+        match self.leader_log_time.is_some() && may_propose {
             true => self.requests.timers.update(self.raft.replica.log(), &self.applier),
             false => self.requests.timers.clear(),
         }

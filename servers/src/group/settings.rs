@@ -7,6 +7,7 @@ use states::Micros;
 
 use crate::group::apply::sessions::Limits;
 use crate::group::health::local_state::Dispute;
+use crate::group::outcomes::Program;
 use crate::storage::KnownIncarnations;
 
 /// The usual [`ServerSettings::witness_log`].
@@ -90,6 +91,22 @@ pub struct ServerSettings {
     pub sentinel: Option<String>,
     /// See [`HealthReport::application_version`](messages::health::HealthReport::application_version).
     pub version: u32,
+    /// See [`Program::oldest_version`].
+    pub oldest_version: u32,
+    /// See [`Program::accepts_differences`].
+    pub accepts_differences: bool,
+}
+
+impl ServerSettings {
+    /// Returns whether the node belongs to an application, whose program may change between starts.
+    pub fn is_application(&self) -> bool {
+        self.version > 0
+    }
+
+    pub(crate) fn program(&self) -> Program {
+        let ServerSettings { oldest_version, accepts_differences, .. } = *self;
+        Program { version: self.version.max(1), oldest_version, accepts_differences }
+    }
 }
 
 impl Default for ServerSettings {
@@ -128,6 +145,8 @@ impl Default for ServerSettings {
             priority: 0,
             sentinel: None,
             version: 0,
+            oldest_version: 1,
+            accepts_differences: false,
         }
     }
 }

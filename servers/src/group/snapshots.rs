@@ -30,7 +30,7 @@ use crate::storage::{Damage, Job};
 
 pub(crate) use self::chunks::{Marked, Part, next_of_database, witness_file};
 pub use self::chunks::{
-    Replicated, all_chunks, file, machine_chunks, of_machine, restore, restore_by,
+    Replicated, all_chunks, file, machine_chunks, of_machine, restore, restore_by, version_in,
 };
 use self::exports::Exports;
 use self::failure_backpressure::Repairs;

@@ -8,6 +8,9 @@ use states::{DiskReadRange, Log};
 use crate::group::apply::applier::Applier;
 use crate::group::apply::disk_machine::{self, OnDisk};
 use crate::group::apply::sessions::Sessions;
+use crate::group::outcomes::Program;
+use crate::group::outcomes::records::Records;
+use crate::group::outcomes::verifier::Verifier;
 use crate::group::server::ServerSettings;
 use crate::group::snapshots::{Replicated, meta_at_applied_index, restore};
 use crate::machine::StateMachine;
@@ -36,6 +39,29 @@ pub fn read<M: StateMachine>(
     machine: M,
     until: Option<LogIndex>,
 ) -> Result<Survivor<M>, OpenError> {
+    read_as(disk, cluster, machine, until, None)
+}
+
+/// Like [`read`], for an application, whose program must reproduce the recorded outcomes.
+///
+/// # Errors
+/// Also if the program cannot continue the state, or computes another result.
+pub fn read_application<M: StateMachine>(
+    disk: &impl Disk,
+    cluster: ClusterId,
+    machine: M,
+    program: Program,
+) -> Result<Survivor<M>, OpenError> {
+    read_as(disk, cluster, machine, None, Some(program))
+}
+
+fn read_as<M: StateMachine>(
+    disk: &impl Disk,
+    cluster: ClusterId,
+    machine: M,
+    until: Option<LogIndex>,
+    program: Option<Program>,
+) -> Result<Survivor<M>, OpenError> {
     let mut found = storage::inspect(disk)?;
     if let Some(until) = until {
         let is_damaged = matches!(found.verdict, Verdict::Damaged(_));
@@ -58,6 +84,7 @@ pub fn read<M: StateMachine>(
     }
     let mut state = (machine, Sessions::default());
     let log = Log::recovered_with_evicted(snapshot.as_ref(), evicted, entries);
+    let is_on_disk = state.0.on_disk().is_some();
     if let Some(machine) = OnDisk::of(&mut state.0) {
         disk_machine::open_copy(machine, &mut state.1, disk, cluster, &log)?;
     } else {
@@ -70,6 +97,12 @@ pub fn read<M: StateMachine>(
     let mut read = |piece| fetcher.read(&files, piece);
     let mut applier = Applier::new(state, snapshot.as_ref());
     applier.replay(&log, &mut read)?;
+    if let Some(program) = program {
+        let file = disk.read(storage::OUTCOMES).unwrap_or_default();
+        let records = Records::read(&file, cluster, log.last().index);
+        applier.set_program(program);
+        applier.set_verifier(Verifier::new(program, records, applier.applied(), is_on_disk));
+    }
     apply_all(applier, &log, read)
 }
 
@@ -91,8 +124,7 @@ fn apply_all<M: StateMachine>(
     read: impl FnMut(DiskReadRange) -> Result<Vec<Entry>, storage::WalError>,
 ) -> Result<Survivor<M>, OpenError> {
     // In the usual steps, since each step is a transaction of a machine on disk.
-    applier.apply_all(log, log.last().index, ServerSettings::default().apply_budget, read)?;
-    storage::WalError::check(applier.machine())?;
+    applier.apply_and_verify(log, ServerSettings::default().apply_budget, read)?;
     let meta = meta_at_applied_index(log, &applier).expect("the log holds what was applied");
     Ok(Survivor { meta, state: applier.into_state() })
 }

@@ -34,7 +34,7 @@ use crate::os::lazy_timer;
 use crate::os::log::{info, warn};
 use crate::os::panics::{catch, catch_async, try_catch};
 use crate::peers::gate::Gate;
-use crate::storage::{WalError, Writer};
+use crate::storage::{OutcomeFile, WalError, Writer};
 use crate::transport::Lane;
 
 /// Maximum number of `Server::apply` calls in one event loop iteration. Each call executes up to
@@ -63,6 +63,8 @@ pub struct DriverParts<M> {
     /// The thread that writes the log. It wakes the event loop through the mailbox when it has
     /// results.
     pub writer: Writer,
+    /// The file with the outcomes of an application's entries.
+    pub outcome_file: OutcomeFile,
     /// Runs background tasks such as writing snapshots. It wakes the event loop through the mailbox
     /// when it has results.
     pub background_worker: Worker<M>,
@@ -184,7 +186,7 @@ impl<M: StateMachine + 'static> Driver<M> {
     async fn run_event_loop(&mut self) -> Result<(), WalError> {
         let mut ending: Option<Ending> = None;
         loop {
-            self.wait_for_events(ending.as_ref().map(Ending::deadline)).await;
+            self.wait_for_events(ending.as_ref().map(|it| it.next_turn(now()))).await;
             self.yield_to_poll_sockets().await;
             self.run_turn()?;
             if !self.parts.mailbox.is_stopping() {
@@ -194,8 +196,11 @@ impl<M: StateMachine + 'static> Driver<M> {
             self.parts.server.prepare_for_shutdown();
             if ending.is_left(&self.parts.mailbox, now()) {
                 self.parts.server.stop_accepting_requests();
+                let is_drained = self.parts.server.is_drained() || now() >= ending.deadline();
+                let is_saved = is_drained && self.parts.server.save_state();
+                self.parts.background_worker.demand().note_awaited(now());
                 self.dispatch_outbox();
-                if self.parts.server.is_drained() || now() >= ending.deadline() {
+                if is_saved {
                     return Ok(());
                 }
             }
@@ -304,6 +309,10 @@ impl<M: StateMachine + 'static> Driver<M> {
                 WorkerReport::Restored(meta, restored) => {
                     server.interrupt_routine();
                     server.restored(meta, restored);
+                }
+                WorkerReport::SelfChecked(rebuilt) => {
+                    server.interrupt_routine();
+                    server.self_checked(rebuilt.map(|it| *it));
                 }
             }
         }
@@ -422,7 +431,14 @@ impl<M: StateMachine + 'static> Driver<M> {
     /// writes, and then replies to clients. Work that others are waiting for goes first.
     fn dispatch_outbox(&mut self) {
         let DriverParts {
-            server, transport, frame_codec, writer, background_worker, mailbox, ..
+            server,
+            transport,
+            frame_codec,
+            writer,
+            outcome_file,
+            background_worker,
+            mailbox,
+            ..
         } = &mut self.parts;
         if server.outbox().is_empty() && server.outbox().decisions.is_empty() {
             return;
@@ -432,6 +448,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             .decisions
             .iter()
             .for_each(|it| mailbox.published().observer().on_decision(it));
+        server.outbox().outcome_updates.drain(..).for_each(|update| outcome_file.update(&update));
         for task in std::mem::take(&mut server.outbox().tasks) {
             background_worker.submit(task, || server.fresh());
         }

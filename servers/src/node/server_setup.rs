@@ -16,7 +16,7 @@ use crate::peers::gate::Gate;
 use crate::peers::registry::Directory;
 use crate::storage::format::snapshot::{self, Reader};
 use crate::storage::identity::has_hashed_ids;
-use crate::storage::{Disk, Fetcher, Identity, OpenError, Opened, Wal};
+use crate::storage::{Disk, Fetcher, Identity, OUTCOMES, OpenError, Opened, Wal, WalError};
 
 /// A node before its first turn.
 pub struct LoadedServer<M, D: Disk> {
@@ -135,8 +135,14 @@ pub(super) fn load_preloaded<M: StateMachine, D: Disk>(
     );
     let (mut fetcher, mut size) = (Fetcher::default(), 0);
     if kind.holds_data() {
-        size =
-            load_machine(&mut replicated, &mut wal, &log, recovered.snapshot.as_ref(), preloaded)?;
+        let loaded =
+            load_machine(&mut replicated, &mut wal, &log, recovered.snapshot.as_ref(), preloaded);
+        // That is the cause if the program cannot read the state of a later version.
+        let (own, needed) = (settings.program().version, replicated.1.version());
+        if own < needed {
+            return Err(WalError::outdated(own, needed).into());
+        }
+        size = loaded?;
         let resident = log.entries_within_bytes(log.last_evicted().index.next(), usize::MAX);
         fetcher.visit::<OpenError>(wal.disk(), log.evicted(), resident, |entry| {
             if let Payload::Batch(items) = &entry.payload {
@@ -183,8 +189,13 @@ pub(super) fn load_preloaded<M: StateMachine, D: Disk>(
         first_members: identity.members.keys().copied().collect(),
         ..settings
     };
+    let has_outcomes = settings.is_application();
     let mut server = Server::new(settings, replica, replicated, size, now, wall);
     server.replay_sessions(|piece| fetcher.read(wal.disk(), piece))?;
+    if has_outcomes {
+        // Without the file, the node relies on the records of its peers.
+        server.load_outcomes(&wal.disk().read(OUTCOMES).unwrap_or_default());
+    }
     server.has_unreported_tail_truncation = recovered.truncated_tail.is_some();
     let mut gate = Gate::new(identity.cluster, identity.node);
     gate.directory = Directory::of(identity.members.clone());

@@ -16,6 +16,8 @@ const LIMIT: Duration = Duration::from_millis(3_500);
 /// Maximum time for the clients' connections to answer what they have read, and then to send the
 /// last replies.
 pub(super) const LAST_REPLIES_LIMIT: Duration = Duration::from_millis(500);
+/// Interval of turns after the last deadline.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The deadlines of a node that is shutting down.
 pub struct Ending {
@@ -38,6 +40,11 @@ impl Ending {
     pub fn is_left(&mut self, mailbox: &Mailbox, now: Time) -> bool {
         self.has_clients &= !mailbox.is_left() && now < self.left_at;
         !self.has_clients
+    }
+
+    /// Returns when the node needs a turn. Past the deadline it only waits for its last snapshot.
+    pub fn next_turn(&self, now: Time) -> Time {
+        if self.deadline() > now { self.deadline() } else { now + POLL_INTERVAL.into() }
     }
 
     /// Returns when the stop goes on, even if nothing happens.

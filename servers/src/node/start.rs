@@ -33,7 +33,9 @@ use crate::os::threads::{Interrupt, poll_outside};
 use crate::peers::addresses::Configured;
 use crate::storage::format::snapshot;
 use crate::storage::retention::Policy;
-use crate::storage::{self, DirectoryDisk, Disk, Expected, Identity, Opened, WalError, Writer};
+use crate::storage::{
+    self, DirectoryDisk, Disk, Expected, Identity, Opened, OutcomeFile, WalError, Writer,
+};
 use crate::transport::{self, Network};
 
 /// The usual [`ServerSettings::verify_every`].
@@ -365,6 +367,7 @@ where
         keep_alive_thread,
         frame_codec: gate,
         writer: Writer::start(wal, move || waker.wake()),
+        outcome_file: OutcomeFile::new(&settings.directory),
         background_worker,
         mailbox: mailbox.clone(),
         on_leadership,

@@ -123,12 +123,15 @@ impl OpenError {
     }
 }
 
-/// What a state machine has expected in an intact snapshot.
+/// What a state machine has expected in an intact snapshot, and its own explanation if it has one.
 #[derive(Debug)]
-struct Expected(&'static str);
+struct Expected(&'static str, Option<String>);
 
 impl fmt::Display for Expected {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(why) = &self.1 {
+            return write!(f, "{why}. Nothing was changed: start the previous program");
+        }
         write!(
             f,
             "the file is intact, but another application or version wrote it (this one expected \
@@ -154,8 +157,21 @@ impl std::error::Error for MovedTo {}
 
 impl WalError {
     pub(crate) fn unreadable(file: String, expected: &'static str) -> WalError {
-        let error = io::Error::new(io::ErrorKind::InvalidData, Expected(expected));
+        WalError::unreadable_because(file, expected, None)
+    }
+
+    pub(crate) fn unreadable_because(
+        file: String,
+        expected: &'static str,
+        why: Option<String>,
+    ) -> WalError {
+        let error = io::Error::new(io::ErrorKind::InvalidData, Expected(expected, why));
         WalError::new(file, "restore", error)
+    }
+
+    /// Returns the error of a program that cannot continue a state, for this reason.
+    pub(crate) fn refused_by_program(version: u32, why: String) -> WalError {
+        WalError::new(format!("version {version} of the application"), "run", io::Error::other(why))
     }
 
     /// Returns whether the file is an intact snapshot that the state machine does not accept.

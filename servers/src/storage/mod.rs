@@ -47,6 +47,7 @@ pub use files::directory_disk::DirectoryDisk;
 pub use files::disk::Disk;
 pub use files::in_place::needs_room_to_overwrite;
 pub use files::lock::LOCK;
+pub use files::outcome_file::{FileUpdate, OUTCOMES, OutcomeFile};
 pub use files::quarantine::quarantine_locked;
 pub use files::quarantine::{is_half_quarantined, quarantine};
 pub use files::unquarantine::{finish_unquarantine, unquarantine};

@@ -471,6 +471,10 @@ impl<D: Disk> SnapshotFiles<D> {
         }
     }
 
+    pub(crate) fn cluster(&self) -> ClusterId {
+        self.cluster
+    }
+
     /// Returns a reader for a snapshot that waits to be put in place.
     pub fn reader(&self, whole: &Whole) -> Result<Reader<'_, D>, OpenError> {
         Reader::open(&self.disk, &whole.name, self.cluster)

@@ -274,6 +274,7 @@ impl Promises {
             Content::SnapshotPartReply(_)
             | Content::OfferToLeadWithPriority(_)
             | Content::DurableIndexesRequest
+            | Content::Outcomes(_)
             | Content::DurableIndexesReply(_)
             | Content::HealthReport(_)
             | Content::HandshakeRequest(_)

@@ -221,6 +221,7 @@ impl<W: Workload> World<W> {
                             | Content::HandshakeRequest(_)
                             | Content::OfferToLeadWithPriority(_)
                             | Content::DurableIndexesRequest
+                            | Content::Outcomes(_)
                             | Content::DurableIndexesReply(_)
                             | Content::DurableCommitPosition(_)
                             | Content::HealthReport(_) => {}

@@ -10,11 +10,12 @@ use std::sync::Arc;
 use std::time::SystemTime;
 use std::{env, fmt};
 
+use messages::field_hashes::FieldHashes;
 use messages::{Level, LogTime};
 use servers::group::apply::disk_machine::engine::{Content, Database, Engine, Source};
-use servers::machine::Applied;
 use servers::machine::disk::{Note, SyncJob};
 use servers::machine::typed::Timer;
+use servers::machine::{Applied, Upgrade};
 use servers::storage::files::machine::Scratch;
 
 use crate::disk::SimulatedDisk;
@@ -155,6 +156,32 @@ impl Database for Mounted {
         reply: &mut Vec<u8>,
     ) -> io::Result<()> {
         self.database.query(query, now, reply)
+    }
+
+    fn apply_and_hash(
+        &mut self,
+        at: (Applied, SystemTime),
+        command: &[u8],
+        reply: &mut Vec<u8>,
+        outcome: &mut FieldHashes,
+    ) -> io::Result<Result<(), String>> {
+        self.database.apply_and_hash(at, command, reply, outcome)
+    }
+
+    fn set_version(&mut self, version: u32) {
+        self.database.set_version(version);
+    }
+
+    fn on_upgrade(&mut self, upgrade: Upgrade) -> io::Result<()> {
+        self.database.on_upgrade(upgrade)
+    }
+
+    fn refuse_if_unreadable(&self, command: &[u8]) -> Option<Vec<u8>> {
+        self.database.refuse_if_unreadable(command)
+    }
+
+    fn name_command(&self, command: &[u8]) -> Option<String> {
+        self.database.name_command(command)
     }
 
     fn raise_level(&mut self, level: Level) {

@@ -85,6 +85,7 @@ fn sent(to: NodeId, envelope: &Envelope) -> String {
         | Content::HandshakeReply(_)
         | Content::OfferToLeadWithPriority(_)
         | Content::DurableIndexesRequest
+        | Content::Outcomes(_)
         | Content::DurableIndexesReply(_)
         | Content::DurableCommitPosition(_)
         | Content::HealthReport(_) => format!(" → n{to}{}", content(envelope)),
@@ -144,6 +145,7 @@ fn content(envelope: &Envelope) -> String {
         Content::DurableIndexesRequest => " AskHeld".to_owned(),
         Content::DurableIndexesReply(held) => format!(" Held {held:?}"),
         Content::HealthReport(report) => format!(" {report:?}"),
+        Content::Outcomes(message) => format!(" {message:?}"),
         Content::DurableCommitPosition(position) => format!(" Kept {position}"),
         Content::HandshakeReply(answer) => format!(" {answer:?}"),
     }

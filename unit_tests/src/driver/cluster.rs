@@ -25,6 +25,7 @@ pub struct Cluster<M> {
     stopped: BTreeSet<u64>,
     paused: Vec<u64>,
     slow_disks: Vec<u64>,
+    performs_tasks: bool,
     last_token: u64,
     outcomes: BTreeMap<Token, Vec<Outcome>>,
     network: Network,
@@ -56,6 +57,7 @@ impl<M: StateMachine + Default> Cluster<M> {
             stopped: BTreeSet::new(),
             paused: Vec::new(),
             slow_disks: Vec::new(),
+            performs_tasks: false,
             last_token: 0,
             outcomes: BTreeMap::new(),
             network: Network::default(),
@@ -99,8 +101,8 @@ impl<M: StateMachine + Default> Cluster<M> {
         cluster
     }
 
-    /// Tries seeds until node 1's election timeout is well before the others'.
-    fn favoring_node_1(size: u64, first_level: Level, settings: &ServerSettings) -> Cluster<M> {
+    /// Starts nodes 1 to `size`, with seeds that put node 1's election timeout well before the others'.
+    pub fn favoring_node_1(size: u64, first_level: Level, settings: &ServerSettings) -> Cluster<M> {
         let mut setup = Setup::new(size, settings.clone());
         setup.config.first_level = first_level;
         let seeded = |seed: u64| {
@@ -171,6 +173,11 @@ impl<M: StateMachine + Default> Cluster<M> {
         self.slow_disks.contains(&id)
     }
 
+    /// From now on, the nodes perform their background tasks by themselves.
+    pub fn perform_tasks(&mut self) {
+        self.performs_tasks = true;
+    }
+
     /// Kills the process of a node.
     pub fn stop(&mut self, id: u64) {
         self.stopped.insert(id);
@@ -191,7 +198,7 @@ impl<M: StateMachine + Default> Cluster<M> {
     /// Gives a node an empty data directory for its next start.
     pub fn erase(&mut self, id: u64) {
         let node = self.node(id);
-        node.disk = node.setup.empty_disk();
+        (node.disk, node.outcome_file) = (node.setup.empty_disk(), Vec::new());
     }
 
     /// Lets all nodes perform the handshake from their next start on.
@@ -277,8 +284,12 @@ impl<M: StateMachine + Default> Cluster<M> {
             for &id in running {
                 let (node, syncs) = (&self.nodes[&id], !self.slow_disks.contains(&id));
                 let is_due = node.server.deadline().is_some_and(|deadline| deadline <= self.now);
-                if is_due || !node.inbox.is_empty() || (syncs && !node.jobs.is_empty()) {
+                let works = self.performs_tasks && node.has_work();
+                if is_due || works || !node.inbox.is_empty() || (syncs && !node.jobs.is_empty()) {
                     is_quiet = false;
+                    if works {
+                        self.node(id).work();
+                    }
                     self.turn(id);
                     if syncs {
                         self.complete_writes(id);

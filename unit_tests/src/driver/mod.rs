@@ -22,7 +22,7 @@ use servers::lifecycle::creation;
 use servers::machine::StateMachine;
 use servers::node::server_setup::{LoadedServer, load_server};
 use servers::storage::snapshot_files::SnapshotFiles;
-use servers::storage::{self, GroupCommit, Identity};
+use servers::storage::{self, Disk, FileUpdate, GroupCommit, Identity, OUTCOMES};
 use simulation::{Fate, SimulatedDisk};
 use states::{Config, Decision, Micros, Time, WallTime};
 
@@ -121,6 +121,8 @@ pub struct Driver<M> {
     pub files: SnapshotFiles<SimulatedDisk>,
     /// The disk on which the node restarts.
     pub disk: SimulatedDisk,
+    /// The file of outcomes, which a restart keeps whole, as the page cache does for a killed process.
+    pub outcome_file: Vec<u8>,
     writer: GroupCommit<SimulatedDisk>,
     jobs: Vec<Job>,
 }
@@ -178,6 +180,7 @@ impl<M: StateMachine + Default> Driver<M> {
             tasks: Vec::new(),
             files: wal.snapshot_files(),
             disk,
+            outcome_file: Vec::new(),
             writer: GroupCommit::new(wal),
             jobs: Vec::new(),
         }
@@ -187,6 +190,12 @@ impl<M: StateMachine + Default> Driver<M> {
     /// was not synced.
     pub fn restart(&mut self, fate: impl FnMut() -> Fate) {
         self.disk.crash(fate);
+        if !self.outcome_file.is_empty() {
+            self.disk.remove(OUTCOMES).ok();
+            self.disk.create(OUTCOMES, self.outcome_file.len() as u64).expect("a healthy disk");
+            self.disk.write_at(OUTCOMES, 0, &self.outcome_file).expect("a healthy disk");
+            self.disk.sync(OUTCOMES).and_then(|()| self.disk.sync_dir()).expect("a healthy disk");
+        }
         *self = Driver::start(self.disk.clone(), self.setup.clone(), self.now);
     }
 
@@ -234,6 +243,10 @@ impl<M: StateMachine + Default> Driver<M> {
             self.server.on_send_failed(*to, envelopes);
         }
         let outbox = self.server.outbox();
+        for FileUpdate { replaces, bytes } in outbox.outcome_updates.drain(..) {
+            self.outcome_file.truncate(if replaces { 0 } else { usize::MAX });
+            self.outcome_file.extend(bytes);
+        }
         self.tasks.append(&mut outbox.tasks);
         output.sends.extend(sends);
         output.jobs.append(&mut outbox.jobs);
@@ -271,9 +284,39 @@ impl<M: StateMachine + Default> Driver<M> {
 
     /// Performs a background task. Returns its result, which is queued for the next turn.
     pub fn perform(&mut self, task: BackgroundTask) -> Option<&Event> {
-        let result = tasks::perform(&mut self.files, task).expect("a healthy disk")?;
+        let result = match task {
+            BackgroundTask::Restore(whole) => {
+                let restored = tasks::restored(&mut self.files, &whole, self.server.fresh());
+                if let Some(restored) = restored.expect("a healthy disk") {
+                    self.server.restored(whole.meta, restored);
+                }
+                BackgroundEvent::Restored
+            }
+            BackgroundTask::SelfCheck(check) => {
+                self.server.self_checked(check.run(&self.files, self.server.fresh()));
+                return None;
+            }
+            task => tasks::perform(&mut self.files, task).expect("a healthy disk")?,
+        };
         self.inbox.push(Event::Background(result));
         self.inbox.last()
+    }
+
+    /// Returns whether [`Driver::work`] has anything to do.
+    pub fn has_work(&self) -> bool {
+        !self.tasks.is_empty() || self.files.is_taking()
+    }
+
+    /// Performs the next background task, or else writes a chunk of a snapshot.
+    pub fn work(&mut self) {
+        if self.tasks.is_empty() {
+            let taken = self.files.go_on().expect("a healthy disk");
+            self.inbox.extend(taken.map(BackgroundEvent::Taken).map(Event::Background));
+        } else {
+            let task = self.tasks.remove(0);
+            self.perform(task);
+        }
+        drop(self.server.take_replaced());
     }
 }
 

@@ -56,6 +56,7 @@ impl Turned {
                         | Content::HandshakeReply(_)
                         | Content::OfferToLeadWithPriority(_)
                         | Content::DurableIndexesRequest
+                        | Content::Outcomes(_)
                         | Content::DurableIndexesReply(_)
                         | Content::DurableCommitPosition(_)
                         | Content::HealthReport(_) => false,
@@ -92,6 +93,7 @@ impl Turned {
             | Content::HandshakeReply(_)
             | Content::OfferToLeadWithPriority(_)
             | Content::DurableIndexesRequest
+            | Content::Outcomes(_)
             | Content::DurableIndexesReply(_)
             | Content::DurableCommitPosition(_)
             | Content::HealthReport(_) => false,
@@ -121,6 +123,7 @@ fn told(content: &Content) -> u64 {
         | Content::HandshakeReply(_)
         | Content::OfferToLeadWithPriority(_)
         | Content::DurableIndexesRequest
+        | Content::Outcomes(_)
         | Content::DurableIndexesReply(_)
         | Content::DurableCommitPosition(_)
         | Content::HealthReport(_) => 0,

@@ -62,6 +62,9 @@ VOTE = (4, 8, False, 1_700_000_000_000_000, 2)
 SNAPSHOT_PART = (4, 7, SNAPSHOT_META, 2**32, 65_536, BLOB)
 SNAPSHOT_PART_REPLY = (5, position(70_000, 300), 131_072)
 HEALTH_WITHOUT_CONSENT = (12, [], [], False, (1,), False, False, b"", [], 0)
+HASHES = (300, [(2, 2**64 - 1, False), (70_000, 0, True)])
+RECORD = (10, HASHES)
+DIGESTS = [(10 + kind, HASHES, (kind,), HASHES) for kind in (2, 3, 4)]
 HEALTH_WITHOUT_SENTINEL = (
     12,
     [(300, 70_000, (1,)), (9, 300, (3,))],
@@ -177,6 +180,11 @@ VALUES = {
     "content/health/consent": (*HEALTH_WITHOUT_CONSENT, (2, 70_000)),
     "content/health/held_by_setting": (*HEALTH_WITHOUT_CONSENT, (3,)),
     "content/health/held_by_archiver": (*HEALTH_WITHOUT_CONSENT, (4,)),
+    "content/health/reluctant": (*HEALTH_WITHOUT_CONSENT, (1,), (2,)),
+    "content/health/set_aside": (*HEALTH_WITHOUT_CONSENT, (1,), (3,)),
+    "content/outcomes/records": (15, (1, (9, 300, [RECORD, *DIGESTS]), 70_000)),
+    "content/outcomes/request": (15, (2, 300, True)),
+    "content/outcomes/repair": (15, (3, 70_000, DIGESTS[0])),
     "payload/roles": (7, ROLES),
     "snapshot_meta/roles": (*SNAPSHOT_META_WITHOUT_LEVEL, 12, 0, [], ROLES),
     "message/heartbeat/released": (7, 99, 300, 0, [], (0, 0, False), 300, [2]),
@@ -221,8 +229,10 @@ OMITTED = [
     (TRUST, (0,)),
     (VALUES["content/introduction"], (0, [], 0, False)),
     (VALUES["content/recognition"], (0, 0, False)),
-    *((VALUES[f"content/health{kind}"], ([], 0, (1,))) for kind in ("", "/well", "/damaged_log")),
-    (VALUES["content/health/heard"], ((1,),)),
+    *((VALUES[f"content/health{kind}"], ([], 0, (1,), (1,))) for kind in ("", "/well", "/damaged_log")),
+    (VALUES["content/health/heard"], ((1,), (1,))),
+    *((VALUES[f"content/health/{kind}"], ((1,),)) for kind in ("consent", "held_by_setting", "held_by_archiver")),
+    (RECORD, ((1,), (0, []))),
 ]
 
 

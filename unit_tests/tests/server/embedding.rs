@@ -1,10 +1,10 @@
 //! What an embedding application needs of a server: batches that are bound to a term or a node, and
 //! versions.
 
-use messages::Operation;
+use messages::{Level, Operation};
 use servers::group::api::{Batch, NodeRefusal, Outcome, Token};
 use servers::group::requests::pending::{Grouping, Placement};
-use servers::group::server::Event;
+use servers::group::server::{Event, ServerSettings};
 
 use crate::bench::{Bench, command};
 use crate::requests::done;
@@ -54,6 +54,13 @@ fn a_barrier_waits_for_its_own_node() {
     assert_eq!(bench.machine(3).commands, ["a"]);
 }
 
+fn application(size: u64) -> Bench {
+    let settings = ServerSettings { version: 1, ..ServerSettings::default() };
+    let mut bench = Bench::at_level(size, Level::NEWEST, &settings);
+    bench.perform_tasks();
+    bench
+}
+
 /// Restarts a node with a version, and returns the version that its log reaches.
 fn upgrade(bench: &mut Bench, id: u64, version: u32) -> u32 {
     bench.node(id).setup.settings.version = version;
@@ -64,14 +71,14 @@ fn upgrade(bench: &mut Bench, id: u64, version: u32) -> u32 {
 
 #[test]
 fn the_version_rises_to_the_lowest_of_all_members() {
-    let mut bench = Bench::newest(3);
+    let mut bench = application(3);
     let steps = [(1, 3), (2, 3), (3, 1), (3, 2), (3, 4)];
     assert_eq!(steps.map(|(id, version)| upgrade(&mut bench, id, version)), [1, 1, 1, 2, 3]);
 }
 
 #[test]
 fn a_member_that_is_down_may_return_with_any_version() {
-    let mut bench = Bench::newest(5);
+    let mut bench = application(5);
     for id in 1..=4 {
         upgrade(&mut bench, id, 2);
     }
@@ -83,7 +90,7 @@ fn a_member_that_is_down_may_return_with_any_version() {
 
 #[test]
 fn an_older_program_applies_nothing_of_a_later_version() {
-    let mut bench = Bench::newest(3);
+    let mut bench = application(3);
     bench.submit(1, vec![command("old")]);
     bench.run_for(10);
     assert_eq!([1, 2, 3].map(|id| upgrade(&mut bench, id, 2)), [1, 1, 2]);

@@ -9,6 +9,7 @@ mod batching;
 mod bench;
 mod bootstrap;
 mod busy;
+mod deploys;
 mod digests;
 mod disk_lag;
 mod dropped_state;

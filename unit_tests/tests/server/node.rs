@@ -23,7 +23,7 @@ use servers::node::mailbox::Mailbox;
 use servers::node::start::{NodeSettings, RunningNode, StartError};
 use servers::os::clock::{now, wall};
 use servers::peers::gate::Gate;
-use servers::storage::{self, Expected, Identity, Writer};
+use servers::storage::{self, Expected, Identity, OutcomeFile, Writer};
 use servers::transport::memory::Hub;
 use servers::transport::{Change, Counts, Lane, Network, Sent, Transport, tcp, zeromq};
 use simulation::SimulatedDisk;
@@ -534,6 +534,7 @@ fn the_clock_is_read_after_what_waits_was_gathered() {
             keep_alive_thread: keep_alive,
             frame_codec: Gate::new(cluster, own),
             writer: Writer::start(opened.wal, move || waker.wake()),
+            outcome_file: OutcomeFile::new(std::path::Path::new("unused by the store")),
             background_worker: worker,
             mailbox,
             on_leadership: Box::new(|_| {}),

@@ -6,10 +6,12 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use messages::field_hashes::{FieldHash, FieldHashes};
 use messages::frame::Header;
 use messages::health::{
     CheckDepth, ConsistencyCheck, DataCondition, HealthReport, StateDigest, UpgradeConsent,
 };
+use messages::outcomes::{DigestKind, Fitness, OutcomeMessage, OutcomeRange, OutcomeRecord};
 use messages::wire::{self, Decode, Encode};
 use messages::{
     AppendEntries, AppendEntriesReply, AppendOutcome, BatchOrigin, Boot, ClusterId, CommandNumber,
@@ -380,6 +382,23 @@ fn server_cases() -> Vec<Case> {
         case("content/health/consent", consenting(UpgradeConsent::From(LogTime(70_000)))),
         case("content/health/held_by_setting", consenting(UpgradeConsent::HeldBySetting)),
         case("content/health/held_by_archiver", consenting(UpgradeConsent::HeldByArchiver)),
+        case("content/health/reluctant", with_fitness(Fitness::Reluctant)),
+        case("content/health/set_aside", with_fitness(Fitness::SetAside)),
+        case("content/outcomes/records", {
+            let kinds =
+                [DigestKind::Absent, DigestKind::Cheap, DigestKind::Costly, DigestKind::Pending];
+            let records = [10, 12, 13, 14].into_iter().zip(kinds).map(outcome_record).collect();
+            let range = OutcomeRange { after: LogIndex(9), through: LogIndex(300), records };
+            Content::Outcomes(OutcomeMessage::Records { range, decided: LogIndex(70_000) })
+        }),
+        case(
+            "content/outcomes/request",
+            Content::Outcomes(OutcomeMessage::Request { after: LogIndex(300), wants_digest: true }),
+        ),
+        case("content/outcomes/repair", {
+            let claim = outcome_record((12, DigestKind::Cheap));
+            Content::Outcomes(OutcomeMessage::Repair { applied: LogIndex(70_000), claim })
+        }),
         case("content/health/heard", {
             let heard = vec![NodeId(2), NodeId(300)];
             Content::HealthReport(HealthReport {
@@ -544,12 +563,25 @@ fn health(sentinel: &str) -> Content {
         recently_heard_voters: Vec::new(),
         application_version: 0,
         upgrade_consent: UpgradeConsent::Unknown,
+        fitness: Fitness::Fit,
         sentinel_address: sentinel.to_owned(),
     })
 }
 
 fn consenting(upgrade_consent: UpgradeConsent) -> Content {
     Content::HealthReport(HealthReport { upgrade_consent, ..HealthReport::default() })
+}
+
+fn with_fitness(fitness: Fitness) -> Content {
+    Content::HealthReport(HealthReport { fitness, ..HealthReport::default() })
+}
+
+fn outcome_record((index, kind): (u64, DigestKind)) -> OutcomeRecord {
+    let field = |path, hash, is_default| FieldHash { path, hash, is_default };
+    let fields = vec![field(2, u64::MAX, false), field(70_000, 0, true)];
+    let outcome = FieldHashes { version: 300, fields };
+    let digest = if kind == DigestKind::Absent { FieldHashes::default() } else { outcome.clone() };
+    OutcomeRecord { index: LogIndex(index), outcome, kind, digest }
 }
 
 fn checking(condition: DataCondition) -> Content {

@@ -6,19 +6,21 @@
 
 use std::any::{Any, TypeId, type_name};
 use std::io::Write;
+use std::marker::PhantomData;
 
 use bytes::Bytes;
 use messages::{Level, LogTime};
 use serde::Serialize;
 use serde::de::value::{self, BytesDeserializer};
-use serde::de::{DeserializeOwned, IgnoredAny};
-use servers::machine::typed::{ALTERED, Timer};
+use serde::de::{DeserializeOwned, DeserializeSeed, IgnoredAny};
+use servers::machine::typed::{ALTERED, AT_ENTRY_TIME, Timer};
 use servers::os::panics::catch;
 
 use super::digest::fingerprint;
 use super::fields::Fields;
+use super::losses::{self, Loss};
 use super::nesting::{MAX_DECODED_DEPTH, MAX_DEPTH, SHALLOW, on_large_stack};
-use super::{Application, Untyped, exact};
+use super::{Application, Untyped, context, exact};
 use crate::MAX_COMMAND;
 
 /// The level from which replies may have the exact encoding. Sessions store replies, so an entry of
@@ -147,9 +149,8 @@ pub fn foreign_reply<A: Application>(bytes: &[u8]) -> Result<A::Reply, String> {
         return decode::<A, _>(bytes);
     }
     with_stack_for(bytes, || {
-        let (reply, mut own) = (read(bytes)?, Vec::with_capacity(bytes.len()));
-        let encoding = if is_exact(bytes) { Encoding::Exact } else { Encoding::MessagePack };
-        encoding.write(&reply, &mut own)?;
+        let reply = read(bytes)?;
+        let own = encode_like(bytes, &reply)?;
         if own == bytes {
             return Ok(reply);
         }
@@ -178,27 +179,55 @@ pub fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     read_within(bytes, MAX_DECODED_DEPTH)
 }
 
+/// Like [`read`], with a seed.
+pub fn read_with<'de, S: DeserializeSeed<'de>>(
+    bytes: &'de [u8],
+    seed: S,
+) -> Result<S::Value, String> {
+    read_seed(bytes, MAX_DECODED_DEPTH, seed)
+}
+
+/// Like [`read`], and also returns what the value lacks of the bytes. With `allows_more_fields`, it may
+/// lack whole fields.
+pub fn read_and_compare<T: Serialize + DeserializeOwned>(
+    bytes: &[u8],
+    allows_more_fields: bool,
+) -> Result<(T, Option<Loss>), String> {
+    let value = read(bytes)?;
+    let loss = losses::find(bytes, &encode_like(bytes, &value)?, allows_more_fields)?;
+    Ok((value, loss))
+}
+
+fn encode_like<T: Serialize>(bytes: &[u8], value: &T) -> Result<Vec<u8>, String> {
+    let encoding = if is_exact(bytes) { Encoding::Exact } else { Encoding::MessagePack };
+    let mut own = Vec::with_capacity(bytes.len());
+    encoding.write(value, &mut own).map(|()| own)
+}
+
 fn read_within<T: DeserializeOwned>(bytes: &[u8], max_depth: usize) -> Result<T, String> {
+    read_seed(bytes, max_depth, PhantomData)
+}
+
+fn read_seed<'de, S: DeserializeSeed<'de>>(
+    bytes: &'de [u8],
+    max_depth: usize,
+    seed: S,
+) -> Result<S::Value, String> {
     match bytes {
-        [OTHER, EXACT, rest @ ..] => exact::read(rest, max_depth).map_err(cannot_decode::<T>),
+        [OTHER, EXACT, rest @ ..] => {
+            exact::read(rest, max_depth, seed).map_err(cannot_decode::<S::Value>)
+        }
         [OTHER, why @ ..] => Err(String::from_utf8_lossy(why).into_owned()),
         _ => {
             let mut decoder = rmp_serde::Deserializer::from_read_ref(bytes);
             decoder.set_max_depth(max_depth);
-            T::deserialize(&mut decoder).map_err(cannot_decode::<T>)
+            seed.deserialize(&mut decoder).map_err(cannot_decode::<S::Value>)
         }
     }
 }
 
 fn cannot_decode<T>(error: impl std::fmt::Display) -> String {
     format!("cannot decode {}: {error}", type_name::<T>())
-}
-
-/// Decodes a command that is in the log. The error is a reason for the node to stop.
-pub fn committed<A: Application>(at: crate::At, command: &[u8]) -> Result<A::Command, String> {
-    read(command).map_err(|why| {
-        format!("entry {}: {why}; start a version of the application that knows it", at.index)
-    })
 }
 
 /// Appends a reply, or else the reason why there is none.
@@ -223,16 +252,23 @@ pub fn answer<A: Application, E>(
     out: &mut Vec<u8>,
     run: impl FnOnce(A::Query) -> Result<A::Answer, E>,
 ) -> Result<(), E> {
-    let begin = out.len();
-    let written = match read(query) {
-        Ok(query) => append(&run(query)?, out),
+    let (begin, at_entry) = (out.len(), query.strip_prefix(AT_ENTRY_TIME));
+    let written = match read(at_entry.unwrap_or(query)) {
+        Ok(query) => {
+            let (answer, uses_time) = context::with_time(|| run(query));
+            if uses_time && at_entry.is_some() {
+                out.extend_from_slice(AT_ENTRY_TIME);
+            }
+            append(&answer?, out)
+        }
         Err(why) => Err(why),
     };
     written.unwrap_or_else(|why| fail(&why, begin, out));
     Ok(())
 }
 
-fn fail(why: &str, begin: usize, out: &mut Vec<u8>) {
+/// Replaces what was appended from `begin` on with the reason why there is no value.
+pub fn fail(why: &str, begin: usize, out: &mut Vec<u8>) {
     out.truncate(begin);
     out.push(OTHER);
     out.extend_from_slice(why.as_bytes());

@@ -30,6 +30,12 @@ pub fn fingerprint<T: Serialize + ?Sized>(value: &T, max_depth: usize) -> Hashed
     value.serialize(Hashing::<true> { depth: 0, max_depth })
 }
 
+/// Returns whether a collection that serde iterates over keeps its order.
+pub fn is_list<I>() -> bool {
+    let path = type_name::<I>().split('<').next().unwrap_or_default();
+    path.starts_with("&[") || LISTS.iter().any(|list| path.ends_with(list))
+}
+
 #[inline]
 fn quick_hash(key: u64, bytes: &[u8]) -> u64 {
     let mix = |hash: u64, word: u64| {
@@ -152,11 +158,7 @@ impl<const IS_FINGERPRINT: bool> Serializer for Hashing<IS_FINGERPRINT> {
 
     /// No encoding reorders a list, but a type may serialize a hash map as one.
     fn collect_seq<I: IntoIterator<Item: Serialize>>(self, elements: I) -> Hashed {
-        let is_list = !IS_FINGERPRINT && {
-            let path = type_name::<I>().split('<').next().unwrap_or_default();
-            path.starts_with("&[") || LISTS.iter().any(|list| path.ends_with(list))
-        };
-        let mut parts = self.parts("seq", "", is_list)?;
+        let mut parts = self.parts("seq", "", !IS_FINGERPRINT && is_list::<I>())?;
         let mut elements = elements.into_iter().peekable();
         if elements.peek().is_none() {
             // No element shows its type.

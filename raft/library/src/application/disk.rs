@@ -5,13 +5,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use messages::field_hashes::FieldHashes;
 use servers::group::apply::disk_machine::{OnDisk, on_disk};
 use servers::machine::disk::{DiskStateMachine, Note, SyncJob};
 use servers::machine::typed::Timer;
 
 use super::host::Hosted;
-use super::{Application, Host, codec};
-use crate::{At, Level, LogTime};
+use super::{Application, Host, codec, commands, context};
+use crate::{At, Level, LogTime, Upgrade};
 
 /// A deterministic state machine that stores its state in a directory, such as an embedded
 /// database.
@@ -59,6 +60,7 @@ pub trait DiskMachine: Application {
         _time: LogTime,
         _now: SystemTime,
     ) -> io::Result<Self::Answer> {
+        context::ignore_time();
         self.query(query)
     }
 
@@ -67,6 +69,13 @@ pub trait DiskMachine: Application {
     /// [`MemoryMachine::next_timer`](super::MemoryMachine::next_timer) for the rules.
     fn next_timer(&self) -> io::Result<Option<(LogTime, Self::Command)>> {
         Ok(None)
+    }
+
+    /// Called at the log entry that raises the [version in force](Application::version_in_force), for
+    /// example to change the schema. It must be deterministic, and its changes must stay in the open
+    /// transaction, like those of a command. A new cluster begins at its program's version, without this call.
+    fn on_upgrade(&mut self, _upgrade: Upgrade) -> io::Result<()> {
+        Ok(())
     }
 
     /// Stores `note` (the node's metadata) together with the changes of all commands applied since
@@ -123,6 +132,21 @@ struct Typed<M> {
     host: Host,
 }
 
+impl<M: DiskMachine> Typed<M> {
+    fn run(
+        &mut self,
+        (at, now): (At, SystemTime),
+        command: &[u8],
+        out: (&mut Vec<u8>, Option<&mut FieldHashes>),
+    ) -> io::Result<Result<(), String>> {
+        self.machine.with_mut(|machine| {
+            self.host
+                .rules
+                .apply::<M, _>((at, command), out, |command| machine.apply(at, now, command))
+        })
+    }
+}
+
 impl<M: DiskMachine> DiskStateMachine for Typed<M> {
     type View = Hosted<M::View>;
 
@@ -135,7 +159,7 @@ impl<M: DiskMachine> DiskStateMachine for Typed<M> {
 
     fn next_timer(&self, version: u32) -> io::Result<Option<Timer>> {
         self.machine.with(|machine| {
-            let timer = machine.next_timer()?;
+            let timer = self.host.with_version(|| machine.next_timer())?;
             Ok(timer.and_then(|it| codec::timer::<M>(it, version)))
         })
     }
@@ -151,11 +175,34 @@ impl<M: DiskMachine> DiskStateMachine for Typed<M> {
         command: &[u8],
         reply: &mut Vec<u8>,
     ) -> io::Result<()> {
-        self.machine.with_mut(|machine| {
-            let command = codec::committed::<M>(at, command).map_err(io::Error::other)?;
-            codec::reply::<M>(&machine.apply(at, now, command)?, self.host.level, reply);
-            Ok(())
-        })
+        let read = self.run((at, now), command, (reply, None))?;
+        read.map_err(|why| io::Error::other(commands::fatal(at, &why)))
+    }
+
+    fn apply_and_hash(
+        &mut self,
+        at: (At, SystemTime),
+        command: &[u8],
+        reply: &mut Vec<u8>,
+        outcome: &mut FieldHashes,
+    ) -> io::Result<Result<(), String>> {
+        self.run(at, command, (reply, Some(outcome)))
+    }
+
+    fn set_version(&mut self, version: u32) {
+        self.host.set_version(version);
+    }
+
+    fn on_upgrade(&mut self, upgrade: Upgrade) -> io::Result<()> {
+        self.machine.with_mut(|machine| self.host.with_version(|| machine.on_upgrade(upgrade)))
+    }
+
+    fn refuse_if_unreadable(&self, command: &[u8]) -> Option<Vec<u8>> {
+        self.host.call(|| commands::refuse_if_unreadable::<M>(command))
+    }
+
+    fn name_command(&self, command: &[u8]) -> Option<String> {
+        Some(commands::name::<M>(command))
     }
 
     fn query(
@@ -165,7 +212,9 @@ impl<M: DiskMachine> DiskStateMachine for Typed<M> {
         reply: &mut Vec<u8>,
     ) -> io::Result<()> {
         self.machine.with(|machine| {
-            codec::answer::<M, _>(query, reply, |query| machine.query_at(query, time, now))
+            codec::answer::<M, _>(query, reply, |query| {
+                self.host.with_version(|| machine.query_at(query, time, now))
+            })
         })
     }
 

@@ -1,30 +1,53 @@
 //! The context in which a typed state machine is called: the Tokio runtime that its code can use,
-//! and the feature level that determines how its replies are encoded.
+//! and the rules by which its commands are applied.
 
 use messages::Level;
 use tokio::runtime::Handle;
 
+use super::commands::Rules;
+use super::context;
+
 #[derive(Clone)]
 pub struct Host {
-    /// The level by whose rules the machine's replies are encoded.
-    pub level: Level,
+    pub rules: Rules,
     runtime: Option<Handle>,
+    /// The log states no version, so the program's own is in force.
+    is_simulated: bool,
 }
 
 impl Host {
     /// A real node, whose factory is called in the runtime of its lifecycle.
     pub fn node() -> Host {
-        Host { level: Level::FIRST, runtime: Handle::try_current().ok() }
+        Host::new(Level::FIRST, Handle::try_current().ok())
     }
 
     /// The simulator. Many seeds begin at old levels, which do not concern an application's test.
     #[cfg(any(test, feature = "simulation"))]
     pub fn simulator() -> Host {
-        Host { level: Level::NEWEST, runtime: None }
+        Host { is_simulated: true, ..Host::new(Level::NEWEST, None) }
+    }
+
+    fn new(level: Level, runtime: Option<Handle>) -> Host {
+        Host {
+            rules: Rules { level, version: u32::MAX, accepts_losses: false },
+            runtime,
+            is_simulated: false,
+        }
+    }
+
+    /// Calls into the application with the version in force.
+    pub fn with_version<R>(&self, call: impl FnOnce() -> R) -> R {
+        context::with_version(self.rules.version, call)
+    }
+
+    pub fn set_version(&mut self, version: u32) {
+        if !self.is_simulated {
+            self.rules.version = version;
+        }
     }
 
     pub fn raise_level(&mut self, level: Level) {
-        self.level = self.level.max(level);
+        self.rules.level = self.rules.level.max(level);
     }
 
     /// Calls into the application with a current runtime that keeps running while the call blocks.

@@ -1,18 +1,21 @@
 //! Typed state machines that keep their state in memory.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::{iter, mem};
 
+use messages::field_hashes::FieldHashes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use servers::machine::DigestSteps;
 use servers::machine::typed::Timer;
+use servers::machine::{DigestSteps, FieldHashSteps};
 use servers::os::log;
+use servers::os::panics::catch;
 
 use super::host::Hosted;
-use super::snapshot::{LAST, MORE, Snapshot};
-use super::{Application, Host, codec, digest};
-use crate::{At, Chunks, Level, LogTime, StateMachine, Unreadable};
+use super::snapshot::{LAST, MORE, Snapshot, WRITER};
+use super::{Application, Host, codec, commands, context, digest, field_hashes};
+use crate::{At, Chunks, Level, LogTime, StateMachine, Unreadable, Upgrade};
 
 /// A replicated state machine that keeps its state in memory. Start it with
 /// [`Node::builder`](crate::Node::builder).
@@ -23,12 +26,12 @@ use crate::{At, Chunks, Level, LogTime, StateMachine, Unreadable};
 ///
 /// # Snapshots and restarts
 ///
-/// Both are automatic. As its log grows, a node takes snapshots, which replace the older commands;
+/// Both are automatic. As its log grows, and when it is shut down, a node takes a snapshot, which replaces the older commands;
 /// [`Handle::snapshot`](crate::Handle::snapshot) takes one on demand. A node that is restarted with
 /// the same settings loads its snapshot, and replays the later commands.
 ///
 /// To take a snapshot, the node clones the state, and applies no commands while it does so. The
-/// clone must not be affected by later changes. A background thread serializes the clone,
+/// clone must not be affected by later changes: a state behind a shared lock stops the node. A background thread serializes the clone,
 /// deserializes it again and compares the two, so peak memory is about four times the size of the
 /// state. For a large state, use persistent (structurally shared) collections or a
 /// [`DiskMachine`](super::DiskMachine).
@@ -57,7 +60,11 @@ pub trait MemoryMachine: Application + Clone + Serialize + DeserializeOwned {
     /// Like [`query`](Self::query), but also receives the current log time (the replicated clock of
     /// [`At::time`]). The node always calls this method, which by default calls `query`. Override
     /// it if answers depend on the time.
+    ///
+    /// A linearizable query gets the time of a log entry, so that no later query sees an earlier one. If
+    /// the last entry is older than 50 ms, the query first waits for a new one.
     fn query_at(&self, query: Self::Query, _now: LogTime) -> Self::Answer {
+        context::ignore_time();
         self.query(query)
     }
 
@@ -72,6 +79,11 @@ pub trait MemoryMachine: Application + Clone + Serialize + DeserializeOwned {
         None
     }
 
+    /// Called at the log entry that raises the [version in force](Application::version_in_force), to move,
+    /// convert or empty fields. It must be deterministic. A new cluster begins at its program's version,
+    /// without this call.
+    fn on_upgrade(&mut self, _upgrade: Upgrade) {}
+
     /// Called after the state has been deserialized from a snapshot, to fill in its
     /// `#[serde(skip)]` fields, which have their default values. Use it to rebuild indexes, and to
     /// copy settings from `initial`, the state returned by the factory passed to
@@ -82,45 +94,145 @@ pub trait MemoryMachine: Application + Clone + Serialize + DeserializeOwned {
     /// default hashes everything that is serialized, ignoring the order within maps and sets. It
     /// returns zero if the state cannot be serialized, in which case snapshots fail too.
     fn digest(&self) -> u64 {
-        digest::of(self)
-            .inspect_err(|why| log::warn!("the state has no digest: {why}"))
-            .unwrap_or(0)
+        context::hash_if_asked(self).unwrap_or_else(|| {
+            digest::of(self)
+                .inspect_err(|why| log::warn!("the state has no digest: {why}"))
+                .unwrap_or(0)
+        })
     }
 }
+
+/// Size of a snapshot up to which a clone of its state is kept to detect sharing, in bytes.
+const MAX_WATCHED: usize = 256 << 10;
+
+const SHARED: &str = "a command has changed a clone of the state, so snapshots would apply commands \
+                      twice. Remove the shared lock or cell from the state's serialized fields";
 
 pub struct InMemory<M> {
     state: Hosted<M>,
     initial: Hosted<M>,
+    /// The hashes of the initial state, which tell the defaults of its fields.
+    defaults: Arc<FieldHashes>,
+    /// An early clone of the state, which must never change, and its hashes.
+    watched: (Hosted<M>, Arc<FieldHashes>),
+    applied_commands: u64,
     host: Host,
     /// The host before any level was raised.
     first_host: Host,
     /// The chunks of a snapshot, until its last one has come.
     restored: Vec<u8>,
+    /// The version of the program that wrote that snapshot, if it says so.
+    writer: Option<u32>,
+    why_unreadable: Option<String>,
     failure: Option<String>,
 }
 
 impl<M: MemoryMachine> InMemory<M> {
     pub fn new(initial: M, host: Host) -> InMemory<M> {
         let initial = host.hold(initial);
-        let (state, first_host) = (initial.clone(), host.clone());
-        InMemory { state, initial, host, first_host, restored: Vec::new(), failure: None }
+        let defaults = Arc::new(hashes(&initial));
+        InMemory {
+            state: initial.clone(),
+            watched: (initial.clone(), Arc::clone(&defaults)),
+            initial,
+            defaults,
+            applied_commands: 0,
+            first_host: host.clone(),
+            host,
+            restored: Vec::new(),
+            writer: None,
+            why_unreadable: None,
+            failure: None,
+        }
     }
+
+    fn run(
+        &mut self,
+        command: (At, &[u8]),
+        out: (&mut Vec<u8>, Option<&mut FieldHashes>),
+    ) -> Result<(), String> {
+        if self.failure.is_some() {
+            return Ok(());
+        }
+        let Ok(read) = self.state.with_mut(|state| {
+            let apply = |decoded| Ok(state.apply(command.0, decoded));
+            self.host.rules.apply::<M, Infallible>(command, out, apply)
+        });
+        self.applied_commands += 1;
+        if self.applied_commands.is_power_of_two() {
+            self.check_sharing();
+        }
+        read
+    }
+
+    fn check_sharing(&mut self) {
+        if hashes(&self.watched.0) != *self.watched.1 {
+            self.failure = Some(SHARED.to_owned());
+        }
+    }
+
+    /// Decodes a snapshot's state. Fields that a later program has added may be dropped, since nothing
+    /// may use them before its version is in force.
+    fn decode(&self, bytes: &[u8]) -> Result<M, String> {
+        let is_from_later_program = self.writer > Some(M::VERSION);
+        match codec::read_and_compare(bytes, is_from_later_program)? {
+            (_, Some(loss)) if !self.host.rules.accepts_losses => Err(format!(
+                "{loss}. Move or empty it in `on_upgrade`, and delete it one release later"
+            )),
+            (state, loss) => {
+                loss.inspect(|loss| {
+                    log::warn!("dropped stored data, as this node was told to: {loss}")
+                });
+                Ok(state)
+            }
+        }
+    }
+}
+
+/// Returns the hashes of all serialized fields. A state whose `Serialize` panics has none.
+fn hashes<M: MemoryMachine>(state: &Hosted<M>) -> FieldHashes {
+    catch(|| state.with(field_hashes::of_state)).unwrap_or_default()
 }
 
 impl<M: MemoryMachine> StateMachine for InMemory<M> {
     fn apply(&mut self, at: At, command: &[u8], reply: &mut Vec<u8>) {
-        if self.failure.is_none() {
-            let applied = self.state.with_mut(|state| {
-                let command = codec::committed::<M>(at, command)?;
-                codec::reply::<M>(&state.apply(at, command), self.host.level, reply);
-                Ok(())
-            });
-            self.failure = applied.err();
+        if let Err(why) = self.run((at, command), (reply, None)) {
+            self.failure = Some(commands::fatal(at, &why));
         }
+    }
+
+    fn apply_and_hash(
+        &mut self,
+        at: At,
+        command: &[u8],
+        reply: &mut Vec<u8>,
+        outcome: &mut FieldHashes,
+    ) -> Result<(), String> {
+        self.run((at, command), (reply, Some(outcome)))
     }
 
     fn raise_level(&mut self, level: Level) {
         self.host.raise_level(level);
+    }
+
+    fn set_version(&mut self, version: u32) {
+        self.host.set_version(version);
+    }
+
+    fn on_upgrade(&mut self, upgrade: Upgrade) {
+        self.state.with_mut(|state| self.host.with_version(|| state.on_upgrade(upgrade)));
+    }
+
+    fn accept_differences(&mut self) {
+        (self.host.rules.accepts_losses, self.first_host.rules.accepts_losses) = (true, true);
+    }
+
+    fn refuse_if_unreadable(&self, command: &[u8]) -> Option<Vec<u8>> {
+        self.host.call(|| commands::refuse_if_unreadable::<M>(command))
+    }
+
+    fn name_command(&self, command: &[u8]) -> Option<String> {
+        Some(commands::name::<M>(command))
     }
 
     fn is_typed(&self) -> bool {
@@ -137,12 +249,15 @@ impl<M: MemoryMachine> StateMachine for InMemory<M> {
 
     fn query_at(&self, query: &[u8], now: LogTime, reply: &mut Vec<u8>) {
         let Ok(()) = self.state.with(|state| {
-            codec::answer::<M, Infallible>(query, reply, |query| Ok(state.query_at(query, now)))
+            let run = |query| Ok(self.host.with_version(|| state.query_at(query, now)));
+            codec::answer::<M, Infallible>(query, reply, run)
         });
     }
 
     fn next_timer(&self, version: u32) -> Option<Timer> {
-        self.state.with(|state| codec::timer::<M>(state.next_timer()?, version))
+        self.state.with(|state| {
+            codec::timer::<M>(self.host.with_version(|| state.next_timer())?, version)
+        })
     }
 
     fn fresh(&self) -> InMemory<M> {
@@ -150,20 +265,37 @@ impl<M: MemoryMachine> StateMachine for InMemory<M> {
     }
 
     fn snapshot(&mut self) -> Box<dyn Chunks> {
-        Box::new(Snapshot::new(self.state.clone()))
+        self.check_sharing();
+        Box::new(Snapshot::new(self.state.clone(), self.host.rules.level))
     }
 
     fn restore(&mut self, chunk: &[u8]) -> Result<(), Unreadable> {
         let unreadable = Unreadable("the serialized state of this application");
-        let [bytes @ .., mark @ (MORE | LAST)] = chunk else { return Err(unreadable) };
-        self.restored.extend_from_slice(bytes);
-        if *mark == LAST {
-            let decoded = self.host.call(|| codec::read(&mem::take(&mut self.restored)));
-            let state = decoded.inspect_err(|why| log::error!("{why}")).or(Err(unreadable))?;
-            self.state = self.host.hold(state);
-            self.initial.with(|initial| self.state.with_mut(|state| state.on_restored(initial)));
+        match chunk {
+            &[a, b, c, d, WRITER] => self.writer = Some(u32::from_le_bytes([a, b, c, d])),
+            [bytes @ .., MORE] => self.restored.extend_from_slice(bytes),
+            [bytes @ .., LAST] => {
+                self.restored.extend_from_slice(bytes);
+                let bytes = mem::take(&mut self.restored);
+                let decoded = self.host.call(|| self.decode(&bytes));
+                self.state = self.host.hold(decoded.map_err(|why| {
+                    self.why_unreadable = Some(why);
+                    unreadable
+                })?);
+                let restore =
+                    |state: &mut M| self.initial.with(|initial| state.on_restored(initial));
+                self.host.with_version(|| self.state.with_mut(restore));
+                if bytes.len() <= MAX_WATCHED {
+                    self.watched = (self.state.clone(), Arc::new(hashes(&self.state)));
+                }
+            }
+            _ => return Err(unreadable),
         }
         Ok(())
+    }
+
+    fn why_unreadable(&self) -> Option<String> {
+        self.why_unreadable.clone()
     }
 
     fn digest(&self) -> u64 {
@@ -173,6 +305,15 @@ impl<M: MemoryMachine> StateMachine for InMemory<M> {
     fn deep_digest(&mut self) -> DigestSteps {
         let state = self.state.clone();
         Box::new(iter::once_with(move || state.with(M::digest)))
+    }
+
+    fn field_hashes(&mut self) -> FieldHashSteps {
+        let (state, defaults) = (self.state.clone(), Arc::clone(&self.defaults));
+        Box::new(iter::once_with(move || {
+            let mut hashes = context::hashes_of(|| state.with(M::digest), M::STABLE_DIGEST);
+            hashes.mark_defaults(&defaults);
+            hashes
+        }))
     }
 
     fn has_stable_digest(&self) -> bool {

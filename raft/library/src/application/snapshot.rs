@@ -14,18 +14,21 @@ use super::codec::{self, Encoding};
 use super::digest::fingerprint;
 use super::host::Hosted;
 use super::nesting::MAX_DECODED_DEPTH;
-use crate::{Chunks, MemoryMachine};
+use crate::{Chunks, Level, MemoryMachine};
 
 /// Size of a chunk, in bytes.
 const CHUNK: usize = 64 << 10;
 pub const MORE: u8 = b'+';
 pub const LAST: u8 = b'.';
+/// Ends the first chunk from level 14 on, which holds the version of the program that wrote the state.
+pub const WRITER: u8 = b'v';
 /// No trial decoding finds a state that is too deep to be read back, so an unverified one has a
 /// lower limit. The exact encoding takes up to two levels for each of the value's.
 const MAX_UNVERIFIED_DEPTH: usize = MAX_DECODED_DEPTH / 2;
 
 /// A copy of the state, which is serialized when its first chunk is wanted.
 pub struct Snapshot<M> {
+    writer: Option<u32>,
     state: Option<Hosted<M>>,
     /// The bytes that follow `rest`, if the snapshot is not verified.
     stream: Option<Pipe>,
@@ -34,8 +37,9 @@ pub struct Snapshot<M> {
 }
 
 impl<M: MemoryMachine> Snapshot<M> {
-    pub fn new(state: Hosted<M>) -> Snapshot<M> {
-        Snapshot { state: Some(state), stream: None, rest: Bytes::new(), error: None }
+    pub fn new(state: Hosted<M>, level: Level) -> Snapshot<M> {
+        let writer = (level >= Level::FOURTEENTH).then_some(M::VERSION);
+        Snapshot { writer, state: Some(state), stream: None, rest: Bytes::new(), error: None }
     }
 
     fn encode(&mut self, state: Hosted<M>) {
@@ -61,6 +65,9 @@ impl<M: MemoryMachine> Chunks for Snapshot<M> {
     fn next(&mut self) -> Option<Vec<u8>> {
         if let Some(state) = self.state.take() {
             self.encode(state);
+        }
+        if let Some(version) = self.writer.take().filter(|_| self.error.is_none()) {
+            return Some([&version.to_le_bytes()[..], &[WRITER]].concat());
         }
         while let Some(stream) = self.stream.as_mut().filter(|_| self.rest.len() <= CHUNK) {
             match stream.next() {

@@ -1,11 +1,13 @@
 //! Values arrive as they were sent or are refused, and those of 0.3.0 keep their bytes.
 
+mod deploys;
 mod invariants;
 mod model;
 mod snapshots;
 
 use std::collections::HashMap;
 use std::fmt::Debug;
+use std::marker::PhantomData;
 
 use messages::Level;
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -161,13 +163,17 @@ fn damaged_bytes_never_cause_a_panic() {
         let mut draw = Draw(seed);
         let mut bytes = exactly(&draw.value(3)).split_off(2);
         let place = draw.below(bytes.len() as u64) as usize;
-        assert!(exact::read::<Value>(&bytes[..place], 99).is_err());
+        assert!(exact::read(&bytes[..place], 99, PhantomData::<Value>).is_err());
         for bound in [14, 256] {
             bytes[place] = draw.below(bound) as u8;
-            drop((exact::read::<Value>(&bytes, 99), exact::read::<IgnoredAny>(&bytes, 99)));
+            drop((
+                exact::read(&bytes, 99, PhantomData::<Value>),
+                exact::read(&bytes, 99, PhantomData::<IgnoredAny>),
+            ));
         }
     }
-    let deep = exact::read::<IgnoredAny>(&[2; 100_000], MAX_DECODED_DEPTH).unwrap_err();
+    let deep =
+        exact::read(&[2; 100_000], MAX_DECODED_DEPTH, PhantomData::<IgnoredAny>).unwrap_err();
     assert!(deep.to_string().contains("nested too deeply"), "{deep}");
 }
 

@@ -2,6 +2,7 @@
 
 use servers::group::requests::pending::Placement;
 
+use crate::application::commands;
 use crate::session::{Outcome, Session};
 use crate::{Application, Handle, ProposeError};
 
@@ -94,6 +95,7 @@ impl<A: Application> TypedSession<A> {
     /// far above the sequence numbers used so far.
     pub async fn outcome(&mut self, number: u64) -> Result<Option<A::Reply>, ProposeError> {
         match self.session.outcome(number).await? {
+            Outcome::Applied(Some(reply)) if commands::refusal::<A>(&reply).is_some() => Ok(None),
             Outcome::Applied(Some(reply)) => Handle::<A>::foreign_reply(&reply).map(Some),
             Outcome::Applied(None) => Err(ProposeError::AnswerNotKept),
             Outcome::NotApplied => Ok(None),

@@ -105,7 +105,10 @@ async fn calls_that_wait_for_a_lock_or_an_item_fail_when_the_node_ends() {
 #[tokio::test]
 async fn a_start_that_fails_names_the_cause_and_erases_nothing() {
     let rig = Rig::with_snapshots(1).await;
-    rig.start(0).await.unwrap().propose("d".into()).await.unwrap();
+    let node = rig.start(0).await.unwrap();
+    node.propose("d".into()).await.unwrap();
+    rig.faults.set(&["read error"]); // the last snapshot fails, so the command stays in the log
+    node.shutdown().await.unwrap();
     for (places, cause) in [
         (&["restore"][..], "planted in restore"),
         (&["restore", "drop"], "planted in"),
@@ -125,16 +128,20 @@ async fn a_start_that_fails_names_the_cause_and_erases_nothing() {
 async fn a_failed_snapshot_is_discarded_reported_and_retried() {
     let rig = Rig::new(1);
     let node = rig.start(0).await.unwrap();
+    let first = until("the first snapshot", async || node.status()?.snapshot).await;
     node.propose("abc".into()).await.unwrap();
     rig.faults.set(&["read error"]);
     let failure = in_time(node.snapshot()).await.unwrap_err();
     assert_has(failure, "the state machine has failed: planted in read error");
     assert_has(warned(&node, "snapshot-failed").await, "planted in read error");
-    assert_eq!(node.status().unwrap().snapshot, None);
+    assert_eq!(node.status().unwrap().snapshot, Some(first));
     rig.faults.set(&[]);
-    until("a snapshot", async || node.status().filter(|it| it.troubles.is_empty())?.snapshot).await;
+    let later = async || {
+        node.status().filter(|it| it.troubles.is_empty())?.snapshot.filter(|it| *it != first)
+    };
+    until("a snapshot", later).await;
     node.shutdown().await.unwrap();
-    assert_eq!(rig.snapshots().len(), 1);
+    assert_eq!(rig.snapshots().len(), 2, "the first one, and none of the failed ones");
     assert_eq!(read(&rig.start(0).await.unwrap()).await, "abc");
 }
 
@@ -158,20 +165,18 @@ async fn a_follower_reports_why_it_cannot_install_a_snapshot() {
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn a_replica_that_differs_stays_healthy_unless_its_digest_is_stable() {
+async fn a_replica_that_differs_is_repaired_by_the_leader_or_by_stable_digests() {
     let rig = Rig::with_snapshots(3).await;
+    let others = [rig.start(1).await.unwrap(), rig.start(2).await.unwrap()];
+    ready(&others).await;
     rig.faults.set(&["wrong data"]);
-    let mut nodes = rig.start_all().await;
-    for node in &nodes {
-        assert_has(warned(node, "differs").await, "Both keep serving");
-    }
-    assert_eq!(read(&nodes[0]).await, "???");
-    until("all are healthy", async || {
-        nodes.iter().find(|node| node.status().unwrap().survives == Some(1))
-    })
-    .await;
+    let node = rig.start(0).await.unwrap();
+    rig.faults.set(&[]);
+    others[0].propose("d".into()).await.unwrap();
+    assert_has(warned(&node, "result-differed").await, "another state after entry");
+    assert_eq!(read(&node).await, "abcd");
 
-    nodes.remove(0).shutdown().await.unwrap();
+    node.shutdown().await.unwrap();
     rig.faults.set(&["wrong data", "stable"]);
     let node = rig.start(0).await.unwrap();
     warned(&node, "suspect-data").await;

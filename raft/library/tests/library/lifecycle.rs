@@ -51,6 +51,14 @@ async fn one_task_bootstraps_and_restarts_a_cluster() {
 }
 
 #[tokio::test]
+async fn followers_become_ready_although_nobody_waits_for_that() {
+    let site = Site::new(2);
+    let nodes = [site.start(0, counter()).await, site.start(1, counter()).await];
+    let are_ready = async || nodes.iter().all(|node| node.why_not_ready().is_none()).then_some(());
+    until("both are ready", are_ready).await;
+}
+
+#[tokio::test]
 async fn calls_without_a_cluster_fail_in_time() {
     let site = Site::new(3);
     let node = site.start(0, counter().timeout(Duration::from_millis(50))).await;
@@ -114,7 +122,9 @@ async fn a_panic_of_the_factory_is_an_error_of_the_start() {
 #[tokio::test]
 async fn the_directory_of_another_application_is_left_untouched() {
     let site = Site::new(1);
-    write(&site.start(0, Node::builder("other", Counter::default)).await, 1).await;
+    let other = site.start(0, Node::builder("other", Counter::default)).await;
+    write(&other, 1).await;
+    other.shutdown().await.unwrap();
     let store = NewNode { name: "1".to_owned(), directory: site.data(1) };
     create_cluster(&[store], &Default::default()).unwrap();
     copy_node_start("objects-log", &site.data(2));

@@ -5,6 +5,7 @@ mod backups;
 mod callbacks;
 mod cancellation;
 mod cluster;
+mod deploys;
 mod failures;
 mod footprint;
 mod guest;

@@ -56,6 +56,10 @@ impl Application for Saved {
 }
 
 impl MemoryMachine for Saved {
+    fn on_restored(&mut self, initial: &Saved) {
+        self.extra = initial.extra;
+    }
+
     fn apply(&mut self, _: At, filter: Filter) -> Filter {
         self.filter = Filter::of_depth(filter.evaluate() * (1 + self.extra));
         self.filter.clone()
@@ -136,7 +140,9 @@ async fn such_a_state_is_recovered_by_a_program_that_leaves_the_value_out() {
     let why = in_time(recover).await.unwrap_err().to_string();
     assert_has(&why, "cannot be written as a snapshot");
     assert_has(why, "nested too deeply");
-    assert_eq!(read(&site.start(0, saved(0).recover(old.data(0))).await).await, 500);
+    let without = || saved(0).recover(old.data(0));
+    assert_has(site.place(0, without()).start().await.unwrap_err(), "another reply to entry");
+    assert_eq!(read(&site.start(0, without().accept_differences()).await).await, 500);
 }
 
 #[tokio::test]

@@ -9,7 +9,7 @@ use library::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{Counter, Site, assert_has, counter, in_time, read, ready, until, write};
+use crate::cluster::{Counter, Site, assert_has, counter, in_time, leader, read, until, write};
 
 /// A later [`Counter`]. With version 1, its author has forgotten to declare the new command.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -183,15 +183,32 @@ async fn an_older_program_stops_and_erases_nothing() {
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn a_node_stops_at_a_command_that_it_cannot_decode() {
+async fn a_leader_refuses_a_command_that_it_cannot_decode() {
+    let site = Site::new(3);
+    let old = site.start_all(|node| counter().priority(u64::from(node == 2))).await;
+    let new = [upgrade::<1>(&site, &old, 0).await, upgrade(&site, &old, 1).await];
+    leader(&old[2..]).await;
+    write(&new[0], Command::Add(100)).await;
+    let refused = new[0].propose(DOUBLE).await;
+    let Err(ProposeError::NotApplied(why)) = refused else { panic!("{refused:?}") };
+    assert_has(why, "cannot decode u64");
+    assert_eq!(read(&old[2]).await, 100);
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_node_that_cannot_decode_a_command_takes_the_leaders_state() {
     let site = Site::new(3);
     let old = site.start_all(|_| counter()).await;
-    let new = [upgrade::<1>(&site, &old, 0).await, upgrade(&site, &old, 1).await];
-    ready(&new).await;
-    write(&new[0], Command::Add(100)).await;
-    assert_eq!(write(&new[0], DOUBLE).await, 200);
-    assert_has(in_time(old[2].ended()).await.unwrap_err(), "cannot decode u64");
-    assert_eq!(read(&site.start(2, later::<1>()).await).await, 200);
+    old[0].shutdown().await.unwrap();
+    let new = site.start(0, later::<1>().priority(1)).await;
+    leader(std::slice::from_ref(&new)).await;
+    write(&new, Command::Add(100)).await;
+    assert_eq!(write(&new, DOUBLE).await, 200);
+    assert_eq!(read(&old[2]).await, 200);
+    let warning =
+        async || old[2].status()?.troubles.iter().find(|it| it.kind == "result-differed").cloned();
+    assert_has(until("the warning", warning).await.text, "cannot decode u64");
 }
 
 #[tokio::test]
@@ -202,7 +219,7 @@ async fn an_older_program_does_not_recover_the_directory_of_a_later_one() {
     drop(node);
     let refusal = site.place(0, counter().recover(old.data(0))).start().await.unwrap_err();
     assert_eq!(refusal.kind(), ErrorKind::Outdated);
-    assert_has(refusal, "needs version 2 of the application");
+    assert_has(refusal, "has moved to version 2");
 }
 
 #[tokio::test]

@@ -7,81 +7,39 @@
 //! only the queries of that entry's own batch may see the state machine. While `interrupted_read` is
 //! set, no entry is applied.
 
+mod finished;
 mod items;
 mod on_disk;
+mod outcomes;
 mod reads;
 mod replayed_entries;
 mod replies;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use bytes::Bytes;
 use messages::{
     Boot, Entry, Level, LogIndex, LogPosition, LogTime, NodeId, Operation, Payload, SnapshotMeta,
     Term,
 };
 use states::{Log, Micros, RequestId};
 
+pub use self::finished::Finished;
 pub use self::items::Change;
 use self::items::{apply_item, command_of, items_of, origin_of, prefetch};
+use self::outcomes::Deployment;
+pub use self::outcomes::hash_state;
 pub use self::reads::AsOf;
 use self::reads::InterruptedRead;
 use self::replies::Replies;
 use crate::group::apply::sessions::Sessions;
 use crate::group::apply::turn_deadline::Overtime;
+use crate::group::outcomes::verifier::{EntryOutcome, Verifier};
 use crate::group::requests::pending::{Request, Requests};
 use crate::group::snapshots::{Marked, Replicated};
 use crate::machine::{Applied, Chunks, DigestSteps, StateMachine};
 
 /// Size of the replies after which a turn ends, in bytes, so that they leave before more are made.
 const REPLIES_A_TURN: usize = 4 << 20;
-
-/// Result of a request that waited here.
-#[derive(Debug, PartialEq, Eq)]
-pub enum Finished {
-    /// The request's entry was applied.
-    Applied {
-        /// The request.
-        id: RequestId,
-        /// The entry's position.
-        position: LogPosition,
-        /// One reply for each operation, in order.
-        replies: Vec<Bytes>,
-    },
-    /// Another entry was applied at the index of the request's entry, which therefore never will
-    /// be.
-    Replaced {
-        /// The request.
-        id: RequestId,
-    },
-    /// The request's entry had no effect, since another copy of the batch had taken effect before.
-    Repeated {
-        /// The request.
-        id: RequestId,
-        /// The entry's position.
-        position: LogPosition,
-    },
-    /// The request's queries have run.
-    Read {
-        /// The request.
-        id: RequestId,
-        /// One reply for each query, in order. For a pipeline, perhaps only for the first ones.
-        replies: Vec<Bytes>,
-    },
-    /// Only some queries of a shared batch have run.
-    Split {
-        /// The request.
-        id: RequestId,
-        /// For each query its reply, if it has run.
-        replies: Vec<Option<Bytes>>,
-    },
-    /// The request's queries have not run: they ask for something that is due by the leader's time,
-    /// but not yet by that of the log.
-    Due {
-        /// The request.
-        id: RequestId,
-    },
-}
 
 /// The state machine and the clients' sessions, how far they are applied, and the requests that
 /// wait for them.
@@ -125,8 +83,8 @@ pub struct Applier<M> {
     prefetched: usize,
     /// Number of the next batches of a single query that the state machine was already told of.
     prefetched_reads: usize,
-    /// The version of this program's application.
-    pub(in crate::group) version: u32,
+    deployment: Deployment,
+    verifier: Option<Box<Verifier>>,
     /// What subscribers have not been told; `None` if there are none.
     pub(in crate::group) changes: Option<Vec<Change>>,
 }
@@ -141,6 +99,8 @@ struct Progress {
     operations: usize,
     /// The batch has taken effect before.
     is_repeated: bool,
+    /// What its commands have produced, if that is checked.
+    outcome: Option<EntryOutcome>,
 }
 
 impl<M: StateMachine> Applier<M> {
@@ -169,7 +129,8 @@ impl<M: StateMachine> Applier<M> {
             replies: Replies::default(),
             prefetched: 0,
             prefetched_reads: 0,
-            version: u32::MAX,
+            deployment: Deployment::new(snapshot.is_none()),
+            verifier: None,
             changes: None,
         }
     }
@@ -255,9 +216,9 @@ impl<M: StateMachine> Applier<M> {
     }
 
     /// Returns a copy of state machine and sessions as they are after `applied`, or `None` in the
-    /// middle of an entry, or while the machine is unloaded.
+    /// middle of an entry, while the machine is unloaded, or while its state is in doubt.
     pub fn snapshot(&mut self) -> Option<Box<dyn Chunks>> {
-        if self.progress.is_some() || self.is_unloaded {
+        if !self.is_between_entries() || !self.check_before_snapshot() {
             return None;
         }
         (self.logged, self.worked) = (0, Micros(0));
@@ -266,7 +227,8 @@ impl<M: StateMachine> Applier<M> {
 
     /// Returns the steps of a digest of state machine and sessions as they are now.
     pub fn deep_digest(&mut self) -> DigestSteps {
-        let omits_replies = self.level >= Level::TWELFTH && self.machine.is_typed();
+        let omits_replies = self.active_verifier().is_some()
+            || (self.level >= Level::TWELFTH && self.machine.is_typed());
         Box::new(self.sessions.digest_steps(omits_replies).chain(self.machine.deep_digest()))
     }
 
@@ -275,18 +237,31 @@ impl<M: StateMachine> Applier<M> {
     pub fn install(&mut self, restored: Replicated<M>, meta: &SnapshotMeta) -> Vec<RequestId> {
         let applied = meta.position.index;
         assert!(applied > self.applied, "installing never moves applied back");
-        self.sessions = restored.1;
-        self.replaced = Some(std::mem::replace(&mut self.machine, restored.0));
-        (self.applied, self.level) = (applied, meta.level);
-        (self.time, self.loaded) = (meta.time, VecDeque::new());
+        self.replace_state(restored, applied, meta.level, meta.time);
+        let covered = self.proposals.range(..=(applied, Term(u64::MAX)));
+        covered.map(|(_, id)| *id).collect()
+    }
+
+    fn replace_state(
+        &mut self,
+        new: Replicated<M>,
+        applied: LogIndex,
+        level: Level,
+        time: LogTime,
+    ) {
+        self.sessions = new.1;
+        self.replaced = Some(std::mem::replace(&mut self.machine, new.0));
+        (self.applied, self.level) = (applied, level);
+        (self.time, self.loaded) = (time, VecDeque::new());
         (self.logged, self.worked) = (0, Micros(0));
         (self.progress, self.is_unloaded) = (None, false);
         self.prefetched = 0;
         self.restart_interrupted_read();
         self.changes.iter_mut().for_each(|changes| changes.push(Change::Reset));
         self.replies.clear();
-        let covered = self.proposals.range(..=(applied, Term(u64::MAX)));
-        covered.map(|(_, id)| *id).collect()
+        self.verifier.iter_mut().for_each(|verifier| verifier.on_state_replaced(applied));
+        (self.deployment.is_pristine, self.deployment.owes_reset) = (false, false);
+        self.announce_version();
     }
 
     /// Returns the sessions.
@@ -312,14 +287,10 @@ impl<M: StateMachine> Applier<M> {
         (self.proposals.len(), self.reads.len())
     }
 
-    /// Returns whether the log has reached a later version of the application than this program's.
-    pub fn is_outdated(&self) -> bool {
-        self.sessions.version() > self.version
-    }
-
     /// Returns whether `apply` has something to do.
     pub fn has_more(&self, commit: LogIndex) -> bool {
-        !self.is_outdated() && (self.applied < commit || self.next_read().is_some())
+        (self.applied < commit && self.may_apply_next())
+            || (!self.is_outdated() && self.next_read().is_some())
     }
 
     /// Applies entries up to `commit` and runs the reads that are ready. Stops after about `budget`
@@ -338,8 +309,10 @@ impl<M: StateMachine> Applier<M> {
         let mut left = budget;
         let mut loaded = std::mem::take(&mut self.loaded);
         let is_turn_of_entries = std::mem::take(&mut self.is_turn_of_entries);
+        self.deployment.commit = commit;
         while left == budget || (left > 0 && !self.has_done_enough()) {
-            let has_entry = self.applied < commit && !self.is_outdated();
+            self.check_state();
+            let has_entry = self.applied < commit && self.may_apply_next();
             if !(has_entry && is_turn_of_entries)
                 && let Some(read) = self.next_read()
             {
@@ -358,7 +331,9 @@ impl<M: StateMachine> Applier<M> {
             };
             let entry = entry_at(next.0).expect("a committed entry is in the log, or loaded");
             let later = (next.0 + 1..=commit.0).map_while(entry_at);
-            if let Some(is_repeated) = self.apply_entry(entry, later, requests, &mut left) {
+            if let Some(done) = self.apply_entry(entry, later, requests, &mut left) {
+                // Replies that differ from the leader's are as unknown as those of a repeated batch.
+                let is_repeated = !self.check_outcome(entry, done.outcome) || done.is_repeated;
                 self.logged += entry.size() as u64;
                 let own = self.own_request(entry, requests).filter(|_| !is_repeated);
                 self.settle(entry.position, own, is_repeated, &mut finished);
@@ -368,6 +343,7 @@ impl<M: StateMachine> Applier<M> {
         }
         self.loaded = loaded;
         self.commit(log);
+        self.finish_checks();
         finished
     }
 
@@ -380,8 +356,8 @@ impl<M: StateMachine> Applier<M> {
         (is_own && requests.get(id).is_some_and(Request::is_clients_write)).then_some(id)
     }
 
-    /// Continues with the entry after `applied`. When it is finished, returns whether it had no
-    /// effect as a repeated batch. The entry's items change the state machine. The batch that waits
+    /// Continues with the entry after `applied`. When it is finished, returns what has come of
+    /// it. The entry's items change the state machine. The batch that waits
     /// for the entry only adds its queries, each at its place ("Order within a connection" in
     /// `docs/internals/design.md`). `later` are the entries after this entry.
     fn apply_entry<'a>(
@@ -390,7 +366,7 @@ impl<M: StateMachine> Applier<M> {
         later: impl Iterator<Item = &'a Entry> + Clone,
         requests: &Requests,
         left: &mut usize,
-    ) -> Option<bool> {
+    ) -> Option<Progress> {
         let mut at = Applied { index: entry.position.index, place: 0, time: entry.time };
         if self.progress.is_none() {
             if let Payload::RaiseLevel(level) = entry.payload
@@ -401,7 +377,7 @@ impl<M: StateMachine> Applier<M> {
             }
             if self.is_stateless {
                 *left = left.saturating_sub(1);
-                return Some(false);
+                return Some(Progress::default());
             }
             self.sessions.advance(entry.position, entry.time);
             self.machine.advance(at);
@@ -410,7 +386,9 @@ impl<M: StateMachine> Applier<M> {
             }
             let origin = origin_of(entry);
             let is_repeated = origin.is_some_and(|origin| !self.sessions.admit(origin));
-            self.progress = Some(Progress { is_repeated, ..Progress::default() });
+            let items = if is_repeated { &[] } else { items_of(entry) };
+            let outcome = self.begin_items(entry.position.index, items);
+            self.progress = Some(Progress { is_repeated, outcome, ..Progress::default() });
         } else {
             self.machine.on_resumed();
         }
@@ -425,7 +403,7 @@ impl<M: StateMachine> Applier<M> {
             let item = items.get(progress.items);
             if operation.is_none() && item.is_none() {
                 *left = left.saturating_sub(1);
-                return self.progress.take().map(|progress| progress.is_repeated);
+                return self.progress.take();
             }
             // A machine on disk commits before the replies leave, and only between entries.
             if *left == 0 && self.machine.on_disk().is_none() {
@@ -446,7 +424,7 @@ impl<M: StateMachine> Applier<M> {
                     self.prefetched = self.prefetched.saturating_sub(1);
                     let reply = &mut self.replies.buffer;
                     let state = (&mut self.machine, &mut self.sessions);
-                    apply_item(state, at, item, reply, &mut self.changes);
+                    apply_item(state, at, item, reply, &mut self.changes, &mut progress.outcome);
                     progress.items += 1;
                 }
                 (_, None) => {} // a command without an item: another batch was appended

@@ -49,6 +49,12 @@ pub struct MachineWarnings {
     pub digest: Option<String>,
     /// The node needs its leader's snapshot, and could not restore that snapshot.
     pub cannot_restore: bool,
+    /// What the application's program computes otherwise than recorded.
+    pub difference: Option<String>,
+    /// The first such difference after which its state was replaced.
+    pub repaired: Option<String>,
+    /// A node whose deep digest differs finds out by itself whether that matters, and is repaired.
+    pub resolves_differences: bool,
     /// The state machine's digests may differ for equal states.
     pub has_unstable_digest: bool,
 }
@@ -344,6 +350,12 @@ impl Digests {
         let value = |node| answer(&self.peers.get(&node)?.report, own.check);
         quorum::is_quorum(members, |node| node == id || value(node) == Some(own.value))
             .then_some(Finding::Agreed)
+    }
+
+    /// Returns the entry of the last deep check, if a majority had this node's digest in it.
+    pub fn agreed_at(&self, id: NodeId, members: &Membership) -> Option<LogIndex> {
+        let has_agreed = self.finding(id, members) == Some(Finding::Agreed);
+        Some(self.deep().filter(|_| has_agreed)?.check.index)
     }
 
     /// Returns the index at which a majority has shown this node to be wrong, if it has. A sole

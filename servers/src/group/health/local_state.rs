@@ -233,6 +233,11 @@ impl OwnHealth {
         self.is_wrong_or_suspect() || self.dispute > Some(Dispute::Tolerated)
     }
 
+    /// Returns whether the node has had its leader's state since it started.
+    pub fn has_caught_up(&self) -> bool {
+        self.has_caught_up
+    }
+
     /// Returns whether [`Finding::CaughtUp`] or [`Finding::Connected`] is still missing.
     pub fn is_warming_up(&self) -> bool {
         !(self.has_caught_up && self.is_connected)

@@ -38,6 +38,8 @@ pub enum Unhealthy {
     /// The member has not exchanged frames with a voter that the leader hears, so these two could
     /// not elect the next leader.
     Unconnected,
+    /// The state of the member's program is not known to be the recorded one.
+    Unverified,
 }
 
 impl Vitals {
@@ -60,6 +62,9 @@ impl fmt::Display for Unhealthy {
             Unhealthy::Leaderless => "no leader is known",
             Unhealthy::Behind => "the node has not caught up",
             Unhealthy::Unconnected => "the node is not yet connected with all running voters",
+            Unhealthy::Unverified => {
+                "the node has not confirmed that its state is the recorded one"
+            }
         })
     }
 }
@@ -104,6 +109,8 @@ pub struct SelfCheck {
     pub is_disputed: bool,
     /// Whether the cluster can rely on this node while another node restarts.
     pub readiness: Result<(), Unhealthy>,
+    /// Why the application's program will not become ready by itself.
+    pub refusal: Option<String>,
     /// From a leader at level 11, how long ago members have returned with an empty directory, in
     /// log time.
     pub emptied_ago: BTreeMap<NodeId, Micros>,

@@ -48,6 +48,7 @@ impl<M: StateMachine> Server<M> {
         self.step_admin_requests();
         let is_fit = !self.admin.is_retiring
             && !self.replica().is_witness()
+            && self.applier.is_trusted()
             && self.integrity() == Integrity::Intact
             && !self.replica().is_in_election_backoff(self.now)
             && !self.admin.slow_disk.is_in_doubt();
@@ -91,10 +92,10 @@ impl<M: StateMachine> Server<M> {
 
     /// Tells the rules whether this node is unfit to lead.
     pub(super) fn update_standing_back(&mut self) {
-        let own = &self.health.own;
+        let (own, is_unfit) = (&self.health.own, self.is_unfit_to_decide());
         let awaits_rebuild = own.awaits_rebuild() && self.state().role() != Role::Leader;
         self.raft.replica.set_campaigning_disabled(
-            self.admin.must_step_down || own.is_wrong_or_suspect() || awaits_rebuild,
+            self.admin.must_step_down || own.is_wrong_or_suspect() || awaits_rebuild || is_unfit,
         );
     }
 
@@ -155,7 +156,9 @@ impl<M: StateMachine> Server<M> {
 
     pub(super) fn on_offer(&mut self, from: NodeId, priority: u64) {
         if priority != ASKED_FOR {
-            if self.admin.preference.accepts(from, priority, self.now, &self.raft) {
+            if !self.runs_newer_version(from)
+                && self.admin.preference.accepts(from, priority, self.now, &self.raft)
+            {
                 self.administer(Order::HandOver(Some(from)));
             }
         } else if self.state().role() == Role::Leader && self.replica().membership().is_member(from)

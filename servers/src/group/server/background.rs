@@ -46,6 +46,7 @@ impl<M: StateMachine> Server<M> {
             }
             BackgroundEvent::Restored => self.on_restored(),
             BackgroundEvent::Digested(digest) => self.on_digested(digest),
+            BackgroundEvent::StateHashed(index, digest) => self.on_state_hashed(index, digest),
             BackgroundEvent::NotDigested(check, why) => self.health.digests.on_failure(check, why),
             BackgroundEvent::Scrub(only, found) => {
                 self.health.scrub.on_read(only, self.now);

@@ -136,6 +136,7 @@ impl<M: StateMachine> Server<M> {
                 }
             }
             Content::DurableIndexesReply(held) => self.requests.holders.on_held(held, self.now),
+            Content::Outcomes(message) => self.on_outcome_message(from, message),
             Content::Forward(forward) => self.on_forward(from, incarnation, forward),
             Content::ForwardReply(reply) => self.on_forward_reply(from, incarnation, reply),
             Content::ForwardReplyPart(part) => {
@@ -164,6 +165,9 @@ impl<M: StateMachine> Server<M> {
                     self.discard_export(reply.position);
                 }
                 let accepted = self.snapshots.sending.on_reply(from, reply, self.now);
+                if self.snapshots.sending.progress(from).is_some_and(|it| it.used == it.limit) {
+                    self.outcomes.repairs.on_sent(from);
+                }
                 self.step(accepted);
             }
         }

@@ -71,6 +71,10 @@ impl<M: StateMachine> Server<M> {
             digest: self.health.digests.failure().map(str::to_owned),
             cannot_restore: self.snapshots.commit_at_restore_failure
                 == Some(self.replica().commit_index()),
+            difference: self.applier.describe_difference(),
+            repaired: self.outcomes.repair_requests.repaired.clone(),
+            resolves_differences: self.records_outcomes()
+                && self.applier.verifier().is_some_and(|it| it.resolves_differences()),
             has_unstable_digest: self.health.comparison.is_some_and(|it| !it.is_stable),
         }
     }
@@ -158,12 +162,13 @@ impl<M: StateMachine> Server<M> {
     }
 
     fn compare(&mut self, Comparison { is_quick, is_stable }: Comparison) {
+        let is_stable = self.trusts_majority(is_stable);
         let (replica, leads) = (&self.raft.replica, self.state().role() == Role::Leader);
         let last = leads.then(|| replica.log().last().index);
         self.health.digests.exclude(&replica.log().roles().witnesses);
         self.health.digests.standbys = replica.log().roles().standbys_among(replica.membership());
         self.health.digests.ask(self.now, replica.term(), last, is_quick);
-        let has_no_state = self.is_mid_entry() || self.is_unloaded();
+        let has_no_state = self.is_mid_entry() || self.is_unloaded() || self.applier.is_halted();
         let mut is_deep = false;
         while let Some(check) = self.health.digests.take(self.applied(), has_no_state, self.now) {
             is_deep |= check.is_deep();
@@ -202,6 +207,7 @@ impl<M: StateMachine> Server<M> {
             sentinel_address: self.settings.sentinel.clone().unwrap_or_default(),
             application_version: self.settings.version,
             upgrade_consent: self.admin.upgrade.consent(),
+            fitness: self.outcomes.fitness,
             ..report
         };
         for peer in Vec::from_iter(members.followers(id)) {

@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use messages::health::DataCondition;
+use messages::outcomes::Fitness;
 use messages::{Learner, Membership, NodeId};
 use states::{Micros, Role, Time, WallTime, quorum};
 
 use super::Server;
 use super::incarnation::REPORT_GAP;
 use crate::group::health::local_state::Finding;
-use crate::group::health::member_health::{SelfCheck, Vitals};
+use crate::group::health::member_health::{SelfCheck, Unhealthy, Vitals};
 use crate::group::health::verdict::{Evidence, Situation};
 use crate::machine::StateMachine;
 
@@ -32,10 +33,13 @@ impl<M: StateMachine> Server<M> {
             let counted = self.health.handshake.last_counted(node)?.incarnation;
             (counted < self.peers.incarnation(node)?).then_some((node, counted))
         });
+        let is_verified = self.applier.is_trusted() && !self.holds_commands();
+        let is_verified = is_verified.then_some(()).ok_or(Unhealthy::Unverified);
         SelfCheck {
             integrity: self.integrity(),
             is_disputed: self.is_disputed(),
-            readiness: self.health.own.readiness(self.own_vitals()),
+            readiness: self.health.own.readiness(self.own_vitals()).and(is_verified),
+            refusal: self.refusal(),
             emptied_ago: emptied_ago.collect(),
             counted_incarnations: counted_incarnations.collect(),
             one_way: replica.membership().all().filter(|node| self.is_one_way(*node)).collect(),
@@ -80,11 +84,12 @@ impl<M: StateMachine> Server<M> {
             let is_current = self.health.watermark.is_reached_by(replica.log().durable_index());
             Vitals { is_current, ..self.own_vitals() }
         } else {
-            let condition = self.peers.present_report(node).map(|report| report.data_condition);
+            let report = self.peers.present_report(node);
             Vitals {
                 counts: state.counts_towards_quorum(node)?,
-                is_intact: condition
-                    .map_or(!self.exchanges_reports(), |it| it == DataCondition::Healthy),
+                is_intact: report.map_or(!self.exchanges_reports(), |it| {
+                    it.data_condition == DataCondition::Healthy && it.fitness != Fitness::SetAside
+                }),
                 is_led: self.answers(node),
                 is_current: self.health.watermark.is_reached_by(state.match_index(node)?)
                     && !replica.log().roles().abandoned.contains(&node),
@@ -169,7 +174,10 @@ impl<M: StateMachine> Server<M> {
         }
         if self.replica().is_recovering() || self.is_unloaded() {
             self.find(Finding::LacksState);
-        } else if self.health.own.is_warming_up() && self.has_caught_up() {
+        } else if self.health.own.is_warming_up()
+            && self.has_caught_up()
+            && self.applier.is_trusted()
+        {
             self.find(Finding::CaughtUp);
         }
         if self.health.own.is_warming_up() && self.is_connected() {

@@ -43,7 +43,8 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns the index up to which entries may be applied now.
     pub(super) fn applicable(&self) -> LogIndex {
-        let waits = self.snapshots.is_apply_paused_for_memory || self.is_unloaded();
+        let waits =
+            self.snapshots.is_apply_paused_for_memory || self.is_unloaded() || self.is_saving();
         let commit = self.applier.at_hand(self.replica().log(), self.replica().commit_index());
         // A database must not get ahead of the log, from which a start rebuilds the sessions.
         let durable = if self.snapshots.on_disk_machine_exports.is_some() {

@@ -146,12 +146,14 @@ impl<M: StateMachine> Server<M> {
         let Some(exports) = &mut self.snapshots.on_disk_machine_exports else { return };
         let (now, peers, sending) = (self.now, &self.peers, &mut self.snapshots.sending);
         let is_heard = |node| peers.heard(node).is_some_and(|at| now < at + HEARD_WITHIN);
-        sending.add(exports.take_served(|node| self.raft.state().needs_snapshot(node)));
+        let served = exports.take_served(|node| sending.is_needed_by(node, self.raft.state()));
+        sending.add(served);
         let awaited = exports.newest().filter(|_| sending.has_needy()).map(|it| it.meta.position);
         let is_sent = |position| [awaited, sending.position()].contains(&Some(position));
         self.outbox.tasks.extend(exports.expire(now, is_sent));
         let silent = exports.take_silent(now, is_heard);
         if exports.is_due(now, self.applier.applied(), is_heard)
+            && self.applier.is_trusted()
             && self.raft.effects().restored_snapshot_to_activate.is_none()
             && let Some(meta) = meta_at_applied_index(self.raft.replica.log(), &self.applier)
             && !meta.membership.voters.is_empty()

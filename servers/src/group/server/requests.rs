@@ -43,7 +43,7 @@ impl<M: StateMachine> Server<M> {
         if self.replica().is_witness() && (placement != Placement::Leader || stale.is_some()) {
             return self.outbox.replies.push((token, Outcome::Refused(NodeRefusal::Witness)));
         }
-        if self.health.own.withholds_data() {
+        if self.health.own.withholds_data() || self.refusal().is_some() {
             return self.outbox.replies.push((token, Outcome::Refused(NodeRefusal::WrongData)));
         }
         if self.has_lost_required_leadership(placement) {
@@ -118,7 +118,7 @@ impl<M: StateMachine> Server<M> {
         let Forward {
             request_id: number,
             leader_term,
-            operations,
+            mut operations,
             first_attempt_request_id: first,
             batch_number,
             lowest_pending_batch,
@@ -139,6 +139,7 @@ impl<M: StateMachine> Server<M> {
         {
             return;
         }
+        self.refuse_unreadable(&mut operations);
         let expires = self.now + self.settings.client_timeout;
         let requester = Requester::Peer { copy, leader_term, origin, generation };
         let request = Request::new(requester, operations, self.now, expires);
@@ -179,6 +180,10 @@ impl<M: StateMachine> Server<M> {
     fn dispatch_requests(&mut self) {
         self.requests.place_again = false;
         self.requests.questions.clear_deadline();
+        self.outcomes.holds_commands = self.holds_commands();
+        if self.outcomes.holds_commands {
+            return;
+        }
         if self.state().transfer_target().is_some() {
             return; // leadership is being transferred; the new leader gets them in milliseconds
         }
@@ -229,7 +234,7 @@ impl<M: StateMachine> Server<M> {
     /// Passes a request to the local Raft state, as a proposal or a read. Rejects it instead if
     /// this node's data is suspect, or if it is a write and the leader is applying backpressure.
     fn submit_to_raft(&mut self, id: RequestId) {
-        if self.health.own.withholds_data() {
+        if self.health.own.withholds_data() || self.is_saving() {
             return match self.requests.pending[id].requester {
                 Requester::Peer { .. } => self.redispatch_or_reject_unappended(id),
                 _ => self.reply(
@@ -331,7 +336,7 @@ impl<M: StateMachine> Server<M> {
             reply,
             self.now,
         ) {
-            Some((id, Replied::Outcome(outcome))) => self.reply(id, outcome),
+            Some((id, Replied::Outcome(outcome))) => self.on_leaders_reply(from, id, outcome),
             Some((question, Replied::ReadAt(index, time))) => {
                 let until = end_of_timeout(self.now, self.replica());
                 self.requests.questions.on_index(self.requests.pending[question].arrived, index);

@@ -40,6 +40,12 @@ impl<M: StateMachine> Server<M> {
         self.snapshots.local.request_snapshot(self.applier.applied())
     }
 
+    /// Keeps the records as long as their entries, which a follower may still get.
+    fn compact_outcomes(&mut self) {
+        let base = self.replica().log().base().index;
+        self.applier.verifier_mut().into_iter().for_each(|it| it.records.compact(base));
+    }
+
     /// Repeats a snapshot that lacked space, which ends the warning about it.
     pub(crate) fn on_enough_space(&mut self) {
         if self.snapshots.local.disk_full_at().is_some_and(|at| self.now >= at + RETRY_WITH_SPACE) {
@@ -59,7 +65,7 @@ impl<M: StateMachine> Server<M> {
     /// Returns two equal copies of the state, which must be between entries.
     pub(crate) fn state_copies(&mut self) -> Option<(SnapshotMeta, [Box<dyn Chunks>; 2])> {
         let meta = meta_at_applied_index(self.raft.replica.log(), &self.applier);
-        let meta = meta.filter(|_| !self.replica().is_witness())?;
+        let meta = meta.filter(|_| !self.replica().is_witness() && self.applier.is_trusted())?;
         Some((meta, [self.applier.export(), self.applier.export()]))
     }
 
@@ -86,6 +92,7 @@ impl<M: StateMachine> Server<M> {
         }
         self.limit_log();
         self.step(Input::SnapshotTaken(whole.meta));
+        self.compact_outcomes();
     }
 
     pub(super) fn remove_obsolete(&mut self) {
@@ -94,9 +101,9 @@ impl<M: StateMachine> Server<M> {
         self.outbox.tasks.extend(
             self.snapshots.obsolete_files.release(is_pinned, self.snapshots.sending.position()),
         );
-        self.outbox
-            .tasks
-            .extend(self.snapshots.receiving.abandon(self.raft.replica.commit_index()));
+        let reached =
+            if self.applier.is_halted() { self.applied() } else { self.replica().commit_index() };
+        self.outbox.tasks.extend(self.snapshots.receiving.abandon(reached));
     }
 
     /// Returns whether the log has grown so much that a follower must get its snapshot soon.
@@ -179,7 +186,11 @@ impl<M: StateMachine> Server<M> {
     /// here, its sender is told instead.
     pub(super) fn receive_parts(&mut self, wanted: &[(NodeId, LogPosition)]) {
         let parts = self.snapshots.receiving.take_parts().into_iter();
-        for (from, part) in parts.filter(|(from, it)| wanted.contains(&(*from, it.meta.position))) {
+        for (from, part) in parts {
+            let is_repair = self.other_leader() == Some(from) && self.needs_as_repair(&part.meta);
+            if !is_repair && !wanted.contains(&(from, part.meta.position)) {
+                continue;
+            }
             if self.snapshots.receiving.file(&part.meta).is_some() {
                 let reply =
                     SnapshotPartReply { position: part.meta.position, next_offset: part.file_size };
@@ -223,8 +234,13 @@ impl<M: StateMachine> Server<M> {
             self.restored(meta, self.fresh());
             return self.on_restored();
         }
-        self.step(Input::SnapshotPart { from, term, meta, complete: true });
-        if self.raft.effects().snapshot_to_load_into_new_machine.is_none() {
+        self.step(Input::SnapshotPart { from, term, meta: meta.clone(), complete: true });
+        if self.raft.effects().snapshot_to_load_into_new_machine.is_some() {
+            return;
+        }
+        if self.needs_as_repair(&meta) {
+            self.begin_restore(&meta);
+        } else {
             self.outbox.tasks.extend(self.snapshots.receiving.keep_file(None)); // it came too late
         }
     }
@@ -252,8 +268,12 @@ impl<M: StateMachine> Server<M> {
         }
         self.snapshots.commit_at_restore_failure =
             restored.is_none().then(|| self.raft.replica.commit_index());
-        let is_needed = restored.is_some() && self.is_unloaded();
-        self.step(restored.cloned().map(Input::SnapshotRestored));
+        let restored = restored.cloned();
+        if restored.is_none() && self.applier.is_halted() {
+            self.outcomes.repair_requests.on_ended(true, self.now);
+        }
+        self.step(restored.clone().map(Input::SnapshotRestored));
+        let is_needed = restored.is_some_and(|it| self.is_unloaded() || self.needs_as_repair(&it));
         if self.raft.effects().restored_snapshot_to_activate.is_none() && !is_needed {
             self.outbox.tasks.extend(self.snapshots.receiving.keep_restored(None));
             self.outbox.tasks.extend(self.snapshots.receiving.keep_file(None));
@@ -265,6 +285,7 @@ impl<M: StateMachine> Server<M> {
     pub(super) fn install(&mut self, meta: &SnapshotMeta) -> Whole {
         let (restored, whole) = self.snapshots.receiving.install(meta);
         self.health.digests.on_installed();
+        self.note_repair();
         for id in self.applier.install(restored, meta) {
             self.time_out(id);
         }

@@ -1,26 +1,29 @@
 //! Versions of an embedding application. The log states the one whose commands may be proposed.
 //! Must never raise it before every data node has reported that version since its last start.
 
+use messages::outcomes::Fitness;
 use messages::{Item, NodeId};
-use states::{Input, Role};
+use states::{Input, Micros, Role};
 
 use super::Server;
 use super::incarnation::REPORT_GAP;
+use crate::group::admin::requests::Order;
 use crate::group::health::member_health::Versions;
 use crate::group::requests::no_ops::NO_OP;
 use crate::machine::StateMachine;
+use crate::os::log::info;
 use crate::storage::WalError;
+
+/// Time between two attempts to let an older version lead. Commands wait during one that fails.
+const HAND_BACK_PAUSE: Micros = Micros(2_000_000);
 
 impl<M: StateMachine> Server<M> {
     /// Checks that the node can go on.
     ///
     /// # Errors
-    /// If the state machine has failed, or is too old for the log.
+    /// If the state machine has failed, or its program is too old or too new for the log.
     pub fn check_machine(&self) -> Result<(), WalError> {
-        if !self.applier.is_outdated() {
-            return WalError::check(self.machine());
-        }
-        Err(WalError::outdated(self.applier.version, self.applier.sessions().version()))
+        self.applier.check()
     }
 
     pub(super) fn versions(&self) -> Versions {
@@ -48,20 +51,109 @@ impl<M: StateMachine> Server<M> {
         self.hears(node, REPORT_GAP).then_some(report.application_version)
     }
 
-    /// Lets a leader raise the log's version to the highest that all data nodes have.
+    /// Lets a leader raise the log's version to the highest that all data nodes have. A new cluster
+    /// states its version before its first command, and does not wait long for a silent node.
     pub(super) fn raise_version(&mut self) {
         let applied = self.applier.sessions().version();
-        if self.settings.version <= applied
+        let is_first = self.applier.is_pristine() && self.records_outcomes();
+        if (self.settings.version <= applied && !is_first)
             || self.state().role() != Role::Leader
             || self.now < self.admin.raises_version_at
+            || (self.records_outcomes() && !self.decides())
+            || (is_first && self.applied() < self.replica().log().last().index)
         {
             return;
         }
+        let election = self.replica().config.election;
         let versions = self.roster().data_holders().map(|node| self.version_of(node));
-        if let Some(common) = versions.min().flatten().filter(|common| *common > applied) {
-            self.admin.raises_version_at = self.now + self.replica().config.election;
+        let common = match is_first && (self.has_led_for_a_timeout() || self.settings.version == 1)
+        {
+            true => versions.flatten().min(),
+            false => versions.min().flatten(),
+        };
+        if let Some(common) = common.filter(|common| is_first || *common > applied) {
+            self.admin.raises_version_at = self.now + election;
             let items = vec![Item::RaiseApplicationVersion(common)];
             self.step(Input::Propose { id: NO_OP, leader_term: None, items });
         }
+    }
+
+    /// Asks for a snapshot where no later program should have to apply the entries before: at the
+    /// beginning, after the version has risen, and after differences were accepted.
+    pub(super) fn take_due_snapshots(&mut self) {
+        if self.applier.is_pristine() || !self.applier.is_trusted() || !self.has_replayed() {
+            return;
+        }
+        let version = self.applier.sessions().version();
+        let is_in_memory = self.snapshots.on_disk_machine_exports.is_none();
+        let is_due = match self.outcomes.version.replace(version) {
+            Some(before) => before < version,
+            None => {
+                is_in_memory && (self.snapshot().is_none() || self.settings.accepts_differences)
+            }
+        };
+        if is_due {
+            self.want_snapshot();
+        }
+    }
+
+    /// Returns whether this node has replayed what it had, and so knows the version in force.
+    fn has_replayed(&self) -> bool {
+        let (replica, applied) = (self.replica(), self.applied());
+        self.outcomes.version.is_some() || replica.log().term_at(applied) == Some(replica.term())
+    }
+
+    /// Returns the healthy data voters that may lead instead of this node, each after its version.
+    fn successors(&self) -> impl Iterator<Item = (u32, NodeId)> {
+        self.roster().data_voters().filter_map(|voter| {
+            let report =
+                self.peers.present_report(voter).filter(|it| it.fitness == Fitness::Fit)?;
+            let answers = self.is_healthy(voter) == Some(true)
+                || (self.outcomes.exchange.has_answered(voter) && !self.has_led_for_a_timeout());
+            answers.then_some((report.application_version, voter))
+        })
+    }
+
+    fn has_led_for_a_timeout(&self) -> bool {
+        let election = self.replica().config.election;
+        self.health.led_since.is_some_and(|since| self.now >= since + election)
+    }
+
+    /// Returns the voter that should lead next, if the programs of the voters make a difference.
+    pub(super) fn preferred_successor(&self) -> Option<NodeId> {
+        let is_special = |voter| {
+            self.peers.present_report(voter).is_some_and(|report| {
+                report.fitness != Fitness::Fit
+                    || report.application_version != self.settings.version
+            })
+        };
+        let matters = self.records_outcomes() && self.roster().data_voters().any(is_special);
+        self.successors().min().filter(|_| matters).map(|(_, voter)| voter)
+    }
+
+    /// Returns whether a node runs a later version than this one, so that it should not lead.
+    pub(super) fn runs_newer_version(&self, node: NodeId) -> bool {
+        self.records_outcomes() && self.version_of(node) > Some(self.settings.version)
+    }
+
+    /// Lets the version in force lead. Its leader refuses the commands that older nodes cannot read.
+    pub(super) fn hand_back(&mut self) {
+        let may_try =
+            self.outcomes.handed_back_at.is_none_or(|at| self.now >= at + HAND_BACK_PAUSE);
+        if self.settings.version > self.applier.sessions().version()
+            && self.state().role() == Role::Leader
+            && may_try
+            && !self.admin.requests.has_transfer()
+            && let Some((version, voter)) = self.successors().min()
+            && version < self.settings.version
+        {
+            info!("transferring leadership to a node that still runs version {version}");
+            self.outcomes.handed_back_at = Some(self.now);
+            self.administer(Order::HandOver(Some(voter)));
+        }
+    }
+
+    pub(super) fn is_handing_back(&self) -> bool {
+        self.outcomes.handed_back_at == Some(self.now) && self.admin.requests.has_transfer()
     }
 }

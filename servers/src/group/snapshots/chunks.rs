@@ -157,6 +157,15 @@ pub fn restore<M: StateMachine, D: Source>(
     catch(|| restore_by(reader, replicated, M::restore)).map_err(WalError::from)?
 }
 
+/// Returns the version in force in a snapshot, without restoring its state machine.
+///
+/// # Errors
+/// If the snapshot cannot be read.
+pub fn version_in<D: Source>(reader: &mut Reader<D>) -> Result<u32, OpenError> {
+    let mut sessions = Sessions::default();
+    next_of_database(reader, &mut sessions).map(|_| sessions.version())
+}
+
 /// Returns the content of a snapshot's chunk if it is one of the state machine.
 pub fn of_machine(chunk: &[u8]) -> Option<&[u8]> {
     chunk.strip_prefix(&[MACHINE])
@@ -171,7 +180,10 @@ pub fn restore_by<M: StateMachine, D: Source>(
     machine.raise_level(reader.meta().level);
     while let Some(chunk) = reader.next_to_restore()? {
         let taken = match chunk.split_first() {
-            Some((&MACHINE, chunk)) => give(machine, chunk),
+            Some((&MACHINE, chunk)) => {
+                machine.set_version(sessions.version());
+                give(machine, chunk)
+            }
             Some((&SESSIONS, chunk)) => sessions.restore(chunk),
             Some((&(EXPORT | DIRECTORY), _)) => Err(Unreadable(Part::IN_MEMORY)),
             Some((&NO_STATE, _)) => {
@@ -180,7 +192,7 @@ pub fn restore_by<M: StateMachine, D: Source>(
             Some(_) | None => Err(Unreadable("a kind of chunk that this version knows")),
         };
         WalError::check(machine)?;
-        taken.map_err(|Unreadable(wanted)| reader.unreadable(wanted))?;
+        taken.map_err(|Unreadable(it)| reader.unreadable_because(it, machine.why_unreadable()))?;
     }
     Ok(())
 }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use messages::{
     LogPosition, Membership, NodeId, SnapshotMeta, SnapshotPart, SnapshotPartReply, Term,
 };
-use states::{Config, Input, Micros, Raft, State, Time};
+use states::{Config, Input, Micros, Raft, Role, State, Time};
 
 use crate::group::api::Filled;
 use crate::group::background::BackgroundTask;
@@ -33,6 +33,8 @@ pub struct Sending {
     transfer: Option<Transfer>,
     /// Followers whose last transfer has made no progress.
     stalled: BTreeSet<NodeId>,
+    /// Followers that have the entries, but need a snapshot because their state differs.
+    pub repairs: BTreeSet<NodeId>,
     /// Size of a part, in bytes.
     part: u64,
     /// Maximum number of bytes per second; 0 for none.
@@ -71,6 +73,7 @@ impl Sending {
             needy: VecDeque::new(),
             transfer: None,
             stalled: BTreeSet::new(),
+            repairs: BTreeSet::new(),
             part,
             rate: settings.snapshot_rate,
             window: (config.window_bytes as u64).clamp(WINDOW.0 * part, WINDOW.1 * part),
@@ -119,6 +122,21 @@ impl Sending {
         self.transfer.as_mut().filter(|each| (each.to, each.meta.position) == (to, position))
     }
 
+    /// Returns whether this node leads, and has to send a snapshot to this follower.
+    pub(crate) fn is_needed_by(&self, follower: NodeId, state: &State) -> bool {
+        is_needed(&self.repairs, follower, state)
+    }
+
+    /// Returns whether a follower is being sent a snapshot, or waits for its turn.
+    pub(crate) fn includes(&self, follower: NodeId) -> bool {
+        self.needy.contains(&follower) || self.progress(follower).is_some()
+    }
+
+    /// Ends the transfer to a follower that needs a newer snapshot.
+    pub(crate) fn restart(&mut self, follower: NodeId) {
+        self.transfer.take_if(|transfer| transfer.to == follower);
+    }
+
     /// Adds followers that need a snapshot according to the rules.
     pub fn add(&mut self, followers: Vec<NodeId>) {
         for follower in followers {
@@ -131,8 +149,8 @@ impl Sending {
     /// Forgets the followers that need no snapshot any more, and gives up one that makes no
     /// progress.
     pub fn give_up(&mut self, now: Time, state: &State) -> Option<Input> {
-        self.needy.retain(|peer| state.needs_snapshot(*peer));
-        self.transfer.take_if(|each| !state.needs_snapshot(each.to));
+        self.needy.retain(|peer| is_needed(&self.repairs, *peer, state));
+        self.transfer.take_if(|each| !is_needed(&self.repairs, each.to, state));
         let given_up = self.transfer.take_if(|each| now >= each.end_of_timeout(self.silence))?;
         self.needy.retain(|peer| *peer != given_up.to);
         self.stalled.insert(given_up.to);
@@ -198,7 +216,7 @@ impl Sending {
         bytes: Option<Vec<u8>>,
     ) -> Option<Result<SnapshotPart, Input>> {
         // This node may have lost its leadership earlier in this turn; then it sends nothing.
-        let leads = raft.state().needs_snapshot(to);
+        let leads = self.is_needed_by(to, raft.state());
         let transfer = self.transfer_to(to, position).filter(|_| leads)?;
         let Some(bytes) = bytes else {
             self.transfer = None; // the file was replaced, or is unreadable
@@ -247,6 +265,10 @@ impl Sending {
         }
         accepted
     }
+}
+
+fn is_needed(repairs: &BTreeSet<NodeId>, follower: NodeId, state: &State) -> bool {
+    state.needs_snapshot(follower) || (repairs.contains(&follower) && state.role() == Role::Leader)
 }
 
 impl Transfer {

@@ -59,7 +59,7 @@ pub(super) struct View<'a> {
 
 type Check = fn(&View<'_>) -> Vec<Finding>;
 
-const CHECKS: [Check; 27] = [
+const CHECKS: [Check; 28] = [
     outsider,
     moved,
     no_leader,
@@ -83,6 +83,7 @@ const CHECKS: [Check; 27] = [
     health::disputed,
     health::undecided,
     health::machine,
+    health::other_results,
     witness::budget,
     witness::abandoned,
     witness::misplaced,

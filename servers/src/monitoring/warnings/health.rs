@@ -15,6 +15,8 @@ pub const WRONG_DATA: &str = "wrong-data";
 pub const DAMAGED_LOG: &str = "damaged-log";
 /// Kind of the problem of a node that cannot take a snapshot.
 pub const SNAPSHOT_FAILED: &str = "snapshot-failed";
+/// Kind of the problem of a node whose program computes another result than the recorded one.
+pub const SET_ASIDE: &str = "set-aside";
 
 const SUSPECT: &str = "it will not serve clients until its data matches theirs again. It keeps its \
      files, because the majority may have copied incorrect data. See \"A suspect node\" in \
@@ -86,7 +88,9 @@ pub(super) fn disputed(view: &View<'_>) -> Vec<Finding> {
 
 /// Finds the nodes that differ from this node while neither is shown to be wrong.
 pub(super) fn undecided(view: &View<'_>) -> Vec<Finding> {
-    if view.facts.dispute.is_some_and(Dispute::awaits_rebuild) {
+    if view.facts.dispute.is_some_and(Dispute::awaits_rebuild)
+        || view.facts.machine.resolves_differences
+    {
         return Vec::new(); // the advice to empty a node would come too early
     }
     let is_right = |node| {
@@ -155,4 +159,24 @@ pub(super) fn machine(view: &View<'_>) -> Vec<Finding> {
         finding("restore-failed", "restore its leader's snapshot", why.to_owned())
     });
     [snapshot, digest, restore].into_iter().flatten().collect()
+}
+
+/// Finds that an application's program has computed another result than the recorded one.
+pub(super) fn other_results(view: &View<'_>) -> Vec<Finding> {
+    let machine = &view.facts.machine;
+    let set_aside = machine.difference.as_ref().map(|difference| Finding {
+        what: "this node has been set aside".to_owned(),
+        why: format!("{difference}. It votes, but answers no query until it has the right state"),
+        over: "this node is no longer set aside".to_owned(),
+        ..Finding::new(SET_ASIDE, None, UNDECIDED)
+    });
+    let repaired = machine.repaired.as_ref().map(|difference| Finding {
+        what: "this node has run on a replaced state".to_owned(),
+        why: format!(
+            "{difference}. No data was lost. Look for a change of behaviour that does not wait for \
+             its version, or for code that is not deterministic; see docs/deploys.md"
+        ),
+        ..Finding::new("result-differed", None, Micros(0))
+    });
+    set_aside.into_iter().chain(repaired).collect()
 }

@@ -5,7 +5,7 @@
 //! too; `directory_disk`, the real implementation, and its parts `directory`, `lock`, `in_place`,
 //! `direct_io` and `preallocation`; [`standalone_file`], a file outside of the directory; `quarantine` and
 //! `unquarantine`, emptying the directory and undoing that; [`machine`], the directories of a state
-//! machine on disk.
+//! machine on disk; [`outcome_file`], the results of an application's entries.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "files are touched here")]
 
@@ -16,6 +16,7 @@ pub mod disk;
 pub(crate) mod in_place;
 pub(crate) mod lock;
 pub mod machine;
+pub mod outcome_file;
 pub(crate) mod preallocation;
 pub(super) mod quarantine;
 pub mod standalone_file;

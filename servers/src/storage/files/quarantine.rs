@@ -39,7 +39,7 @@ pub fn quarantine_locked(data: &Path) -> Result<PathBuf, OpenError> {
     // Without its identity, no version of the program takes the data directory for that of a node.
     move_files(data, &under_way, is_identity).map_err(failed)?;
     move_files(data, &under_way, |name| {
-        is_ours(name) || [WRONG_DATA, DISPUTED_DATA].contains(&name)
+        is_ours(name) || [WRONG_DATA, DISPUTED_DATA, super::outcome_file::OUTCOMES].contains(&name)
     })
     .map_err(failed)?;
     move_files(data, &under_way, |name| name.ends_with(RETAINED)).map_err(failed)?;

@@ -336,9 +336,18 @@ impl<'a, D: Source> Reader<'a, D> {
     /// Returns the error for a chunk whose content its reader does not accept. Reads the rest of the
     /// file, to tell whether it is intact.
     pub(crate) fn unreadable(&mut self, wanted: &'static str) -> OpenError {
+        self.unreadable_because(wanted, None)
+    }
+
+    /// Like [`unreadable`](Self::unreadable), with the state machine's own explanation.
+    pub(crate) fn unreadable_because(
+        &mut self,
+        wanted: &'static str,
+        why: Option<String>,
+    ) -> OpenError {
         let damage = std::iter::from_fn(|| self.next_chunk().transpose()).find_map(Result::err);
         damage.unwrap_or_else(|| {
-            WalError::unreadable(self.disk.display_path(&self.name), wanted).into()
+            WalError::unreadable_because(self.disk.display_path(&self.name), wanted, why).into()
         })
     }
 

@@ -117,6 +117,7 @@ impl<W: Workload> World<W> {
                     | Content::HandshakeReply(_)
                     | Content::OfferToLeadWithPriority(_)
                     | Content::DurableIndexesRequest
+                    | Content::Outcomes(_)
                     | Content::DurableIndexesReply(_)
                     | Content::DurableCommitPosition(_)
                     | Content::HealthReport(_) => {}

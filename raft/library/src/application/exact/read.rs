@@ -2,7 +2,7 @@
 //! based on an unverified length in the input.
 
 use serde::de::value::{BorrowedStrDeserializer, Error, MapAccessDeserializer};
-use serde::de::{DeserializeOwned, DeserializeSeed, Error as _, MapAccess, SeqAccess, Visitor};
+use serde::de::{DeserializeSeed, Error as _, MapAccess, SeqAccess, Visitor};
 use serde::{Deserializer, forward_to_deserialize_any};
 
 use super::{
@@ -11,9 +11,13 @@ use super::{
 
 type Read<T> = Result<T, Error>;
 
-pub fn read<T: DeserializeOwned>(bytes: &[u8], max_depth: usize) -> Read<T> {
+pub fn read<'de, S: DeserializeSeed<'de>>(
+    bytes: &'de [u8],
+    max_depth: usize,
+    seed: S,
+) -> Read<S::Value> {
     let mut reader = Reader { rest: bytes, levels_left: max_depth };
-    let value = T::deserialize(&mut reader)?;
+    let value = seed.deserialize(&mut reader)?;
     reader.rest.is_empty().then_some(value).ok_or_else(|| Error::custom("bytes follow the value"))
 }
 

@@ -6,15 +6,18 @@ use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use library::{Application, At, Builder, DiskMachine, LogTime, Node, Note, SyncJob};
+use library::{Application, At, Builder, DiskMachine, LogTime, Node, Note, SyncJob, Upgrade};
 use serde::{Deserialize, Serialize};
 
 pub const FILE: &str = "vault";
 /// Bytes before the state in an export, so that it has several chunks.
 const BALLAST: u64 = 700_000;
 
+pub type Vault = Versioned<1>;
+
+/// Version 2 converts the total to tenths. Version 3 does so too, but forgets to wait with its commands.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub struct Vault {
+pub struct Versioned<const VERSION: u32> {
     total: u64,
     pub notes: BTreeMap<i64, Vec<u8>>,
     #[serde(skip)]
@@ -52,23 +55,25 @@ fn enter(directory: &Path, method: &str) -> io::Result<()> {
     }
 }
 
-impl Application for Vault {
+impl<const VERSION: u32> Application for Versioned<VERSION> {
     type Command = u64;
     type Reply = u64;
     type Query = ();
     type Answer = u64;
+
+    const VERSION: u32 = VERSION;
 }
 
-impl DiskMachine for Vault {
-    type View = Vault;
+impl<const VERSION: u32> DiskMachine for Versioned<VERSION> {
+    type View = Self;
 
-    fn open(directory: &Path) -> io::Result<Vault> {
+    fn open(directory: &Path) -> io::Result<Self> {
         enter(directory, "open")?;
         let found = match fs::read(directory.join(FILE)) {
             Ok(bytes) => rmp_serde::from_slice(&bytes).map_err(|_| io::ErrorKind::InvalidData)?,
-            Err(_) => Vault::default(),
+            Err(_) => Self::default(),
         };
-        Ok(Vault { directory: directory.into(), ..found })
+        Ok(Self { directory: directory.into(), ..found })
     }
 
     fn notes(&self) -> io::Result<Vec<Vec<u8>>> {
@@ -76,8 +81,13 @@ impl DiskMachine for Vault {
     }
 
     fn apply(&mut self, _: At, _: SystemTime, amount: u64) -> io::Result<u64> {
-        self.total += amount;
+        self.total += amount * if Self::version_in_force() >= 2 || VERSION == 3 { 10 } else { 1 };
         enter(&self.directory, "apply").map(|()| self.total)
+    }
+
+    fn on_upgrade(&mut self, upgrade: Upgrade) -> io::Result<()> {
+        self.total *= if upgrade.reaches(2) { 10 } else { 1 };
+        Ok(())
     }
 
     fn query(&self, (): ()) -> io::Result<u64> {
@@ -106,11 +116,11 @@ impl DiskMachine for Vault {
         Ok(Box::new(move || enter(&directory, "sync")))
     }
 
-    fn view(&mut self) -> io::Result<Vault> {
+    fn view(&mut self) -> io::Result<Self> {
         enter(&self.directory, "view").map(|()| self.clone())
     }
 
-    fn export(view: Vault, out: &mut dyn Write) -> io::Result<()> {
+    fn export(view: Self, out: &mut dyn Write) -> io::Result<()> {
         io::copy(&mut io::repeat(0).take(BALLAST), out)?;
         enter(&view.directory, "export")?;
         let swapped = fs::read(view.directory.join("swapped"));
@@ -123,7 +133,7 @@ impl DiskMachine for Vault {
         enter(directory, "import")
     }
 
-    fn digest(view: Vault, out: &mut dyn Write) -> io::Result<()> {
+    fn digest(view: Self, out: &mut dyn Write) -> io::Result<()> {
         enter(&view.directory, "digest")?;
         out.write_all(&view.total.to_le_bytes())
     }

@@ -5,6 +5,7 @@ use messages::{BatchOrigin, Entry, Item, Payload, SessionId, split_origin};
 
 use crate::group::apply::disk_machine::OnDisk;
 use crate::group::apply::sessions::Sessions;
+use crate::group::outcomes::verifier::EntryOutcome;
 use crate::machine::typed::ALTERED;
 use crate::machine::{Applied, MAX_PREFETCH, StateMachine};
 
@@ -25,17 +26,24 @@ pub enum Change {
 }
 
 /// Executes an item and appends its reply. Records the item's command in `changes` if the machine
-/// gets that command.
+/// gets that command, and its reply in `outcome`.
 pub(super) fn apply_item<M: StateMachine>(
     (machine, sessions): (&mut M, &mut Sessions),
     at: Applied,
     item: &Item,
     reply: &mut Vec<u8>,
     changes: &mut Option<Vec<Change>>,
+    outcome: &mut Option<EntryOutcome>,
 ) {
     let mut apply = |command: &Bytes, reply: &mut Vec<u8>| {
         let begin = reply.len();
-        machine.apply(at, command, reply);
+        match outcome {
+            None => machine.apply(at, command, reply),
+            Some(EntryOutcome { replies, unreadable }) => {
+                let result = machine.apply_and_hash(at, command, reply, replies);
+                *unreadable = unreadable.take().or(result.err());
+            }
+        }
         let is_altered = machine.is_typed() && reply[begin..].starts_with(ALTERED);
         if let Some(changes) = changes {
             // The command may be a slice of a long frame, which a subscriber must not keep alive.

@@ -23,16 +23,21 @@ impl<M: StateMachine> Applier<M> {
         let noted: usize = recorded.0.iter().map(|(_, reply)| reply.len()).sum();
         let mut replay = Applier::new((recorded, std::mem::take(&mut self.sessions)), None);
         (replay.applied, replay.level, replay.time) = (self.applied, self.level, self.time);
+        replay.deployment.is_pristine = self.deployment.is_pristine;
         replay.apply_all(log, disk.position().index, usize::MAX, read)?;
         (self.applied, self.level, self.time) = (replay.applied, replay.level, replay.time);
         (self.sessions, self.logged) = (replay.sessions, replay.logged + noted as u64);
         self.machine.raise_level(self.level);
+        self.deployment.is_pristine = replay.deployment.is_pristine;
+        self.announce_version();
         Ok(())
     }
 
     /// Commits what was applied. Notes count as log, since only checkpoints let them go.
     pub(super) fn commit(&mut self, log: &Log) {
+        let is_wrong = self.is_halted() || self.deployment.failure.is_some();
         if let Some(disk) = OnDisk::of(&mut self.machine)
+            && !is_wrong
             && disk.position().index < self.applied
         {
             let term = log.term_at(self.applied).expect("it was just applied");
@@ -40,9 +45,10 @@ impl<M: StateMachine> Applier<M> {
         }
     }
 
-    /// Returns a checkpoint at `applied`, unless the machine has failed.
+    /// Returns a checkpoint at `applied`, unless the machine has failed or its state is in doubt.
     pub(crate) fn checkpoint(&mut self, meta: SnapshotMeta) -> Option<Checkpoint> {
-        let disk = OnDisk::of(&mut self.machine)?;
+        let is_trusted = self.is_trusted();
+        let disk = OnDisk::of(&mut self.machine).filter(|_| is_trusted)?;
         let (directory, sync) = (disk.name(), disk.sync()?);
         (self.logged, self.worked) = (0, Micros(0));
         let chunks = Box::new(Marked::checkpoint(&self.sessions, &directory));

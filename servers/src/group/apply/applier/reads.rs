@@ -9,6 +9,7 @@ use states::{Log, RequestId};
 
 use super::{Applier, Finished, prefetch};
 use crate::group::requests::pending::{Grouping, Requests};
+use crate::machine::typed::AT_ENTRY_TIME;
 use crate::machine::{MAX_PREFETCH, StateMachine};
 
 /// The time by which a read decides what is due.
@@ -60,7 +61,9 @@ impl<M: StateMachine> Applier<M> {
     /// Returns whether a read at this index waits only because other reads are ahead of it.
     pub fn is_only_queued(&self, index: LogIndex, commit: LogIndex) -> bool {
         let is_busy_reading = self.is_turn_of_entries || self.interrupted_read.is_some();
-        !self.is_unloaded && index <= if is_busy_reading { commit } else { self.applied }
+        !self.is_unloaded
+            && self.is_trusted()
+            && index <= if is_busy_reading { commit } else { self.applied }
     }
 
     /// Returns the time for a linearizable read that sees a leader's log up to `index`. See
@@ -88,6 +91,7 @@ impl<M: StateMachine> Applier<M> {
             && self.interrupted_read.is_none()
             && !self.is_unloaded
             && index <= self.applied
+            && !self.holds_reads()
     }
 
     /// Runs a read, and takes its queries from the budget `left`. Returns `None` if it continues in
@@ -209,6 +213,11 @@ impl<M: StateMachine> Applier<M> {
             }
             let reply = &mut self.replies.buffer;
             match (query_of(operation), time) {
+                (Some(query), Some(_))
+                    if query.starts_with(AT_ENTRY_TIME) && self.machine.is_typed() =>
+                {
+                    self.machine.query_at(query, self.time, reply);
+                }
                 (Some(query), Some(time)) => self.machine.query_at(query, time, reply),
                 (Some(query), None) if self.machine.is_typed() => {
                     self.machine.query_at(query, self.time, reply);

@@ -5,12 +5,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use messages::field_hashes::FieldHashes;
 use messages::{Level, LogTime};
 
 use super::OnDisk;
-use crate::machine::Applied;
 use crate::machine::disk::{DiskStateMachine, Note, SyncJob};
 use crate::machine::typed::Timer;
+use crate::machine::{Applied, Upgrade};
 use crate::storage::files::{directory, machine};
 
 /// Writes what a view shows.
@@ -65,6 +66,17 @@ pub trait Database: Send {
         reply: &mut Vec<u8>,
     ) -> io::Result<()>;
     fn raise_level(&mut self, level: Level);
+    fn apply_and_hash(
+        &mut self,
+        at: (Applied, SystemTime),
+        command: &[u8],
+        reply: &mut Vec<u8>,
+        outcome: &mut FieldHashes,
+    ) -> io::Result<Result<(), String>>;
+    fn set_version(&mut self, version: u32);
+    fn on_upgrade(&mut self, upgrade: Upgrade) -> io::Result<()>;
+    fn refuse_if_unreadable(&self, command: &[u8]) -> Option<Vec<u8>>;
+    fn name_command(&self, command: &[u8]) -> Option<String>;
     fn next_timer(&self, version: u32) -> io::Result<Option<Timer>>;
     fn commit(&mut self, note: Note<'_>) -> io::Result<()>;
     fn sync(&mut self) -> io::Result<SyncJob>;
@@ -151,6 +163,32 @@ impl<D: DiskStateMachine> Database for Erased<D> {
         reply: &mut Vec<u8>,
     ) -> io::Result<()> {
         self.0.query(query, now, reply)
+    }
+
+    fn apply_and_hash(
+        &mut self,
+        at: (Applied, SystemTime),
+        command: &[u8],
+        reply: &mut Vec<u8>,
+        outcome: &mut FieldHashes,
+    ) -> io::Result<Result<(), String>> {
+        self.0.apply_and_hash(at, command, reply, outcome)
+    }
+
+    fn set_version(&mut self, version: u32) {
+        self.0.set_version(version);
+    }
+
+    fn on_upgrade(&mut self, upgrade: Upgrade) -> io::Result<()> {
+        self.0.on_upgrade(upgrade)
+    }
+
+    fn refuse_if_unreadable(&self, command: &[u8]) -> Option<Vec<u8>> {
+        self.0.refuse_if_unreadable(command)
+    }
+
+    fn name_command(&self, command: &[u8]) -> Option<String> {
+        self.0.name_command(command)
     }
 
     fn raise_level(&mut self, level: Level) {

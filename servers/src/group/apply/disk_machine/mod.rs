@@ -17,6 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
+use messages::field_hashes::FieldHashes;
 use messages::{Level, LogIndex, LogPosition, LogTime};
 
 pub use self::engine::on_disk;
@@ -28,7 +29,7 @@ pub(crate) use self::opening::{import, open, open_copy, refuse_directory};
 use self::pipe::Pipe;
 use crate::machine::disk::SyncJob;
 use crate::machine::typed::Timer;
-use crate::machine::{Applied, Chunks, DigestSteps, StateMachine, Unreadable};
+use crate::machine::{Applied, Chunks, DigestSteps, StateMachine, Unreadable, Upgrade};
 use crate::storage::Damage;
 use crate::storage::files::machine::Scratch;
 use crate::storage::format::record::mix;
@@ -185,6 +186,35 @@ impl StateMachine for OnDisk {
     fn apply(&mut self, at: Applied, command: &[u8], reply: &mut Vec<u8>) {
         let now = self.time_of_day(at.time);
         self.run("apply a command to", |database| database.apply(at, now, command, reply));
+    }
+
+    fn apply_and_hash(
+        &mut self,
+        at: Applied,
+        command: &[u8],
+        reply: &mut Vec<u8>,
+        outcome: &mut FieldHashes,
+    ) -> Result<(), String> {
+        let at = (at, self.time_of_day(at.time));
+        let apply =
+            |database: &mut dyn Database| database.apply_and_hash(at, command, reply, outcome);
+        self.run("apply a command to", apply).unwrap_or(Ok(()))
+    }
+
+    fn set_version(&mut self, version: u32) {
+        self.database.iter_mut().for_each(|database| database.set_version(version));
+    }
+
+    fn on_upgrade(&mut self, upgrade: Upgrade) {
+        self.run("upgrade", |database| database.on_upgrade(upgrade));
+    }
+
+    fn refuse_if_unreadable(&self, command: &[u8]) -> Option<Vec<u8>> {
+        self.database.as_ref()?.refuse_if_unreadable(command)
+    }
+
+    fn name_command(&self, command: &[u8]) -> Option<String> {
+        self.database.as_ref()?.name_command(command)
     }
 
     fn on_wall_time(&mut self, at: Applied, wall: u64) {

@@ -27,6 +27,9 @@ impl<M: StateMachine> Server<M> {
     /// Removes an expired request, and fails it if it came from a local client. A peer that
     /// forwarded the request gets no reply, because it has its own timeout.
     pub(in crate::group::server) fn time_out(&mut self, id: RequestId) {
+        if let Some((_, outcome)) = self.outcomes.held_replies.remove(&id) {
+            return self.reply(id, outcome);
+        }
         let request = self.remove_request(id).expect("it waits");
         if request.was_sent_without_reply() && self.state().has_active_leader(self.replica()) {
             self.requests.lost_forwards.on_timeout(request.arrived, self.now);

@@ -1,0 +1,138 @@
+//! Measures what an application pays for its writes and for a clean stop, on three nodes in this
+//! process with a pinned leader. It uses only what 0.5.0 has too, so that versions can be compared.
+//!
+//! Arguments: a directory on the disk to measure, and optionally the sizes of states to stop, in MB.
+
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::time::{Duration, Instant};
+
+use library::{Application, At, Consistency, Handle, MemoryMachine, Node, Role};
+use tokio::task::JoinSet;
+
+const CALLERS: u64 = 200;
+const DURATION: Duration = Duration::from_secs(3);
+const KEYS: u64 = 50;
+
+type Outcome<T> = Result<T, Box<dyn Error>>;
+
+#[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
+struct Counters {
+    by_key: BTreeMap<u64, u64>,
+    ballast: Vec<String>,
+}
+
+impl Application for Counters {
+    type Command = u64;
+    type Reply = u64;
+    type Query = u64;
+    type Answer = Option<u64>;
+}
+
+impl MemoryMachine for Counters {
+    fn apply(&mut self, _: At, key: u64) -> u64 {
+        *self.by_key.entry(key % KEYS).and_modify(|count| *count += 1).or_insert(1)
+    }
+
+    fn query(&self, key: u64) -> Option<u64> {
+        self.by_key.get(&key).copied()
+    }
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> Outcome<()> {
+    let mut arguments = std::env::args().skip(1);
+    let directory = arguments.next().ok_or("usage: write_costs DIRECTORY [MB]...")?;
+    let data = tempfile::tempdir_in(&directory)?;
+    let nodes = start(data.path(), 3, 0).await?;
+    measure_writes(&nodes[0], &nodes[1]).await?;
+    for node in nodes {
+        node.shutdown().await?;
+    }
+    for megabytes in arguments {
+        let data = tempfile::tempdir_in(&directory)?;
+        let node = start(data.path(), 1, megabytes.parse()?).await?.remove(0);
+        node.propose(0).await?;
+        node.snapshot().await?;
+        tokio::time::sleep(DURATION).await; // the first comparison of digests passes
+        node.propose(0).await?;
+        let snapshot = timed(node.snapshot()).await?;
+        node.propose(0).await?;
+        let stop = timed(node.shutdown()).await?;
+        println!("{megabytes} MB: a snapshot takes {snapshot:.1?}, and a stop {stop:.1?}");
+    }
+    Ok(())
+}
+
+async fn start(
+    data: &std::path::Path,
+    size: u16,
+    megabytes: usize,
+) -> Outcome<Vec<Handle<Counters>>> {
+    let members = Vec::from_iter((0..size).map(|node| format!("127.0.0.1:{}", 21_300 + node)));
+    let ballast = move || vec!["x".repeat(100); megabytes * 10_000];
+    let mut nodes = Vec::new();
+    for (number, address) in members.iter().enumerate() {
+        let builder = Node::builder("counters", move || Counters {
+            ballast: ballast(),
+            ..Counters::default()
+        });
+        let builder = builder.address(address).members(&members).priority(u64::from(number == 0));
+        nodes.push(builder.data(data.join(number.to_string())).start().await?);
+    }
+    for node in &nodes {
+        node.ready().await?;
+    }
+    nodes[0].watch_role().wait_for(|known| known.role == Role::Leader).await?;
+    Ok(nodes)
+}
+
+async fn measure_writes(leader: &Handle<Counters>, follower: &Handle<Counters>) -> Outcome<()> {
+    let (end, mut callers) = (Instant::now() + DURATION, JoinSet::new());
+    for key in 0..CALLERS {
+        let node = leader.clone();
+        callers.spawn(async move {
+            let mut writes = 0;
+            while Instant::now() < end {
+                writes += u64::from(node.propose(key).await.is_ok());
+            }
+            writes
+        });
+    }
+    let writes: u64 = callers.join_all().await.iter().sum();
+    println!("{CALLERS} callers: {} writes/s", writes / DURATION.as_secs());
+
+    let (mut writes, mut reads) = (Vec::new(), Vec::new());
+    for key in 0..2_000 {
+        writes.push(timed(leader.propose(key)).await?);
+        reads.push(timed(follower.query(key, Consistency::Linearizable)).await?);
+    }
+    let [write, read] = [writes, reads].map(|mut times| *times.select_nth_unstable(1_000).1);
+    println!("medians: a write takes {write:.0?}, and a follower's read after it {read:.0?}");
+
+    for (name, count) in [("at 5 writes/s", 15), ("while idle", 0)] {
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        let (before, end) = (syncs(leader).await?, Instant::now() + DURATION);
+        for key in 0..count {
+            leader.propose(key).await?;
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+        tokio::time::sleep_until(end.into()).await;
+        println!("{name}: {} syncs of the log in {DURATION:?}", syncs(leader).await? - before);
+    }
+    Ok(())
+}
+
+async fn timed<T, E: Error + 'static>(
+    call: impl Future<Output = Result<T, E>>,
+) -> Outcome<Duration> {
+    let began = Instant::now();
+    call.await?;
+    Ok(began.elapsed())
+}
+
+async fn syncs(node: &Handle<Counters>) -> Outcome<u64> {
+    let metrics = node.metrics().await?;
+    let line = metrics.lines().find(|it| it.contains("_count{") && it.contains(r#"stage="sync""#));
+    Ok(line.and_then(|line| line.rsplit(' ').next()).ok_or("no count of syncs")?.parse()?)
+}

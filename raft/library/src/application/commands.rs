@@ -1,0 +1,123 @@
+//! Runs the commands in the log, which another version of the application may have encoded.
+
+use std::fmt;
+
+use messages::Level;
+use messages::field_hashes::FieldHashes;
+use serde::Deserialize;
+use serde::de::{Deserializer, Error, IgnoredAny, MapAccess, Visitor};
+use servers::os::panics::catch;
+
+use super::{Application, codec, context, field_hashes};
+use crate::At;
+
+/// The prefix of what a leader appends instead of a command that it cannot read, and of the reply to
+/// that. The reason follows.
+const REFUSED: &[u8] = b"\xc1\xfe";
+/// Maximum length of a command's name, in bytes. Anything longer is no name of a variant.
+const MAX_NAME: usize = 64;
+
+/// What applying a command depends on, besides the state.
+#[derive(Clone, Copy)]
+pub struct Rules {
+    /// The level by whose rules replies are encoded.
+    pub level: Level,
+    /// The version in force.
+    pub version: u32,
+    /// Data that the program has no place for is dropped.
+    pub accepts_losses: bool,
+}
+
+impl Rules {
+    /// Lets `run` apply a command, and appends its reply. With an `outcome`, the reply is added to that,
+    /// and the command must be read without loss. The inner error says why it cannot be read.
+    pub fn apply<A: Application, E>(
+        self,
+        (at, command): (At, &[u8]),
+        (reply, outcome): (&mut Vec<u8>, Option<&mut FieldHashes>),
+        run: impl FnOnce(A::Command) -> Result<A::Reply, E>,
+    ) -> Result<Result<(), String>, E> {
+        if command.starts_with(REFUSED) {
+            reply.extend_from_slice(command);
+            return Ok(Ok(()));
+        }
+        let is_strict = outcome.is_some() && !self.accepts_losses;
+        let command =
+            match if is_strict { read_strictly::<A>(command) } else { codec::read(command) } {
+                Ok(command) => command,
+                Err(why) => {
+                    codec::fail(&why, reply.len(), reply);
+                    return Ok(Err(why));
+                }
+            };
+        let result = context::with_version(self.version, || run(command))?;
+        codec::reply::<A>(&result, self.level, reply);
+        outcome.into_iter().for_each(|outcome| field_hashes::add_reply(&result, at.place, outcome));
+        Ok(Ok(()))
+    }
+}
+
+fn read_strictly<A: Application>(command: &[u8]) -> Result<A::Command, String> {
+    // The proposer's `Deserialize` has accepted it, but this program's may assert more.
+    let read = catch(|| codec::read_and_compare(command, false));
+    match read.unwrap_or_else(|panic| Err(panic.0))? {
+        (command, None) => Ok(command),
+        (_, Some(loss)) => Err(loss.to_string()),
+    }
+}
+
+/// Returns why a node stops at a command that it cannot read, where no leader can repair it.
+pub fn fatal(at: At, why: &str) -> String {
+    format!("entry {}: {why}; start a version of the application that knows it", at.index)
+}
+
+/// Returns what a leader appends instead of a command that it cannot read.
+pub fn refuse_if_unreadable<A: Application>(command: &[u8]) -> Option<Vec<u8>> {
+    let why = read_strictly::<A>(command).err()?;
+    let version = A::VERSION;
+    let why = format!("the leader runs version {version}, and cannot read the command: {why}");
+    Some([REFUSED, why.as_bytes()].concat())
+}
+
+/// Returns why the leader has refused the command with this reply, if it has.
+pub fn refusal<A: Application>(reply: &[u8]) -> Option<String> {
+    let why = reply.strip_prefix(REFUSED).filter(|_| !codec::is_untyped::<A>())?;
+    Some(String::from_utf8_lossy(why).into_owned())
+}
+
+/// Returns the variant of a command that is an enum, and otherwise the name of its type.
+pub fn name<A: Application>(command: &[u8]) -> String {
+    let variant = codec::read::<Variant>(command).ok().map(|variant| variant.0);
+    variant.unwrap_or_else(|| std::any::type_name::<A::Command>().to_owned())
+}
+
+/// A text, or the only key of a map, that looks like the name of a variant.
+struct Variant(String);
+
+impl<'de> Deserialize<'de> for Variant {
+    fn deserialize<D: Deserializer<'de>>(value: D) -> Result<Variant, D::Error> {
+        value.deserialize_any(VariantVisitor)
+    }
+}
+
+struct VariantVisitor;
+
+impl<'de> Visitor<'de> for VariantVisitor {
+    type Value = Variant;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a variant")
+    }
+
+    fn visit_str<E: Error>(self, name: &str) -> Result<Variant, E> {
+        let is_name = name.len() <= MAX_NAME
+            && name.starts_with(char::is_uppercase)
+            && name.chars().all(char::is_alphanumeric);
+        is_name.then(|| Variant(name.to_owned())).ok_or_else(|| E::custom("no variant"))
+    }
+
+    fn visit_map<M: MapAccess<'de>>(self, mut entries: M) -> Result<Variant, M::Error> {
+        let entry = entries.next_entry::<Variant, IgnoredAny>()?;
+        entry.map(|(variant, _)| variant).ok_or_else(|| M::Error::custom("no variant"))
+    }
+}

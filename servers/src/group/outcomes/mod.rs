@@ -1,0 +1,83 @@
+//! Keeps a new program from changing what an application has acknowledged
+//! (`docs/internals/deploys.md`). The first leader that applies an entry *decides* its outcome. Every
+//! other node, and every later replay, must reproduce that outcome before it serves.
+//!
+//! In reading order:
+//! - [`records`]: the decided outcomes and digests, and their file;
+//! - [`verifier`]: compares what this node computes with them;
+//! - `exchange`: when a follower or a new leader asks for records;
+//! - `repairs`: how a node that differs gets the leader's state;
+//! - [`self_check`]: how a leader first finds out whether it is the wrong one.
+
+pub(super) mod exchange;
+pub mod records;
+pub(super) mod repairs;
+pub mod self_check;
+pub mod verifier;
+
+use std::collections::BTreeMap;
+
+use messages::LogIndex;
+use messages::outcomes::Fitness;
+use states::{RequestId, Time};
+
+use self::exchange::Exchange;
+use self::repairs::{RepairRequests, Repairs};
+use crate::group::api::Outcome;
+
+/// What a node needs to know of the application's program that it runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Program {
+    /// The program's version.
+    pub version: u32,
+    /// The oldest version in force that it can continue from.
+    pub oldest_version: u32,
+    /// Without a leader to copy from, it continues although it cannot reproduce the records.
+    pub accepts_differences: bool,
+}
+
+impl Program {
+    /// Returns why this program cannot continue a state with this version in force, if it is too old.
+    pub fn refusal_of(self, version: u32) -> Option<String> {
+        let oldest = self.oldest_version;
+        (version < oldest).then(|| {
+            format!(
+                "the data is at version {version}, but this program continues only from version \
+                 {oldest}. Run an earlier release until the version has risen"
+            )
+        })
+    }
+}
+
+/// What a server remembers about outcomes, besides the applier's verifier.
+#[derive(Default)]
+pub(super) struct OutcomeTables {
+    pub exchange: Exchange,
+    /// The followers that this leader repairs.
+    pub repairs: Repairs,
+    /// This follower's own requests for a repair.
+    pub repair_requests: RepairRequests,
+    /// The leader's replies that wait for this node's own, which its callers can certainly read.
+    pub held_replies: BTreeMap<RequestId, (Time, Outcome)>,
+    /// What the other nodes were last told.
+    pub fitness: Fitness,
+    /// Until when this node leaves the election to nodes whose state is certain.
+    pub defers_until: Time,
+    /// When this leader last began to hand over to a node of an older version.
+    pub handed_back_at: Option<Time>,
+    /// The version in force after the last turn, if there was one.
+    pub version: Option<u32>,
+    /// This leader has kept requests waiting, because it may not append commands yet.
+    pub holds_commands: bool,
+    /// How far the snapshot of a clean stop has come.
+    pub stop: Option<Stop>,
+}
+
+/// The stages in which a stopping node saves its state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stop {
+    /// It applies the entries that it has acknowledged, up to this one, until this time at most.
+    Applying(LogIndex, Time),
+    /// It applies no more, and waits for its snapshot.
+    Saving,
+}

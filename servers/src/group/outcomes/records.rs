@@ -1,0 +1,243 @@
+//! The outcomes and digests of the entries in a node's log, and the file that keeps them.
+//!
+//! The file is a sequence of frames: a CRC-32C of the rest, the length of the body (both four bytes,
+//! little-endian), and as the body the cluster's id (eight bytes) and an [`OutcomeRange`], which
+//! replaces the records in that range. It is never synced, so it may end anywhere.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Included};
+
+use messages::field_hashes::FieldHashes;
+use messages::outcomes::{DigestKind, OutcomeRange, OutcomeRecord};
+use messages::{ClusterId, LogIndex, wire};
+
+use crate::storage::FileUpdate;
+
+/// Size of the records in one message or frame after which no more are added, in bytes.
+const PAGE_BYTES: usize = 256 << 10;
+
+/// The records that a node has.
+#[derive(Debug, Default)]
+pub struct Records {
+    by_index: BTreeMap<LogIndex, OutcomeRecord>,
+    /// The entries whose records have a digest.
+    digests: BTreeSet<LogIndex>,
+    /// A leader has applied the log this far. An entry up to here without a record has lost it, or
+    /// had no command.
+    decided: LogIndex,
+    /// The ranges that have changed since [`take_changes`](Self::take_changes), as `after` and `through`.
+    changed: Vec<(LogIndex, LogIndex)>,
+    must_rewrite: bool,
+    /// Size of the digests that were added since [`take_growth`](Self::take_growth), in bytes.
+    growth: usize,
+}
+
+impl Records {
+    /// Reads a file up to its first damaged frame. Records beyond the `last` entry of the log are
+    /// dropped, since a node that runs alone may append other entries there.
+    pub fn read(mut file: &[u8], cluster: ClusterId, last: LogIndex) -> Records {
+        let mut records = Records::default();
+        while let Some(range) = take_frame(&mut file, cluster) {
+            records.replace(range);
+        }
+        records.truncate(last);
+        records.growth = 0;
+        records
+    }
+
+    /// Returns the last entry whose outcome is decided.
+    pub fn decided(&self) -> LogIndex {
+        self.decided
+    }
+
+    /// Returns the record of an entry.
+    pub fn get(&self, index: LogIndex) -> Option<&OutcomeRecord> {
+        self.by_index.get(&index)
+    }
+
+    /// Returns the last entry from `first` to `last` whose record has a digest.
+    pub fn last_digest(&self, first: LogIndex, last: LogIndex) -> Option<&OutcomeRecord> {
+        self.digests
+            .range(..=last)
+            .next_back()
+            .filter(|it| **it >= first)
+            .and_then(|it| self.get(*it))
+    }
+
+    /// Returns whether commands follow both the last digest and the entry `snapshot`, so that a
+    /// replay cannot prove the whole state.
+    pub fn ends_unchecked(&self, snapshot: LogIndex) -> bool {
+        let last = self.by_index.values().next_back();
+        last.is_some_and(|it| it.index > snapshot && !it.has_digest())
+    }
+
+    /// Records that this node has decided the next entry.
+    pub fn decide(&mut self, index: LogIndex, outcome: FieldHashes) {
+        if !outcome.fields.is_empty() {
+            self.insert(OutcomeRecord { index, outcome, ..OutcomeRecord::default() });
+        }
+        self.extend(self.decided, index);
+    }
+
+    /// Sets the digest of a decided entry.
+    pub fn set_digest(&mut self, index: LogIndex, kind: DigestKind, digest: FieldHashes) {
+        let outcome = self.by_index.remove(&index).map(|it| it.outcome).unwrap_or_default();
+        self.insert(OutcomeRecord { index, outcome, kind, digest });
+        self.extend(before(index), index);
+    }
+
+    /// Counts the entries up to `index` as decided, although they have no records.
+    pub fn skip_to(&mut self, index: LogIndex) {
+        if index > self.decided {
+            self.extend(self.decided, index);
+        }
+    }
+
+    /// Replaces the records of a range. Returns false, and does nothing, if a gap would remain.
+    pub fn replace(&mut self, range: OutcomeRange) -> bool {
+        let OutcomeRange { after, through, .. } = range;
+        if after < through && after <= self.decided {
+            let bounds = (Excluded(after), Included(through));
+            self.by_index.extract_if(bounds, |_, _| true).for_each(drop);
+            self.digests.extract_if(bounds, |_| true).for_each(drop);
+        }
+        self.complete(range)
+    }
+
+    /// Like [`replace`](Self::replace), but only adds the records and digests that are missing.
+    pub fn complete(&mut self, OutcomeRange { after, through, records }: OutcomeRange) -> bool {
+        if after > self.decided {
+            return false;
+        }
+        for mut record in records.into_iter().filter(|it| after < it.index && it.index <= through) {
+            match self.by_index.get(&record.index) {
+                Some(known) if known.has_digest() || !record.has_digest() => continue,
+                Some(known) => record.outcome.clone_from(&known.outcome),
+                None => {}
+            }
+            self.insert(record);
+        }
+        if after < through {
+            self.extend(after, through);
+        }
+        true
+    }
+
+    /// Drops the records after this entry, whose outcomes are to be decided again.
+    pub fn truncate(&mut self, last: LogIndex) {
+        self.by_index.retain(|index, _| *index <= last);
+        self.digests.retain(|index| *index <= last);
+        self.changed.clear();
+        (self.decided, self.must_rewrite) = (self.decided.min(last), true);
+    }
+
+    /// Drops the records before this entry.
+    pub fn compact(&mut self, first: LogIndex) {
+        self.by_index = self.by_index.split_off(&first);
+        self.digests = self.digests.split_off(&first);
+        (self.decided, self.must_rewrite) = (self.decided.max(first), true);
+    }
+
+    /// Drops all but the latest `count` records once there are twice as many.
+    pub fn keep_latest(&mut self, count: usize) {
+        if self.by_index.len() > 2 * count
+            && let Some(first) = self.by_index.keys().nth_back(count)
+        {
+            self.compact(*first);
+        }
+    }
+
+    fn insert(&mut self, record: OutcomeRecord) {
+        if record.kind != DigestKind::Absent {
+            self.digests.insert(record.index);
+            self.growth += record.digest.size();
+        }
+        self.by_index.insert(record.index, record);
+    }
+
+    fn extend(&mut self, after: LogIndex, through: LogIndex) {
+        self.decided = self.decided.max(through);
+        match self.changed.last_mut() {
+            Some((first, last)) if (*first..=*last).contains(&after) => *last = through.max(*last),
+            _ => self.changed.push((after, through)),
+        }
+    }
+
+    /// Returns the records after an entry, up to `through` or as many as fit into a message.
+    pub fn page(&self, after: LogIndex, through: LogIndex) -> OutcomeRange {
+        let mut page = OutcomeRange { after, through: through.max(after), records: Vec::new() };
+        let mut size = 0;
+        for (_, record) in self.by_index.range((Excluded(after), Included(page.through))) {
+            size += record.size();
+            page.records.push(record.clone());
+            if size >= PAGE_BYTES {
+                page.through = record.index;
+                break;
+            }
+        }
+        page
+    }
+
+    fn pages(
+        &self,
+        (mut after, through): (LogIndex, LogIndex),
+    ) -> impl Iterator<Item = OutcomeRange> {
+        std::iter::from_fn(move || {
+            (after < through)
+                .then(|| self.page(after, through))
+                .inspect(|page| after = page.through)
+        })
+    }
+
+    /// Returns the ranges that have changed since the last call, and the update of the file.
+    pub fn take_changes(&mut self, cluster: ClusterId) -> (Vec<OutcomeRange>, Option<FileUpdate>) {
+        let changed = std::mem::take(&mut self.changed);
+        let ranges = Vec::from_iter(changed.into_iter().flat_map(|range| self.pages(range)));
+        let mut update =
+            FileUpdate { replaces: std::mem::take(&mut self.must_rewrite), bytes: Vec::new() };
+        if update.replaces {
+            let all = self.pages((LogIndex(0), self.decided));
+            all.for_each(|page| append_frame(&page, cluster, &mut update.bytes));
+        } else {
+            ranges.iter().for_each(|range| append_frame(range, cluster, &mut update.bytes));
+        }
+        (ranges, (update.replaces || !update.bytes.is_empty()).then_some(update))
+    }
+
+    /// Returns whether [`take_changes`](Self::take_changes) has anything.
+    pub fn has_changes(&self) -> bool {
+        self.must_rewrite || !self.changed.is_empty()
+    }
+
+    /// Returns the size of the digests that were added since the last call. They count as log, since
+    /// only a snapshot frees them.
+    pub fn take_growth(&mut self) -> u64 {
+        std::mem::take(&mut self.growth) as u64
+    }
+}
+
+/// Returns the index before this one.
+pub fn before(index: LogIndex) -> LogIndex {
+    LogIndex(index.0.saturating_sub(1))
+}
+
+fn append_frame(range: &OutcomeRange, cluster: ClusterId, file: &mut Vec<u8>) {
+    let start = file.len();
+    file.extend([0; 8]);
+    file.extend(cluster.0.to_le_bytes());
+    wire::encode(range, file);
+    let length = (file.len() - start - 8) as u32;
+    file[start + 4..start + 8].copy_from_slice(&length.to_le_bytes());
+    let checksum = crc32c::crc32c(&file[start + 4..]);
+    file[start..start + 4].copy_from_slice(&checksum.to_le_bytes());
+}
+
+fn take_frame(file: &mut &[u8], cluster: ClusterId) -> Option<OutcomeRange> {
+    let (checksum, rest) = file.split_first_chunk()?;
+    let length = u32::from_le_bytes(*rest.first_chunk()?) as usize;
+    let (checked, rest) = rest.split_at_checked(length.checked_add(4)?)?;
+    *file = rest;
+    let is_intact = crc32c::crc32c(checked) == u32::from_le_bytes(*checksum);
+    let body = checked[4..].strip_prefix(&cluster.0.to_le_bytes()).filter(|_| is_intact)?;
+    wire::decode(body).ok()
+}
