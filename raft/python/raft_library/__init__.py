@@ -22,7 +22,7 @@ from ._calls import Call, Method
 from ._errors import Error, LeaseExpired, OutcomeUnknown, ResultLost, Stopped, Unavailable
 from ._node import Member, Node, Status, start
 from ._objects import Counter, Dict, Lock, Queue
-from ._replicated import Replicated, command, now, query
+from ._replicated import Replicated, command, now, on_upgrade, query, version_in_force
 from ._values import register
 
 __all__ = [
@@ -44,7 +44,9 @@ __all__ = [
     "Unavailable",
     "command",
     "now",
+    "on_upgrade",
     "query",
     "register",
     "start",
+    "version_in_force",
 ]

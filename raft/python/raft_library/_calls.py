@@ -22,6 +22,7 @@ SIGNAL_INTERVAL = 0.05
 class _Context(threading.local):
     # The cluster's time while this thread runs a replicated method, and otherwise None.
     time: float | None = None
+    version = 1  # the one in force during that method
 
 
 context = _Context()
@@ -72,10 +73,13 @@ class Call(Generic[R]):
         assert outcome is not None
         kind, content = outcome
         if kind == "value":
-            value: R = _native.decode(content)
+            # The leader's dataclasses may have other fields, and the call has taken effect.
+            value: R = _native.decode(content, True)
             return self._convert(value) if self._convert else value
         if kind == "raised":
             raise content
+        if kind == "RaisedAtLeader":
+            raise _errors.recreate(*content.split("\n", 2))
         if kind == "late":
             error = _errors.OutcomeUnknown("no answer in time; the command may yet be applied")
             error.call = Call(content, self._convert)

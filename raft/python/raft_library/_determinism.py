@@ -13,12 +13,12 @@ from typing import Any, TypeVar, cast
 
 from . import _native
 from ._calls import Call
-from ._replicated import Declared, Proxy, Replicated, Runner
+from ._replicated import Declared, Moment, Proxy, Replicated, Runner
 
 T = TypeVar("T", bound=Replicated)
 
-# A method's name, its encoded arguments and the cluster's time.
-Command = tuple[str, bytes, float]
+# A method's name, its encoded arguments and when it was applied.
+Command = tuple[str, bytes, Moment]
 # Digests of a command's result and of the state after it, by what they describe.
 Effects = dict[str, bytes]
 
@@ -47,7 +47,7 @@ def check_determinism(cls: type[T]) -> Iterator[T]:
     expected = [_effects(runner, state, b"")]
 
     def send(name: str, method: Declared[..., Any], arguments: bytes) -> Call[Any]:
-        now = time.time()
+        now = (time.time(), cls._raft_version)
         if method.writes:
             result = runner.apply(state, name, arguments, now)
             commands.append((name, arguments, now))
@@ -59,7 +59,7 @@ def check_determinism(cls: type[T]) -> Iterator[T]:
                 raise AssertionError(f"the query {name}() has changed the state")
         return Call(cast(_native.Pending, _Completed(result)))
 
-    yield cast(T, Proxy(cls, send))
+    yield cast(T, Proxy(runner, send))
 
     steps = ["__init__()", *(f"call {n}, {each[0]}()," for n, each in enumerate(commands, 1))]
     for seed, restores in REPLAYS:
@@ -136,7 +136,7 @@ def _apply_after_restart(
     reader, writer = os.pipe()
     if (child := os.fork()) == 0:
         state = runner.create()
-        runner.restore(state, snapshot)
+        runner.restore(state, snapshot, None, False)
         effects = _effects(runner, state, runner.apply(state, *command))
         with open(writer, "wb") as pipe:
             pipe.write(_native.encode((effects, runner.snapshot(state)), "effects"))

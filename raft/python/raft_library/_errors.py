@@ -1,5 +1,7 @@
 """The package's exceptions. Each says whether the call has taken effect."""
 
+import contextlib
+import sys
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
@@ -35,6 +37,17 @@ class ResultLost(Error):
 
 class LeaseExpired(Error):
     """A lock's `with` block has run, but its lease ended, or may have: another holder may overlap."""
+
+
+def recreate(module: str, name: str, message: str) -> Exception:
+    """Return an exception that only the leader has raised, of its class if this program has that."""
+    cls = getattr(sys.modules.get(module), "__dict__", {}).get(name)
+    if isinstance(cls, type) and issubclass(cls, Exception):
+        with contextlib.suppress(Exception):
+            error = cls.__new__(cls, message)  # its __init__ may need other arguments
+            BaseException.__init__(error, message)
+            return error
+    return Error(f"the command has raised {name} at the leader: {message}")
 
 
 for _each in Error, *Error.__subclasses__():

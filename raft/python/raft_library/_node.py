@@ -52,7 +52,7 @@ class Status:
         term: The number of the present election term.
         version: The version of the class that all members have reached.
         members: All members, including this node.
-        warnings: The descriptions of present problems by their kinds, such as "differs".
+        warnings: The descriptions of present problems by their kinds, such as "set-aside".
     """
 
     is_leader: bool
@@ -82,7 +82,7 @@ class Node(Generic[T]):
         self._is_closed = False
         self._resources: _fork.Resources | None = None
         self._log_thread = threading.Thread(target=self._forward_logs, name="raft-log", daemon=True)
-        self.call = cast(T, Proxy(cls, self._send))
+        self.call = cast(T, Proxy(self._runner, self._send))
         _nodes.add(self)
         try:
             self._log_thread.start()
@@ -96,6 +96,7 @@ class Node(Generic[T]):
 
         Raises:
             Unavailable: It is not ready after `timeout` seconds. The message says why.
+            Error: This program cannot reproduce the recorded results, and no node can provide them.
         """
         refuse_inside_method()
         _wait(self._native.ready(timeout))
@@ -160,7 +161,7 @@ class Node(Generic[T]):
         Call(self._native.running).result()
 
     def stop(self) -> None:
-        """Transfer the leadership, stop the node, and release its ports and its directory.
+        """Transfer the leadership, take a snapshot, and release the ports and the directory.
 
         Calls that were not sent yet raise `Stopped`. Stopping twice does nothing.
         """
@@ -230,6 +231,7 @@ def start(
     insecure: bool = False,
     restore: StrPath | None = None,
     recover: StrPath | None = None,
+    accept_differences: bool = False,
     timeout: float = 10.0,
     settings: Mapping[str, object] | None = None,
 ) -> Node[T]:
@@ -250,6 +252,8 @@ def start(
         restore: A backup with which empty nodes start a new cluster.
         recover: The data directory of a stopped node, with which empty nodes start a new cluster
             after the majority was lost.
+        accept_differences: Continue although the class drops stored data, or although no node can
+            reproduce the recorded results. Acknowledged data may change, so use it for one start.
         timeout: For how many seconds calls are retried while the cluster is unavailable.
         settings: Further configuration keys, such as `{"http.listen": "127.0.0.1:9100"}`.
 
@@ -275,8 +279,6 @@ def start(
             if not isinstance(member, str):
                 raise TypeError(f"each member must be a str of the form HOST:PORT, not {member!r}")
     options = {
-        "name": cls._raft_name,
-        "version": cls._raft_version,
         "address": address,
         "members": members,
         "data": data,
@@ -285,6 +287,7 @@ def start(
         "insecure": insecure,
         "restore": restore,
         "recover": recover,
+        "accept_differences": accept_differences,
         "timeout": timeout,
         "settings": {key: _setting(value) for key, value in (settings or {}).items()},
         "debug": logger.isEnabledFor(logging.DEBUG),

@@ -11,15 +11,19 @@ from collections.abc import Callable, MutableMapping, MutableSequence, MutableSe
 from types import SimpleNamespace
 from typing import Any, ClassVar, Concatenate, Generic, ParamSpec, Protocol, TypeVar, overload
 
-from . import _native
+from . import _native, _snapshots
 from ._calls import Call, Method, context
 
 P = ParamSpec("P")
 R = TypeVar("R")
+# The cluster's time, and the version in force.
+Moment = tuple[float, int]
 
 _MUTABLE = (MutableSequence, MutableMapping, MutableSet, SimpleNamespace, itertools.count)
 # Number of ways to call a method that are remembered, since checking one takes longer than a call.
 _REMEMBERED_SHAPES = 64
+# Number of characters of an exception's message that go to a caller whose replica did not raise it.
+_MAX_MESSAGE = 200
 
 
 class Declared(Generic[P, R]):
@@ -107,28 +111,73 @@ def now() -> float:
     return context.time
 
 
+def version_in_force() -> int:
+    """Return the version that all members have reached, which is the same for a command everywhere.
+
+    Raises:
+        RuntimeError: No command or query is running.
+    """
+    if context.time is None:
+        raise RuntimeError("version_in_force() is only available in a command or a query")
+    return context.version
+
+
+@dataclasses.dataclass(frozen=True)
+class Hook:
+    """A method that is decorated with `on_upgrade`."""
+
+    version: int
+    function: Callable[[Any], object]
+
+    def __get__(self, instance: object, owner: type | None = None) -> Callable[[], object]:
+        method: Callable[[], object] = self.function.__get__(instance, owner)
+        return method
+
+
+def on_upgrade(version: int, /) -> Callable[[Callable[[Any], object]], Hook]:
+    """Mark a method that moves, converts or empties data when this version comes into force.
+
+    Every node runs it at the same log entry, so it must be deterministic. An exception stops the
+    nodes. A new cluster begins at the version of its class, and runs no such method.
+    """
+    if not isinstance(version, int):
+        raise TypeError("name the version, as in @on_upgrade(2)")
+    return lambda method: Hook(version, method)
+
+
 class Replicated:
     """The base of replicated classes. The attributes of the instance are the replicated state.
 
     Declare one as `class Seats(Replicated, name="seats", version=1)`. Data directories and backups
     record the name, which is that of the class by default. `__init__` takes no arguments, and
-    creates the same state on every node.
+    creates the same state on every node. With `oldest_version=2`, the class refuses data whose
+    version in force is still 1; raise it when you delete the branches and hooks of older versions.
     """
 
     _raft_name: ClassVar[str] = "objects"
     _raft_version: ClassVar[int] = 1
+    _raft_oldest_version: ClassVar[int] = 1
     _raft_methods: ClassVar[dict[str, Declared[..., Any]]] = {}
+    _raft_hooks: ClassVar[list[Hook]] = []
 
     def __init_subclass__(
-        cls, *, name: str | None = None, version: int | None = None, **kwargs: Any
+        cls,
+        *,
+        name: str | None = None,
+        version: int | None = None,
+        oldest_version: int | None = None,
+        **kwargs: Any,
     ) -> None:
         super().__init_subclass__(**kwargs)
         cls._raft_name = cls.__name__ if name is None else name
         if version is not None:
             cls._raft_version = version
+        if oldest_version is not None:
+            cls._raft_oldest_version = oldest_version
         bases = [base for base in reversed(cls.__mro__) if base is not Replicated]
         members = {key: value for base in bases for key, value in vars(base).items()}
         cls._raft_methods = {k: v for k, v in members.items() if isinstance(v, Declared)}
+        cls._raft_hooks = [each for each in members.values() if isinstance(each, Hook)]
         # Unlike a class that is written in Python, a built-in type has a native `__new__`.
         for base in bases[1:]:
             if inspect.isbuiltin(vars(base).get("__new__")):
@@ -155,6 +204,10 @@ def _check_member(cls: type[Replicated], key: str, value: object) -> None:
         )
     if isinstance(value, Declared) and not 1 <= value.since <= cls._raft_version:
         raise ValueError(f"{where} has since={value.since}, but version={cls._raft_version}")
+    if isinstance(value, Hook) and not 2 <= value.version <= cls._raft_version:
+        raise ValueError(
+            f"{where} has on_upgrade({value.version}), but version={cls._raft_version}"
+        )
 
 
 def _is_mutable(value: Any) -> bool:
@@ -182,73 +235,102 @@ def _is_fatal(error: Exception) -> bool:
     return isinstance(error, MemoryError | RecursionError | ImportError | SystemError)
 
 
+class Unreadable(Exception):
+    """This program cannot read a command, which another one has encoded."""
+
+
 class Runner:
     """Runs the methods of a class for the extension's state machine.
 
-    `apply` and `query` return the encoded result, or the exception for the caller. If they raise,
-    the node stops.
+    `apply` and `query` return the encoded result, or the exception for the caller. If they raise
+    anything but `Unreadable`, the node stops.
     """
 
     def __init__(self, cls: type[Replicated]) -> None:
         self.cls = cls
         self.thread = 0  # the last one that has run a method
         self.is_interrupted = False
+        # Set by the extension once all nodes can read the marks, which is at level 14.
+        self.marks_defaults = False
+        self._initial = vars(cls())
 
     def create(self) -> Replicated:
         return self.cls()
 
-    def apply(self, state: Replicated, name: str, arguments: bytes, time: float) -> object:
+    def read(self, name: str, arguments: bytes) -> tuple[Any, Any, dict[str, Any]]:
+        """Return the function and the arguments of a command, or raise `Unreadable`."""
         method = self.cls._raft_methods.get(name)
         if method is None or not method.writes:
-            raise LookupError(f"{self.cls.__name__} has no command {name}; run a version that has")
-        args, kwargs = _native.decode(arguments)
+            raise Unreadable(f"{self.cls.__name__} has no command {name}")
         try:
-            return self._run(method.function, name, (state, *args), kwargs, time)
+            args, kwargs = _native.decode(arguments)
+            method.check_arguments(args, kwargs)
+        except TypeError as error:
+            raise Unreadable(str(error)) from None
+        return method.function, args, kwargs
+
+    def apply(self, state: Replicated, name: str, arguments: bytes, at: Moment) -> object:
+        function, args, kwargs = self.read(name, arguments)
+        try:
+            return self._encode(name, self._run(function, (state, *args), kwargs, at))
         except Exception as error:
             if _is_fatal(error):
                 raise
-            if isinstance(error, TypeError):
-                # The caller's version of the method has accepted these arguments.
-                method.check_arguments(args, kwargs)
             return _detach(error)
 
-    def query(self, state: Replicated, name: str, arguments: bytes, time: float) -> object:
+    def query(self, state: Replicated, name: str, arguments: bytes, at: Moment) -> object:
         try:
             args, kwargs = _native.decode(arguments)
             function = self.cls._raft_methods[name].function
-            return self._run(function, name, (state, *args), kwargs, time)
+            return self._encode(name, self._run(function, (state, *args), kwargs, at))
         except Exception as error:  # noqa: BLE001 - a query changes nothing, so none is fatal
             return _detach(error)
 
-    def _run(
-        self, function: Any, name: str, args: tuple[Any, ...], kwargs: dict[str, Any], time: float
-    ) -> bytes:
-        self.thread, context.time = threading.get_ident(), time
+    def hook_versions(self) -> list[int]:
+        return sorted({hook.version for hook in self.cls._raft_hooks})
+
+    def upgrade(self, state: Replicated, at: Moment) -> None:
+        """Run the hooks of the version that comes into force."""
+        for hook in self.cls._raft_hooks:
+            if hook.version == at[1]:
+                self._run(hook.function, (state,), {}, at)
+
+    def _run(self, function: Any, args: tuple[Any, ...], kwargs: dict[str, Any], at: Moment) -> Any:
+        self.thread, (context.time, context.version) = threading.get_ident(), at
         try:
-            result = function(*args, **kwargs)
+            return function(*args, **kwargs)
         finally:
             context.time = None
             if self.is_interrupted:
                 # The method may have caught the interruption, and skipped a part of its work.
                 raise SystemExit
+
+    def _encode(self, name: str, result: object) -> bytes:
         try:
-            return _native.encode(result, "result")
+            return _native.encode(result, "result", self.marks_defaults)
         except TypeError as error:
             raise TypeError(f"{name}() has run, but {error}") from None
 
+    def describe(self, error: Exception) -> str:
+        """Return the module, the class and the message of an exception, each in a line."""
+        message = ""
+        with contextlib.suppress(Exception):
+            message = str(error)[:_MAX_MESSAGE].encode(errors="replace").decode()
+        return f"{type(error).__module__}\n{type(error).__name__}\n{message}"
+
     def encode(self, state: Replicated) -> bytes:
-        # The order in which attributes were created differs after a restore, so it must not count.
-        return _native.encode_state(dict(sorted(vars(state).items())))
+        return _snapshots.encode(vars(state), self.marks_defaults)
 
     def snapshot(self, state: Replicated) -> bytes:
-        """Encode the state, and check that it can be read back, since it will replace the log."""
-        encoded = self.encode(state)
-        if _native.encode_state(_native.decode(encoded)) != encoded:
-            raise TypeError("cannot replicate the state: it changes when it is read back")
-        return encoded
+        return _snapshots.encode_verified(vars(state), self.marks_defaults)
 
-    def restore(self, state: Replicated, snapshot: bytes) -> None:
-        vars(state).update(_native.decode(snapshot))
+    def declare(self, state: Replicated) -> bytes:
+        return _snapshots.declare(vars(state), self._initial)
+
+    def restore(
+        self, state: Replicated, snapshot: bytes, declaration: bytes | None, accepts_losses: bool
+    ) -> None:
+        _snapshots.restore(vars(state), snapshot, declaration, accepts_losses)
 
 
 def _detach(error: Exception) -> Exception:
@@ -266,10 +348,12 @@ def _detach(error: Exception) -> Exception:
     return error
 
 
-def encode_arguments(name: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bytes:
+def encode_arguments(
+    name: str, args: tuple[Any, ...], kwargs: dict[str, Any], marks_defaults: bool
+) -> bytes:
     """Encode the arguments of a call, or raise a `TypeError` that names the unsupported one."""
     try:
-        encoded = _native.encode([args, kwargs], f"the arguments of {name}() at ")
+        encoded = _native.encode([args, kwargs], f"the arguments of {name}() at ", marks_defaults)
     except TypeError:
         for key, value in [*enumerate(args, 1), *kwargs.items()]:
             try:
@@ -277,7 +361,7 @@ def encode_arguments(name: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -
             except TypeError as precise:
                 raise precise from None
         raise
-    _native.decode(encoded)  # once it is committed, an unreadable command stops every node
+    _native.decode(encoded)  # once it is committed, no node could apply an unreadable command
     return encoded
 
 
@@ -287,9 +371,9 @@ Send = Callable[[str, Declared[..., Any], bytes], Call[Any]]
 class Proxy:
     """Has a `Method` for each command and query of a class, which passes its calls to `send`."""
 
-    def __init__(self, cls: type[Replicated], send: Send) -> None:
-        for name, declared in cls._raft_methods.items():
-            vars(self)[name] = _bind(name, declared, send)
+    def __init__(self, runner: Runner, send: Send) -> None:
+        for name, declared in runner.cls._raft_methods.items():
+            vars(self)[name] = _bind(runner, name, declared, send)
 
     def __getattr__(self, name: str) -> Any:
         similar = difflib.get_close_matches(name, vars(self), n=1)
@@ -300,9 +384,9 @@ class Proxy:
         raise AttributeError(f"cannot set {name}: only a @command can change the state")
 
 
-def _bind(name: str, declared: Declared[..., Any], send: Send) -> Method[..., Any]:
+def _bind(runner: Runner, name: str, declared: Declared[..., Any], send: Send) -> Method[..., Any]:
     def submit(*args: Any, **kwargs: Any) -> Call[Any]:
         declared.check_arguments(args, kwargs)
-        return send(name, declared, encode_arguments(name, args, kwargs))
+        return send(name, declared, encode_arguments(name, args, kwargs, runner.marks_defaults))
 
     return Method(submit)

@@ -2,6 +2,7 @@
 
 import dataclasses
 import enum
+from collections.abc import Callable
 from typing import Any, TypeVar
 
 T = TypeVar("T")
@@ -9,6 +10,12 @@ T = TypeVar("T")
 _by_name: dict[str, Any] = {}
 _field_names: dict[type, tuple[str, ...]] = {}
 
+# The constant defaults of each class that are not empty.
+_constants: dict[type, dict[str, Any]] = {}
+
+ADVICE_ON_LOSS = "Move or empty it in an on_upgrade method, and delete it one release later"
+
+_MAY_BE_EMPTY = (int, float, str, bytes, list, tuple, dict)
 _ADVICE = {
     "set": "its order differs between processes; use a dict with the items as keys",
     "frozenset": "its order differs between processes; use a sorted tuple",
@@ -24,7 +31,8 @@ def register(cls: type[T]) -> type[T]:
     """Allow instances of a dataclass in arguments, results and the replicated state.
 
     Instances are stored by the names of the class and its fields, so keep these. A field that is
-    added later needs a default. Decoding calls neither `__init__` nor `__post_init__`.
+    added later needs a default that is a constant or an empty collection. Decoding calls neither
+    `__init__` nor `__post_init__`.
     """
     if "__dataclass_fields__" not in vars(cls):
         raise TypeError(f"{cls.__name__} is not a dataclass; put @register above @dataclass")
@@ -39,12 +47,41 @@ def register(cls: type[T]) -> type[T]:
     if (known.__module__, known.__qualname__) != (cls.__module__, cls.__qualname__):
         raise TypeError(f"{known.__module__} has already registered a class named {cls.__name__}")
     _by_name[cls.__name__] = cls
-    _field_names[cls] = tuple(field.name for field in dataclasses.fields(_by_name[cls.__name__]))
+    defaults = {it.name: _default(it)[0] for it in dataclasses.fields(_by_name[cls.__name__])}
+    _field_names[cls] = tuple(defaults)
+    _constants[cls] = {
+        name: it for name, it in defaults.items() if not (it is dataclasses.MISSING or is_empty(it))
+    }
     return cls
 
 
-def describe(value: Any) -> tuple[str, dict[str, Any], bool] | str:
-    """Return a dataclass's name, its fields and whether a copy differs, or why it is refused."""
+def is_empty(value: object) -> bool:
+    """Return whether a value is None, zero or false, or has no elements."""
+    return value is None or (isinstance(value, _MAY_BE_EMPTY) and not value)
+
+
+def is_same(value: object, constant: object) -> bool:
+    """Return whether a value equals a constant, and has its type."""
+    return type(value) is type(constant) and bool(value == constant)
+
+
+def _default(field: dataclasses.Field[Any]) -> tuple[Any, Callable[[], Any] | None]:
+    """Return a field's constant default, which may be `MISSING`, and its factory."""
+    # `pydantic.Field` takes the place of the default, and has the same two attributes.
+    if hasattr(field.default, "is_required") and hasattr(field.default, "default_factory"):
+        described: Any = field.default
+        has_constant = not (described.is_required() or described.default_factory)
+        return described.default if has_constant else dataclasses.MISSING, described.default_factory
+    factory = field.default_factory
+    return field.default, None if factory is dataclasses.MISSING else factory
+
+
+def describe(value: Any, marks_defaults: bool) -> tuple[str, dict[str, Any], list[str], bool] | str:
+    """Describe a dataclass, or say why it is refused.
+
+    Returns:
+        Its name, its fields, those that hold their defaults, and whether a copy would differ.
+    """
     cls: Any = type(value)
     names = _field_names.get(cls)
     if names is None:
@@ -59,7 +96,9 @@ def describe(value: Any) -> tuple[str, dict[str, Any], bool] | str:
             return f"its attribute {name} is not a field of {cls.__name__}"
     fields = {name: getattr(value, name) for name in names}
     has_identity = not cls.__dataclass_params__.frozen or cls.__eq__ is object.__eq__
-    return cls.__name__, fields, has_identity
+    constants = _constants[cls].items() if marks_defaults else ()
+    defaults = [name for name, constant in constants if is_same(fields[name], constant)]
+    return cls.__name__, fields, defaults, has_identity
 
 
 def blank(name: str) -> Any:
@@ -69,18 +108,32 @@ def blank(name: str) -> Any:
     return object.__new__(_by_name[name])
 
 
-def fill(instance: Any, values: dict[str, Any]) -> None:
-    """Set the fields of a blank instance."""
-    cls = type(instance)
+def fill(instance: Any, values: dict[str, Any], defaults: list[str], is_lenient: bool) -> None:
+    """Set the fields of a blank instance. `defaults` names the values that were their defaults."""
+    cls, invented = type(instance), False
     for field in dataclasses.fields(cls):
         if field.name in values:
             value = values.pop(field.name)
-        elif field.default is not dataclasses.MISSING:
-            value = field.default
-        elif field.default_factory is not dataclasses.MISSING:
-            value = field.default_factory()
         else:
-            raise TypeError(f"a stored {cls.__name__} lacks {field.name}; give that a default")
+            value = _missing_value(cls, field, is_lenient)
+            invented = invented or not is_empty(value)
         object.__setattr__(instance, field.name, value)
-    if values:
-        raise TypeError(f"this program's {cls.__name__} has no field {', '.join(values)}")
+    for name, value in values.items():
+        # A field that is dropped while another is invented may have been renamed.
+        if not is_lenient and (invented or not (name in defaults or is_empty(value))):
+            raise TypeError(f"this program's {cls.__name__} has no field {name}. {ADVICE_ON_LOSS}")
+
+
+def _missing_value(cls: type, field: dataclasses.Field[Any], is_lenient: bool) -> Any:
+    constant, factory = _default(field)
+    if constant is not dataclasses.MISSING:
+        return constant
+    if factory is not None:
+        value = factory()
+        # Anything else, such as a new id, could differ at each start and on each node.
+        if is_lenient or (isinstance(value, list | tuple | dict) and not value):
+            return value
+    raise TypeError(
+        f"a stored {cls.__name__} lacks {field.name}; give that a default that is a constant or "
+        "an empty collection"
+    )

@@ -4,8 +4,8 @@
 //! one command of a session. So calls are applied once and in order, and share a log entry, a sync
 //! and one acquisition of the GIL.
 //!
-//! The local replica completes the calls when it runs them, with its own exception objects. On a
-//! follower, the leader's reply usually comes first, and then suffices unless a method has raised.
+//! The leader's reply completes the commands, since the local replica may run another program. The
+//! [results](crate::results) that it computes supply what that reply lacks.
 
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher, RandomState};
@@ -17,7 +17,9 @@ use raft::{Consistency, Handle, ProposeError, TypedSession, Untyped};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 
+use crate::machine::Shared;
 use crate::pending::{Failure, Outcome, Promise};
+use crate::results::{self, Computed, Reply};
 use crate::{lock, pack};
 
 /// The first byte of a batch. MessagePack never uses it, so no request of the batteries has it.
@@ -50,10 +52,11 @@ impl Batch {
     pub fn decode(bytes: &[u8]) -> Option<Result<Batch, rmp_serde::decode::Error>> {
         bytes.strip_prefix(&[BATCH_TAG]).map(rmp_serde::from_slice)
     }
-}
 
-/// The encoded result of each command in a batch, unless it has raised or was left out.
-pub type Reply = Vec<Option<Bytes>>;
+    pub fn encode(&self) -> Vec<u8> {
+        [&[BATCH_TAG], &pack(self)[..]].concat()
+    }
+}
 
 pub struct Request {
     pub call: Call,
@@ -66,7 +69,14 @@ pub struct Request {
 
 /// The batches of this node that are under way, by their ids. Whoever removes one completes it.
 #[derive(Clone, Default)]
-pub struct InFlight(Arc<Mutex<HashMap<u64, Vec<Request>>>>);
+pub struct InFlight(Arc<Mutex<HashMap<u64, Flight>>>);
+
+#[derive(Default)]
+struct Flight {
+    requests: Vec<Request>,
+    /// The results of the local replica, once it has applied the batch.
+    own: Vec<Computed>,
+}
 
 impl InFlight {
     pub fn contains(&self, id: u64) -> bool {
@@ -78,12 +88,28 @@ impl InFlight {
         requests.zip(outcomes).for_each(|(request, outcome)| request.promise.fulfill(outcome));
     }
 
+    /// Keeps the local replica's results, if the batch is one of this node.
+    pub fn on_applied(&self, id: u64, results: Vec<Computed>) {
+        if let Some(flight) = lock(&self.0).get_mut(&id) {
+            flight.own = results;
+        }
+    }
+
+    /// Forgets the results of a replica that was replaced, perhaps because they were wrong.
+    pub fn on_replica_replaced(&self) {
+        lock(&self.0).values_mut().for_each(|flight| flight.own.clear());
+    }
+
+    fn is_applied(&self, id: u64) -> bool {
+        lock(&self.0).get(&id).is_some_and(|flight| !flight.own.is_empty())
+    }
+
     pub fn clear(&self) {
         lock(&self.0).clear();
     }
 
     fn take(&self, id: u64) -> Vec<Request> {
-        lock(&self.0).remove(&id).unwrap_or_default()
+        lock(&self.0).remove(&id).unwrap_or_default().requests
     }
 }
 
@@ -100,6 +126,8 @@ pub struct Sender {
     kind: Kind,
     node: Handle<Untyped>,
     in_flight: InFlight,
+    /// The version of this program.
+    version: u32,
     arrivals: UnboundedReceiver<Request>,
     queue: VecDeque<Request>,
     /// The id of the present batch.
@@ -109,14 +137,13 @@ pub struct Sender {
 }
 
 impl Sender {
-    pub fn spawn(
-        kind: Kind,
-        node: Handle<Untyped>,
-        in_flight: InFlight,
-    ) -> UnboundedSender<Request> {
+    pub fn spawn(kind: Kind, node: Handle<Untyped>, shared: &Shared) -> UnboundedSender<Request> {
         let (requests, arrivals) = mpsc::unbounded_channel();
         let (queue, id) = (VecDeque::new(), RandomState::new().hash_one(Instant::now()));
-        tokio::spawn(Sender { kind, node, in_flight, arrivals, queue, id, session: None }.run());
+        let (in_flight, version) = (shared.in_flight.clone(), shared.version);
+        tokio::spawn(
+            Sender { kind, node, in_flight, version, arrivals, queue, id, session: None }.run(),
+        );
         requests
     }
 
@@ -181,8 +208,8 @@ impl Sender {
         }
         self.id = self.id.wrapping_add(1);
         let calls = requests.iter().map(|request| request.call.clone()).collect();
-        lock(&self.in_flight.0).insert(self.id, requests);
-        Some([&[BATCH_TAG], &pack(&Batch { id: self.id, calls })[..]].concat().into())
+        lock(&self.in_flight.0).insert(self.id, Flight { requests, own: Vec::new() });
+        Some(Batch { id: self.id, calls }.encode().into())
     }
 
     /// Runs queries on the local replica, which completes them.
@@ -220,28 +247,43 @@ impl Sender {
         match result {
             Ok(reply) => self.finish(rmp_serde::from_slice(&reply).unwrap_or_default()).await,
             Err(ProposeError::AnswerNotKept) => self.finish(Reply::new()).await,
+            Err(ProposeError::Unresolved { .. } | ProposeError::Unknown(_))
+                if self.in_flight.is_applied(self.id) =>
+            {
+                self.finish(Reply::new()).await;
+            }
             Err(ProposeError::Unresolved { .. } | ProposeError::Unknown(_)) => self.give_up().await,
             Err(cause) => return Err(cause),
         }
         Ok(())
     }
 
-    /// Completes a batch that was applied. Results that the reply lacks come from the local replica.
+    /// Completes a batch that was applied.
     async fn finish(&mut self, reply: Reply) {
-        while (reply.is_empty() || reply.contains(&None)) && self.in_flight.contains(self.id) {
-            match self.node.read_barrier().await {
-                Err(cause) if !is_permanent(&cause) => {
-                    self.postpone();
-                    self.back_off(&cause).await;
-                }
-                _ => break,
+        let is_incomplete = reply.is_empty() || reply.contains(&None);
+        let prefers_own = self.version > 1 && self.node.version() < Some(self.version);
+        let wants_own = prefers_own || reply.iter().flatten().any(results::is_exception);
+        let mut trusts_own = true;
+        // After a barrier, the replica has applied the batch, and has agreed with the leader.
+        while (is_incomplete || (wants_own && !self.in_flight.is_applied(self.id)))
+            && let Err(cause) = self.node.read_barrier().await
+        {
+            if !is_incomplete || is_permanent(&cause) {
+                trusts_own = !is_incomplete;
+                break;
             }
+            self.postpone();
+            self.back_off(&cause).await;
         }
-        let why = "the command was applied, but this node has stopped or received a snapshot \
-                   before it learned the result or the exception";
-        let lost = || Outcome::Failed(Failure::ResultLost, why.to_owned());
-        let results = reply.into_iter().chain(std::iter::repeat(None));
-        self.in_flight.complete(self.id, results.map(|it| it.map_or_else(lost, Outcome::Value)));
+        let Flight { requests, own } = lock(&self.in_flight.0).remove(&self.id).unwrap_or_default();
+        let (mut leaders, mut own) = (reply.into_iter(), own.into_iter().filter(|_| trusts_own));
+        for request in requests {
+            request.promise.fulfill(results::choose(
+                leaders.next().flatten(),
+                own.next(),
+                prefers_own,
+            ));
+        }
     }
 
     /// Completes a batch whose outcome this node will never learn.
@@ -263,7 +305,8 @@ impl Sender {
     /// Tells the callers of the present batch whose deadlines have passed that it is still open.
     fn postpone(&self) {
         let now = Instant::now();
-        for request in lock(&self.in_flight.0).get_mut(&self.id).into_iter().flatten() {
+        let mut flights = lock(&self.in_flight.0);
+        for request in flights.get_mut(&self.id).into_iter().flat_map(|it| &mut it.requests) {
             if request.deadline.take_if(|deadline| *deadline <= now).is_some() {
                 request.promise.postpone();
             }

@@ -10,6 +10,8 @@ mod machine;
 mod node;
 mod objects;
 mod pending;
+mod results;
+mod snapshot;
 mod values;
 mod watchdog;
 
@@ -19,7 +21,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 mod _native {
     #[pymodule_export]
     use crate::{
-        node::Node,
+        node::{Node, check_deploy},
         pending::{Inbox, Pending},
         values::{decode, encode, encode_state},
     };

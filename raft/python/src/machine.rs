@@ -1,45 +1,66 @@
 //! The state machine of a Python node: an instance of the user's class, and the library's batteries.
 
-use std::sync::Arc;
-use std::{io, iter, mem, panic};
+use std::cell::Cell;
+use std::collections::BTreeSet;
+use std::sync::{Arc, OnceLock};
+use std::{iter, mem, panic};
 
 use bytes::Bytes;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 use raft::batteries::Objects;
-use raft::{At, Chunks, DigestSteps, Level, LogTime, StateMachine, Unreadable};
+use raft::untyped::{FieldHashSteps, FieldHashes, FieldPath, hash_bytes};
+use raft::{At, Chunks, DigestSteps, Level, LogIndex, LogTime, StateMachine, Unreadable, Upgrade};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::calls::{Batch, InFlight, Reply};
+use crate::calls::{Batch, Call, InFlight};
 use crate::pack;
-use crate::pending::Outcome;
+use crate::results::{self, Computed};
+use crate::snapshot::{DECLARATION, END_OF_STATE, OBJECTS, PART_OF_STATE, Snapshot};
+use crate::values::hashes;
 use crate::watchdog::Watchdog;
 
-// The last byte of a snapshot's chunk says what the chunk contains.
-const OBJECTS: u8 = b'o';
-const PART_OF_STATE: u8 = b'+';
-const END_OF_STATE: u8 = b'.';
+mod exceptions {
+    pyo3::import_exception!(raft_library._replicated, Unreadable);
+}
 
-const CHUNK_SIZE: usize = 64 << 10;
-/// Maximum size of the results in a reply. The caller's own replica supplies the others.
-const MAX_REPLY: usize = 64 << 10;
+/// The method of a call that the leader could not read. Its arguments are the reason.
+const REFUSED: &str = "";
 
 /// What all machines of a node share.
 pub struct Shared {
     /// The `Runner` of `_replicated.py`, which calls the user's class.
     pub runner: Py<PyAny>,
+    /// The version of that class.
+    pub version: u32,
     pub in_flight: InFlight,
     pub watchdog: Watchdog,
+}
+
+impl Shared {
+    pub fn new(py: Python<'_>, runner: Py<PyAny>) -> PyResult<Arc<Shared>> {
+        let version = runner.bind(py).getattr("cls")?.getattr("_raft_version")?.extract()?;
+        let (in_flight, watchdog) = Default::default();
+        Ok(Arc::new(Shared { runner, version, in_flight, watchdog }))
+    }
 }
 
 pub struct Machine {
     shared: Arc<Shared>,
     objects: Objects,
     instance: Py<PyAny>,
-    /// The log time of the last entry.
-    time: LogTime,
-    /// The parts of a snapshot's state, until the last one has come.
-    restored: Vec<u8>,
+    /// The hashes of the instance as `__init__` has made it, which tell the defaults of its attributes.
+    defaults: Arc<FieldHashes>,
+    /// Its hashes since its last method, so that the batteries' commands need no GIL.
+    hashes: Cell<Arc<OnceLock<FieldHashes>>>,
+    /// The last entry.
+    at: At,
+    level: Level,
+    version_in_force: u32,
+    accepts_losses: bool,
+    /// The parts of a snapshot's state, until the last one has come, and its declaration.
+    restored: (Vec<u8>, Option<Vec<u8>>),
+    why_unreadable: Option<String>,
 }
 
 impl Machine {
@@ -47,44 +68,62 @@ impl Machine {
         let instance = Python::attach(|py| {
             shared.runner.call_method0(py, "create").map_err(|error| report(py, "__init__", &error))
         });
-        Machine {
+        let mut machine = Machine {
             instance: instance.unwrap_or_else(|why| fail(why)),
+            version_in_force: shared.version,
             shared,
             objects: Objects::default(),
-            time: LogTime::default(),
-            restored: Vec::new(),
-        }
+            defaults: Arc::default(),
+            hashes: Cell::default(),
+            at: At { index: LogIndex(0), place: 0, time: LogTime::default() },
+            level: Level::FIRST,
+            accepts_losses: false,
+            restored: Default::default(),
+            why_unreadable: None,
+        };
+        machine.defaults =
+            hashes::of_state(&machine.encode_state("encode").unwrap_or_default()).into();
+        machine
     }
 
-    /// Runs a batch of commands, or of queries if there is no `entry`, and completes its calls if
-    /// they were made on this node.
-    fn run(&self, batch: &Batch, entry: Option<u64>, time: LogTime) -> Reply {
-        let Shared { runner, in_flight, watchdog } = &*self.shared;
-        let seconds = time.0 as f64 / 1e6;
-        let outcomes = Python::attach(|py| {
+    /// Runs a batch of commands, or of queries if there is no `entry`. The error says why this program
+    /// cannot read one of the commands.
+    fn run(
+        &self,
+        batch: &Batch,
+        entry: Option<u64>,
+        time: LogTime,
+    ) -> Result<Vec<Computed>, String> {
+        let Shared { runner, watchdog, .. } = &*self.shared;
+        let moment = moment(time, self.version_in_force.min(self.shared.version));
+        self.hashes.take(); // a query may change the state too, by mistake
+        let results = Python::attach(|py| {
             let run = runner.getattr(py, if entry.is_some() { "apply" } else { "query" });
-            let run = run.map_err(|error| error.to_string())?;
-            let outcomes = batch.calls.iter().map(|call| {
-                let activity = watchdog.watch(entry, &call.method);
-                let arguments = (&self.instance, &call.method, &call.arguments[..], seconds);
-                match run.call1(py, arguments) {
-                    Ok(result) => Ok(match result.cast_bound::<PyBytes>(py) {
-                        Ok(bytes) => Outcome::Value(Bytes::copy_from_slice(bytes.as_bytes())),
-                        Err(_) => Outcome::Raised(result),
-                    }),
-                    Err(error) => Err(report(py, &activity.describe(), &error)),
+            let run = run.map_err(|error| Stop::Fatal(error.to_string()))?;
+            let results = batch.calls.iter().map(|Call { method, arguments }| {
+                if method == REFUSED {
+                    return Ok(Computed::Refused(arguments.clone()));
                 }
+                let activity = watchdog.watch(entry, method);
+                let result = run.call1(py, (&self.instance, method, &arguments[..], moment));
+                let result = result.and_then(|result| match result.cast_bound::<PyBytes>(py) {
+                    Ok(bytes) => Ok(Computed::Value(Bytes::copy_from_slice(bytes.as_bytes()))),
+                    Err(_) => {
+                        let text = runner.call_method1(py, "describe", (&result,))?.extract(py)?;
+                        Ok(Computed::Raised(result, text))
+                    }
+                });
+                result.map_err(|error| match unreadable(py, &error) {
+                    Some(why) => Stop::Unreadable(why),
+                    None => Stop::Fatal(report(py, &activity.describe(), &error)),
+                })
             });
-            outcomes.collect::<Result<Vec<_>, _>>()
+            results.collect::<Result<Vec<_>, _>>()
         });
-        let (outcomes, mut size) = (outcomes.unwrap_or_else(|why| fail(why)), 0);
-        let reply = Vec::from_iter(outcomes.iter().map(|outcome| {
-            let Outcome::Value(bytes) = outcome else { return None };
-            size += bytes.len();
-            (size <= MAX_REPLY).then(|| bytes.clone())
-        }));
-        in_flight.complete(batch.id, outcomes);
-        reply
+        results.map_err(|stop| match stop {
+            Stop::Unreadable(why) => why,
+            Stop::Fatal(why) => fail(why),
+        })
     }
 
     /// Encodes the state with this method of the runner.
@@ -98,27 +137,111 @@ impl Machine {
 
     /// A failure here only causes the warning `digest-failed`.
     fn state_digest(&self) -> u64 {
-        xxh3_64(&self.encode_state("encode").unwrap_or_else(|why| fail(why)))
+        let state = self.encode_state("encode").unwrap_or_else(|why| fail(why));
+        // From level 14 on, only what `field_hashes` would confirm may count as a difference.
+        if self.level >= Level::FOURTEENTH {
+            hashes::of_state(&state).total()
+        } else {
+            xxh3_64(&state)
+        }
     }
+}
+
+/// Why a batch was not run to its end.
+enum Stop {
+    Unreadable(String),
+    Fatal(String),
 }
 
 impl StateMachine for Machine {
     fn apply(&mut self, at: At, command: &[u8], reply: &mut Vec<u8>) {
-        match Batch::decode(command) {
-            None => self.objects.apply(at, command, reply),
-            Some(Ok(batch)) => reply.extend(pack(&self.run(&batch, Some(at.index.0), at.time))),
-            Some(Err(error)) => fail(format!("entry {} is unreadable: {error}", at.index)),
+        if let Err(why) = self.apply_and_hash(at, command, reply, &mut FieldHashes::default()) {
+            fail(format!("cannot apply entry {}: {why}; run a version that can", at.index));
         }
     }
 
+    fn apply_and_hash(
+        &mut self,
+        at: At,
+        command: &[u8],
+        reply: &mut Vec<u8>,
+        outcome: &mut FieldHashes,
+    ) -> Result<(), String> {
+        let Some(batch) = Batch::decode(command) else {
+            return self.objects.apply_and_hash(at, command, reply, outcome);
+        };
+        let batch = batch.map_err(|error| error.to_string())?;
+        let results = self.run(&batch, Some(at.index.0), at.time)?;
+        let place = FieldPath::ROOT.at(at.place as u64);
+        results.iter().zip(0..).for_each(|(result, call)| result.add_to(place.at(call), outcome));
+        reply.extend(pack(&results::reply(&results, self.level >= Level::FOURTEENTH)));
+        self.shared.in_flight.on_applied(batch.id, results);
+        Ok(())
+    }
+
+    fn refuse_if_unreadable(&self, command: &[u8]) -> Option<Vec<u8>> {
+        let (mut batch, Shared { runner, version, .. }) =
+            (Batch::decode(command)?.ok()?, &*self.shared);
+        let mut is_changed = false;
+        Python::attach(|py| {
+            for call in &mut batch.calls {
+                let read = runner.call_method1(py, "read", (&call.method, &call.arguments[..]));
+                if let Some(why) = read.err().and_then(|error| unreadable(py, &error)) {
+                    let why =
+                        format!("the leader runs version {version}, and cannot read it: {why}");
+                    (*call, is_changed) =
+                        (Call { method: REFUSED.to_owned(), arguments: why.into() }, true);
+                }
+            }
+        });
+        is_changed.then(|| batch.encode())
+    }
+
+    fn name_command(&self, command: &[u8]) -> Option<String> {
+        let calls = Batch::decode(command)?.ok()?.calls.into_iter();
+        let methods = BTreeSet::from_iter(calls.map(|call| call.method).filter(|it| it != REFUSED));
+        Some(Vec::from_iter(methods).join(", "))
+    }
+
+    fn set_version(&mut self, version: u32) {
+        self.version_in_force = version;
+    }
+
+    fn on_upgrade(&mut self, upgrade: Upgrade) {
+        let Shared { runner, watchdog, .. } = &*self.shared;
+        self.hashes.take();
+        let upgraded = Python::attach(|py| {
+            let activity = watchdog.watch(Some(self.at.index.0), "on_upgrade");
+            let run = || {
+                let versions: Vec<u32> = runner.call_method0(py, "hook_versions")?.extract(py)?;
+                for version in versions.into_iter().filter(|version| upgrade.reaches(*version)) {
+                    runner.call_method1(
+                        py,
+                        "upgrade",
+                        (&self.instance, moment(self.at.time, version)),
+                    )?;
+                }
+                Ok(())
+            };
+            run().map_err(|error| report(py, &activity.describe(), &error))
+        });
+        upgraded.unwrap_or_else(|why| fail(why));
+    }
+
+    fn accept_differences(&mut self) {
+        self.accepts_losses = true;
+    }
+
     fn query(&self, query: &[u8], reply: &mut Vec<u8>) {
-        self.query_at(query, self.time, reply);
+        self.query_at(query, self.at.time, reply);
     }
 
     fn query_at(&self, query: &[u8], now: LogTime, reply: &mut Vec<u8>) {
+        let in_flight = &self.shared.in_flight;
         match Batch::decode(query) {
-            Some(Ok(batch)) if self.shared.in_flight.contains(batch.id) => {
-                self.run(&batch, None, now);
+            Some(Ok(batch)) if in_flight.contains(batch.id) => {
+                let answers = self.run(&batch, None, now).unwrap_or_else(|why| fail(why));
+                in_flight.complete(batch.id, answers.into_iter().map(Computed::into_outcome));
             }
             Some(_) => {}
             None => self.objects.query_at(query, now, reply),
@@ -126,11 +249,15 @@ impl StateMachine for Machine {
     }
 
     fn advance(&mut self, at: At) {
-        self.time = at.time;
+        self.at = at;
         self.objects.advance(at);
     }
 
     fn raise_level(&mut self, level: Level) {
+        if mem::replace(&mut self.level, level) < Level::FOURTEENTH && level >= Level::FOURTEENTH {
+            let set = Python::attach(|py| self.shared.runner.setattr(py, "marks_defaults", true));
+            set.unwrap_or_else(|error| fail(error.to_string()));
+        }
         self.objects.raise_level(level);
     }
 
@@ -148,32 +275,47 @@ impl StateMachine for Machine {
     }
 
     fn fresh(&self) -> Machine {
-        Machine::new(Arc::clone(&self.shared))
+        Machine { accepts_losses: self.accepts_losses, ..Machine::new(Arc::clone(&self.shared)) }
+    }
+
+    fn on_installed(&self) {
+        self.shared.in_flight.on_replica_replaced();
     }
 
     fn snapshot(&mut self) -> Box<dyn Chunks> {
-        let state = self.encode_state("snapshot").map(Bytes::from);
-        Box::new(Snapshot { objects: self.objects.snapshot(), state })
+        let declaration = (self.level >= Level::FOURTEENTH).then(|| self.encode_state("declare"));
+        let (declaration, state) = match declaration.transpose() {
+            Ok(declaration) => (declaration, self.encode_state("snapshot").map(Bytes::from)),
+            Err(why) => (None, Err(why)),
+        };
+        Box::new(Snapshot { objects: self.objects.snapshot(), declaration, state })
     }
 
     fn restore(&mut self, chunk: &[u8]) -> Result<(), Unreadable> {
         const UNREADABLE: Unreadable = Unreadable("the state of this Python class");
         match chunk {
             [objects @ .., OBJECTS] => return self.objects.restore(objects),
-            [part @ .., PART_OF_STATE] => self.restored.extend_from_slice(part),
+            [declaration @ .., DECLARATION] => self.restored.1 = Some(declaration.to_vec()),
+            [part @ .., PART_OF_STATE] => self.restored.0.extend_from_slice(part),
             [part @ .., END_OF_STATE] => {
-                self.restored.extend_from_slice(part);
-                let state = mem::take(&mut self.restored);
-                Python::attach(|py| {
-                    let arguments = (&self.instance, &state[..]);
-                    let restored = self.shared.runner.call_method1(py, "restore", arguments);
-                    restored.map(drop).map_err(|error| report(py, "restoring a snapshot", &error))
-                })
-                .or(Err(UNREADABLE))?;
+                self.restored.0.extend_from_slice(part);
+                let (state, declaration) = mem::take(&mut self.restored);
+                self.hashes.take();
+                self.why_unreadable = Python::attach(|py| {
+                    let arguments =
+                        (&self.instance, &state[..], declaration.as_deref(), self.accepts_losses);
+                    let error = self.shared.runner.call_method1(py, "restore", arguments).err()?;
+                    Some(error.value(py).to_string())
+                });
+                return if self.why_unreadable.is_some() { Err(UNREADABLE) } else { Ok(()) };
             }
             _ => return Err(UNREADABLE),
         }
         Ok(())
+    }
+
+    fn why_unreadable(&self) -> Option<String> {
+        self.why_unreadable.clone()
     }
 
     fn digest(&self) -> u64 {
@@ -183,29 +325,33 @@ impl StateMachine for Machine {
     fn deep_digest(&mut self) -> DigestSteps {
         Box::new(iter::once(self.state_digest()).chain(self.objects.deep_digest()))
     }
+
+    fn field_hashes(&mut self) -> FieldHashSteps {
+        let (known, defaults) = (Arc::clone(self.hashes.get_mut()), Arc::clone(&self.defaults));
+        // A state that cannot be encoded has no hashes.
+        let state = known.get().is_none().then(|| self.encode_state("encode").unwrap_or_default());
+        let objects = self.objects.deep_digest();
+        Box::new(iter::once_with(move || {
+            let mut hashes =
+                known.get_or_init(|| hashes::of_state(&state.unwrap_or_default())).clone();
+            hashes.mark_defaults(&defaults);
+            if !hashes.fields.is_empty() {
+                let place = FieldPath::ROOT.field(hash_bytes(b"the batteries"));
+                hashes.add(place, objects.fold(0, u64::wrapping_add));
+            }
+            hashes
+        }))
+    }
 }
 
-struct Snapshot {
-    objects: Box<dyn Chunks>,
-    /// The part of the encoded state that is not written yet.
-    state: Result<Bytes, String>,
+/// Returns the time in seconds and the version in force, as the runner takes them.
+fn moment(time: LogTime, version: u32) -> (f64, u32) {
+    (time.0 as f64 / 1e6, version)
 }
 
-impl Chunks for Snapshot {
-    fn next(&mut self) -> Option<Vec<u8>> {
-        let state = self.state.as_mut().ok().filter(|state| !state.is_empty())?;
-        if let Some(mut chunk) = self.objects.next() {
-            chunk.push(OBJECTS);
-            return Some(chunk);
-        }
-        let part = state.split_to(state.len().min(CHUNK_SIZE));
-        let tag = if state.is_empty() { END_OF_STATE } else { PART_OF_STATE };
-        Some([&part[..], &[tag]].concat())
-    }
-
-    fn take_read_error(&mut self) -> Option<io::Error> {
-        self.state.as_ref().err().map(|why| io::Error::other(why.clone()))
-    }
+/// Returns why the runner cannot read a command, if that is what the exception says.
+fn unreadable(py: Python<'_>, error: &PyErr) -> Option<String> {
+    error.is_instance_of::<exceptions::Unreadable>(py).then(|| error.value(py).to_string())
 }
 
 /// Logs an exception with its traceback, and returns a summary in one line.

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use pyo3::exceptions::PyValueError;
+use pyo3::exceptions::{PyAssertionError, PyValueError};
 use pyo3::prelude::*;
 use raft::batteries::{Batteries, Token};
 use raft::{Builder, Handle, Role, Untyped};
@@ -15,11 +15,10 @@ use tokio::runtime::Runtime;
 use tokio::sync::Notify;
 use tokio::sync::mpsc::UnboundedSender;
 
-use crate::calls::{self, Call, InFlight, Kind, MAX_CALL, Request, Sender};
+use crate::calls::{self, Call, Kind, MAX_CALL, Request, Sender};
 use crate::machine::{Machine, Shared};
 use crate::objects::{Operation, duration};
 use crate::pending::{Failure, Outcome, Owner, Pending, Promise, Stopped};
-use crate::watchdog::Watchdog;
 use crate::{lock, logs};
 
 /// Keeps deadlines within the range of `Instant`.
@@ -29,8 +28,6 @@ const MAX_TIMEOUT: Duration = Duration::from_secs(u32::MAX as u64);
 #[derive(FromPyObject)]
 #[pyo3(from_item_all)]
 struct Options {
-    name: String,
-    version: u32,
     address: Option<String>,
     members: Option<Vec<String>>,
     data: Option<PathBuf>,
@@ -39,23 +36,21 @@ struct Options {
     insecure: bool,
     restore: Option<PathBuf>,
     recover: Option<PathBuf>,
+    accept_differences: bool,
     timeout: f64,
     settings: BTreeMap<String, String>,
     debug: bool,
 }
 
 impl Options {
-    fn builder(self, shared: Arc<Shared>) -> Builder<Untyped> {
+    fn configure(self, builder: Builder<Untyped>) -> Builder<Untyped> {
         fn given<B, T>(builder: B, value: Option<T>, set: impl FnOnce(B, T) -> B) -> B {
             match value {
                 Some(value) => set(builder, value),
                 None => builder,
             }
         }
-        let factory = move || Machine::new(Arc::clone(&shared));
-        let mut it = raft::Node::builder_of_bytes(&self.name, factory);
-        it = it.version(self.version).environment();
-        it = given(it, self.address, Builder::address);
+        let mut it = given(builder.environment(), self.address, Builder::address);
         it = given(it, self.members, Builder::members);
         it = given(it, self.data, Builder::data);
         it = given(it, self.secret, Builder::secret);
@@ -63,7 +58,26 @@ impl Options {
         it = given(it, self.insecure.then_some(()), |it, ()| it.insecure());
         it = given(it, self.restore, Builder::restore);
         it = given(it, self.recover, Builder::recover);
+        it = given(it, self.accept_differences.then_some(()), |it, ()| it.accept_differences());
         self.settings.iter().fold(it, |it, (key, value)| it.set(key, value))
+    }
+}
+
+/// Returns the builder of a node that runs the runner's class.
+fn builder(py: Python<'_>, shared: &Arc<Shared>) -> PyResult<Builder<Untyped>> {
+    let (class, shared) = (shared.runner.bind(py).getattr("cls")?, Arc::clone(shared));
+    let (name, version) = (class.getattr("_raft_name")?.extract::<String>()?, shared.version);
+    let builder = raft::Node::builder_of_bytes(&name, move || Machine::new(Arc::clone(&shared)));
+    Ok(builder.version(version).oldest_version(class.getattr("_raft_oldest_version")?.extract()?))
+}
+
+/// Runs the runner's class on stored data, and returns the version that is in force there.
+#[pyfunction]
+pub fn check_deploy(py: Python<'_>, runner: Py<PyAny>, data: PathBuf) -> PyResult<u32> {
+    let builder = builder(py, &Shared::new(py, runner)?)?;
+    match py.detach(|| raft::testing::check_deploy(builder, data)) {
+        Ok(checked) => Ok(checked.stored_version),
+        Err(error) => Err(PyAssertionError::new_err(error.to_string())),
     }
 }
 
@@ -95,7 +109,7 @@ impl State {
         self.started.get_or_init(|| Started {
             batteries: Batteries::new(&handle).with_patience(self.timeout),
             senders: [Kind::Command, Kind::Query, Kind::StaleQuery]
-                .map(|kind| Sender::spawn(kind, handle.clone(), self.shared.in_flight.clone())),
+                .map(|kind| Sender::spawn(kind, handle.clone(), &self.shared)),
             handle: handle.clone(),
         });
         started.fulfill(Outcome::of(&()));
@@ -137,16 +151,14 @@ impl Node {
         logs::install(options.debug);
         let mut runtime = tokio::runtime::Builder::new_multi_thread();
         let runtime = runtime.worker_threads(1).thread_name("calls").enable_time().build()?;
-        let shared =
-            Shared { runner, in_flight: InFlight::default(), watchdog: Watchdog::default() };
         let state = Arc::new(State {
-            shared: Arc::new(shared),
+            shared: Shared::new(py, runner)?,
             timeout: duration(options.timeout).min(MAX_TIMEOUT),
             started: OnceLock::new(),
             stop: Notify::new(),
         });
         let ((started, starting), (ended, running)) = (Promise::new(), Promise::new());
-        let (builder, own) = (options.builder(Arc::clone(&state.shared)), Arc::clone(&state));
+        let (builder, own) = (options.configure(builder(py, &state.shared)?), Arc::clone(&state));
         runtime.spawn(async move { ended.fulfill(own.run(builder, started).await) });
         runtime.spawn(state.shared.watchdog.clone().run());
         Ok(Node {
@@ -206,6 +218,9 @@ impl Node {
             let timeout = timeout.map_or(Duration::MAX, duration);
             match tokio::time::timeout(timeout, handle.ready()).await {
                 Ok(Ok(())) => Outcome::of(&()),
+                Ok(Err(refusal)) if handle.why_not_ready() == Some(refusal.to_string()) => {
+                    Outcome::Failed(Failure::Other, refusal.to_string())
+                }
                 Ok(Err(_)) => {
                     Outcome::Failed(Failure::Stopped, calls::stop_cause(handle.ended().await))
                 }

@@ -29,7 +29,7 @@ pub enum Outcome {
     Late(Arc<Slot>),
 }
 
-/// The exceptions of failed operations. `_errors.py` has a class for each.
+/// The exceptions of failed operations. `_errors.py` creates them.
 #[derive(Clone, Copy)]
 pub enum Failure {
     Other,
@@ -37,6 +37,8 @@ pub enum Failure {
     Stopped,
     Unknown,
     ResultLost,
+    /// The command has raised an exception at the leader, but not here. The text describes it.
+    RaisedAtLeader,
     Type,
     Value,
     Overflow,
@@ -182,6 +184,7 @@ impl Pending {
                     Failure::Stopped => "Stopped",
                     Failure::Unknown => "OutcomeUnknown",
                     Failure::ResultLost => "ResultLost",
+                    Failure::RaisedAtLeader => "RaisedAtLeader",
                     Failure::Type => "TypeError",
                     Failure::Value => "ValueError",
                     Failure::Overflow => "OverflowError",

@@ -1,4 +1,4 @@
-"""Exceptions, divergence, the GIL and upgrades."""
+"""Exceptions, divergence and the GIL."""
 
 import ctypes
 import re
@@ -9,11 +9,13 @@ from collections.abc import Callable
 
 import apps
 import pytest
-from apps import CorrectedStore, SoldOut, Store, StoreV2, Tickets, UndeclaredV2
-from harness import TIMEOUT, Site, leader_first, status, until
+from apps import CorrectedStore, SoldOut, Store, Tickets
+from harness import TIMEOUT, Site, status, until
 
 import raft_library as raft
 from raft_library.testing import check_determinism
+
+DIFFERED = "result-differed"
 
 
 def test_an_exception_reaches_the_caller_and_leaves_all_replicas_equal(site: Site) -> None:
@@ -89,15 +91,16 @@ def test_a_fatal_error_names_its_entry_and_corrected_code_recovers(
     ],
     ids=["a missing name", "a module that is still loading", "other parameters"],
 )
-def test_a_program_that_cannot_run_a_logged_command_stops_and_loses_nothing(
-    site: Site, node: raft.Node[Store], add: Callable[..., object]
+def test_a_program_that_cannot_run_a_logged_command_is_refused_and_loses_nothing(
+    site: Site, add: Callable[..., object]
 ) -> None:
-    node.call.add(10)
-    node.stop()
+    process = site.spawn("node.call.add(10); print('added'); node.wait()")
+    process.expect("added")
+    process.kill()
     incomplete: type[Store] = type("Incomplete", (Store,), {"add": raft.command(add)}, name="store")
-    with pytest.raises(raft.Error, match=r"entry \d+ has raised"):
+    with pytest.raises(raft.Error, match=r"entry \d+ (has raised|\(command add\))"):
         with site.start(incomplete) as restarted:
-            restarted.wait()
+            restarted.ready(TIMEOUT)
     assert site.start(Store).call.get() == 10
 
 
@@ -130,15 +133,17 @@ def test_an_unsupported_state_is_named_and_the_log_is_kept(
     node.snapshot()
 
 
-def test_replicas_that_read_a_clock_are_detected(
+def test_replicas_that_read_a_clock_are_repaired(
     site: Site, caplog: pytest.LogCaptureFixture
 ) -> None:
     nodes = site.cluster(Store, settings={"storage.verify": "1s"})
     nodes[0].call.keep_cluster_time()
     until(lambda: site.tool("verify").returncode == 0)
     nodes[0].call.keep_local_time()
-    text = until(lambda: next(filter(None, (status(n).warnings.get("differs") for n in nodes)), 0))
+    text = until(lambda: next(filter(None, (status(n).warnings.get(DIFFERED) for n in nodes)), 0))
+    assert "(command keep_local_time)" in str(text)
     until(lambda: str(text)[:30] in caplog.text)
+    assert len({tuple(node.call.get_items()) for node in nodes}) == 1
 
 
 def test_replicas_that_depend_on_the_order_of_a_set_are_detected(
@@ -150,7 +155,7 @@ def test_replicas_that_depend_on_the_order_of_a_set_are_detected(
         site.spawn("node.wait()", number, settings={"storage.verify": "1s"})
     node = site.start(Store, settings={"storage.verify": "1s"})
     node.call.keep_unique("abcdefghijklmnop")
-    until(lambda: "differ" in site.tool("status").stdout)
+    until(lambda: "another state" in site.tool("status").stdout)
 
 
 def test_check_determinism_accepts_a_deterministic_class() -> None:
@@ -212,45 +217,3 @@ def test_commands_share_their_waits_for_the_gil(node: raft.Node[Store]) -> None:
         assert time.monotonic() - start < 5000 * 0.005 / 2  # Python switches threads every 5 ms
     finally:
         done.set()
-
-
-def test_a_new_command_is_refused_until_all_nodes_have_it(site: Site) -> None:
-    old = site.cluster(Store)
-    old[0].call.add(3)
-    new: list[raft.Node[StoreV2]] = []
-    for number, node in enumerate(old):
-        for upgraded in new:
-            with pytest.raises(raft.Unavailable, match="needs version 2"):
-                upgraded.call.double()
-        node.call.add(1)
-        node.snapshot()
-        node.stop()
-        new.append(site.start(StoreV2, number))
-        new[-1].ready(TIMEOUT)
-    until(lambda: status(new[0]).version == 2)
-    assert new[0].call.double() == (12, 1)
-    new[2].call.get()
-    new[2].stop()
-    with pytest.raises(raft.Error, match="version 2"):
-        site.start(Store, 2).wait()
-
-
-def test_a_new_command_waits_for_a_new_cluster(site: Site) -> None:
-    site.size = 2
-    call = site.start(StoreV2, 0, settings={"client.timeout": "500ms"}).call.double.submit()
-    with pytest.raises(TimeoutError):
-        call.result(2)
-    site.start(StoreV2, 1)
-    assert call.result(TIMEOUT) == (0, 1)
-
-
-def test_a_node_stops_at_a_command_that_it_lacks(site: Site) -> None:
-    site.size = 3
-    new = [site.start(UndeclaredV2, number, settings={"node.priority": 1}) for number in (0, 1)]
-    old = site.start(Store, 2)
-    old.call.add(2)
-    leader_first(new)[0].call.double()
-    with pytest.raises(raft.Stopped, match="has no command double"):
-        old.wait()
-    old.stop()
-    assert site.start(UndeclaredV2, 2).call.get() == 4

@@ -6,10 +6,10 @@ use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict, PyInt, PyList, PyTuple};
 use rmp::{Marker, decode};
 
-use super::{BIG_INTEGER, DATACLASS, MAX_STATE_DEPTH, REFERENCE, TUPLE, registry};
+use super::{BIG_INTEGER, DATACLASS, MAX_STATE_DEPTH, REFERENCE, TUPLE, extension, registry};
 
-pub fn value<'py>(py: Python<'py>, bytes: &[u8]) -> PyResult<Bound<'py, PyAny>> {
-    let mut reader = Reader { py, rest: bytes, containers: Vec::new() };
+pub fn value<'py>(py: Python<'py>, bytes: &[u8], is_lenient: bool) -> PyResult<Bound<'py, PyAny>> {
+    let mut reader = Reader { py, rest: bytes, containers: Vec::new(), is_lenient };
     // The map of attributes and the innermost scalar are not counted when a state is written.
     let value = reader.value(MAX_STATE_DEPTH + 2)?;
     if reader.rest.is_empty() { Ok(value) } else { Err(invalid(())) }
@@ -20,6 +20,7 @@ struct Reader<'py, 'a> {
     rest: &'a [u8],
     /// The lists, dicts and dataclasses so far, for references.
     containers: Vec<Bound<'py, PyAny>>,
+    is_lenient: bool,
 }
 
 impl<'py, 'a> Reader<'py, 'a> {
@@ -49,7 +50,7 @@ impl<'py, 'a> Reader<'py, 'a> {
                 self.containers.push(dict.clone().into_any());
                 self.fill(&dict, depth).map(|()| dict.into_any())
             }
-            _ => match self.extension() {
+            _ => match extension(&mut self.rest) {
                 Some((BIG_INTEGER, digits)) => py.get_type::<PyInt>().call1((text(digits)?, 16)),
                 Some((REFERENCE, number)) => {
                     let number = u32::from_be_bytes(number.try_into().map_err(invalid)?);
@@ -63,17 +64,22 @@ impl<'py, 'a> Reader<'py, 'a> {
     fn array(&mut self, depth: usize) -> PyResult<Bound<'py, PyAny>> {
         let length = decode::read_array_len(&mut self.rest).map_err(invalid)?;
         let items = self.rest;
-        match self.extension() {
+        match extension(&mut self.rest) {
             Some((TUPLE, _)) if length > 0 => {
                 let items = (1..length).map(|_| self.value(depth)).collect::<PyResult<Vec<_>>>()?;
                 Ok(PyTuple::new(self.py, items)?.into_any())
             }
-            Some((DATACLASS, name)) if length == 2 => {
+            Some((DATACLASS, name)) if matches!(length, 2 | 3) => {
                 let (registry, fields) = (registry(self.py)?, PyDict::new(self.py));
                 let instance = registry.call_method1("blank", (text(name)?,))?;
                 self.containers.push(instance.clone());
+                let marks =
+                    if length == 3 { decode::read_array_len(&mut self.rest) } else { Ok(0) };
+                let defaults = (0..marks.map_err(invalid)?).map(|_| self.value(1));
+                let defaults = defaults.collect::<PyResult<Vec<_>>>()?;
                 self.fill(&fields, depth)?;
-                registry.call_method1("fill", (&instance, fields)).map(|_| instance)
+                let arguments = (&instance, fields, defaults, self.is_lenient);
+                registry.call_method1("fill", arguments).map(|_| instance)
             }
             _ => {
                 self.rest = items;
@@ -88,11 +94,6 @@ impl<'py, 'a> Reader<'py, 'a> {
     fn fill(&mut self, dict: &Bound<'py, PyDict>, depth: usize) -> PyResult<()> {
         let length = decode::read_map_len(&mut self.rest).map_err(invalid)?;
         (0..length).try_for_each(|_| dict.set_item(self.value(depth)?, self.value(depth)?))
-    }
-
-    fn extension(&mut self) -> Option<(i8, &'a [u8])> {
-        let header = decode::read_ext_meta(&mut self.rest).ok()?;
-        Some((header.typeid, self.take(header.size).ok()?))
     }
 
     fn take(&mut self, length: u32) -> PyResult<&'a [u8]> {

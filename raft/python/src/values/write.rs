@@ -20,15 +20,20 @@ const UNWATCHED_CONTAINERS: usize = 1_000;
 const FREE_COPIES: usize = 100_000;
 const COPIES_PER_VALUE: usize = 16;
 
-pub fn value(value: &Bound<'_, PyAny>, name: &str) -> PyResult<Vec<u8>> {
-    let mut writer = Writer::default();
+pub fn value(value: &Bound<'_, PyAny>, name: &str, marks_defaults: bool) -> PyResult<Vec<u8>> {
+    let mut writer = Writer { marks_defaults, ..Writer::default() };
     writer.value(value, MAX_DEPTH).map_err(|refusal| refusal.into_error(name))?;
     Ok(writer.out.into_vec())
 }
 
-pub fn state(attributes: &Bound<'_, PyDict>) -> PyResult<Vec<u8>> {
+pub fn state(attributes: &Bound<'_, PyDict>, marks_defaults: bool) -> PyResult<Vec<u8>> {
     // The decoder reads the attributes as a dict, which is its first container.
-    let mut writer = Writer { containers: 1, numbers: Some(HashMap::new()), ..Writer::default() };
+    let mut writer = Writer {
+        containers: 1,
+        numbers: Some(HashMap::new()),
+        marks_defaults,
+        ..Writer::default()
+    };
     writer.fields(attributes, MAX_STATE_DEPTH).map_err(|refusal| refusal.into_error("self"))?;
     Ok(writer.out.into_vec())
 }
@@ -81,6 +86,7 @@ struct Writer {
     numbers: Option<HashMap<usize, u32>>,
     /// The present value is part of a dict's key.
     is_in_key: bool,
+    marks_defaults: bool,
     sharing: Sharing,
 }
 
@@ -158,15 +164,23 @@ impl Writer {
         } else if let Ok(dict) = value.cast_exact::<PyDict>() {
             self.once(value, true, |writer| writer.map(dict, depth, |key| format!("[{key:?}]")))
         } else {
-            let described = registry(value.py())?.call_method1("describe", (value,))?;
+            let described =
+                registry(value.py())?.call_method1("describe", (value, self.marks_defaults))?;
             if let Ok(why) = described.cast::<PyString>() {
                 return Err(Refusal::new(why.to_string()));
             }
-            let (name, fields, has_identity): (String, Bound<PyDict>, bool) =
+            let (name, fields, defaults, has_identity): (String, Bound<PyDict>, Vec<String>, bool) =
                 described.extract()?;
             self.once(value, has_identity, |writer| {
-                let _ = encode::write_array_len(&mut writer.out, 2);
+                let _ =
+                    encode::write_array_len(&mut writer.out, 2 + u32::from(!defaults.is_empty()));
                 writer.extension(DATACLASS, name.as_bytes())?;
+                if !defaults.is_empty() {
+                    let _ = encode::write_array_len(&mut writer.out, length(defaults.len())?);
+                    for name in &defaults {
+                        let _ = encode::write_str(&mut writer.out, name);
+                    }
+                }
                 writer.fields(&fields, depth)
             })
         }

@@ -1,0 +1,23 @@
+"""Tries a new class on the data of an old one, without a cluster."""
+
+import os
+
+from . import _native
+from ._replicated import Replicated, Runner
+
+
+def check_deploy(cls: type[Replicated], data: str | os.PathLike[str]) -> int:
+    """Run a class on a backup, or on the data directory of a stopped node, which stays unchanged.
+
+    This loads the state, applies the entries after it and compares their results with the recorded
+    ones, runs the upgrade hooks, and checks that the result can be stored. A node that was killed has
+    the most entries to compare, and a backup or a cleanly stopped node has none.
+
+    Returns:
+        The version in force in the data.
+
+    Raises:
+        AssertionError: The class would be refused or would differ. The message names the attribute
+            or field, or the entry and the command.
+    """
+    return _native.check_deploy(Runner(cls), data)

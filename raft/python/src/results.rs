@@ -1,0 +1,111 @@
+//! The results of a batch of commands: how a reply holds them, and which one a caller gets. The
+//! leader's result is binding, but only the caller's own replica has the object of an exception.
+
+use bytes::Bytes;
+use pyo3::prelude::*;
+use raft::untyped::{Agreement, FieldHashes, FieldPath};
+
+use crate::pending::{Failure, Outcome};
+use crate::values::hashes;
+
+/// Begins an exception in a reply, from level 14 on. The class's module, its name and the message
+/// follow, each in a line. MessagePack never uses the first byte.
+const RAISED: &[u8] = b"\xc1r";
+/// Begins the reason why the leader has refused a call.
+const REFUSED: &[u8] = b"\xc1x";
+/// Maximum size of the results in a reply. The caller's own replica supplies the others.
+const MAX_REPLY: usize = 64 << 10;
+
+/// The encoded result of each command in a batch, unless it was left out.
+pub type Reply = Vec<Option<Bytes>>;
+
+/// What a method has produced on this replica.
+pub enum Computed {
+    Value(Bytes),
+    /// An exception, and the three lines that describe it.
+    Raised(Py<PyAny>, String),
+    /// The leader could not read the call, for this reason.
+    Refused(Bytes),
+}
+
+impl Computed {
+    pub fn add_to(&self, place: FieldPath, outcome: &mut FieldHashes) {
+        match self {
+            Computed::Value(bytes) => hashes::add_result(bytes, place, outcome),
+            Computed::Raised(_, text) => hashes::add_exception(class_of(text), place, outcome),
+            Computed::Refused(_) => {}
+        }
+    }
+
+    pub fn into_outcome(self) -> Outcome {
+        match self {
+            Computed::Value(bytes) => Outcome::Value(bytes),
+            Computed::Raised(exception, _) => Outcome::Raised(exception),
+            Computed::Refused(why) => refusal(&why),
+        }
+    }
+}
+
+fn class_of(description: &str) -> &str {
+    description.lines().nth(1).unwrap_or_default()
+}
+
+fn refusal(why: &[u8]) -> Outcome {
+    let why = String::from_utf8_lossy(why);
+    Outcome::Failed(Failure::Unavailable, format!("the call has had no effect: {why}"))
+}
+
+/// Returns the reply to a batch. Older versions expect exceptions to be left out.
+pub fn reply(results: &[Computed], has_exceptions: bool) -> Reply {
+    let mut size = 0;
+    let encode = |result: &Computed| {
+        let bytes = match result {
+            Computed::Value(bytes) => bytes.clone(),
+            Computed::Raised(..) if !has_exceptions => return None,
+            Computed::Raised(_, text) => [RAISED, text.as_bytes()].concat().into(),
+            Computed::Refused(why) => [REFUSED, why].concat().into(),
+        };
+        size += bytes.len();
+        (size <= MAX_REPLY).then_some(bytes)
+    };
+    results.iter().map(encode).collect()
+}
+
+/// Returns whether the caller's own replica has a better form of this result.
+pub fn is_exception(result: &Bytes) -> bool {
+    result.starts_with(RAISED)
+}
+
+/// Returns what a caller gets, given the leader's result and that of its own replica. The own one must
+/// be verified if there is no other. With `prefers_own`, the leader's types may lack fields.
+pub fn choose(leaders: Option<Bytes>, own: Option<Computed>, prefers_own: bool) -> Outcome {
+    let Some(leaders) = leaders else {
+        let why = "the command was applied, but this node has stopped or received a snapshot \
+                   before it learned the result or the exception";
+        let lost = || Outcome::Failed(Failure::ResultLost, why.to_owned());
+        return own.map_or_else(lost, Computed::into_outcome);
+    };
+    match (leaders.strip_prefix(RAISED).map(String::from_utf8_lossy), own) {
+        (Some(theirs), Some(Computed::Raised(own, text)))
+            if class_of(&theirs) == class_of(&text) =>
+        {
+            Outcome::Raised(own)
+        }
+        (Some(theirs), _) => Outcome::Failed(Failure::RaisedAtLeader, theirs.into_owned()),
+        _ if let Some(why) = leaders.strip_prefix(REFUSED) => refusal(why),
+        (None, Some(Computed::Value(own))) if prefers_own && extends(&own, &leaders) => {
+            Outcome::Value(own)
+        }
+        (None, _) => Outcome::Value(leaders),
+    }
+}
+
+/// Returns whether a newer program's result is that of an older one, apart from added fields.
+fn extends(newer: &[u8], older: &[u8]) -> bool {
+    let [newer, older] = [(newer, 1), (older, 0)].map(|(bytes, version)| {
+        let mut hashes = FieldHashes { version, ..FieldHashes::default() };
+        hashes::add_result(bytes, FieldPath::ROOT, &mut hashes);
+        hashes
+    });
+    newer.compare(&older) == Agreement::Equal
+}

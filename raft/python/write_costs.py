@@ -1,0 +1,84 @@
+"""Measures writes on three processes with a pinned leader, so that versions can be compared.
+
+PYTHONSAFEPATH=1 python write_costs.py DIRECTORY
+"""
+
+import contextlib
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable
+
+import raft_library as raft
+
+MEMBERS = [f"127.0.0.1:{21_310 + number}" for number in range(3)]
+CALLS = 10_000
+SECONDS = 3
+
+
+class Counters(raft.Replicated, name="counters"):
+    """Fifty counters."""
+
+    def __init__(self) -> None:
+        self.by_key = dict.fromkeys(range(50), 0)
+
+    @raft.command
+    def add(self, key: int) -> int:
+        """Increment a counter."""
+        self.by_key[key % 50] += 1
+        return self.by_key[key % 50]
+
+    @raft.query
+    def get(self) -> int:
+        """Read a counter."""
+        return self.by_key[0]
+
+
+def start(directory: str, number: int, leader: int) -> raft.Node[Counters]:
+    """Start one of the nodes."""
+    data, settings = f"{directory}/{number}", {"node.priority": int(number == leader)}
+    return raft.start(
+        Counters, address=MEMBERS[number], members=MEMBERS, data=data, settings=settings
+    )
+
+
+def timed(call: Callable[[], object]) -> float:
+    """Return the duration of a call, in microseconds."""
+    began = time.perf_counter()
+    call()
+    return 1e6 * (time.perf_counter() - began)
+
+
+def measure(node: raft.Node[Counters], where: str) -> None:
+    """Print the rate and the latencies of calls at this node."""
+    began, calls = time.monotonic(), 0
+    while time.monotonic() < began + SECONDS:
+        [node.call.add.submit(key) for key in range(CALLS)][-1].result()
+        calls += CALLS
+    rate = calls / (time.monotonic() - began)
+    times = [(timed(lambda: node.call.add(0)), timed(node.call.get)) for _ in range(2_000)]
+    write, read = map(statistics.median, zip(*times, strict=True))
+    print(f"at {where}: {rate:.0f} writes/s; a write takes {write:.0f} µs, a read {read:.0f} µs")
+
+
+def main(directory: str) -> None:
+    """Measure at the leader, and then at a follower."""
+    for leader, where in enumerate(["the leader", "a follower"]):
+        with tempfile.TemporaryDirectory(dir=directory) as data, contextlib.ExitStack() as stack:
+            for number in 1, 2:
+                command = [sys.executable, __file__, data, str(number), str(leader)]
+                stack.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE))
+            node = stack.enter_context(start(data, 0, leader))
+            while not ((status := node.status()) and status.leader == MEMBERS[leader]):
+                time.sleep(0.05)
+            measure(node, where)
+
+
+if __name__ == "__main__":
+    if len(sys.argv) == 2:
+        main(sys.argv[1])
+    else:
+        with start(sys.argv[1], int(sys.argv[2]), int(sys.argv[3])):
+            sys.stdin.read()
