@@ -73,7 +73,8 @@ def first_lines(commands: list[list[str]]) -> list[str]:
         return [output.readline().strip() for output in outputs]
 
 
-def check_nodes(commands: list[list[str]]) -> None:
+def check_nodes(commands: list[list[str]]) -> str:
+    """Checks that exactly one node gets the seat, also after a restart. Returns its holder."""
     lines = first_lines(commands)
     print(*lines, sep="\n")
     booked, holders = zip(*(line.split(", ") for line in lines), strict=True)
@@ -81,15 +82,26 @@ def check_nodes(commands: list[list[str]]) -> None:
     assert set(holders) == {f'holder: Some("{commands[booked.index("booked: true")][-1]}")'}
     losers = [index for index, result in enumerate(booked) if result == "booked: false"]
     assert first_lines([commands[index] for index in losers]) == [lines[index] for index in losers]
+    return holders[0]
+
+
+def apply_diff(diff: str, file: Path) -> None:
+    lines = diff.splitlines(keepends=True)
+    old, new = ("".join(line[1:] for line in lines if line[0] != sign) for sign in "+-")
+    assert old in file.read_text(), f"{file} lacks {old}"
+    file.write_text(file.read_text().replace(old, new))
 
 
 def follow(page: str) -> None:
-    terminals, output = [], ""
+    terminals, diffs, output = [], [], ""
     for kind, block in re.findall(r"(?s)```(.*?)\n(.*?)```", page):
         if kind == "rust":
             file = Path(block.splitlines()[0].removeprefix("// "))
             file.parent.mkdir(exist_ok=True)
             file.write_text(block)
+            continue
+        if kind == "diff":
+            diffs.append(block)
             continue
         for line in block.splitlines():
             print(line, flush=True)
@@ -101,7 +113,11 @@ def follow(page: str) -> None:
             else:
                 output += subprocess.check_output(command, text=True)
     assert "1 passed" in output, output
-    check_nodes(terminals)
+    holder = check_nodes(terminals)
+    for diff in diffs:
+        apply_diff(diff, Path("src/lib.rs"))
+    subprocess.run(["cargo", "build"], check=True)
+    assert all(line.endswith(holder) for line in first_lines(terminals)), "the deploy lost the seat"
 
 
 def main() -> None:

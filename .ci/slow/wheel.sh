@@ -1,4 +1,4 @@
-# paths: raft/python/* docs/python.md
+# paths: raft/python/* docs/python.md behavioral_tests/deploys/*
 
 package=$PWD/raft/python
 tools=$PWD/target/linters/bin
@@ -23,6 +23,9 @@ pypi python/venv -c raft/python/pinned.txt pytest
 step "tests of the installed wheel"
 # From another directory, so that nothing imports the package's source.
 env -C "$work" PYTHONDONTWRITEBYTECODE=1 venv/bin/pytest -q -p no:cacheprovider "$package/tests"
+
+step "the directed deploys of an application"
+behavioral_tests/deploys/run.py --python "$work/venv/bin/python" --directed
 
 if [ -x ../shared/released/check ]; then
     step "data and a user's program of the released Python package"
