@@ -181,28 +181,29 @@ async fn the_time_of_a_query_does_not_go_back_at_a_restart() {
     assert!(seen.is_sorted(), "{seen:?}");
 }
 
-#[derive(Clone, Default, Serialize, Deserialize)]
-struct Second;
-
-impl Application for Second {
-    type Command = ();
-    type Reply = ();
-    type Query = ();
-    type Answer = ();
-
-    const VERSION: u32 = 2;
-}
-
-impl MemoryMachine for Second {
-    fn apply(&mut self, _: At, (): ()) {
-        assert_eq!(Second::version_in_force(), 2);
-    }
-
-    fn query(&self, (): ()) {}
-}
-
+#[cfg(feature = "simulation")]
 #[test]
 fn a_simulated_cluster_runs_the_version_of_its_program() {
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    struct Second;
+
+    impl Application for Second {
+        type Command = ();
+        type Reply = ();
+        type Query = ();
+        type Answer = ();
+
+        const VERSION: u32 = 2;
+    }
+
+    impl MemoryMachine for Second {
+        fn apply(&mut self, _: At, (): ()) {
+            assert_eq!(Second::version_in_force(), 2);
+        }
+
+        fn query(&self, (): ()) {}
+    }
+
     let simulation = library::simulation::in_memory(Second::default, |_| (), |_| ());
     simulation.run(1..2).unwrap_or_else(|failed| panic!("{failed}"));
 }
