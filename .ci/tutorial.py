@@ -82,7 +82,7 @@ def check_nodes(commands: list[list[str]]) -> str:
     assert set(holders) == {f'holder: Some("{commands[booked.index("booked: true")][-1]}")'}
     losers = [index for index, result in enumerate(booked) if result == "booked: false"]
     assert first_lines([commands[index] for index in losers]) == [lines[index] for index in losers]
-    return holders[0]
+    return str(holders[0])
 
 
 def apply_diff(diff: str, file: Path) -> None:

@@ -79,6 +79,12 @@ pub fn for_warning(warning: &TroubleStatus, evidence: &Evidence) -> String {
                 .into()
         }
         "rebuilt" => "Test the memory of the data nodes' hosts.".into(),
+        "set-aside" => format!("If this lasts, start the previous program on node {node}."),
+        "result-differed" => {
+            "Look for a change that does not wait for its version, or for code that is not \
+             deterministic."
+                .into()
+        }
         "snapshot-failed" | "digest-failed" => {
             format!("The server log of node {node} shows the disk or state machine error.")
         }
