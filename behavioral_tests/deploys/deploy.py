@@ -39,6 +39,15 @@ class Deploy:
         if action.startswith("write"):
             for node in filter(Node.is_running, nodes):
                 self.write(node, argument)
+        elif action == "leads":
+            self.await_condition(lambda: bool(nodes[0].ask("read").get("is_leader")))
+        elif action == "unrepaired":
+            self.await_condition(lambda: True)
+            if any("result-differed" in node.ask("read")["warnings"] for node in nodes):
+                raise Violation("a node has needed a repair")
+        elif action == "power":
+            nodes[0].kill()
+            (nodes[0].data / "outcomes").unlink()  # the only file that is never synced
         elif action == "backup":
             self.take_backup(nodes[0])
         elif action == "restore":
@@ -184,7 +193,9 @@ class Deploy:
         end = time.monotonic() + DEADLINE
         while not (self.read_all(DEADLINE) and holds()):
             if time.monotonic() >= end:
-                raise Violation("the cluster does not reach the expected version or snapshot")
+                raise Violation(
+                    "the cluster does not reach the expected version, snapshot or leader"
+                )
             time.sleep(0.05)
 
     def recover(self) -> None:

@@ -92,6 +92,7 @@ def write(node: raft.Node[Ledger], number: int, is_new: bool) -> dict[str, Any]:
 def answer(node: raft.Node[Ledger], request: str, *arguments: str) -> dict[str, Any]:
     status = node.status()
     answer: dict[str, Any] = {"warnings": list(status.warnings) if status else []}
+    answer["is_leader"] = status and status.is_leader
     try:
         if request == "write":
             return write(node, int(arguments[0]), arguments[1] == "new")

@@ -134,6 +134,9 @@ impl Deploy {
 
     fn start(&mut self, id: u64, release: usize) {
         self.note(format!("start node {id} with release {release}"));
+        if self.cluster.server(id).self_check().versions.applied > self.releases[release].version {
+            return self.cluster.stop(id); // its start would be refused
+        }
         INSTALLED.set(self.releases[release]);
         self.cluster.node(id).setup.settings.version = self.releases[release].version;
         self.cluster.restart(id);
@@ -296,6 +299,17 @@ fn a_leader_with_corrupt_memory_is_repaired_instead_of_its_followers() {
     deploy.cluster.run_for(3_000);
     assert!(deploy.all_serve());
     assert_eq!(deploy.served[..], [1, 2, 2, 2]);
+}
+
+#[test]
+fn a_rise_of_the_version_right_after_a_start_is_followed_by_a_snapshot() {
+    let mut deploy =
+        Deploy::new(Release { edit: Edit::None, version: 2, is_cheap: true }, 1, false);
+    deploy.start(1, 1);
+    deploy.run_for(1_000);
+    let server = deploy.cluster.server(1);
+    assert_eq!(server.self_check().versions.applied, 2);
+    assert_eq!(server.snapshot().unwrap().position, server.replica().log().last());
 }
 
 #[test]

@@ -8,7 +8,9 @@ use std::marker::PhantomData;
 use std::sync::LazyLock;
 
 use anyhow::{Result, bail};
-use library::{Application, At, Consistency, Handle, MemoryMachine, Node, ProposeError, Upgrade};
+use library::{
+    Application, At, Consistency, Handle, MemoryMachine, Node, ProposeError, Role, Upgrade,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -138,9 +140,11 @@ async fn answer<A: Application<Command: Command, Query = ()>>(
             let answer = node.query((), Consistency::Linearizable).await;
             let troubles = node.status().into_iter().flat_map(|status| status.troubles.to_vec());
             let warnings = Vec::from_iter(troubles.map(|trouble| trouble.kind));
+            let (version, is_leader) =
+                (node.version(), node.watch_role().borrow().role == Role::Leader);
             match answer {
                 Ok(state) => {
-                    json!({ "state": state, "warnings": warnings, "version": node.version() })
+                    json!({ "state": state, "warnings": warnings, "version": version, "is_leader": is_leader })
                 }
                 Err(_) => json!({ "error": node.why_not_ready(), "warnings": warnings }),
             }

@@ -65,8 +65,10 @@ pub(super) struct OutcomeTables {
     pub defers_until: Time,
     /// When this leader last began to hand over to a node of an older version.
     pub handed_back_at: Option<Time>,
-    /// The version in force after the last turn, if there was one.
-    pub version: Option<u32>,
+    /// The version in force in the state that this node has loaded, or has last asked to save.
+    pub saved_version: u32,
+    /// This node has replayed what it had, and so knows the version in force.
+    pub has_replayed: bool,
     /// This leader has kept requests waiting, because it may not append commands yet.
     pub holds_commands: bool,
     /// How far the snapshot of a clean stop has come.

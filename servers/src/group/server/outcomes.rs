@@ -23,6 +23,7 @@ impl<M: StateMachine> Server<M> {
     pub(crate) fn load_outcomes(&mut self, file: &[u8]) {
         let (log, applied) = (self.raft.replica.log(), self.applier.applied());
         let records = Records::read(file, self.settings.cluster, log.last().index);
+        self.outcomes.saved_version = self.applier.sessions().version();
         let is_on_disk = self.applier.machine.on_disk().is_some();
         if records.ends_unchecked(applied) && !is_on_disk && self.roster().data_voters().count() > 1
         {

@@ -81,26 +81,18 @@ impl<M: StateMachine> Server<M> {
     /// Asks for a snapshot where no later program should have to apply the entries before: at the
     /// beginning, after the version has risen, and after differences were accepted.
     pub(super) fn take_due_snapshots(&mut self) {
-        if self.applier.is_pristine() || !self.applier.is_trusted() || !self.has_replayed() {
+        let (replica, version) = (self.replica(), self.applier.sessions().version());
+        let has_replayed = self.outcomes.has_replayed
+            || replica.log().term_at(self.applied()) == Some(replica.term());
+        if self.applier.is_pristine() || !self.applier.is_trusted() || !has_replayed {
             return;
         }
-        let version = self.applier.sessions().version();
-        let is_in_memory = self.snapshots.on_disk_machine_exports.is_none();
-        let is_due = match self.outcomes.version.replace(version) {
-            Some(before) => before < version,
-            None => {
-                is_in_memory && (self.snapshot().is_none() || self.settings.accepts_differences)
-            }
-        };
-        if is_due {
+        let is_first = !std::mem::replace(&mut self.outcomes.has_replayed, true)
+            && self.snapshots.on_disk_machine_exports.is_none()
+            && (self.snapshot().is_none() || self.settings.accepts_differences);
+        if std::mem::replace(&mut self.outcomes.saved_version, version) < version || is_first {
             self.want_snapshot();
         }
-    }
-
-    /// Returns whether this node has replayed what it had, and so knows the version in force.
-    fn has_replayed(&self) -> bool {
-        let (replica, applied) = (self.replica(), self.applied());
-        self.outcomes.version.is_some() || replica.log().term_at(applied) == Some(replica.term())
     }
 
     /// Returns the healthy data voters that may lead instead of this node, each after its version.
