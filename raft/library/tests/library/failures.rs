@@ -165,7 +165,7 @@ async fn a_follower_reports_why_it_cannot_install_a_snapshot() {
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn a_replica_that_differs_is_repaired_by_the_leader_or_by_stable_digests() {
+async fn a_replica_that_differs_is_repaired_by_its_leader() {
     let rig = Rig::with_snapshots(3).await;
     let others = [rig.start(1).await.unwrap(), rig.start(2).await.unwrap()];
     ready(&others).await;
@@ -175,8 +175,14 @@ async fn a_replica_that_differs_is_repaired_by_the_leader_or_by_stable_digests()
     others[0].propose("d".into()).await.unwrap();
     assert_has(warned(&node, "result-differed").await, "another state after entry");
     assert_eq!(read(&node).await, "abcd");
+}
 
-    node.shutdown().await.unwrap();
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_replica_whose_stable_digest_differs_from_a_majority_stops_serving() {
+    let rig = Rig::with_snapshots(3).await;
+    let others = [rig.start(1).await.unwrap(), rig.start(2).await.unwrap()];
+    ready(&others).await;
     rig.faults.set(&["wrong data", "stable"]);
     let node = rig.start(0).await.unwrap();
     warned(&node, "suspect-data").await;

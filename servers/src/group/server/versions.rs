@@ -90,7 +90,11 @@ impl<M: StateMachine> Server<M> {
         let is_first = !std::mem::replace(&mut self.outcomes.has_replayed, true)
             && self.snapshots.on_disk_machine_exports.is_none()
             && (self.snapshot().is_none() || self.settings.accepts_differences);
-        if std::mem::replace(&mut self.outcomes.saved_version, version) < version || is_first {
+        let has_risen = std::mem::replace(&mut self.outcomes.saved_version, version) < version;
+        if has_risen {
+            info!("version {version} of the application is in force");
+        }
+        if has_risen || is_first {
             self.want_snapshot();
         }
     }
