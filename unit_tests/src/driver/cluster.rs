@@ -173,9 +173,9 @@ impl<M: StateMachine + Default> Cluster<M> {
         self.slow_disks.contains(&id)
     }
 
-    /// From now on, the nodes perform their background tasks by themselves.
-    pub fn perform_tasks(&mut self) {
-        self.performs_tasks = true;
+    /// Says whether the nodes perform their background tasks by themselves from now on.
+    pub fn perform_tasks(&mut self, performs: bool) {
+        self.performs_tasks = performs;
     }
 
     /// Kills the process of a node.

@@ -50,7 +50,7 @@ impl Deploy {
         INSTALLED.set(old);
         let settings = ServerSettings { version: 1, ..ServerSettings::default() };
         let mut cluster = Cluster::favoring_node_1(size, Level::NEWEST, &settings);
-        cluster.perform_tasks();
+        cluster.perform_tasks(true);
         if has_witness {
             cluster.node(WITNESS).setup.settings.kind = NodeKind::Witness;
             cluster.restart(WITNESS);

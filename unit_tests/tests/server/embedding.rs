@@ -57,7 +57,7 @@ fn a_barrier_waits_for_its_own_node() {
 fn application(size: u64) -> Bench {
     let settings = ServerSettings { version: 1, ..ServerSettings::default() };
     let mut bench = Bench::at_level(size, Level::NEWEST, &settings);
-    bench.perform_tasks();
+    bench.perform_tasks(true);
     bench
 }
 
@@ -93,7 +93,9 @@ fn an_older_program_applies_nothing_of_a_later_version() {
     let mut bench = application(3);
     bench.submit(1, vec![command("old")]);
     bench.run_for(10);
-    assert_eq!([1, 2, 3].map(|id| upgrade(&mut bench, id, 2)), [1, 1, 2]);
+    assert_eq!([1, 2].map(|id| upgrade(&mut bench, id, 2)), [1, 1]);
+    bench.perform_tasks(false); // a snapshot after the rise would refuse the start
+    assert_eq!(upgrade(&mut bench, 3, 2), 2);
     bench.submit(1, vec![command("new")]);
     bench.run_for(100);
     upgrade(&mut bench, 3, 1);
