@@ -193,12 +193,12 @@ fn a_snapshot_that_rots_is_replaced_from_memory() {
     assert!(run(&cluster, leader, &["snapshot"]).status.success());
     flip_on_disk(&cluster, leader, ".snap", VALUE);
     cluster.log_where(leader, |line| line.contains("replacing it with a new snapshot"));
-    let is_whole = |path: &PathBuf| {
-        fs::read(path).is_ok_and(|bytes| memchr::memmem::find(&bytes, VALUE.as_bytes()).is_some())
+    let has = |text: &str| {
+        let mut snapshots = files(&cluster.data(leader), ".snap").into_iter().flat_map(fs::read);
+        snapshots.any(|bytes| memchr::memmem::find(&bytes, text.as_bytes()).is_some())
     };
-    let snapshots = || files(&cluster.data(leader), ".snap");
-    await_some("only whole snapshots", || snapshots().iter().all(is_whole).then_some(()));
-    assert_ne!(snapshots().len(), 0);
+    let is_replaced = || has(VALUE) && !has(&VALUE.replace("100", "109"));
+    await_some("only whole snapshots", || is_replaced().then_some(()));
     assert_nothing_quarantined(&cluster);
 }
 
@@ -306,8 +306,6 @@ also_embedded![
     a_backup_is_whole_though_the_snapshot_has_just_rotted,
     a_node_that_starts_on_a_damaged_log_heals_also_if_a_crash_interrupts_that,
     with_two_of_three_damaged_nothing_is_erased,
-    #[cfg(target_os = "linux")]
-    a_wrong_node_that_may_not_heal_serves_nobody_but_votes_also_after_a_start,
     #[cfg(target_os = "linux")]
     a_backup_of_flipped_memory_is_taken_again_from_another_node,
 ];

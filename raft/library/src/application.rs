@@ -123,7 +123,7 @@ pub trait Application: Send + Sized + 'static {
     /// of the application.
     ///
     /// If `true`, a [digest](MemoryMachine::digest) of your own is also compared between versions,
-    /// and among nodes of one version a majority decides which node is wrong, instead of the leader.
+    /// and among three nodes of one version a majority decides which is wrong, instead of the leader.
     const STABLE_DIGEST: bool = false;
 
     /// Returns the lowest application [`VERSION`](Self::VERSION) that fully understands the given

@@ -4,10 +4,9 @@
 use std::fs;
 
 use client::Reply;
-use serde_json::json;
 
 use super::{
-    IN_THE_LOG, OFTEN, VALUE, assert_nothing_quarantined, back_up, fill, filled, flip_in_memory,
+    IN_THE_LOG, OFTEN, VALUE, assert_nothing_quarantined, fill, filled, flip_in_memory,
     flip_on_disk, local_read, run,
 };
 use crate::common::application::also_embedded;
@@ -228,50 +227,25 @@ fn a_disputed_leader_gives_no_snapshot_to_a_third_node() {
     assert_eq!(cluster.ask(3, &["GET", "account"]), bulk(VALUE));
 }
 
-fn two_nodes_of_an_application_that_differ_only_warn() {
-    let mut cluster = filled(2, &[OFTEN]);
-    flip_in_memory(&mut cluster, 2);
-    for node in cluster.all() {
-        cluster.log_where(node, |line| line.contains("no majority to determine which"));
-        assert_eq!(local_read(&cluster, node, "logged"), Some(bulk(IN_THE_LOG)));
-    }
+/// An application needs no majority: its leader checks itself, and then repairs the follower.
+fn assert_application_repairs(mut cluster: Cluster, wrong: usize) {
+    flip_in_memory(&mut cluster, wrong);
+    cluster.log_where(wrong, |line| line.contains("has run on a replaced state"));
+    await_agreement(&cluster);
     assert_nothing_quarantined(&cluster);
 }
 
-fn each_of_two_nodes_of_an_application_gives_a_backup_of_its_own_data() {
-    let mut cluster = filled(2, &[]);
-    flip_in_memory(&mut cluster, 2);
-    assert_eq!(cluster.ask(1, &["SET", "after", "the last comparison"]), ok());
-    for (node, is_right) in [(1, true), (2, false)] {
-        let (said, has_value) = back_up(&cluster, node);
-        assert!(said.contains("unverified") && has_value == is_right, "{node}: {said}");
-    }
+fn the_leader_of_an_application_is_repaired_beside_a_witness() {
+    let (cluster, leader, _) = beside_witness(&[OFTEN]);
+    assert_application_repairs(cluster, leader);
 }
 
-fn a_disputed_node_of_an_application_is_neither_dispensable_nor_abandoned() {
-    let settings = [OFTEN, ("RAFT_WITNESS_LOG", "1MiB"), ("RAFT_WITNESS_ABANDON_AFTER", "1s")];
-    let (mut cluster, wrong, right) = beside_witness(&settings);
-    flip_in_memory(&mut cluster, wrong);
-    let health = await_some("a verdict that, of the voters, only the witness may stop", || {
-        let health = cluster.status(wrong)["health"].take();
-        let dispensable = health["dispensable"].as_array()?;
-        let may_stop = ["1", "2", "3"].map(|name| dispensable.contains(&json!(name)));
-        (may_stop == [false, false, true] && is_marked(&cluster, wrong)).then_some(health)
-    });
-    assert_eq!(health["survives"], 0);
-
-    cluster.kill(right);
-    let (mut client, filler) = (cluster.client(wrong), "x".repeat(100_000));
-    let mut is_accepted =
-        || !is_refused(&client.call(&["SET", "filler", &filler]).expect("a reply"));
-    await_some("a full witness", || (!is_accepted()).then_some(()));
-    // The warning takes longer than `abandon_after`.
-    cluster.log_where(wrong, |line| line.contains("has been silent"));
-    assert!(!is_accepted());
+fn the_follower_of_an_application_is_repaired_beside_a_witness() {
+    let (cluster, _, follower) = beside_witness(&[OFTEN]);
+    assert_application_repairs(cluster, follower);
 }
 
 also_embedded![
-    two_nodes_of_an_application_that_differ_only_warn,
-    each_of_two_nodes_of_an_application_gives_a_backup_of_its_own_data,
-    a_disputed_node_of_an_application_is_neither_dispensable_nor_abandoned,
+    the_leader_of_an_application_is_repaired_beside_a_witness,
+    the_follower_of_an_application_is_repaired_beside_a_witness,
 ];

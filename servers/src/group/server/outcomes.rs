@@ -7,6 +7,7 @@ use messages::{Content, Level, LogIndex, NodeId, Operation};
 use states::{Micros, RequestId, Role};
 
 use super::Server;
+use super::incarnation::REPORT_GAP;
 use crate::group::api::Outcome;
 use crate::group::outcomes::records::{Records, before};
 use crate::group::outcomes::verifier::{Part, Verifier};
@@ -288,7 +289,7 @@ impl<M: StateMachine> Server<M> {
     }
 
     /// Tells the verifier whether the deep checks can find and heal a wrong node, and returns that.
-    /// Digests of different versions prove nothing, and nor do unstable ones, except that a machine on
+    /// Digests of different versions prove nothing, and nor do unstable ones or only two. But a machine on
     /// disk cannot check itself in any other way.
     pub(super) fn trusts_majority(&mut self, is_stable: bool) -> bool {
         if self.verifier().is_none() || !self.records_outcomes() {
@@ -298,7 +299,10 @@ impl<M: StateMachine> Server<M> {
             self.roster().data_holders().filter_map(|it| self.peers.present_report(it));
         let is_mixed = reports.any(|report| report.application_version != self.settings.version);
         drop(reports);
-        let trusts = !is_mixed && (is_stable || self.applier.machine.on_disk().is_some());
+        let is_heard = |node: &NodeId| *node == self.replica().id || self.hears(*node, REPORT_GAP);
+        let can_outvote = self.roster().data_holders().filter(is_heard).count() > 2;
+        let is_on_disk = self.applier.machine.on_disk().is_some();
+        let trusts = !is_mixed && ((is_stable && can_outvote) || is_on_disk);
         let differed_at =
             self.other_leader().and_then(|it| self.health.digests.differing().get(&it));
         let (differed_at, agreed_at) = (differed_at.copied(), self.agreed_with_majority());
