@@ -12,6 +12,7 @@ use testbed::Builder;
 use super::Workloads;
 use super::counters::{Counters, Values};
 use crate::operator::{Operator, run_to_end};
+use crate::soak::PASSWORD;
 
 const PAUSE: Duration = Duration::from_secs(15);
 
@@ -40,7 +41,8 @@ pub fn start(workloads: &mut Workloads, operator: &Operator, directory: &Path) {
 
 /// Restores a backup or an archive, and checks that the counters have at least these values.
 pub fn check(operator: &Operator, source: &Path, counters: &Counters, least: Values) -> Result<()> {
-    let mut cluster = Builder::new(1).program(&operator.program).create()?;
+    let password = [("RAFT_CLIENT_PASSWORD", PASSWORD)]; // the backup says that one is required
+    let mut cluster = Builder::new(1).program(&operator.program).settings(&password).create()?;
     let (directory, address) = (cluster.folder().join("restored"), cluster.node(1).address.clone());
     run_to_end(operator.raft("restore").args([source, &directory]).args(["--members", &address]))?;
     cluster.node(1).config = directory.join("n1.toml");
