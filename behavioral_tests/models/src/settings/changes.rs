@@ -11,7 +11,7 @@ use crate::prelude::Prelude;
 const CHANGING: Setting = Setting { changes: true, loses: refusals, states: 900_000, ..PLAIN };
 
 /// Enough states to reach a change that a later leader ends, from before it has begun.
-const UNTIL_A_LATER_LEADER: usize = 3_000_000;
+const UNTIL_A_LATER_LEADER: usize = 5_000_000;
 
 pub(super) const C1: Setting = Setting {
     name: "C1",
