@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use crate::entry::SESSION_HEADER_BYTES;
 use crate::health::HealthReport;
+use crate::link_trials::TrialMessage;
 use crate::outcomes::OutcomeMessage;
 use crate::{
     Boot, CommandNumber, Entry, GroupId, LogIndex, LogPosition, LogTime, Message, SessionId,
@@ -75,6 +76,9 @@ pub enum Content {
     /// The results of an application's entries, or a request that concerns them. Requires
     /// [`Level::FOURTEENTH`](crate::Level::FOURTEENTH).
     Outcomes(OutcomeMessage),
+    /// A step in comparing the voters' links. Requires
+    /// [`Level::FOURTEENTH`](crate::Level::FOURTEENTH).
+    LinkTrial(TrialMessage),
 }
 
 /// A handshake request. It lists the sender's recent incarnations (process lifetimes) as recorded
@@ -264,6 +268,7 @@ impl Content {
             | Content::DurableIndexesRequest
             | Content::DurableIndexesReply(_)
             | Content::Outcomes(_)
+            | Content::LinkTrial(_)
             | Content::DurableCommitPosition(_)
             | Content::HealthReport(_) => 0,
         }
@@ -301,6 +306,7 @@ impl Content {
             Content::ForwardReply(reply) => reply.outcome.size(),
             Content::ForwardReplyPart(part) => part.bytes.len(),
             Content::Outcomes(message) => message.size(),
+            Content::LinkTrial(message) => message.size(),
         };
         64 + body_size
     }

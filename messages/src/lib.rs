@@ -28,6 +28,7 @@ pub mod health;
 pub mod ids;
 pub mod kind;
 pub mod level;
+pub mod link_trials;
 pub mod membership;
 pub mod message;
 pub mod outcomes;

@@ -175,6 +175,10 @@ impl State {
                 replica.answer_request(id, answer);
                 self
             }
+            Input::Resign(successor) => match self {
+                State::Leader(leader) => leader.resign(replica, successor),
+                State::Follower(_) | State::PreCandidate(_) | State::Candidate(_) => self,
+            },
             Input::ChangeMembership(id, membership) => {
                 let answer = match &mut self {
                     State::Leader(leader) => leader.on_membership_change(replica, membership),

@@ -1,6 +1,8 @@
 //! Runs random pairs of heavy workloads on a cluster without faults. Beside them, a light client checks
 //! its own replies: it must see no error and no disconnection, and there must be no election.
+//! Every few rounds, the leader's links slow down instead, and it must give way.
 
+mod slow_link;
 mod workloads;
 
 use std::sync::atomic::AtomicBool;
@@ -15,7 +17,7 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use testbed::{Builder, Cluster};
 
-use self::workloads::{WORKLOADS, Workload};
+use self::workloads::{IMPATIENT, WORKLOADS, Workload};
 use crate::cluster_options::TIMEOUT;
 
 /// Small enough that the workloads reach the limits of the data and of the clients' buffers. The timing
@@ -23,19 +25,24 @@ use crate::cluster_options::TIMEOUT;
 const SETTINGS: &[(&str, &str)] = &[("RAFT_MEMORY", "512MiB")];
 /// How long each pair of workloads runs.
 const ROUND: Duration = Duration::from_secs(5);
+/// Every round whose number is a multiple of this has a slow link.
+const SLOW_LINK_EVERY: u64 = 12;
 /// The light client's pause between requests, and the TTL of its keys that expire.
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// A client that treats every error reply as a failure.
-struct Connection(Client);
+struct Connection {
+    client: Client,
+    address: String,
+}
 
 impl Connection {
     fn open(address: &str) -> Result<Connection> {
-        Ok(Connection(Client::connect(address, TIMEOUT)?))
+        Ok(Connection { client: Client::connect(address, TIMEOUT)?, address: address.to_owned() })
     }
 
     fn call(&mut self, words: &[&str]) -> Result<Reply> {
-        self.0.send(words).with_context(|| format!("cannot send {}", words[0]))?;
+        self.client.send(words).with_context(|| format!("cannot send {}", words[0]))?;
         self.receive().with_context(|| words[0].to_owned())
     }
 
@@ -51,12 +58,12 @@ impl Connection {
     }
 
     fn pipeline(&mut self, commands: &[Vec<&str>]) -> Result<Vec<Reply>> {
-        self.0.send_all(commands).context("cannot send a pipeline")?;
+        self.client.send_all(commands).context("cannot send a pipeline")?;
         commands.iter().map(|words| self.receive().with_context(|| words[0].to_owned())).collect()
     }
 
     fn receive(&mut self) -> Result<Reply> {
-        match self.0.receive().context("the connection has ended")? {
+        match self.client.receive().context("the connection has ended")? {
             Reply::Error(text) => bail!("{text}"),
             reply => Ok(reply),
         }
@@ -68,13 +75,22 @@ impl Connection {
 /// # Errors
 /// If a client gets an error or a wrong reply, is disconnected, or the term changes.
 pub fn run(cluster: Builder, duration: Duration, seed: u64) -> Result<()> {
-    let mut cluster = cluster.settings(SETTINGS).start()?;
+    let mut cluster = cluster.settings(SETTINGS).links().start()?;
     let (addresses, mut random) = (cluster.addresses(), StdRng::seed_from_u64(seed));
     workloads::prepare(&mut Connection::open(&addresses[0])?).context("cannot prepare the data")?;
-    let (leader, view, _) = cluster.wait_for_leader(Instant::now())?;
+    let (mut leader, mut view, _) = cluster.wait_for_leader(Instant::now())?;
     println!("seed {seed}; node {leader} leads");
     let end = Instant::now() + duration;
-    for round in (1..).take_while(|_| Instant::now() < end) {
+    for round in (1_u64..).take_while(|_| Instant::now() < end) {
+        if round.is_multiple_of(SLOW_LINK_EVERY) {
+            let what = format!("round {round}: slow links from node {leader}");
+            let took = slow_link::run(&mut cluster, leader).with_context(|| what.clone())?;
+            println!("{what}: writes succeed after {} ms", took.as_millis());
+            let committed = cluster.committed();
+            cluster.wait_until_applied(committed)?;
+            (leader, view, _) = cluster.wait_for_leader(Instant::now())?;
+            continue;
+        }
         let [first, second, light] = [(); 3].map(|()| random.random_range(0..addresses.len()));
         let pair = [first, second].map(|node| (WORKLOADS.choose(&mut random).expect("some"), node));
         let names = pair.map(|(workload, node)| format!("{} at {}", workload.name, node + 1));
@@ -95,12 +111,20 @@ fn check_term(cluster: &mut Cluster, term: u64) -> Result<()> {
 /// Returns the light client's longest wait.
 fn run_round(pair: &[(&Workload, usize)], light: usize, addresses: &[String]) -> Result<Duration> {
     let is_over = &AtomicBool::new(false);
+    let is_overloaded = pair.iter().any(|(workload, _)| workload.name == IMPATIENT);
     thread::scope(|scope| {
         let mut clients = Vec::new();
         for &(workload, node) in pair {
             for number in 0..workload.clients {
                 clients.push(scope.spawn(move || {
-                    repeat(workload, number, &addresses[node], is_over).context(workload.name)
+                    let result = repeat(workload, number, &addresses[node], is_over);
+                    // Heavy writes compete with those that overload the cluster, and may be refused.
+                    let is_refusal =
+                        |it: &anyhow::Error| it.root_cause().to_string().starts_with("TRYAGAIN");
+                    match result {
+                        Err(error) if is_overloaded && is_refusal(&error) => Ok(()),
+                        result => result.context(workload.name),
+                    }
                 }));
             }
         }

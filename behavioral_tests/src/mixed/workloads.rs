@@ -28,7 +28,11 @@ pub const WORKLOADS: &[Workload] = &[
     Workload { name: "subscribers", clients: 8, step: subscribers },
     Workload { name: "large values", clients: 8, step: large_values },
     Workload { name: "a slow reader", clients: 1, step: slow_reader },
+    Workload { name: IMPATIENT, clients: 32, step: impatient_client },
 ];
+
+/// The name of the workload that offers more work than the cluster can do.
+pub const IMPATIENT: &str = "impatient clients";
 
 /// Number of members in each of the sets that the expensive reads intersect.
 const MEMBERS: i64 = 100_000;
@@ -138,12 +142,21 @@ fn large_values(connection: &mut Connection, _: usize) -> Result<()> {
 
 fn slow_reader(connection: &mut Connection, _: usize) -> Result<()> {
     const PAGES: usize = 12;
-    connection.0.send_all(&vec![vec!["GET", "page"]; PAGES])?;
+    connection.client.send_all(&vec![vec!["GET", "page"]; PAGES])?;
     for _ in 0..PAGES {
         thread::sleep(Duration::from_millis(100));
         let is_page =
             matches!(connection.receive()?, Reply::Bulk(page) if page == MEGABYTE.as_bytes());
         ensure!(is_page, "the slow reader has got a wrong value");
     }
+    Ok(())
+}
+
+/// Calls a slow script, gives up on it, and connects again.
+fn impatient_client(connection: &mut Connection, _: usize) -> Result<()> {
+    let script = "for i = 1, 5000000 do end return redis.call('incr', KEYS[1])";
+    connection.client.send(&["EVAL", script, "1", "impatient"])?;
+    thread::sleep(Duration::from_millis(200));
+    *connection = Connection::open(&connection.address)?;
     Ok(())
 }

@@ -171,6 +171,10 @@ impl StateMachine for BoxedMachine {
         self.0.refuse_if_unreadable(command)
     }
 
+    fn command_kind(&self, command: &[u8]) -> u64 {
+        self.0.command_kind(command)
+    }
+
     fn name_command(&self, command: &[u8]) -> Option<String> {
         self.0.name_command(command)
     }

@@ -1,6 +1,7 @@
 //! The store as a [`StateMachine`]: what it does with an entry, a query and a snapshot.
 
 pub mod blocking_queries;
+mod command_kinds;
 mod digests;
 pub mod dump;
 pub mod event_commands;
@@ -82,6 +83,10 @@ impl StateMachine for Store {
         if level >= Level::NINTH {
             self.state.now.ahead.get_or_insert(0);
         }
+    }
+
+    fn command_kind(&self, command: &[u8]) -> u64 {
+        command_kinds::of(command)
     }
 
     fn prefetch(&self, commands: &[&[u8]]) {

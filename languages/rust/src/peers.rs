@@ -271,6 +271,7 @@ impl Peers {
             | Content::OfferToLeadWithPriority(_)
             | Content::DurableIndexesRequest
             | Content::Outcomes(_)
+            | Content::LinkTrial(_)
             | Content::DurableIndexesReply(_)
             | Content::DurableCommitPosition(_)
             | Content::HealthReport(_)

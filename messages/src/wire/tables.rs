@@ -10,6 +10,7 @@ use crate::field_hashes::{FieldHash, FieldHashes};
 use crate::health::{
     CheckDepth, ConsistencyCheck, DataCondition, HealthReport, StateDigest, UpgradeConsent,
 };
+use crate::link_trials::TrialMessage;
 use crate::message::{
     AppendEntries, AppendEntriesReply, AppendOutcome, Heartbeat, HeartbeatReply, LentEntries,
     Message, PreVote, PreVoteReply, RecoveringReply, ReplyWithGeneration, RequestVote,
@@ -86,6 +87,15 @@ kinds! { Content {
     13 [] (DurableIndexesRequest)
     14 [held] (DurableIndexesReply(held))
     15 [message] (Outcomes(message))
+    16 [message] (LinkTrial(message))
+} }
+
+kinds! { TrialMessage {
+    1 [bytes] (TimedOut { bytes })
+    2 [trial] (Start { trial })
+    3 [trial, padding] (Probe { trial, padding })
+    4 [trial, padding] (Echo { trial, padding })
+    5 [trial, bytes] (Measured { trial, bytes })
 } }
 
 kinds! { OutcomeMessage {

@@ -28,6 +28,8 @@ const BATCH_TAG: u8 = 0xc1;
 pub const MAX_CALL: usize = raft::MAX_COMMAND - 1024;
 /// A batch runs without interruption, so it is limited to this many calls and bytes.
 const MAX_BATCH: (usize, usize) = (1024, 1 << 20);
+/// It also ends with the call that takes its estimated time above this.
+const MAX_BATCH_TIME: Duration = Duration::from_millis(50);
 /// Time after which an unused session is replaced, long before the cluster ends it.
 const MAX_IDLE: Duration = Duration::from_secs(600);
 /// Time between two attempts.
@@ -113,6 +115,26 @@ impl InFlight {
     }
 }
 
+/// The time that a call of each method has lately taken on this node.
+#[derive(Clone, Default)]
+pub struct CallTimes(Arc<Mutex<HashMap<String, Duration>>>);
+
+impl CallTimes {
+    /// Learns from a batch. Its calls share the time in proportion to their estimates.
+    pub fn record(&self, calls: &[Call], took: Duration) {
+        let mut times = lock(&self.0);
+        let runs = || calls.chunk_by(|one, other| one.method == other.method);
+        let estimate = |run: &[Call]| {
+            times.get(&run[0].method).map_or(MAX_BATCH_TIME, |it| *it + Duration::from_nanos(1))
+        };
+        let estimates = Vec::from_iter(runs().map(|run| (run, estimate(run))));
+        let total: Duration = estimates.iter().map(|(run, each)| *each * run.len() as u32).sum();
+        for (run, each) in estimates {
+            times.insert(run[0].method.clone(), each.mul_f64(took.div_duration_f64(total)));
+        }
+    }
+}
+
 /// Each kind of call has a queue of its own, so that none waits for another kind.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Kind {
@@ -126,6 +148,7 @@ pub struct Sender {
     kind: Kind,
     node: Handle<Untyped>,
     in_flight: InFlight,
+    call_times: CallTimes,
     /// The version of this program.
     version: u32,
     arrivals: UnboundedReceiver<Request>,
@@ -141,8 +164,9 @@ impl Sender {
         let (requests, arrivals) = mpsc::unbounded_channel();
         let (queue, id) = (VecDeque::new(), RandomState::new().hash_one(Instant::now()));
         let (in_flight, version) = (shared.in_flight.clone(), shared.version);
+        let call_times = shared.call_times.clone();
         tokio::spawn(
-            Sender { kind, node, in_flight, version, arrivals, queue, id, session: None }.run(),
+            Sender { kind, node, in_flight, call_times, version, arrivals, queue, id, session: None }.run(),
         );
         requests
     }
@@ -191,8 +215,10 @@ impl Sender {
 
     /// Moves the first requests of the queue into flight, and returns their encoded batch.
     fn next_batch(&mut self) -> Option<Bytes> {
-        let (mut requests, mut size) = (Vec::new(), 0);
+        let (mut requests, mut size, mut time) = (Vec::new(), 0, Duration::ZERO);
+        let call_times = lock(&self.call_times.0);
         while requests.len() < MAX_BATCH.0
+            && time < MAX_BATCH_TIME
             && let Some(mut request) = self.queue.pop_front()
         {
             size += request.call.method.len() + request.call.arguments.len();
@@ -200,9 +226,11 @@ impl Sender {
                 self.queue.push_front(request);
                 break;
             }
+            time += call_times.get(&request.call.method).copied().unwrap_or(MAX_BATCH_TIME);
             request.promise.may_have_effect = self.kind == Kind::Command;
             requests.push(request);
         }
+        drop(call_times);
         if requests.is_empty() {
             return None;
         }

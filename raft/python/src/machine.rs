@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
+use std::time::Instant;
 use std::sync::{Arc, OnceLock};
 use std::{iter, mem, panic};
 
@@ -13,7 +14,7 @@ use raft::untyped::{FieldHashSteps, FieldHashes, FieldPath, hash_bytes};
 use raft::{At, Chunks, DigestSteps, Level, LogIndex, LogTime, StateMachine, Unreadable, Upgrade};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::calls::{Batch, Call, InFlight};
+use crate::calls::{Batch, Call, CallTimes, InFlight};
 use crate::pack;
 use crate::results::{self, Computed};
 use crate::snapshot::{DECLARATION, END_OF_STATE, OBJECTS, PART_OF_STATE, Snapshot};
@@ -34,14 +35,15 @@ pub struct Shared {
     /// The version of that class.
     pub version: u32,
     pub in_flight: InFlight,
+    pub call_times: CallTimes,
     pub watchdog: Watchdog,
 }
 
 impl Shared {
     pub fn new(py: Python<'_>, runner: Py<PyAny>) -> PyResult<Arc<Shared>> {
         let version = runner.bind(py).getattr("cls")?.getattr("_raft_version")?.extract()?;
-        let (in_flight, watchdog) = Default::default();
-        Ok(Arc::new(Shared { runner, version, in_flight, watchdog }))
+        let (in_flight, call_times, watchdog) = Default::default();
+        Ok(Arc::new(Shared { runner, version, in_flight, call_times, watchdog }))
     }
 }
 
@@ -98,6 +100,7 @@ impl Machine {
         let moment = moment(time, self.version_in_force.min(self.shared.version));
         self.hashes.take(); // a query may change the state too, by mistake
         let results = Python::attach(|py| {
+            let begun = Instant::now();
             let run = runner.getattr(py, if entry.is_some() { "apply" } else { "query" });
             let run = run.map_err(|error| Stop::Fatal(error.to_string()))?;
             let results = batch.calls.iter().map(|Call { method, arguments }| {
@@ -118,7 +121,8 @@ impl Machine {
                     None => Stop::Fatal(report(py, &activity.describe(), &error)),
                 })
             });
-            results.collect::<Result<Vec<_>, _>>()
+            let results = results.collect::<Result<Vec<_>, _>>();
+            results.inspect(|_| self.shared.call_times.record(&batch.calls, begun.elapsed()))
         });
         results.map_err(|stop| match stop {
             Stop::Unreadable(why) => why,

@@ -285,6 +285,13 @@ pub trait StateMachine: Send {
         None
     }
 
+    /// Returns a number that commands of similar cost have in common, such as a hash of their name.
+    /// A node learns how long each kind takes, and admits only as many commands as it can apply soon.
+    /// This is called for every command, so it must be quick.
+    fn command_kind(&self, command: &[u8]) -> u64 {
+        self.name_command(command).map_or(0, |name| hash_bytes(name.as_bytes()))
+    }
+
     /// Returns the name of a command for the server log, without its arguments.
     fn name_command(&self, _command: &[u8]) -> Option<String> {
         None

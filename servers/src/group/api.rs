@@ -86,8 +86,8 @@ pub enum Outcome {
     },
     /// The batch was not applied and never will be: this node rejects it for a reason of its own.
     Refused(NodeRefusal),
-    /// The batch was not applied and never will be: the node is overloaded, with too many bytes of
-    /// requests already pending.
+    /// The batch was not applied and never will be: the node is overloaded, with too many bytes or
+    /// too much work already pending.
     Busy,
     /// The batch was not applied and never will be: the leader's disk is full, or so many
     /// followers' disks are full that no majority could append it.

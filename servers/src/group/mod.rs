@@ -4,6 +4,7 @@
 //! The [`server`] holds the state object and a number of tables. A table does not know the server:
 //! it is given what it must read, and returns what is to be done. The tables are sorted by job:
 //! - [`requests`]: clients' requests on their way to the log or to the leader;
+//! - [`admission`]: how many writes may enter the log;
 //! - [`apply`]: committed entries on their way to the state machine;
 //! - [`snapshots`]: when to take one, receiving and sending;
 //! - [`health`]: whether this node's data can be trusted;
@@ -14,6 +15,7 @@
 //! with tasks for the [`background`] worker. `peers` has what frames told about the other nodes, and [`trace`] logs each input and message.
 
 pub mod admin;
+pub mod admission;
 pub mod api;
 pub mod apply;
 pub mod background;

@@ -2,6 +2,7 @@
 //! and never reorder the messages to one peer on one lane.
 
 use bytes::Bytes;
+use messages::link_trials::TrialMessage;
 use messages::outcomes::OutcomeMessage;
 use messages::{Content, Envelope, GroupId, NodeId, Operation};
 use states::{Decision, Time};
@@ -40,18 +41,18 @@ pub struct Outbox {
     pub decisions: Vec<Decision>,
 }
 
-/// A batch of several clients' queries that could not all run at once. The driver sends the replies
-/// that are there, and submits each remaining query as a batch of its own.
+/// A batch of several clients' requests that could not all run at once. The driver sends the replies
+/// that are there, and submits each remaining request as a batch of its own.
 #[derive(Debug)]
 pub struct Split {
     /// The driver's identifier of the batch.
     pub token: Token,
     /// When the batch arrived.
     pub arrived: Time,
-    /// Where its queries may run.
+    /// Where its requests may run.
     pub placement: Placement,
-    /// Each query, with its reply if it has run.
-    pub queries: Vec<(Operation, Option<Bytes>)>,
+    /// Each request, with its reply if it has run.
+    pub operations: Vec<(Operation, Option<Bytes>)>,
 }
 
 /// Envelopes, grouped into parcels. Those for one peer and lane stay in order, and share a parcel
@@ -109,13 +110,14 @@ impl Outbox {
     }
 }
 
-/// Returns the lane for a message. Appends, outcomes and forwarded batches with their short replies
+/// Returns the lane for a message. Appends, outcomes, probes and forwarded batches with their short replies
 /// share a lane, as do parts of snapshots and of long replies. Everything else is small and must not wait
 /// for them.
 fn lane_of(content: &Content) -> Lane {
     match content {
         Content::Raft { message: messages::Message::AppendEntries(_), .. }
         | Content::Outcomes(OutcomeMessage::Records { .. })
+        | Content::LinkTrial(TrialMessage::Probe { .. } | TrialMessage::Echo { .. })
         | Content::Forward(_)
         | Content::ForwardReply(_) => Lane::Log,
         Content::SnapshotPart(_) | Content::ForwardReplyPart(_) => Lane::Bulk,
@@ -126,6 +128,7 @@ fn lane_of(content: &Content) -> Lane {
         | Content::HandshakeReply(_)
         | Content::OfferToLeadWithPriority(_)
         | Content::Outcomes(_)
+        | Content::LinkTrial(_)
         | Content::DurableIndexesRequest
         | Content::DurableIndexesReply(_)
         | Content::DurableCommitPosition(_)

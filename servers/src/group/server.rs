@@ -8,6 +8,7 @@
 //! state.
 
 mod admin;
+mod admission;
 mod background;
 mod backups;
 mod clean_stop;
@@ -17,6 +18,7 @@ mod health;
 mod health_evidence;
 mod incarnation;
 mod levels;
+mod link_trials;
 mod member_health;
 mod memory;
 mod on_disk;
@@ -40,6 +42,7 @@ pub use self::events::Event;
 use self::read_only_turns::Routine;
 use crate::group::admin::AdminTables;
 use crate::group::admin::requests::{ADMIN_REQUEST, Order};
+use crate::group::admission::Admission;
 use crate::group::api::Outcome;
 use crate::group::apply::applier::{Applier, Change};
 use crate::group::apply::replay::Replay;
@@ -71,6 +74,8 @@ pub struct Server<M> {
     startup_log_replay: Replay,
     /// The pending requests of clients and of other nodes.
     requests: RequestTables,
+    /// Keeps writes out of the log while earlier ones have enough work for the state machine.
+    admission: Admission,
     snapshots: SnapshotState<M>,
     /// State of the checks for diverged data, corrupt files and rolled-back data directories.
     health: HealthTables,
@@ -124,6 +129,7 @@ impl<M: StateMachine> Server<M> {
         replica.set_campaigning_disabled(health.own.is_wrong_or_suspect());
         let mut server = Server {
             requests: RequestTables::new(&settings, replica.config.heartbeat),
+            admission: Admission::new(settings.client_timeout),
             raft: Raft::new(replica, now, wall_time),
             applier,
             startup_log_replay: Replay::new(settings.resident_bytes),
@@ -152,6 +158,7 @@ impl<M: StateMachine> Server<M> {
     /// in `docs/internals/design.md`). Without events, the call only handles deadlines.
     pub fn receive(&mut self, now: Time, wall: WallTime, events: impl IntoIterator<Item = Event>) {
         self.begin_turn(now, wall);
+        let committed_before = self.replica().commit_index();
         self.handle_events_and_timeout(events);
         self.advance_recovery_and_upgrades();
         self.advance_requests();
@@ -162,6 +169,7 @@ impl<M: StateMachine> Server<M> {
         self.advance_handshakes();
         let effects = self.raft.finish_turn();
         self.perform_effects(effects);
+        self.count_committed_for_trials(committed_before);
     }
 
     /// Prepares an event loop iteration: updates the clocks, resets the per-iteration work budgets,
@@ -210,8 +218,10 @@ impl<M: StateMachine> Server<M> {
         let commit = self.health.digests.stop_before(self.applicable());
         let budget = self.settings.apply_budget;
         let now = self.time_for_reads();
+        self.note_waiting_unknown();
         let log = self.raft.replica.log();
         let results = self.applier.apply(log, &self.requests.pending, commit, budget, now);
+        self.release_applied_work();
         self.publish_outcomes();
         for finished in results {
             self.on_apply_result(finished);
@@ -226,7 +236,7 @@ impl<M: StateMachine> Server<M> {
             self.now,
             self.applier.applied(),
             self.applier.level(),
-            &self.raft,
+            (&self.raft, self.requests.no_timeout_until),
         );
         self.send_long_reply_parts();
         if self.take_bookkeeping() {

@@ -50,6 +50,11 @@ pub struct ServerSettings {
     /// Size above which the reply to another node's batch is sent in parts, and the size of a part,
     /// in bytes; at least one.
     pub reply_part: usize,
+    /// Size of a follower's unanswered requests from which it forwards no long ones, in bytes. They
+    /// would overflow the connection, and be encoded again and again.
+    pub forward_window_bytes: usize,
+    /// Size of the smallest probe in a trial of the voters' links, in bytes.
+    pub first_probe_bytes: u64,
     /// Interval at which all data is compared with that of the others, and all files are read
     /// again. With zero, neither happens.
     pub verify_every: Micros,
@@ -127,6 +132,8 @@ impl Default for ServerSettings {
             snapshot_rate: 0,
             snapshot_part: 256 << 10,
             reply_part: 256 << 10,
+            forward_window_bytes: 4 << 20,
+            first_probe_bytes: 16 << 10,
             verify_every: Micros(0),
             is_wrong: false,
             may_be_quarantined: false,

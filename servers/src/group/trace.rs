@@ -43,6 +43,7 @@ impl Display for InputLine<'_> {
             }
             Input::TransferLeadership(_, Some(to)) => write!(f, "hand over to n{to}"),
             Input::TransferLeadership(_, None) => write!(f, "hand over"),
+            Input::Resign(to) => write!(f, "resign in favour of n{to}"),
             Input::ChangeMembership(_, wanted) => write!(f, "change the members to {wanted:?}"),
             Input::SlowDisk(is_slow) => write!(f, "slow disk: {is_slow}"),
             Input::DiskSpaceChanged(space) => write!(f, "space for the log: {space:?}"),

@@ -12,6 +12,7 @@ mod follower_lag;
 pub mod health;
 mod log_suppression;
 mod network_latency;
+pub mod overload;
 mod replication;
 mod sync_latency;
 pub mod witness;
@@ -30,6 +31,7 @@ pub(crate) use self::log_suppression::plain;
 use self::network_latency::Distances;
 use self::sync_latency::SlowSyncs;
 use self::witness::{Consumption, WitnessFacts};
+use crate::group::admission::Overload;
 use crate::group::api::{Status, Trouble};
 use crate::group::health::digests::MachineWarnings;
 use crate::group::health::local_state::Dispute;
@@ -95,6 +97,8 @@ pub struct Facts {
     pub yields: bool,
     /// The leader, if the requests that this node forwards to it keep timing out.
     pub unresponsive_leader: Option<NodeId>,
+    /// Why writes have lately had to wait outside the log, if they have.
+    pub overload: Option<Overload>,
     /// What is known of a witness.
     pub witness: WitnessFacts,
     /// What the members have reported to this node as their leader.
@@ -187,6 +191,7 @@ impl Facts {
             is_level_too_low: server.follows_below_min_level(),
             yields: replica.is_in_election_backoff(server.now()),
             unresponsive_leader: server.unresponsive_leader(),
+            overload: server.overload(),
             witness: WitnessFacts {
                 roles: Arc::clone(replica.log().roles()),
                 budget: server.budget(),

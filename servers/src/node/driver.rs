@@ -119,6 +119,7 @@ impl<M: StateMachine + 'static> Driver<M> {
     /// Creates a driver from its parts.
     pub fn new(mut parts: DriverParts<M>) -> Driver<M> {
         parts.mailbox.published().set_machine_directory(parts.server.machine_directory());
+        parts.server.set_stopwatch(Arc::new(now));
         let last_reported_leadership = parts.server.leadership();
         let lasting_problem_warnings = Warnings::new(parts.server.replica().config.election);
         Driver {
@@ -317,6 +318,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             }
         }
         *server.change_feed_buffer_mut() = Some(Vec::new());
+        server.discard_abandoned_writes(|token| self.reply_channels.have_callers_left(token));
         let (waiting, failure_detector) = (&mut self.reply_channels, &mut self.failure_detector);
         let incarnation = server.incarnation();
         let mut edges = RealEdges {

@@ -189,22 +189,27 @@ impl OutcomeChannels {
         sender
     }
 
+    /// Returns whether nobody waits for the outcome of a batch any more.
+    pub fn have_callers_left(&self, Token(place): Token) -> bool {
+        self.senders[place as usize].as_ref().is_some_and(Recipient::has_left)
+    }
+
     pub fn answer(&mut self, token: Token, outcome: Outcome) {
         self.remove(token).send(outcome);
     }
 
-    /// Sends the replies that a split batch has, and adds an event for each of its other queries.
+    /// Sends the replies that a split batch has, and adds an event for each of its other requests.
     pub fn split(&mut self, split: Split, events: &mut Vec<Event>) {
-        let Split { token, arrived, placement, queries } = split;
+        let Split { token, arrived, placement, operations } = split;
         let Recipient::Each(senders) = self.remove(token) else {
             unreachable!("only a shared batch is split");
         };
-        for (sender, (query, reply)) in senders.into_iter().zip(queries) {
+        for (sender, (operation, reply)) in senders.into_iter().zip(operations) {
             let caller = Recipient::One(sender);
             match reply {
                 Some(reply) => caller.send(Outcome::Done { replies: vec![reply], position: None }),
                 None => {
-                    let batch = Batch { arrived, operations: vec![query], stale: None };
+                    let batch = Batch { arrived, operations: vec![operation], stale: None };
                     events.push(self.add(batch, placement, caller));
                 }
             }

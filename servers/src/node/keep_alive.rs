@@ -85,28 +85,31 @@ impl KeepAlive {
         transport: SharedTransport,
         pulse: EventLoopActivity,
         &Config { heartbeat, election, .. }: &Config,
-        max_busy: Micros,
+        (max_busy, client_timeout): (Micros, Micros),
         overtime: Overtime,
     ) -> io::Result<KeepAlive> {
+        // Signs of life prevent elections and extend the clients' timeouts, so they must precede both.
+        let (heartbeat, patience) =
+            (heartbeat.0.min(client_timeout.0 / 6), election.min(client_timeout).0);
         let frames: Arc<Mutex<Frames>> = Arc::default();
         let (signs, EventLoopActivity(beats)) = (Arc::clone(&frames), pulse.clone());
         let (runtime, (end, ended)) = (Handle::current(), mpsc::channel());
         let watch = move || {
             let _entered = runtime.enter(); // sending may set a timer
             let (mut seen, mut since, mut has_warned) = (0, now(), false);
-            let (mut pause, mut was_asleep) = (heartbeat.0, false);
+            let (mut pause, mut was_asleep) = (heartbeat, false);
             while ended.recv_timeout(Duration::from_micros(pause)) == Err(RecvTimeoutError::Timeout)
             {
                 let (count, is_asleep) = (beats.count.load(Relaxed), beats.is_asleep.load(Relaxed));
                 pause = match (std::mem::replace(&mut was_asleep, is_asleep), is_asleep) {
-                    // The first sign of life then leaves within two thirds of an election timeout after
+                    // The first sign of life then leaves within two thirds of either timeout after
                     // the last heartbeat.
                     (true, true) => {
-                        (election.0 * 2 / 3).saturating_sub(heartbeat.0 * 3 / 2).max(heartbeat.0)
+                        (patience * 2 / 3).saturating_sub(heartbeat * 3 / 2).max(heartbeat)
                     }
                     // The node may have been busy for all of a long pause.
-                    (true, false) => heartbeat.0 / 2,
-                    (false, _) => heartbeat.0,
+                    (true, false) => heartbeat / 2,
+                    (false, _) => heartbeat,
                 };
                 if count != seen || is_asleep {
                     (seen, since, has_warned) = (count, now(), false);

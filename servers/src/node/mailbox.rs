@@ -23,7 +23,7 @@ use crate::monitoring::published::Published;
 use crate::node::admin::AdminRequest;
 use crate::node::applied_feed::Feed;
 use crate::node::committed::Committed;
-use crate::node::request_batching::{self, Recipient};
+use crate::node::request_batching::{self, Caller, HangUp, Recipient};
 use crate::node::shutdown;
 use crate::os::clock::now;
 use crate::os::panics::lock;
@@ -76,20 +76,20 @@ impl Mailbox {
     }
 
     /// Submits a batch and waits for its outcome. Sets no timer: the server times requests out.
-    /// Dropping the returned future does not cancel the batch.
+    /// Dropping the returned future cancels the batch only if overload keeps it out of the log.
     pub async fn submit(&self, batch: Batch) -> Outcome {
         self.submit_at(batch, Placement::Anywhere).await
     }
 
     /// Like [`submit`](Self::submit), with a limit on where the batch may run.
     pub async fn submit_at(&self, batch: Batch, placement: Placement) -> Outcome {
-        self.submit_as(batch, placement, false).await
+        self.submit_as(batch, placement, false, None).await
     }
 
     /// Submits a batch that, if it is one small request, may be executed together with others.
     pub async fn submit_shared(&self, batch: Batch, placement: Placement) -> Outcome {
         let is_single = batch.operations.len() == 1;
-        self.submit_as(batch, placement, is_single).await
+        self.submit_as(batch, placement, is_single, None).await
     }
 
     /// Adds the batch at once, so that the future is small. With `shares`, its requests are
@@ -100,9 +100,11 @@ impl Mailbox {
         batch: Batch,
         placement: Placement,
         shares: bool,
+        hang_up: Option<HangUp>,
     ) -> impl Future<Output = Outcome> + use<> {
         let writes = batch.operations.iter().any(Operation::is_command);
         let (sender, outcome) = oneshot::channel();
+        let sender = Caller { sender, hang_up };
         let is_open = self.put(|letters| match shares {
             true => request_batching::add(letters, batch, placement, sender),
             false => letters.push((batch, placement, Recipient::One(sender))),

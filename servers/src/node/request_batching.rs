@@ -2,6 +2,10 @@
 //! per batch and per log entry. Must never delay a request to wait for others, nor let a read wait
 //! for the log.
 
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+
 use messages::Operation;
 use states::Micros;
 use tokio::sync::oneshot::Sender;
@@ -17,15 +21,45 @@ const MAX_REQUEST_BYTES: usize = 1024;
 /// A batch has one timeout, so its requests must have arrived at about the same time.
 const MAX_SPREAD: Micros = Micros(10_000);
 
+/// Tells a node that a client has closed its side of the connection. Clones share the flag.
+#[derive(Clone, Debug, Default)]
+pub struct HangUp(Arc<AtomicBool>);
+
+impl HangUp {
+    /// Allows the node to refuse the client's writes that overload has delayed.
+    pub fn raise(&self) {
+        self.0.store(true, Relaxed);
+    }
+}
+
+/// One who waits for an outcome.
+#[derive(Debug)]
+pub struct Caller {
+    /// The channel for the outcome.
+    pub sender: Sender<Outcome>,
+    /// Set for a client that may leave while its task still waits.
+    pub hang_up: Option<HangUp>,
+}
+
+impl Caller {
+    fn has_left(&self) -> bool {
+        self.sender.is_closed() || self.hang_up.as_ref().is_some_and(|it| it.0.load(Relaxed))
+    }
+
+    fn send(self, outcome: Outcome) {
+        drop(self.sender.send(outcome));
+    }
+}
+
 /// The channels for the outcome of a batch.
 #[derive(Debug)]
 pub enum Recipient {
     /// The caller of the whole batch.
-    One(Sender<Outcome>),
+    One(Caller),
     /// The caller of a pipeline of queries, who accepts replies to only the first ones.
-    Pipeline(Sender<Outcome>),
+    Pipeline(Caller),
     /// A caller for each operation.
-    Each(Vec<Sender<Outcome>>),
+    Each(Vec<Caller>),
 }
 
 impl Recipient {
@@ -34,6 +68,14 @@ impl Recipient {
         match self {
             Recipient::One(_) | Recipient::Pipeline(_) => 1,
             Recipient::Each(senders) => senders.len(),
+        }
+    }
+
+    /// Returns whether all callers have left.
+    pub fn has_left(&self) -> bool {
+        match self {
+            Recipient::One(caller) | Recipient::Pipeline(caller) => caller.has_left(),
+            Recipient::Each(callers) => callers.iter().all(Caller::has_left),
         }
     }
 
@@ -49,16 +91,14 @@ impl Recipient {
     /// Sends the outcome to those who still wait.
     pub fn send(self, outcome: Outcome) {
         match (self, outcome) {
-            (Recipient::One(sender) | Recipient::Pipeline(sender), outcome) => {
-                drop(sender.send(outcome))
-            }
+            (Recipient::One(sender) | Recipient::Pipeline(sender), outcome) => sender.send(outcome),
             (Recipient::Each(senders), Outcome::Done { replies, position }) => {
                 for (sender, reply) in senders.into_iter().zip(replies) {
-                    drop(sender.send(Outcome::Done { replies: vec![reply], position }));
+                    sender.send(Outcome::Done { replies: vec![reply], position });
                 }
             }
             (Recipient::Each(senders), failure) => {
-                senders.into_iter().for_each(|sender| drop(sender.send(failure.clone())));
+                senders.into_iter().for_each(|sender| sender.send(failure.clone()));
             }
         }
     }
@@ -66,7 +106,7 @@ impl Recipient {
 
 /// Adds a batch of independent requests to the letters. One small command joins the latest commands
 /// if it can, and one small linearizable query the latest queries.
-pub fn add(letters: &mut Vec<Letter>, mut batch: Batch, placement: Placement, to: Sender<Outcome>) {
+pub fn add(letters: &mut Vec<Letter>, mut batch: Batch, placement: Placement, to: Caller) {
     let writes = match &batch.operations[..] {
         [Operation::Command(it)] if it.len() <= MAX_REQUEST_BYTES => true,
         [Operation::Query(it)] if it.len() <= MAX_REQUEST_BYTES && batch.stale.is_none() => false,

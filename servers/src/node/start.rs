@@ -333,7 +333,7 @@ where
     let moment = (now(), wall());
     let lost = opened.recovered.damaged_snapshots.clone();
     let snapshot = opened.recovered.snapshot.clone();
-    let ServerSettings { max_busy, log_bytes, .. } = settings.server;
+    let ServerSettings { max_busy, client_timeout, log_bytes, .. } = settings.server;
     let loaded =
         load_preloaded(opened, settings.server, configured, settings.config, seed, machine, moment);
     let LoadedServer { server, gate, incarnation, wal, identity } =
@@ -358,9 +358,14 @@ where
         .map_err(StartError::System)?;
     background_worker.is_guest = settings.is_guest;
     let (transport, config) = (SharedTransport::new(transport), &server.replica().config);
-    let keep_alive_thread =
-        KeepAlive::start(transport.clone(), pulse, config, max_busy, server.overtime())
-            .map_err(StartError::System)?;
+    let keep_alive_thread = KeepAlive::start(
+        transport.clone(),
+        pulse,
+        config,
+        (max_busy, client_timeout),
+        server.overtime(),
+    )
+    .map_err(StartError::System)?;
     let driver = Driver::new(DriverParts {
         server,
         transport,

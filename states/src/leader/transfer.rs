@@ -12,7 +12,7 @@ use messages::{Level, Message, NodeId};
 
 use super::Leader;
 use super::progress::Progress;
-use crate::{Answer, Decision, Replica, Time};
+use crate::{Answer, Decision, Replica, State, Time};
 
 /// A leadership transfer in progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -138,9 +138,29 @@ impl Leader {
             matched == Some(replica.log.last().index) && replica.commit_index >= self.no_op_index;
         if has_all && asked.is_none_or(|asked| replica.now >= asked + replica.config.heartbeat) {
             transfer.timeout_now_sent_at = Some(replica.now);
-            self.extensions.leases.relinquish();
-            replica.record_decision(Decision::HandsOver(to));
-            replica.send(to, Message::TimeoutNow);
+            self.send_timeout_now(replica, to);
         }
+    }
+
+    fn send_timeout_now(&mut self, replica: &mut Replica, to: NodeId) {
+        self.extensions.leases.relinquish();
+        replica.record_decision(Decision::HandsOver(to));
+        replica.send(to, Message::TimeoutNow);
+    }
+
+    /// Steps down, because a backlog of entries keeps a transfer from finishing. The successor may lose
+    /// its election, but the new term stops that backlog from passing for a sign of a leader.
+    pub(crate) fn resign(mut self, replica: &mut Replica, successor: NodeId) -> State {
+        if replica.config.is_plain_protocol()
+            || !self.is_eligible_successor(replica, successor)
+            || self.may_still_roll_back_joint_config(replica)
+        {
+            return State::Leader(self);
+        }
+        self.roll_back_joint_config(replica);
+        if replica.commit_index >= self.no_op_index {
+            self.send_timeout_now(replica, successor);
+        }
+        self.step_down_with_election_backoff(replica)
     }
 }

@@ -137,6 +137,7 @@ pub fn input(input: &Input) -> String {
         Input::ReadIndex(id) | Input::ReadIndexForFollower(id, ..) => format!("read #{}", id.0),
         Input::TransferLeadership(_, Some(to)) => format!("transfer leadership to {}", node(*to)),
         Input::TransferLeadership(_, None) => "transfer leadership".to_owned(),
+        Input::Resign(to) => format!("resign in favour of n{to}"),
         Input::ChangeMembership(_, wanted) => format!("change the members to {}", members(wanted)),
         Input::SlowDisk(is_slow) => format!("slow disk: {is_slow}"),
         Input::DiskSpaceChanged(Space::Enough) => "space".to_owned(),

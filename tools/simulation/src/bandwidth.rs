@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use messages::link_trials::TrialMessage;
 use messages::{Content, Envelope, Message, Operation, Term};
 use servers::transport::Lane;
 
@@ -18,6 +19,9 @@ const MOST_PERCENT: u64 = 120;
 /// entries the leader then sends again, and early in a run that alone can exceed the share.
 const FEW: u64 = 2_000;
 
+/// Time that the frames in the queue of a slow link may need, in microseconds.
+const LONGEST_QUEUE: u64 = 10_000_000;
+
 /// A piece of data: its kind, the term in which it is sent, and two numbers that name it there.
 type Piece = (&'static str, Term, u64, u64);
 
@@ -31,6 +35,12 @@ pub struct Traffic {
 }
 
 impl<W: Workload> World<W> {
+    /// Returns whether a sick node's slow link has so much to carry that the transport refuses frames.
+    pub(crate) fn is_queue_full(&mut self, link: LinkId, lane: Lane) -> bool {
+        self.sickness.bandwidth(link).is_some()
+            && self.network.occupy(link, lane, self.now, 0) > self.now + LONGEST_QUEUE
+    }
+
     /// Lets the data in a frame take its time on a link, if the bandwidth is limited.
     pub(crate) fn transmit(
         &mut self,
@@ -38,12 +48,17 @@ impl<W: Workload> World<W> {
         lane: Lane,
         envelopes: &[Envelope],
     ) -> Result<(), Violation> {
-        let Some(bandwidth) = self.conditions.scenario.bandwidth else { return Ok(()) };
+        let slow_link = self.sickness.bandwidth(link);
+        let Some(bandwidth) = slow_link.or(self.conditions.scenario.bandwidth) else {
+            return Ok(());
+        };
         if !self.nodes[link.1].is_up() {
             return Ok(()); // without a connection, nothing leaves
         }
         // The random faults of the profiles with a witness lose frames, which is a reason for copies.
-        let is_lossy = self.conditions.scenario.witness.is_some() && self.flipping;
+        // So do those of a sick minority.
+        let is_lossy =
+            slow_link.is_some() || (self.conditions.scenario.witness.is_some() && self.flipping);
         for (piece, size) in pieces(envelopes) {
             let until =
                 self.network.occupy(link, lane, self.now, size as u64 * 1_000_000 / bandwidth);
@@ -83,6 +98,12 @@ pub(crate) fn pieces(envelopes: &[Envelope]) -> Vec<(Piece, usize)> {
                 let piece =
                     ("forwarded writes", copy.leader_term, copy.first_attempt_request_id, 0);
                 pieces.push((piece, envelope.content.size()));
+            }
+            Content::LinkTrial(TrialMessage::Probe { trial, padding }) => {
+                pieces.push((("probes", Term(0), *trial, padding.len() as u64), padding.len()));
+            }
+            Content::LinkTrial(TrialMessage::Echo { trial, padding }) => {
+                pieces.push((("echoes", Term(0), *trial, padding.len() as u64), padding.len()));
             }
             _ => {}
         }

@@ -11,7 +11,7 @@ use states::random::SplitMix64;
 use crate::checks::{SafetyChecker, Violation};
 use crate::client_sessions::{Known, Numbered, Pending, is_of_session};
 use crate::random::Chance;
-use crate::recording_machine::{Shown, number_of, numbered, own_part};
+use crate::recording_machine::{Shown, number_of, numbered, own_part, with_cost};
 use crate::settings::Conditions;
 use crate::workload::{Answer, Exchange, Request, Workload};
 
@@ -34,6 +34,7 @@ impl Outcomes {
 }
 
 /// A batch under way.
+#[derive(Clone)]
 pub struct Asked {
     /// Commands, each with its number, and queries.
     pub operations: Vec<Operation>,
@@ -70,6 +71,12 @@ pub struct Clients<W> {
     moment: u64,
     /// Bytes without meaning in each command.
     pub padding: usize,
+    /// The time that each command takes to apply, in microseconds. It needs four bytes of padding.
+    pub cost: u32,
+    /// Only the clients with a lower number send requests.
+    pub active: usize,
+    /// Number of batches with commands that were answered before their clients gave up.
+    pub answered_writes: u64,
     /// How the requests have ended so far.
     pub outcomes: Outcomes,
 }
@@ -85,6 +92,9 @@ impl<W: Workload> Clients<W> {
             next_number: 0,
             moment: 0,
             padding: 0,
+            cost: 0,
+            active: count,
+            answered_writes: 0,
             outcomes: Outcomes::default(),
         }
     }
@@ -163,7 +173,8 @@ impl<W: Workload> Clients<W> {
     /// Gives a command the next number.
     pub fn numbered(&mut self, command: &[u8]) -> Bytes {
         self.next_number += 1;
-        numbered(self.next_number, self.padding, command)
+        let command = numbered(self.next_number, self.padding, command);
+        if self.cost > 0 { with_cost(command, self.cost) } else { command }
     }
 
     fn tick(&mut self) -> u64 {
@@ -253,6 +264,8 @@ impl<W: Workload> Clients<W> {
         checks: &mut SafetyChecker<W::Machine>,
     ) -> Result<(), Violation> {
         let asked = self.asked[client].take().ok_or("an outcome for a batch nobody waits for")?;
+        let writes = asked.operations.iter().any(Operation::is_command);
+        self.answered_writes += u64::from(writes && matches!(outcome, Outcome::Done { .. }));
         if is_of_session(&asked.operations) {
             return self.on_session_outcome(client, &asked, &outcome, checks);
         }

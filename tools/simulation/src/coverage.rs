@@ -215,6 +215,10 @@ pub(crate) const STRANDED: &str = "no intact majority at the end";
 pub(crate) const SERVED_BY_MAJORITY: &str = "served by a majority";
 /// A majority served while the other nodes had lasting faults.
 pub(crate) const SERVED_BESIDE_SICK: &str = "served beside a sick minority";
+/// A write succeeded soon after a burst of load.
+pub(crate) const SERVED_AFTER_OVERLOAD: &str = "served after an overload";
+/// A write whose client had given up was refused.
+pub(crate) const ABANDONED_REFUSED: &str = "abandoned write refused";
 /// A replacement served while its fenced twin kept running.
 pub(crate) const SERVED_BESIDE_TWIN: &str = "served beside a fenced twin";
 

@@ -40,7 +40,12 @@ impl<W: Workload> World<W> {
         self.close_connections(node);
         self.network.forget_queues(node);
         for client in self.nodes[node].kill() {
-            if self.own_batches.remove(&client).is_some() {
+            if self
+                .own_batches
+                .remove(&client)
+                .or(self.impatience.abandoned.remove(&client))
+                .is_some()
+            {
                 continue;
             }
             self.clients.lose(client)?;
@@ -173,6 +178,7 @@ impl<W: Workload> World<W> {
             self.send(node, (to, Lane::Control, vec![sign.clone()]))?;
         }
         self.schedule(self.now + heartbeat.0, Event::KeepAlive { node });
+        self.nodes[node].note_sign_of_life();
         Ok(())
     }
 

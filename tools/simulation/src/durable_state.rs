@@ -275,6 +275,7 @@ impl Promises {
             | Content::OfferToLeadWithPriority(_)
             | Content::DurableIndexesRequest
             | Content::Outcomes(_)
+            | Content::LinkTrial(_)
             | Content::DurableIndexesReply(_)
             | Content::HealthReport(_)
             | Content::HandshakeRequest(_)

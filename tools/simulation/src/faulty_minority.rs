@@ -3,6 +3,8 @@
 //!
 //! A node that is down is the easiest case. A sick node still answers heartbeats, or still leads.
 
+use std::collections::BTreeMap;
+
 use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 use states::random::SplitMix64;
@@ -36,6 +38,8 @@ named! {
         WrongData = "sick: wrong data",
         /// The node's links lose large frames.
         SmallMtu = "sick: small MTU",
+        /// The node's links carry a few bytes a second, from it or also to it.
+        SlowLink = "sick: slow link",
         /// Some of the node's links are cut in both directions.
         CutLinks = "sick: cut links",
         /// Some of the node's links are cut in one direction.
@@ -72,9 +76,15 @@ enum Step {
 pub(crate) struct Sickness {
     ailments: Vec<(usize, Ailment)>,
     partitions: Vec<u64>,
+    /// The bytes that each lane of a slow link carries in a second.
+    slow_links: BTreeMap<LinkId, u64>,
 }
 
 impl Sickness {
+    pub fn bandwidth(&self, link: LinkId) -> Option<u64> {
+        self.slow_links.get(&link).copied()
+    }
+
     pub fn has(&self, node: usize, ailment: Ailment) -> bool {
         self.ailments.contains(&(node, ailment))
     }
@@ -210,6 +220,7 @@ impl<W: Workload> World<W> {
             Ailment::FullDisk => self.report_space(node, Space::Full),
             Ailment::WrongData => self.flip_at(node, false),
             Ailment::SmallMtu => self.shrink_mtu_of(node),
+            Ailment::SlowLink => self.slow_links_of(node),
             Ailment::CutLinks | Ailment::OneWayLinks => self.cut_links_of(node, ailment),
             Ailment::SlowMachine => self.keep_busy(node),
             Ailment::StuckMachine => self.throttle(node, true),
@@ -221,6 +232,13 @@ impl<W: Workload> World<W> {
     fn report_space(&mut self, node: usize, space: Space) {
         self.nodes[node].report_space(space);
         self.wake(node);
+    }
+
+    fn slow_links_of(&mut self, node: usize) {
+        let (bandwidth, is_symmetric) =
+            (self.thief.random_range(10..60), self.thief.random_bool(0.5));
+        let links = self.network.all().filter(|it| it.0 == node || (is_symmetric && it.1 == node));
+        self.sickness.slow_links.extend(links.map(|link| (link, bandwidth)));
     }
 
     /// Cuts the links to some other nodes, usually so few that a leader still hears a majority.
@@ -249,11 +267,16 @@ impl<W: Workload> World<W> {
             return;
         }
         let ends = self.now + self.thief.random_range(100_000..1_500_000);
+        self.stay_busy(node, ends);
+        let next = ends + self.thief.random_range(5_000..50_000);
+        self.schedule(next, Event::LongCommand { node });
+    }
+
+    /// Lets a node send only signs of life until a long command `ends`.
+    pub(crate) fn stay_busy(&mut self, node: usize, ends: u64) {
         self.nodes[node].pause(self.now, false, false);
         self.schedule(self.now + 1, Event::KeepAlive { node });
         self.schedule(ends, Event::Resume { node });
-        let next = ends + self.thief.random_range(5_000..50_000);
-        self.schedule(next, Event::LongCommand { node });
     }
 
     /// Returns whether a node with a slow state machine leads.
@@ -264,7 +287,7 @@ impl<W: Workload> World<W> {
 
     fn cure(&mut self) -> Result<(), Violation> {
         self.note(|| "all sick nodes are repaired".to_owned());
-        let Sickness { ailments, partitions } = std::mem::take(&mut self.sickness);
+        let Sickness { ailments, partitions, .. } = std::mem::take(&mut self.sickness);
         partitions.into_iter().for_each(|partition| self.network.heal(partition));
         self.small_mtus.clear();
         self.hanging_disks.clear();

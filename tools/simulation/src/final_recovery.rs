@@ -83,7 +83,7 @@ impl<W: Workload> World<W> {
         shortest: u64,
         route: impl Fn(&mut World<W>),
     ) -> Result<bool, Violation> {
-        let wanted = self.clients.outcomes.done + per_client * self.conditions.clients as u64;
+        let wanted = self.clients.outcomes.done + per_client * self.clients.active as u64;
         let (begun, target) = (self.now, self.longest_log());
         let is_served = |world: &World<W>| {
             world.now > begun + shortest && world.clients.outcomes.done >= wanted
@@ -377,6 +377,7 @@ impl<W: Workload> World<W> {
             && self.nodes.iter().all(|node| node.summary() == first)
             && digests.next().is_some_and(|first| digests.all(|other| other == first))
             && self.own_batches.is_empty()
+            && self.impatience.abandoned.is_empty()
             && !(0..self.conditions.clients).any(|client| self.clients.is_waiting(client))
     }
 

@@ -12,8 +12,8 @@ use crate::settings::{Conditions, Kind, QUICK_SYNC};
 use crate::workload::Workload;
 use crate::world::{Event, World};
 
-/// Number of commands that the majority must commit.
-const COMMANDS: u64 = 5;
+/// Number of writes that the majority must answer before they time out.
+const WRITES: u64 = 5;
 
 impl Conditions {
     /// Draws syncs that outlast the election timeout, at all nodes or at all but one.
@@ -68,36 +68,32 @@ impl<W: Workload> World<W> {
         // Commands from the time with faults prove nothing.
         self.happen_until(self.under_way_for(), |_| false)?;
         self.ask_members(excluded);
-        let wanted = self.checks.committed_command_count() + COMMANDS;
+        let wanted = self.clients.answered_writes + WRITES;
         let has_served = |world: &World<W>| {
-            world.checks.committed_command_count() >= wanted || world.must_refuse_writes(excluded)
+            world.clients.answered_writes >= wanted || world.must_refuse_writes(excluded)
         };
         let served = loop {
-            let before = self.checks.committed_command_count();
+            let before = self.clients.answered_writes;
             let served = self.await_progress(has_served)?
                 || (self.ask_members(excluded) && self.await_progress(has_served)?);
-            // "The leader is slow, but makes progress" in `docs/guarantees.md`: each command then gets
+            // "The leader is slow, but makes progress" in `docs/guarantees.md`: each write then gets
             // the whole time.
-            if served || self.checks.committed_command_count() == before || !self.has_slow_leader()
-            {
+            if served || self.clients.answered_writes == before || !self.has_slow_leader() {
                 break served;
             }
         };
         if !served && self.must_serve_without(excluded) {
-            return Err("liveness: an intact majority runs, and commits no writes".to_owned());
+            return Err("liveness: an intact majority runs, and answers too few writes".to_owned());
         }
         self.asked = asked;
         Ok(served)
     }
 
-    /// Returns a leader that works, but that writes cannot reach through any of these hosts: it loses
-    /// large frames from them, or is cut off from all but a witness. Its own clients then have to do,
-    /// as "Limits of availability" in `docs/guarantees.md` states.
+    /// Returns a leader that is cut off from all of these hosts but a witness. Its own clients then
+    /// have to do, as "Limits of availability" in `docs/guarantees.md` states.
     fn leader_out_of_reach(&self, hosts: &[usize]) -> Option<usize> {
-        let is_out_of_reach = |leader: &usize| {
-            self.small_mtus.iter().any(|mtu| mtu.is_symmetric && mtu.host == *leader)
-                || !hosts.iter().any(|host| self.can_forward(*host, *leader))
-        };
+        let is_out_of_reach =
+            |leader: &usize| !hosts.iter().any(|host| self.can_forward(*host, *leader));
         (0..self.nodes.len()).filter(|node| self.nodes[*node].leads()).find(is_out_of_reach)
     }
 

@@ -2,6 +2,7 @@
 //! Of these only the disk survives a crash; what else a `Node` keeps is for the checks.
 
 mod bad_sectors;
+mod clients;
 mod clocks;
 mod cluster;
 mod database;
@@ -18,7 +19,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use messages::{Boot, Envelope, LogIndex, NodeId};
 use servers::group::admin::requests::Order;
-use servers::group::api::{Batch, Outcome, Token};
+use servers::group::api::{Outcome, Token};
 use servers::group::background::BackgroundTask;
 use servers::group::outbox::{Job, Parcel};
 use servers::group::server::{Event, Server};
@@ -28,7 +29,7 @@ use servers::peers::gate::{Gate, Refused};
 use servers::storage::snapshot_files::SnapshotFiles;
 use servers::storage::{self, Disk};
 use servers::transport::{Change, Lane};
-use states::{Decision, Replica, Role};
+use states::{Decision, Replica, Role, Time};
 
 use self::clocks::Pause;
 pub(crate) use self::driver_io::EPOCH;
@@ -37,6 +38,7 @@ use crate::checks::Violation;
 use crate::disk::SimulatedDisk;
 use crate::durable_state::{self, Promises};
 use crate::lifecycle::Process;
+use crate::overload::is_abandoned;
 use crate::recording_machine::Recorder;
 use crate::turns::Effect;
 use crate::write_history::Ledger;
@@ -123,6 +125,8 @@ struct Up<M> {
     turn_at: Option<u64>,
     waiting: BTreeMap<Token, usize>,
     next_token: u64,
+    /// Whether signs of life were sent for it since its last turn.
+    was_busy: bool,
     committed: LogIndex,
 }
 
@@ -229,16 +233,6 @@ impl<M: StateMachine> Node<M> {
         other.is_up() && newest.is_some_and(|newest| other.incarnation() < *newest)
     }
 
-    /// Submits a batch from `client`. Does nothing if the node is down.
-    pub fn take_batch(&mut self, client: usize, batch: Batch) {
-        let Some(up) = &mut self.up else { return };
-        up.newest = batch.arrived.0;
-        let token = Token(up.next_token);
-        up.next_token += 1;
-        up.waiting.insert(token, client);
-        up.mailbox.push(Event::batch(token, batch));
-    }
-
     /// Receives the change of a connection. Returns false if the run that it belongs to is over.
     pub fn take_connection(&mut self, run: u32, change: Change) -> bool {
         let Some(up) = self.up.as_mut().filter(|_| run == self.run) else { return false };
@@ -314,6 +308,12 @@ impl<M: StateMachine> Node<M> {
             wall: self.wall,
             read: None,
         };
+        if std::mem::take(&mut up.was_busy) {
+            up.server.note_busy(Time(clock));
+        }
+        up.server.discard_abandoned_writes(|token| {
+            up.waiting.get(&token).copied().is_some_and(is_abandoned)
+        });
         turn::take(&mut up.server, &mut edges, &mut Vec::new())?;
         let read = edges.read.unwrap_or(0);
         up.server.apply();
@@ -422,11 +422,6 @@ impl<M: StateMachine> Node<M> {
     /// Frames that its gate has refused since it was started.
     pub fn refused(&self) -> Refused {
         self.up.as_ref().map(|up| up.gate.refused()).unwrap_or_default()
-    }
-
-    /// Number of clients whose batches it has.
-    pub fn waiting(&self) -> usize {
-        self.up.as_ref().map_or(0, |up| up.waiting.len())
     }
 
     /// A record of what must be durable on its disk.

@@ -222,6 +222,7 @@ impl<W: Workload> World<W> {
                             | Content::OfferToLeadWithPriority(_)
                             | Content::DurableIndexesRequest
                             | Content::Outcomes(_)
+                            | Content::LinkTrial(_)
                             | Content::DurableIndexesReply(_)
                             | Content::DurableCommitPosition(_)
                             | Content::HealthReport(_) => {}
@@ -386,8 +387,10 @@ impl<W: Workload> World<W> {
             }
         }
         let limit = self.conditions.waiting_bytes;
-        let waiting =
-            (self.nodes[node].waiting(), self.conditions.clients + self.own_batches.len());
+        let waiting = (
+            self.nodes[node].waiting(),
+            self.conditions.clients + self.own_batches.len() + self.impatience.abandoned.len(),
+        );
         let load = server.queue_lengths();
         check_load(view.id, &load, limit, waiting)?;
         if load.reads_awaiting_no_op > 0 {

@@ -2,6 +2,7 @@
 //! each of them independently, so they reach such combinations too rarely.
 
 mod faults;
+mod scenario;
 
 use messages::Level;
 use rand::RngExt;
@@ -10,6 +11,7 @@ use states::Micros;
 use states::random::SplitMix64;
 
 pub use self::faults::{Fault, Trigger};
+pub use self::scenario::{Scenario, Witness};
 use crate::counters::{Named, named};
 use crate::settings::{Conditions, FAULTS};
 
@@ -99,70 +101,8 @@ named! {
         SickWitness = "sick-witness",
         /// Syncs take longer than an election timeout, while leaders fail.
         SlowDisks = "slow-disks",
-    }
-}
-
-/// How the nodes of a seed are deployed, and what its profile adds.
-#[derive(Clone, Debug, Default)]
-pub struct Scenario {
-    /// The profile.
-    pub profile: Option<Profile>,
-    /// The faults, each as often as it is listed.
-    pub faults: Vec<Fault>,
-    /// The events that faults follow.
-    pub triggers: Vec<Trigger>,
-    /// Average time between two faults that follow no event, in microseconds.
-    pub interval: u64,
-    /// Whether disks are lost even if no intact majority remains.
-    pub is_reckless: bool,
-    /// Whether one node starts seconds after the others.
-    pub starts_late: bool,
-    /// Whether nodes create their own directories, as with the library.
-    pub has_hashed_ids: bool,
-    /// Whether nodes have different priorities.
-    pub has_priorities: bool,
-    /// Whether a process asks the others before it starts, as with `raft serve`.
-    pub asks_peers: bool,
-    /// Chance that such a question or its answer is lost, and that it is late, out of 10,000.
-    pub unreliable_answers: u32,
-    /// Whether empty hosts form the cluster.
-    pub bootstraps: bool,
-    /// Number of further listed hosts, at which another cluster may run.
-    pub foreign_hosts: usize,
-    /// Whether nodes with such a list have the id of their cluster pinned.
-    pub is_pinned: bool,
-    /// Least time between two replacements of a member's directory, in microseconds.
-    pub replacement_interval: u64,
-    /// Bytes of data that each lane of a link carries in a second, if that is limited.
-    pub bandwidth: Option<u64>,
-    /// The history that nodes retain.
-    pub retention: Option<Policy>,
-    /// Time that the restore of a snapshot may take in addition, in microseconds.
-    pub restore_time: u64,
-    /// Whether the nodes with odd ids take no snapshots.
-    pub has_long_logs: bool,
-    /// Whether the run consists of episodes in which a minority has lasting faults.
-    pub has_sick_minority: bool,
-    /// The hosts whose syncs always take about the longest time, one bit each. The others are quick.
-    pub slow_disks: Option<u32>,
-    /// The witness, if there is one.
-    pub witness: Option<Witness>,
-}
-
-/// A host that is configured as a witness.
-#[derive(Clone, Copy, Debug)]
-pub struct Witness {
-    /// Its position in the cluster.
-    pub host: usize,
-    /// Its budget, in bytes.
-    pub budget: u64,
-    /// The time after which a leader may abandon a data node.
-    pub abandon_after: Option<Micros>,
-}
-
-impl Scenario {
-    pub(crate) fn starts_empty(&self) -> bool {
-        self.has_hashed_ids || self.bootstraps
+        /// Equal, healthy hosts get bursts of slow or large writes, from clients that give up and retry.
+        Overload = "overload",
     }
 }
 
@@ -230,7 +170,9 @@ impl Profile {
             }
             Profile::WitnessJoins => &[Remove, Remove, Rejoin, Rejoin, Rejoin, Empty, Crash],
             Profile::SlowDisks => &[Crash, Restart, Transfer],
-            Profile::Mixed | Profile::SickMinority | Profile::SickWitness => &[],
+            Profile::Mixed | Profile::SickMinority | Profile::SickWitness | Profile::Overload => {
+                &[]
+            }
         }
     }
 
@@ -246,7 +188,7 @@ impl Profile {
             Profile::Lists | Profile::Sites => &[Changing, Elected],
             Profile::WrongClocks => &[Elected],
             Profile::BadSectors => &[Lagging],
-            Profile::TornWrites | Profile::Renewals => &[],
+            Profile::TornWrites | Profile::Renewals | Profile::Overload => &[],
             Profile::SickMinority | Profile::SickWitness | Profile::SlowDisks => &[],
             Profile::Restores => &[Restoring],
             Profile::SmallMtu => &[Lagging],
@@ -284,6 +226,7 @@ impl Profile {
             Profile::Lists => &[QUARANTINED],
             Profile::SmallMtu | Profile::SlowDisks => &[SERVED_BY_MAJORITY],
             Profile::SickMinority | Profile::SickWitness => &[SERVED_BESIDE_SICK],
+            Profile::Overload => &[SERVED_AFTER_OVERLOAD, ABANDONED_REFUSED],
             Profile::OldHosts => &[SERVED_BESIDE_TWIN],
             Profile::Renewals => &[JOINED, REMOVED],
             Profile::Sites => &[crate::sites::TAKEN_OVER],
@@ -425,6 +368,7 @@ impl Profile {
                 conditions.scenario.bandwidth = None; // its check of copies allows no lost frames
             }
             Profile::SlowDisks => conditions.draw_slow_disks(random),
+            Profile::Overload => conditions.draw_overload(random),
             Profile::Restores => {
                 (scenario.restore_time, scenario.has_long_logs) = (400_000, true);
                 conditions.delay = 30_000; // the restore must end within one round trip of a probe

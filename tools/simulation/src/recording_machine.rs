@@ -3,6 +3,7 @@
 //! whatever the state machine does. Must never change the state machine's commands or replies.
 
 use std::any::Any;
+use std::cell::Cell;
 use std::iter;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,6 +13,7 @@ use messages::{Level, LogTime};
 use servers::group::apply::disk_machine::OnDisk;
 use servers::machine::typed::Timer;
 use servers::machine::{Applied, Chunks, DigestSteps, StateMachine, Unreadable};
+use states::Time;
 
 use crate::disk::SimulatedDisk;
 use crate::real_files::Mount;
@@ -27,6 +29,16 @@ const SHOWN: usize = SEEN + 8;
 
 /// The number of all commands that the machine's timers bring. Those of clients begin above it.
 pub(crate) const OF_TIMER: u64 = 0;
+
+thread_local! {
+    /// The virtual time that this thread's recorders have spent on commands, in microseconds.
+    static WORK: Cell<u64> = const { Cell::new(0) };
+}
+
+/// Returns a clock that advances only while commands with a cost are applied.
+pub(crate) fn work_clock() -> Time {
+    Time(WORK.get())
+}
 
 /// A state machine, and the list of the commands that it has executed.
 #[derive(Debug)]
@@ -162,6 +174,18 @@ fn own_start(command: &[u8]) -> usize {
     (HEAD + padding as usize).min(command.len())
 }
 
+/// Makes a command take `cost` microseconds, which its padding must have room to state.
+pub(crate) fn with_cost(command: Bytes, cost: u32) -> Bytes {
+    let mut bytes = Vec::from(command);
+    bytes[HEAD..][..4].copy_from_slice(&cost.to_le_bytes());
+    bytes.into()
+}
+
+fn cost_of(command: &[u8]) -> u64 {
+    let cost = command.get(HEAD..own_start(command)).and_then(|padding| padding.first_chunk());
+    cost.map_or(0, |bytes| u32::from_le_bytes(*bytes).into())
+}
+
 /// The number with which every simulated command begins.
 pub fn number_of(command: &[u8]) -> u64 {
     command.first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes))
@@ -225,12 +249,17 @@ impl<M: StateMachine> Recorder<M> {
 
 impl<M: StateMachine> StateMachine for Recorder<M> {
     fn apply(&mut self, at: Applied, command: &[u8], reply: &mut Vec<u8>) {
+        WORK.set(WORK.get() + cost_of(command));
         let place = reply.len();
         reply.extend_from_slice(&[0; SHOWN]);
         self.machine.apply(at, &command[own_start(command)..], reply);
         assert!(reply.len() >= place + SHOWN, "a machine only appends to its replies");
         self.memory.decode(&self.seen().then(command, &reply[place + SHOWN..]).encode());
         reply[place..place + SEEN].copy_from_slice(&self.seen().encode());
+    }
+
+    fn command_kind(&self, command: &[u8]) -> u64 {
+        cost_of(command)
     }
 
     fn raise_level(&mut self, level: Level) {

@@ -17,13 +17,16 @@ use crate::world::World;
 /// Time after which a connection whose data is not acknowledged is replaced, in microseconds.
 const CONNECTION_TIMEOUT: u64 = 3_000_000;
 
+/// Size of the data from which no small MTU lets a frame pass, in bytes.
+pub(crate) const LARGE_FRAME: usize = 150;
+
 /// The links of one host, which stay faulty until they are repaired or the run ends.
 pub(crate) struct SmallMtu {
     pub host: usize,
     /// Size of the data from which a frame is large, in bytes.
     limit: usize,
     /// Whether large frames to the host are lost, too.
-    pub is_symmetric: bool,
+    is_symmetric: bool,
     aftermath: Aftermath,
     /// When each lane last met a large frame.
     hit_at: BTreeMap<(LinkId, Lane), u64>,
@@ -86,7 +89,7 @@ impl<W: Workload> World<W> {
     pub(crate) fn shrink_mtu_of(&mut self, host: usize) {
         let random = &mut self.thief;
         let aftermaths = [Aftermath::None, Aftermath::Timeout, Aftermath::NoConnection];
-        let limit = random.random_range(40..150);
+        let limit = random.random_range(40..LARGE_FRAME);
         let (is_symmetric, aftermath) =
             (random.random_bool(0.5), aftermaths[random.random_range(0..aftermaths.len())]);
         self.note(|| {

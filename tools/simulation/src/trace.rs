@@ -86,6 +86,7 @@ fn sent(to: NodeId, envelope: &Envelope) -> String {
         | Content::OfferToLeadWithPriority(_)
         | Content::DurableIndexesRequest
         | Content::Outcomes(_)
+        | Content::LinkTrial(_)
         | Content::DurableIndexesReply(_)
         | Content::DurableCommitPosition(_)
         | Content::HealthReport(_) => format!(" → n{to}{}", content(envelope)),
@@ -146,6 +147,8 @@ fn content(envelope: &Envelope) -> String {
         Content::DurableIndexesReply(held) => format!(" Held {held:?}"),
         Content::HealthReport(report) => format!(" {report:?}"),
         Content::Outcomes(message) => format!(" {message:?}"),
+        Content::LinkTrial(message) if message.size() > 0 => format!(" Probe {}", message.size()),
+        Content::LinkTrial(message) => format!(" {message:?}"),
         Content::DurableCommitPosition(position) => format!(" Kept {position}"),
         Content::HandshakeReply(answer) => format!(" {answer:?}"),
     }

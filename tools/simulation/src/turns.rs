@@ -14,6 +14,7 @@ use crate::checks::Violation;
 use crate::coverage::Mark;
 use crate::hanging_disks::DiskThread;
 use crate::node::TurnEnd;
+use crate::recording_machine::work_clock;
 use crate::settings::{Kind, QUICK_SYNC};
 use crate::trace;
 use crate::workload::Workload;
@@ -64,7 +65,9 @@ impl<W: Workload> World<W> {
             self.pause(node);
         }
         self.before_turn(node);
+        let begun = work_clock();
         let Some(turn) = self.nodes[node].turn(self.now)? else { return Ok(()) };
+        let work = work_clock() - begun;
         if let Some(why) = self.nodes[node].server().and_then(|it| it.machine().failure()) {
             self.nodes[node].leave_undone(turn.effects());
             return self.on_disk_error(node, format!("state machine: {why}"));
@@ -95,6 +98,7 @@ impl<W: Workload> World<W> {
             let at = at.max(self.now + self.random.random_range(5..200));
             self.schedule_turn(node, at);
         }
+        self.spend(node, work.0);
         Ok(())
     }
 
@@ -147,6 +151,9 @@ impl<W: Workload> World<W> {
         if let Some(asked) = self.own_batches.remove(&client) {
             self.wake(node);
             return self.on_own_outcome(client, &asked, outcome);
+        }
+        if let Some(asked) = self.impatience.abandoned.remove(&client) {
+            return self.on_abandoned_outcome(&asked, &outcome);
         }
         self.note_outcome(node, client, &outcome);
         self.clients.on_outcome(client, outcome, &mut self.checks)?;

@@ -3,12 +3,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use messages::Content;
 use rand::RngExt;
 use servers::group::api::Batch;
-use servers::group::outbox::Parcel;
 use servers::lifecycle::HostAnswer;
-use servers::transport::{Change, Lane};
+use servers::transport::Change;
 use states::Time;
 use states::random::SplitMix64;
 
@@ -24,13 +22,15 @@ use crate::final_recovery::SETTLE;
 use crate::hanging_disks::HangingDisks;
 use crate::lifecycle::{Omissions, Question};
 use crate::logged_membership::Stated;
-use crate::network::{self, Handed, LinkId, Network};
+use crate::network::{LinkId, Network};
 use crate::node::{Cluster, Node};
 use crate::observe::Observed;
 use crate::offline_damage::Verdict;
+use crate::overload::Impatience;
+use crate::profiles::Scenario;
 use crate::scenarios::LATE_START;
 use crate::settings::{Conditions, Kind};
-use crate::small_mtu::{Passage, SmallMtu};
+use crate::small_mtu::SmallMtu;
 use crate::trace;
 use crate::workload::{Checked, Workload};
 
@@ -44,6 +44,7 @@ pub(crate) enum Event {
     Turn { node: usize, run: u32 },
     Sync { node: usize, run: u32 },
     Ask { client: usize },
+    GiveUp { client: usize, moment: u64 },
     Fault,
     AdminRequest,
     CutOff { is_deaf: bool },
@@ -165,6 +166,7 @@ pub struct World<W: Workload> {
     pub network: Network,
     pub(crate) small_mtus: Vec<SmallMtu>,
     pub(crate) sickness: Sickness,
+    pub(crate) impatience: Impatience,
     pub(crate) open_change: Option<OpenChange>,
     pub(crate) traffic: Traffic,
     pub(crate) hanging_disks: HangingDisks,
@@ -241,6 +243,7 @@ impl<W: Workload> World<W> {
             network,
             small_mtus: Vec::new(),
             sickness: Sickness::default(),
+            impatience: Impatience::default(),
             open_change: None,
             traffic: Traffic::default(),
             hanging_disks: HangingDisks::new(),
@@ -303,9 +306,10 @@ impl<W: Workload> World<W> {
     pub fn run(&mut self, steps: u64) -> Result<Report, Violation> {
         self.checks.reference.check()?;
         self.bootstrap()?;
-        match self.conditions.scenario.has_sick_minority {
-            true => self.run_sick_episodes(steps)?,
-            false => self.happen_up_to(steps)?,
+        match self.conditions.scenario {
+            Scenario { has_sick_minority: true, .. } => self.run_sick_episodes(steps)?,
+            Scenario { has_overload: true, .. } => self.run_bursts(steps)?,
+            _ => self.happen_up_to(steps)?,
         }
         let least = least_commits(&self.conditions, steps);
         let is_starved = |world: &World<W>| {
@@ -373,6 +377,7 @@ impl<W: Workload> World<W> {
             Event::Turn { node, run } => self.on_turn(node, run)?,
             Event::Sync { node, run } => self.on_sync(node, run)?,
             Event::Ask { client } => self.on_ask(client),
+            Event::GiveUp { client, moment } => self.on_give_up(client, moment)?,
             Event::Fault => self.on_fault()?,
             Event::AdminRequest => self.on_admin_request(),
             Event::CutOff { is_deaf } => self.cut_leader_off(is_deaf),
@@ -441,98 +446,8 @@ impl<W: Workload> World<W> {
         self.schedule_turn(node, at);
     }
 
-    pub(crate) fn send(
-        &mut self,
-        from: usize,
-        (to, lane, envelopes): Parcel,
-    ) -> Result<(), Violation> {
-        if self.nodes[from].address_of(to).is_none() {
-            self.nodes[from].not_sent(to, &envelopes);
-            return Ok(());
-        }
-        let Some(target) = self.dial(from, to).filter(|to| !self.lacks_informant((from, *to)))
-        else {
-            return Ok(());
-        };
-        let parts = |envelope: &messages::Envelope| {
-            matches!(
-                envelope.content,
-                Content::SnapshotPart(_)
-                    | Content::SnapshotPartReply(_)
-                    | Content::ForwardReplyPart(_)
-                    | Content::ForwardReplyAck(_)
-                    | Content::HandshakeRequest(_)
-                    | Content::HandshakeReply(_)
-                    | Content::OfferToLeadWithPriority(_)
-                    | Content::DurableIndexesRequest
-                    | Content::Outcomes(_)
-                    | Content::DurableIndexesReply(_)
-                    | Content::DurableCommitPosition(_)
-                    | Content::HealthReport(_)
-            )
-        };
-        self.report.frames += u64::from(!envelopes.iter().all(parts));
-        let link = (from, target);
-        let passage = self.passage(link, lane, &envelopes);
-        if passage == Passage::Refused
-            || (self.network.is_cut(link) && self.random.random_bool(0.5))
-        {
-            // The transport reports that there is no connection.
-            self.nodes[from].not_sent(to, &envelopes);
-            return Ok(());
-        }
-        self.note_all(|| trace::describe_parcel(self.nodes[from].id, to, &envelopes));
-        let frame = self.nodes[from].seal(to, lane, &envelopes)?;
-        for envelope in &envelopes {
-            self.check_promise(link, &envelope.content)?;
-        }
-        if passage == Passage::Lost {
-            return Ok(());
-        }
-        self.connect(link, lane)?;
-        self.transmit(link, lane, &envelopes)?;
-        let again = self.happens(self.conditions.earlier_incarnations).then(|| frame.clone());
-        match self.network.hand(link, lane, frame) {
-            Handed::Free(frame) => self.travel(link, lane, frame),
-            Handed::Held => {}
-            Handed::Refused => {
-                self.nodes[from].not_sent(to, &envelopes);
-                return Ok(());
-            }
-        }
-        if let Some(frame) = again {
-            self.network.remember(link, frame);
-        }
-        Ok(())
-    }
-
-    /// Sends a frame over a link, which may lose, duplicate or corrupt it.
-    pub(crate) fn travel(&mut self, link: LinkId, lane: Lane, frame: Vec<u8>) {
-        let random = &mut self.random;
-        let (first, second) = self.network.arrivals(random, &self.conditions, self.now, link, lane);
-        if let Some((at, kind)) = second {
-            self.report.faults.add(kind);
-            self.arrive(at, link.1, frame.clone());
-        }
-        match first {
-            Some(at) => self.arrive(at, link.1, frame),
-            None => self.report.faults.add(Kind::Loss),
-        }
-    }
-
-    fn arrive(&mut self, at: u64, to: usize, frame: Vec<u8>) {
-        let corrupt = self.happens(self.conditions.corruption);
-        let frame = if corrupt {
-            self.report.faults.add(Kind::Corruption);
-            network::corrupt(&mut self.random, frame)
-        } else {
-            frame
-        };
-        self.schedule(at, Event::Frame { to, frame, corrupt });
-    }
-
     fn on_ask(&mut self, client: usize) {
-        if !self.asking || self.clients.is_waiting(client) {
+        if !self.asking || client >= self.clients.active || self.clients.is_waiting(client) {
             return;
         }
         let choice = self.random.random_range(0..self.asked.len().max(1));
@@ -558,6 +473,7 @@ impl<W: Workload> World<W> {
         self.observed.on_ask(client, self.now, &operations, stale.is_some());
         let arrived = Time(self.nodes[node].clock(self.now));
         self.nodes[node].take_batch(client, Batch { arrived, operations, stale });
+        self.limit_patience(client);
         self.wake(node);
     }
 

@@ -8,6 +8,7 @@ use servers::group::api::{ANY_STALENESS, Batch, Outcome, Token};
 use servers::group::outbox::Parcel;
 use servers::group::server::{Event, Server, ServerSettings};
 use servers::machine::StateMachine;
+use servers::transport::Lane;
 use simulation::Fate;
 use states::{Micros, Role, Time};
 
@@ -35,6 +36,7 @@ pub struct Cluster<M> {
 struct Network {
     sent: Vec<Content>,
     cut: BTreeSet<Link>,
+    without_log_lane: BTreeSet<Link>,
     refusing: BTreeSet<Link>,
     holding: BTreeSet<Link>,
     held: Vec<(u64, Event)>,
@@ -327,11 +329,13 @@ impl<M: StateMachine + Default> Cluster<M> {
     // The network.
 
     /// Sends a frame of a node over the network, with all its faults.
-    pub fn send(&mut self, from: u64, (NodeId(to), _, mut envelopes): Parcel) {
+    pub fn send(&mut self, from: u64, (NodeId(to), lane, mut envelopes): Parcel) {
         let (incarnation, link) = (self.server(from).incarnation(), (from, to));
         let network = &mut self.network;
         network.sent.extend(envelopes.iter().map(|envelope| envelope.content.clone()));
-        if network.refusing.contains(&link) {
+        if network.refusing.contains(&link)
+            || (lane == Lane::Log && network.without_log_lane.contains(&link))
+        {
             return;
         }
         if let Some(is_lost) = &mut network.is_lost {
@@ -405,6 +409,12 @@ impl<M: StateMachine + Default> Cluster<M> {
     /// Lets every frame arrive twice from now on.
     pub fn duplicate_frames(&mut self) {
         self.network.is_duplicating = true;
+    }
+
+    /// From now on, loses what one node sends to another on the lane of the log, as happens behind a
+    /// frame that exceeds the MTU.
+    pub fn block_log_lane(&mut self, from: u64, to: u64) {
+        self.network.without_log_lane.insert((from, to));
     }
 
     /// From now on, loses the messages that this filter selects. It replaces the previous filter.

@@ -57,6 +57,7 @@ impl Turned {
                         | Content::OfferToLeadWithPriority(_)
                         | Content::DurableIndexesRequest
                         | Content::Outcomes(_)
+                        | Content::LinkTrial(_)
                         | Content::DurableIndexesReply(_)
                         | Content::DurableCommitPosition(_)
                         | Content::HealthReport(_) => false,
@@ -94,6 +95,7 @@ impl Turned {
             | Content::OfferToLeadWithPriority(_)
             | Content::DurableIndexesRequest
             | Content::Outcomes(_)
+            | Content::LinkTrial(_)
             | Content::DurableIndexesReply(_)
             | Content::DurableCommitPosition(_)
             | Content::HealthReport(_) => false,
@@ -124,6 +126,7 @@ fn told(content: &Content) -> u64 {
         | Content::OfferToLeadWithPriority(_)
         | Content::DurableIndexesRequest
         | Content::Outcomes(_)
+        | Content::LinkTrial(_)
         | Content::DurableIndexesReply(_)
         | Content::DurableCommitPosition(_)
         | Content::HealthReport(_) => 0,

@@ -297,6 +297,7 @@ fn envelope(envelope: &Envelope) -> Tree {
         Content::DurableCommitPosition(kept) => kind(10, [position(*kept)]),
         Content::OfferToLeadWithPriority(priority) => kind(11, [Number(*priority)]),
         Content::DurableIndexesRequest => kind(13, []),
+        Content::LinkTrial(_) => unreachable!("no such message is generated"),
         Content::Outcomes(_) => unreachable!("only an application's nodes send it"),
         Content::DurableIndexesReply(held) => {
             kind(14, [List(held.iter().map(|index| Number(index.0)).collect())])

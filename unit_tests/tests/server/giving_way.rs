@@ -1,7 +1,10 @@
 //! A leader that cannot serve writes gives way if the other voters could serve them, and only then.
 
+use std::cell::Cell;
+use std::rc::Rc;
+
 use messages::health::{DataCondition, HealthReport};
-use messages::{Content, Message, NodeId, Term};
+use messages::{AppendEntries, Content, LogIndex, LogPosition, Message, NodeId, Term};
 use servers::group::admin::requests::{Done, NotDone, Order};
 use servers::group::api::Outcome;
 use servers::group::server::Event;
@@ -183,17 +186,15 @@ fn write_through(bench: &mut Bench, nodes: &[u64], seconds: u64) {
     }
 }
 
-/// Loses the requests that are forwarded in the present term.
-fn lose_forwards(bench: &mut Bench) {
-    let present = term(bench, 1);
-    bench.lose(move |it| matches!(it, Content::Forward(copy) if copy.leader_term == present));
+fn lose_forwards(bench: &mut Bench, followers: &[u64]) {
+    followers.iter().for_each(|follower| bench.block_log_lane(*follower, 1));
 }
 
 #[test]
 fn a_leader_that_gets_no_requests_of_most_voters_gives_way() {
     for (size, followers) in [(3, &[2, 3][..]), (5, &[2, 3, 5])] {
         let mut bench = Bench::newest(size);
-        lose_forwards(&mut bench);
+        lose_forwards(&mut bench, followers);
         write_through(&mut bench, followers, 8);
         assert_eq!(bench.leader_among(&[1]), None);
         assert_serves(&mut bench);
@@ -205,7 +206,7 @@ fn a_leader_stays_if_only_a_minority_loses_requests() {
     for (size, followers) in [(3, &[2][..]), (5, &[2, 3])] {
         let mut bench = Bench::newest(size);
         let before = term(&bench, 1);
-        lose_forwards(&mut bench);
+        lose_forwards(&mut bench, followers);
         write_through(&mut bench, followers, 60);
         assert_eq!(term(&bench, 1), before);
     }
@@ -222,4 +223,49 @@ fn a_leader_stays_if_the_requests_of_all_followers_wait_for_their_disks() {
     assert_eq!(term(&bench, 1), before);
     // A transfer that fails leaves the term unchanged, but holds back writes meanwhile.
     assert_eq!(bench.server_mut(1).finished_admin_requests(), []);
+}
+
+#[test]
+fn a_leader_stays_if_the_links_of_the_others_are_no_better() {
+    let mut bench = Bench::newest(3);
+    let before = term(&bench, 1);
+    lose_forwards(&mut bench, &[2, 3]);
+    bench.block_log_lane(2, 3);
+    write_through(&mut bench, &[2, 3], 60);
+    assert_eq!(term(&bench, 1), before);
+}
+
+/// The followers store one entry every 200 ms, so the backlog would take 20 s.
+#[test]
+fn a_transfer_ends_the_leadership_although_the_successor_cannot_catch_up() {
+    let mut bench = Bench::newest(3);
+    let present = term(&bench, 1);
+    bench.submit(1, vec![command("a")]);
+    bench.run_for(100);
+    let limit = Rc::new(Cell::new(bench.server(1).replica().log().last().index));
+    let passing = Rc::clone(&limit);
+    bench.lose(move |content| {
+        matches!(content, Content::Raft { term, message: Message::AppendEntries(append) }
+            if *term == present && append.entries.last().is_some_and(|it| it.position.index > passing.get()))
+    });
+    for _ in 0..100 {
+        bench.submit(1, vec![command("a")]);
+    }
+    bench.run_for(0);
+    let request = bench.server_mut(1).administer(Order::HandOver(Some(NodeId(2))));
+    for _ in 0..12 {
+        let entry = bench.server(1).replica().log().entry_in_memory(limit.get().next()).cloned();
+        if let Some(entry) = entry.filter(|_| term(&bench, 1) == present) {
+            let log = bench.server(1).replica().log();
+            let previous =
+                LogPosition { term: log.term_at(limit.get()).unwrap(), index: limit.get() };
+            limit.set(entry.position.index);
+            let append = AppendEntries { previous, entries: vec![entry], commit: LogIndex(0) };
+            let content = Content::Raft { term: present, message: Message::AppendEntries(append) };
+            (2..=3).for_each(|node| bench.deliver(1, node, vec![content.clone()]));
+        }
+        bench.run_for(200);
+    }
+    let results = bench.server_mut(1).finished_admin_requests();
+    assert_eq!(results, [(request, Ok(Done::LedBy(NodeId(2))))]);
 }

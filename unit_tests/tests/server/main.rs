@@ -3,6 +3,7 @@
 
 mod addresses;
 mod admin_requests;
+mod admission;
 mod alarm;
 mod applied_batches;
 mod batching;

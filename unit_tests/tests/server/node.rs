@@ -524,7 +524,7 @@ fn the_clock_is_read_after_what_waits_was_gathered() {
             transport.clone(),
             EventLoopActivity::default(),
             config,
-            Micros(0),
+            (Micros(0), Micros(2_500_000)),
             overtime,
         )
         .unwrap();

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use messages::{ClusterId, Level, LogIndex, LogPosition, Membership, NodeId, Term};
+use servers::group::admission::Overload;
 use servers::group::api::{PeerStatus, Status, Usage, WrongClock};
 use servers::monitoring::observer::RoundTrips;
 use servers::monitoring::warnings::{Facts, Notice, Peer, Warnings};
@@ -347,6 +348,19 @@ fn a_follower_whose_requests_time_out_names_the_leader_and_the_network() {
     let told = scene.tells(10);
     assert!(told.contains("forwarded to node 2 have been timing out"), "{told}");
     assert!(told.contains("MTU"), "{told}");
+}
+
+#[test]
+fn an_overload_is_told_with_its_reason() {
+    for (overload, reason) in [
+        (Overload::Applying, "faster than they can be applied"),
+        (Overload::Replicating, "too long to reach a majority"),
+    ] {
+        let mut scene = Scene::leader();
+        scene.facts.overload = Some(overload);
+        let told = scene.tells(10);
+        assert!(told.contains("waiting for admission") && told.contains(reason), "{told}");
+    }
 }
 
 #[test]

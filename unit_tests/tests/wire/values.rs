@@ -11,6 +11,7 @@ use messages::frame::Header;
 use messages::health::{
     CheckDepth, ConsistencyCheck, DataCondition, HealthReport, StateDigest, UpgradeConsent,
 };
+use messages::link_trials::TrialMessage;
 use messages::outcomes::{DigestKind, Fitness, OutcomeMessage, OutcomeRange, OutcomeRecord};
 use messages::wire::{self, Decode, Encode};
 use messages::{
@@ -399,6 +400,23 @@ fn server_cases() -> Vec<Case> {
             let claim = outcome_record((12, DigestKind::Cheap));
             Content::Outcomes(OutcomeMessage::Repair { applied: LogIndex(70_000), claim })
         }),
+        case(
+            "content/link_trial/timed_out",
+            Content::LinkTrial(TrialMessage::TimedOut { bytes: 70_000 }),
+        ),
+        case("content/link_trial/start", Content::LinkTrial(TrialMessage::Start { trial: 300 })),
+        case(
+            "content/link_trial/probe",
+            Content::LinkTrial(TrialMessage::Probe { trial: 300, padding: vec![0; 4].into() }),
+        ),
+        case(
+            "content/link_trial/echo",
+            Content::LinkTrial(TrialMessage::Echo { trial: 300, padding: vec![0; 4].into() }),
+        ),
+        case(
+            "content/link_trial/measured",
+            Content::LinkTrial(TrialMessage::Measured { trial: 300, bytes: 70_000 }),
+        ),
         case("content/health/heard", {
             let heard = vec![NodeId(2), NodeId(300)];
             Content::HealthReport(HealthReport {

@@ -4,6 +4,7 @@ use config::limits::Limit;
 use messages::{NodeId, NodeKind, WitnessDiskBudget};
 use servers::group::api::{NodeRefusal, Outcome};
 use servers::group::health::member_health::SelfCheck;
+use servers::monitoring::warnings::overload::OVERLOADED;
 use servers::monitoring::warnings::witness::REMEDIES;
 
 use super::node::Admin;
@@ -50,7 +51,7 @@ impl Admin {
         check.roles.kind_of(&status.membership, node)
     }
 
-    /// Returns why a batch was not applied, if a witness is the reason.
+    /// Returns why a batch was not applied, if a witness or overload is the reason.
     pub fn explain(&self, outcome: &Outcome) -> Option<String> {
         let (status, check) = self.mailbox.published().checked_status();
         let find = |node| self.settings.names.find(&status, node);
@@ -62,12 +63,17 @@ impl Admin {
             return Some(format!("{HAS_NO_DATA}{ASK_A_DATA_NODE}{places}"));
         }
         let awaited = Vec::from_iter(check.awaited.into_iter().filter_map(find).map(|it| it.name));
-        (*outcome == Outcome::Busy && !awaited.is_empty()).then(|| {
-            format!(
-                "the witness's budget is used up, and node {} lacks its entries: {REMEDIES}",
-                awaited.join(" and node ")
-            )
-        })
+        if *outcome != Outcome::Busy {
+            return None;
+        }
+        if awaited.is_empty() {
+            let warning = status.troubles.iter().find(|it| it.kind == OVERLOADED)?;
+            return Some(format!("overloaded: {}", warning.text));
+        }
+        Some(format!(
+            "the witness's budget is used up, and node {} lacks its entries: {REMEDIES}",
+            awaited.join(" and node ")
+        ))
     }
 
     /// Returns the error for a request for the data, if this node is a witness.

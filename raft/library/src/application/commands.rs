@@ -3,7 +3,7 @@
 use std::fmt;
 
 use messages::Level;
-use messages::field_hashes::FieldHashes;
+use messages::field_hashes::{FieldHashes, hash_bytes};
 use serde::Deserialize;
 use serde::de::{Deserializer, Error, IgnoredAny, MapAccess, Visitor};
 use servers::os::panics::catch;
@@ -91,6 +91,23 @@ pub fn name<A: Application>(command: &[u8]) -> String {
     variant.unwrap_or_else(|| std::any::type_name::<A::Command>().to_owned())
 }
 
+/// Returns a hash of a command's variant, or zero if it has none. Unlike [`name`], this does not read
+/// the arguments.
+pub fn kind(command: &[u8]) -> u64 {
+    const MAP_OF_ONE: u8 = 0x81;
+    let mut variant = rmp_serde::Deserializer::from_read_ref(
+        command.strip_prefix(&[MAP_OF_ONE]).unwrap_or(command),
+    );
+    let name = <&str>::deserialize(&mut variant).ok().filter(|name| is_variant(name));
+    name.map_or(0, |name| hash_bytes(name.as_bytes()))
+}
+
+fn is_variant(name: &str) -> bool {
+    name.len() <= MAX_NAME
+        && name.starts_with(char::is_uppercase)
+        && name.chars().all(char::is_alphanumeric)
+}
+
 /// A text, or the only key of a map, that looks like the name of a variant.
 struct Variant(String);
 
@@ -110,10 +127,7 @@ impl<'de> Visitor<'de> for VariantVisitor {
     }
 
     fn visit_str<E: Error>(self, name: &str) -> Result<Variant, E> {
-        let is_name = name.len() <= MAX_NAME
-            && name.starts_with(char::is_uppercase)
-            && name.chars().all(char::is_alphanumeric);
-        is_name.then(|| Variant(name.to_owned())).ok_or_else(|| E::custom("no variant"))
+        is_variant(name).then(|| Variant(name.to_owned())).ok_or_else(|| E::custom("no variant"))
     }
 
     fn visit_map<M: MapAccess<'de>>(self, mut entries: M) -> Result<Variant, M::Error> {

@@ -231,6 +231,10 @@ impl<M: MemoryMachine> StateMachine for InMemory<M> {
         self.host.call(|| commands::refuse_if_unreadable::<M>(command))
     }
 
+    fn command_kind(&self, command: &[u8]) -> u64 {
+        commands::kind(command)
+    }
+
     fn name_command(&self, command: &[u8]) -> Option<String> {
         Some(commands::name::<M>(command))
     }

@@ -1,12 +1,13 @@
 //! Leadership transfers, membership changes and upgrades.
 //!
 //! [`requests`] passes these to the rules, and waits for their results. Most come from an operator.
-//! A server also asks by itself: [`auto_upgrade`] decides when the level rises, and `leader_priority` and
-//! `slow_disk` let a better node lead.
+//! A server also asks by itself: [`auto_upgrade`] decides when the level rises, and `leader_priority`,
+//! `link_trials` and `slow_disk` let a better node lead.
 
 pub mod auto_upgrade;
 pub(super) mod leader_priority;
 pub mod levels;
+pub(super) mod link_trials;
 pub mod requests;
 pub mod slow_disk;
 
@@ -15,6 +16,7 @@ use states::Time;
 
 use self::auto_upgrade::AutoUpgrade;
 use self::leader_priority::Preference;
+use self::link_trials::LinkTrials;
 use self::requests::AdminRequests;
 use self::slow_disk::SlowDisk;
 use crate::group::settings::ServerSettings;
@@ -24,6 +26,7 @@ pub(super) struct AdminTables {
     pub requests: AdminRequests,
     pub preference: Preference,
     pub slow_disk: SlowDisk,
+    pub trials: LinkTrials,
     pub upgrade: AutoUpgrade,
     /// When a leader that its snapshots hold up next tries to transfer the leadership.
     pub resigns_at: Time,
@@ -46,9 +49,10 @@ pub(super) struct AdminTables {
 impl AdminTables {
     pub fn new(settings: &ServerSettings, now: Time) -> AdminTables {
         AdminTables {
-            requests: AdminRequests::default(),
+            requests: AdminRequests::new(settings.max_busy),
             preference: Preference::new(settings.priority),
             slow_disk: SlowDisk::default(),
+            trials: LinkTrials::default(),
             upgrade: AutoUpgrade::new(settings),
             resigns_at: now,
             throttled_since: None,

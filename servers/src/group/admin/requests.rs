@@ -6,7 +6,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use messages::{Level, LogIndex, LogPosition, Membership, NodeId};
-use states::{Answer, Input, Raft, RequestId, Time};
+use states::{Answer, Input, Micros, Raft, RequestId, Role, Time};
 
 /// Identifies what an admin request asks of the rules. No request has this id.
 pub(crate) const ADMIN_REQUEST: RequestId = RequestId(u64::MAX);
@@ -92,8 +92,10 @@ impl fmt::Display for NotDone {
 impl std::error::Error for NotDone {}
 
 /// The admin requests of one server.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct AdminRequests {
+    /// Maximum time by which busy nodes prolong a leadership transfer.
+    max_busy: Micros,
     /// Number of the next admin request.
     next: u64,
     open: VecDeque<Open>,
@@ -105,8 +107,14 @@ struct Open {
     number: u64,
     order: Order,
     stage: AdminStage,
+    began: Time,
+    timeout: Micros,
     /// When the admin request ends, whatever came of it.
     until: Time,
+    /// For a transfer, how far the followers' logs reached in sum when it was last attempted.
+    replicated: u64,
+    /// This node is to stop leading even if the transfer fails.
+    must_resign: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,12 +127,22 @@ enum AdminStage {
     Appended(LogPosition),
     /// This node is to lead.
     Transferring(NodeId),
+    /// The transfer to this node has failed, and the rules are to be asked again.
+    Retrying(NodeId),
+    /// The transfer to this node cannot finish, so the rules are to step down in its favour.
+    Resigning(NodeId),
+    /// The rules were asked to do so.
+    Resigned(NodeId),
 }
 
 impl AdminRequests {
-    /// Adds an admin request that ends at `until`. Returns its number. An admin request to raise
+    pub fn new(max_busy: Micros) -> AdminRequests {
+        AdminRequests { max_busy, next: 0, open: VecDeque::new(), done: Vec::new() }
+    }
+
+    /// Adds an admin request that ends after `timeout`. Returns its number. An admin request to raise
     /// the level joins one that is under way.
-    pub fn add(&mut self, order: Order, until: Time) -> u64 {
+    pub fn add(&mut self, order: Order, now: Time, timeout: Micros) -> u64 {
         if order == Order::RaiseLevel
             && let Some(open) = self.open.iter().find(|it| it.order == order)
         {
@@ -132,8 +150,31 @@ impl AdminRequests {
         }
         let number = self.next;
         self.next += 1;
-        self.open.push_back(Open { number, order, stage: AdminStage::Wanted, until });
+        self.open.push_back(Open {
+            number,
+            order,
+            stage: AdminStage::Wanted,
+            began: now,
+            timeout,
+            until: now + timeout,
+            replicated: 0,
+            must_resign: false,
+        });
         number
+    }
+
+    /// Adds a leadership transfer after which this node steps down if it still leads.
+    pub fn add_resignation(&mut self, successor: NodeId, now: Time, timeout: Micros) {
+        self.add(Order::HandOver(Some(successor)), now, timeout);
+        self.open.back_mut().expect("it was just added").must_resign = true;
+    }
+
+    /// Returns whether a leadership transfer is between two attempts. New entries would keep the
+    /// successor from catching up.
+    pub fn retries_transfer(&self) -> bool {
+        self.open
+            .iter()
+            .any(|it| matches!(it.stage, AdminStage::Retrying(_) | AdminStage::Resigning(_)))
     }
 
     /// Refuses an admin request without asking the rules. Returns its number.
@@ -155,10 +196,16 @@ impl AdminRequests {
 
     /// Returns what the next new admin request asks of the rules. `level` is that of the applied
     /// log.
-    pub fn next_input(&mut self, level: Level) -> Option<Input> {
-        let is_new = |open: &&mut Open| open.stage == AdminStage::Wanted && !open.is_met_by(level);
-        let open = self.open.iter_mut().find(is_new)?;
-        open.stage = AdminStage::Asked;
+    pub fn next_input(&mut self, level: Level, raft: &Raft) -> Option<Input> {
+        let open = self.open.iter_mut().find(|open| open.is_due() && !open.is_met_by(level))?;
+        if let AdminStage::Resigning(to) | AdminStage::Retrying(to) = open.stage {
+            let resigns = open.stage == AdminStage::Resigning(to);
+            if resigns || raft.state().role() != Role::Leader {
+                open.stage = AdminStage::Resigned(to);
+                return Some(Input::Resign(to));
+            }
+        }
+        (open.stage, open.replicated) = (AdminStage::Asked, replicated(raft));
         Some(match &open.order {
             Order::HandOver(to) => Input::TransferLeadership(ADMIN_REQUEST, *to),
             Order::Change(wanted) => Input::ChangeMembership(ADMIN_REQUEST, Arc::clone(wanted)),
@@ -189,9 +236,20 @@ impl AdminRequests {
         self.done.push((number, Err(refusal)));
     }
 
-    /// Ends the admin requests of which something has come, or whose time is over.
-    pub fn settle(&mut self, now: Time, applied: LogIndex, level: Level, raft: &Raft) {
-        self.open.retain(|open| {
+    /// Ends the admin requests of which something has come, or whose time is over. Until `busy_until`,
+    /// a long command at some node excuses delays.
+    pub fn settle(
+        &mut self,
+        now: Time,
+        applied: LogIndex,
+        level: Level,
+        (raft, busy_until): (&Raft, Time),
+    ) {
+        self.open.retain_mut(|open| {
+            if matches!(open.order, Order::HandOver(_)) {
+                let latest = open.began + open.timeout + self.max_busy;
+                open.persist(now, raft, busy_until.min(latest));
+            }
             let late = (open.until <= now).then_some(Err(NotDone::Uncertain));
             let result = open.result(applied, level, raft).or(late);
             self.done.extend(result.map(|result| (open.number, result)));
@@ -202,12 +260,47 @@ impl AdminRequests {
     /// Returns when `settle` must be called at the latest; a time in the past while the rules
     /// are to be asked.
     pub fn deadline(&self) -> Option<Time> {
-        let due = |open: &Open| if open.stage == AdminStage::Wanted { Time(0) } else { open.until };
+        let due = |open: &Open| if open.is_due() { Time(0) } else { open.until };
         self.open.iter().map(due).min()
     }
 }
 
+/// Returns a number that grows whenever a follower of this leader stores entries.
+fn replicated(raft: &Raft) -> u64 {
+    let followers = raft.replica.membership().others(raft.replica.id);
+    followers.filter_map(|follower| raft.state().match_index(follower)).map(|index| index.0).sum()
+}
+
 impl Open {
+    /// Returns whether the rules are to be asked.
+    fn is_due(&self) -> bool {
+        matches!(
+            self.stage,
+            AdminStage::Wanted | AdminStage::Retrying(_) | AdminStage::Resigning(_)
+        )
+    }
+
+    /// Keeps a transfer going that has failed only because of a backlog. It is repeated while nodes
+    /// are busy or entries get through. If they take too long for that, the leader steps down.
+    fn persist(&mut self, now: Time, raft: &Raft, busy_until: Time) {
+        let (state, replica) = (raft.state(), &raft.replica);
+        if now < busy_until {
+            self.until = self.until.max(busy_until + Micros(self.timeout.0 / 2));
+        }
+        let AdminStage::Transferring(to) = self.stage else { return };
+        if state.role() != Role::Leader || state.transfer_target().is_some() {
+            return;
+        }
+        let is_draining = replica.commit_index() < replica.log().last().index
+            && replicated(raft) > self.replicated;
+        let is_late = now >= self.began + Micros(self.timeout.0 / 2);
+        if self.must_resign || (is_draining && is_late && now >= busy_until) {
+            (self.stage, self.until) = (AdminStage::Resigning(to), now + self.timeout);
+        } else if is_draining || now < busy_until {
+            self.stage = AdminStage::Retrying(to);
+        }
+    }
+
     fn is_met_by(&self, level: Level) -> bool {
         self.order == Order::RaiseLevel && level >= Level::NEWEST
     }
@@ -229,11 +322,17 @@ impl Open {
                     _ => Err(NotDone::NotLeader), // another entry took its place
                 })
             }
-            AdminStage::Transferring(to) => match state.leader(replica)? {
-                leader if leader != replica.id => Some(Ok(Done::LedBy(leader))),
-                _ => state.transfer_target().is_none().then_some(Err(NotDone::LeadsOn(to))),
-            },
-            AdminStage::Wanted | AdminStage::Asked | AdminStage::Appended(_) => None,
+            AdminStage::Transferring(to) | AdminStage::Resigned(to) => {
+                match state.leader(replica)? {
+                    leader if leader != replica.id => Some(Ok(Done::LedBy(leader))),
+                    _ => state.transfer_target().is_none().then_some(Err(NotDone::LeadsOn(to))),
+                }
+            }
+            AdminStage::Wanted
+            | AdminStage::Asked
+            | AdminStage::Appended(_)
+            | AdminStage::Retrying(_)
+            | AdminStage::Resigning(_) => None,
         }
     }
 }

@@ -14,6 +14,7 @@ mod outcomes;
 mod reads;
 mod replayed_entries;
 mod replies;
+mod timing;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -31,6 +32,7 @@ pub use self::outcomes::hash_state;
 pub use self::reads::AsOf;
 use self::reads::InterruptedRead;
 use self::replies::Replies;
+use crate::group::admission::costs::Costs;
 use crate::group::apply::sessions::Sessions;
 use crate::group::apply::turn_deadline::Overtime;
 use crate::group::outcomes::verifier::{EntryOutcome, Verifier};
@@ -68,6 +70,8 @@ pub struct Applier<M> {
     /// The time that the entries applied since the last snapshot have taken, as far as the driver
     /// has told it.
     worked: Micros,
+    /// What each kind of command has taken; `None` if entries are not timed.
+    pub(in crate::group) costs: Option<Costs>,
     overtime: Overtime,
     progress: Option<Progress>,
     /// Proposals by position, index first, so that those at one index are found together. There can
@@ -101,6 +105,8 @@ struct Progress {
     is_repeated: bool,
     /// What its commands have produced, if that is checked.
     outcome: Option<EntryOutcome>,
+    /// The time that it has taken so far.
+    took: Micros,
 }
 
 impl<M: StateMachine> Applier<M> {
@@ -120,6 +126,7 @@ impl<M: StateMachine> Applier<M> {
             loaded: VecDeque::new(),
             logged: 0,
             worked: Micros(0),
+            costs: None,
             overtime: Overtime::default(),
             progress: None,
             proposals: BTreeMap::new(),
@@ -331,7 +338,10 @@ impl<M: StateMachine> Applier<M> {
             };
             let entry = entry_at(next.0).expect("a committed entry is in the log, or loaded");
             let later = (next.0 + 1..=commit.0).map_while(entry_at);
-            if let Some(done) = self.apply_entry(entry, later, requests, &mut left) {
+            let begun = self.read_stopwatch();
+            let done = self.apply_entry(entry, later, requests, &mut left);
+            self.record_time(entry, begun, done.as_ref());
+            if let Some(done) = done {
                 // Replies that differ from the leader's are as unknown as those of a repeated batch.
                 let is_repeated = !self.check_outcome(entry, done.outcome) || done.is_repeated;
                 self.logged += entry.size() as u64;

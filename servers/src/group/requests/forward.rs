@@ -27,6 +27,7 @@ use crate::group::requests::pending::{
     Avoid, ForwardedCopy, Request, RequestStage, Requester, Requests,
 };
 use crate::group::requests::proposals::refused;
+use crate::group::settings::ServerSettings;
 use crate::storage::format::record::mix;
 
 /// Number of heartbeat intervals without a reply after which a forwarded read is overdue. A
@@ -34,12 +35,8 @@ use crate::storage::format::record::mix;
 /// a busy leader does not get more work for being slow. Each MiB of a batch adds an interval.
 pub const SILENT_HEARTBEATS: u64 = 4;
 
-/// Size of the unanswered copies from which long batches wait here, in bytes. Otherwise they would
-/// overflow the connection, and this node would encode them again and again instead of following
-/// the log.
-const WINDOW: usize = 4 << 20;
-/// Size from which a batch is long, in bytes.
-const LONG: usize = 64 << 10;
+/// A batch is long from this fraction of the window on.
+const LONG_BATCHES_PER_WINDOW: usize = 64;
 
 /// The copies that this node has sent and that may still be answered.
 #[derive(Debug)]
@@ -49,6 +46,8 @@ pub struct Copies {
     out: BTreeMap<u64, Out>,
     /// Size of the batches in `out`.
     bytes: usize,
+    /// See [`ServerSettings::forward_window_bytes`].
+    window: usize,
     heartbeat: Micros,
     client_timeout: Micros,
 }
@@ -85,19 +84,20 @@ pub enum Replied {
 impl Copies {
     /// Creates an empty collection. Replies name only the number of a copy, so the numbers begin at
     /// a hash of the whole incarnation: two copies of a data directory count the same incarnations.
-    pub fn new(incarnation: Boot, heartbeat: Micros, client_timeout: Micros) -> Copies {
+    pub fn new(settings: &ServerSettings, heartbeat: Micros) -> Copies {
         Copies {
-            next: (mix(incarnation.0) >> 2) + 1,
+            next: (mix(settings.incarnation.0) >> 2) + 1,
             out: BTreeMap::new(),
             bytes: 0,
+            window: settings.forward_window_bytes,
             heartbeat,
-            client_timeout,
+            client_timeout: settings.client_timeout,
         }
     }
 
     /// Returns whether a request must wait until earlier copies are answered.
     pub(crate) fn holds_back(&self, request: &Request) -> bool {
-        request.bytes >= LONG && self.bytes >= WINDOW
+        request.bytes >= self.window / LONG_BATCHES_PER_WINDOW && self.bytes >= self.window
     }
 
     /// Returns a new copy of a request for a leader, unless the request avoids that leader or is

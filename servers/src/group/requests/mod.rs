@@ -4,7 +4,6 @@
 //! - [`pending`]: the requests that wait, and the stage of each;
 //! - `proposals`: passing a request to the rules;
 //! - `forward`: forwarding a request to the leader; `long_replies`: its reply, if that needs parts;
-//! - `lost_forwards`: noticing that forwarded requests do not reach the leader;
 //! - `read_index`: reads that run here although another node leads;
 //! - `no_ops`: entries that only advance the log time; `timers`: commands that the machine schedules;
 //! - `durable_copies`: how many nodes have an entry.
@@ -12,7 +11,6 @@
 pub(super) mod durable_copies;
 pub(super) mod forward;
 pub(super) mod long_replies;
-pub(super) mod lost_forwards;
 pub(super) mod no_ops;
 pub mod pending;
 pub(super) mod proposals;
@@ -25,7 +23,6 @@ use states::{Micros, Time};
 use self::durable_copies::Holders;
 use self::forward::Copies;
 use self::long_replies::Answers;
-use self::lost_forwards::LostForwards;
 use self::no_ops::NoOps;
 use self::pending::Requests;
 use self::read_index::Questions;
@@ -36,7 +33,6 @@ use crate::group::settings::ServerSettings;
 pub(super) struct RequestTables {
     pub pending: Requests,
     pub forwarded: Copies,
-    pub lost_forwards: LostForwards,
     pub questions: Questions,
     pub long_replies: Answers,
     pub no_ops: NoOps,
@@ -58,8 +54,7 @@ impl RequestTables {
     pub fn new(settings: &ServerSettings, heartbeat: Micros) -> RequestTables {
         RequestTables {
             pending: Requests::new(settings.waiting_bytes),
-            forwarded: Copies::new(settings.incarnation, heartbeat, settings.client_timeout),
-            lost_forwards: LostForwards::default(),
+            forwarded: Copies::new(settings, heartbeat),
             questions: Questions::default(),
             long_replies: Answers::new(settings, heartbeat),
             no_ops: NoOps::default(),

@@ -25,7 +25,7 @@ impl<M: StateMachine> Server<M> {
         {
             return self.admin.requests.refuse(NotDone::Lags(voter));
         }
-        self.admin.requests.add(order, self.now + self.settings.client_timeout)
+        self.admin.requests.add(order, self.now, self.settings.client_timeout)
     }
 
     /// Returns the results since the last call, each with the number of its admin request.
@@ -40,6 +40,7 @@ impl<M: StateMachine> Server<M> {
         if self.state().role() == Role::Leader && self.admin.slow_disk.should_transfer(self.now) {
             self.administer(Order::HandOver(None));
         }
+        self.advance_link_trials();
         let is_held_up = self.transfer_if_held_up();
         self.admin.must_step_down = is_held_up && self.has_only_cut_off_successors();
         self.update_standing_back();
@@ -137,7 +138,7 @@ impl<M: StateMachine> Server<M> {
     }
 
     fn step_admin_requests(&mut self) {
-        while let Some(order) = self.admin.requests.next_input(self.applier.level()) {
+        while let Some(order) = self.admin.requests.next_input(self.applier.level(), &self.raft) {
             self.step(order);
         }
     }

@@ -137,6 +137,7 @@ impl<M: StateMachine> Server<M> {
             }
             Content::DurableIndexesReply(held) => self.requests.holders.on_held(held, self.now),
             Content::Outcomes(message) => self.on_outcome_message(from, message),
+            Content::LinkTrial(message) => self.on_trial_message(from, message),
             Content::Forward(forward) => self.on_forward(from, incarnation, forward),
             Content::ForwardReply(reply) => self.on_forward_reply(from, incarnation, reply),
             Content::ForwardReplyPart(part) => {

@@ -192,7 +192,6 @@ impl<M: StateMachine> Server<M> {
             return;
         };
         self.health.results.on_report(id, &report, self.now);
-        let unresponsive_leader = self.unresponsive_leader();
         let leads = self.state().role() == Role::Leader;
         // The leader must know a learner's links before promoting the learner.
         let joining = members.learners.iter().filter(|it| it.joins && it.node != id && !leads);
@@ -200,9 +199,7 @@ impl<M: StateMachine> Server<M> {
             recently_heard_voters: members
                 .others(id)
                 .chain(joining.map(|learner| learner.node))
-                .filter(|voter| {
-                    self.hears(*voter, REPORT_GAP) && Some(*voter) != unresponsive_leader
-                })
+                .filter(|voter| self.hears(*voter, REPORT_GAP))
                 .collect(),
             sentinel_address: self.settings.sentinel.clone().unwrap_or_default(),
             application_version: self.settings.version,

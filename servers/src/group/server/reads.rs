@@ -60,13 +60,13 @@ impl<M: StateMachine> Server<M> {
         self.redispatch_or_reject_unappended(read);
     }
 
-    /// Hands a shared batch back to the driver. Queries beyond the end of `replies` have not run.
+    /// Hands a shared batch back to the driver. Requests beyond the end of `replies` have not run.
     pub(super) fn split(&mut self, id: RequestId, mut replies: Vec<Option<Bytes>>) {
         let Some(request) = self.remove_request(id) else { return };
         let Request { requester, operations, arrived, placement, .. } = *request;
         let Requester::Client(token) = requester else { return };
         replies.resize(operations.len(), None);
-        let queries = operations.into_iter().zip(replies).collect();
-        self.outbox.splits.push(Split { token, arrived, placement, queries });
+        let operations = operations.into_iter().zip(replies).collect();
+        self.outbox.splits.push(Split { token, arrived, placement, operations });
     }
 }

@@ -15,6 +15,7 @@ use messages::{
 use states::{Answer, RequestId, Role, Time};
 
 use super::Server;
+use crate::group::admission::costs::Work;
 use crate::group::api::{ANY_STALENESS_WITH_LEADER, Batch, NodeRefusal, Outcome, Token};
 use crate::group::apply::applier::{AsOf, Finished};
 use crate::group::requests::forward::Replied;
@@ -72,7 +73,9 @@ impl<M: StateMachine> Server<M> {
             && stale.is_some_and(is_fresh)
             && !self.is_unloaded()
             && !self.is_below_min_level();
+        let writes = request.writes;
         match self.requests.pending.add(request) {
+            Some(id) if writes => self.admit_from_client(id),
             Some(id) if local => self.read_at(id, self.applied(), AsOf::Heard, NEVER),
             Some(_) => {}
             None => self.outbox.replies.push((token, Outcome::Busy)),
@@ -184,18 +187,20 @@ impl<M: StateMachine> Server<M> {
         if self.outcomes.holds_commands {
             return;
         }
-        if self.state().transfer_target().is_some() {
+        if self.state().transfer_target().is_some() || self.admin.requests.retries_transfer() {
             return; // leadership is being transferred; the new leader gets them in milliseconds
-        }
-        for id in self.requests.pending.take_new_of_peers() {
-            self.submit_to_raft(id);
         }
         let led_by = self.state().leader(self.replica()).zip(Some(self.replica().term()));
         if std::mem::replace(&mut self.requests.led_by, led_by) != led_by {
-            self.requests.lost_forwards.on_leader_change(self.now, self.settings.client_timeout);
+            self.reset_log_admission();
+            self.reset_link_trials();
             for id in self.requests.forwarded.to_requeue(&self.requests.pending, led_by.is_some()) {
                 self.requeue(id);
             }
+        }
+        self.admit_waiting_writes();
+        for id in self.requests.pending.take_new_of_peers() {
+            self.submit_to_raft(id);
         }
         let Some((leader, term)) = led_by else { return }; // without a leader the requests wait
         let leads = leader == self.replica().id;
@@ -231,9 +236,19 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
+    /// Passes a request to the local Raft state, unless it is a write that must wait for admission.
+    fn submit_to_raft(&mut self, id: RequestId) {
+        if !self.requests.pending[id].writes || self.state().role() != Role::Leader {
+            self.submit_admitted(id, None);
+        } else if let Some(work) = self.admit_to_log(id) {
+            self.submit_admitted(id, Some(work));
+        }
+    }
+
     /// Passes a request to the local Raft state, as a proposal or a read. Rejects it instead if
     /// this node's data is suspect, or if it is a write and the leader is applying backpressure.
-    fn submit_to_raft(&mut self, id: RequestId) {
+    /// `work` is given for a write at the leader.
+    pub(super) fn submit_admitted(&mut self, id: RequestId, work: Option<Work>) {
         if self.health.own.withholds_data() || self.is_saving() {
             return match self.requests.pending[id].requester {
                 Requester::Peer { .. } => self.redispatch_or_reject_unappended(id),
@@ -244,8 +259,7 @@ impl<M: StateMachine> Server<M> {
             };
         }
         let (request, logged) = (&self.requests.pending[id], self.applier.logged());
-        if request.writes
-            && self.state().role() == Role::Leader
+        if work.is_some()
             && (self.outruns_replay()
                 || !self.snapshots.local.admit_write(&request.operations, logged, self.now))
         {
@@ -253,7 +267,12 @@ impl<M: StateMachine> Server<M> {
         }
         let input =
             ask(&mut self.requests.pending, id, &self.raft.replica, self.settings.incarnation);
+        let before = self.replica().log().last().index;
         self.step(input);
+        let index = self.replica().log().last().index;
+        if let Some(work) = work.filter(|_| index > before) {
+            self.admission.on_appended(index, work, self.now);
+        }
     }
 
     /// Sends a request to the leader of `term`, unless the request is being held back or is backing

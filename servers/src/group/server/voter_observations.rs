@@ -1,16 +1,13 @@
 //! Tells a leader's rules what the server knows about the other voters: which of them may not lead,
-//! and which are running although they do not answer the leader. Also lets a leader give way if its
-//! followers [cannot forward requests](crate::group::requests::lost_forwards) to it.
+//! and which are running although they do not answer the leader.
 
 use messages::NodeId;
 use messages::health::DataCondition;
-use states::{Micros, PeerObservations, Role, Time, quorum};
+use states::{Micros, PeerObservations, Role, Time};
 
 use super::Server;
 use super::incarnation::REPORT_GAP;
-use crate::group::admin::requests::Order;
 use crate::machine::StateMachine;
-use crate::os::log::warn;
 
 impl<M: StateMachine> Server<M> {
     /// Updates a leader's observations: when it is elected, after each health report, and otherwise
@@ -29,33 +26,6 @@ impl<M: StateMachine> Server<M> {
             };
             self.health.next_observation = self.now + replica.config.heartbeat;
             self.raft.set_voter_health_observations(observations);
-            self.transfer_if_forwards_are_lost();
-        }
-    }
-
-    /// Returns the leader if the requests that this node forwards to it keep timing out.
-    pub(crate) fn unresponsive_leader(&self) -> Option<NodeId> {
-        let leader = self.state().leader(self.replica());
-        leader.filter(|_| self.requests.lost_forwards.is_persistent(self.now))
-    }
-
-    /// Transfers leadership if the followers whose requests are lost form a quorum. With fewer, the
-    /// fault may be in their own links, and another leader would not help.
-    fn transfer_if_forwards_are_lost(&mut self) {
-        let replica = self.replica();
-        let reports_loss = |voter| {
-            let report = self.peers.present_report(voter).filter(|_| self.answers(voter));
-            report.is_some_and(|it| !it.recently_heard_voters.contains(&replica.id))
-        };
-        if self.requests.lost_forwards.believes_reports(self.now)
-            && quorum::is_quorum(replica.membership(), reports_loss)
-        {
-            warn!(
-                "transferring leadership, because requests from most other nodes do not arrive here: \
-                 check the MTU of this host's links"
-            );
-            self.requests.lost_forwards.doubt_reports(self.now);
-            self.administer(Order::HandOver(None));
         }
     }
 

@@ -11,7 +11,7 @@ use states::{Decision, Micros, Role, Space, Time};
 use super::follower_lag::Pace;
 use super::log_suppression::Finding;
 use super::{
-    Facts, Signs, disk_space, health, network_latency, replication, sync_latency, witness,
+    Facts, Signs, disk_space, health, network_latency, overload, replication, sync_latency, witness,
 };
 use crate::group::api::{PeerStatus, Status, WrongClock};
 use crate::group::health::verdict::{Obstacle, Verdict};
@@ -59,7 +59,7 @@ pub(super) struct View<'a> {
 
 type Check = fn(&View<'_>) -> Vec<Finding>;
 
-const CHECKS: [Check; 28] = [
+const CHECKS: [Check; 29] = [
     outsider,
     moved,
     no_leader,
@@ -70,6 +70,7 @@ const CHECKS: [Check; 28] = [
     sync_latency::slow,
     silent,
     unreached,
+    overload::writes_wait,
     replication::behind,
     replication::entries_lost,
     replication::requests_lost,

@@ -59,7 +59,7 @@ pub(super) fn entries_lost(view: &View<'_>) -> Vec<Finding> {
         what: "this node has been declining leadership".to_owned(),
         why:
             "its heartbeats reached a majority, but it could not commit writes: check its disk and \
-              the network, especially the MTU of this host's links"
+              the network, especially the speed and the MTU of this host's links"
                 .to_owned(),
         over: "this node can become the leader again".to_owned(),
         ..Finding::new("entries-lost", None, AT_ONCE)

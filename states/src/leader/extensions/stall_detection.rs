@@ -327,7 +327,7 @@ impl Leader {
 
     /// Steps down, and delays this node's next elections. Without the delay it could be re-elected
     /// at once: its log may be the longest, so it would win every election that it starts in time.
-    fn step_down_with_election_backoff(self, replica: &mut Replica) -> State {
+    pub(in crate::leader) fn step_down_with_election_backoff(self, replica: &mut Replica) -> State {
         replica.record_decision(Decision::LostQuorum);
         replica.fitness.backoff_election_timeouts =
             match replica.is_in_election_backoff(replica.now) {

@@ -52,6 +52,11 @@ impl<M: StateMachine> Node<M> {
         }
     }
 
+    /// Notes that a sign of life was sent for the paused node.
+    pub(crate) fn note_sign_of_life(&mut self) {
+        self.up.iter_mut().for_each(|up| up.was_busy = true);
+    }
+
     /// Ends a pause. Returns false if the node was not paused.
     pub fn resume(&mut self, now: u64) -> bool {
         let Some(pause) = self.paused.take() else { return false };

@@ -1,6 +1,7 @@
 //! Creates a simulated node, and starts it on what its disk holds.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use messages::{Boot, Entry, Level, LogPosition, NodeId, NodeKind};
 use servers::group::peers::Heard;
@@ -25,7 +26,9 @@ use crate::durable_state::{Change, Promises};
 use crate::offline_damage::{Trial, Verdict};
 use crate::profiles::Fault;
 use crate::recording_machine::Recorder;
+use crate::recording_machine::work_clock;
 use crate::settings::{Conditions, Kind};
+use crate::small_mtu::LARGE_FRAME;
 use crate::write_history::Ledger;
 
 /// Small segments, so that runs cross many of them.
@@ -267,6 +270,8 @@ impl<M: StateMachine> Node<M> {
             snapshot_rate: conditions.snapshot_rate,
             snapshot_part: conditions.snapshot_part,
             reply_part: conditions.snapshot_part as usize,
+            forward_window_bytes: conditions.scenario.forward_window.unwrap_or(usize::MAX),
+            first_probe_bytes: LARGE_FRAME as u64,
             verify_every: Micros(conditions.verify_every),
             may_be_quarantined: conditions.scenario.asks_peers,
             auto_upgrade: conditions.auto_upgrade,
@@ -277,7 +282,7 @@ impl<M: StateMachine> Node<M> {
         let moment = self.moment(now);
         let started =
             load_server(opened, settings, listed, config(conditions), seed, machine, moment);
-        let LoadedServer { server, mut gate, wal, .. } = match started {
+        let LoadedServer { mut server, mut gate, wal, .. } = match started {
             Ok(started) => started,
             Err(error) => return self.fail_to_start(error, &expected),
         };
@@ -293,9 +298,11 @@ impl<M: StateMachine> Node<M> {
         self.disk.heal();
         // An older copy of a database is as good as any if the log reaches back to it.
         (self.disk_fails, self.flips.is_unreadable) = (false, false);
+        server.set_stopwatch(Arc::new(work_clock));
         let committed = server.replica().commit_index();
         self.up = Some(Up {
             server,
+            was_busy: false,
             gate,
             snapshot_files: wal.snapshot_files(),
             found: self.disk.list().unwrap_or_default(),

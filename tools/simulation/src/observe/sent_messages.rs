@@ -118,6 +118,7 @@ impl<W: Workload> World<W> {
                     | Content::OfferToLeadWithPriority(_)
                     | Content::DurableIndexesRequest
                     | Content::Outcomes(_)
+                    | Content::LinkTrial(_)
                     | Content::DurableIndexesReply(_)
                     | Content::DurableCommitPosition(_)
                     | Content::HealthReport(_) => {}

@@ -47,6 +47,10 @@ impl<M: StateMachine> StateMachine for Watched<M> {
         self.compare(at.index);
     }
 
+    fn command_kind(&self, command: &[u8]) -> u64 {
+        self.machine.command_kind(command)
+    }
+
     fn on_recovered(&self, command: &[u8]) {
         self.machine.on_recovered(command);
     }

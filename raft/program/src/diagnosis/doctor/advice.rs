@@ -37,6 +37,13 @@ pub fn for_warning(warning: &TroubleStatus, evidence: &Evidence) -> String {
             "Check the load and the disk of node {node}, and the MTU of the link to it: on the host \
              of node {reporter}, run `ping -M do -s 1472 PEER`. `raft transfer` chooses another leader."
         ),
+        "overloaded" if text.contains("applied") => format!(
+            "Find the slow commands or scripts with `SLOWLOG GET` on node {node}, and make them \
+             cheaper or send fewer. Clients should pause before they retry."
+        ),
+        "overloaded" => format!(
+            "Check the disks of the voters, and the speed of the links of node {node}, or write less."
+        ),
         "restless" => format!(
             "Check the links of node {node} to the other voters, and that all nodes have the same \
              raft.election. `raft why-leader` explains the last election."

@@ -76,9 +76,9 @@ impl Backend for Clients {
         let mailbox = &self.admin.mailbox;
         let stored = self.stored_users.as_ref().filter(|_| self.server.asks_for_users(&batch));
         let Some(stored) = stored else {
-            return mailbox.submit_as(batch, Placement::Anywhere, shares).await;
+            return mailbox.submit_as(batch, Placement::Anywhere, shares, None).await;
         };
-        let outcome = mailbox.submit_as(batch, Placement::Leader, shares).await;
+        let outcome = mailbox.submit_as(batch, Placement::Leader, shares, None).await;
         if let Outcome::Done { replies, .. } = &outcome
             && let Some(answer) = replies.first()
         {

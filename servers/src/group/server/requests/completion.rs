@@ -2,7 +2,7 @@
 //! server's tables.
 
 use messages::{Content, ForwardOutcome, ForwardReply, NotAppended};
-use states::{Micros, RequestId};
+use states::RequestId;
 
 use crate::group::api::{NodeRefusal, Outcome};
 use crate::group::requests::pending::{PeerCopy, Placement, Request, RequestStage, Requester};
@@ -31,9 +31,7 @@ impl<M: StateMachine> Server<M> {
             return self.reply(id, outcome);
         }
         let request = self.remove_request(id).expect("it waits");
-        if request.was_sent_without_reply() && self.state().has_active_leader(self.replica()) {
-            self.requests.lost_forwards.on_timeout(request.arrived, self.now);
-        }
+        self.note_timeout(&request);
         if let Requester::Client(token) = request.requester {
             let outcome = match request.stage {
                 RequestStage::Unplaced { .. } if self.follows_below_min_level() => {
@@ -44,6 +42,15 @@ impl<M: StateMachine> Server<M> {
                 {
                     Outcome::Refused(NodeRefusal::Behind)
                 }
+                RequestStage::Unplaced { .. } if request.is_held && self.has_active_leader() => {
+                    self.on_client_gave_up();
+                    refused(&request, Outcome::Busy)
+                }
+                RequestStage::ReadAt(..)
+                    if self.has_active_leader() && self.has_more_to_apply() =>
+                {
+                    Outcome::Busy
+                }
                 RequestStage::Unplaced { .. } if self.requests.forwarded.holds_back(&request) => {
                     refused(&request, Outcome::Busy)
                 }
@@ -51,6 +58,10 @@ impl<M: StateMachine> Server<M> {
             };
             self.outbox.replies.push((token, outcome));
         }
+    }
+
+    pub(in crate::group::server) fn has_active_leader(&self) -> bool {
+        self.state().has_active_leader(self.replica())
     }
 
     /// Replies to a request and removes it.
@@ -90,10 +101,9 @@ impl<M: StateMachine> Server<M> {
     ) -> Option<Box<Request>> {
         self.unregister_from_stage(id);
         let request = self.requests.pending.remove(id)?;
-        if matches!(request.requester, Requester::Peer { .. })
-            && self.now >= request.arrived + Micros(self.settings.client_timeout.0 / 2)
-        {
-            self.requests.lost_forwards.doubt_reports(self.now);
+        if let Some(work) = request.admitted {
+            self.admission.of_clients.release(work);
+            self.requests.place_again |= self.admission.of_clients.has_waiting_in(work.lane);
         }
         if request.requester == Requester::Reads {
             for read in self.requests.questions.close(&self.requests.pending, id) {

@@ -1,0 +1,175 @@
+//! Estimates how long a write will take, from how long commands of its kind took on this node. The
+//! estimates decide only when a write enters the log, so they may differ between nodes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use states::{Micros, Time};
+
+/// Reads the clock by which entries are timed. It comes from the driver, so that a simulation can
+/// supply virtual time.
+pub type Stopwatch = Arc<dyn Fn() -> Time + Send + Sync>;
+
+/// Number of kinds at which all are forgotten. Scripts that contain their arguments never repeat.
+const MAX_KINDS: usize = 4096;
+/// Number of commands that an estimate counts as when new measurements are averaged into it.
+const INERTIA: u64 = 7;
+/// Maximum number of writes of unknown kinds that share one budget.
+const MAX_UNKNOWN: u64 = 1024;
+/// How long that number stays high after the last such write has had to wait.
+const TRUST: Micros = Micros(2_000_000);
+/// The heaviest light and medium writes take these fractions of a budget.
+const LIGHT_PER_BUDGET: u64 = 128;
+const MEDIUM_PER_BUDGET: u64 = 4;
+
+/// The writes that compete with each other for admission.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lane {
+    /// Ordinary commands.
+    Light,
+    /// Long pipelines, and commands that take milliseconds.
+    Medium,
+    /// Writes of which only a few fit into a budget.
+    Heavy,
+    /// Writes with a kind of command that has not run yet.
+    Unknown,
+}
+
+impl Lane {
+    /// All lanes, in the order of their numbers.
+    pub const ALL: [Lane; 4] = [Lane::Light, Lane::Medium, Lane::Heavy, Lane::Unknown];
+}
+
+/// The estimate for one write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Work {
+    /// Where it competes.
+    pub lane: Lane,
+    /// The time that it needs, in nanoseconds.
+    pub nanos: u64,
+}
+
+impl Work {
+    /// The estimate of a server that times nothing.
+    pub const NONE: Work = Work { lane: Lane::Light, nanos: 0 };
+}
+
+/// What the commands of each kind have taken. Times are in nanoseconds.
+pub(crate) struct Costs {
+    stopwatch: Stopwatch,
+    budget: u64,
+    by_kind: BTreeMap<u64, u64>,
+    /// The runs of equal kinds in the entry that is being recorded, each with its length.
+    runs: Vec<(u64, u64)>,
+    /// Number of writes of unknown kinds that share one budget. As in TCP's slow start, it grows only
+    /// while such writes wait and prove to be light.
+    unknown_window: u64,
+    /// Whether the last unknown kind has not proved to be light.
+    was_last_unknown_slow: bool,
+    has_waiting_unknown: bool,
+    unknown_waited_at: Time,
+}
+
+impl Costs {
+    pub fn new(stopwatch: Stopwatch, budget: Micros) -> Costs {
+        Costs {
+            stopwatch,
+            budget: budget.0 * 1_000,
+            by_kind: BTreeMap::new(),
+            runs: Vec::new(),
+            unknown_window: 1,
+            was_last_unknown_slow: false,
+            has_waiting_unknown: false,
+            unknown_waited_at: Time(0),
+        }
+    }
+
+    pub fn now(&self) -> Time {
+        (self.stopwatch)()
+    }
+
+    /// Estimates a write with commands of these kinds. If they are `of_several_clients`, the heaviest
+    /// one decides the lane, and otherwise their sum.
+    pub fn estimate(&self, kinds: impl Iterator<Item = u64>, of_several_clients: bool) -> Work {
+        let (mut sum, mut heaviest, mut last) = (0, 0, None);
+        for kind in kinds {
+            let known = last.filter(|(before, _)| *before == kind).map(|(_, cost)| cost);
+            let Some(cost) = known.or_else(|| self.by_kind.get(&kind).copied()) else {
+                return Work {
+                    lane: Lane::Unknown,
+                    nanos: self.budget.div_ceil(self.unknown_window),
+                };
+            };
+            (sum, heaviest, last) = (sum + cost, heaviest.max(cost), Some((kind, cost)));
+        }
+        Work { lane: self.lane_of(if of_several_clients { heaviest } else { sum }), nanos: sum }
+    }
+
+    fn lane_of(&self, nanos: u64) -> Lane {
+        match nanos {
+            _ if nanos <= self.budget / LIGHT_PER_BUDGET => Lane::Light,
+            _ if nanos <= self.budget / MEDIUM_PER_BUDGET => Lane::Medium,
+            _ => Lane::Heavy,
+        }
+    }
+
+    /// Learns from an entry with commands of these kinds. They share its time in proportion to their
+    /// estimates, because timing each would cost more than most commands.
+    pub fn record(&mut self, kinds: impl Iterator<Item = u64>, took: Micros) {
+        let mut runs = std::mem::take(&mut self.runs);
+        for kind in kinds {
+            match runs.last_mut() {
+                Some((last, count)) if *last == kind => *count += 1,
+                _ => runs.push((kind, 1)),
+            }
+        }
+        let took = took.0 * 1_000;
+        if let [(kind, count)] = runs[..] {
+            self.update(kind, count, took / count);
+        } else {
+            let weight = |kind| self.by_kind.get(&kind).map_or(self.budget, |it| (*it).max(1));
+            let weighted = Vec::from_iter(runs.iter().map(|run| (*run, weight(run.0) as f64)));
+            let total: f64 = weighted.iter().map(|((_, count), it)| *count as f64 * it).sum();
+            for ((kind, count), weight) in weighted {
+                self.update(kind, count, (took as f64 * weight / total) as u64);
+            }
+        }
+        runs.clear();
+        self.runs = runs;
+    }
+
+    fn update(&mut self, kind: u64, count: u64, each: u64) {
+        if let Some(cost) = self.by_kind.get_mut(&kind) {
+            *cost = (*cost * INERTIA + each * count) / (INERTIA + count);
+            return;
+        }
+        if self.by_kind.len() == MAX_KINDS {
+            self.by_kind.clear();
+        }
+        self.by_kind.insert(kind, each);
+        self.was_last_unknown_slow = self.lane_of(each) != Lane::Light;
+        self.unknown_window = match self.lane_of(each) {
+            Lane::Light if self.has_waiting_unknown => (self.unknown_window + 1).min(MAX_UNKNOWN),
+            Lane::Light => self.unknown_window,
+            _ => self.unknown_window.min(self.budget / each).max(1),
+        };
+    }
+
+    /// Notes whether writes of unknown kinds wait for admission. If none has for a while, the trust
+    /// that earlier ones have earned ends.
+    pub fn set_waiting_unknown(&mut self, has_waiting: bool, now: Time) {
+        if now > self.unknown_waited_at + TRUST {
+            self.unknown_window = 1;
+        }
+        self.has_waiting_unknown = has_waiting;
+        if has_waiting {
+            self.unknown_waited_at = now;
+        }
+    }
+
+    /// Returns whether a write that waits in this lane does so because of overload, and not only out
+    /// of caution.
+    pub fn is_overloaded(&self, lane: Lane) -> bool {
+        lane != Lane::Unknown || self.was_last_unknown_slow
+    }
+}

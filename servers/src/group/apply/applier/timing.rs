@@ -1,0 +1,30 @@
+//! Times entries, so that [admission](crate::group::admission) knows what commands cost.
+
+use messages::{Entry, Item};
+use states::Time;
+
+use super::items::items_of;
+use super::{Applier, Progress};
+use crate::group::admission::costs::Costs;
+use crate::machine::StateMachine;
+
+impl<M: StateMachine> Applier<M> {
+    pub(super) fn read_stopwatch(&self) -> Time {
+        self.costs.as_ref().map_or(Time(0), Costs::now)
+    }
+
+    /// Adds the time since `begun` to an entry, and learns from that entry if it is `done`.
+    pub(super) fn record_time(&mut self, entry: &Entry, begun: Time, done: Option<&Progress>) {
+        let Some(costs) = &mut self.costs else { return };
+        let mut took = costs.now() - begun;
+        match (done, &mut self.progress) {
+            (Some(done), _) if done.items > 0 => {
+                took.0 += done.took.0;
+                let commands = items_of(entry).iter().filter_map(Item::command);
+                costs.record(commands.map(|command| self.machine.command_kind(command)), took);
+            }
+            (None, Some(progress)) => progress.took.0 += took.0,
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! Bursts of load on equal, healthy hosts, from clients that give up and retry. Load alone must never
+//! change the term, and a light client must be served soon after each burst.
+
+use std::collections::BTreeMap;
+
+use rand::RngExt;
+use servers::group::api::Outcome;
+use states::random::SplitMix64;
+
+use crate::checks::Violation;
+use crate::clients::{Asked, check_outcome};
+use crate::coverage::{ABANDONED_REFUSED, SERVED_AFTER_OVERLOAD};
+use crate::final_recovery::SETTLE;
+use crate::node::Node;
+use crate::settings::Conditions;
+use crate::workload::Workload;
+use crate::world::{Event, World};
+
+/// Time after a burst within which a write must succeed, in microseconds.
+const RECOVERY: u64 = 5_000_000;
+/// Abandoned batches are numbered like clients, from here on.
+const FIRST_ABANDONED: usize = usize::MAX / 2;
+
+/// The batches whose clients have given up, while their nodes still have them.
+#[derive(Default)]
+pub(crate) struct Impatience {
+    /// How long clients wait for an outcome at present, if that is limited.
+    patience: Option<u64>,
+    pub abandoned: BTreeMap<usize, Asked>,
+    count: usize,
+}
+
+impl Conditions {
+    /// Draws a cluster without faults. In half of the seeds, its links are the bottleneck.
+    pub(crate) fn draw_overload(&mut self, random: &mut SplitMix64) {
+        (self.scenario.has_overload, self.scenario.is_reckless) = (true, false);
+        self.scenario.bandwidth =
+            random.random_bool(0.5).then(|| random.random_range(1_000..5_000));
+        self.scenario.forward_window = Some(random.random_range(300..1_500));
+        (self.nodes, self.clients) = ([3, 3, 5][random.random_range(0..3)], 40);
+        (self.batch, self.apply_budget, self.waiting_bytes, self.sessions) = (1, 1, 1 << 20, 0);
+        (self.loss, self.duplication, self.earlier_incarnations) = (0, 0, 0);
+        (self.reorder, self.clock_drift, self.crash_in_start) = (false, 0, 0);
+        (self.window, self.snapshot_bytes) = (16, u64::MAX);
+        (self.transfers, self.leases) = (false, false);
+    }
+}
+
+impl<W: Workload> World<W> {
+    /// Runs one burst, and further ones until the servers have taken `steps` inputs.
+    pub(crate) fn run_bursts(&mut self, steps: u64) -> Result<(), Violation> {
+        self.clients.active = 1;
+        self.happen_until(SETTLE, |world| world.nodes.iter().all(Node::is_up))?;
+        self.await_leader()?;
+        self.await_all_counting()?;
+        let term = self.await_leader()?;
+        loop {
+            self.run_burst()?;
+            let later = self.await_leader()?;
+            if later != term {
+                return Err(format!(
+                    "stability: load alone raised the term from {term} to {later}"
+                ));
+            }
+            if self.report.steps >= steps {
+                return Ok(());
+            }
+        }
+    }
+
+    fn run_burst(&mut self) -> Result<(), Violation> {
+        let (random, has_slow_links) =
+            (&mut self.thief, self.conditions.scenario.bandwidth.is_some());
+        self.clients.padding = random.random_range(100..400);
+        self.clients.cost = if has_slow_links { 0 } else { random.random_range(20_000..500_000) };
+        self.impatience.patience =
+            random.random_bool(0.6).then(|| random.random_range(500_000..2_000_000));
+        let length = random.random_range(3_000_000..10_000_000);
+        self.clients.active = self.conditions.clients;
+        self.note(|| format!("a burst of commands that take {} µs", self.clients.cost));
+        self.ask_again();
+        self.happen_until(length, |_| false)?;
+
+        self.note(|| "the burst ends".to_owned());
+        (self.clients.active, self.clients.padding, self.clients.cost) = (1, 0, 0);
+        self.impatience.patience = None;
+        (0..self.conditions.clients).try_for_each(|client| self.give_up(client))?;
+        // What is on a link cannot be taken back, and only its bytes are limited.
+        let recovery = if has_slow_links { self.under_way_for() + SETTLE } else { RECOVERY };
+        let before = self.clients.answered_writes;
+        if !self.happen_until(recovery, |world| world.clients.answered_writes > before)? {
+            return Err("liveness: an overload has ended, and no write succeeds".to_owned());
+        }
+        self.report.coverage.add_extra(SERVED_AFTER_OVERLOAD);
+        Ok(())
+    }
+
+    /// Lets a client that has just asked give up later, if clients are impatient.
+    pub(crate) fn limit_patience(&mut self, client: usize) {
+        if let Some((patience, asked)) = self.impatience.patience.zip(self.clients.asked(client)) {
+            self.schedule(self.now + patience, Event::GiveUp { client, moment: asked.moment });
+        }
+    }
+
+    pub(crate) fn on_give_up(&mut self, client: usize, moment: u64) -> Result<(), Violation> {
+        match self.clients.asked(client) {
+            Some(asked) if asked.moment == moment => self.give_up(client),
+            _ => Ok(()),
+        }
+    }
+
+    /// Lets a client close its connection, and send another request.
+    fn give_up(&mut self, client: usize) -> Result<(), Violation> {
+        let Some(asked) = self.clients.asked(client).cloned() else { return Ok(()) };
+        let number = FIRST_ABANDONED + self.impatience.count;
+        if self.nodes.iter_mut().any(|node| node.hand_over_batch(client, number)) {
+            self.note(|| format!("client {client} gives up"));
+            self.impatience.count += 1;
+            self.impatience.abandoned.insert(number, asked);
+            self.clients.lose(client)?;
+            self.schedule(self.now, Event::Ask { client });
+        }
+        Ok(())
+    }
+
+    /// Checks the outcome of a batch whose client has given up. A refused one must never be applied.
+    pub(crate) fn on_abandoned_outcome(
+        &mut self,
+        asked: &Asked,
+        outcome: &Outcome,
+    ) -> Result<(), Violation> {
+        if *outcome == Outcome::Busy {
+            self.report.coverage.add_extra(ABANDONED_REFUSED);
+        }
+        check_outcome(asked, outcome, &mut self.checks)
+    }
+
+    /// Lets a node be busy for as long as the commands of its turn have taken.
+    pub(crate) fn spend(&mut self, node: usize, work: u64) {
+        if work > 0 && self.nodes[node].is_awake() {
+            self.stay_busy(node, self.now + work);
+        }
+    }
+}
+
+/// Returns whether this is the number of a batch whose client has given up.
+pub(crate) fn is_abandoned(number: usize) -> bool {
+    number >= FIRST_ABANDONED
+}
