@@ -13,7 +13,7 @@ use std::rc::Rc;
 use messages::{NodeId, Operation};
 use servers::group::api::Outcome;
 use states::{Micros, Time};
-use store::BATCH_IS_SPENT;
+use store::Deferral;
 use store::blocking_queries::{Sight, Wait, size_in_look};
 use store::events::{Events, Key, Line, Want};
 
@@ -377,9 +377,8 @@ impl Waiters {
             let (own, reply) =
                 (node_requests::part(outcome, at), node_requests::reply(outcome, at));
             let is_nil = reply.is_some_and(|reply| waiter.wait.goes_on_after(reply));
-            if is_nil
-                || reply.is_some_and(|reply| reply[1..].starts_with(BATCH_IS_SPENT.as_bytes()))
-            {
+            let deferral = reply.and_then(|reply| Deferral::of(reply, false));
+            if is_nil || deferral == Some(Deferral::BatchSpent) {
                 waiter.has_found_nothing |= is_nil;
                 waiter.inbox.is_asleep.set(true);
                 for line in &waiter.wait.lines {

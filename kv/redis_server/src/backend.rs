@@ -15,14 +15,24 @@ use states::Time;
 
 use crate::server::RedisServer;
 
+/// What the node may do with a batch, besides executing it as it is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Batching {
+    /// Nothing.
+    Fixed,
+    /// The batch is one request, which may be merged into a batch with those of other clients.
+    MayMerge,
+    /// The batch has several queries, of which the node may answer only the first ones.
+    MayDivide,
+}
+
 /// Interface of the server to its node.
 pub trait Backend: 'static {
     /// Executes a batch, however long that takes. The node applies the clients' time-out.
     fn submit(&self, batch: Batch) -> impl Future<Output = Outcome>;
 
-    /// Like [`submit`](Backend::submit). With `shares`, the node may execute a small request in one
-    /// batch with those of other clients, and may answer only the first of several queries.
-    fn submit_as(&self, batch: Batch, _shares: bool) -> impl Future<Output = Outcome> {
+    /// Like [`submit`](Backend::submit). The node is free to ignore what `Batching` allows.
+    fn submit_as(&self, batch: Batch, _: Batching) -> impl Future<Output = Outcome> {
         self.submit(batch)
     }
 

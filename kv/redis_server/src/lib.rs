@@ -44,7 +44,7 @@ use std::collections::BTreeSet;
 use store::commands::Keys;
 
 pub use crate::background::memory_limit::keep_memory_limit;
-pub use backend::Backend;
+pub use backend::{Backend, Batching};
 pub use catalog::missing_commands::absent_commands;
 use commands::{Kind, SessionCommand};
 pub use handlers::parameters;

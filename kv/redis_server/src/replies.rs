@@ -9,7 +9,7 @@ use config::Unavailable;
 use messages::LogPosition;
 use servers::group::api::{NodeRefusal, Outcome};
 use store::reply::{self, parse_decimal};
-use store::scope;
+use store::{Deferral, scope};
 
 use crate::protocol::Protocol;
 use crate::server::RedisServer;
@@ -200,7 +200,7 @@ fn translate(reply: &[u8], protocol: Protocol, out: &mut Vec<u8>) {
     if scope::is_unknown(reply) {
         return reply::error(out, LEVEL_TOO_LOW);
     }
-    let (mut rest, mut paired) = (reply, 0_usize);
+    let ((_, mut rest), mut paired) = (Deferral::split(reply), 0_usize);
     while let Some(end) = line_end(rest) {
         if paired > 0 && paired.is_multiple_of(2) {
             reply::array(out, 2);

@@ -30,9 +30,10 @@ pub mod subscriptions;
 mod types;
 pub mod users;
 
-pub use keyspace::meter::{BATCH_IS_SPENT, EVICTION_IS_BEHIND, OUT_OF_MEMORY};
+pub use keyspace::meter::OUT_OF_MEMORY;
 pub use keyspace::store::{EXPIRED_AN_ENTRY, Store};
 pub use memory::table;
+pub use protocol::deferral::Deferral;
 pub use protocol::limits::{MAX_REPLY, MAX_VALUE};
 pub use protocol::limits::{MAX_REQUEST, MAX_UNSTAGED};
 pub use protocol::{arguments, categories, glob, reply, scope};

@@ -2,6 +2,7 @@
 
 pub mod arguments;
 pub mod categories;
+pub mod deferral;
 pub mod error;
 pub mod glob;
 pub mod key_uses;

@@ -23,7 +23,6 @@ use messages::{Level, LogTime};
 
 use crate::commands::link::replicated_commands;
 use crate::commands::{databases, table};
-use crate::keyspace::meter::EVICTION_IS_BEHIND;
 use crate::keyspace::pair::Pair;
 use crate::keyspace::state::Draws;
 use crate::keyspace::store::{EXPIRED_AN_ENTRY, Store};
@@ -31,6 +30,8 @@ use crate::keyspace::view::View;
 use crate::memory::expiring_fields::ExpiringHash;
 use crate::memory::sorted_map::numbers;
 use crate::protocol::arguments::Arguments;
+use crate::protocol::deferral::Deferral;
+use crate::protocol::error::Error;
 use crate::protocol::reply;
 use crate::protocol::scope::Scope;
 use crate::state_machine::snapshot::StoreChunks;
@@ -245,11 +246,13 @@ impl Store {
         self.note_used();
         match self.view().check_batch() {
             Ok(()) => run(self, reply),
-            Err(refusal) => reply::error_bytes(reply, refusal.text()),
+            Err(refusal) => self.defer_to_next_batch(&refusal, reply),
         }
-        let refusal = self.request.of_entry.refusal();
-        self.request.awaits_eviction |=
-            refusal.is_some_and(|it| it.text() == EVICTION_IS_BEHIND.as_bytes());
+        if self.request.of_entry.refusal().is_some_and(|it| it.is_eviction_behind()) {
+            self.request.awaits_eviction = true;
+            // A request that meets a limit is rolled back, and its whole reply is that error.
+            Deferral::EvictionBehind.mark(self.state.level, reply);
+        }
         self.set_author(None);
         self.remove_due(2 * self.request.deadlines_set);
         self.remove_expired_fields(2 * self.request.deadlines_set);
@@ -257,6 +260,12 @@ impl Store {
         self.review_reads();
         self.request.of_entry.end_request(reply.len() - begin);
         self.request.is_applying = false;
+    }
+
+    #[cold]
+    fn defer_to_next_batch(&self, refusal: &Error, reply: &mut Vec<u8>) {
+        reply::error_bytes(reply, refusal.text());
+        Deferral::BatchSpent.mark(self.state.level, reply);
     }
 
     /// Shows this node's server the users as they will be if a command of the log is applied.
@@ -285,7 +294,7 @@ impl View<'_> {
         meter.hold(query.len());
         match self.check_batch() {
             Ok(()) => self.answer(query, false, reply),
-            Err(refusal) => reply::error_bytes(reply, refusal.text()),
+            Err(refusal) => self.store.defer_to_next_batch(&refusal, reply),
         }
         meter.end_request(reply.len() - begin);
     }

@@ -5,6 +5,7 @@ mod catalog;
 mod changes;
 mod channels;
 mod databases;
+mod deferrals;
 mod examples;
 mod foreign_requests;
 mod forms;

@@ -198,6 +198,21 @@ fn after_a_huge_write_only_another_huge_one_waits() {
 }
 
 #[test]
+fn from_level_14_on_a_write_that_waits_for_eviction_is_marked() {
+    let text = "OOM command not allowed until more keys are evicted; not applied, safe to repeat";
+    let script =
+        "eval|redis.call('incr', 'runs') redis.pcall('setrange', 'second', 24 * 2^20, 'x')|0";
+    for (level, mark) in [(Level::THIRTEENTH, ""), (Level::FOURTEENTH, " \x02")] {
+        let mut node = full_cache_at(level, 200);
+        assert!(node.run(&format!("setrange|first|{}|x", 24 * MIB)).starts_with(':'));
+        assert_eq!(node.run(script), format!("-{text}{mark}"));
+        let discarded = format!("-EXECABORT Transaction discarded because of: {text}{mark}");
+        assert_eq!(node.exec(&["incr|runs", script]), discarded);
+        assert_eq!(node.ask("exists|runs"), ":0");
+    }
+}
+
+#[test]
 fn a_cache_is_full_only_when_nothing_can_be_evicted() {
     let mut node = Node::limited(MIB, "volatile-lru");
     node.run("setrange|lasting|2000000|x");

@@ -190,7 +190,7 @@ fn the_replies_to_one_entry_are_bounded() {
     assert_eq!(node.ask("ttl|page"), ":-1");
     let replies = node.batch(&vec![request("getex|page|ex|600"); 600]);
     assert!(replies[..17].iter().all(|reply| reply.starts_with('$')));
-    assert!(replies[17..].iter().all(|reply| reply.ends_with("not applied, safe to repeat")));
+    assert!(replies[17..].iter().all(|reply| reply.ends_with("not applied, safe to repeat \x01")));
 }
 
 #[test]

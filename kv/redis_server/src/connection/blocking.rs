@@ -57,7 +57,7 @@ impl<B: Backend> Connection<B> {
                 })
             }
             _ => {
-                let priced = self.price_wait(scope, request).filter(|_| !self.has_read_eof);
+                let priced = self.price_wait(scope, request).filter(|_| !self.input.is_closed());
                 priced.ok_or(io::ErrorKind::UnexpectedEof)?.map(|(wait, bytes)| {
                     listeners.tell(|hub| hub.wait(Rc::clone(&inbox), wait, now));
                     bytes
@@ -65,7 +65,7 @@ impl<B: Backend> Connection<B> {
             }
         };
         match charged {
-            Ok(bytes) => self.session_memory_bytes += bytes,
+            Ok(bytes) => self.listening.memory_bytes += bytes,
             Err(why) => {
                 return Ok(Outcome::Done {
                     replies: vec![format!("-{why}\r\n").into()],
@@ -82,19 +82,16 @@ impl<B: Backend> Connection<B> {
                     return Poll::Ready(io::Result::Ok(outcome));
                 }
                 // A client that has sent more than this would hide its end behind it.
-                while !self.has_read_eof && self.unparsed_input.bytes < MAX_READ_AHEAD_WHILE_STALLED
-                {
-                    std::task::ready!(self.poll_read(cx, true))?;
-                    self.publish_info_and_charge_memory();
-                }
+                std::task::ready!(self.poll_read_ahead(cx, MAX_READ_AHEAD_WHILE_STALLED))?;
                 Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()))
             });
             let outcome = outcome.await?;
             self.send_messages().await?;
             if let Some(outcome) = outcome {
                 // The wait is no work of the node, so it is neither slow nor a spike.
-                self.request_timeouts_start_no_earlier_than = (server.settings.clock)();
-                self.client_session.client.active.set(self.request_timeouts_start_no_earlier_than);
+                let now = (server.settings.clock)();
+                self.timing.restart(now);
+                self.client_session.client.active.set(now);
                 self.client_session.written = None;
                 return Ok(outcome);
             }
@@ -106,7 +103,7 @@ impl<B: Backend> Connection<B> {
         let inbox = Rc::clone(&self.client_session.client.inbox);
         for _ in 0..inbox.bytes().div_ceil(PUSHED) {
             inbox.take_pushes(PUSHED, |push| {
-                replies::put(push, self.client_session.protocol, &mut self.reply_buffer)
+                replies::put(push, self.client_session.protocol, &mut self.output.buffer)
             });
             self.write().await?;
         }

@@ -14,22 +14,34 @@ thread_local! {
     static POOL: RefCell<Vec<(Buffers, Vec<u8>)>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Takes the buffers, which must be empty, if they are large. Returns whether it has.
-#[inline]
-pub fn put_back(requests: &mut Pipeline, out: &mut Vec<u8>) -> bool {
-    let is_large = requests.capacity() + out.capacity() > OWN;
-    if is_large {
-        let buffers = (requests.swap_buffers(Buffers::default()), std::mem::take(out));
-        POOL.with_borrow_mut(|pool| pool.extend((pool.len() < POOLED).then_some(buffers)));
-    }
-    is_large
+/// A connection's use of the pool.
+#[derive(Default)]
+pub struct PooledBuffers {
+    /// Whether the connection has left its buffers there, and should take some for its next request.
+    are_in_pool: bool,
 }
 
-/// Replaces the buffers, which must be empty, by large ones.
-pub fn borrow(requests: &mut Pipeline, out: &mut Vec<u8>) {
-    if let Some((buffers, replies)) = POOL.with_borrow_mut(Vec::pop) {
-        requests.swap_buffers(buffers);
-        *out = replies;
+impl PooledBuffers {
+    /// Leaves the buffers, which must be empty, in the pool if they are large.
+    #[inline]
+    pub fn put_back(&mut self, requests: &mut Pipeline, out: &mut Vec<u8>) {
+        if requests.capacity() + out.capacity() > OWN {
+            let buffers = (requests.swap_buffers(Buffers::default()), std::mem::take(out));
+            POOL.with_borrow_mut(|pool| pool.extend((pool.len() < POOLED).then_some(buffers)));
+            self.are_in_pool = true;
+        }
+    }
+
+    /// Replaces empty buffers by large ones, if the connection has left such in the pool.
+    #[inline]
+    pub fn take_back(&mut self, requests: &mut Pipeline, out: &mut Vec<u8>) {
+        if std::mem::take(&mut self.are_in_pool)
+            && requests.size() == 0
+            && let Some((buffers, replies)) = POOL.with_borrow_mut(Vec::pop)
+        {
+            requests.swap_buffers(buffers);
+            *out = replies;
+        }
     }
 }
 

@@ -19,7 +19,7 @@ impl<B: Backend> Connection<B> {
     pub(super) async fn fetch_and_compose(&mut self, outcome: Option<&Outcome>) -> io::Result<()> {
         let fetched = self.fetch().await?;
         self.compose(outcome, &fetched);
-        self.follow_state();
+        self.refresh_memory_and_login();
         Ok(())
     }
 

@@ -34,12 +34,12 @@ impl<B: Backend> Connection<B> {
     pub(super) async fn handle_interruption(&mut self) -> io::Result<Resume> {
         if self.client_session.client.inbox.bytes() > 0 {
             Box::pin(self.send_messages()).await?;
-            if self.requests.is_empty() && !self.requests.is_full() && !self.has_read_eof {
+            if self.requests.is_empty() && !self.requests.is_full() && !self.input.is_closed() {
                 return Ok(Resume::Collect);
             }
         }
         if let Some((ask, arrived)) = self.requests.take_parked() {
-            if self.unparsed_input.bytes > 0 {
+            if self.input.unparsed_bytes() > 0 {
                 self.expect_change(Some(arrived)); // a subscription may follow the login
             }
             let told = match ask {

@@ -2,9 +2,7 @@
 //! part of a request that some member has no memory for, leave its room reserved, or refuse a
 //! session's command that may have been applied before.
 
-use std::future::poll_fn;
 use std::io;
-use std::pin::Pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -56,13 +54,11 @@ impl<B: Backend> Connection<B> {
         large: (usize, Bytes),
     ) -> io::Result<Outcome> {
         let (server, backend) = (Rc::clone(&self.permit.server), Rc::clone(&self.backend));
-        let (changes_users, (client, mut outcome)) =
+        let (changes_users, (client, outcome)) =
             (self.requests.changes_users(), oneshot::channel());
         let transfer = Transfer { server, backend, changes_users, client, reserved: None };
         tokio::task::spawn_local(transfer.run(batch.operations, large));
-        let outcome =
-            poll_fn(|cx| self.poll_while_reading_ahead(cx, Pin::new(&mut outcome))).await?;
-        Ok(outcome.unwrap_or(UNKNOWN))
+        Ok(self.read_ahead_until(outcome).await?.unwrap_or(UNKNOWN))
     }
 }
 

@@ -2,9 +2,7 @@
 //! not delay a batch that cannot affect them.
 
 use std::collections::BTreeMap;
-use std::future::poll_fn;
 use std::io;
-use std::pin::pin;
 use std::rc::Rc;
 
 use hub::{Barrier, Conflicts};
@@ -26,12 +24,7 @@ impl<B: Backend> Connection<B> {
     /// it must be `None` whenever the connection waits for its client.
     #[inline]
     pub(super) fn expect_change(&mut self, arrived: Option<Time>) {
-        if (std::mem::replace(&mut self.has_pending_subscription_change, arrived.is_some())
-            || self.has_pending_subscription_change)
-            && let Some(listeners) = &self.permit.server.listeners
-        {
-            listeners.tell(|hub| hub.expect_change(self.client_session.client.id, arrived));
-        }
+        self.listening.expect_change(&self.permit.server, &self.client_session.client, arrived);
     }
 
     /// Returns the barrier at which the batch must wait, and may shorten the batch.
@@ -99,11 +92,11 @@ impl<B: Backend> Connection<B> {
         let server = Rc::clone(&self.permit.server);
         let Some(listeners) = &server.listeners else { return Ok(()) };
         let holds = || listeners.hub.borrow().holds(&barrier);
-        let mut passed = pin!(tokio::time::timeout(barrier.timeout, async {
+        let passed = tokio::time::timeout(barrier.timeout, async {
             while holds() {
                 listeners.stepped.notified().await;
             }
-        }));
-        poll_fn(|cx| self.poll_while_reading_ahead(cx, passed.as_mut())).await.map(drop)
+        });
+        self.read_ahead_until(passed).await.map(drop)
     }
 }

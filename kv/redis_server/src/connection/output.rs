@@ -7,6 +7,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use servers::net::socket::Socket;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 
 use super::{Connection, CounterGuard, MAX_READ_AHEAD_WHILE_STALLED};
@@ -14,6 +15,9 @@ use crate::backend::Backend;
 
 /// Capacity of the reply buffer that is kept for the next batch, in bytes.
 const KEPT: usize = 16 << 10;
+
+/// Size up to which the replies to a batch count as small, in bytes.
+const SMALL_REPLIES: usize = 4 << 10;
 
 /// Maximum time that a connection is still read after its last reply. Closing at once could discard
 /// that reply, which says why the connection closes.
@@ -23,55 +27,87 @@ const LINGER_BYTES: usize = 64 << 20;
 /// Factor on both after a request that is only too large. Its client reads when it has sent all.
 const AFTER_OVERSIZED: u8 = 8;
 
+/// The replies that a connection has not sent yet.
+#[derive(Default)]
+pub struct Output {
+    /// The encoded replies.
+    pub buffer: Vec<u8>,
+    /// Number of its bytes that the socket has taken.
+    written: usize,
+    /// Whether the replies to the last batch were larger than `SMALL_REPLIES`.
+    was_large: bool,
+}
+
+impl Output {
+    /// Notes that the buffer holds the replies to a whole batch.
+    #[inline]
+    pub fn end_batch(&mut self) {
+        self.was_large = self.buffer.len() > SMALL_REPLIES;
+    }
+
+    /// Returns whether the next replies are likely to be large, as the last ones were.
+    #[inline]
+    pub fn expects_large_replies(&self) -> bool {
+        self.was_large
+    }
+
+    /// Sends more of the buffer. Returns the number of bytes, or 0 when all have left.
+    #[inline]
+    fn poll_write(&mut self, cx: &mut Context, socket: &mut Socket) -> Poll<io::Result<usize>> {
+        let wrote = ready!(match &self.buffer[self.written..] {
+            [] => Pin::new(socket).poll_flush(cx).map_ok(|()| 0),
+            rest => Pin::new(socket).poll_write(cx, rest),
+        })?;
+        self.written += wrote;
+        Poll::Ready(Ok(wrote))
+    }
+
+    #[inline]
+    fn clear(&mut self) {
+        self.buffer.clear();
+        self.buffer.shrink_to(KEPT);
+        self.written = 0;
+    }
+}
+
 impl<B: Backend> Connection<B> {
-    /// Sends `reply_buffer` to the client, and reads ahead meanwhile. Returns whether it had to wait.
+    /// Sends the output to the client, and reads ahead meanwhile. Returns whether it had to wait.
     pub(super) async fn write(&mut self) -> io::Result<bool> {
         let server = Rc::clone(&self.permit.server);
         let stall = server.settings.write_stall;
-        let _counted = CounterGuard::new(&server.unsent, self.reply_buffer.len());
-        let (mut written, mut has_waited) = (0, false);
+        let _counted = CounterGuard::new(&server.unsent, self.output.buffer.len());
+        let mut has_waited = false;
         loop {
             // Most steps need no timer.
-            let wrote = match poll_fn(|cx| Poll::Ready(self.poll_write(cx, written))).await {
+            let wrote = match poll_fn(|cx| Poll::Ready(self.poll_write(cx))).await {
                 Poll::Ready(wrote) => wrote?,
                 Poll::Pending => {
                     has_waited = true;
                     self.expect_change(None);
                     self.publish_info_and_charge_memory();
-                    let step = poll_fn(|cx| self.poll_write(cx, written));
+                    let step = poll_fn(|cx| self.poll_write(cx));
                     Box::pin(tokio::time::timeout(stall, step)).await??
                 }
             };
             if wrote == 0 {
                 break;
             }
-            written += wrote;
             server.statistics.borrow_mut().sent_bytes += wrote as u64;
             self.client_session.client.traffic.borrow_mut().sent += wrote as u64;
         }
-        self.reply_buffer.clear();
-        self.reply_buffer.shrink_to(KEPT);
+        self.output.clear();
         self.publish_info_and_charge_memory();
         Ok(has_waited)
     }
 
-    /// Sends more of `reply_buffer`. Returns the number of bytes, or 0 when all have left.
-    fn poll_write(&mut self, cx: &mut Context, written: usize) -> Poll<io::Result<usize>> {
-        let stream = Pin::new(&mut self.stream);
-        let wrote = match &self.reply_buffer[written..] {
-            [] => stream.poll_flush(cx).map_ok(|()| 0),
-            rest => stream.poll_write(cx, rest),
-        };
-        if wrote.is_ready() {
-            return wrote;
+    /// Like [`Output::poll_write`], and reads ahead while the socket takes nothing.
+    fn poll_write(&mut self, cx: &mut Context) -> Poll<io::Result<usize>> {
+        let wrote = self.output.poll_write(cx, &mut self.stream);
+        if wrote.is_pending() && !self.client_session.login.is_stranger() {
+            let limit = MAX_READ_AHEAD_WHILE_STALLED.max(self.requests.admission.limit.bytes);
+            ready!(self.poll_read_ahead(cx, limit))?;
         }
-        let most = MAX_READ_AHEAD_WHILE_STALLED.max(self.requests.admission.limit.bytes);
-        let most = if self.client_session.login.is_stranger() { 0 } else { most };
-        while !self.has_read_eof && self.unparsed_input.bytes < most {
-            ready!(self.poll_read(cx, true))?;
-            self.publish_info_and_charge_memory();
-        }
-        Poll::Pending
+        wrote
     }
 
     /// Closes the connection, but reads on for a moment, so that the client can still get the last

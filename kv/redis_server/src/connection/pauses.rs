@@ -100,7 +100,6 @@ impl<B: Backend> Connection<B> {
         let (server, inbox) =
             (Rc::clone(&self.permit.server), Rc::clone(&self.client_session.client.inbox));
         self.expect_change(None);
-        let since = self.waiting_since();
         let span = Duration::from_micros(span.0);
         let mut woken = pin!(tokio::time::timeout(span, server.release.notified()));
         let napping = poll_fn(|cx| {
@@ -108,11 +107,8 @@ impl<B: Backend> Connection<B> {
             if woken.as_mut().poll(cx).is_ready() || inbox.bytes() > 0 || server.stopping.get() {
                 return Poll::Ready(io::Result::Ok(()));
             }
-            while !self.has_read_eof && self.unparsed_input.bytes < MAX_READ_AHEAD_WHILE_STALLED {
-                ready!(self.poll_read(cx, true))?;
-                self.publish_info_and_charge_memory();
-            }
-            if self.has_read_eof {
+            ready!(self.poll_read_ahead(cx, MAX_READ_AHEAD_WHILE_STALLED))?;
+            if self.input.is_closed() {
                 Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()))
             } else {
                 Poll::Pending
@@ -120,13 +116,13 @@ impl<B: Backend> Connection<B> {
         });
         napping.await?;
         self.send_messages().await?;
-        // The wait is no work of the node, so it is neither slow nor a spike.
-        self.request_timeouts_start_no_earlier_than = (server.settings.clock)();
-        self.client_session.client.active.set(self.request_timeouts_start_no_earlier_than);
-        if matches!(self.client_session.client.held_up.get(), HeldUp::No | HeldUp::ByPause) {
-            self.latency_before_recorded_arrival
-                .add(self.request_timeouts_start_no_earlier_than - since); // the client has not asked for it
+        let (client, now) = (&self.client_session.client, (server.settings.clock)());
+        match client.held_up.get() {
+            HeldUp::No | HeldUp::ByPause => self.timing.restart_after_delay(client, now),
+            _ => self.timing.restart(now),
         }
+        // The wait is no work of the node, so it is neither slow nor a spike.
+        client.active.set(now);
         Ok(())
     }
 }

@@ -1,13 +1,12 @@
 //! Reads from a client's socket: collects the next batch of requests, and reads ahead while a batch
 //! is in flight.
 
+use std::future::poll_fn;
 use std::io;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 
-use tokio::io::{AsyncRead, ReadBuf};
-
-use super::{Connection, buffer_pool};
+use super::Connection;
 use crate::backend::Backend;
 
 /// Limit of the read-ahead buffer while a batch is in flight, in bytes. Reading from the socket
@@ -17,9 +16,6 @@ const MAX_READ_AHEAD_BYTES: usize = 256 << 10;
 /// A read of fewer bytes than this is assumed to have drained the socket, so the batch is submitted
 /// without another read.
 const SHORT_READ_THRESHOLD_BYTES: usize = 4 << 10;
-
-/// Maximum size of one socket read while the client has not authenticated, in bytes.
-const MAX_UNAUTHENTICATED_READ: usize = 1 << 10;
 
 impl<B: Backend> Connection<B> {
     /// Collects the next batch: reads until there is a complete request, and then on until the
@@ -37,13 +33,15 @@ impl<B: Backend> Connection<B> {
         if has_slept {
             self.prefetch_cpu_cache();
         }
-        while !self.permit.server.stopping.get() && !self.requests.is_full() && !self.has_read_eof {
-            match self.poll_read(cx, false)? {
+        while !self.permit.server.stopping.get()
+            && !self.requests.is_full()
+            && !self.input.is_closed()
+        {
+            match self.poll_read_requests(cx)? {
                 Poll::Pending if self.requests.is_empty() => {
                     self.expect_change(None);
                     if self.requests.size() == 0 {
-                        self.has_returned_buffers_to_pool |=
-                            buffer_pool::put_back(&mut self.requests, &mut self.reply_buffer);
+                        self.buffers.put_back(&mut self.requests, &mut self.output.buffer);
                     }
                     if self.requests.size() + self.requests.parser.buffered() > 0 {
                         self.publish_info_and_charge_memory();
@@ -60,40 +58,30 @@ impl<B: Backend> Connection<B> {
         Poll::Ready(Ok(()))
     }
 
-    /// Reads once from the socket, and returns the number of bytes read; zero means end of stream.
-    /// The bytes are parsed into `requests`. If that is full, or `in_flight` says that a batch is
-    /// in progress, they are stored unparsed in the read-ahead buffer.
-    pub(super) fn poll_read(
+    /// Reads once from the socket, and parses the bytes until the batch is full. Returns their
+    /// number.
+    fn poll_read_requests(&mut self, cx: &mut Context) -> Poll<io::Result<usize>> {
+        let (server, client) = (&*self.permit.server, &*self.client_session.client);
+        self.input.poll_read(cx, &mut self.stream, (server, client), |bytes, now| {
+            self.buffers.take_back(&mut self.requests, &mut self.output.buffer);
+            self.timing.note_read(now, server.poll_due.get());
+            self.requests.read(bytes, now);
+        })
+    }
+
+    /// Reads from the socket without parsing. Is ready when the client has closed its side, or
+    /// `limit` bytes wait to be parsed.
+    pub(super) fn poll_read_ahead(
         &mut self,
         cx: &mut Context,
-        in_flight: bool,
-    ) -> Poll<io::Result<usize>> {
-        let server = &self.permit.server;
-        let mut buffer = server.buffer.borrow_mut();
-        let limit = if self.client_session.login.is_stranger() {
-            MAX_UNAUTHENTICATED_READ
-        } else {
-            buffer.len()
-        };
-        let mut buffer = ReadBuf::new(&mut buffer[..limit]);
-        ready!(Pin::new(&mut self.stream).poll_read(cx, &mut buffer))?;
-        let mut bytes = buffer.filled();
-        self.has_read_eof = bytes.is_empty();
-        server.statistics.borrow_mut().received_bytes += bytes.len() as u64;
-        self.client_session.client.traffic.borrow_mut().received += bytes.len() as u64;
-        let now = (server.settings.clock)();
-        self.client_session.client.idle_since.set(now);
-        if !in_flight {
-            if std::mem::take(&mut self.has_returned_buffers_to_pool) && self.requests.size() == 0 {
-                buffer_pool::borrow(&mut self.requests, &mut self.reply_buffer);
-            }
-            self.latency_before_recorded_arrival.note_read(now, server.poll_due.get());
-            self.requests.read(&mut bytes, now);
+        limit: usize,
+    ) -> Poll<io::Result<()>> {
+        while !self.input.is_closed() && self.input.unparsed_bytes() < limit {
+            let (server, client) = (&*self.permit.server, &*self.client_session.client);
+            ready!(self.input.poll_read(cx, &mut self.stream, (server, client), |_, _| {}))?;
+            self.publish_info_and_charge_memory();
         }
-        if !bytes.is_empty() {
-            self.unparsed_input.push(now, bytes);
-        }
-        Poll::Ready(Ok(buffer.filled().len()))
+        Poll::Ready(Ok(()))
     }
 
     /// Polls `awaited`. While it is pending, reads from the socket into the read-ahead buffer, up
@@ -106,13 +94,18 @@ impl<B: Backend> Connection<B> {
         if let Poll::Ready(output) = awaited.poll(cx) {
             return Poll::Ready(Ok(output));
         }
-        while !self.has_read_eof
-            && self.unparsed_input.bytes < MAX_READ_AHEAD_BYTES
-            && !self.client_session.login.is_stranger()
-        {
-            ready!(self.poll_read(cx, true))?;
-            self.publish_info_and_charge_memory();
+        if !self.client_session.login.is_stranger() {
+            ready!(self.poll_read_ahead(cx, MAX_READ_AHEAD_BYTES))?;
         }
         Poll::Pending
+    }
+
+    /// Awaits a future, and [reads ahead](Self::poll_while_reading_ahead) meanwhile.
+    pub(super) async fn read_ahead_until<T>(
+        &mut self,
+        awaited: impl Future<Output = T>,
+    ) -> io::Result<T> {
+        let mut awaited = pin!(awaited);
+        poll_fn(|cx| self.poll_while_reading_ahead(cx, awaited.as_mut())).await
     }
 }

@@ -58,7 +58,7 @@ impl<B: Backend> Connection<B> {
             Ok(begun) => begun,
             Err(why) => {
                 server.replicas.note_problem(&client.address, &why);
-                reply::error(&mut self.reply_buffer, &format!("ERR no copy: {why}"));
+                reply::error(&mut self.output.buffer, &format!("ERR no copy: {why}"));
                 self.write().await?;
                 return self.linger().await;
             }
@@ -70,7 +70,7 @@ impl<B: Backend> Connection<B> {
             client.address
         );
         if handshake.command == Some("psync") {
-            reply::status(&mut self.reply_buffer, &format!("FULLRESYNC {} 0", replica.id));
+            reply::status(&mut self.output.buffer, &format!("FULLRESYNC {} 0", replica.id));
             self.write().await?;
         }
         if handshake.wants_only_copy {

@@ -16,7 +16,7 @@ use crate::route_target::{self, Slot};
 use crate::server::traffic::LARGE;
 
 impl<B: Backend> Connection<B> {
-    /// Appends the replies to all requests of the batch to `reply_buffer`, in order.
+    /// Appends the replies to all requests of the batch to the output, in order.
     pub(super) fn compose(&mut self, outcome: Option<&Outcome>, fetched: &Fetched) {
         let server = &self.permit.server;
         let status = || self.backend.status();
@@ -41,11 +41,11 @@ impl<B: Backend> Connection<B> {
         let mut executed = self.requests.executed();
         let (mut watched, mut unselected) = (None, None);
         for (slot, request) in self.requests.slots() {
-            let begin = self.reply_buffer.len();
+            let begin = self.output.buffer.len();
             match slot {
                 Slot::Store(command) => {
                     let asked = Asked { name: command.name, writes: command.is_write() };
-                    if let Some(reply) = replies.next(asked, &mut self.reply_buffer) {
+                    if let Some(reply) = replies.next(asked, &mut self.output.buffer) {
                         let share = || {
                             share_of_subscribers(command.name, reply, &self.client_session, &node)
                         };
@@ -53,14 +53,14 @@ impl<B: Backend> Connection<B> {
                         replies::put(
                             share.as_deref().unwrap_or(reply),
                             self.client_session.protocol,
-                            &mut self.reply_buffer,
+                            &mut self.output.buffer,
                         );
                     }
                 }
                 Slot::Own(command) if matches!(command.kind, Kind::Listen(..)) => {
                     let asked = Asked { name: command.name, writes: true };
-                    replies.next(asked, &mut self.reply_buffer).inspect(|it| {
-                        replies::put(it, self.client_session.protocol, &mut self.reply_buffer)
+                    replies.next(asked, &mut self.output.buffer).inspect(|it| {
+                        replies::put(it, self.client_session.protocol, &mut self.output.buffer)
                     });
                 }
                 Slot::Own(command) => {
@@ -69,25 +69,25 @@ impl<B: Backend> Connection<B> {
                         &mut self.client_session,
                         &node,
                         request,
-                        &mut self.reply_buffer,
+                        &mut self.output.buffer,
                     );
                 }
-                Slot::Invalid => route_target::refuse(request, &mut self.reply_buffer),
+                Slot::Invalid => route_target::refuse(request, &mut self.output.buffer),
                 Slot::Denied { ends, .. } => {
-                    self.reply_buffer.extend_from_slice(request);
+                    self.output.buffer.extend_from_slice(request);
                     self.client_session.ends |= ends;
                 }
-                Slot::Said(reply) => self.reply_buffer.extend_from_slice(reply),
+                Slot::Said(reply) => self.output.buffer.extend_from_slice(reply),
                 Slot::Watch => {
                     let asked = Asked { name: "watch", writes: false };
-                    let versions = replies.next(asked, &mut self.reply_buffer);
+                    let versions = replies.next(asked, &mut self.output.buffer);
                     match versions.map(|reply| &reply[..]) {
                         Some(error @ [b'-', ..]) => replies::put(
                             error,
                             self.client_session.protocol,
-                            &mut self.reply_buffer,
+                            &mut self.output.buffer,
                         ),
-                        Some(_) => reply::ok(&mut self.reply_buffer),
+                        Some(_) => reply::ok(&mut self.output.buffer),
                         None => {}
                     }
                     watched = Some((request.to_vec(), versions));
@@ -98,7 +98,7 @@ impl<B: Backend> Connection<B> {
                         &mut replies,
                         &mut self.client_session,
                         &node,
-                        &mut self.reply_buffer,
+                        &mut self.output.buffer,
                     );
                     unselected = (failed && transaction.ends_batch).then_some(transaction.before);
                 }
@@ -108,21 +108,21 @@ impl<B: Backend> Connection<B> {
                         &mut replies,
                         user,
                         self.client_session.protocol,
-                        &mut self.reply_buffer,
+                        &mut self.output.buffer,
                     );
                 }
             }
-            execute::count(&node, slot, request, &self.reply_buffer[begin..]);
-            if request.len().max(self.reply_buffer.len() - begin) >= LARGE {
+            execute::count(&node, slot, request, &self.output.buffer[begin..]);
+            if request.len().max(self.output.buffer.len() - begin) >= LARGE {
                 server.note_large(
                     &self.client_session.client,
                     slot,
                     request,
-                    self.reply_buffer.len() - begin,
+                    self.output.buffer.len() - begin,
                 );
             }
             if !self.client_session.replying.advance() {
-                self.reply_buffer.truncate(begin);
+                self.output.buffer.truncate(begin);
             }
         }
         drop(executed);

@@ -1,8 +1,8 @@
 //! Collects a connection's requests into batches for the node (docs/internals/design.md, "Order within a
 //! connection"). A batch must never exceed its limits, unless it is a single request.
 
+mod deferred;
 mod order;
-mod postponed;
 
 use std::rc::Rc;
 
@@ -15,9 +15,8 @@ use store::blocking_queries::Wait;
 use store::categories::{DANGEROUS, SCRIPTING};
 use store::scope::Scope;
 
-pub use self::postponed::is_spent;
 use super::admission::{Admission, Told};
-use super::batch_sharing::{Holds, Kind};
+use super::request_kinds::{Holds, Kind};
 use super::size_limit::SizeLimit;
 use super::store_request::Part;
 use super::transactions::{Transaction, Transactions};
@@ -297,9 +296,9 @@ impl Pipeline {
         self.held[..self.batch].iter().all(is_stored)
     }
 
-    /// Returns whether the batch is one command for the store that needs no entry of its own. A
-    /// script can reply with any error, and point-in-time recovery may have to stop right before a
-    /// `FLUSHALL`.
+    /// Returns whether the batch is one command for the store that needs no entry of its own. At
+    /// level 13 a deferred script is not submitted again, and point-in-time recovery may have to
+    /// stop right before a `FLUSHALL`.
     #[inline]
     pub fn is_one_plain_command(&self) -> bool {
         matches!(self.held[..self.batch], [Held { slot: Slot::Store(command), ends_batch: false, .. }]

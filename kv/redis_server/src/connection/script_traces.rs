@@ -7,8 +7,8 @@ use store::categories::SCRIPTING;
 use store::event_commands::{self, Trace};
 
 use super::Connection;
-use super::batch_sharing::Kind;
 use super::monitors::{self, Traces};
+use super::request_kinds::Kind;
 use super::requests::Pipeline;
 use crate::backend::Backend;
 use crate::route_target::Slot;

@@ -1,16 +1,15 @@
-//! Chooses how a batch gets its outcome, and submits the batches that need more than
-//! [`Connection::submit`].
+//! Chooses how a batch gets its outcome, and submits it to the node.
 
+use std::future::poll_fn;
 use std::io;
+use std::pin::pin;
+use std::rc::Rc;
 
+use messages::Operation;
 use servers::group::api::{Batch, Outcome};
 
-use super::requests::is_spent;
-use super::{Connection, monitors};
-use crate::backend::Backend;
-
-/// Maximum size of a client's last replies if its next request is to share a batch, in bytes.
-const SMALL_REPLY: usize = 4 << 10;
+use super::{Connection, CounterGuard, large_requests, monitors};
+use crate::backend::{Backend, Batching};
 
 /// How a batch gets its outcome.
 pub enum Submission {
@@ -48,44 +47,25 @@ impl<B: Backend> Connection<B> {
         self.plan_again(is_traced)
     }
 
-    /// Returns whether the request may be executed in one batch with those of other clients. Large
-    /// replies would all be held at once.
+    /// Returns what the node may do with the batch.
+    ///
+    /// Requests with large replies are not merged, since all replies would be held at once. Dividing
+    /// gives other clients their turn within a long pipeline of reads, but monitors would be shown
+    /// the rest twice.
     #[inline]
-    pub(super) fn may_share(&self) -> bool {
-        self.last_reply_bytes <= SMALL_REPLY && self.requests.is_one_plain_command()
-    }
-
-    /// Returns whether the node may answer only the first requests, and leave the rest to the next
-    /// batch. Other clients then get their turn within a long pipeline of reads. Monitors have already
-    /// been shown the whole batch.
-    #[inline]
-    pub(super) fn may_divide(&self) -> bool {
-        self.requests.are_several_reads() && !monitors::exist(&self.permit.server)
-    }
-
-    /// Returns whether a request of a shared batch had no effect because the others have used up the
-    /// batch's limits.
-    #[inline]
-    pub(super) fn is_crowded_out(&self, outcome: Option<&Outcome>) -> bool {
-        matches!(outcome, Some(Outcome::Done { replies, .. }) if replies.first().is_some_and(|it| is_spent(it)))
-    }
-
-    /// Submits requests that had no effect once more, in a batch of their own.
-    pub(super) async fn submit_again(&mut self) -> io::Result<Option<Outcome>> {
-        let since = self.waiting_since();
-        self.restart_queued_request_timeouts();
-        self.latency_before_recorded_arrival
-            .add(self.request_timeouts_start_no_earlier_than - since);
-        match self.plan_again(self.needs_traces()) {
-            Submission::Ordinary(batch) => self.submit(batch).await.map(Some),
-            Submission::Special(special) => self.submit_special(special).await.map(Some),
-            Submission::NotNeeded => Ok(None),
+    pub(super) fn batching(&self) -> Batching {
+        if !self.output.expects_large_replies() && self.requests.is_one_plain_command() {
+            Batching::MayMerge
+        } else if self.requests.are_several_reads() && !monitors::exist(&self.permit.server) {
+            Batching::MayDivide
+        } else {
+            Batching::Fixed
         }
     }
 
     /// Like [`plan_submission`](Self::plan_submission), for requests that monitors have seen.
     #[inline]
-    fn plan_again(&mut self, is_traced: bool) -> Submission {
+    pub(super) fn plan_again(&mut self, is_traced: bool) -> Submission {
         let stale = self.staleness();
         if self.requests.for_the_hub().is_some() {
             return Submission::Special(SpecialBatch::ForHub);
@@ -98,6 +78,55 @@ impl<B: Backend> Connection<B> {
         } else {
             Submission::Ordinary(batch)
         }
+    }
+
+    /// Submits a batch that the node must execute as it is, and waits for its outcome.
+    pub(super) fn submit(&mut self, batch: Batch) -> impl Future<Output = io::Result<Outcome>> {
+        self.submit_as(batch, Batching::Fixed)
+    }
+
+    /// Submits a batch to the node, waits for its outcome, and counts failures in the statistics.
+    /// Keeps reading from the socket meanwhile, so that later requests get accurate arrival times.
+    pub(super) async fn submit_as(
+        &mut self,
+        mut batch: Batch,
+        batching: Batching,
+    ) -> io::Result<Outcome> {
+        batch.arrived = self.timing.start_of_timeout(batch.arrived);
+        let backend = Rc::clone(&self.backend);
+        let server = Rc::clone(&self.permit.server);
+        let writes = batch.operations.iter().any(Operation::is_command);
+        if self.client_session.client.no_touch.get() {
+            server.memory.leave_untouched(&mut batch);
+        }
+        let _counted = CounterGuard::new(&server.waiting, 1);
+        let mut refusal = None;
+        if let Some(mut check) = self.outage.fail_fast(&batch, &*backend, &server) {
+            refusal = poll_fn(|cx| self.poll_while_reading_ahead(cx, check.as_mut())).await?;
+        }
+        let outcome = match refusal {
+            Some(refusal) => refusal,
+            None if let Some(large) = large_requests::find(&batch, &server) => {
+                Box::pin(self.submit_large(batch, large)).await?
+            }
+            None => {
+                let mut outcome = pin!(backend.submit_as(batch, batching));
+                poll_fn(|cx| self.poll_while_reading_ahead(cx, outcome.as_mut())).await?
+            }
+        };
+        if writes {
+            (self.client_session.written, self.client_session.expects_master) = (None, true);
+        }
+        match outcome {
+            Outcome::Done { position: Some(position), .. } if writes => {
+                self.client_session.written = Some(position.index);
+            }
+            Outcome::Done { .. } => {}
+            _ if writes => server.statistics.borrow_mut().failed_proposals += 1,
+            _ => server.statistics.borrow_mut().failed_reads += 1,
+        }
+        self.outage.note(&outcome, &server);
+        Ok(outcome)
     }
 
     pub(super) async fn submit_special(&mut self, special: SpecialBatch) -> io::Result<Outcome> {

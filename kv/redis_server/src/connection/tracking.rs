@@ -11,8 +11,8 @@ use store::categories::SCRIPTING;
 use store::{blocking_queries, event_commands, rows};
 
 use super::Connection;
-use super::batch_sharing::Kind;
 use super::monitors::{self, Traces};
+use super::request_kinds::Kind;
 use super::requests::{MAX_REQUESTS, Pipeline};
 use super::transactions::QUEUED;
 use crate::backend::Backend;
@@ -162,15 +162,15 @@ impl<B: Backend> Connection<B> {
         (fits && !reads.is_empty() && !tracking.is_broadcast()).then_some(reads.before)
     }
 
-    /// Keeps an exception of `CLIENT CACHING` for the next batch, if this one has not used it.
-    pub(super) fn keep_exception(&self) {
+    /// Lets a `CLIENT CACHING` apply to the next batch, if no command has followed it in this one.
+    pub(super) fn carry_over_client_caching(&self) {
         if let Some(tracking) = &mut *self.client_session.client.tracking.borrow_mut() {
             tracking.is_excepted = Reads::of(&self.requests, tracking, true).is_excepted;
         }
     }
 
-    /// Lets the invalidations go that have waited for the batch's replies.
-    pub(super) fn end_tracked(&self) {
+    /// Releases the invalidations that have waited for the batch's replies.
+    pub(super) fn release_invalidations(&self) {
         let (server, client) = (&self.permit.server, &self.client_session.client);
         if let (Some(tracking), Some(listeners)) =
             (&mut *client.tracking.borrow_mut(), &server.listeners)

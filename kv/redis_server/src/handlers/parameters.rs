@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use config::ClientMode;
 use console::units;
+use store::Deferral;
 use store::arguments::Arguments;
 use store::capacity::{Policy, Setting};
 use store::event_commands::Telling;
@@ -154,7 +155,9 @@ pub(crate) fn config_set(_: &mut ConnectionState, call: Call) {
     if let Some(outcome) = new_limit {
         let mut replies = Replies::of(Some(outcome), server);
         match replies.next(Asked { name: "config", writes: true }, call.out) {
-            Some(error) if error.starts_with(b"-") => return call.out.extend_from_slice(error),
+            Some(error) if error.starts_with(b"-") => {
+                return call.out.extend_from_slice(Deferral::split(error).1);
+            }
             Some(_) => {}
             None => return,
         }

@@ -2,9 +2,10 @@
 
 use messages::Level;
 
-use crate::keyspace::meter::{BATCH_IS_SPENT, EVICTION_IS_BEHIND, Meter};
+use crate::keyspace::meter::Meter;
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
+use crate::protocol::deferral::BATCH_IS_SPENT;
 use crate::protocol::error::{Error, Result};
 use crate::protocol::glob;
 
@@ -67,7 +68,7 @@ impl Store {
     #[cold]
     pub(crate) fn out_of_room(&self) -> Error {
         let is_behind = self.state.capacity.blocking_debt(self.state.level) > 0;
-        Error::over_limit(if is_behind { EVICTION_IS_BEHIND } else { NO_ROOM })
+        if is_behind { Error::eviction_behind() } else { Error::over_limit(NO_ROOM) }
     }
 
     /// Refuses to add so many bytes if there is no room for them.
@@ -114,7 +115,8 @@ impl View<'_> {
             false if request.awaits_eviction && request.is_applying => "await eviction".to_owned(),
             false => return Ok(()),
         };
-        Err(format!("{BATCH_IS_SPENT} {reason}; not applied, safe to repeat").into())
+        let [beginning, end] = BATCH_IS_SPENT;
+        Err(format!("{beginning} {reason}{end}").into())
     }
 
     /// Returns whether commands pay for the part of a value that they visit, and not for all of it.

@@ -13,13 +13,6 @@ use crate::protocol::error::Error;
 /// The error for a write at the memory limit, in the words of Redis.
 pub const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 
-/// Begins the error for a request that was not executed because its batch has taken too much.
-pub const BATCH_IS_SPENT: &str = "ERR the requests before it in this pipeline";
-
-/// The error for a write that fits only once eviction has made up for earlier ones.
-pub const EVICTION_IS_BEHIND: &str =
-    "OOM command not allowed until more keys are evicted; not applied, safe to repeat";
-
 /// The counts of a batch, which is an entry or a row of queries. Only one thread counts; the
 /// numbers are atomic since queries share the store.
 #[derive(Debug, Default)]

@@ -2,12 +2,22 @@
 
 use std::borrow::Cow;
 
+use crate::protocol::deferral::EVICTION_IS_BEHIND;
+
 /// The text of an error reply, which begins with a code such as `ERR`. It may quote a client's
 /// bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Error {
     text: Cow<'static, [u8]>,
-    is_limit: bool,
+    cause: Cause,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Cause {
+    Ordinary,
+    Limit,
+    /// The limit of memory, which eviction is about to lift.
+    EvictionBehind,
 }
 
 pub type Result<T = ()> = std::result::Result<T, Error>;
@@ -16,11 +26,19 @@ impl Error {
     /// An error for a limit that Redis does not have. Applications count on their transactions and
     /// scripts running to the end, so from level 10 on it takes back the whole request.
     pub fn over_limit(text: impl Into<Error>) -> Error {
-        Error { is_limit: true, ..text.into() }
+        Error { cause: Cause::Limit, ..text.into() }
+    }
+
+    pub fn eviction_behind() -> Error {
+        Error { cause: Cause::EvictionBehind, ..EVICTION_IS_BEHIND.into() }
     }
 
     pub fn is_limit(&self) -> bool {
-        self.is_limit
+        self.cause != Cause::Ordinary
+    }
+
+    pub fn is_eviction_behind(&self) -> bool {
+        self.cause == Cause::EvictionBehind
     }
 
     pub fn wrong_arity(name: &str) -> Error {
@@ -40,7 +58,7 @@ impl Error {
 
 impl From<&'static str> for Error {
     fn from(text: &'static str) -> Error {
-        Error { text: text.as_bytes().into(), is_limit: false }
+        Error { text: text.as_bytes().into(), cause: Cause::Ordinary }
     }
 }
 
@@ -52,7 +70,7 @@ impl From<String> for Error {
 
 impl From<Vec<u8>> for Error {
     fn from(text: Vec<u8>) -> Error {
-        Error { text: text.into(), is_limit: false }
+        Error { text: text.into(), cause: Cause::Ordinary }
     }
 }
 

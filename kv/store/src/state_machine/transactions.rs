@@ -12,6 +12,7 @@ use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
 use crate::protocol::arguments::{self, Arguments};
 use crate::protocol::categories::{FAST, TRANSACTION};
+use crate::protocol::deferral::DISCARDED;
 use crate::protocol::error::Error;
 use crate::protocol::key_uses::WATCHED;
 use crate::protocol::reply;
@@ -172,7 +173,7 @@ fn has_ended(view: View, held: usize, begin: usize, reply: &mut Vec<u8>) -> bool
 
 fn discard(reason: &Error, begin: usize, reply: &mut Vec<u8>) {
     reply.truncate(begin);
-    let text = [b"EXECABORT Transaction discarded because of: ", reason.text()].concat();
+    let text = [DISCARDED.as_bytes(), reason.text()].concat();
     reply::error_bytes(reply, &text);
 }
 

@@ -8,7 +8,7 @@ use admin::server::commands::{AdministeredNode, MembershipRestrictions};
 use admin::{Admin, Present, Reply};
 use config::limits::{self, Files};
 use messages::{Level, LogIndex, LogPosition};
-use redis_server::{Backend, RedisServer};
+use redis_server::{Backend, Batching, RedisServer};
 use servers::background::pinned_snapshots::HeldSnapshot;
 use servers::group::admin::levels::NotRaised;
 use servers::group::admin::requests::{Done, NotDone, Order};
@@ -66,19 +66,19 @@ impl Clients {
 
 impl Backend for Clients {
     fn submit(&self, batch: Batch) -> impl Future<Output = Outcome> {
-        self.submit_as(batch, false)
+        self.submit_as(batch, Batching::Fixed)
     }
 
-    async fn submit_as(&self, batch: Batch, shares: bool) -> Outcome {
+    async fn submit_as(&self, batch: Batch, batching: Batching) -> Outcome {
         if let Some(refusal) = self.admin.mailbox.refusal(&self.admin.standing).await {
             return refusal;
         }
-        let mailbox = &self.admin.mailbox;
+        let (mailbox, is_independent) = (&self.admin.mailbox, batching != Batching::Fixed);
         let stored = self.stored_users.as_ref().filter(|_| self.server.asks_for_users(&batch));
         let Some(stored) = stored else {
-            return mailbox.submit_as(batch, Placement::Anywhere, shares).await;
+            return mailbox.submit_as(batch, Placement::Anywhere, is_independent).await;
         };
-        let outcome = mailbox.submit_as(batch, Placement::Leader, shares).await;
+        let outcome = mailbox.submit_as(batch, Placement::Leader, is_independent).await;
         if let Outcome::Done { replies, .. } = &outcome
             && let Some(answer) = replies.first()
         {

@@ -1,5 +1,6 @@
 //! What a connection is charged for waiting and listening, and as whom it listens.
 
+use states::Time;
 use store::arguments::Arguments;
 use store::blocking_queries::{Wait, size_in_look};
 use store::scope::Scope;
@@ -7,6 +8,8 @@ use store::scope::Scope;
 use super::Connection;
 use crate::backend::Backend;
 use crate::client_quota::NO_MEMORY;
+use crate::server::RedisServer;
+use crate::server::client_list::Client;
 use crate::server::tracking::Tracking;
 
 /// Bytes that the hub takes for each key or channel, and how many copies it makes of a name.
@@ -21,6 +24,39 @@ fn memory_of_names(count: usize, bytes: usize) -> usize {
     count * OF_NAME + COPIES * bytes
 }
 
+/// What the node keeps for a client that waits or listens.
+#[derive(Default)]
+pub struct Listening {
+    /// Memory charged to the client for its names, subscriptions, tracking prefixes and the keys
+    /// that it is blocked on, in bytes.
+    pub memory_bytes: usize,
+    /// Whether the hub was told that the client has a subscribe or unsubscribe request pending.
+    /// Later batches of other clients may wait for that request.
+    is_change_expected: bool,
+}
+
+impl Listening {
+    /// Tells the hub when the client's next change of subscriptions arrived, or that there is none
+    /// any more.
+    #[inline]
+    pub fn expect_change(&mut self, server: &RedisServer, client: &Client, arrived: Option<Time>) {
+        let was_expected = std::mem::replace(&mut self.is_change_expected, arrived.is_some());
+        if (was_expected || arrived.is_some())
+            && let Some(listeners) = &server.listeners
+        {
+            listeners.tell(|hub| hub.expect_change(client.id, arrived));
+        }
+    }
+
+    fn recount_memory(&mut self, client: &Client) {
+        let names = client.library.iter().chain([&client.name]).map(|name| name.borrow().len());
+        self.memory_bytes =
+            memory_of_names(client.inbox.subscriptions().iter().sum(), client.inbox.named())
+                + client.tracking.borrow().as_deref().map_or(0, Tracking::memory)
+                + names.sum::<usize>();
+    }
+}
+
 impl<B: Backend> Connection<B> {
     /// Returns the memory that subscribing to `names` (if `adds`) or unsubscribing from them needs,
     /// in bytes, or an error reply if the server cannot spare it.
@@ -31,9 +67,9 @@ impl<B: Backend> Connection<B> {
     ) -> Result<usize, &'static str> {
         let bytes = names.iter().map(|it| memory_of_names(it.len(), it.size())).sum();
         if adds {
-            self.afford(self.session_memory_bytes, bytes)
+            self.afford(self.listening.memory_bytes, bytes)
         } else {
-            self.afford(0, bytes.saturating_sub(self.session_memory_bytes))
+            self.afford(0, bytes.saturating_sub(self.listening.memory_bytes))
         }
     }
 
@@ -58,15 +94,12 @@ impl<B: Backend> Connection<B> {
         self.permit.server.has_room_for(has, bytes).then_some(bytes).ok_or(NO_MEMORY)
     }
 
-    /// Follows what a request may have changed: the user, and what the node keeps for the client.
-    pub(super) fn follow_state(&mut self) {
+    /// Recounts the memory that the node keeps for the client, and tells the hub its user. A request
+    /// may have changed both.
+    pub(super) fn refresh_memory_and_login(&mut self) {
         let (server, client) = (&self.permit.server, &self.client_session.client);
         let inbox = &client.inbox;
-        let names = client.library.iter().chain([&client.name]).map(|name| name.borrow().len());
-        self.session_memory_bytes =
-            memory_of_names(inbox.subscriptions().iter().sum(), inbox.named())
-                + client.tracking.borrow().as_deref().map_or(0, Tracking::memory)
-                + names.sum::<usize>();
+        self.listening.recount_memory(client);
         if let Some(listeners) = &server.listeners {
             let (user, users) = (client.login.stated(), server.guard.mirror.users());
             if !inbox.has_login(user, users.version()) {

@@ -1,0 +1,118 @@
+//! The receiving side of a connection: reads from the socket, and keeps what cannot be parsed yet.
+
+use std::collections::VecDeque;
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use servers::net::socket::Socket;
+use states::{Micros, Time};
+use tokio::io::{AsyncRead, ReadBuf};
+
+use super::requests::Pipeline;
+use crate::server::RedisServer;
+use crate::server::client_list::Client;
+
+/// Maximum size of one socket read while the client has not authenticated, in bytes.
+const MAX_UNAUTHENTICATED_READ: usize = 1 << 10;
+
+/// Time after the first read of a chunk within which further reads count as the same arrival.
+const SAME_ARRIVAL: Micros = Micros(1000);
+
+/// What a client has sent beyond the parsed requests.
+#[derive(Default)]
+pub struct Input {
+    /// Bytes that arrived before they could be parsed, by time of arrival.
+    chunks: VecDeque<Chunk>,
+    /// Their number.
+    bytes: usize,
+    is_closed: bool,
+}
+
+struct Chunk {
+    at: Time,
+    bytes: Vec<u8>,
+    read: usize,
+}
+
+impl Input {
+    /// Returns the number of bytes that were read, but not parsed yet.
+    #[inline]
+    pub fn unparsed_bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Returns whether the client has closed its side of the connection.
+    #[inline]
+    pub fn is_closed(&self) -> bool {
+        self.is_closed
+    }
+
+    /// Reads once from the socket, and returns the number of bytes; zero means end of stream.
+    /// `parse` gets them with their time of arrival, and what it leaves of them is kept.
+    #[inline]
+    pub fn poll_read(
+        &mut self,
+        cx: &mut Context,
+        socket: &mut Socket,
+        (server, client): (&RedisServer, &Client),
+        parse: impl FnOnce(&mut &[u8], Time),
+    ) -> Poll<io::Result<usize>> {
+        let mut buffer = server.buffer.borrow_mut();
+        let limit =
+            if client.login.is_stranger() { MAX_UNAUTHENTICATED_READ } else { buffer.len() };
+        let mut buffer = ReadBuf::new(&mut buffer[..limit]);
+        ready!(Pin::new(socket).poll_read(cx, &mut buffer))?;
+        let mut bytes = buffer.filled();
+        self.is_closed = bytes.is_empty();
+        server.statistics.borrow_mut().received_bytes += bytes.len() as u64;
+        client.traffic.borrow_mut().received += bytes.len() as u64;
+        let now = (server.settings.clock)();
+        client.idle_since.set(now);
+        parse(&mut bytes, now);
+        if !bytes.is_empty() {
+            self.push(now, bytes);
+        }
+        Poll::Ready(Ok(buffer.filled().len()))
+    }
+
+    fn push(&mut self, at: Time, bytes: &[u8]) {
+        self.bytes += bytes.len();
+        match self.chunks.back_mut() {
+            Some(last) if at - last.at < SAME_ARRIVAL => last.bytes.extend_from_slice(bytes),
+            _ => self.chunks.push_back(Chunk { at, bytes: bytes.to_vec(), read: 0 }),
+        }
+    }
+
+    /// Moves requests into `requests` until that is full or nothing is left.
+    pub fn parse(&mut self, requests: &mut Pipeline) {
+        self.feed(requests, |requests| !requests.is_full(), Pipeline::read);
+    }
+
+    /// Lets pipelined changes of subscriptions share the batch, and so one entry of the log.
+    pub fn parse_subscriptions(&mut self, requests: &mut Pipeline) {
+        self.feed(requests, Pipeline::takes_subscriptions, Pipeline::read_subscription);
+    }
+
+    fn feed(
+        &mut self,
+        requests: &mut Pipeline,
+        has_room: impl Fn(&Pipeline) -> bool,
+        read: impl Fn(&mut Pipeline, &mut &[u8], Time),
+    ) {
+        while has_room(requests) {
+            let Some(chunk) = self.chunks.front_mut() else { return };
+            let mut rest = &chunk.bytes[chunk.read..];
+            let before = rest.len();
+            read(requests, &mut rest, chunk.at);
+            self.bytes -= before - rest.len();
+            chunk.read = chunk.bytes.len() - rest.len();
+            if rest.is_empty() {
+                self.chunks.pop_front();
+                if self.chunks.is_empty() {
+                    self.chunks.shrink_to(4);
+                }
+            }
+        }
+    }
+}
