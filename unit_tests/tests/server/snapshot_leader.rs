@@ -9,7 +9,7 @@ use messages::{
 use servers::group::background::{BackgroundEvent, BackgroundTask};
 use servers::group::server::{Event, ServerSettings};
 use servers::storage::snapshot_files::InstalledSnapshot;
-use states::{Decision, Micros, Role, State};
+use states::{Decision, Micros, Role, State, Time};
 use unit_tests::counter::Counter;
 use unit_tests::driver::{Driver, peer};
 use unit_tests::snapshot_files::{at, receive_snapshot};
@@ -58,6 +58,10 @@ impl Leading {
         }
         assert_eq!(node.driver.server.leadership().role, Role::Leader);
         node
+    }
+
+    pub fn now(&self) -> Time {
+        self.driver.now
     }
 
     pub fn state(&self) -> &State {

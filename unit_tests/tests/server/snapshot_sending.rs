@@ -2,10 +2,11 @@
 //! the configured rate, and given up without progress. A node never sends parts in a term that it
 //! does not lead. The server runs without threads.
 
-use messages::{NodeId, Term};
+use messages::{NodeId, SnapshotPartReply, Term};
+use servers::group::background::BackgroundTask;
 use servers::group::server::ServerSettings;
 use servers::group::snapshots::sending::Sending;
-use states::{Config, Decision, Time};
+use states::{Config, Decision};
 use unit_tests::snapshot_files::meta;
 
 use crate::snapshot_leader::{Leading, NEEDY, Wanted};
@@ -139,25 +140,82 @@ fn whoever_follows_sends_no_part_that_was_read_while_it_led() {
     assert_eq!(leader.sent, []);
 }
 
-#[test]
-fn a_voter_interrupts_a_learner_unless_its_own_transfer_has_stalled() {
-    let (meta, standbys) = (meta(Leading::snapshot()), [NodeId(4), NodeId(5)]);
-    let begun = |sending: &mut Sending, needy: &[NodeId]| {
-        sending.add(needy.to_vec());
-        sending.prefer_voters(&meta.membership);
-        sending.ask_how_far(Time(0), Term(1), Some((&meta, 1_000))).map(|(to, _)| to)
-    };
-    let mut sending = Sending::new(&quickly(), &Config::default());
-    assert_eq!(begun(&mut sending, &standbys), Some(standbys[0]));
-    assert_eq!(begun(&mut sending, &[NEEDY]), Some(NEEDY));
-    for standby in [standbys[1], standbys[0]] {
-        sending.abort();
-        assert_eq!(begun(&mut sending, &[]), Some(standby));
+const LEARNERS: [NodeId; 2] = [NodeId(4), NodeId(5)];
+
+/// Transfers of 10,000 bytes at ten parts a second, without a server around them.
+struct Transfers {
+    sending: Sending,
+    leader: Leading,
+}
+
+impl Transfers {
+    fn new() -> Transfers {
+        let settings = ServerSettings { snapshot_rate: 1_000, ..quickly() };
+        let mut sending = Sending::new(&settings, &Config::default());
+        sending.repairs.extend(LEARNERS); // the rules of this leader do not know them
+        Transfers { sending, leader: Leading::with_snapshot_of(10_000, settings) }
     }
 
-    assert_eq!(begun(&mut sending, &[NEEDY]), Some(NEEDY));
-    let leader = Leading::with_snapshot_of(1_000, quickly());
-    assert!(sending.give_up(Time(60_000_000), leader.state()).is_some());
-    assert_eq!(begun(&mut sending, &[standbys[0]]), Some(standbys[0]));
-    assert_eq!(begun(&mut sending, &[NEEDY]), None);
+    fn begin(&mut self, to: NodeId) {
+        let (meta, now) = (meta(Leading::snapshot()), self.leader.now());
+        self.sending.add(vec![to]);
+        let questions = self.sending.ask_how_far(now, Term(1), Some((&meta, 10_000)));
+        assert!(questions.iter().any(|(asked, _)| *asked == to), "it has to wait");
+        self.has_taken(to, 0);
+    }
+
+    fn has_taken(&mut self, from: NodeId, next_offset: u64) {
+        let reply = SnapshotPartReply { position: Leading::snapshot(), next_offset };
+        self.sending.on_reply(from, reply, self.leader.now());
+    }
+
+    /// Returns who gets each of the next parts. All but `silent` acknowledge them.
+    fn run(&mut self, parts: usize, silent: Option<NodeId>) -> Vec<NodeId> {
+        let (members, mut receivers) = (meta(Leading::snapshot()).membership, Vec::new());
+        for _ in 0..parts {
+            self.leader.pass(100);
+            self.leader.has_taken(10_000); // keeps its own transfer, and so its rules, as they are
+            let (now, state) = (self.leader.now(), self.leader.state());
+            self.sending.give_up(now, state);
+            let read = self.sending.next_read(now, false, &members);
+            let Some(BackgroundTask::Read { to, position, offset, length }) = read else {
+                continue;
+            };
+            assert!(self.sending.next_read(now, false, &members).is_none(), "the rate is shared");
+            self.sending.on_read(
+                now,
+                Term(1),
+                state,
+                (to, position, offset),
+                Some(vec![0; length]),
+            );
+            if silent != Some(to) {
+                self.has_taken(to, offset + length as u64);
+            }
+            receivers.push(to);
+        }
+        receivers
+    }
+}
+
+#[test]
+fn learners_share_the_rate_that_voters_leave_and_keep_their_transfers_meanwhile() {
+    let mut transfers = Transfers::new();
+    LEARNERS.into_iter().for_each(|learner| transfers.begin(learner));
+    assert_eq!(transfers.run(4, None), LEARNERS.repeat(2));
+    transfers.begin(NEEDY);
+    assert_eq!(transfers.run(100, None), [NEEDY; 100]);
+    assert_eq!(transfers.run(4, None), LEARNERS.repeat(2));
+}
+
+#[test]
+fn a_voter_that_was_given_up_does_not_wait_for_a_learner() {
+    let mut transfers = Transfers::new();
+    transfers.begin(LEARNERS[0]);
+    transfers.begin(NEEDY);
+    transfers.run(25, Some(NEEDY));
+    assert_eq!(transfers.sending.progress(NEEDY), None);
+    assert_eq!(transfers.run(2, None), [LEARNERS[0]; 2]);
+    transfers.begin(NEEDY);
+    assert_eq!(transfers.run(2, None), [NEEDY; 2]);
 }

@@ -28,7 +28,9 @@ impl<M: StateMachine> Server<M> {
                 self.on_stored(from, term, &meta, stored)
             }
             BackgroundEvent::Read { to, position, offset, bytes } => {
-                match self.snapshots.sending.on_read(&self.raft, to, position, offset, bytes) {
+                let (term, read) = (self.replica().term(), (to, position, offset));
+                match self.snapshots.sending.on_read(self.now, term, self.raft.state(), read, bytes)
+                {
                     Some(Ok(part)) => self.send(to, Content::SnapshotPart(part)),
                     Some(Err(failed)) => {
                         if self.snapshot().is_some_and(|newest| newest.position == position) {

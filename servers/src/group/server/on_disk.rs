@@ -148,8 +148,8 @@ impl<M: StateMachine> Server<M> {
         let is_heard = |node| peers.heard(node).is_some_and(|at| now < at + HEARD_WITHIN);
         let served = exports.take_served(|node| sending.is_needed_by(node, self.raft.state()));
         sending.add(served);
-        let awaited = exports.newest().filter(|_| sending.has_needy()).map(|it| it.meta.position);
-        let is_sent = |position| [awaited, sending.position()].contains(&Some(position));
+        let awaited = exports.newest().filter(|_| sending.has_more()).map(|it| it.meta.position);
+        let is_sent = |position| awaited == Some(position) || sending.sends(position);
         self.outbox.tasks.extend(exports.expire(now, is_sent));
         let silent = exports.take_silent(now, is_heard);
         if exports.is_due(now, self.applier.applied(), is_heard)

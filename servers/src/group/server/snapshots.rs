@@ -84,8 +84,7 @@ impl<M: StateMachine> Server<M> {
         self.snapshots.obsolete_files.add(obsolete);
         self.release_notes(whole.meta.position.index);
         if let Some(damaged) = self.snapshots.local.on_installed(&whole) {
-            let aborted = self.snapshots.sending.abort();
-            self.step(aborted);
+            self.snapshots.sending.abort().into_iter().for_each(|failed| self.step(failed));
             if damaged != whole.meta.position {
                 self.outbox.tasks.push(BackgroundTask::Remove(vec![snapshot::name(damaged)]));
             }
@@ -98,9 +97,8 @@ impl<M: StateMachine> Server<M> {
     pub(super) fn remove_obsolete(&mut self) {
         let is_pinned = self.replica().retains_compactable_entries_on_disk()
             && self.replica().disk_space() == Space::Enough;
-        self.outbox.tasks.extend(
-            self.snapshots.obsolete_files.release(is_pinned, self.snapshots.sending.position()),
-        );
+        let is_sent = |position| self.snapshots.sending.sends(position);
+        self.outbox.tasks.extend(self.snapshots.obsolete_files.release(is_pinned, is_sent));
         let reached =
             if self.applier.is_halted() { self.applied() } else { self.replica().commit_index() };
         self.outbox.tasks.extend(self.snapshots.receiving.abandon(reached));
@@ -121,7 +119,7 @@ impl<M: StateMachine> Server<M> {
             node == self.replica().id
                 || (self.hears(node, Micros(0)) && !self.state().needs_snapshot(node))
         };
-        self.snapshots.sending.position().is_some()
+        self.snapshots.sending.is_active()
             && states::quorum::remaining_fault_tolerance(self.replica().membership(), takes_entries)
                 < 0
     }
@@ -134,12 +132,11 @@ impl<M: StateMachine> Server<M> {
             .on_disk_machine_exports
             .as_ref()
             .is_some_and(|exports| exports.is_taking());
-        let is_late =
-            (is_exporting || self.snapshots.sending.position().is_some()) && self.hurries();
+        let is_late = (is_exporting || self.snapshots.sending.is_active()) && self.hurries();
         // A database can be so large that resting would leave a replica missing for hours.
         let is_refilling = self.snapshots.on_disk_machine_exports.as_ref().is_some_and(|exports| {
             exports.has_followers()
-                || self.snapshots.sending.position().is_some()
+                || self.snapshots.sending.is_active()
                 || self.snapshots.receiving.has_begun()
         });
         if is_late
@@ -160,24 +157,23 @@ impl<M: StateMachine> Server<M> {
         self.give_up_skipping();
     }
 
-    /// Continues the present transfer to a follower, or begins the next.
+    /// Begins and continues the transfers to followers.
     fn advance_sending(&mut self) {
         let failed = self.snapshots.sending.give_up(self.now, self.raft.state());
-        self.step(failed);
-        self.snapshots.sending.prefer_voters(self.raft.replica.membership());
+        failed.into_iter().for_each(|failed| self.step(failed));
         if self.withholds_snapshots() {
-            let aborted = self.snapshots.sending.abort();
-            self.step(aborted);
+            self.snapshots.sending.abort().into_iter().for_each(|failed| self.step(failed));
         }
         let (term, hurries) = (self.replica().term(), self.hurries());
         let newest = match &self.snapshots.on_disk_machine_exports {
             Some(exports) => exports.newest().map(|whole| (&whole.meta, whole.size)),
             None => self.snapshots.local.newest().map(|(meta, size)| (meta, *size)),
         };
-        if let Some((to, part)) = self.snapshots.sending.ask_how_far(self.now, term, newest) {
+        for (to, part) in self.snapshots.sending.ask_how_far(self.now, term, newest) {
             self.send(to, Content::SnapshotPart(part));
         }
-        while let Some(read) = self.snapshots.sending.next_read(self.now, hurries) {
+        let members = self.raft.replica.membership();
+        while let Some(read) = self.snapshots.sending.next_read(self.now, hurries, members) {
             self.outbox.tasks.push(read);
         }
     }

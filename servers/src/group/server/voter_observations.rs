@@ -24,7 +24,7 @@ impl<M: StateMachine> Server<M> {
             let observations = PeerObservations {
                 cannot_lead: voters().filter(|voter| self.reports_wrong_data(*voter)).collect(),
                 running_but_unreachable: voters().filter(|voter| self.is_cut_off(*voter)).collect(),
-                receiving_snapshot: self.snapshots.sending.advancing(),
+                receiving_snapshot: self.snapshots.sending.advancing(replica.membership()),
                 is_data_disputed: self.is_disputed(),
             };
             self.health.next_observation = self.now + replica.config.heartbeat;

@@ -21,12 +21,10 @@ impl Obsolete {
     pub fn release(
         &mut self,
         is_pinned: bool,
-        sent: Option<LogPosition>,
+        is_sent: impl Fn(LogPosition) -> bool,
     ) -> Option<BackgroundTask> {
         let stays = |name: &str| {
-            is_pinned
-                && !machine::is_directory(name)
-                && snapshot::parse(name).is_none_or(|it| Some(it) == sent)
+            is_pinned && !machine::is_directory(name) && snapshot::parse(name).is_none_or(&is_sent)
         };
         let names = Vec::from_iter(self.0.extract_if(.., |name| !stays(name)));
         (!names.is_empty()).then_some(BackgroundTask::Retire(names))

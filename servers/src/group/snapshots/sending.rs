@@ -1,15 +1,15 @@
-//! Sending snapshots to followers whose next entry is no longer in the log: to one at a time, in
-//! parts, and continued where a connection broke. Must never send anything in a
-//! term that this node does not lead, nor give up a follower that makes progress, though a learner may
-//! have to wait for a voter.
+//! Sending snapshots to followers whose next entry is no longer in the log: in parts, and continued
+//! where a connection broke. Each follower has its own transfer, so none waits for a slow one, and
+//! all share one rate. Must never send anything in a term that this node does not lead, nor give up a
+//! follower that makes progress.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use messages::{
     LogPosition, Membership, NodeId, SnapshotMeta, SnapshotPart, SnapshotPartReply, Term,
 };
-use states::{Config, Input, Micros, Raft, Role, State, Time};
+use states::{Config, Input, Micros, Role, State, Time};
 
 use crate::group::api::Filled;
 use crate::group::background::BackgroundTask;
@@ -26,20 +26,21 @@ const TIMEOUT: u64 = 4;
 /// Bytes of a complete snapshot that a follower checks in a microsecond, on a slow disk.
 const CHECKED: u64 = 32;
 
-/// The followers that need a snapshot, and the present transfer.
+/// The followers that need a snapshot, and their transfers.
 pub struct Sending {
-    /// Followers that wait for their turn.
-    needy: VecDeque<NodeId>,
-    transfer: Option<Transfer>,
-    /// Followers whose last transfer has made no progress.
-    stalled: BTreeSet<NodeId>,
+    /// Followers whose transfers begin at the end of this turn.
+    needy: Vec<NodeId>,
+    /// The transfer for which a part was read longest ago comes first.
+    transfers: Vec<Transfer>,
     /// Followers that have the entries, but need a snapshot because their state differs.
     pub repairs: BTreeSet<NodeId>,
     /// Size of a part, in bytes.
     part: u64,
     /// Maximum number of bytes per second; 0 for none.
     rate: u64,
-    /// Maximum number of bytes under way.
+    /// Time when the rate allows the next part.
+    next: Time,
+    /// Maximum number of bytes under way to one follower.
     window: u64,
     silence: Micros,
 }
@@ -51,8 +52,10 @@ struct Transfer {
     size: u64,
     /// Offset up to which the follower has the snapshot.
     taken: u64,
-    /// Offset up to which the snapshot was read and sent.
+    /// Offset up to which the snapshot was sent, or is being read for that.
     sent: u64,
+    /// Offset up to which parts have left this node.
+    transmitted: u64,
     /// The follower was asked how much it has. Nothing is read before it replies.
     asked: bool,
     /// The follower has taken a part of this transfer, and not only reported what it had before.
@@ -61,8 +64,6 @@ struct Transfer {
     progress: Time,
     /// Time when something was last sent or taken.
     last: Time,
-    /// Time when the next part may leave.
-    next: Time,
 }
 
 impl Sending {
@@ -70,56 +71,60 @@ impl Sending {
     pub fn new(settings: &ServerSettings, config: &Config) -> Sending {
         let part = settings.snapshot_part.max(1);
         Sending {
-            needy: VecDeque::new(),
-            transfer: None,
-            stalled: BTreeSet::new(),
+            needy: Vec::new(),
+            transfers: Vec::new(),
             repairs: BTreeSet::new(),
             part,
             rate: settings.snapshot_rate,
+            next: Time(0),
             window: (config.window_bytes as u64).clamp(WINDOW.0 * part, WINDOW.1 * part),
             silence: SILENCE.max(Micros(config.election.0 / 2)),
         }
     }
 
-    /// Returns when the transfer needs attention.
+    /// Returns when a transfer needs attention.
     pub fn deadline(&self) -> Option<Time> {
-        let transfer = self.transfer.as_ref()?;
-        let repeat = (transfer.last + self.silence).min(transfer.end_of_timeout(self.silence));
-        Some(if transfer.has_room(self.window) { transfer.next.min(repeat) } else { repeat })
+        let due = |transfer: &Transfer| {
+            let repeat = (transfer.last + self.silence).min(transfer.end_of_timeout(self.silence));
+            if transfer.has_room(self.window) { self.next.min(repeat) } else { repeat }
+        };
+        self.transfers.iter().map(due).min()
     }
 
     /// Returns whether a transfer can begin.
     pub fn has_more(&self) -> bool {
-        self.transfer.is_none() && !self.needy.is_empty()
-    }
-
-    pub(crate) fn has_needy(&self) -> bool {
         !self.needy.is_empty()
     }
 
     pub(crate) fn take_needy(&mut self) -> Vec<NodeId> {
-        self.needy.drain(..).collect()
+        std::mem::take(&mut self.needy)
     }
 
-    /// Returns which snapshot is being sent.
-    pub fn position(&self) -> Option<LogPosition> {
-        self.transfer.as_ref().map(|transfer| transfer.meta.position)
+    /// Returns whether any snapshot is being sent.
+    pub fn is_active(&self) -> bool {
+        !self.transfers.is_empty()
+    }
+
+    /// Returns whether this snapshot is being sent.
+    pub fn sends(&self, position: LogPosition) -> bool {
+        self.transfers.iter().any(|transfer| transfer.meta.position == position)
     }
 
     /// Returns how many bytes a follower has of the snapshot that it is sent, and of how many.
     pub fn progress(&self, to: NodeId) -> Option<Filled> {
-        let transfer = self.transfer.as_ref().filter(|transfer| transfer.to == to)?;
+        let transfer = self.transfers.iter().find(|transfer| transfer.to == to)?;
         Some(Filled { used: transfer.taken, limit: transfer.size })
     }
 
-    /// Returns the follower whose snapshot is getting through. A transfer that stalls ends by itself.
-    pub fn advancing(&self) -> Option<NodeId> {
-        self.transfer.as_ref().filter(|transfer| transfer.has_advanced).map(|transfer| transfer.to)
+    /// Returns a voter whose snapshot is getting through. A transfer that stalls ends by itself.
+    pub fn advancing(&self, members: &Membership) -> Option<NodeId> {
+        let advancing = self.transfers.iter().filter(|transfer| transfer.has_advanced);
+        advancing.map(|transfer| transfer.to).filter(|to| members.is_voter(*to)).min()
     }
 
-    /// Returns the present transfer if it sends this snapshot to this follower.
+    /// Returns the transfer of this snapshot to this follower.
     fn transfer_to(&mut self, to: NodeId, position: LogPosition) -> Option<&mut Transfer> {
-        self.transfer.as_mut().filter(|each| (each.to, each.meta.position) == (to, position))
+        self.transfers.iter_mut().find(|each| (each.to, each.meta.position) == (to, position))
     }
 
     /// Returns whether this node leads, and has to send a snapshot to this follower.
@@ -127,78 +132,77 @@ impl Sending {
         is_needed(&self.repairs, follower, state)
     }
 
-    /// Returns whether a follower is being sent a snapshot, or waits for its turn.
+    /// Returns whether a follower is being sent a snapshot, or is about to be.
     pub(crate) fn includes(&self, follower: NodeId) -> bool {
         self.needy.contains(&follower) || self.progress(follower).is_some()
     }
 
     /// Ends the transfer to a follower that needs a newer snapshot.
     pub(crate) fn restart(&mut self, follower: NodeId) {
-        self.transfer.take_if(|transfer| transfer.to == follower);
+        self.transfers.retain(|transfer| transfer.to != follower);
     }
 
     /// Adds followers that need a snapshot according to the rules.
     pub fn add(&mut self, followers: Vec<NodeId>) {
         for follower in followers {
-            if !self.needy.contains(&follower) {
-                self.needy.push_back(follower);
+            if !self.includes(follower) {
+                self.needy.push(follower);
             }
         }
     }
 
-    /// Forgets the followers that need no snapshot any more, and gives up one that makes no
-    /// progress.
-    pub fn give_up(&mut self, now: Time, state: &State) -> Option<Input> {
+    /// Forgets the followers that need no snapshot any more, and gives up those that make no
+    /// progress. Returns what the rules are to be told.
+    pub fn give_up(&mut self, now: Time, state: &State) -> Vec<Input> {
         self.needy.retain(|peer| is_needed(&self.repairs, *peer, state));
-        self.transfer.take_if(|each| !is_needed(&self.repairs, each.to, state));
-        let given_up = self.transfer.take_if(|each| now >= each.end_of_timeout(self.silence))?;
-        self.needy.retain(|peer| *peer != given_up.to);
-        self.stalled.insert(given_up.to);
-        Some(Input::SnapshotFailed(given_up.to))
+        self.transfers.retain(|each| is_needed(&self.repairs, each.to, state));
+        let given_up =
+            self.transfers.extract_if(.., |each| now >= each.end_of_timeout(self.silence));
+        given_up.map(|transfer| Input::SnapshotFailed(transfer.to)).collect()
     }
 
-    /// Lets a waiting voter go first, since the quorum may need it, while the transfer to a distant
-    /// standby may take hours. The learner continues afterwards. A voter that takes no parts keeps its
-    /// place in the queue, or no learner would ever get a snapshot.
-    pub fn prefer_voters(&mut self, members: &Membership) {
-        self.stalled.retain(|peer| members.is_member(*peer));
-        let is_urgent = |peer: &NodeId| members.is_voter(*peer) && !self.stalled.contains(peer);
-        let Some(place) = self.needy.iter().position(is_urgent) else { return };
-        if let Some(interrupted) = self.transfer.take_if(|each| !members.is_voter(each.to)) {
-            self.add(vec![interrupted.to]);
-        }
-        if self.transfer.is_none() {
-            self.needy.make_contiguous()[..=place].rotate_right(1);
-        }
-    }
-
-    /// Returns an empty part that begins the next transfer, or continues one after silence. Its
-    /// reply tells how much the follower has, perhaps from an earlier connection.
+    /// Returns the empty parts that begin transfers, or continue them after silence. Their replies
+    /// tell how much each follower has, perhaps from an earlier connection.
     pub fn ask_how_far(
         &mut self,
         now: Time,
         term: Term,
         newest: Option<(&SnapshotMeta, u64)>,
-    ) -> Option<(NodeId, SnapshotPart)> {
-        let transfer = match &mut self.transfer {
-            Some(transfer) if now < transfer.last + self.silence => return None,
-            Some(transfer) => transfer,
-            none => none.insert(Transfer::new(self.needy.pop_front()?, newest?, now)),
-        };
-        (transfer.asked, transfer.last) = (true, now);
-        Some((transfer.to, transfer.part(term, transfer.taken, Bytes::new())))
+    ) -> Vec<(NodeId, SnapshotPart)> {
+        let first_new = self.transfers.len();
+        let new = self.needy.drain(..).filter_map(|to| Some(Transfer::new(to, newest?, now)));
+        self.transfers.extend(new);
+        let mut questions = Vec::new();
+        for (place, transfer) in self.transfers.iter_mut().enumerate() {
+            if place >= first_new || now >= transfer.last + self.silence {
+                (transfer.asked, transfer.last) = (true, now);
+                questions.push((transfer.to, transfer.part(term, transfer.taken, Bytes::new())));
+            }
+        }
+        questions
     }
 
     /// Returns the next part that is to be read now. The rate does not limit a node that `hurries`.
-    pub fn next_read(&mut self, now: Time, hurries: bool) -> Option<BackgroundTask> {
-        let transfer = self.transfer.as_mut().filter(|each| each.has_room(self.window))?;
-        if !hurries && now < transfer.next {
+    ///
+    /// Followers take turns, but learners get only the part of the rate that voters do not use,
+    /// since the quorum may need those.
+    pub fn next_read(
+        &mut self,
+        now: Time,
+        hurries: bool,
+        members: &Membership,
+    ) -> Option<BackgroundTask> {
+        if !hurries && now < self.next {
             return None;
         }
+        let ready =
+            self.transfers.iter().enumerate().filter(|(_, each)| each.has_room(self.window));
+        let (place, _) = ready.min_by_key(|(_, each)| !members.is_voter(each.to))?;
+        self.transfers[place..].rotate_left(1);
+        let transfer = self.transfers.last_mut()?;
         let (to, position, offset) = (transfer.to, transfer.meta.position, transfer.sent);
         let length = self.part.min(transfer.size - offset);
-        transfer.next = transfer.next.max(now)
-            + Micros((length * 1_000_000).checked_div(self.rate).unwrap_or(0));
+        self.next = now + Micros((length * 1_000_000).checked_div(self.rate).unwrap_or(0));
         transfer.sent += length;
         transfer.last = now;
         let length = usize::try_from(length).expect("a part is small");
@@ -209,20 +213,26 @@ impl Sending {
     /// snapshot no longer exists. Returns `None` if the transfer has ended.
     pub fn on_read(
         &mut self,
-        raft: &Raft,
-        to: NodeId,
-        position: LogPosition,
-        offset: u64,
+        now: Time,
+        term: Term,
+        state: &State,
+        (to, position, offset): (NodeId, LogPosition, u64),
         bytes: Option<Vec<u8>>,
     ) -> Option<Result<SnapshotPart, Input>> {
+        // Time that the rate or the disk has spent on this part is no silence of other followers.
+        for other in self.transfers.iter_mut().filter(|each| each.to != to && each.awaits_leader())
+        {
+            (other.progress, other.last) = (now, now);
+        }
         // This node may have lost its leadership earlier in this turn; then it sends nothing.
-        let leads = self.is_needed_by(to, raft.state());
+        let leads = self.is_needed_by(to, state);
         let transfer = self.transfer_to(to, position).filter(|_| leads)?;
         let Some(bytes) = bytes else {
-            self.transfer = None; // the file was replaced, or is unreadable
+            self.restart(to); // the file was replaced, or is unreadable
             return Some(Err(Input::SnapshotFailed(to)));
         };
-        Some(Ok(transfer.part(raft.replica.term(), offset, bytes.into())))
+        transfer.transmitted = offset + bytes.len() as u64;
+        Some(Ok(transfer.part(term, offset, bytes.into())))
     }
 
     /// Returns whether a reply says that the follower has dropped what it had got.
@@ -231,9 +241,9 @@ impl Sending {
         transfer.is_some_and(|transfer| reply.next_offset == 0 && transfer.sent == transfer.size)
     }
 
-    /// Ends the present transfer. Returns what the rules are to be told.
-    pub fn abort(&mut self) -> Option<Input> {
-        self.transfer.take().map(|transfer| Input::SnapshotFailed(transfer.to))
+    /// Ends all transfers. Returns what the rules are to be told.
+    pub fn abort(&mut self) -> Vec<Input> {
+        self.transfers.drain(..).map(|transfer| Input::SnapshotFailed(transfer.to)).collect()
     }
 
     /// Handles a follower's reply, which tells how much it has. Returns what the rules are to be
@@ -251,7 +261,7 @@ impl Sending {
             transfer.progress = now;
         }
         if wanted > transfer.taken {
-            // This may be the late reply to a part. That to the question then comes behind the rest.
+            // This may be the late reply to a part. The reply to the question then follows later.
             transfer.last = now;
             transfer.has_advanced |= !transfer.asked;
             transfer.asked &= wanted < transfer.sent;
@@ -260,9 +270,7 @@ impl Sending {
         }
         transfer.taken = wanted;
         transfer.sent = transfer.sent.max(wanted);
-        if transfer.has_advanced {
-            self.stalled.remove(&from);
-        }
+        transfer.transmitted = transfer.transmitted.min(transfer.sent);
         accepted
     }
 }
@@ -273,18 +281,17 @@ fn is_needed(repairs: &BTreeSet<NodeId>, follower: NodeId, state: &State) -> boo
 
 impl Transfer {
     fn new(to: NodeId, (meta, size): (&SnapshotMeta, u64), now: Time) -> Transfer {
-        let (meta, progress, last, next) = (meta.clone(), now, now, now);
         Transfer {
             to,
-            meta,
+            meta: meta.clone(),
             size,
             taken: 0,
             sent: 0,
+            transmitted: 0,
             asked: false,
             has_advanced: false,
-            progress,
-            last,
-            next,
+            progress: now,
+            last: now,
         }
     }
 
@@ -296,6 +303,11 @@ impl Transfer {
 
     fn part(&self, term: Term, offset: u64, bytes: Bytes) -> SnapshotPart {
         SnapshotPart { term, meta: self.meta.clone(), file_size: self.size, offset, bytes }
+    }
+
+    /// Returns whether the follower has taken all that it was sent, and needs more.
+    fn awaits_leader(&self) -> bool {
+        !self.asked && self.transmitted <= self.taken && self.taken < self.size
     }
 
     /// Returns whether another part may be sent before the next reply.
