@@ -23,6 +23,11 @@ fn subscriber(cluster: &Cluster, node: usize) -> Client {
     client
 }
 
+fn assert_closed(client: &mut Client) {
+    let got = client.receive();
+    assert!(got.as_ref().is_err_and(|it| it.kind() != std::io::ErrorKind::WouldBlock), "{got:?}");
+}
+
 fn await_count(cluster: &Cluster, node: usize, count: i64) {
     let counted = Reply::Array(vec![bulk("c"), Reply::Integer(count)]);
     await_some("the count", || {
@@ -78,9 +83,17 @@ fn subscribers_of_a_dead_node_stop_counting_and_those_of_a_lone_one_are_closed()
     cluster.kill(1);
     await_count(&cluster, 3, 2);
     cluster.kill(2);
-    assert!(three.receive().is_err_and(|error| error.kind() != std::io::ErrorKind::WouldBlock));
+    assert_closed(&mut three);
+    // After an error reply, client libraries would not subscribe again.
+    for _ in 0..3 {
+        let mut again = cluster.client(3);
+        again.send_all(&[vec!["subscribe".to_owned(), "c".to_owned()]]).expect("sent");
+        assert_closed(&mut again);
+    }
     cluster.start(2);
     await_count(&cluster, 3, 0);
+    let _again = subscriber(&cluster, 3);
+    await_count(&cluster, 3, 1);
 }
 
 /// `TEST_MESSAGES=100000 TEST_KILLS=20` in the environment make it longer.

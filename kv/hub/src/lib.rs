@@ -35,7 +35,7 @@ pub use inbox::Inbox;
 pub use node_requests::{Errand, Purpose};
 pub use order::{Barrier, Conflicts};
 pub use stale_epochs::Lead;
-pub use subscribers::Wish;
+pub use subscribers::{Wish, is_temporary};
 pub use tracking_clients::Interest;
 
 use inbox::Post;

@@ -9,13 +9,13 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use messages::Operation;
-use servers::group::api::Outcome;
+use servers::group::api::{NodeRefusal, Outcome};
 use states::Time;
 use store::events::Message;
 use store::events::keys::{Classes, Notes};
 use store::subscriptions::{Audience, Epoch};
 use store::users::{UserId, Users};
-use store::{glob, reply, subscriber_counts};
+use store::{Deferral, glob, reply, subscriber_counts};
 
 use crate::PAUSE;
 use crate::inbox::{Inbox, MOST_WAITING, Push, TOO_SLOW};
@@ -75,6 +75,16 @@ pub struct Subscribers {
     /// Size of all messages that wait, and its limit, in bytes.
     waiting: Rc<Cell<usize>>,
     pub most_waiting: usize,
+}
+
+/// Returns whether a change of subscriptions that has failed with this outcome may succeed later.
+/// Its client must then be closed. Redis gives no such error, so client libraries subscribe again
+/// only on a new connection.
+pub fn is_temporary(failure: &Outcome) -> bool {
+    match failure {
+        Outcome::Done { replies, .. } => replies.iter().any(|it| Deferral::of(it, false).is_some()),
+        other => *other != Outcome::Refused(NodeRefusal::Witness),
+    }
 }
 
 fn size_of<'a>(names: impl IntoIterator<Item = &'a Name>) -> usize {
@@ -222,7 +232,7 @@ impl Subscribers {
         }
     }
 
-    /// The node does not follow the log. Those who only ask to subscribe get their errand's error.
+    /// The node does not follow the log. A change under way gets its errand's outcome, which may be final.
     pub fn on_stale(&mut self, outbox: &mut Outbox) {
         if self.is_established || self.next.is_some() {
             self.repair(outbox);
@@ -298,7 +308,13 @@ impl Subscribers {
                 }
                 (refusal, client) => {
                     self.changes.remove(ticket);
-                    client.inspect(|client| self.conclude(*client, refusal));
+                    match client {
+                        Some(client) if is_temporary(&refusal) => {
+                            self.close(client, "its subscriptions cannot be changed now", outbox)
+                        }
+                        Some(client) => self.conclude(client, refusal),
+                        None => {}
+                    }
                 }
             }
         }

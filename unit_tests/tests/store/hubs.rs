@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use hub::{Errand, Hub, Inbox, Interest, Lead, Wish};
 use messages::{Level, LogIndex, LogTime, NodeId, Operation, Term};
-use servers::group::api::Outcome;
+use servers::group::api::{NodeRefusal, Outcome};
 use servers::machine::{Applied, StateMachine};
 use states::{Micros, Time};
 use store::arguments::Arguments;
@@ -342,6 +342,24 @@ fn a_client_that_goes_while_it_subscribes_is_not_counted() {
     pair.run(B, B, change);
     pair.settle(B);
     assert_eq!(pair.write(A, "publish|c|1"), ":0");
+}
+
+#[test]
+fn a_subscription_that_fails_for_a_temporary_reason_closes_its_client() {
+    let (no_leader, witness) = (
+        Outcome::NoLeader { waited: 1, heard: 1, members: 3 },
+        Outcome::Refused(NodeRefusal::Witness),
+    );
+    let wrong_data = Outcome::Refused(NodeRefusal::WrongData);
+    for failure in
+        [no_leader, wrong_data, Outcome::Busy, Outcome::Full, Outcome::Stopped, witness.clone()]
+    {
+        let mut pair = Pair::new();
+        let (inbox, change) = (pair.subscribe(B), pair.errand(B));
+        pair.nodes[B].hub.on_outcome(change.purpose, &failure, pair.now);
+        let expected = if failure == witness { (0, Some(failure)) } else { (1, None) };
+        assert_eq!((pair.closed(B), inbox.take_outcome()), expected);
+    }
 }
 
 #[test]

@@ -45,6 +45,10 @@ impl<B: Backend> Connection<B> {
         };
         let now = (server.settings.clock)();
         let charged = match slot {
+            // A subscriber is closed for every temporary failure; see `hub::is_temporary`.
+            _ if server.stopping.get() && slot.changes_subscriptions() => {
+                return Err(io::ErrorKind::ConnectionAborted.into());
+            }
             _ if server.stopping.get() => return Ok(Outcome::Stopped),
             Slot::Own(&Command { kind: Kind::Listen(audience, adds), .. }) => {
                 let changes =

@@ -53,7 +53,8 @@ impl<B: Backend> Connection<B> {
         Ok(if has_nothing { Resume::Close } else { Resume::Execute })
     }
 
-    /// Asks the cluster for its users, as far as a request needs that.
+    /// Asks the cluster for its users, as far as a request needs that. Fails if the client must be
+    /// closed instead of getting an error.
     async fn ask_for_users(&mut self, ask: Ask, arrived: Time) -> io::Result<Told> {
         let guard = Rc::clone(&self.permit.server.guard);
         if !guard.needs_answer(ask, &self.backend.status()) {
@@ -70,6 +71,9 @@ impl<B: Backend> Connection<B> {
             && !guard.needs_answer(ask, &Status { leader: None, ..self.backend.status() })
         {
             return Ok(Told::Nothing(ask));
+        }
+        if self.requests.is_subscription_parked() && hub::is_temporary(&outcome) {
+            return Err(io::ErrorKind::ConnectionAborted.into());
         }
         let mut error = Vec::new();
         let mut replies = Replies::of(Some(&outcome), &self.permit.server);

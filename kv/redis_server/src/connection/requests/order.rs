@@ -9,7 +9,7 @@ use store::rows::{self, Row};
 use super::{MAX_BYTES, MAX_REQUESTS, Pipeline, Told};
 use crate::exactly_once::Once;
 use crate::parser::Progress;
-use crate::route_target::Slot;
+use crate::route_target::{Slot, classify};
 
 /// A command for the store, which may be a part of a transaction or of `RAFT.DO`.
 pub struct Stored<'a> {
@@ -59,6 +59,12 @@ impl Pipeline {
     #[inline]
     pub fn next_subscription(&self) -> Option<Time> {
         self.held.last().filter(|held| held.slot.changes_subscriptions()).map(|held| held.at)
+    }
+
+    /// Returns whether the request after those that are held, which must be complete, changes
+    /// subscriptions.
+    pub fn is_subscription_parked(&self) -> bool {
+        classify(&self.bytes[self.held_sizes().0..]).changes_subscriptions()
     }
 
     /// Returns whether the batch changes named subscriptions, and has room for more.
