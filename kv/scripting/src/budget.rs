@@ -27,6 +27,7 @@ pub(crate) enum Rules {
     Tenth,
     Eleventh,
     Twelfth,
+    Fourteenth,
 }
 
 /// What a run has left.
@@ -69,6 +70,11 @@ impl Budget {
     /// host, count towards `bytes`.
     pub fn strict(steps: u32, bytes: usize) -> Budget {
         Budget { rules: Cell::new(Rules::Twelfth), ..Budget::metered(steps, bytes) }
+    }
+
+    /// Creates a budget for a run by the rules of level 14.
+    pub fn with_shortest_doubles(steps: u32, bytes: usize) -> Budget {
+        Budget { rules: Cell::new(Rules::Fourteenth), ..Budget::metered(steps, bytes) }
     }
 
     /// Returns the memory that is left, in bytes. Only during a run.

@@ -1,5 +1,5 @@
-//! The text of a number that a script passes to a command, from level 12 on, and of a score,
-//! from level 13 on: that of Redis 8 and Valkey.
+//! The text of a number that a script passes to a command, from level 12 on, and of a double
+//! in a reply: that of Redis 8 and Valkey.
 //!
 //! They find the digits by Grisu2 (Loitsch, "Printing Floating-Point Numbers Quickly and
 //! Accurately with Integers", 2010). For about one number in a thousand, these are not the fewest
@@ -25,8 +25,22 @@ const MAX_FRACTION: i32 = 60;
 
 /// Pays for a number's text, and returns it.
 pub fn print(number: f64, budget: &Budget) -> Outcome<String> {
-    budget.spend(if is_whole(number) { VALUE } else { FRACTION })?;
+    budget.spend(price(number))?;
     Ok(print_shortest(number))
+}
+
+/// Returns the price of a number's text, in steps.
+pub fn price(number: f64) -> usize {
+    if is_whole(number) { VALUE } else { FRACTION }
+}
+
+/// Prints a double for a reply. Unlike in an argument, a zero has a sign, and a NaN has none.
+pub fn print_double(number: f64) -> String {
+    match number {
+        _ if number.is_nan() => "nan".to_owned(),
+        0.0 if number.is_sign_negative() => "-0".to_owned(),
+        _ => print_shortest(number),
+    }
 }
 
 fn is_whole(number: f64) -> bool {
@@ -34,7 +48,7 @@ fn is_whole(number: f64) -> bool {
 }
 
 /// Prints a number with just enough digits to identify it. Zero has no sign.
-pub fn print_shortest(number: f64) -> String {
+fn print_shortest(number: f64) -> String {
     if is_whole(number) {
         return (number as i64).to_string();
     }

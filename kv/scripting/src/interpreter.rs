@@ -121,7 +121,7 @@ impl Interpreter {
         let (sandbox, long) = match rules {
             Rules::Ninth => (SANDBOX.to_owned(), LONG as f64),
             Rules::Tenth => ([SANDBOX, METERED].concat(), f64::INFINITY),
-            Rules::Eleventh | Rules::Twelfth => {
+            Rules::Eleventh | Rules::Twelfth | Rules::Fourteenth => {
                 ([SANDBOX, METERED, SHORTCUTS, VALKEY].concat(), f64::INFINITY)
             }
         };

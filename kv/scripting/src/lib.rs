@@ -41,7 +41,7 @@ use std::sync::Arc;
 pub use budget::{Budget, Exhausted, MAX_STEPS};
 pub use command_arguments::CommandBuffer;
 pub use compiler::price as price_of_compiling;
-pub use float_format::print_shortest;
+pub use float_format::print_double;
 use interpreter::Interpreter;
 pub use numbers::{price_of_parsing, price_of_printing, print_exactly};
 pub use shebang::{Flags, library_name, script_flags};

@@ -5,9 +5,9 @@
 use lua::{Returned, Scalar, Stack};
 use mlua::{IntoLua, Lua, Table, Value};
 
-use super::budget::{Budget, VALUE};
+use super::budget::{Budget, Rules, VALUE};
 use super::native::{Call, MAX_DEPTH, Outcome, fields, number_of, shape};
-use super::{numbers, shortcuts};
+use super::{float_format, numbers, shortcuts};
 
 const UNREADABLE: &str = "the reply of the command is not RESP";
 
@@ -224,6 +224,16 @@ impl Writer<'_> {
         self.line(kind, count.to_string().as_bytes())
     }
 
+    fn double(&mut self, number: f64) -> Outcome {
+        let text = if self.budget.rules() >= Rules::Fourteenth {
+            self.budget.spend(float_format::price(number))?;
+            float_format::print_double(number)
+        } else {
+            numbers::print(number, numbers::EXACT, self.budget)?
+        };
+        self.line(b',', text.as_bytes())
+    }
+
     fn bulk(&mut self, kind: u8, prefix: &[u8], body: &[u8]) -> Outcome {
         self.budget.spend_bytes(body.len())?;
         self.header(kind, prefix.len() + body.len())?;
@@ -242,7 +252,7 @@ impl Writer<'_> {
         } else if let Value::String(text) = table.raw_get("ok")? {
             self.line(b'+', until_zero(&text.as_bytes()))?;
         } else if let Some(number) = number_of(&table.raw_get("double")?) {
-            self.line(b',', numbers::print(number, numbers::EXACT, self.budget)?.as_bytes())?;
+            self.double(number)?;
         } else if let Value::String(digits) = table.raw_get("big_number")? {
             self.line(b'(', &digits.as_bytes())?;
         } else if let Value::Table(verbatim) = table.raw_get("verbatim_string")?

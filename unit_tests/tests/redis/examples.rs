@@ -60,6 +60,7 @@ fn each_example_is_answered_as_by_redis() {
     let (mut redis, mut names) =
         (Redis::start(), Vec::from_iter(rows::runnable().map(|row| row.name)));
     names.retain(|name| redis.knows(name) && !ANSWERED_AS_IN_7_4.contains(name));
+    names.retain(|name| *name != "geopos"); // it prints the digits of Redis 8
     compare(&mut redis, &names);
 }
 

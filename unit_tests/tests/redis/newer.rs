@@ -119,7 +119,8 @@ fn deletions_from_streams_are_those_of_the_newest_redis() {
 fn bounded_counters_and_scores_are_those_of_the_newest_redis() {
     let forms = "hello P; del K; get K; pexpiretime K; set K V; hset x a 1; increx K; increx K BY; \
         increx K BY O O O; increx K O O O O; zadd z FRACTION F; zadd z SCORE F; zincrby z FRACTION F; \
-        zscore z F; zrange z 0 -1 withscores; zscan z 0; zpopmin z; zrank z F withscore; zmscore z F F";
+        zscore z F; zrange z 0 -1 withscores; zscan z 0; zpopmin z; zrank z F withscore; zmscore z F F; \
+        geoadd g FRACTION FRACTION F; geopos g F F; eval E 0 zscore z F; eval E 0 geopos g F";
     let own = [
         ("BY", "byint,V byint,V byfloat,V byfloat,FRACTION"),
         (

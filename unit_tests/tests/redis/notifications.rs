@@ -116,6 +116,8 @@ const NEWER: &str = "hexpire h 100 fields 1 a => hexpire h
     hgetex h ex 100 fields 1 a; hgetex h persist fields 1 a => hexpire h, hpersist h
     hgetex h exat 1 fields 1 a; hgetdel h fields 1 b => hdel h, hdel h, del h
     hsetex n ex 100 fields 1 a 1; hsetex h keepttl fields 1 b 1 => new n, hset n, hexpire n, hset h
+    hsetex n pxat 1 fields 1 a 1; hsetex h pxat 1 fields 1 c 1 => new n, hset n, hdel n, del n, hset h, hdel h
+    increx n pxat 1; increx k pxat 1 => del k
     hincrby h b 1; hsetnx h c 1; hdel h a b c => hincrby h, hset h, hdel h, del h
     hpexpire h 20 fields 1 a => hexpire h, hexpired h
     hpexpire h 20 fields 2 a b => hexpire h, hexpired h, del h

@@ -255,6 +255,47 @@ fn the_commands_and_the_scores_of_level_13_need_that_level() {
     }
 }
 
+/// The replies at level 14 are those of Redis 8.8.
+#[test]
+fn the_replies_that_level_14_changes_stay_as_they_were_below_it() {
+    let setup = "zadd z 19.99 book; geoadd places 13.361389 38.115556 p; xadd a 1 f v; xadd b 1 f v; \
+        xgroup create a g 0; xgroup create b g 0";
+    let cases = [
+        (
+            "eval redis.setresp(3)return(redis.call('zscore','z','book')) 0",
+            "$18 19.989999999999998",
+            "$5 19.99",
+        ),
+        (
+            "eval return{{double=1.5e-9},{double=-tonumber('0')}} 0",
+            "*2 $7 1.5e-09 $2 -0",
+            "*2 $6 1.5e-9 $2 -0",
+        ),
+        (
+            "geopos places p",
+            "*1 *2 $20 13.36138933897018433 $20 38.11555639549629859",
+            "*1 *2 $18 13.361389338970184 $16 38.1155563954963",
+        ),
+        ("xclaim a g c 1000 1 1 force justid", "*2 $3 1-0 $3 1-0", "*1 $3 1-0"),
+        ("xclaim a g c 0 1 1 justid", "*2 $3 1-0 $3 1-0", "*2 $3 1-0 $3 1-0"),
+        (
+            "xreadgroup group g d claim 0 streams a b 0 >",
+            "*2 *2 $1 a *0 *2 $1 b *1 *4 $3 1-0 *2 $1 f $1 v :0 :0",
+            "*2 *2 $1 a *0 *2 $1 b *1 *2 $3 1-0 *2 $1 f $1 v",
+        ),
+    ];
+    for level in [Level::THIRTEENTH, Level::FOURTEENTH] {
+        let server = open_at(level, |_| {});
+        let mut client = server.connect();
+        setup.split("; ").for_each(|request| drop(client.call(request)));
+        for (request, before, after) in cases {
+            client.send(&pipeline(request));
+            let expected = if level == Level::THIRTEENTH { before } else { after };
+            assert_eq!(next(&mut client), expected, "{request} at level {level}");
+        }
+    }
+}
+
 #[test]
 fn a_node_without_a_leader_ends_its_waits() {
     let server = open(|_| {});

@@ -212,3 +212,48 @@ fn an_entry_is_not_added_if_its_trim_is_too_much_work() {
     assert!(node.run("xadd|x|delref|maxlen|0|*|f|1").contains("steps of work"));
     assert!(node.data() == before);
 }
+
+/// A stream with three entries, of which `XNACK` has released the first at this level.
+fn with_a_released_entry(level: Level) -> Node {
+    let mut node = Node { store: upgraded_to(level, Store::new()), index: 1 };
+    for id in 1..=3 {
+        node.run(&format!("xadd|x|{id}|f|v"));
+    }
+    node.run("xgroup|create|x|g|0");
+    node.run("xreadgroup|group|g|a|count|1|streams|x|>");
+    assert_eq!(node.run("xnack|x|g|fail|ids|1|1"), ":1");
+    node
+}
+
+const ONLY_THE_RELEASED: &str = "*1 *4 $3 1-0 $0  :-1 :1";
+
+#[test]
+fn a_consumer_with_an_empty_name_owns_no_released_entry() {
+    for level in [Level::THIRTEENTH, Level::FOURTEENTH] {
+        for first_use in ["xreadgroup|group|g||count|1|streams|x|>", "xclaim|x|g||0|2|force"] {
+            // The restart raises the level.
+            let mut node = with_a_released_entry(level).restarted();
+            assert_eq!(node.ask("xpending|x|g|-|+|9"), ONLY_THE_RELEASED);
+            assert_eq!(node.run("xreadgroup|group|g||streams|x|0"), "^1 *2 $1 x *0");
+            assert!(node.run(first_use).contains("2-0"));
+            let mut node = node.restarted();
+            assert_eq!(node.run("xgroup|delconsumer|x|g|"), ":1");
+            assert_eq!(node.ask("xpending|x|g|-|+|9"), ONLY_THE_RELEASED);
+            assert!(node.run("xreadgroup|group|g|b|claim|0|streams|x|>").contains("1-0"));
+        }
+    }
+}
+
+#[test]
+fn a_released_entry_stays_released_through_dump_and_restore() {
+    let copy = "eval|redis.call('restore', 'x', 0, redis.call('dump', 'x'), 'replace') return 1|0";
+    let mut node = with_a_released_entry(Level::FOURTEENTH);
+    assert_eq!(node.run(copy), ":1");
+    assert_eq!(node.ask("xpending|x|g|-|+|9"), ONLY_THE_RELEASED);
+    assert!(node.ask("xinfo|consumers|x|g").starts_with("*1 "));
+
+    node.run("xreadgroup|group|g||streams|x|>");
+    assert_eq!(node.run(copy), ":1");
+    assert_eq!(node.run("xgroup|delconsumer|x|g|"), ":2");
+    assert_eq!(node.ask("xpending|x|g|-|+|9"), ONLY_THE_RELEASED);
+}

@@ -111,6 +111,13 @@ fn a_replica_takes_a_released_entry_from_its_consumer() {
     let owners = Reply::Array(vec![Reply::Array(vec![bulk(""), bulk("1")])]);
     let summary = Reply::Array(vec![Reply::Integer(1), bulk("1-0"), bulk("1-0"), owners]);
     assert_eq!(ask(&mut redis.client(), &words("xpending x g")), summary);
+
+    // On the replica, a real consumer with that name shares it with the released entry.
+    cluster.ask(1, &words("xadd x 2 f v"));
+    cluster.ask(1, &["xreadgroup", "group", "g", "", "streams", "x", ">"]);
+    assert_eq!(cluster.ask(1, &["xgroup", "delconsumer", "x", "g", ""]), Reply::Integer(1));
+    caught_up(&redis, &cluster, 1);
+    assert_eq!(ask(&mut redis.client(), &words("xpending x g")), summary);
 }
 
 #[test]

@@ -35,7 +35,7 @@ pub fn stats(state: &mut ConnectionState, call: Call) {
     }
     for (name, part, whole) in ratios {
         reply::bulk(&mut out, name.as_bytes());
-        reply::double(&mut out, &(part as f64 / whole.max(1) as f64).to_string());
+        reply::shortest_double(&mut out, part as f64 / whole.max(1) as f64);
     }
     for (number, [keys, expiring]) in databases {
         reply::bulk(&mut out, format!("db.{number}").as_bytes());

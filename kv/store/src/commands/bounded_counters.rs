@@ -1,5 +1,6 @@
 //! `INCREX` of Redis 8.8: increments a number within bounds, and sets its expiry in the same step.
 
+use messages::Level;
 use rustc_apfloat::Float;
 use rustc_apfloat::ieee::X87DoubleExtended as LongDouble;
 
@@ -167,6 +168,12 @@ fn increx(store: &mut Store, call: &mut Call) -> Result {
     }
     let sets_deadline =
         matches!(lifetime, Lifetime::Until(_)) && !(options.keeps_deadline && expires);
+    let is_over =
+        matches!(lifetime, Lifetime::Until(deadline) if deadline.is_over(store.state.now));
+    if sets_deadline && is_over && store.state.level >= Level::FOURTEENTH {
+        store.remove(key); // subscribers hear of no increment
+        return Ok(());
+    }
     store.set(key, new.as_bytes(), if sets_deadline { lifetime } else { Lifetime::AsBefore });
     if expires && matches!(lifetime, Lifetime::Endless) {
         store.set_deadline(key, None); // on its own, so that subscribers are told

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use messages::Level;
+
 use crate::commands::collection_helpers::put_each;
 use crate::commands::expiry::{Conditions, Form, invalid_time};
 use crate::commands::hashes;
@@ -308,7 +310,7 @@ fn hgetex(store: &mut Store, call: &mut Call) -> Result {
 fn hsetex(store: &mut Store, call: &mut Call) -> Result {
     let (key, mut must_exist) = (call.shift(), None);
     let mut time = TimeOption { command: "hsetex", plain: "KEEPTTL", given: None };
-    let mut pairs = OF_HSETEX.parse(call, |name, rest| match name {
+    let pairs = OF_HSETEX.parse(call, |name, rest| match name {
         b"FNX" | b"FXX" if must_exist.replace(name == b"FXX").is_some() => {
             Err("ERR Only one of FXX or FNX arguments can be specified".into())
         }
@@ -319,6 +321,9 @@ fn hsetex(store: &mut Store, call: &mut Call) -> Result {
     let sets =
         must_exist.is_none_or(|must| names.clone().all(|it| hash.value(it).is_some() == must));
     reply::boolean(call.reply, sets);
+    let mut words = pairs.clone();
+    let fields =
+        std::iter::from_fn(|| Some(Element { member: words.next()?, value: words.next()? }));
     let lifetime = match time.given {
         _ if !sets => return Ok(()),
         None | Some(Some(Fate::Endless)) => Lifetime::Endless,
@@ -328,14 +333,17 @@ fn hsetex(store: &mut Store, call: &mut Call) -> Result {
             Lifetime::Until(deadline)
         }
         Some(Some(Fate::Removed)) => {
+            if store.state.level >= Level::FOURTEENTH {
+                // As in Redis, subscribers hear of the fields before their removal.
+                hashes::set(store, key, fields, Lifetime::Endless)?;
+            }
             store.name_changes("hdel");
             hashes::delete(store, key, names.clone())?;
             store.state_fields(key, names);
             return Ok(());
         }
     };
-    let field = || Some(Element { member: pairs.next()?, value: pairs.next()? });
-    hashes::set(store, key, std::iter::from_fn(field), lifetime)?;
+    hashes::set(store, key, fields, lifetime)?;
     store.state_fields(key, names);
     if let Lifetime::Until(_) = lifetime {
         store.notify("hexpire", key);

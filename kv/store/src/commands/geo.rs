@@ -3,6 +3,7 @@
 pub mod search;
 mod sphere;
 
+use messages::Level;
 use sphere::Point;
 
 use crate::commands::collection_helpers;
@@ -27,7 +28,7 @@ pub const ROWS: &[Row] = &[
     row("geodist", -4, NINTH, &[GEO], key(READS), PerArgument, "g K K")
         .reads(geodist),
     row("geopos", -2, NINTH, &[GEO], key(READS), PerArgument, "g K")
-        .reads(|view, call| describe(view, call, put_point)),
+        .reads(|view, call| describe(view, call, |reply, it| put_point(view.store.state.level, reply, it))),
     row("geohash", -2, NINTH, &[GEO], key(READS), PerArgument, "g K")
         .reads(|view, call| describe(view, call, put_geohash)),
 ];
@@ -59,11 +60,18 @@ fn put_distance(reply: &mut Vec<u8>, distance: f64) {
     reply::bulk(reply, format!("{}.{:04}", rounded / 10_000, rounded % 10_000).as_bytes());
 }
 
-fn put_point(reply: &mut Vec<u8>, point: Option<Point>) {
+fn put_point(level: Level, reply: &mut Vec<u8>, point: Option<Point>) {
     let Some(Point { longitude, latitude }) = point else { return reply::null_array(reply) };
     reply::array(reply, 2);
     for degrees in [longitude, latitude] {
-        reply::double(reply, format!("{degrees:.17}").trim_end_matches('0').trim_end_matches('.'));
+        if level >= Level::FOURTEENTH {
+            reply::shortest_double(reply, degrees);
+        } else {
+            reply::double(
+                reply,
+                format!("{degrees:.17}").trim_end_matches('0').trim_end_matches('.'),
+            );
+        }
     }
 }
 
@@ -101,7 +109,7 @@ fn geodist(view: View, call: &mut Call) -> Result {
     Ok(())
 }
 
-fn describe(view: View, call: &mut Call, put: fn(&mut Vec<u8>, Option<Point>)) -> Result {
+fn describe(view: View, call: &mut Call, put: impl Fn(&mut Vec<u8>, Option<Point>)) -> Result {
     let set = view.collection(call.shift(), SortedSet)?;
     reply::array(call.reply, call.arguments.len());
     let found = call.arguments.by_ref().map(|member| point_of(set, member));

@@ -89,6 +89,11 @@ pub fn double(reply: &mut Vec<u8>, text: &str) {
     line(reply, b',', text.as_bytes());
 }
 
+/// Appends a floating-point number with just enough digits to identify it.
+pub fn shortest_double(reply: &mut Vec<u8>, number: f64) {
+    double(reply, &scripting::print_double(number));
+}
+
 /// Appends a floating-point number without a fraction.
 pub(crate) fn whole_double(reply: &mut Vec<u8>, number: i64) {
     header(reply, b',', number);

@@ -62,8 +62,7 @@ pub fn print(score: f64) -> String {
 
 /// Prints a score for a reply: from level 13 on in its shortest form, as current servers do.
 fn print_at(level: Level, score: f64) -> String {
-    let is_shortest = level >= Level::THIRTEENTH && score != 0.0; // the other form keeps a zero's sign
-    if is_shortest { scripting::print_shortest(score) } else { print(score) }
+    if level >= Level::THIRTEENTH { scripting::print_double(score) } else { print(score) }
 }
 
 /// Prints a score for `ZSCAN`, which in a small set shows integers up to 2⁶² without an exponent.

@@ -153,7 +153,12 @@ impl<'a> Decoder<'a> {
 
     /// Returns whether only that is read which level 9 reads.
     pub(crate) fn is_ninth(&self) -> bool {
-        self.allowance.is_some_and(|allowance| allowance.level < Level::TENTH)
+        !self.has_level(Level::TENTH)
+    }
+
+    /// Returns whether the rules of a level apply. A file is read by those of the newest.
+    pub(crate) fn has_level(&self, level: Level) -> bool {
+        self.allowance.is_none_or(|allowance| allowance.level >= level)
     }
 
     /// Number of bytes that are decoded.

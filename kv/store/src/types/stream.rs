@@ -109,11 +109,12 @@ impl Type for Arc<Stream> {
         for (name, group) in self.groups() {
             let read = group.read.map_or(-1, |read| read as i64);
             put("XGROUP CREATE", &[name], format!("{} ENTRIESREAD {read}", group.last));
-            for (consumer, known) in self.consumers(group) {
+            for (consumer, _, pending) in
+                self.exported_consumers(group, now.lead().saturating_neg())
+            {
                 put("XGROUP CREATECONSUMER", &[name, consumer], String::new());
-                for (id, pending) in self.pending_among(group, Some(known.number), all.clone()) {
-                    let (time, count) =
-                        (pending.delivered.saturating_add(now.lead()), pending.deliveries);
+                for (id, pending) in pending {
+                    let (time, count) = (pending.time_of_day(now.lead()), pending.deliveries);
                     put(
                         "XCLAIM",
                         &[name, consumer],

@@ -241,7 +241,7 @@ impl<'a> Search<'a> {
                 reply::integer(reply, element.score() as i64);
             }
             if self.with_point {
-                put_point(reply, Some(Point::of_score(element.score())));
+                put_point(view.store.state.level, reply, Some(Point::of_score(element.score())));
             }
         })
     }

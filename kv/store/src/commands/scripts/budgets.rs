@@ -48,8 +48,10 @@ impl Grant {
 /// Returns a budget by the rules of the store's level; `None` at level 9.
 pub fn metered(store: &Store, steps: u32) -> Option<Budget> {
     let bytes = store.state.limits.scratch;
+    let left = bytes.saturating_sub(store.meter().held());
     store.is_metered().then(|| match store.state.level {
-        _ if store.is_strict() => Budget::strict(steps, bytes.saturating_sub(store.meter().held())),
+        level if level >= Level::FOURTEENTH => Budget::with_shortest_doubles(steps, left),
+        _ if store.is_strict() => Budget::strict(steps, left),
         Level::ELEVENTH => Budget::with_shortcuts(steps, bytes),
         _ => Budget::metered(steps, bytes),
     })

@@ -1,6 +1,6 @@
 //! `XGROUP`: makes and removes the groups of a stream, and their consumers.
 
-use super::nack::placeholder;
+use super::nack::owners_of_released;
 use super::replies::{misused, no_group};
 use super::{ids, replica_effects};
 use crate::commands::row::Price::PerArgument;
@@ -115,12 +115,16 @@ fn createconsumer(store: &mut Store, call: &mut Call) -> Result {
 fn delconsumer(store: &mut Store, call: &mut Call) -> Result {
     let [key, name, consumer] = call.arguments.several();
     let (stream, group) = existing(store, key, name)?;
-    let nobody = placeholder(store.view(), stream, group).map(|it| it.number);
+    let released = owners_of_released(store.view(), stream, group);
     let number = stream.consumer(group, consumer).map(|known| known.number);
-    let number = number.filter(|number| Some(*number) != nobody);
+    let number = number.filter(|number| !released.contains(number));
     reply::count(call.reply, number.map_or(0, |_| stream.count_pending(group, number)));
     if let Some(number) = number {
         store.edit_stream(key, |stream| stream.remove_consumer(group, consumer, number));
+        if consumer.is_empty() {
+            // A replica would drop the released entries too, so it gets the whole stream instead.
+            store.send_unstated();
+        }
     }
     Ok(())
 }

@@ -172,7 +172,7 @@ impl Full<'_> {
             if consumer.is_none() {
                 reply::bulk(reply, stream.name_of(group, pending.consumer));
             }
-            reply::integer(reply, pending.delivered.saturating_add(view.now.lead()));
+            reply::integer(reply, pending.time_of_day(view.now.lead()));
             reply::count(reply, pending.deliveries as usize);
         })?;
         view.check_reply(reply.len() - begin, FEWER_ELEMENTS)

@@ -1,8 +1,12 @@
 //! `XNACK`, and what a link takes of the commands of Redis 8.2 and later before clients have them:
 //! `XNACK` below level 13, and the [deletions](super::deletions) below level 12.
 //!
-//! Here a pending entry always has a consumer. One that was released belongs to a placeholder with the
-//! empty name, and has been idle since the UNIX epoch. From level 13 on, replies hide the placeholder.
+//! A released entry belongs to [`NOBODY`], and has been idle since the UNIX epoch. Below level 14 it
+//! is given to a *placeholder* instead: a consumer with the empty name that has never got an entry,
+//! and which replies hide from level 13 on. Raising the level does not visit the streams, so a
+//! placeholder keeps its entries until a client uses its name.
+
+use messages::Level;
 
 use super::deletions::{References, afford};
 use super::{ids, replica_effects};
@@ -12,7 +16,7 @@ use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
 use crate::memory::deadline::Scale;
 use crate::memory::element::End::Front;
-use crate::memory::stream::groups::{Consumer, Group, Pending};
+use crate::memory::stream::groups::{Consumer, Group, NOBODY, Pending};
 use crate::memory::stream::{Excess, Id, Stream};
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::{FAST, STREAM};
@@ -92,10 +96,28 @@ fn delete(store: &mut Store, call: &mut Call, has_group: bool) -> Result {
     Ok(())
 }
 
-/// Returns the consumer that stands for nobody, if the group has one and replies hide it.
-pub fn placeholder(view: View, stream: &Stream, group: Group) -> Option<Consumer> {
-    let unnamed = (view.store.state.level >= THIRTEENTH).then(|| stream.consumer(group, b""))?;
-    unnamed.filter(|consumer| consumer.active.is_none())
+/// Returns the placeholder, if the group has one and replies hide it.
+fn placeholder(view: View, stream: &Stream, group: Group) -> Option<Consumer> {
+    (view.store.state.level >= THIRTEENTH).then(|| inactive_unnamed(stream, group))?
+}
+
+fn inactive_unnamed(stream: &Stream, group: Group) -> Option<Consumer> {
+    stream.consumer(group, b"").filter(|consumer| consumer.active.is_none())
+}
+
+/// Returns the consumer numbers whose pending entries count as released.
+pub fn owners_of_released(view: View, stream: &Stream, group: Group) -> [u64; 2] {
+    [NOBODY, placeholder(view, stream, group).map_or(NOBODY, |consumer| consumer.number)]
+}
+
+/// Keeps the entries of a placeholder from a consumer that is about to get entries under its name.
+pub fn free_name(stream: &mut Stream, group: Group, name: &[u8], level: Level) {
+    if name.is_empty()
+        && level >= Level::FOURTEENTH
+        && let Some(placeholder) = inactive_unnamed(stream, group)
+    {
+        stream.release_all(group, placeholder.number);
+    }
 }
 
 /// Iterates over the consumers that replies show.
@@ -142,12 +164,13 @@ impl Release {
         store.check_room_to_drain(bytes, if forces { 0 } else { bytes })?;
         let (now, delivered) =
             (store.state.now.millis(Scale::Log), store.state.now.lead().saturating_neg());
+        let has_nobody = store.state.level >= Level::FOURTEENTH;
         store.edit_stream(key, |stream| {
             ids.retain(|&id| {
                 let forced = || stream.entry(id).filter(|_| forces).map(|_| 0);
                 let before = stream.pending(group, id).map(|it| it.deliveries).or_else(forced);
                 let Some(before) = before else { return false };
-                let consumer = stream.see(group, b"", now, None);
+                let consumer = if has_nobody { NOBODY } else { stream.see(group, b"", now, None) };
                 let deliveries = stated.unwrap_or_else(|| recount(before));
                 stream.deliver(group, id, Pending { consumer, delivered, deliveries });
                 true

@@ -1,8 +1,10 @@
 //! Commands on the entries that a group has delivered, and that are not acknowledged.
 
+use std::collections::BTreeSet;
+
 use messages::Level;
 
-use super::nack::{placeholder, visible_consumers};
+use super::nack::{free_name, owners_of_released, visible_consumers};
 use super::replies::{no_key_or_group, put_array, put_entry, put_id};
 use super::{ids, replica_effects};
 use crate::commands::row::Price::PerArgument;
@@ -11,7 +13,7 @@ use crate::keyspace::store::Store;
 use crate::keyspace::typed::OF_STREAM;
 use crate::keyspace::view::View;
 use crate::memory::deadline::Scale;
-use crate::memory::stream::groups::{Consumer, Group, Pending};
+use crate::memory::stream::groups::{Group, NOBODY, Pending};
 use crate::memory::stream::{Id, Stream};
 use crate::protocol::categories::{FAST, STREAM};
 use crate::protocol::error::Result;
@@ -79,10 +81,10 @@ fn xpending(view: View, call: &mut Call) -> Result {
     let [start, end, count] = rest.several();
     let (count, ids) = (integer(count)?.max(0) as usize, ids::range(start, end)?);
     let (stream, group) = existing(view, key, name)?;
-    let nobody = placeholder(view, stream, group).map(|consumer| consumer.number);
+    let released = owners_of_released(view, stream, group);
     let number_of = |name| stream.consumer(group, name).map(|known| known.number);
-    let consumer = rest.next().map(|name| number_of(name).filter(|it| Some(*it) != nobody));
-    let is_released = |pending: &Pending| Some(pending.consumer) == nobody;
+    let consumer = rest.next().map(|name| number_of(name).filter(|it| !released.contains(it)));
+    let is_released = |pending: &Pending| released.contains(&pending.consumer);
     let all = stream.pending_among(group, consumer.flatten(), ids).inspect(|_| view.spend(1));
     let listed = all.filter(|(_, it)| is_released(it) || idle(view, *it) >= least_idle);
     let listed = listed.take(if consumer == Some(None) { 0 } else { count });
@@ -130,8 +132,8 @@ struct Claim {
     deliveries: Option<u64>,
     /// An id that the group is moved to, if that is ahead.
     last: Id,
-    /// The owner of released entries, which may be claimed at any time.
-    nobody: Option<Consumer>,
+    /// The owners of released entries, which may be claimed at any time.
+    released: [u64; 2],
 }
 
 impl Claim {
@@ -146,9 +148,7 @@ impl Claim {
         view.afford(2 * OF_STREAM)?;
         if stream.entry(id).is_none() && !self.keeps_deleted {
             self.gone.push(id);
-        } else if idle(view, pending) >= least_idle
-            || self.nobody.is_some_and(|nobody| nobody.number == pending.consumer)
-        {
+        } else if idle(view, pending) >= least_idle || self.released.contains(&pending.consumer) {
             self.taken.push(id);
         }
         view.check_gathered(self.gone.len() + self.taken.len())
@@ -179,6 +179,7 @@ impl Claim {
             };
             stream.set_group(name, group.last.max(self.last), read);
             self.gone.iter().for_each(|id| _ = stream.acknowledge(group, *id));
+            free_name(stream, group, consumer, level);
             let consumer = stream.see(group, consumer, now, self.taken.first().map(|_| now));
             for id in &self.taken {
                 let before = stream.pending(group, *id).map_or(1, |pending| pending.deliveries);
@@ -225,9 +226,13 @@ fn xclaim(store: &mut Store, call: &mut Call) -> Result {
             }
         }
     }
-    claim.nobody = placeholder(view, stream, group);
-    let forced = forces.then_some(Pending { consumer: 0, delivered: i64::MIN, deliveries: 1 });
-    for id in ids {
+    claim.released = owners_of_released(view, stream, group);
+    let forced = forces.then_some(Pending { consumer: NOBODY, delivered: i64::MIN, deliveries: 1 });
+    // A repeated id finds its entry as the first claim has left it.
+    let idle_after = claim.time.map_or(0, |time| idle_since(view, time));
+    let is_taken_once = idle_after < least_idle && view.store.state.level >= Level::FOURTEENTH;
+    let mut named = BTreeSet::new();
+    for id in ids.into_iter().filter(|id| !is_taken_once || named.insert(*id)) {
         if let Some(pending) = stream.pending(group, id).or(forced) {
             claim.consider(view, stream, id, pending, least_idle)?;
         }
@@ -264,7 +269,7 @@ fn xautoclaim(store: &mut Store, call: &mut Call) -> Result {
         }
     }
     let (stream, group) = existing(view, key, name)?;
-    claim.nobody = placeholder(view, stream, group);
+    claim.released = owners_of_released(view, stream, group);
     let mut left = stream.pending_among(group, None, ids);
     for (id, pending) in left.by_ref().take(count * LOOKS) {
         claim.consider(view, stream, id, pending, least_idle)?;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use messages::Level;
 
+use super::nack::{free_name, owners_of_released};
 use super::pending::one_more;
 use super::replies::{no_key_or_group, put_array, put_entries, put_entry, put_id};
 use super::{claiming, ids, replica_effects};
@@ -190,11 +191,14 @@ fn xreadgroup(store: &mut Store, call: &mut Call) -> Result {
     // A key may be named twice: its group as it will be, and the entries that will be pending.
     let (mut earlier, mut claimed_in) = (BTreeMap::new(), BTreeSet::new());
     let (mut index_updates, mut to_index) = (Vec::new(), 0);
+    let mut least_idle = reading.least_idle;
     for (key, id) in reading.sources() {
         let ((stream, group), id) = (group_of(view, key, name)?, id?);
+        // Redis ignores `CLAIM` from the first stream on whose history is read.
+        least_idle = least_idle.filter(|_| id.is_none() || level < Level::FOURTEENTH);
         let (group, fresh) = earlier.entry(key).or_insert((group, Vec::new()));
         let most = reading.count.min(store.state.limits.scratch / size_of::<Id>());
-        let claimed = match reading.least_idle.filter(|_| id.is_none()) {
+        let claimed = match least_idle.filter(|_| id.is_none()) {
             Some(least_idle) if claimed_in.insert(key) => {
                 let found = claiming::claimable(view, (stream, *group), least_idle, most)?;
                 to_index += found.unindexed;
@@ -215,9 +219,14 @@ fn xreadgroup(store: &mut Store, call: &mut Call) -> Result {
             ),
             Some(id) => {
                 view.afford(fresh.len())?;
-                let known = stream.consumer(*group, consumer).into_iter();
+                let is_own = |number: &u64| {
+                    level < Level::FOURTEENTH
+                        || !owners_of_released(view, stream, *group).contains(number)
+                };
+                let known = stream.consumer(*group, consumer).map(|it| it.number).filter(is_own);
                 let own = known
-                    .flat_map(|known| stream.pending_among(*group, Some(known.number), id.after()));
+                    .into_iter()
+                    .flat_map(|number| stream.pending_among(*group, Some(number), id.after()));
                 let all = own
                     .take(most)
                     .map(|(id, _)| id)
@@ -303,6 +312,7 @@ impl Delivery {
         let ([name, consumer], group) = (reading.group.unwrap_or_default(), self.group);
         let claimed = self.claimed.as_deref().unwrap_or_default();
         let is_active = (!self.is_history && reading.is_acknowledged) || !claimed.is_empty();
+        free_name(stream, group, consumer, level);
         let consumer = stream.see(group, consumer, now, is_active.then_some(now));
         stream.set_group(name, group.last, group.read);
         let own = self.ids.iter().map(|id| (*id, self.is_history));

@@ -3,7 +3,7 @@
 
 use crate::keyspace::replica_writer::Tap;
 use crate::keyspace::store::Store;
-use crate::memory::stream::groups::Group;
+use crate::memory::stream::groups::{Group, NOBODY};
 use crate::memory::stream::{Id, Stream};
 use crate::protocol::arguments::Arguments;
 use crate::types::export_target::Target;
@@ -108,11 +108,13 @@ pub fn deliveries(
     state(store, key, |tap, stream| {
         let Some(group) = stream.group(name) else { return };
         let own = stream.consumer(group, consumer).map(|known| known.number);
+        let lead = tap.now.lead();
         let pending = taken.iter().filter_map(|id| {
             // A claim of an entry that was deleted would drop it.
             let pending = stream.entry(*id).and(stream.pending(group, *id))?;
-            (Some(pending.consumer) == own)
-                .then_some((*id, (pending.delivered, pending.deliveries)))
+            let is_released = consumer.is_empty() && pending.consumer == NOBODY;
+            (Some(pending.consumer) == own || is_released)
+                .then_some((*id, (pending.time_of_day(lead), pending.deliveries)))
         });
         let pending = Vec::from_iter(pending);
         if pending.is_empty() {
@@ -120,7 +122,7 @@ pub fn deliveries(
         }
         for alike in pending.chunk_by(|one, next| one.1 == next.1) {
             let ids = listed(alike.iter().map(|(id, _)| id));
-            let (time, count) = (alike[0].1.0.saturating_add(tap.now.lead()), alike[0].1.1);
+            let (time, count) = alike[0].1;
             let options = format!("TIME {time} RETRYCOUNT {count} FORCE JUSTID");
             put(tap, "XCLAIM", &names, &format!("0 {ids} {options}"));
         }

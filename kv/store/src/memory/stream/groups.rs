@@ -26,6 +26,10 @@ const PENDING: u8 = 2;
 const OWNED: u8 = 3;
 const BY_TIME: u8 = 4;
 
+/// The owner of the entries that `XNACK` has released, from level 14 on. No consumer has this
+/// number, and its name reads as empty.
+pub const NOBODY: u64 = 0;
+
 /// Bytes that a pending entry takes, at most.
 const OF_PENDING: usize = 160;
 /// Bytes that it takes in the index by time, in addition.
@@ -114,6 +118,12 @@ impl Consumer {
 }
 
 impl Pending {
+    /// Returns the time of day of the delivery, which is `lead` ahead of the log time. For a released
+    /// entry it is zero, as in Redis, however the clocks have moved since.
+    pub fn time_of_day(self, lead: i64) -> i64 {
+        if self.consumer == NOBODY { 0 } else { self.delivered.saturating_add(lead) }
+    }
+
     fn decode(value: &[u8]) -> Pending {
         let [consumer, delivered, deliveries] = numbers(value);
         Pending { consumer, delivered: delivered as i64, deliveries }
@@ -201,6 +211,28 @@ impl Stream {
         all.map(|each| (each.member, Consumer::decode(each.value)))
     }
 
+    /// Iterates over the consumers and their pending entries, for formats in which each entry has a
+    /// consumer. There, released entries belong to the one with the empty name. If that has to be
+    /// made up, it was last seen at `epoch`.
+    pub fn exported_consumers(
+        &self,
+        group: Group,
+        epoch: i64,
+    ) -> impl Iterator<Item = (&[u8], Consumer, Vec<(Id, Pending)>)> {
+        let of = move |number| self.pending_among(group, Some(number), Id::ZERO..=Id::MAX);
+        let is_missing = of(NOBODY).next().is_some() && self.consumer(group, b"").is_none();
+        let stand_in = (&b""[..], Consumer { number: NOBODY, seen: epoch, active: None });
+        is_missing.then_some(stand_in).into_iter().chain(self.consumers(group)).map(
+            move |(name, it)| {
+                let mut pending = Vec::from_iter(of(it.number));
+                if name.is_empty() && it.number != NOBODY {
+                    pending.extend(of(NOBODY));
+                }
+                (name, it, pending)
+            },
+        )
+    }
+
     pub fn name_of(&self, group: Group, consumer: u64) -> &[u8] {
         self.map.get(&group.key(&[&[NAMES], &consumer.to_be_bytes()])).unwrap_or_default()
     }
@@ -218,6 +250,15 @@ impl Stream {
         let value = [number, seen as u64, active.is_some().into(), active.unwrap_or(0) as u64];
         self.map.put(&group.key(&[&[CONSUMERS], name]), &of_numbers(&value));
         number
+    }
+
+    /// Gives the pending entries of a consumer to [`NOBODY`].
+    pub fn release_all(&mut self, group: Group, consumer: u64) {
+        for (id, pending) in
+            Vec::from_iter(self.pending_among(group, Some(consumer), Id::ZERO..=Id::MAX))
+        {
+            self.deliver(group, id, Pending { consumer: NOBODY, ..pending });
+        }
     }
 
     /// Removes a consumer with its pending entries.

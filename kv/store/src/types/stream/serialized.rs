@@ -4,8 +4,10 @@
 use std::collections::BTreeMap;
 use std::iter;
 
+use messages::Level;
+
 use crate::memory::element::End;
-use crate::memory::stream::groups::{Group, Pending};
+use crate::memory::stream::groups::{Group, NOBODY, Pending};
 use crate::memory::stream::{Entry, Id, OpenBlock, Stream};
 use crate::protocol::arguments::{self, take_argument};
 use crate::types::decoder::{Decoded, Decoder, Flaw};
@@ -87,19 +89,20 @@ fn put_group(stream: &Stream, group: Group, form: u8, lead: i64, payload: &mut V
     put_length(stream.count_pending(group, None), payload);
     for (id, pending) in stream.pending_among(group, None, Id::ZERO..=Id::MAX) {
         payload.extend(id.0.to_be_bytes());
-        payload.extend(pending.delivered.saturating_add(lead).to_le_bytes());
+        payload.extend(pending.time_of_day(lead).to_le_bytes());
         put_number(pending.deliveries, payload);
     }
-    put_length(stream.count_consumers(group), payload);
-    for (name, consumer) in stream.consumers(group) {
+    let consumers = || stream.exported_consumers(group, lead.saturating_neg());
+    put_length(consumers().count(), payload);
+    for (name, consumer, pending) in consumers() {
         put_string(name, payload);
         payload.extend(consumer.seen.saturating_add(lead).to_le_bytes());
         if form == WITH_ACTIVE_TIMES {
             let active = consumer.active.map_or(NEVER, |time| time.saturating_add(lead));
             payload.extend(active.to_le_bytes());
         }
-        put_length(stream.count_pending(group, Some(consumer.number)), payload);
-        for (id, _) in stream.pending_among(group, Some(consumer.number), Id::ZERO..=Id::MAX) {
+        put_length(pending.len(), payload);
+        for (id, _) in pending {
             payload.extend(id.0.to_be_bytes());
         }
     }
@@ -256,15 +259,31 @@ impl Reading<'_, '_> {
             let consumer = self.stream.see(group, &name, seen, active);
             let count = self.decoder.number()?;
             self.deliver(group, consumer, count, &mut unowned)?;
+            if name.is_empty() && self.decoder.has_level(Level::FOURTEENTH) {
+                self.recover_released(group, consumer, seen);
+            }
         }
-        // Here each pending entry has a consumer. Redis shows an empty name for those that `XNACK`
-        // has released.
         let released = if self.form >= WITH_RELEASED { self.decoder.number()? } else { 0 };
         if released > 0 {
-            let consumer = self.stream.see(group, b"", -self.decoder.now.lead(), None);
+            let consumer = match self.decoder.has_level(Level::FOURTEENTH) {
+                true => NOBODY,
+                false => self.stream.see(group, b"", -self.decoder.now.lead(), None),
+            };
             self.deliver(group, consumer, released, &mut unowned)?;
         }
         self.decoder.check(unowned.is_empty().then_some(()), "a pending entry has no consumer")
+    }
+
+    /// Undoes what [`Stream::exported_consumers`] has done for the consumer with the empty name.
+    fn recover_released(&mut self, group: Group, consumer: u64, seen: i64) {
+        let epoch = self.decoder.now.lead().saturating_neg();
+        let own = self.stream.pending_among(group, Some(consumer), Id::ZERO..=Id::MAX);
+        for (id, pending) in Vec::from_iter(own.filter(|(_, it)| it.delivered == epoch)) {
+            self.stream.deliver(group, id, Pending { consumer: NOBODY, ..pending });
+        }
+        if seen == epoch && self.stream.count_pending(group, Some(consumer)) == 0 {
+            self.stream.remove_consumer(group, b"", consumer);
+        }
     }
 
     fn deliver(&mut self, to: Group, consumer: u64, count: u64, all: &mut Unowned) -> Decoded<()> {
