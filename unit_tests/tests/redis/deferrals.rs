@@ -1,6 +1,7 @@
 //! Requests that the store defers are submitted again, and no others.
 
 use messages::Level;
+use servers::group::api::Outcome;
 
 use crate::resp_server::{open_at, pipeline, request};
 use crate::waiting::next;
@@ -107,5 +108,17 @@ fn a_session_keeps_a_deferral_as_the_outcome() {
             replies,
             [format!("-{SPENT}"), format!("*2 +applied -{SPENT}"), "$-1".to_owned()]
         );
+    }
+}
+
+#[test]
+fn a_write_that_is_deferred_as_a_whole_is_submitted_again() {
+    let errors = [("", SPENT), ("\x01", SPENT), ("", BEHIND), ("\x02", BEHIND)];
+    let server = open_at(Level::NEWEST, |_| {});
+    let mut client = server.connect();
+    for (count, (mark, error)) in (1..).zip(errors) {
+        let replies = vec![format!("-{error}\r\n{mark}").into()];
+        server.script.outcomes.lock().unwrap().push_back(Outcome::Done { replies, position: None });
+        assert_eq!(client.text("incr n"), format!(":{count}\r\n"));
     }
 }

@@ -197,6 +197,17 @@ fn an_old_password_at_a_node_that_is_cut_off_reaches_no_data() {
 }
 
 #[test]
+fn a_subscriber_whose_login_cannot_be_confirmed_is_closed() {
+    let server = open(|_| {});
+    let _clients = with_ann(&server, "allchannels +@all");
+    server.script.outcomes.lock().unwrap().extend([NO_LEADER, NO_LEADER]);
+    let mut ann = server.connect();
+    talk(&mut ann, "auth ann pw => +OK");
+    ann.send(b"subscribe news\r\n");
+    assert_eq!(ann.rest(), b"");
+}
+
+#[test]
 fn a_deleted_user_does_not_become_the_next_of_that_name() {
     let server = open(|_| {});
     let [mut admin, mut ann] = with_ann(&server, "~* +@all");
