@@ -34,12 +34,12 @@ impl<B: Backend> Connection<B> {
     pub(super) async fn handle_interruption(&mut self) -> io::Result<Resume> {
         if self.client_session.client.inbox.bytes() > 0 {
             Box::pin(self.send_messages()).await?;
-            if self.requests.is_empty() && !self.requests.is_full() && !self.has_read_eof {
+            if self.requests.is_empty() && !self.requests.is_full() && !self.input.is_closed() {
                 return Ok(Resume::Collect);
             }
         }
         if let Some((ask, arrived)) = self.requests.take_parked() {
-            if self.unparsed_input.bytes > 0 {
+            if self.input.unparsed_bytes() > 0 {
                 self.expect_change(Some(arrived)); // a subscription may follow the login
             }
             let told = match ask {
@@ -53,7 +53,8 @@ impl<B: Backend> Connection<B> {
         Ok(if has_nothing { Resume::Close } else { Resume::Execute })
     }
 
-    /// Asks the cluster for its users, as far as a request needs that.
+    /// Asks the cluster for its users, as far as a request needs that. Fails if the client must be
+    /// closed instead of getting an error.
     async fn ask_for_users(&mut self, ask: Ask, arrived: Time) -> io::Result<Told> {
         let guard = Rc::clone(&self.permit.server.guard);
         if !guard.needs_answer(ask, &self.backend.status()) {
@@ -70,6 +71,9 @@ impl<B: Backend> Connection<B> {
             && !guard.needs_answer(ask, &Status { leader: None, ..self.backend.status() })
         {
             return Ok(Told::Nothing(ask));
+        }
+        if self.requests.is_subscription_parked() && hub::is_temporary(&outcome) {
+            return Err(io::ErrorKind::ConnectionAborted.into());
         }
         let mut error = Vec::new();
         let mut replies = Replies::of(Some(&outcome), &self.permit.server);

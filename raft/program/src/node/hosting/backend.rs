@@ -8,7 +8,7 @@ use admin::server::commands::{AdministeredNode, MembershipRestrictions};
 use admin::{Admin, Present, Reply};
 use config::limits::{self, Files};
 use messages::{Level, LogIndex, LogPosition};
-use redis_server::{Backend, RedisServer};
+use redis_server::{Backend, Batching, RedisServer};
 use servers::background::pinned_snapshots::HeldSnapshot;
 use servers::group::admin::levels::NotRaised;
 use servers::group::admin::requests::{Done, NotDone, Order};
@@ -16,6 +16,7 @@ use servers::group::api::{Batch, Filled, Outcome, Snapshot, SnapshotError, Statu
 use servers::group::health::digests::{NotVerified, Verified};
 use servers::group::requests::pending::Placement;
 use servers::monitoring::observer::Stages;
+use servers::node::request_batching::HangUp;
 use servers::os::{clock, lazy_timer};
 use servers::storage::retention::DiskUsage;
 use states::Time;
@@ -66,19 +67,24 @@ impl Clients {
 
 impl Backend for Clients {
     fn submit(&self, batch: Batch) -> impl Future<Output = Outcome> {
-        self.submit_as(batch, false)
+        self.submit_as(batch, Batching::Fixed, None)
     }
 
-    async fn submit_as(&self, batch: Batch, shares: bool) -> Outcome {
+    async fn submit_as(
+        &self,
+        batch: Batch,
+        batching: Batching,
+        hang_up: Option<HangUp>,
+    ) -> Outcome {
         if let Some(refusal) = self.admin.mailbox.refusal(&self.admin.standing).await {
             return refusal;
         }
-        let mailbox = &self.admin.mailbox;
+        let (mailbox, is_independent) = (&self.admin.mailbox, batching != Batching::Fixed);
         let stored = self.stored_users.as_ref().filter(|_| self.server.asks_for_users(&batch));
         let Some(stored) = stored else {
-            return mailbox.submit_as(batch, Placement::Anywhere, shares, None).await;
+            return mailbox.submit_as(batch, Placement::Anywhere, is_independent, hang_up).await;
         };
-        let outcome = mailbox.submit_as(batch, Placement::Leader, shares, None).await;
+        let outcome = mailbox.submit_as(batch, Placement::Leader, is_independent, hang_up).await;
         if let Outcome::Done { replies, .. } = &outcome
             && let Some(answer) = replies.first()
         {
