@@ -22,6 +22,9 @@ use crate::{
     WriteId, extensions, quorum,
 };
 
+/// Number of terms without a leader after which elections are spread over more time.
+const FAILED_TERMS_BEFORE_BACKOFF: u64 = 5;
+
 /// Approximate limit on the bytes of entries that log compaction frees in one turn (one batch of
 /// inputs). Freeing memory takes time, so a large compaction is spread over several turns.
 const MAX_COMPACTION_BYTES_PER_TURN: usize = 1 << 20;
@@ -401,15 +404,24 @@ impl Replica {
         if self.is_quorum_alone() {
             return self.now; // nobody to wait for
         }
-        let election = self.config.election.0;
+        let (election, spread) = (self.config.election.0, self.election_spread());
         let from = self.now + self.extra_election_delay();
-        from + Micros(self.random.random_range(election..election + (election / 2).max(1)))
+        from + Micros(self.random.random_range(election..election + spread))
     }
 
     /// Generates the deadline for retrying a lost or split election: a random time within half an
     /// election timeout from now.
     pub(crate) fn election_retry_deadline(&mut self) -> Time {
-        let half = (self.config.election.0 / 2).max(1);
-        self.now + Micros(self.random.random_range(0..half))
+        let spread = self.election_spread();
+        self.now + Micros(self.random.random_range(0..spread))
+    }
+
+    /// Returns the random part of an election deadline, which is normally half an election timeout.
+    /// It doubles up to three times after many terms without a leader: if syncs take longer than
+    /// that, all nodes stand before the first request for a vote has left, and split the vote again.
+    fn election_spread(&self) -> u64 {
+        let failed_terms = self.term().0.saturating_sub(self.log.last().term.0);
+        let doublings = failed_terms.saturating_sub(FAILED_TERMS_BEFORE_BACKOFF).min(3);
+        (self.config.election.0 / 2).max(1) << doublings
     }
 }

@@ -2,7 +2,7 @@
 //! liveness. It may protect safety only in a case that `docs/guarantees.md` puts outside the
 //! promise. Guards know everything, so they must never take a decision for a node.
 
-use states::Log;
+use states::{Log, quorum};
 
 use crate::network::LinkId;
 use crate::node::Node;
@@ -87,7 +87,10 @@ impl<W: Workload> World<W> {
         let hosts = gone.fold(hosts, |hosts, host| hosts & !(1 << host));
         let abandoned = self.members_that(|it| log.roles().abandoned.contains(&it.id));
         let (voters, _) = self.voters_of(log);
-        voters.decide(hosts & !abandoned) || voters.decide(hosts & self.data_hosts())
+        // Hosts alone would count too few voters if one host has both an old and a new id.
+        let is_present = |id| self.cluster.host(id).is_some_and(|host| hosts >> host & 1 == 1);
+        quorum::is_quorum(log.membership(), is_present)
+            && (voters.decide(hosts & !abandoned) || voters.decide(hosts & self.data_hosts()))
     }
 
     /// Liveness: whether faults have left no majority of intact voters, by the newest intact log.

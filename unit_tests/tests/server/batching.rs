@@ -73,7 +73,7 @@ impl Clients {
             for (token, mut numbers) in std::mem::take(&mut self.open) {
                 if let Some(place) = splits.iter().position(|split| split.token == token) {
                     for (number, (_, reply)) in
-                        numbers.into_iter().zip(splits.remove(place).unwrap().queries)
+                        numbers.into_iter().zip(splits.remove(place).unwrap().operations)
                     {
                         match reply {
                             Some(reply) => results[number] = Some(Ok(reply)),

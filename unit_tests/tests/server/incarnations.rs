@@ -294,3 +294,15 @@ fn empty_nodes_that_are_told_of_a_commit_elect_nobody() {
         assert_eq!(bench.server(1).leadership().leader.is_some(), elects);
     }
 }
+
+#[test]
+fn a_node_does_not_recover_because_a_late_handshake_lacks_its_present_incarnation() {
+    let mut bench = Bench::newest(3);
+    let generation = readmit(&mut bench);
+    let present = bench.server(2).incarnation();
+    tell_of(&mut bench, present, generation);
+    assert_eq!(
+        (bench.server(2).incarnation(), bench.server(2).status().forgetful),
+        (present, false)
+    );
+}

@@ -5,7 +5,7 @@ use messages::{Operation, Term};
 use servers::group::api::{Batch, Outcome};
 use servers::group::requests::pending::Placement;
 use servers::node::mailbox::Letter;
-use servers::node::request_batching::{self, Recipient};
+use servers::node::request_batching::{self, Caller, Recipient};
 use states::{Micros, Time};
 use tokio::sync::oneshot::{self, Receiver};
 
@@ -20,7 +20,7 @@ fn query(stale: Option<Micros>) -> Batch {
 
 fn add(letters: &mut Vec<Letter>, batch: Batch, placement: Placement) -> Receiver<Outcome> {
     let (sender, outcome) = oneshot::channel();
-    request_batching::add(letters, batch, placement, sender);
+    request_batching::add(letters, batch, placement, Caller { sender, hang_up: None });
     outcome
 }
 
@@ -31,7 +31,11 @@ fn sizes(letters: &[Letter]) -> Vec<usize> {
 #[test]
 fn a_command_joins_only_a_shared_batch_with_room_of_its_term_and_time() {
     let [first, second] = [1, 2].map(|term| Placement::InTerm(Term(term)));
-    let mut letters = vec![(command(0), first, Recipient::One(oneshot::channel().0))];
+    let mut letters = vec![(
+        command(0),
+        first,
+        Recipient::One(Caller { sender: oneshot::channel().0, hang_up: None }),
+    )];
     let others = [(0, second), (10_000, second), (10_001, second), (0, second)];
     for (arrived, placement) in [(0, first); 65].into_iter().chain(others) {
         add(&mut letters, command(arrived), placement);

@@ -104,7 +104,10 @@ impl<M: StateMachine> Server<M> {
     }
 
     pub(super) fn on_recognition(&mut self, from: NodeId, its: Boot, told: HandshakeReply) {
-        let is_older = told.incarnation_unknown_to_receiver != Boot(0)
+        // A slow disk can hold a handshake back until this node has another incarnation. The peer then
+        // misses the present one in it.
+        let is_older = ![Boot(0), self.incarnation()]
+            .contains(&told.incarnation_unknown_to_receiver)
             && !told.no_later_incarnation_in_quorum
             && told.receiver_last_counted_generation >= self.replica().directory_generation();
         let input = self.health.handshake.on_recognition(from, its, told, is_older);
