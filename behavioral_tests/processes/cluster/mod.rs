@@ -16,6 +16,7 @@ mod modes;
 mod monitoring;
 mod much_data;
 mod order;
+mod overload;
 mod permissions;
 mod queues;
 mod restarts;

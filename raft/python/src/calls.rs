@@ -166,7 +166,18 @@ impl Sender {
         let (in_flight, version) = (shared.in_flight.clone(), shared.version);
         let call_times = shared.call_times.clone();
         tokio::spawn(
-            Sender { kind, node, in_flight, call_times, version, arrivals, queue, id, session: None }.run(),
+            Sender {
+                kind,
+                node,
+                in_flight,
+                call_times,
+                version,
+                arrivals,
+                queue,
+                id,
+                session: None,
+            }
+            .run(),
         );
         requests
     }

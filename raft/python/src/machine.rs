@@ -2,8 +2,8 @@
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
-use std::time::Instant;
 use std::sync::{Arc, OnceLock};
+use std::time::Instant;
 use std::{iter, mem, panic};
 
 use bytes::Bytes;

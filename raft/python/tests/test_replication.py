@@ -55,18 +55,31 @@ def test_results_and_exceptions_survive_a_killed_leader(site: Site) -> None:
     leader = site.spawn("node.wait()", 0, settings={"node.priority": 1})
     node, _ = site.start(Store, 1), site.start(Store, 2)
     until(lambda: status(node).leader == site.addresses[0])
+    # Only methods that have proved quick are followed by others in a batch.
+    node.call.add_and_return(0)
+    with pytest.raises(ValueError, match="on purpose"):
+        node.call.add_and_raise("ValueError")
     # The first call occupies the node, so that the others form one batch. The leader is killed
     # while it applies that, and the reply is too long for the session to remember.
     first = node.call.sleep_and_add.submit(0.2)
-    slow, large = node.call.sleep_and_add.submit(2), node.call.add_and_return.submit(10_000)
+    large = node.call.add_and_return.submit(10_000)
     failing = node.call.add_and_raise.submit("ValueError")
+    slow = node.call.sleep_and_add.submit(2)
     first.result(TIMEOUT)
     time.sleep(0.5)
     leader.kill()
-    assert (slow.result(TIMEOUT), large.result(TIMEOUT)) == (2, (3, bytes(10_000)))
+    assert (slow.result(TIMEOUT), large.result(TIMEOUT)) == (6, (4, bytes(10_000)))
     with pytest.raises(ValueError, match="on purpose"):
         failing.result(TIMEOUT)
-    assert node.call.get() == 4
+    assert node.call.get() == 6
+
+
+def test_a_backlog_of_slow_calls_lets_another_node_through(site: Site) -> None:
+    leader, follower, _ = leader_first(site.cluster(Store))
+    backlog = [leader.call.sleep_and_add.submit(0.02) for _ in range(60)]
+    backlog[1].result(TIMEOUT)
+    assert follower.call.add(1) < len(backlog)
+    assert backlog[-1].result(TIMEOUT) == len(backlog) + 1
 
 
 def test_large_arguments_and_results_arrive_at_a_follower(site: Site) -> None:

@@ -1,5 +1,5 @@
 //! The queue for requests to a running server: clients' connections and the library add batches
-//! from any thread and wait for their outcomes. Must never block, and never reorder commands.
+//! from any thread and wait for their outcomes. Must never block, and never reorder batches.
 //! Wakes the server once, however much arrives.
 
 use std::mem;

@@ -275,7 +275,10 @@ impl<W: Workload> World<W> {
     /// Lets a node send only signs of life until a long command `ends`.
     pub(crate) fn stay_busy(&mut self, node: usize, ends: u64) {
         self.nodes[node].pause(self.now, false, false);
-        self.schedule(self.now + 1, Event::KeepAlive { node });
+        let is_own = |event: &Event| matches!(event, Event::KeepAlive { node: it } if *it == node);
+        if !self.events.values().any(is_own) {
+            self.schedule(self.now + self.conditions.election / 6, Event::KeepAlive { node });
+        }
         self.schedule(ends, Event::Resume { node });
     }
 

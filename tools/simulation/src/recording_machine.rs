@@ -259,7 +259,7 @@ impl<M: StateMachine> StateMachine for Recorder<M> {
     }
 
     fn command_kind(&self, command: &[u8]) -> u64 {
-        cost_of(command)
+        cost_of(command) ^ self.machine.command_kind(&command[own_start(command)..])
     }
 
     fn raise_level(&mut self, level: Level) {

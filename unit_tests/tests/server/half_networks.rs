@@ -83,7 +83,7 @@ fn who_replaces_what_a_leader_was_told_leaves_its_term() {
         Message::AppendEntries(AppendEntries { previous, entries, commit })
     };
     say(&mut bench, 1, 9, append(previous.index));
-    bench.run_for(700);
+    bench.run_for(1_600); // after so many terms, its election timeout is long
     say(&mut bench, 3, 9, lent(previous, entry(8)));
     let replica = bench.server(2).replica();
     assert_eq!((replica.log().last(), replica.term()), (entry(8).position, Term(10)));

@@ -3,6 +3,7 @@
 mod budget;
 mod builder;
 mod collections;
+mod command_kinds;
 mod commands;
 mod determinism;
 mod digests;

@@ -14,6 +14,7 @@ mod lifecycle;
 mod migration;
 mod nesting;
 mod on_disk;
+mod overload;
 mod repairs;
 mod settings;
 mod shapes;
