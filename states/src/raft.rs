@@ -73,6 +73,14 @@ impl Raft {
         }
     }
 
+    /// Tells the followers of this turn's commits at once, instead of with the next entries or
+    /// heartbeat. Does nothing unless this node is the leader.
+    pub fn announce_commit(&mut self) {
+        if let Some(State::Leader(leader)) = &mut self.state {
+            leader.announce_commit(&self.replica);
+        }
+    }
+
     /// Reports that the transport could not accept even an empty AppendEntries for `follower`. The
     /// leader counts that as a lost message. Does nothing unless this node is the leader.
     pub fn on_empty_append_not_sent(&mut self, follower: NodeId, now: Time) {

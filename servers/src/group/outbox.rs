@@ -19,7 +19,7 @@ pub type Parcel = (NodeId, Lane, Vec<Envelope>);
 
 /// Maximum size of the envelopes in a parcel, in bytes, unless a single one is larger. Keeps frames
 /// well below their limit.
-const PARCEL_BYTES: usize = 1 << 20;
+pub(super) const PARCEL_BYTES: usize = 1 << 20;
 
 /// Everything that a turn leaves to be done. The driver handles `outcome_updates` first, `sends`
 /// before `jobs`, and `jobs` before `replies`.

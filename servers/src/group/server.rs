@@ -167,6 +167,7 @@ impl<M: StateMachine> Server<M> {
         self.propose_due_timer_command();
         self.advance_admin();
         self.advance_handshakes();
+        self.announce_slow_commits();
         let effects = self.raft.finish_turn();
         self.perform_effects(effects);
         self.count_committed_for_trials(committed_before);

@@ -26,7 +26,7 @@ pub(super) struct PendingReads {
     waiting_for_round: Vec<RequestId>,
     /// Batches of reads whose heartbeat round was sent but is not confirmed yet, oldest first.
     in_flight: VecDeque<ReadBatch>,
-    /// The followers that have requested a read index from this leader.
+    /// The followers that have requested a read index from this leader, or were told of commits early.
     reading_followers: BTreeMap<NodeId, ReadingFollower>,
 }
 
@@ -127,6 +127,15 @@ impl Leader {
         (reader.has_pending_request, reader.push_commits_until) =
             (true, replica.now + COMMIT_PUSH_WINDOW_AFTER_READ);
         self.request_confirms_leadership(replica, follower, term).then_some(replica.commit_index)
+    }
+
+    /// Makes this turn send every follower the commit index, if that has advanced.
+    pub(crate) fn announce_commit(&mut self, replica: &Replica) {
+        for follower in self.progress.keys() {
+            let until =
+                &mut self.reads.reading_followers.entry(*follower).or_default().push_commits_until;
+            *until = (replica.now + Micros(1)).max(*until);
+        }
     }
 
     /// Adds to `recipients`, the nodes about to get a heartbeat, each follower that needs a newer

@@ -73,6 +73,8 @@ pub struct Clients<W> {
     pub padding: usize,
     /// The time that each command takes to apply, in microseconds. It needs four bytes of padding.
     pub cost: u32,
+    /// Whether clients send no linearizable queries at present.
+    pub only_writes: bool,
     /// Only the clients with a lower number send requests.
     pub active: usize,
     /// Number of batches with commands that were answered before their clients gave up.
@@ -93,6 +95,7 @@ impl<W: Workload> Clients<W> {
             moment: 0,
             padding: 0,
             cost: 0,
+            only_writes: false,
             active: count,
             answered_writes: 0,
             outcomes: Outcomes::default(),
@@ -123,7 +126,7 @@ impl<W: Workload> Clients<W> {
         let reads = stale || conditions.leases && random.random_bool(0.3);
         let mut operations = Vec::with_capacity(count);
         for _ in 0..count {
-            let query = reads || random.random_bool(0.4);
+            let query = reads || (!self.only_writes && random.random_bool(0.4));
             operations.push(self.draw(random, query));
         }
         let asked = Asked { operations: operations.clone(), stale, floor, moment: self.tick() };

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use rand::RngExt;
 use servers::group::api::Outcome;
+use states::Micros;
 use states::random::SplitMix64;
 
 use crate::checks::Violation;
@@ -41,8 +42,8 @@ impl Conditions {
         (self.batch, self.apply_budget, self.waiting_bytes, self.sessions) = (1, 1, 1 << 20, 0);
         (self.loss, self.duplication, self.earlier_incarnations) = (0, 0, 0);
         (self.reorder, self.clock_drift, self.crash_in_start) = (false, 0, 0);
-        (self.window, self.snapshot_bytes) = (16, u64::MAX);
-        (self.transfers, self.leases) = (false, false);
+        (self.window, self.snapshot_bytes) = (16, 1 << 20);
+        (self.transfers, self.leases, self.stale) = (false, false, 0);
     }
 }
 
@@ -83,7 +84,7 @@ impl<W: Workload> World<W> {
 
         self.note(|| "the burst ends".to_owned());
         (self.clients.active, self.clients.padding, self.clients.cost) = (1, 0, 0);
-        self.impatience.patience = None;
+        (self.impatience.patience, self.clients.only_writes) = (None, true);
         (0..self.conditions.clients).try_for_each(|client| self.give_up(client))?;
         // What is on a link cannot be taken back, and only its bytes are limited.
         let recovery = if has_slow_links { self.under_way_for() + SETTLE } else { RECOVERY };
@@ -91,6 +92,7 @@ impl<W: Workload> World<W> {
         if !self.happen_until(recovery, |world| world.clients.answered_writes > before)? {
             return Err("liveness: an overload has ended, and no write succeeds".to_owned());
         }
+        self.clients.only_writes = false;
         self.report.coverage.add_extra(SERVED_AFTER_OVERLOAD);
         Ok(())
     }
@@ -138,6 +140,7 @@ impl<W: Workload> World<W> {
     /// Lets a node be busy for as long as the commands of its turn have taken.
     pub(crate) fn spend(&mut self, node: usize, work: u64) {
         if work > 0 && self.nodes[node].is_awake() {
+            self.nodes[node].server_mut().into_iter().for_each(|it| it.note_work(Micros(work)));
             self.stay_busy(node, self.now + work);
         }
     }

@@ -259,7 +259,10 @@ impl<M: StateMachine> StateMachine for Recorder<M> {
     }
 
     fn command_kind(&self, command: &[u8]) -> u64 {
-        cost_of(command) ^ self.machine.command_kind(&command[own_start(command)..])
+        match cost_of(command) {
+            0 => self.machine.command_kind(&command[own_start(command)..]),
+            cost => cost,
+        }
     }
 
     fn raise_level(&mut self, level: Level) {

@@ -118,6 +118,15 @@ fn light_and_new_commands_pass_a_queue_of_heavy_ones() {
 }
 
 #[test]
+fn followers_apply_a_slow_entry_without_waiting_for_the_next_heartbeat() {
+    let mut cluster = stalled_after(&["slow 900"]);
+    cluster.slow_disks(&[]);
+    cluster.submit(1, vec![command("slow 900")]);
+    cluster.run_for(0);
+    assert_eq!(cluster.machine(2).0.len(), 2);
+}
+
+#[test]
 fn a_kind_that_turns_slow_is_limited_after_one_run() {
     let mut cluster = stalled_after(&["script 0", "script 0", "script 1000"]);
     assert_eq!(burst(&mut cluster, 1, "script 1000", 50).0, 1);
@@ -169,6 +178,9 @@ fn no_write_is_admitted_behind_an_entry_that_has_outlasted_the_timeout() {
     cluster.run_for(2_600);
     let (appended, tokens) = burst(&mut cluster, 1, "quick 0", 1);
     assert_eq!(appended, 0);
+    let (_, forwarded) = burst(&mut cluster, 2, "quick 0", 1);
+    assert_eq!(cluster.outcome(forwarded[0]), Some(&Outcome::Busy));
+    assert_eq!(cluster.server(1).overload(), Some(Overload::Replicating));
     resume(&mut cluster);
     assert!(is_done(&cluster, tokens[0]));
 }

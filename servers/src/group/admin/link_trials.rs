@@ -82,8 +82,8 @@ pub struct Series {
     pub reaches: BTreeMap<NodeId, u64>,
     /// Size of the entries that have been committed since the series began.
     pub committed_bytes: u64,
-    /// Size of the largest write that may have been on a link meanwhile without being committed.
-    pub largest_write: u64,
+    /// Size of the largest frame that may have been on a link meanwhile without being committed.
+    pub largest_frame: u64,
 }
 
 /// What follows from a trial.
@@ -106,7 +106,7 @@ impl Series {
             lost_trials: 0,
             reaches,
             committed_bytes: 0,
-            largest_write: 0,
+            largest_frame: 0,
         }
     }
 
@@ -135,7 +135,7 @@ impl Series {
         if better_than(self.committed_bytes).is_empty() {
             return Finding::Stay;
         }
-        let certainly_better = better_than(self.committed_bytes + self.largest_write);
+        let certainly_better = better_than(self.committed_bytes + self.largest_frame);
         self.lost_trials += 1;
         match self.lost_trials >= TRIALS_TO_LOSE && !certainly_better.is_empty() {
             true => Finding::GiveWay(certainly_better),

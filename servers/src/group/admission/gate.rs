@@ -39,6 +39,11 @@ impl Gate {
         self.queues.iter().any(|queue| !queue.is_empty())
     }
 
+    /// Returns whether the admitted work amounts to a tenth of a budget.
+    pub fn has_much_work(&self) -> bool {
+        self.admitted.iter().sum::<u64>() >= self.budget / 10
+    }
+
     pub fn charge(&mut self, work: Work) {
         self.admitted[work.lane as usize] += work.nanos;
     }

@@ -50,9 +50,17 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Returns the estimate for a write that this leader may append now. Otherwise makes it wait.
+    /// Returns the estimate for a write that this leader may append now. Otherwise makes it wait, or
+    /// refuses it.
     pub(super) fn admit_to_log(&mut self, id: RequestId) -> Option<Work> {
-        let work = self.requests.pending[id].admitted.unwrap_or_else(|| self.estimate(id));
+        let request = &self.requests.pending[id];
+        if matches!(request.requester, Requester::Peer { .. }) && self.is_replication_behind() {
+            // If it waited, it would take up the links after its client had given up.
+            self.admission.last_overload = Some((self.now, Overload::Replicating));
+            self.reply(id, Outcome::Busy);
+            return None;
+        }
+        let work = request.admitted.unwrap_or_else(|| self.estimate(id));
         let is_open = self.admission.of_log.is_open(work.lane) && !self.is_log_backlogged();
         self.admit_to_log_if(is_open, id, work)
     }
@@ -70,6 +78,12 @@ impl<M: StateMachine> Server<M> {
     fn is_log_backlogged(&self) -> bool {
         let oldest = self.admission.oldest_unapplied();
         oldest.is_some_and(|appended| self.now > appended + self.settings.client_timeout)
+    }
+
+    fn is_replication_behind(&self) -> bool {
+        self.is_log_backlogged()
+            && !self.has_entries_to_apply()
+            && self.now >= self.requests.no_timeout_until
     }
 
     /// Admits the waiting writes for which there is room by now. Their estimates may have changed.
@@ -104,6 +118,14 @@ impl<M: StateMachine> Server<M> {
             }
         }
         self.admission.of_log.retain(|_| false);
+    }
+
+    /// Lets the followers apply slow entries while the leader does. Otherwise they would begin only
+    /// when the next entries arrive, and acknowledge those late, which halves the throughput.
+    pub(super) fn announce_slow_commits(&mut self) {
+        if self.admission.of_log.has_much_work() {
+            self.raft.announce_commit();
+        }
     }
 
     /// Tells the estimates whether writes of unknown kinds wait. Called before entries are applied.
@@ -158,7 +180,7 @@ impl<M: StateMachine> Server<M> {
 
     fn overload_in(&self, lane: Lane) -> Option<Overload> {
         self.requests.led_by?;
-        if self.is_log_backlogged() && !self.has_entries_to_apply() {
+        if self.is_replication_behind() {
             return Some(Overload::Replicating);
         }
         let is_overloaded = self.applier.costs.as_ref().is_some_and(|it| it.is_overloaded(lane));

@@ -8,6 +8,7 @@ use states::{Micros, Role};
 
 use super::Server;
 use crate::group::admin::link_trials::{Finding, LinkTrials, Probing, Series};
+use crate::group::outbox::PARCEL_BYTES;
 use crate::group::requests::pending::{Request, RequestStage};
 use crate::machine::StateMachine;
 use crate::os::log::warn;
@@ -55,7 +56,7 @@ impl<M: StateMachine> Server<M> {
             self.begin_trial();
         }
         if let Some(series) = &mut self.admin.trials.series {
-            series.largest_write = series.largest_write.max(bytes);
+            series.largest_frame = series.largest_frame.max(bytes);
         }
     }
 
@@ -132,7 +133,10 @@ impl<M: StateMachine> Server<M> {
         let (log, commit) = (self.raft.replica.log(), self.raft.replica.commit_index());
         let size = |index| log.entry_in_memory(LogIndex(index)).map_or(0, |it| it.size() as u64);
         series.committed_bytes += (before.0 + 1..=commit.0).map(size).sum::<u64>();
-        series.largest_write = series.largest_write.max(size(commit.0 + 1));
+        // Entries count only once their whole frame has arrived.
+        let uncommitted = self.raft.state().uncommitted_or_unsynced_bytes().unwrap_or(0);
+        let next_frame = size(commit.0 + 1).max(uncommitted.min(PARCEL_BYTES) as u64);
+        series.largest_frame = series.largest_frame.max(next_frame);
     }
 
     /// Judges the present trial if it has ended.

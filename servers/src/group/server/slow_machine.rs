@@ -31,19 +31,13 @@ impl<M: StateMachine> Server<M> {
 
     /// Notes that this node was too busy for turns until `now`.
     pub fn note_busy(&mut self, now: Time) {
-        self.excuse_delays(now);
-        // A busy node returns probes late, which says nothing about its links.
-        (self.admin.trials.series, self.admin.trials.probing) = (None, None);
-    }
-
-    fn excuse_delays(&mut self, now: Time) {
         self.requests.no_timeout_until = now + self.replica().config.election;
     }
 
     /// Handles a sign of life. A single busy follower holds no request up, but it is rare.
     pub(super) fn on_busy(&mut self, from: NodeId) {
         if self.replica().membership().is_voter(from) {
-            self.excuse_delays(self.now);
+            self.note_busy(self.now);
         }
     }
 
