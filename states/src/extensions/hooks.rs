@@ -46,7 +46,6 @@ pub(crate) fn has_election_timer(replica: &Replica, knows_leader: bool) -> bool 
 /// The extensions discard what they knew about the previous term's leader.
 pub(crate) fn on_new_term(replica: &mut Replica) {
     replica.leader_conflicts_with_committed_log = false;
-    replica.witness.data_nodes_blocking_writes.clear();
 }
 
 /// Returns whether a snapshot may replace the committed entries up to `index`. In plain Raft, it

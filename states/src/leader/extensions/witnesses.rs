@@ -131,8 +131,21 @@ impl Leader {
         self.update_last_progress(replica);
         self.advance_witness_discard_index(replica);
 
-        let is_stuck = replica.witness.discard_index < replica.commit_index
-            && self.tightest_witness_budget(replica).is_some_and(|budget| budget.is_used_up());
+        let is_used_up = match self.tightest_witness_budget(replica) {
+            Some(budget) => budget.is_used_up(),
+            // A new leader goes by its predecessor's heartbeats, or each election would let writes
+            // past the budget.
+            None => {
+                !replica.witness.data_nodes_blocking_writes.is_empty()
+                    && self.extensions.witnesses.budgets.is_empty()
+                    && !self.data_node_majority_has_stored(
+                        replica,
+                        &replica.membership().voters,
+                        self.no_op_index,
+                    )
+            }
+        };
+        let is_stuck = is_used_up && replica.witness.discard_index < replica.commit_index;
         let lags = |node: &NodeId| {
             is_stuck && self.durable_index_on_data_node(replica, *node) < replica.commit_index
         };
