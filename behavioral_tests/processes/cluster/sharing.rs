@@ -33,6 +33,7 @@ fn entries(answered: Vec<(Client, Reply)>) -> usize {
 #[test]
 fn plain_commands_share_an_entry_and_keep_their_limits() {
     let mut cluster = Cluster::start_new(1, &[("RAFT_CLIENT_TIMEOUT", "20s")]);
+    cluster.ask(1, &["set", "k", "v"]); // only commands that have proved to be cheap share
     assert!(entries(at_once(&mut cluster, |number| format!("set k{number} {number}"))) < CLIENTS);
     let read = at_once(&mut cluster, |number| format!("get k{number}"));
     for (number, (_, reply)) in read.iter().enumerate() {

@@ -328,14 +328,29 @@ fn election_timeouts_are_drawn_from_one_to_one_and_a_half() {
 /// "Lost connections are hints": a candidate or pre-candidate that was refused tries again after up
 /// to half an election timeout. One that was not refused waits for the whole timeout.
 #[test]
+fn elections_are_spread_wider_after_many_terms_without_a_leader() {
+    let election = Config::default().election.0;
+    let longest_wait = |term| {
+        let mut cluster = roles::pre_candidate(term, &[1]);
+        let waits = (0..100).map(|_| {
+            drop(cluster.timeout(1));
+            (cluster.node(1).raft.state().deadline().expect("a voter") - cluster.now).0
+        });
+        waits.max().expect("some")
+    };
+    assert!(longest_wait(6) < election * 3 / 2);
+    assert!((4 * election..5 * election).contains(&longest_wait(50)));
+}
+
+#[test]
 fn a_lost_election_is_tried_again_within_half_a_timeout() {
     let election = Config::default().election.0;
     let mut waits = Vec::new();
     for elections in 0..200 {
         for role in [Role::PreCandidate, Role::Candidate] {
             let mut cluster = match role {
-                Role::PreCandidate => roles::pre_candidate(4 + elections, &[1]),
-                _ => roles::candidate(4 + elections, &[1]),
+                Role::PreCandidate => roles::pre_candidate(4 + elections, &[3 + elections]),
+                _ => roles::candidate(4 + elections, &[3 + elections]),
             };
             (0..elections % 20).for_each(|_| drop(cluster.timeout(1)));
             if cluster.node(1).role() != role {
