@@ -79,6 +79,7 @@ impl<W: Workload> World<W> {
         let length = random.random_range(3_000_000..10_000_000);
         self.clients.active = self.conditions.clients;
         self.note(|| format!("a burst of commands that take {} µs", self.clients.cost));
+        self.report.faults.add_extra("burst of load");
         self.ask_again();
         self.happen_until(length, |_| false)?;
 

@@ -80,6 +80,8 @@ fn a_copied_flip_must_be_reported() {
 #[ignore = "slow"]
 fn earlier_snapshots_excuse_no_flip() {
     let mut world = after_a_copy_of_wrong_data(10 * SECOND);
+    // The follower may need a second snapshot for what it has missed during the first.
+    world.happen_until(SECOND, |_| false).expect("no violation");
     refuses(world.await_healing(world.snapshots_installed()), "stays so");
 }
 
