@@ -2,6 +2,7 @@
 //! minority stays down. Restarts and further elections would end many a wait that is otherwise endless.
 
 use rand::RngExt;
+use servers::group::server::ServerSettings;
 use states::Replica;
 use states::random::SplitMix64;
 
@@ -68,17 +69,17 @@ impl<W: Workload> World<W> {
         // Commands from the time with faults prove nothing.
         self.happen_until(self.under_way_for(), |_| false)?;
         self.ask_members(excluded);
-        let wanted = self.clients.answered_writes + WRITES;
+        let wanted = self.served_writes() + WRITES;
         let has_served = |world: &World<W>| {
-            world.clients.answered_writes >= wanted || world.must_refuse_writes(excluded)
+            world.served_writes() >= wanted || world.must_refuse_writes(excluded)
         };
         let served = loop {
-            let before = self.clients.answered_writes;
+            let before = self.served_writes();
             let served = self.await_progress(has_served)?
                 || (self.ask_members(excluded) && self.await_progress(has_served)?);
             // "The leader is slow, but makes progress" in `docs/guarantees.md`: each write then gets
             // the whole time.
-            if served || self.clients.answered_writes == before || !self.has_slow_leader() {
+            if served || self.served_writes() == before || !self.has_slow_leader() {
                 break served;
             }
         };
@@ -87,6 +88,17 @@ impl<W: Workload> World<W> {
         }
         self.asked = asked;
         Ok(served)
+    }
+
+    /// Returns the number of answered writes. If two syncs may outlast a request's timeout by the fastest
+    /// clock, no node could answer in time, so committed entries count instead.
+    fn served_writes(&self) -> u64 {
+        let Conditions { sync, clock_drift, .. } = self.conditions;
+        let two_syncs = 2 * sync * (10_000 + u64::from(clock_drift)) / 10_000;
+        match two_syncs < ServerSettings::default().client_timeout.0 {
+            true => self.clients.answered_writes,
+            false => self.checks.committed(),
+        }
     }
 
     /// Returns a leader that is cut off from all of these hosts but a witness. Its own clients then
