@@ -104,7 +104,7 @@ pub enum Input {
     /// Requests a leadership transfer to the given voter, or to the best-suited voter if `None`.
     TransferLeadership(RequestId, Option<NodeId>),
     /// Makes a leader step down in favour of the given voter, without waiting until that has the
-    /// whole log. Has no effect if the voter could not take over.
+    /// whole log. Has no effect while a membership change may have to be rolled back.
     Resign(NodeId),
     /// Requests a change to the given membership. Its `version` must equal that of the current
     /// membership, which guards against concurrent changes, and its `next_voters` must be empty.

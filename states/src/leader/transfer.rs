@@ -96,7 +96,7 @@ impl Leader {
     /// Returns whether a peer is eligible as the target of a leadership transfer: it can campaign,
     /// was heard from recently, has disk space, is not recovering from data loss, and remains a
     /// voter after any membership change in progress.
-    pub(super) fn is_eligible_successor(&self, replica: &Replica, peer: NodeId) -> bool {
+    pub(crate) fn is_eligible_successor(&self, replica: &Replica, peer: NodeId) -> bool {
         let stays = self.voters_after_change(replica.membership()).contains(&peer);
         let counts = self.progress.get(&peer).is_some_and(Progress::counts_towards_quorum);
         let is_able = counts && !self.is_disk_full(peer) && self.can_campaign(replica, peer);
@@ -152,7 +152,7 @@ impl Leader {
     /// its election, but the new term stops that backlog from passing for a sign of a leader.
     pub(crate) fn resign(mut self, replica: &mut Replica, successor: NodeId) -> State {
         if replica.config.is_plain_protocol()
-            || !self.is_eligible_successor(replica, successor)
+            || !replica.other_voters().contains(&successor)
             || self.may_still_roll_back_joint_config(replica)
         {
             return State::Leader(self);

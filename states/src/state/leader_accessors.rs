@@ -5,6 +5,11 @@ use messages::{Level, LogIndex, LogTime, NodeId, WitnessDiskBudget};
 use crate::{Leader, Replica, State};
 
 impl State {
+    /// Returns whether this node is the leader, and could transfer its leadership to this voter.
+    pub fn is_eligible_successor(&self, replica: &Replica, voter: NodeId) -> bool {
+        matches!(self, State::Leader(leader) if leader.is_eligible_successor(replica, voter))
+    }
+
     /// Returns the target of the leadership transfer in progress, if any.
     pub fn transfer_target(&self) -> Option<NodeId> {
         self.as_leader()?.transfer_target()

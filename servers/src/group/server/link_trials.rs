@@ -141,15 +141,23 @@ impl<M: StateMachine> Server<M> {
 
     /// Judges the present trial if it has ended.
     pub(super) fn advance_link_trials(&mut self) {
+        let Some(series) = self.admin.trials.series.as_ref().filter(|it| self.now >= it.ends)
+        else {
+            return;
+        };
         let (replica, timeout) = (&self.raft.replica, self.settings.client_timeout);
+        // Right after a long request, no follower has answered a heartbeat lately, so none is eligible.
+        if self.now < series.ends + timeout
+            && !series.reaches.is_empty()
+            && !series.reaches.keys().any(|it| self.can_take_over(*it))
+        {
+            return;
+        }
         let LinkTrials { series: Some(series), probing: Some(probing), .. } =
             &mut self.admin.trials
         else {
             return;
         };
-        if self.now < series.ends {
-            return;
-        }
         let members = replica.membership();
         let own = (probing.reach(replica.id, members), members.followers(replica.id).count());
         match series.judge(own, self.now, timeout) {
@@ -160,11 +168,13 @@ impl<M: StateMachine> Server<M> {
         self.admin.trials.rest(self.now, timeout);
     }
 
+    fn can_take_over(&self, voter: NodeId) -> bool {
+        self.state().is_eligible_successor(self.replica(), voter)
+            && self.vitals_of(voter).is_some_and(|it| it.is_intact)
+    }
+
     fn give_way_to_one_of(&mut self, voters: Vec<NodeId>) {
-        let fit = voters.into_iter().filter(|voter| {
-            self.vitals_of(*voter).is_some_and(|it| it.counts && it.is_intact && it.is_led)
-                && !self.state().is_follower_disk_full(*voter)
-        });
+        let fit = voters.into_iter().filter(|voter| self.can_take_over(*voter));
         let Some(successor) = fit.max_by_key(|voter| self.state().match_index(*voter)) else {
             return;
         };
