@@ -20,7 +20,7 @@ const MOST_PERCENT: u64 = 120;
 const FEW: u64 = 2_000;
 
 /// Time that the frames in the queue of a slow link may need, in microseconds.
-const LONGEST_QUEUE: u64 = 10_000_000;
+const LONGEST_QUEUE: u64 = 30_000_000;
 
 /// A piece of data: its kind, the term in which it is sent, and two numbers that name it there.
 type Piece = (&'static str, Term, u64, u64);
@@ -35,10 +35,18 @@ pub struct Traffic {
 }
 
 impl<W: Workload> World<W> {
-    /// Returns whether a sick node's slow link has so much to carry that the transport refuses frames.
-    pub(crate) fn is_queue_full(&mut self, link: LinkId, lane: Lane) -> bool {
-        self.sickness.bandwidth(link).is_some()
-            && self.network.occupy(link, lane, self.now, 0) > self.now + LONGEST_QUEUE
+    /// Returns whether a sick node's slow link would take so long that the transport refuses a frame.
+    pub(crate) fn is_queue_full(
+        &mut self,
+        link: LinkId,
+        lane: Lane,
+        envelopes: &[Envelope],
+    ) -> bool {
+        let Some(bandwidth) = self.sickness.bandwidth(link) else { return false };
+        let size: usize = pieces(envelopes).iter().map(|(_, size)| size).sum();
+        let arrival =
+            self.network.occupy(link, lane, self.now, 0) + size as u64 * 1_000_000 / bandwidth;
+        arrival > self.now + LONGEST_QUEUE
     }
 
     /// Lets the data in a frame take its time on a link, if the bandwidth is limited.

@@ -49,7 +49,7 @@ impl<W: Workload> World<W> {
         let link = (from, target);
         let passage = self.passage(link, lane, &envelopes);
         if passage == Passage::Refused
-            || self.is_queue_full(link, lane)
+            || self.is_queue_full(link, lane, &envelopes)
             || (self.network.is_cut(link) && self.random.random_bool(0.5))
         {
             // The transport reports that there is no connection.
