@@ -6,6 +6,7 @@ pub mod backup;
 pub mod commands;
 mod embedded;
 mod embedded_requests;
+pub(crate) mod forwarding;
 mod health;
 #[cfg(feature = "http")]
 pub mod http;

@@ -46,6 +46,17 @@ pub struct NodeDirectory {
     pub pinned: Option<ClusterId>,
 }
 
+/// Where the settings of a host say that its cluster is.
+#[derive(Clone, Debug, Default)]
+pub struct HostAddresses {
+    /// The name of this host's node.
+    pub name: String,
+    /// Where this host reaches its node. Empty if it has none, or several.
+    pub own: Vec<String>,
+    /// The other listed members.
+    pub others: Vec<Member>,
+}
+
 /// The variables of this process, and the file that they name.
 #[derive(Default)]
 pub struct LocalNode {
@@ -109,8 +120,8 @@ impl LocalNode {
         Ok(reading)
     }
 
-    /// Returns where this host reaches its node. If it has none, or several, returns all members.
-    pub fn addresses(&self) -> Result<Vec<String>, ConfigError> {
+    /// Returns where this host reaches its node, and the other members.
+    pub fn addresses(&self) -> Result<HostAddresses, ConfigError> {
         let keys = ["node.name", "node.standalone", "client.listen", "tls.clients", "tls.peers"];
         let mut reading = self.read(|name| keys.contains(&name))?;
         reading.take_members(&self.sources.document, &|name| self.sources.variable(name))?;
@@ -123,7 +134,7 @@ impl LocalNode {
         let config = &reading.config;
         // A certificate that only clients see may name nothing but the member's host.
         let needs_name = config.tls.clients != Mode::Off && config.tls.peers == Mode::Off;
-        Ok(match (config.me(), Address::read(&config.client_listen)) {
+        let own = match (config.me(), Address::read(&config.client_listen)) {
             (Some(own), _) if needs_name => vec![own.client.clone()],
             // Containers often have no IPv6 loopback address.
             (_, Ok(listening)) if listening.host() == "[::]" => {
@@ -131,8 +142,11 @@ impl LocalNode {
                 vec![listening.on_this_host().to_string(), other.to_string()]
             }
             (_, Ok(listening)) => vec![listening.on_this_host().to_string()],
-            _ => config.members.iter().map(|member| member.client.clone()).collect(),
-        })
+            _ => Vec::new(),
+        };
+        let is_other = |member: &&Member| own.is_empty() || member.name != config.name;
+        let others = config.members.iter().filter(is_other).cloned().collect();
+        Ok(HostAddresses { name: config.name.clone(), own, others })
     }
 
     /// Returns `client.password`.

@@ -54,7 +54,7 @@ struct Written {
 /// Asks a host for its report or offer. Those of another application never reach the lifecycle.
 pub fn ask(dialer: &Dialer, own: &Application, address: &str, timeout: Duration) -> HostAnswer {
     let reply = match dialer.status(address, timeout) {
-        Err(Unanswered::Silent(why)) if why.starts_with(LOADING) => {
+        Err(Unanswered::Empty(_)) => {
             dialer.json(address, timeout, OFFER)
         }
         reply => reply,
@@ -74,7 +74,7 @@ pub fn ask(dialer: &Dialer, own: &Application, address: &str, timeout: Duration)
         Err(Unanswered::Outdated(outdated)) => HostAnswer::Outdated(outdated.to_string()),
         Err(Unanswered::Down) => HostAnswer::Down,
         Err(Unanswered::Busy) => HostAnswer::Busy,
-        Err(Unanswered::Silent(why)) => HostAnswer::Silent(why),
+        Err(Unanswered::Silent(why) | Unanswered::Empty(why)) => HostAnswer::Silent(why),
         Err(Unanswered::Denied { why, is_about_password })
             if !is_about_password || *own != Application::Store =>
         {

@@ -1,16 +1,20 @@
-//! A client of a cluster: several addresses, of which any may answer. If one does not, the next is
-//! tried. But a command must not be sent again if a node may have received it, and a transaction's
+//! How the subcommands reach a cluster: at the given addresses, or else at this host's node and then
+//! at the listed members. If one does not answer, the next is tried, and the one that has answered is
+//! kept. But a command must not be sent again if a node may have received it, and a transaction's
 //! command must not be sent outside of its transaction.
 
-use std::fmt;
 use std::time::Duration;
+use std::{fmt, io};
 
+use admin::client::dialer::STATUS_TIMEOUT;
+use admin::protocol::status::ClusterStatus;
 use admin::protocol::witness;
 use config::Address;
-use config::local_node::LocalNode;
+use config::local_node::{HostAddresses, LocalNode};
 use console::exit::{self, Failure};
 
 use crate::choices::Choices;
+use crate::fallback::{self, Fallback};
 use crate::url::ClusterAddress;
 use crate::{CallError, Client, Holds, Lost, Reply, login};
 
@@ -28,6 +32,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 pub struct Cluster {
     addresses: Vec<String>,
     next: usize,
+    fallback: Fallback,
     client: Option<Client>,
     lost: Lost,
     choices: Choices,
@@ -53,22 +58,43 @@ impl Cluster {
     /// user, password and TLS holds for all later connections of this process.
     pub fn new(at: Option<&str>) -> Result<Cluster, Failure> {
         let variable = std::env::var("RAFT_AT").ok().filter(|at| !at.trim().is_empty());
-        let (source, text) = match (at, &variable) {
-            (Some(text), _) => ("--at", text),
-            (None, Some(text)) => ("environment RAFT_AT", text.as_str()),
-            (None, None) => ("default", &*local_addresses()?),
+        let (source, (text, host)) = match (at, variable) {
+            (Some(text), _) => ("--at", (text.to_owned(), HostAddresses::default())),
+            (None, Some(text)) => ("environment RAFT_AT", (text, HostAddresses::default())),
+            (None, None) => ("default", local_addresses()?),
         };
         let ClusterAddress { addresses, user, password, database, needs_tls } =
-            ClusterAddress::read(text, Address::DEFAULT_PORT)
+            ClusterAddress::read(&text, Address::DEFAULT_PORT)
                 .map_err(|wrong| Failure::new(exit::USAGE, format!("{source}: {wrong}")))?;
         login::prefer(user, password);
         if needs_tls {
             login::insist_on_tls();
         }
+        Ok(Cluster::unconnected(addresses, Fallback::of_host(host)).in_database(database))
+    }
+
+    fn unconnected(addresses: Vec<String>, fallback: Fallback) -> Cluster {
         let (client, lost, timeout) = (None, Lost::default(), CALL_TIMEOUT);
         let (choices, transaction) = (Choices::default(), Vec::new());
-        Ok(Cluster { addresses, next: 0, client, lost, choices, transaction, timeout }
-            .in_database(database))
+        Cluster { addresses, next: 0, fallback, client, lost, choices, transaction, timeout }
+    }
+
+    /// Returns another client of the same cluster, which begins at the address that has last answered.
+    pub fn another(&self) -> Cluster {
+        let new = Cluster::unconnected(self.addresses.clone(), self.fallback.clone());
+        Cluster { next: self.next, ..new }
+    }
+
+    /// Passes over the addresses at which another cluster than the one with this ID answers.
+    pub fn with_id(mut self, cluster: &str) -> Cluster {
+        self.fallback.expect(cluster);
+        self
+    }
+
+    /// Never asks the listed members instead of this host's node, for commands that concern one node.
+    pub fn without_listed_members(mut self) -> Cluster {
+        self.fallback.forget_listed();
+        self
     }
 
     /// Lets each connection begin in this database, if one is given.
@@ -94,9 +120,37 @@ impl Cluster {
         }
     }
 
-    /// All addresses in the order given, and those of the data nodes that a witness has named.
+    /// All addresses in the order given, and those of the data nodes that a witness has named. The
+    /// listed members follow once this host's node has failed.
     pub fn addresses(&self) -> &[String] {
         &self.addresses
+    }
+
+    /// Returns all addresses that may be tried, including those of the listed members.
+    pub(crate) fn candidates(&self) -> Vec<String> {
+        self.addresses.iter().chain(self.fallback.unused()).cloned().collect()
+    }
+
+    /// Asks for a node's status. That can be repeated, so a node that hangs is left for the next.
+    pub(crate) fn call_status(&mut self) -> Result<Reply, ClusterError> {
+        let (usual, mut others) = (self.timeout, self.candidates().len() - 1);
+        if others > 0 {
+            self.set_timeout(usual.min(STATUS_TIMEOUT));
+        }
+        let result = loop {
+            match self.call(&["RAFT.STATUS"]) {
+                Err(ClusterError::Unknown(..)) if others > 0 => others -= 1,
+                result => break result,
+            }
+        };
+        self.set_timeout(usual);
+        result
+    }
+
+    /// Notes the cluster of the node that has just answered.
+    pub(crate) fn note_status(&mut self, status: &ClusterStatus) -> Result<(), String> {
+        let address = self.address().to_owned();
+        self.fallback.admit(&address, status)
     }
 
     /// Returns whether there is a connection, which the node may have closed meanwhile.
@@ -180,11 +234,12 @@ impl Cluster {
             }
         }
         let mut first_waiting = None;
-        while failures.len() < self.addresses.len() {
+        while failures.len() < self.addresses.len() || self.turn_to_listed_members(&failures) {
             let address = self.addresses[self.next].clone();
             let connected = Client::connect_within(&address, CONNECT_TIMEOUT, self.timeout);
             let called = connected.map_err(CallError::NotSent).and_then(|mut client| {
                 self.choices.repeat(words, |choice| client.call(choice))?;
+                self.check_cluster(&mut client).map_err(CallError::NotSent)?;
                 queued.iter().try_for_each(|command| client.call(command).map(drop))?;
                 client.call(words).map(|reply| (client, reply))
             });
@@ -194,13 +249,20 @@ impl Cluster {
                     self.go_on();
                 }
                 Ok((mut client, reply)) => {
-                    if self.addresses.len() > 1 && waits_to_join(&mut client, &reply) {
-                        failures.push((address.clone(), "it waits to join".to_owned()));
+                    if self.candidates().len() > 1
+                        && let Some(why) = why_empty(&mut client, &reply)
+                    {
+                        failures.push((address.clone(), why));
                         first_waiting.get_or_insert((address, client, reply));
                         self.go_on();
                         continue;
                     }
                     if !self.leaves_witness(&mut client, words, &reply) {
+                        if let Some(own) = failures.iter().find(|it| self.fallback.is_local(&it.0))
+                            && self.fallback.is_adopted(&address)
+                        {
+                            fallback::announce(&address, own);
+                        }
                         self.transaction = queued;
                         return Ok(self.keep(client, reply));
                     }
@@ -208,7 +270,12 @@ impl Cluster {
                     self.go_on();
                 }
                 Err(CallError::NotSent(error)) => {
-                    failures.push((address, crate::reason(&error)));
+                    let mut why = crate::reason(&error);
+                    // That must not end a command which would wait for this host's node.
+                    if self.fallback.is_adopted(&address) && login::is_denial(&why) {
+                        why = "it refuses this host's credentials".to_owned();
+                    }
+                    failures.push((address, why));
                     self.go_on();
                 }
                 Err(error) => return Err(self.unknown(error)),
@@ -217,6 +284,44 @@ impl Cluster {
         let (address, client, reply) = first_waiting.ok_or(ClusterError::Unreachable(failures))?;
         self.next = self.addresses.iter().position(|it| *it == address).unwrap_or_default();
         Ok(self.keep(client, reply))
+    }
+
+    /// Continues with the listed members, if any are left. A refused login would fail there too.
+    fn turn_to_listed_members(&mut self, failures: &[(String, String)]) -> bool {
+        let tried = self.addresses.len();
+        if !failures.iter().any(|(_, why)| login::is_denial(why)) {
+            self.fallback.adopt_listed(&mut self.addresses);
+        }
+        let has_more = self.addresses.len() > tried;
+        if has_more {
+            self.next = tried;
+        }
+        has_more
+    }
+
+    /// Fails if a new connection leads to another cluster than the other addresses. If the user may not
+    /// ask for the status, only the addresses that were given are trusted.
+    fn check_cluster(&mut self, client: &mut Client) -> io::Result<()> {
+        let address = client.address().to_owned();
+        if self.addresses.len() == 1 || self.fallback.is_local(&address) {
+            return Ok(());
+        }
+        client.set_timeout(self.timeout.min(STATUS_TIMEOUT))?;
+        let reply = client.call(&["RAFT.STATUS"]);
+        let reply = reply.map_err(|(CallError::NotSent(error) | CallError::Unknown(error))| error)?;
+        client.set_timeout(self.timeout)?;
+        let unknown = match &reply {
+            _ if reply.is_full() => return Err(tls::full()),
+            Reply::Error(text) if text.starts_with("DENIED ") => return Err(login::denied(text)),
+            Reply::Error(text) if login::is_denial(text) => "checking its cluster needs +raft.status",
+            Reply::Bulk(json) => match serde_json::from_slice(json) {
+                Ok(status) => return self.fallback.admit(&address, &status).map_err(io::Error::other),
+                Err(_) => "it has no cluster yet",
+            },
+            _ if reply.is_unavailable() => "it has no cluster yet",
+            _ => "it is not a Raft node",
+        };
+        if self.fallback.is_adopted(&address) { Err(io::Error::other(unknown)) } else { Ok(()) }
     }
 
     /// Returns whether a reply is the refusal of a witness. If so, the data nodes that it names are
@@ -249,6 +354,7 @@ impl Cluster {
 
     fn unknown(&mut self, error: CallError) -> ClusterError {
         let address = self.addresses[self.next].clone();
+        self.fallback.adopt_listed(&mut self.addresses);
         self.go_on();
         ClusterError::Unknown(address, error)
     }
@@ -257,6 +363,7 @@ impl Cluster {
     pub fn leave_node(&mut self) {
         self.lost.note(self.holds());
         self.client = None;
+        self.fallback.adopt_listed(&mut self.addresses);
         self.go_on();
     }
 
@@ -265,19 +372,26 @@ impl Cluster {
     }
 }
 
-/// Returns whether a reply is that of a node that belongs to no cluster yet. Unlike a member without a
-/// leader, such a node refuses even to tell its status, and it cannot have run a script.
-fn waits_to_join(client: &mut Client, reply: &Reply) -> bool {
-    reply.is_unavailable() && client.call(&["RAFT.STATUS"]).is_ok_and(|it| it.is_unavailable())
+/// Returns what a node waits for, if its reply shows that it belongs to no cluster yet. Unlike a member
+/// without a leader, such a node refuses even to tell its status, and it cannot have run a script.
+fn why_empty(client: &mut Client, reply: &Reply) -> Option<String> {
+    let Reply::Error(text) = reply else { return None };
+    let is_empty =
+        reply.is_unavailable() && client.call(&["RAFT.STATUS"]).is_ok_and(|it| it.is_unavailable());
+    is_empty.then(|| console::text::plain(text))
 }
 
-fn local_addresses() -> Result<String, Failure> {
+/// Returns the addresses to ask first if none are given, and what to fall back on.
+fn local_addresses() -> Result<(String, HostAddresses), Failure> {
     login::aim_at_local_node();
-    match LocalNode::find().and_then(|node| node.addresses()) {
-        Ok(addresses) if addresses.is_empty() => Ok(DEFAULT_ADDRESS.to_owned()),
-        Ok(addresses) => Ok(addresses.join(",")),
-        Err(error) => Err(Failure::new(exit::CONFIGURATION, error.to_string())),
+    let host = LocalNode::find().and_then(|node| node.addresses());
+    let host = host.map_err(|error| Failure::new(exit::CONFIGURATION, error.to_string()))?;
+    if !host.own.is_empty() {
+        return Ok((host.own.join(","), host));
     }
+    let members = Vec::from_iter(host.others.into_iter().map(|member| member.client)).join(",");
+    let addresses = if members.is_empty() { DEFAULT_ADDRESS.to_owned() } else { members };
+    Ok((addresses, HostAddresses::default()))
 }
 
 impl ClusterError {

@@ -2,11 +2,13 @@
 //! tests. It never sends a command twice; its errors say whether the command may have an effect.
 //!
 //! - [`cluster`]: a client of several nodes; [`numbered`]: writes that take effect once;
+//! - [`fallback`]: which other nodes may answer if one does not;
 //! - [`login`], [`choices`]: what a new connection says first;
 //! - [`render`]: formatting of replies; [`status`]: the status that a node reports.
 
 pub mod choices;
 pub mod cluster;
+pub mod fallback;
 pub mod info;
 mod local_credentials;
 pub mod login;

@@ -1,5 +1,9 @@
 //! The status of a node and its peers, which is the reply to `RAFT.STATUS`.
 
+use std::thread;
+use std::time::{Duration, Instant};
+
+use admin::client::leader::LeaderSearch;
 pub use admin::protocol::status::{
     ClusterStatus, MemberStatus, Name, Names, Transfer, TroubleStatus,
 };
@@ -9,12 +13,16 @@ use console::exit::{self, Failure};
 use crate::cluster::Cluster;
 use crate::{Reply, login};
 
+/// Time for which a command waits for a leader, so that it outlasts an ordinary election.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
 /// Asks a cluster for its status.
 ///
 /// # Errors
 /// If no address answers, or the server that answers is not a node, or is too old.
 pub fn ask(cluster: &mut Cluster) -> Result<ClusterStatus, Failure> {
-    let reply = cluster.call(&["RAFT.STATUS"]).map_err(|error| error.failure())?;
+    let reply = cluster.call_status().map_err(|error| error.failure())?;
     let answer = match &reply {
         Reply::Bulk(json) => {
             version::check(cluster.address(), json)?;
@@ -28,14 +36,47 @@ pub fn ask(cluster: &mut Cluster) -> Result<ClusterStatus, Failure> {
         _ => None,
     };
     let wrong = || format!("{} returned no status; is it a Raft node?", cluster.address());
-    answer.ok_or_else(|| Failure::new(exit::FAILED, wrong()))
+    let status = answer.ok_or_else(|| Failure::new(exit::FAILED, wrong()))?;
+    let checked = cluster.note_status(&status);
+    checked.map_err(|why| Failure::new(exit::FAILED, format!("{}: {why}", cluster.address())))?;
+    Ok(status)
 }
 
-/// Returns the status of a cluster as its leader sees it, with an address at which the leader
-/// answers.
+/// Returns the status of a cluster as its leader sees it, with the address for requests to the leader.
+/// Any one reachable node is enough. Waits for an election to end.
 pub fn ask_leader(cluster: &mut Cluster) -> Result<ClusterStatus, Failure> {
-    let first = ask(cluster)?;
-    login::dialer().find_leader(Some((cluster.address().to_owned(), first)), cluster.addresses())
+    let begun = Instant::now();
+    loop {
+        let first = ask(cluster)?;
+        let search = LeaderSearch {
+            cluster: None,
+            first: Some((cluster.address().to_owned(), first)),
+            addresses: cluster.candidates(),
+            through_followers: true,
+        };
+        match login::dialer().find_leader(search) {
+            Err(it) if it.code() == exit::UNAVAILABLE && begun.elapsed() < ELECTION_TIMEOUT => {
+                thread::sleep(RETRY_INTERVAL);
+            }
+            result => return result,
+        }
+    }
+}
+
+/// Calls `request` with the leader's status, and once more if it has had no effect because another node
+/// has become the leader meanwhile.
+pub fn at_leader<T>(
+    cluster: &mut Cluster,
+    request: impl Fn(&ClusterStatus) -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    let before = ask_leader(cluster)?;
+    request(&before).or_else(|failure| {
+        let now = (failure.code() == exit::UNAVAILABLE).then(|| ask_leader(cluster).ok()).flatten();
+        match now {
+            Some(now) if now.cluster == before.cluster && now.term > before.term => request(&now),
+            _ => Err(failure),
+        }
+    })
 }
 
 /// Finds out whether a node has refused a command because it is too old.

@@ -230,8 +230,7 @@ impl Link {
         {
             max_request = String::from_utf8_lossy(size).parse().unwrap_or(max_request);
         }
-        let cluster = Cluster::new(Some(&self.cluster.addresses().join(",")));
-        let cluster = cluster.map_err(|failure| Error::Refused(failure.to_string()))?;
+        let cluster = self.cluster.another();
         let link = Link { has_answered: true, ..Link::new(cluster).with_timeout(self.timeout) };
         Ok(Feeder::new(link, from, max_request.min(store::MAX_UNSTAGED)))
     }

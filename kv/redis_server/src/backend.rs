@@ -1,6 +1,6 @@
 //! What the server needs of its node.
 
-use admin::Reply;
+use admin::{Caller, Reply};
 use admin::server::commands::MembershipRestrictions;
 use config::limits::Files;
 use messages::{Level, LogIndex, LogPosition};
@@ -184,6 +184,16 @@ pub trait Backend: 'static {
     /// Returns the membership changes that the node refuses, for `RAFT.MEMBER` and `RAFT.SET`.
     fn membership_restrictions(&self) -> MembershipRestrictions {
         MembershipRestrictions::default()
+    }
+
+    /// Returns the reply to `RAFT.STATUS LEADER`.
+    fn leader_status(&self, _caller: Caller) -> impl Future<Output = Reply> {
+        std::future::ready(Reply::Error("ERR this server forwards no requests".into()))
+    }
+
+    /// Returns the leader's reply to an admin request, or `None` if there is no leader to ask.
+    fn forward(&self, _words: Vec<Vec<u8>>, _caller: Caller) -> impl Future<Output = Option<Reply>> {
+        std::future::ready(None)
     }
 
     /// Carries an admin request out, for `RAFT.TRANSFER`, `RAFT.MEMBER` and `RAFT.SET`.

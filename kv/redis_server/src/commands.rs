@@ -145,7 +145,7 @@ pub static COMMANDS: &[Command] = &[
     command("replconf", -1, ADMIN, Kind::Flow, replication::replconf),
     command("sync", 1, ADMIN, Kind::Flow, replication::sync),
     command("psync", -3, ADMIN, Kind::Flow, replication::sync),
-    command("raft.status", 1, ADMIN, Kind::Fetch(Fetch::Files), raft_commands::status),
+    command("raft.status", -1, ADMIN, Kind::Fetch(Fetch::Files), raft_commands::status),
     command("raft.history", 1, ADMIN, Plain, raft_commands::history),
     command("raft.record", 2, ADMIN, Plain, raft_commands::record),
     command("raft.traffic", 2, ADMIN, Others, traffic::traffic),
@@ -437,7 +437,7 @@ impl Command {
                 | Kind::Reset
                 | Kind::Quit
                 | Kind::Fetch(Fetch::Backup | Fetch::StaleBackup | Fetch::Part)
-                | Kind::Fetch(Fetch::Archive | Fetch::Digests)
+                | Kind::Fetch(Fetch::Archive | Fetch::Digests | Fetch::Files)
                 | Kind::Fetch(Fetch::NewLimit | Fetch::Holders | Fetch::Takeover)
         );
         is_last || self.may_be_long() || self.is_admin_request()

@@ -85,7 +85,8 @@ pub struct Fetched {
 pub static NOTHING_FETCHED: LazyLock<Fetched> = LazyLock::new(Fetched::default);
 
 impl Fetched {
-    /// Fetches everything that the commands of a batch need. `backup` is the connection's.
+    /// Fetches what the commands of a batch need, unless it depends on who asks. `backup` is the
+    /// connection's.
     pub async fn new<B: Backend>(
         needs: &[Fetch],
         backend: &B,
@@ -114,12 +115,6 @@ impl Fetched {
         }
         if needs.contains(&Fetch::Leader) {
             server.await_election(|| backend.status()).await;
-        }
-        if needs.contains(&Fetch::Level) {
-            fetched.level = Some(dispatch(&node, "raft.upgrade", []).await);
-        }
-        if needs.contains(&Fetch::Verified) {
-            fetched.verified = Some(dispatch(&node, "raft.verify", []).await);
         }
         if needs.contains(&Fetch::Part) {
             fetched.part = backup::read(backend, backup).await;

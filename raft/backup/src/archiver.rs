@@ -21,6 +21,7 @@ use std::thread;
 use std::time::Duration;
 
 use admin::protocol::archives::ArchiveStatus;
+use client::cluster::Cluster;
 use console::exit::Failure;
 use console::signals::Stop;
 
@@ -33,16 +34,16 @@ use self::reports::Reporter;
 /// Maximum time of a stop, if a node or the place hangs. Kubernetes allows 30 s.
 pub const STOP_LIMIT: Duration = lifecycle::STOP_TIMEOUTS[1].saturating_add(Duration::from_secs(3));
 
-/// Runs an archiver against the nodes at `addresses` until it stops or fails, and publishes its
+/// Runs an archiver against a cluster until it stops or fails, and publishes its
 /// status. `location` completes the name of the place for other hosts.
 pub fn run(
     mut archiver: Archiver,
-    addresses: Vec<String>,
+    cluster: Cluster,
     stop: &Stop,
     metrics: &Metrics,
     location: &str,
 ) -> Result<(), Failure> {
-    let mut nodes = Nodes::new(addresses);
+    let mut nodes = Nodes::new(cluster);
     let (reporter, mut next_report) = (Reporter::start(), Duration::ZERO);
     loop {
         if stop.is_requested() {

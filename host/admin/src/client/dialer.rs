@@ -25,6 +25,8 @@ pub(crate) const SET_UP: Duration = Duration::from_secs(2);
 /// Maximum time to wait for a reply. A node's `client.timeout` is shorter, except in unusual
 /// configurations.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum time to wait for a node's status while there are others to ask.
+pub const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Call = dyn Fn(&str, Duration, Duration, &[&[u8]]) -> Result<Reply, CallError> + Send + Sync;
 
@@ -69,8 +71,10 @@ impl Connections {
 pub enum Unanswered {
     /// The connection was refused: nothing listens there.
     Down,
-    /// No node answers there, or it has no status yet.
+    /// No node answers there.
     Silent(String),
+    /// It runs, but belongs to no cluster yet. The text says what it waits for.
+    Empty(String),
     /// It accepts no more connections at the moment.
     Busy,
     /// It runs, but is too old to be understood.
@@ -190,7 +194,19 @@ impl Dialer {
 
     /// Asks a node for the status of its cluster.
     pub fn ask(&self, address: &str) -> Result<ClusterStatus, Failure> {
-        let json = self.status(address, TIMEOUT).map_err(|why| match why {
+        self.ask_within(address, TIMEOUT)
+    }
+
+    pub(crate) fn ask_within(
+        &self,
+        address: &str,
+        timeout: Duration,
+    ) -> Result<ClusterStatus, Failure> {
+        let json = self.status(address, timeout).map_err(|why| match why {
+            Unanswered::Empty(why) => {
+                let text = format!("the node at {address} has no cluster yet ({why})");
+                Failure::new(exit::UNAVAILABLE, text)
+            }
             Unanswered::Outdated(outdated) => outdated.into(),
             Unanswered::Denied { .. } => Failure::new(exit::FAILED, format!("{address}: {why}")),
             _ => Failure::new(exit::UNAVAILABLE, format!("no node answers at {address} ({why})")),
@@ -218,6 +234,7 @@ impl Unanswered {
         match error.split(' ').next() {
             Some("NOAUTH" | "WRONGPASS") => Unanswered::Denied { why, is_about_password: true },
             Some("NOPERM" | "DENIED") => Unanswered::Denied { why, is_about_password: false },
+            Some("LOADING") => Unanswered::Empty(why),
             _ => Unanswered::Silent(why),
         }
     }
@@ -243,7 +260,7 @@ impl From<io::Error> for Unanswered {
 impl fmt::Display for Unanswered {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Unanswered::Silent(why) | Unanswered::Denied { why, .. } => why,
+            Unanswered::Silent(why) | Unanswered::Empty(why) | Unanswered::Denied { why, .. } => why,
             Unanswered::Outdated(outdated) => return outdated.fmt(f),
             Unanswered::Down => "connection refused",
             Unanswered::Busy => "it has reached its max number of clients (client.max_clients)",

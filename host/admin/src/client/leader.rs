@@ -1,65 +1,23 @@
 //! Requests that only the leader answers, such as those of `raft transfer` and `raft member`. Must
 //! never send one twice.
 
+mod search;
+
 use std::time::Duration;
 
 use console::exit::{self, Failure};
 use console::text;
 
-use crate::client::dialer::{Dialer, SET_UP, TIMEOUT};
+pub use self::search::LeaderSearch;
+use crate::client::dialer::{Dialer, TIMEOUT};
 use crate::client::members;
 use crate::protocol::resp::{CallError, Reply};
 use crate::protocol::status::ClusterStatus;
 
+/// Maximum time to wait for the reply to `RAFT.VERIFY`. Large files are read slowly.
+pub const VERIFY_TIMEOUT: Duration = Duration::from_secs(86_400);
+
 impl Dialer {
-    /// Returns the status of the cluster as its leader sees it, with an address at which the leader
-    /// answers. `first` is the address and the status of a node that has answered already.
-    pub fn find_leader(
-        &self,
-        first: Option<(String, ClusterStatus)>,
-        others: &[String],
-    ) -> Result<ClusterStatus, Failure> {
-        // That node may be cut off, or be a member no more; and the leader may have moved.
-        let others = others.iter().map(|other| Ok((other.clone(), self.ask(other)?)));
-        let (mut failure, mut silence, mut is_answered) = (None, None, false);
-        for answer in first.map(Ok).into_iter().chain(others) {
-            let Ok((address, status)) = answer else {
-                silence = answer.err();
-                continue;
-            };
-            is_answered = true;
-            let Some(leader) = &status.leader_address else { continue };
-            if status.role == "leader" {
-                return Ok(self.reached_at(status, address));
-            }
-            match self.ask(leader) {
-                Ok(its) if its.cluster == status.cluster => return Ok(its),
-                Ok(_) => {}
-                Err(error) => failure = Some(error),
-            }
-        }
-        let text = "no leader, so nothing can be changed; see `raft status`";
-        let failure = if is_answered { failure } else { silence };
-        Err(failure.unwrap_or_else(|| Failure::new(exit::UNAVAILABLE, text)))
-    }
-
-    /// Returns a leader's status with the address at which it was asked, if it is not found at the one
-    /// that it states. That one is preferred, since a proxy may lead to another node next time.
-    fn reached_at(&self, status: ClusterStatus, address: String) -> ClusterStatus {
-        let answers = |stated: &str| {
-            let json = self.status(stated, SET_UP).unwrap_or_default();
-            serde_json::from_slice(&json)
-                .is_ok_and(|there: ClusterStatus| there.cluster == status.cluster)
-        };
-        // A standalone node states a loopback address, at which this host may run another server.
-        let is_found =
-            |stated: &String| *stated == address || (status.members.len() > 1 && answers(stated));
-        match status.leader_address.as_ref().is_some_and(is_found) {
-            true => status,
-            false => ClusterStatus { leader_address: Some(address), ..status },
-        }
-    }
-
     /// Sends a request to the leader that this status names, and returns its reply if that is no error.
     pub fn administer<W: AsRef<[u8]>>(
         &self,

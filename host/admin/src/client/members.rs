@@ -10,6 +10,7 @@ use servers::storage::Identity;
 
 pub use self::plan::{Plan, describe_voters};
 use crate::client::dialer::{Dialer, SET_UP};
+use crate::client::leader::LeaderSearch;
 use crate::protocol::report;
 use crate::protocol::status::{ClusterStatus, MemberStatus, Name};
 
@@ -42,7 +43,8 @@ pub fn named<'a>(status: &'a ClusterStatus, name: &str) -> Result<&'a MemberStat
 impl Dialer {
     /// Asks the cluster at these addresses to add the node at `own`, unless that is a member.
     pub fn join(&self, cluster: &[String], own: &str) -> Result<(), Failure> {
-        let status = self.find_leader(None, cluster)?;
+        let search = LeaderSearch { addresses: cluster.to_vec(), ..LeaderSearch::default() };
+        let status = self.find_leader(search)?;
         let new = Newcomer::new(self.ask(own)?, own, || Ok(status.clone()))?;
         if !status.members.iter().any(|member| member.id == new.member.id) {
             self.check_program(own, &status)?;

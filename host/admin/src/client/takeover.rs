@@ -2,7 +2,7 @@
 
 use console::exit::{self, Failure};
 
-use super::dialer::{Dialer, TIMEOUT};
+use super::dialer::Dialer;
 use super::members::{Plan, named};
 use crate::protocol::report;
 use crate::protocol::standby::{HAS_JOINING, HAS_NONE, HAS_WITNESS};
@@ -23,7 +23,7 @@ impl Dialer {
         if to.is_some_and(|to| to.voter) {
             return Ok(None);
         }
-        let standbys = self.standbys_for_takeover(status)?;
+        let standbys = standbys_for_takeover(status)?;
         if let Some(to) = to.filter(|to| !standbys.contains(&to.name)) {
             let text = format!("node {} is neither a voter nor a standby", to.name);
             return Err(Failure::new(exit::FAILED, text));
@@ -37,30 +37,21 @@ impl Dialer {
 
     /// Returns the name of a standby, which stands for the site that does not vote now.
     pub fn first_standby(&self, status: &ClusterStatus) -> Result<String, Failure> {
-        Ok(self.standbys_for_takeover(status)?.swap_remove(0))
+        Ok(standbys_for_takeover(status)?.swap_remove(0))
     }
+}
 
-    /// Asks the leader for its standbys, of which there is at least one.
-    fn standbys_for_takeover(&self, status: &ClusterStatus) -> Result<Vec<String>, Failure> {
-        let leader = status.leader_address.as_deref().unwrap_or_default();
-        let json = self.status(leader, TIMEOUT).map_err(|why| {
-            Failure::new(
-                exit::UNAVAILABLE,
-                format!("the leader, at {leader}, does not answer: {why}"),
-            )
-        })?;
-        let status = serde_json::from_slice::<ClusterStatus>(&json).ok();
-        let now = status.as_ref().and_then(report::of);
-        let lags = status.map(|it| it.standby_lag_ms).unwrap_or_default();
-        if now.as_ref().is_some_and(|now| !now.witnesses.is_empty()) {
-            return Err(Failure::new(exit::FAILED, HAS_WITNESS));
-        }
-        if now.is_some_and(|now| now.is_changing) {
-            return Err(Failure::new(exit::UNAVAILABLE, "a membership change is in progress"));
-        }
-        if lags.is_empty() {
-            return Err(Failure::new(exit::FAILED, HAS_NONE));
-        }
-        Ok(lags.into_keys().collect())
+/// Returns the standbys in a leader's status, of which there is at least one.
+fn standbys_for_takeover(status: &ClusterStatus) -> Result<Vec<String>, Failure> {
+    let report = report::of(status);
+    if report.as_ref().is_some_and(|it| !it.witnesses.is_empty()) {
+        return Err(Failure::new(exit::FAILED, HAS_WITNESS));
     }
+    if report.is_some_and(|it| it.is_changing) {
+        return Err(Failure::new(exit::UNAVAILABLE, "a membership change is in progress"));
+    }
+    if status.standby_lag_ms.is_empty() {
+        return Err(Failure::new(exit::FAILED, HAS_NONE));
+    }
+    Ok(status.standby_lag_ms.keys().cloned().collect())
 }

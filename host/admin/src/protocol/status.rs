@@ -18,6 +18,9 @@ use crate::protocol::report::{self, Kinds, Lifecycle};
 use crate::protocol::standby::Lags;
 use crate::protocol::upgrade::UpgradeStatus;
 
+/// The request for the leader's status, which any node answers by asking the leader.
+pub const LEADER_STATUS: [&str; 2] = ["RAFT.STATUS", "LEADER"];
+
 /// Names and addresses that complete a node's status.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Names {

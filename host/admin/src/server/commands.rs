@@ -12,7 +12,7 @@ use messages::{Level, LogPosition, NodeId};
 use servers::group::admin::levels::NotRaised;
 use servers::group::api::{Snapshot, SnapshotError, Status};
 
-pub use self::dispatch::{AdministeredNode, MembershipRestrictions, dispatch};
+pub use self::dispatch::{AdministeredNode, MembershipRestrictions, dispatch, dispatch_or_forward};
 pub use self::verify::ALL_WELL;
 use crate::protocol::resp::Reply;
 use crate::protocol::status::{self, Name};

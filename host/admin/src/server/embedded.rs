@@ -12,7 +12,8 @@ use crate::client::dialer::Dialer;
 use crate::protocol::protection;
 use crate::protocol::resp::Reply;
 use crate::server::backup::{self, Backup};
-use crate::server::commands::{self, MOST_ENTRIES, dispatch};
+use crate::server::commands::{self, MOST_ENTRIES, dispatch, dispatch_or_forward};
+use crate::server::forwarding::Caller;
 use crate::server::metrics;
 use crate::server::node::Admin;
 use crate::server::resp_server::{self, Connection};
@@ -65,7 +66,9 @@ impl Admin {
                 return connection.reply(&self.refusal()).await;
             };
             connection.admit();
-            let reply = self.execute(&lower_case(name), arguments, &mut backup).await;
+            let caller =
+                if connection.knows_secret() { Caller::KnowsSecret } else { Caller::DefaultUser };
+            let reply = self.execute(&lower_case(name), arguments, caller, &mut backup).await;
             connection.reply(&reply).await?;
         }
     }
@@ -74,12 +77,16 @@ impl Admin {
         &self,
         name: &str,
         arguments: &[Vec<u8>],
+        caller: Caller,
         backup: &mut Option<Backup>,
     ) -> Reply {
         match (name, arguments) {
             ("ping", []) => Reply::Status("PONG".into()),
             ("raft.status" | "raft.offer", []) => {
                 Reply::text(self.describe(self.present(self.files().await), 0, false))
+            }
+            ("raft.status", [whose]) if whose.eq_ignore_ascii_case(b"leader") => {
+                self.leader_status(caller).await
             }
             ("raft.takeover", _) => {
                 self.take_over(&Vec::from_iter(arguments.iter().map(Vec::as_slice))).await
@@ -114,9 +121,9 @@ impl Admin {
                 };
                 backup::advance(backup, part)
             }
-            ("raft.snapshot" | "raft.verify" | "raft.upgrade", [])
-            | ("raft.transfer" | "raft.set", _) => {
-                dispatch(self, name, arguments.iter().map(Vec::as_slice)).await
+            ("raft.snapshot", []) => dispatch(self, name, []).await,
+            ("raft.verify" | "raft.upgrade", []) | ("raft.transfer" | "raft.set", _) => {
+                self.execute_at_leader(name, arguments, caller).await
             }
             ("raft.member", [subcommand, arguments @ ..]) => {
                 let name = format!("{name}|{}", lower_case(subcommand));
@@ -130,10 +137,15 @@ impl Admin {
                         return Reply::Error(format!("ERR {refusal}"));
                     }
                 }
-                dispatch(self, &name, arguments.iter().map(Vec::as_slice)).await
+                self.execute_at_leader(&name, arguments, caller).await
             }
             _ => self.refusal(),
         }
+    }
+
+    async fn execute_at_leader(&self, name: &str, arguments: &[Vec<u8>], caller: Caller) -> Reply {
+        let arguments = Vec::from_iter(arguments.iter().map(Vec::as_slice));
+        dispatch_or_forward(self, name, arguments, |words| self.forward(words, caller)).await
     }
 
     fn refusal(&self) -> Reply {

@@ -75,16 +75,6 @@ impl Admin {
 
     /// Returns the status of the leader.
     pub fn leader(&self) -> Result<ClusterStatus, Failure> {
-        let ClusterStatus { cluster, leader_address, members, .. } = self.cluster();
-        let addresses = leader_address.into_iter().chain(members.into_iter().map(|it| it.address));
-        let status = self.settings.dialer.find_leader(None, &Vec::from_iter(addresses))?;
-        if status.cluster != cluster {
-            let text = format!("a member's address leads to another cluster, {}", status.cluster);
-            return Err(Failure::new(exit::FAILED, text));
-        }
-        if status.role != "leader" {
-            return Err(Failure::new(exit::UNAVAILABLE, "the leader is changing"));
-        }
-        Ok(status)
+        self.settings.dialer.find_leader(self.leader_search())
     }
 }

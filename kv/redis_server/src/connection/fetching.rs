@@ -2,7 +2,6 @@
 
 use std::io;
 
-use admin::server::commands::dispatch;
 use servers::group::api::Outcome;
 use store::arguments::Arguments;
 
@@ -12,7 +11,7 @@ use crate::background::{memory_limit, user_sync};
 use crate::commands::Kind;
 use crate::fetch::admin_adapter::StoreNode;
 use crate::fetch::{Fetch, Fetched, backup};
-use crate::handlers::parameters;
+use crate::handlers::{parameters, raft_commands};
 
 impl<B: Backend> Connection<B> {
     /// Composes the replies to a batch that has more than requests for the store.
@@ -38,11 +37,19 @@ impl<B: Backend> Connection<B> {
         let backup = self.client_session.backup.as_ref();
         let mut fetched =
             Fetched { holders, ..Fetched::new(&needs, backend, server, backup).await };
+        let (node, login) = (StoreNode { server, backend }, &self.client_session.login);
+        if needs.contains(&Fetch::Level) {
+            fetched.level = Some(node.execute_at_leader("raft.upgrade", [], login).await);
+        }
+        if needs.contains(&Fetch::Verified) {
+            fetched.verified = Some(node.execute_at_leader("raft.verify", [], login).await);
+        }
         let Some((command, request)) = self.requests.last_own() else { return Ok(fetched) };
         let arguments = command.arguments(Arguments::again(request));
         if command.is_admin_request() {
-            let node = StoreNode { server, backend };
-            fetched.order = Some(dispatch(&node, command.name, arguments).await);
+            fetched.order = Some(node.execute_at_leader(command.name, arguments, login).await);
+        } else if command.name == "raft.status" && raft_commands::names_leader(arguments.clone()) {
+            fetched.order = Some(backend.leader_status(login.caller()).await);
         } else if let Kind::Fetch(Fetch::Takeover) = command.kind {
             fetched.order = Some(backend.take_over(&Vec::from_iter(arguments)).await);
         } else if let Kind::Fetch(Fetch::Backup) = command.kind {

@@ -1,13 +1,25 @@
 //! The administrative commands, which Redis does not have. None of them may use the store.
 
 use admin::server::commands::{self, View};
+use store::arguments::Arguments;
 use store::reply;
 
 use crate::connection_state::{Call, ConnectionState};
 
-/// Executes `RAFT.STATUS`.
-pub fn status(_: &mut ConnectionState, call: Call) {
-    put_json((call.node.describe)(call.node.fetched.files), call.out);
+/// Executes `RAFT.STATUS [LEADER]`.
+pub fn status(state: &mut ConnectionState, call: Call) {
+    if call.arguments.len() == 0 {
+        put_json((call.node.describe)(call.node.fetched.files), call.out);
+    } else if names_leader(call.arguments.clone()) {
+        carried_out(state, call);
+    } else {
+        reply::error(call.out, reply::SYNTAX_ERROR);
+    }
+}
+
+/// Returns whether these arguments of `RAFT.STATUS` ask for the leader's status.
+pub fn names_leader(mut arguments: Arguments) -> bool {
+    arguments.len() == 1 && arguments.shift().eq_ignore_ascii_case(b"leader")
 }
 
 /// Executes `RAFT.HISTORY`.

@@ -6,6 +6,7 @@ use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
 use std::rc::Rc;
 
+use admin::Caller;
 use states::Time;
 use store::users::rule::PasswordHash;
 use store::users::{Claim, DEFAULT_NAME, Refusal, UserId};
@@ -85,6 +86,15 @@ impl Login {
                 name == DEFAULT_NAME && self.guard.is_own_password(given)
             }
             Who::Anonymous => false,
+        }
+    }
+
+    /// Returns how the client has logged in, for requests that are forwarded to the leader.
+    pub fn caller(&self) -> Caller {
+        match self.name() {
+            _ if self.user() == Some(UserId::OPERATOR) => Caller::KnowsSecret,
+            Some(name) if name != DEFAULT_NAME => Caller::NamedUser,
+            _ => Caller::DefaultUser,
         }
     }
 

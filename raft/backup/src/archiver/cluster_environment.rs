@@ -4,10 +4,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use admin::protocol::backup::{SHORT, TRIMMED};
+use admin::protocol::report;
 use admin::protocol::resp::reason;
 use client::cluster::Cluster;
-use client::status::ClusterStatus;
-use client::{Client, Reply, login};
+use client::status::{self, ClusterStatus};
+use client::{Client, Reply, fallback, login};
 use messages::{ClusterId, LogIndex};
 use servers::os::clock;
 use servers::storage::format::excerpt::Excerpt;
@@ -28,10 +29,14 @@ const REFRESH: Duration = Duration::from_secs(5);
 
 /// The nodes of one cluster, and at most one connection.
 pub struct Nodes {
+    /// Finds the members as all subcommands do, until they are known.
+    finder: Cluster,
     given: Vec<String>,
     members: Vec<String>,
-    /// The cluster of the first node that has answered.
+    /// The cluster that is archived.
     cluster: Option<ClusterId>,
+    /// A cluster that has taken its place, and has answered the latest read.
+    replacement: Option<ClusterId>,
     /// Unlike a `Cluster`, it never connects again unnoticed.
     client: Option<Client>,
     connections: u64,
@@ -42,10 +47,19 @@ pub struct Nodes {
 }
 
 impl Nodes {
-    pub fn new(given: Vec<String>) -> Nodes {
-        let (members, cluster, client, connections, serving) = Default::default();
-        let (started, refreshed) = (Instant::now(), Instant::now());
-        Nodes { given, members, cluster, client, connections, started, refreshed, serving }
+    pub fn new(finder: Cluster) -> Nodes {
+        Nodes {
+            given: finder.addresses().to_vec(),
+            finder,
+            members: Vec::new(),
+            cluster: None,
+            replacement: None,
+            client: None,
+            connections: 0,
+            started: Instant::now(),
+            refreshed: Instant::now(),
+            serving: String::new(),
+        }
     }
 
     /// Returns the given addresses, and then those of the other members.
@@ -73,16 +87,38 @@ impl Nodes {
         Ok(read)
     }
 
+    /// Learns the cluster and its members from a listed member, if this host's node has never answered.
+    fn find_members(&mut self) {
+        if self.members.is_empty()
+            && let Ok(status) = status::ask(&mut self.finder.another())
+        {
+            self.cluster = self.cluster.or(report::of(&status).map(|it| it.cluster));
+            self.members = addresses_of(status);
+        }
+    }
+
+    /// Returns whether a node of another cluster has replaced the archived one, by a takeover or a
+    /// restore. A stranger may also have got a member's address, but hardly two of them.
+    fn is_of_replacement(&self, client: &mut Client, archived: ClusterId) -> bool {
+        self.given.iter().any(|given| given == client.address())
+            || status_of(client).is_some_and(|status| {
+                let shared = status.members.iter().filter(|it| self.members.contains(&it.address));
+                shared.count() > 1 || fallback::continues(&status, &format!("{:016x}", archived.0))
+            })
+    }
+
     /// Replaces the members' addresses by those that a serving node knows.
     fn learn_members(&mut self, client: &mut Client) {
-        if let Some(members) = member_addresses(client) {
-            self.members = members;
+        if let Some(status) = status_of(client) {
+            self.members = addresses_of(status);
         }
     }
 
     /// Adds the members of a node that cannot be read, such as a witness. Its list may be outdated.
     fn add_members(&mut self, client: &mut Client) {
-        let mut new = member_addresses(client).unwrap_or_default();
+        let Some(status) = status_of(client) else { return };
+        self.cluster = self.cluster.or(report::of(&status).map(|it| it.cluster));
+        let mut new = addresses_of(status);
         new.retain(|address| !self.members.contains(address));
         self.members.append(&mut new);
     }
@@ -101,9 +137,15 @@ impl Nodes {
             Reply::Error(text) => Err(Unread::Unavailable(named(&text)))?,
             reply => parse(reply).ok_or_else(|| Unread::Unavailable(named("a corrupt reply")))?,
         };
-        match *self.cluster.get_or_insert(excerpt.cluster) == excerpt.cluster {
-            true => Ok(Read { excerpt, now, connection: self.connections }),
-            false => Err(Unread::OtherCluster),
+        let archived = *self.cluster.get_or_insert(excerpt.cluster);
+        if archived == excerpt.cluster {
+            Ok(Read { excerpt, now, connection: self.connections })
+        } else if self.is_of_replacement(client, archived) {
+            self.replacement = Some(excerpt.cluster);
+            Err(Unread::OtherCluster)
+        } else {
+            let (address, ClusterId(found)) = (client.address(), excerpt.cluster);
+            Err(Unread::Unreachable(format!("{address} belongs to another cluster, {found:016x}")))
         }
     }
 }
@@ -149,8 +191,9 @@ impl World for Nodes {
         }
         if reason == Unread::OtherCluster {
             // The members stay known: after a takeover, all given addresses may be of the lost site.
-            self.cluster = None;
+            self.cluster = self.replacement.take();
         }
+        self.find_members();
         Err(reason)
     }
 
@@ -189,10 +232,13 @@ impl World for Nodes {
 }
 
 /// Returns `None` if the user lacks the permission.
-fn member_addresses(client: &mut Client) -> Option<Vec<String>> {
+fn status_of(client: &mut Client) -> Option<ClusterStatus> {
     let Reply::Bulk(json) = client.call(&["RAFT.STATUS"]).ok()? else { return None };
-    let members = serde_json::from_slice::<ClusterStatus>(&json).ok()?.members.into_iter();
-    Some(members.map(|member| member.address).filter(|address| !address.is_empty()).collect())
+    serde_json::from_slice(&json).ok()
+}
+
+fn addresses_of(status: ClusterStatus) -> Vec<String> {
+    status.members.into_iter().map(|it| it.address).filter(|address| !address.is_empty()).collect()
 }
 
 fn unanswered(address: &str, why: &str) -> Unread {

@@ -232,6 +232,7 @@ fn begin(cluster: &mut Cluster, request: Request) -> Result<(Reply, bool), Stopp
         && let Reply::Error(text) = &begun
         && text.contains("is behind the leader")
         && let Some(leader) = status::ask_leader(cluster).ok().and_then(|it| it.leader_address)
+        && leader != cluster.address()
     {
         let (node, shown) = (cluster.address(), text::plain(&leader));
         logging::say(&format!("raft: {node} is behind; asking the leader at {shown}"));

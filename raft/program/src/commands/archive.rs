@@ -36,9 +36,9 @@ pub fn archive(options: options::Archive) -> anyhow::Result<()> {
     let location = if root.is_remote { String::new() } else { format!(" on {host}") };
     let options::Archive { keep, full_every, interval, reserve, .. } = options;
     let archiver = Archiver::new(name, root, Plan { keep, full_every, interval, reserve });
-    let (addresses, metrics) = (cluster.addresses().to_vec(), Arc::<Metrics>::default());
+    let metrics = Arc::<Metrics>::default();
     let ((end, ended), shared) = (oneshot::channel(), Arc::clone(&metrics));
-    thread::spawn(move || end.send(run(archiver, addresses, &stop, &shared, &location)));
+    thread::spawn(move || end.send(run(archiver, cluster, &stop, &shared, &location)));
     let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
     runtime.block_on(async {
         port.map(|port| metrics.serve(port)).transpose()?;

@@ -16,8 +16,9 @@ pub fn set(options: options::Set) -> anyhow::Result<()> {
         let text = format!("{lease:?}: expected a whole number of milliseconds");
         return Err(Failure::new(exit::USAGE, text).into());
     }
-    let status = status::ask_leader(&mut Cluster::new(options.at.as_deref())?)?;
-    login::dialer().administer(&status, &["RAFT.SET", &options.setting, &millis.to_string()])?;
+    let words = ["RAFT.SET", &options.setting, &millis.to_string()];
+    let mut cluster = Cluster::new(options.at.as_deref())?;
+    status::at_leader(&mut cluster, |status| login::dialer().administer(status, &words))?;
     Ok(print::line(match millis {
         0 => "the leader now confirms each read with a majority again".to_owned(),
         _ => format!(

@@ -16,7 +16,8 @@ const TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// Runs the subcommand.
 pub fn snapshot(options: options::Snapshot) -> anyhow::Result<()> {
-    let mut cluster = Cluster::new(options.at.as_deref())?.with_timeout(TIMEOUT);
+    let mut cluster =
+        Cluster::new(options.at.as_deref())?.without_listed_members().with_timeout(TIMEOUT);
     let reply = cluster.call(&["RAFT.SNAPSHOT"]).map_err(|error| error.failure())?;
     Ok(print::line(told(&reply, cluster.address())?)?)
 }

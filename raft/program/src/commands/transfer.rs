@@ -8,9 +8,11 @@ use crate::options;
 
 /// Runs the subcommand.
 pub fn transfer(options: options::Transfer) -> anyhow::Result<()> {
-    let status = status::ask_leader(&mut Cluster::new(options.at.as_deref())?)?;
-    let leader = login::dialer().transfer(&status, options.node.as_deref())?;
-    let before = status.leader.unwrap_or_default();
+    let mut cluster = Cluster::new(options.at.as_deref())?;
+    let (leader, before) = status::at_leader(&mut cluster, |status| {
+        let leader = login::dialer().transfer(status, options.node.as_deref())?;
+        Ok((leader, status.node.clone()))
+    })?;
     if leader == before {
         return Ok(print::line(format!("node {before} is already the leader"))?);
     }

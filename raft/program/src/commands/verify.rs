@@ -5,6 +5,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use admin::client::leader::VERIFY_TIMEOUT;
 use client::cluster::Cluster;
 use client::{login, status};
 use console::exit::{self, Failure};
@@ -13,14 +14,12 @@ use console::progress::Progress;
 
 use crate::options;
 
-/// Maximum time to wait for the leader's reply. Large files are read slowly.
-const TIMEOUT: Duration = Duration::from_secs(86_400);
-
 /// Runs the subcommand.
 pub fn verify(options: options::Verify) -> anyhow::Result<()> {
-    let status = status::ask_leader(&mut Cluster::new(options.at.as_deref())?)?;
+    let mut cluster = Cluster::new(options.at.as_deref())?;
+    let request = |leader: &_| login::dialer().lines(leader, &["RAFT.VERIFY"], VERIFY_TIMEOUT);
     let (reply, replied) = mpsc::channel();
-    thread::spawn(move || reply.send(login::dialer().lines(&status, &["RAFT.VERIFY"], TIMEOUT)));
+    thread::spawn(move || reply.send(status::at_leader(&mut cluster, request)));
     let (begun, mut progress) = (Instant::now(), Progress::default());
     let lines = loop {
         let seconds = begun.elapsed().as_secs();

@@ -78,7 +78,8 @@ pub fn lacked_by(address: &str, status: &ClusterStatus) -> Vec<String> {
     let mut lacked = ask(address, &status.cluster);
     lacked.retain(|key, is_on| !*is_on && ![PASSWORD, USERS].contains(&key.as_str()));
     let members = status.members.iter().map(|member| ask(&member.address, &status.cluster));
-    let members = Vec::from_iter(members);
+    // Through a tunnel, only the leader's own status may be known.
+    let members = Vec::from_iter(members.chain([status.protection.clone()]));
     let is_everywhere = |key: &String| {
         members.iter().filter_map(|locks| locks.get(key)).min().is_some_and(|is_on| *is_on)
     };

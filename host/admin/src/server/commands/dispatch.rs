@@ -8,7 +8,7 @@ use servers::group::admin::levels::NotRaised;
 use servers::group::admin::requests::{Done, NotDone, Order};
 use servers::group::api::{Snapshot, SnapshotError};
 use servers::group::health::digests::{NotVerified, Verified};
-use states::quorum;
+use states::{Role, quorum};
 
 use super::View;
 use crate::protocol::resp::Reply;
@@ -79,6 +79,25 @@ pub async fn dispatch<'a>(
             Err(refusal) => refusal,
         },
     }
+}
+
+/// Like [`dispatch`], for a client's request that only a leader can execute. At other nodes, `forward`
+/// gets the request's words, and returns the leader's reply unless there is no leader to ask.
+pub async fn dispatch_or_forward<'a, F: Future<Output = Option<Reply>>>(
+    node: &impl AdministeredNode,
+    name: &str,
+    arguments: impl IntoIterator<Item = &'a [u8]>,
+    forward: impl FnOnce(Vec<Vec<u8>>) -> F,
+) -> Reply {
+    let arguments = Vec::from_iter(arguments);
+    if node.view().status.role != Role::Leader {
+        let mut words = Vec::from_iter(name.split('|').map(Vec::from));
+        words.extend(arguments.iter().map(|word| word.to_vec()));
+        if let Some(reply) = forward(words).await {
+            return reply;
+        }
+    }
+    dispatch(node, name, arguments).await
 }
 
 /// Parses a leadership transfer or a membership change, and applies the node's restrictions.

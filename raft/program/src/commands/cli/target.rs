@@ -27,7 +27,18 @@ pub fn cluster(options: &mut Cli) -> Result<Cluster, Failure> {
         }
         refuse_options(&options.command, at.is_some())?;
     }
-    Ok(Cluster::new(at.as_deref())?.in_database(options.database))
+    let cluster = Cluster::new(at.as_deref())?.in_database(options.database);
+    let is_for_one_node = options.command.first().is_some_and(|name| concerns_one_node(name));
+    Ok(if is_for_one_node { cluster.without_listed_members() } else { cluster })
+}
+
+/// Returns whether a command asks about or changes the node that gets it, so that no other can stand in.
+fn concerns_one_node(name: &str) -> bool {
+    const NAMES: [&str; 16] = [
+        "bgsave", "client", "config", "info", "lastsave", "latency", "monitor", "ping", "role", "save",
+        "slowlog", "raft.history", "raft.log", "raft.record", "raft.snapshot", "raft.status",
+    ];
+    NAMES.iter().any(|known| name.eq_ignore_ascii_case(known))
 }
 
 fn host_and_port(options: &Cli) -> Result<Option<String>, Failure> {

@@ -16,20 +16,32 @@ use super::RETRY_TIMEOUT;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Time between two lines about a change that takes longer.
 const TOLD: Duration = Duration::from_secs(2);
+/// Time without an answer of a leader after which the command gives up.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Shows how a change goes on, until it has ended.
 ///
 /// # Errors
 /// If the leader has taken the change back, or a new member cannot be promoted for a long time.
 pub fn until_it_ends(before: &ClusterStatus, plan: &Plan) -> anyhow::Result<()> {
-    let mut cluster = Cluster::new(Some(&plan.addresses(before).join(",")))?;
+    let mut cluster = Cluster::new(Some(&plan.addresses(before).join(",")))?.with_id(&before.cluster);
     let (begun, mut told) = (Instant::now(), Instant::now());
     let mut first: Option<(Instant, Progress)> = None;
-    let mut blocked_since = None;
+    let (mut blocked_since, mut heard) = (None, begun);
     loop {
         thread::sleep(POLL_INTERVAL);
         // While a leader is removed, there may be none for a moment.
-        let Ok(status) = status::ask_leader(&mut cluster) else { continue };
+        let status = match status::ask_leader(&mut cluster) {
+            Ok(status) => status,
+            Err(_) if heard.elapsed() < SILENCE_TIMEOUT => continue,
+            Err(failure) => {
+                let text = format!(
+                    "the change was ordered and may still complete, but cannot be watched: {failure}"
+                );
+                return Err(Failure::new(exit::UNAVAILABLE, text).into());
+            }
+        };
+        heard = Instant::now();
         if plan.is_done(&status)? {
             let (seconds, voters) =
                 (begun.elapsed().as_secs_f64(), members::describe_voters(&status));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin::server::commands::{AdministeredNode, MembershipRestrictions};
-use admin::{Admin, Present, Reply};
+use admin::{Admin, Caller, Present, Reply};
 use config::limits::{self, Files};
 use messages::{Level, LogIndex, LogPosition};
 use redis_server::{Backend, Batching, RedisServer};
@@ -206,6 +206,14 @@ impl Backend for Clients {
 
     fn membership_restrictions(&self) -> MembershipRestrictions {
         self.admin.membership_restrictions()
+    }
+
+    async fn leader_status(&self, caller: Caller) -> Reply {
+        self.admin.leader_status(caller).await
+    }
+
+    async fn forward(&self, words: Vec<Vec<u8>>, caller: Caller) -> Option<Reply> {
+        self.admin.forward(words, caller).await
     }
 
     async fn order(&self, order: Order) -> Result<Done, NotDone> {
