@@ -146,6 +146,18 @@ fn a_node_that_has_missed_a_move_forms_a_majority_with_the_moved_member() {
 }
 
 #[test]
+fn a_move_can_be_ordered_on_the_moved_host() {
+    let mut club = Club::start();
+    let [_, moved, _] = club.roles();
+    club.relocate(moved, 5);
+    club.restart(moved);
+    let words = ["member", "move", &moved.to_string(), &club.address(5), "--yes"];
+    await_some("the move", || {
+        club.on_host(moved, &words).output().ok().filter(|it| it.status.success())
+    });
+}
+
+#[test]
 #[ignore = "slow"]
 fn a_node_that_has_moved_forms_a_majority_before_anybody_knows_of_that() {
     let mut club = Club::start();

@@ -264,6 +264,7 @@ fn bad_input_changes_no_member() {
     assert!(!directory.exists(), "nothing was created");
     failed(&member(&["add", &club.address(6)]), 69, "no node answers");
     failed(&member(&["add", &club.address(2)]), 1, "is a member already");
+    failed(&member(&["replace", "3", &club.address(2)]), 1, "nothing would replace node 3");
     failed(&member(&["remove", "7"]), 1, "no member called 7");
     failed(&member(&["remove", "1", "2", "3"]), 1, "needs a voter");
     failed(&run(&["member", "remove", "1", "2", "3", "--plan", "--at", &all]), 1, "needs a voter");
@@ -346,6 +347,7 @@ fn adding_a_node_beside_a_witness_and_a_dead_data_node_says_why_it_does_not_vote
         Process::start(raft_as_operator().args(["member", "add", &new, "--yes", "--at", &at]));
     addition.log_where(|line| line.contains("cannot vote yet") && line.contains("or behind: 2."));
     assert_eq!(addition.exit_code(), Some(69));
+    assert!(done(&run(&["member", "list", "--at", &at])).contains("node 4 cannot vote yet"));
     let replace = ["member", "replace", "2", &new, "--yes", "--at", &at];
     let replaced = done(&raft_as_operator().args(replace).output().expect("it runs"));
     assert!(replaced.ends_with(": 1, 3, 4 vote\n"), "{replaced}");

@@ -24,6 +24,7 @@ pub mod output;
 pub mod page;
 mod passwords;
 mod prompts;
+mod reaching;
 mod recover_doubts;
 mod recover_until;
 mod redis_conf;

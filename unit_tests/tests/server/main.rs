@@ -30,6 +30,7 @@ mod lifecycle;
 mod local_reads;
 mod long_replies;
 mod lost_entries;
+mod membership_guard;
 mod node;
 mod notices;
 mod own_snapshots;

@@ -139,7 +139,13 @@ impl Plan {
         if let Some(old) = old.filter(|old| old != name)
             && status.members.iter().any(|member| member.id == *id && member.voter)
         {
-            return Plan::remove(status, &[old.to_owned()]);
+            let removal = Plan::remove(status, &[old.to_owned()])?;
+            let Some(weakening) = removal.weakening(status) else { return Ok(removal) };
+            let text = format!(
+                "node {name} is a member already, so nothing would replace node {old}, and \
+                 {weakening}. Give the address of the new node, or use `raft member remove {old}`"
+            );
+            return Err(Failure::new(exit::FAILED, text::plain(&text)));
         }
         let kind = NodeKind::of_reported_role(role.as_deref().unwrap_or_default());
         if kind == NodeKind::Standby && old.is_some() {

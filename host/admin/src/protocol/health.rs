@@ -1,16 +1,17 @@
 //! The [verdict](servers::group::health::verdict) on a cluster as tools see it: with names, under the
 //! key `health` of a leader's `RAFT.STATUS` and of its frames.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use messages::{Learner, Membership, NodeId};
+use messages::{Learner, Membership, NodeId, NodeKind};
 use serde::{Deserialize, Serialize};
-use servers::group::health::verdict::{Evidence, Situation, Verdict};
+use servers::group::health::membership_guard::{PromotionObstacle, Weakening};
+use servers::group::health::verdict::{Evidence, Situation};
 
 use crate::protocol::status::{ClusterStatus, MemberStatus};
 pub use servers::group::health::verdict::Obstacle;
 
-/// A [`Verdict`] in JSON.
+/// A [verdict](Situation::verdict) in JSON.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Health {
@@ -22,20 +23,23 @@ pub struct Health {
     pub obstacle: Option<String>,
     /// That reason for people.
     pub reason: Option<String>,
-    /// See [`Verdict::survives`].
+    /// The cluster keeps a leader and a quorum if any so many nodes fail.
     pub survives: i64,
-    /// See [`Verdict::dispensable`].
+    /// The members of which any one may fail.
     pub dispensable: Vec<String>,
-    /// See [`Verdict::copies`].
+    /// The number of members that store a new write.
     pub copies: usize,
-    /// See [`Verdict::broken_links`].
+    /// The broken links between healthy voters, each as sender and receiver.
     pub broken_links: Vec<(String, String)>,
-    /// See [`Verdict::unverified`].
+    /// The voters whose links `survives` relies on without knowing that they work.
     pub unverified: Vec<String>,
+    /// The healthy learners that are to vote but cannot yet, each with the reason for people.
+    pub waiting_learners: BTreeMap<String, String>,
 }
 
 impl Health {
-    pub(crate) fn new(verdict: Verdict, name: impl Fn(NodeId) -> String) -> Health {
+    pub(crate) fn new(situation: &Situation, name: impl Fn(NodeId) -> String) -> Health {
+        let (verdict, waiting) = (situation.verdict(), situation.waiting_learners().into_iter());
         let names = |nodes: &[NodeId]| {
             Vec::from_iter(BTreeSet::from_iter(nodes.iter().map(|node| name(*node))))
         };
@@ -50,6 +54,7 @@ impl Health {
             copies: verdict.copies,
             broken_links: links.collect(),
             unverified: names(&verdict.unverified),
+            waiting_learners: waiting.map(|(it, why)| (name(it), explain(&why, &name))).collect(),
         }
     }
 
@@ -75,8 +80,12 @@ impl Health {
 
     /// Returns a sentence for each broken link.
     pub fn link_problems(&self) -> impl Iterator<Item = String> {
-        let links = self.broken_links.iter();
-        links.map(|(from, to)| format!("messages from node {from} do not reach node {to}"))
+        self.broken_links.iter().map(|(from, to)| link_problem(from, to))
+    }
+
+    /// Returns a sentence for each learner that waits for its promotion.
+    pub fn promotion_problems(&self) -> impl Iterator<Item = String> {
+        self.waiting_learners.iter().map(|(learner, why)| promotion_problem(learner, why))
     }
 
     /// Returns what the verdict assumes without knowing it.
@@ -88,6 +97,39 @@ impl Health {
             )
         })
     }
+}
+
+fn link_problem(from: &str, to: &str) -> String {
+    format!("messages from node {from} do not reach node {to}")
+}
+
+pub(crate) fn promotion_problem(learner: &str, why: &str) -> String {
+    format!("node {learner} cannot vote yet, because {why}")
+}
+
+/// Puts the reason why a learner waits into words.
+pub(crate) fn explain(obstacle: &PromotionObstacle, name: impl Fn(NodeId) -> String) -> String {
+    match obstacle {
+        PromotionObstacle::Weakens(weakening) => describe_weakening(weakening, name),
+        PromotionObstacle::WitnessRule(rule) => (*rule).to_owned(),
+        PromotionObstacle::UnhealthyVoters(voters) => {
+            let names = Vec::from_iter(BTreeSet::from_iter(voters.iter().map(|node| name(*node))));
+            format!("too few data nodes are healthy; silent or behind: {}", names.join(", "))
+        }
+    }
+}
+
+pub(crate) fn describe_weakening(
+    Weakening { before, after, broken_links }: &Weakening,
+    name: impl Fn(NodeId) -> String,
+) -> String {
+    let effect = match after {
+        ..0 => "the new voters could not elect a leader".to_owned(),
+        0 => format!("the cluster would survive no failure instead of {before}"),
+        _ => format!("the failures that the cluster survives would fall from {before} to {after}"),
+    };
+    let links = broken_links.iter().map(|(from, to)| link_problem(&name(*from), &name(*to)));
+    Vec::from_iter([effect].into_iter().chain(links)).join("; ")
 }
 
 /// Formats names as `node a`, or as `nodes a, b and c`.
@@ -117,6 +159,7 @@ pub(crate) fn situation(leader: &ClusterStatus, broken_links: &[(String, String)
     let votes_next = |row: &MemberStatus| {
         leader.changing && (changes(row, "joins") || (row.voter && !changes(row, "leaves")))
     };
+    let kinds = leader.kinds();
     let learner = |node| Learner { node, joins: false, replaces: BTreeSet::new() };
     let membership = Membership {
         next_voters: nodes(leader, votes_next).into_iter().collect(),
@@ -129,7 +172,9 @@ pub(crate) fn situation(leader: &ClusterStatus, broken_links: &[(String, String)
         leader: named(&leader.node),
         healthy: nodes(leader, |row| !has_role(row, "silent") && row.replicates != Some(false)),
         evidence: Evidence {
-            witnesses: nodes(leader, |row| has_role(row, "witness")),
+            witnesses: nodes(leader, |row| {
+                has_role(row, "witness") || kinds.get(&row.name) == Some(&NodeKind::Witness)
+            }),
             broken_links: links.collect(),
             ..Evidence::default()
         },

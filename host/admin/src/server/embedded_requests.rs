@@ -10,8 +10,8 @@ use crate::client::members::Plan;
 use crate::protocol::status::ClusterStatus;
 use crate::server::node::Admin;
 
-/// Maximum time without a leader that accepts an admin request, or without an answer of a new
-/// member.
+/// Maximum time without a leader that accepts an admin request, without an answer of a new member,
+/// or in which something else keeps it from voting.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum time in which a new member answers but gets no further, as while it imports a snapshot.
 const STALL_TIMEOUT: Duration = Duration::from_secs(300);
@@ -50,6 +50,7 @@ impl Admin {
         })?;
         let Some(plan) = ordered else { return Ok(()) };
         let (mut heard, mut advanced, mut furthest) = (Instant::now(), Instant::now(), None);
+        let mut problem = None;
         while heard.elapsed() < TIMEOUT
             && advanced.elapsed() < STALL_TIMEOUT
             && !self.mailbox.is_stopping()
@@ -60,7 +61,8 @@ impl Admin {
                 }
                 let new = plan.new_voter(&status).filter(|it| it.role.as_deref() != Some("silent"));
                 let progress = new.map(|it| (it.matched, it.snapshot.map(|sent| sent.bytes)));
-                if progress.is_some() {
+                problem = plan.promotion_problem(&status);
+                if progress.is_some() && problem.is_none() {
                     heard = Instant::now();
                 }
                 if progress > furthest {
@@ -70,7 +72,7 @@ impl Admin {
             thread::sleep(POLL_INTERVAL);
         }
         let text = "the change was ordered but is not complete, and may still happen; see `raft member list`";
-        Err(Failure::new(exit::UNAVAILABLE, text))
+        Err(Failure::new(exit::UNAVAILABLE, problem.as_deref().unwrap_or(text)))
     }
 
     /// Returns the status of the leader.

@@ -23,7 +23,7 @@ impl Admin {
             Some(member) => member.name,
             None => format!("{:016x}", node.0),
         };
-        Some(Health::new(situation.verdict(), name))
+        Some(Health::new(&situation, name))
     }
 
     /// Returns the metrics of that verdict.

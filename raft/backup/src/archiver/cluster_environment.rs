@@ -100,7 +100,8 @@ impl Nodes {
     /// Returns whether a node of another cluster has replaced the archived one, by a takeover or a
     /// restore. A stranger may also have got a member's address, but hardly two of them.
     fn is_of_replacement(&self, client: &mut Client, archived: ClusterId) -> bool {
-        self.given.iter().any(|given| given == client.address())
+        let is_only_source = self.given.len() == 1 || self.members.len() <= 1;
+        (is_only_source && self.given.iter().any(|given| given == client.address()))
             || status_of(client).is_some_and(|status| {
                 let shared = status.members.iter().filter(|it| self.members.contains(&it.address));
                 shared.count() > 1 || fallback::continues(&status, &format!("{:016x}", archived.0))

@@ -75,6 +75,8 @@ fn list(options: &MemberList) -> anyhow::Result<()> {
         column.set_padding((0, 2));
     }
     table.lines().try_for_each(|line| print::line(line.trim_end()))?;
+    let mut problems = status.health.iter().flat_map(|health| health.promotion_problems());
+    problems.try_for_each(|line| print::line(text::plain(&line)))?;
     Ok(())
 }
 

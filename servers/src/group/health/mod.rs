@@ -14,6 +14,7 @@ pub mod digests;
 pub(super) mod handshake;
 pub mod local_state;
 pub mod member_health;
+pub mod membership_guard;
 mod new_voters;
 pub mod report;
 pub(super) mod scrub;

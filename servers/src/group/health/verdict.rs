@@ -239,7 +239,7 @@ impl Situation {
         (!contributes && others_store()) || self.can_commit_without(&[node])
     }
 
-    fn survives(&self) -> i64 {
+    pub(super) fn survives(&self) -> i64 {
         let storing =
             quorum::remaining_fault_tolerance(&self.membership, |voter| self.stores(voter));
         let spare =

@@ -1,6 +1,5 @@
 //! Gathers the [vitals](crate::group::health::member_health) of this node and, at a leader, of all members.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use messages::health::DataCondition;
@@ -12,6 +11,7 @@ use super::Server;
 use super::incarnation::REPORT_GAP;
 use crate::group::health::local_state::Finding;
 use crate::group::health::member_health::{SelfCheck, Unhealthy, Vitals};
+use crate::group::health::membership_guard::PromotionObstacle;
 use crate::group::health::verdict::{Evidence, Situation};
 use crate::machine::StateMachine;
 
@@ -124,7 +124,9 @@ impl<M: StateMachine> Server<M> {
         if !changes_voters {
             return None;
         }
-        let after = self.situation_with(wanted.voters.clone())?;
+        // A full disk still takes membership changes, which may be the way to replace it.
+        let evidence = Evidence { full: Vec::new(), ..self.evidence() };
+        let after = Situation::of(&self.status(), evidence)?.with_voters(wanted.voters.clone());
         if after.can_commit_without(&[]) {
             return None;
         }
@@ -135,21 +137,20 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Returns the situation after a change to these voters, or `None` if this node does not lead.
-    fn situation_with(&self, voters: BTreeSet<NodeId>) -> Option<Situation> {
-        // A full disk still takes membership changes, which may be the way to replace it.
-        let evidence = Evidence { full: Vec::new(), ..self.evidence() };
-        Some(Situation::of(&self.status(), evidence)?.with_voters(voters))
-    }
-
-    /// Returns whether broken links would keep the cluster from committing after this learner's
-    /// automatic promotion. Unhealthy voters do not count here, since the learner may be their remedy.
-    fn has_broken_links_after_promotion(&self, learner: &Learner) -> bool {
-        let mut voters = &self.replica().membership().voters - &learner.replaces;
-        voters.insert(learner.node);
-        self.situation_with(voters).is_some_and(|after| {
-            after.broken_links().next().is_some() && !after.can_commit_without(&[])
-        })
+    /// Returns the learners that must not be promoted now: the unhealthy ones, and those that would
+    /// weaken the cluster. The rules check everything else.
+    fn learners_to_defer(&self) -> Vec<NodeId> {
+        let is_healthy = |learner: &&Learner| self.is_healthy(learner.node) == Some(true);
+        let learners = || self.replica().membership().learners.iter();
+        let mut deferred = Vec::from_iter(learners().filter(|it| !is_healthy(it)).map(|it| it.node));
+        if learners().any(|learner| learner.joins && is_healthy(&learner))
+            && let Some(situation) = Situation::of(&self.status(), self.evidence())
+        {
+            let waiting = situation.waiting_learners().into_iter();
+            let weakening = waiting.filter(|(_, why)| matches!(why, PromotionObstacle::Weakens(_)));
+            deferred.extend(weakening.map(|(node, _)| node));
+        }
+        deferred
     }
 
     pub(super) fn has_committed_as_leader(&self) -> bool {
@@ -164,12 +165,7 @@ impl<M: StateMachine> Server<M> {
         self.health.new_voters.update(self.raft.replica.membership(), self.now);
         if leads {
             self.health.watermark.advance(self.now, &self.raft.replica);
-            let must_wait = |learner: &&Learner| {
-                self.is_healthy(learner.node) != Some(true)
-                    || (learner.joins && self.has_broken_links_after_promotion(learner))
-            };
-            let learners = self.replica().membership().learners.iter();
-            let deferred = learners.filter(must_wait).map(|learner| learner.node).collect();
+            let deferred = self.learners_to_defer();
             self.raft.defer_promotion(deferred);
         }
         if self.replica().is_recovering() || self.is_unloaded() {

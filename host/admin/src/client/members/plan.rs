@@ -1,11 +1,13 @@
 //! What a change of the members will do: who votes before and after it, and how many failures the
 //! cluster survives.
 
+use std::collections::BTreeSet;
+
 use console::exit::{self, Failure};
 use messages::NodeId;
+use servers::group::health::verdict::Situation;
 
 use crate::protocol::health::{self, Health};
-use crate::protocol::report::Kinds;
 use crate::protocol::status::{ClusterStatus, MemberStatus};
 
 /// A change of the voters.
@@ -121,17 +123,43 @@ impl Plan {
         Ok(is_done)
     }
 
-    /// Returns the silent voters if the change cannot begin without them. A leader needs a majority of
-    /// the future voters that hold the data, so a witness does not help.
-    pub fn awaited_voters(&self, status: &ClusterStatus, kinds: &Kinds) -> Vec<String> {
-        let silent = names(status, |it| it.voter && is_silent(it) && self.after.contains(&it.name));
-        let holds_data = |name: &String| kinds.get(name).is_none_or(|kind| kind.holds_data());
-        let ready = self.after.iter().filter(|name| holds_data(name) && !silent.contains(name));
-        if 2 * ready.count() > self.after.len() { Vec::new() } else { silent }
+    /// Returns how the change would lower the number of failures that the cluster survives, if it would.
+    pub(crate) fn weakening(&self, status: &ClusterStatus) -> Option<String> {
+        let (situation, voters) = self.situation_and_voters(status);
+        let weakening = situation.weakening(&voters)?;
+        Some(health::describe_weakening(&weakening, |node| name_of(status, node)))
+    }
+
+    /// Returns why the member that is to become a voter stays a learner, although it has caught up.
+    pub fn promotion_problem(&self, status: &ClusterStatus) -> Option<String> {
+        let new = self.new_voter(status).filter(|it| !is_silent(it) && !status.changing)?;
+        let told = status.health.as_ref().and_then(|it| it.waiting_learners.get(&new.name));
+        // A leader of version 0.5 tells no reason.
+        let why = told.cloned().or_else(|| {
+            let (situation, voters) = self.situation_and_voters(status);
+            let obstacle = situation.promotion_obstacle(&voters)?;
+            Some(health::explain(&obstacle, |node| name_of(status, node)))
+        })?;
+        Some(format!(
+            "{}. It stays a learner, and is promoted when that changes. If a node is lost, use \
+             `raft member replace`",
+            health::promotion_problem(&new.name, &why)
+        ))
+    }
+
+    /// Returns the situation that a leader's status describes, and the future voters in it.
+    fn situation_and_voters(&self, status: &ClusterStatus) -> (Situation, BTreeSet<NodeId>) {
+        let broken_links = status.health.as_ref().map_or(&[][..], |it| &it.broken_links);
+        let stays = |row: &MemberStatus| match self.before.contains(&row.name) {
+            true => self.after.contains(&row.name),
+            // Other nodes may have joined meanwhile.
+            false => row.voter || self.after.contains(&row.name),
+        };
+        (health::situation(status, broken_links), health::nodes(status, stays).into_iter().collect())
     }
 
     /// Returns the member that is to become a voter, if there is one.
-    pub(crate) fn new_voter<'a>(&self, status: &'a ClusterStatus) -> Option<&'a MemberStatus> {
+    pub fn new_voter<'a>(&self, status: &'a ClusterStatus) -> Option<&'a MemberStatus> {
         status.members.iter().find(|member| !member.voter && self.after.contains(&member.name))
     }
 
@@ -149,6 +177,11 @@ pub fn describe_voters(status: &ClusterStatus) -> String {
     let voters = names(status, |member| member.voter);
     let verb = if voters.len() == 1 { "votes" } else { "vote" };
     format!("{} {verb}", voters.join(", "))
+}
+
+/// Returns the name of a member in a [situation](health::situation).
+fn name_of(status: &ClusterStatus, NodeId(row): NodeId) -> String {
+    status.members[row as usize].name.clone()
 }
 
 fn is_silent(member: &MemberStatus) -> bool {

@@ -7,8 +7,8 @@ use admin::client::members::{self, Plan};
 use client::cluster::Cluster;
 use client::status::{self, ClusterStatus, MemberStatus};
 use console::exit::{self, Failure};
-use console::print;
 use console::units::rounded_size;
+use console::{print, text};
 
 use super::RETRY_TIMEOUT;
 
@@ -47,19 +47,13 @@ pub fn until_it_ends(before: &ClusterStatus, plan: &Plan) -> anyhow::Result<()> 
                 (begun.elapsed().as_secs_f64(), members::describe_voters(&status));
             return Ok(print::line(format!("done after {seconds:.1} s: {voters}"))?);
         }
-        let joins = |member: &&MemberStatus| member.change.as_deref() == Some("joins");
-        let Some(new) = status.members.iter().find(joins) else { continue };
-        let awaited = plan.awaited_voters(&status, &status.kinds());
-        blocked_since = blocked_since.or(Some(Instant::now())).filter(|_| !awaited.is_empty());
-        if blocked_since.is_some_and(|since| since.elapsed() >= RETRY_TIMEOUT) {
-            let text = format!(
-                "node {} cannot vote yet, because too few data nodes are healthy; silent or behind: \
-                 {}. It stays a learner, and is promoted when they return. If a node is lost, use \
-                 `raft member replace`",
-                new.name,
-                awaited.join(", ")
-            );
-            return Err(Failure::new(exit::UNAVAILABLE, text).into());
+        let Some(new) = plan.new_voter(&status) else { continue };
+        let problem = plan.promotion_problem(&status);
+        blocked_since = blocked_since.or(Some(Instant::now())).filter(|_| problem.is_some());
+        if let Some(problem) = problem
+            && blocked_since.is_some_and(|since| since.elapsed() >= RETRY_TIMEOUT)
+        {
+            return Err(Failure::new(exit::UNAVAILABLE, text::plain(&problem)).into());
         }
         let now = Progress::read(&status, new);
         let same = first.filter(|(_, first)| first.is_snapshot == now.is_snapshot);

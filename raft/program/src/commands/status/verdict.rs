@@ -33,6 +33,7 @@ pub fn details(status: &ClusterStatus, health: &Health) -> Vec<String> {
         }
         lines.push(line);
     }
+    lines.extend(health.promotion_problems());
     lines.extend(health.caveat());
     lines.iter().map(|line| text::plain(line)).collect()
 }
