@@ -131,9 +131,12 @@ class Hosts(Site):
         self.assertNotEqual(attempt("nsenter", "-a", "-t", self.inits["b"], "pidof", "raft").returncode, 0)
 
     def check_restoring(self, login: str, pin: str) -> None:
-        texts = ("sudo raft restore", "systemd-run", "import monday.raft")
-        restore, from_s3, some_keys = (block("backups.md", text) for text in texts)
+        restore, from_s3 = (block("restoring.md", text) for text in ("sudo raft restore", "systemd-run"))
+        some_keys = block("backups.md", "import monday.raft")
         self.on("a", "cp /var/lib/raft-backups/*.raft monday.raft")
+        self.on("a", login + "raft cli set mistake 1")
+        self.assertIn("done: a, b, c vote", self.on("a", block("disasters.md", "--cluster")))
+        self.assertEqual(self.on("c", login + "raft cli exists greeting mistake"), "1\n")
         self.on_all(restore)
         until("a new cluster", lambda: "survives 1 more failure" in self.on("c", login + "raft status"))
         self.assertEqual(self.on("c", login + "raft cli exists greeting numbers"), "1\n")

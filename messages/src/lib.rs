@@ -33,6 +33,7 @@ pub mod membership;
 pub mod message;
 pub mod outcomes;
 pub mod roles;
+pub mod sites;
 pub mod snapshot;
 pub mod wire;
 
@@ -55,4 +56,5 @@ pub use message::{
     RequestVoteReply, SnapshotReply, TermStart, Trust, WrongClock,
 };
 pub use roles::{MemberRoles, WitnessDiskBudget};
+pub use sites::{Sites, site_votes, with_absent_hosts};
 pub use snapshot::{FenceRecord, SnapshotMeta, SnapshotPart, SnapshotPartReply};

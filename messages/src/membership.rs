@@ -44,7 +44,7 @@ pub struct Learner {
 }
 
 /// A member's name and network addresses.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Contact {
     /// The member's node id.
     pub node: NodeId,

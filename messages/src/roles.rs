@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::{ClusterId, Learner, Membership, NodeId, NodeKind};
+use crate::{ClusterId, Learner, Membership, NodeId, NodeKind, Sites};
 
 /// The replicated record of which members are witnesses or standbys, with related state. It is
 /// separate from [`Membership`] because no fields can be added to that type.
@@ -24,6 +24,9 @@ pub struct MemberRoles {
     /// The ids of earlier clusters that this cluster has replaced, as in a forced takeover. Their
     /// nodes must stop.
     pub superseded: BTreeSet<ClusterId>,
+    /// If the cluster began with a takeover or a restore, the hosts at [both sites](crate::sites),
+    /// including those that are not members yet. A member's role overrules this.
+    pub sites: Sites,
 }
 
 /// The disk usage and limit that a witness (a voter without a state machine) reports to the leader.
@@ -44,7 +47,8 @@ impl MemberRoles {
     /// Returns the approximate encoded size in bytes.
     pub fn size(&self) -> usize {
         let nodes = self.witnesses.len() + self.abandoned.len() + self.standbys.len();
-        9 * (nodes + self.superseded.len())
+        let names: usize = self.sites.iter().flatten().map(|name| name.len() + 2).sum();
+        9 * (nodes + self.superseded.len()) + names
     }
 
     /// Returns whether `node` is a witness, a standby or an ordinary data node in the membership

@@ -3,6 +3,7 @@
 
 mod disasters;
 mod lists;
+mod replacing;
 mod restoring;
 mod sites;
 mod witness;

@@ -84,6 +84,11 @@ impl LocalNode {
         })
     }
 
+    /// Reads this file, or else does as [`find`](LocalNode::find).
+    pub fn at(file: Option<&Path>) -> Result<LocalNode, ConfigError> {
+        file.map_or_else(LocalNode::find, |file| LocalNode::of(Some(file.to_owned())))
+    }
+
     fn of(file: Option<PathBuf>) -> Result<LocalNode, ConfigError> {
         Ok(LocalNode { sources: Sources::open(file.as_deref())?, ..Self::default() })
     }

@@ -1,6 +1,7 @@
 //! The port for clients of a node that has no cluster yet, and how nodes ask each other there. Nodes
 //! get its offer (`docs/internals/wire.md`), and clients an error that says why it waits. If there is
-//! a secret, it must never show the offer to one who has not proved it.
+//! a secret, it must never show the offer to one who has not proved it. It takes `RAFT.TAKEOVER` only
+//! from those who could log in if the node ran.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -9,9 +10,11 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use admin::protocol::protection::PING_AS_CLIENT;
-use admin::protocol::report;
+use admin::protocol::{report, takeover};
 use admin::server::resp_server::{self, Connection};
+use admin::server::takeover::{Requests, call_driver};
 use admin::{Dialer, Reply, Unanswered};
+use config::Password;
 use console::exit::Failure;
 use console::text;
 use messages::{ClusterId, Level, NodeId, NodeKind};
@@ -22,6 +25,7 @@ use servers::net::listen::Claimed;
 use servers::net::socket::Encryption;
 use servers::os::log;
 use servers::storage::application::Application;
+use subtle::ConstantTimeEq;
 use tokio::runtime;
 use tokio::sync::watch;
 
@@ -54,9 +58,7 @@ struct Written {
 /// Asks a host for its report or offer. Those of another application never reach the lifecycle.
 pub fn ask(dialer: &Dialer, own: &Application, address: &str, timeout: Duration) -> HostAnswer {
     let reply = match dialer.status(address, timeout) {
-        Err(Unanswered::Empty(_)) => {
-            dialer.json(address, timeout, OFFER)
-        }
+        Err(Unanswered::Empty(_)) => dialer.json(address, timeout, OFFER),
         reply => reply,
     };
     match reply {
@@ -130,8 +132,42 @@ impl Replies {
     }
 }
 
+/// Who gets in, and where their steps of a takeover go.
+struct Access {
+    has_secret: bool,
+    password: Option<Password>,
+    /// Without a secret or a password, only clients on this host get in.
+    is_protected: bool,
+    max_request: usize,
+    requests: Requests,
+}
+
+impl Access {
+    /// Returns why a connection may not take part in a takeover, if that is so.
+    fn refusal(&self, connection: &Connection, is_logged_in: bool) -> Option<&'static str> {
+        match (self.has_secret, &self.password) {
+            (true, _) => (!connection.knows_secret()).then_some(
+                "DENIED this node is empty, and needs the cluster's secret. Set $RAFT_CLUSTER_SECRET",
+            ),
+            (_, Some(_)) => {
+                (!is_logged_in).then_some("NOAUTH this node is empty, and needs its own password.")
+            }
+            (_, None) => (self.is_protected && !connection.is_local())
+                .then_some("DENIED this node runs in protected mode, and serves only its own host"),
+        }
+    }
+
+    /// Returns whether a request is `AUTH` with the node's own password.
+    fn is_login(&self, words: &[&[u8]]) -> bool {
+        let ([name, given] | [name, b"default", given]) = words else { return false };
+        let is_own = |own: &Password| bool::from(own.expose().ct_eq(given));
+        name.eq_ignore_ascii_case(b"auth") && self.password.as_ref().is_some_and(is_own)
+    }
+}
+
 /// Answers at the port until it is dropped.
 pub struct BootstrapPort {
+    offer: Offer,
     application: Application,
     replies: watch::Sender<Replies>,
     /// After `replies`, whose end ends it.
@@ -150,26 +186,43 @@ impl BootstrapPort {
     /// Begins to answer, on a thread of its own.
     pub fn open(
         settings: &DriverSettings,
+        requests: Requests,
         offer: &Offer,
         why: &str,
     ) -> Result<BootstrapPort, Failure> {
         let claimed = ports::for_clients(&settings.config, |_| Ok(()))?;
         let (encryption, application) =
             (settings.security.clients.clone(), settings.application.clone());
-        let has_secret = settings.config.secret.get().is_some();
+        let config = &settings.config;
+        let access = Access {
+            has_secret: config.secret.get().is_some(),
+            password: config.password.clone(),
+            is_protected: application == Application::Store
+                && config.protected
+                && !config.tls.client_certificates,
+            max_request: usize::try_from(config.max_request).unwrap_or(usize::MAX),
+            requests,
+        };
         let (replies, shown) = watch::channel(Replies::new(&application, offer, why));
         let runtime =
             runtime::Builder::new_current_thread().enable_all().build().map_err(failed)?;
         let thread = thread::Builder::new().name("lobby".to_owned()).spawn(move || {
-            if let Err(error) = runtime.block_on(serve(claimed, encryption, has_secret, shown)) {
+            if let Err(error) = runtime.block_on(serve(claimed, encryption, access, shown)) {
                 log::error!("cannot reply to the other members: {error}");
             }
         });
-        Ok(BootstrapPort { application, replies, _thread: Joined(Some(thread.map_err(failed)?)) })
+        let _thread = Joined(Some(thread.map_err(failed)?));
+        Ok(BootstrapPort { offer: offer.clone(), application, replies, _thread })
+    }
+
+    /// Returns what the node offers.
+    pub fn offer(&self) -> &Offer {
+        &self.offer
     }
 
     /// Sets the offer, and the reason why this node waits.
-    pub fn show(&self, offer: &Offer, why: &str) {
+    pub fn show(&mut self, offer: &Offer, why: &str) {
+        self.offer = offer.clone();
         self.replies.send_replace(Replies::new(&self.application, offer, why));
     }
 }
@@ -177,11 +230,12 @@ impl BootstrapPort {
 async fn serve(
     claimed: Claimed,
     encryption: Option<Arc<dyn Encryption>>,
-    has_secret: bool,
+    access: Access,
     replies: watch::Receiver<Replies>,
 ) -> io::Result<()> {
     let (listeners, mut end) = (claimed.listen()?, replies.clone());
-    let answer = move |connection| answer(connection, has_secret, replies.clone());
+    let access = Arc::new(access);
+    let answer = move |connection| answer(connection, Arc::clone(&access), replies.clone());
     tokio::select! {
         () = resp_server::serve(listeners, encryption, answer) => {}
         _ = end.wait_for(|_| false) => {}
@@ -191,16 +245,31 @@ async fn serve(
 
 async fn answer(
     mut connection: Connection,
-    has_secret: bool,
+    access: Arc<Access>,
     replies: watch::Receiver<Replies>,
 ) -> Option<()> {
-    let mut is_node = connection.knows_secret();
+    let (mut is_node, mut is_logged_in) = (connection.knows_secret(), false);
     loop {
         let words = connection.request().await?;
+        let words = Vec::from_iter(words.iter().map(Vec::as_slice));
         is_node &= words != PING_AS_CLIENT.map(str::as_bytes);
-        let reply = match is_node || (!has_secret && words == [OFFER.as_bytes()]) {
-            true => replies.borrow().for_nodes.clone(),
-            false => replies.borrow().for_clients.clone(),
+        let reply = match &words[..] {
+            [name, arguments @ ..] if name.eq_ignore_ascii_case(takeover::COMMAND.as_bytes()) => {
+                match access.refusal(&connection, is_logged_in) {
+                    Some(refusal) => Reply::Error(refusal.to_owned()),
+                    None => {
+                        connection.admit(access.max_request);
+                        call_driver(&access.requests, arguments, |_, _| None).await
+                    }
+                }
+            }
+            _ if is_node || (!access.has_secret && words == [OFFER.as_bytes()]) => {
+                replies.borrow().for_nodes.clone()
+            }
+            _ => {
+                is_logged_in |= access.is_login(&words);
+                replies.borrow().for_clients.clone()
+            }
         };
         connection.reply(&reply).await?;
     }

@@ -1,6 +1,8 @@
 //! Performs the actions of the node's [lifecycle](servers::lifecycle) on real disks and sockets,
 //! and supplies its facts. Must never decide anything.
 
+mod replacing;
+
 use std::future::pending;
 use std::path::Path;
 use std::pin::pin;
@@ -12,7 +14,6 @@ use config::Config;
 use config::tls::Mode;
 use console::exit::{self, Failure};
 use console::text;
-use messages::ClusterId;
 use servers::lifecycle::bootstrap::Offer;
 use servers::lifecycle::takeover::Plan;
 use servers::lifecycle::{
@@ -24,11 +25,11 @@ use servers::node::start::RunningNode;
 use servers::os::clock;
 use servers::os::log;
 use servers::storage::application::{self, Application};
-use servers::storage::{self, DirectoryDisk, Disk, Identity, OpenError, Options};
+use servers::storage::{self, DirectoryDisk, Disk, OpenError, Options};
 use tokio::sync::{mpsc, watch};
 
 use crate::bootstrap_port::{self, BootstrapPort};
-use crate::{NotStarted, Restore, Security, node_settings, takeover};
+use crate::{CheckUpload, NotStarted, Restore, Security, node_settings, takeover};
 
 /// What a driver needs to know.
 pub struct DriverSettings {
@@ -62,7 +63,13 @@ pub trait Service {
         takeover: Requests,
     ) -> Result<RunningNode, NotStarted>;
 
-    /// Returns the state in the directory of a stopped node, for the successor in this plan.
+    /// Returns how to verify an uploaded backup, unless this service takes none.
+    fn check_upload(&self) -> Option<CheckUpload> {
+        None
+    }
+
+    /// Returns the state for the successor in this plan. `source` is the plan's upload, or else the
+    /// directory of a stopped node.
     ///
     /// # Errors
     /// If that state is unusable.
@@ -203,28 +210,6 @@ impl<S: Service> Driver<S> {
         self.stop_node().await
     }
 
-    /// Carries out a step of a takeover, and answers as soon as it is durable.
-    async fn answer(&mut self, (request, to): Asked) -> Result<(), Failure> {
-        let (Some(own), Some(node)) = (self.report(), &self.node) else { return Ok(()) };
-        let last = node.mailbox().published().status().last;
-        let mut actions = match request.map(|request| self.lifecycle.request(request, &own, last)) {
-            Some(Err(why)) => {
-                drop(to.send(Err(why)));
-                return Ok(());
-            }
-            Some(Ok(actions)) => actions.into_iter(),
-            None => Vec::new().into_iter(),
-        };
-        if let Some(mark) = actions.next() {
-            self.perform(mark).await?;
-        }
-        drop(to.send(Ok(self.lifecycle.settings().clone())));
-        for action in actions {
-            self.perform(action).await?;
-        }
-        Ok(())
-    }
-
     async fn perform(&mut self, action: Action) -> Result<(), Failure> {
         match action {
             Action::Inspect => {
@@ -257,7 +242,9 @@ impl<S: Service> Driver<S> {
             Action::Create(new) => {
                 let mut disk = self.take_disk()?;
                 self.mark(&mut disk)?;
-                if self.restore.take_if(|_| !new.is_initial_member()).is_some() {
+                let offer = self.bootstrap_port.as_ref().map(BootstrapPort::offer);
+                let is_standby = offer.is_some_and(|offer| !offer.kind.can_vote());
+                if self.restore.take_if(|_| !new.is_initial_member()).is_some() && !is_standby {
                     log::warn!(
                         "skipping the restore, because the listed members already belong to \
                          a cluster"
@@ -306,12 +293,13 @@ impl<S: Service> Driver<S> {
             }
             Action::Quarantine => {
                 self.disk = None;
-                let quarantine = storage::quarantine(&self.settings.config.data)?;
-                log::warn!(
-                    "this node is resyncing from the others. Its old files are quarantined in {}; \
-                     delete them when you no longer need them",
-                    quarantine.display()
-                );
+                if let Some(quarantine) = takeover::quarantine_any(&self.settings.config.data)? {
+                    log::warn!(
+                        "this node is resyncing from the others. Its old files are quarantined in \
+                         {}; delete them when you no longer need them",
+                        quarantine.display()
+                    );
+                }
             }
             Action::Mark(marks) => {
                 takeover::write_marks(&self.settings.config.data, marks.clone())?;
@@ -328,6 +316,9 @@ impl<S: Service> Driver<S> {
                     cluster.0
                 );
             }
+            Action::Supersede { address, cluster, successor } => {
+                self.supersede(address, cluster, successor);
+            }
             Action::Log(level, line) => {
                 log::log!(level, "{line}");
                 if self.bootstrap_port.is_some() {
@@ -338,25 +329,6 @@ impl<S: Service> Driver<S> {
             Action::Exit(Exit::Refused(why)) => return Err(Failure::new(exit::DATA, why)),
         }
         Ok(())
-    }
-
-    /// Creates a successor. The node's files move only after all of its state was read.
-    fn found(&mut self, old: ClusterId, identity: &Identity) -> Result<(), Failure> {
-        self.disk = None;
-        let data = self.settings.config.data.clone();
-        let plan =
-            self.lifecycle.settings().marks.plan.clone().filter(|it| it.to == identity.cluster);
-        let read = takeover::source(&data, old)
-            .and_then(|it| self.service.inherit(&self.settings, &it, plan));
-        let restore = read.map_err(|failure| takeover::with_advice(&failure, &data))?;
-        let quarantine = storage::quarantine(&data)?;
-        log::warn!(
-            "this node is taking over as cluster {:016x}. Its old files are quarantined in {}; \
-             delete them when you no longer need them",
-            identity.cluster.0,
-            quarantine.display()
-        );
-        Ok(restore(&mut self.take_disk()?, identity)?)
     }
 
     /// Supplies a fact from a thread that ends by its own timeouts.
@@ -404,10 +376,11 @@ impl<S: Service> Driver<S> {
     }
 
     fn offer(&mut self, offer: &Offer, why: &str) -> Result<(), Failure> {
-        if let Some(bootstrap_port) = &self.bootstrap_port {
+        if let Some(bootstrap_port) = &mut self.bootstrap_port {
             bootstrap_port.show(offer, why);
         } else {
-            self.bootstrap_port = Some(BootstrapPort::open(&self.settings, offer, why)?);
+            let requests = self.requests.0.clone();
+            self.bootstrap_port = Some(BootstrapPort::open(&self.settings, requests, offer, why)?);
             self.service.on_stage(DriverStage::Bootstrap("asks the other members"));
         }
         Ok(())
@@ -415,6 +388,7 @@ impl<S: Service> Driver<S> {
 
     fn start_incarnation(&mut self, start: &Start) -> Result<(), Failure> {
         let mut unlocked = self.take_disk()?.another();
+        self.discard_uploads();
         let cluster = start.identity.cluster;
         self.settings.config.cluster = cluster;
         self.settings.config.set_kind(self.lifecycle.settings().kind);

@@ -4,7 +4,8 @@
 //! - [`Driver`] performs what the [lifecycle](servers::lifecycle) decides, and has a [`Service`]
 //!   start each incarnation; `bootstrap_port` answers until there is a cluster;
 //! - a [`Source`] has the state with which a restored cluster begins; [`takeover`] has the
-//!   files of a forced takeover, and `succession` proves one to nodes with outdated credentials;
+//!   files of a forced takeover, `uploads` those of a restore or a recovery, and `succession` proves
+//!   a successor to nodes with outdated credentials;
 //! - [`node_settings`] turns a configuration into the settings of a node; [`ports`], [`memory_limit`] and
 //!   [`Security`] are what it needs of its host;
 //! - [`Embedded`] describes the service of an application, and [`Running`] is the handle to it;
@@ -30,6 +31,7 @@ pub mod stopping_nodes;
 #[cfg(feature = "tls")]
 mod succession;
 pub mod takeover;
+mod uploads;
 mod witness_machine;
 
 pub use boxed_machine::{BoxedMachine, Factory};
@@ -40,3 +42,4 @@ pub use error::{Error, ErrorKind, NotStarted};
 pub use handle::Running;
 pub use restore::{Restore, Source};
 pub use security::Security;
+pub use uploads::CheckUpload;

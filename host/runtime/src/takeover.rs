@@ -105,6 +105,14 @@ pub(crate) fn source(data: &Path, cluster: ClusterId) -> Result<PathBuf, Failure
     })
 }
 
+/// Quarantines a stopped node's files, unless it has none. Returns where they are.
+pub(crate) fn quarantine_any(data: &Path) -> Result<Option<PathBuf>, Failure> {
+    let mut files = data.read_dir().into_iter().flatten().flatten();
+    let has_any = storage::is_half_quarantined(data)
+        || files.any(|file| storage::is_ours(&file.file_name().to_string_lossy()));
+    Ok(has_any.then(|| storage::quarantine(data)).transpose()?)
+}
+
 /// Quarantines a stopped node's files, and brings back those of this cluster. If a person has
 /// deleted these, the directory stays empty. It may be repeated after a crash.
 pub(crate) fn return_to(data: &Path, cluster: ClusterId) -> Result<(), Failure> {
@@ -119,11 +127,11 @@ pub(crate) fn return_to(data: &Path, cluster: ClusterId) -> Result<(), Failure> 
     Ok(())
 }
 
-/// Says how to give up a takeover whose founder cannot read its state.
+/// Says how to go on if a node cannot read the state with which it is to enter a successor.
 pub(crate) fn with_advice(failure: &Failure, data: &Path) -> Failure {
     let advice = format!(
-        "Repeat `raft takeover --force` and exclude this node with --without; or, to abandon the \
-         takeover on this node, delete {}",
+        "Repeat the command and exclude this node with --without; or, to abandon the takeover on \
+         this node, delete {}",
         data.join(FILE).display()
     );
     Failure::new(failure.code(), format!("cannot take over: {failure}. {advice}"))

@@ -127,7 +127,7 @@ impl Cluster {
     }
 
     /// Returns all addresses that may be tried, including those of the listed members.
-    pub(crate) fn candidates(&self) -> Vec<String> {
+    pub fn candidates(&self) -> Vec<String> {
         self.addresses.iter().chain(self.fallback.unused()).cloned().collect()
     }
 
@@ -308,14 +308,19 @@ impl Cluster {
         }
         client.set_timeout(self.timeout.min(STATUS_TIMEOUT))?;
         let reply = client.call(&["RAFT.STATUS"]);
-        let reply = reply.map_err(|(CallError::NotSent(error) | CallError::Unknown(error))| error)?;
+        let reply =
+            reply.map_err(|(CallError::NotSent(error) | CallError::Unknown(error))| error)?;
         client.set_timeout(self.timeout)?;
         let unknown = match &reply {
             _ if reply.is_full() => return Err(tls::full()),
             Reply::Error(text) if text.starts_with("DENIED ") => return Err(login::denied(text)),
-            Reply::Error(text) if login::is_denial(text) => "checking its cluster needs +raft.status",
+            Reply::Error(text) if login::is_denial(text) => {
+                "checking its cluster needs +raft.status"
+            }
             Reply::Bulk(json) => match serde_json::from_slice(json) {
-                Ok(status) => return self.fallback.admit(&address, &status).map_err(io::Error::other),
+                Ok(status) => {
+                    return self.fallback.admit(&address, &status).map_err(io::Error::other);
+                }
                 Err(_) => "it has no cluster yet",
             },
             _ if reply.is_unavailable() => "it has no cluster yet",

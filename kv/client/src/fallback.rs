@@ -5,8 +5,8 @@ use std::sync::Once;
 
 use admin::protocol::report;
 use admin::protocol::status::ClusterStatus;
-use config::local_node::{HostAddresses, LocalNode};
 use config::Member;
+use config::local_node::{HostAddresses, LocalNode};
 use console::{logging, text};
 use servers::storage::{self, DirectoryDisk};
 

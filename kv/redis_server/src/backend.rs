@@ -1,7 +1,7 @@
 //! What the server needs of its node.
 
-use admin::{Caller, Reply};
 use admin::server::commands::MembershipRestrictions;
+use admin::{Caller, Reply};
 use config::limits::Files;
 use messages::{Level, LogIndex, LogPosition};
 use servers::background::pinned_snapshots::HeldSnapshot;
@@ -192,7 +192,11 @@ pub trait Backend: 'static {
     }
 
     /// Returns the leader's reply to an admin request, or `None` if there is no leader to ask.
-    fn forward(&self, _words: Vec<Vec<u8>>, _caller: Caller) -> impl Future<Output = Option<Reply>> {
+    fn forward(
+        &self,
+        _words: Vec<Vec<u8>>,
+        _caller: Caller,
+    ) -> impl Future<Output = Option<Reply>> {
         std::future::ready(None)
     }
 

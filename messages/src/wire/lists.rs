@@ -26,6 +26,22 @@ impl<T: Encode> Encode for Vec<T> {
     }
 }
 
+impl<T: Encode> Encode for [T; 2] {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.as_slice().write(out);
+    }
+}
+
+impl<T: Decode> Decode for [T; 2] {
+    fn read<'de, D: Deserializer<'de>>(
+        deserializer: D,
+        source: ZeroCopySource<'_>,
+    ) -> Result<Self, D::Error> {
+        let pair = Vec::read(deserializer, source)?.try_into();
+        pair.map_err(|_| serde::de::Error::custom("expected a list of two elements"))
+    }
+}
+
 impl<T: Encode> Encode for BTreeSet<T> {
     fn write(&self, out: &mut Vec<u8>) {
         encoder::write_array_header(out, self.len());

@@ -59,7 +59,7 @@ record! { Contact [node, name, peer, client] }
 
 record! { SnapshotMeta [position, time, membership, level = Level::FIRST, wall = 0; fences; roles] }
 
-record! { MemberRoles [witnesses, abandoned; standbys, superseded] }
+record! { MemberRoles [witnesses, abandoned; standbys, superseded; sites] }
 record! { WitnessDiskBudget [used, limit, abandon_after] }
 record! { FenceRecord [node, index, emptied_at] }
 

@@ -14,3 +14,5 @@ pub mod recovery;
 pub mod source;
 pub mod staging;
 pub mod state;
+pub mod supersede;
+pub mod upload;

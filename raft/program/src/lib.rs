@@ -45,6 +45,7 @@ fn dispatch(options: Options) -> anyhow::Result<()> {
             | Options::Serve(_)
             | Options::CheckConfig(_)
             | Options::Inspect(_)
+            | Options::Restore(options::Restore { supersede: true, config: Some(_), .. })
             | Options::Completions(_)
     ) {
         client::login::enable_by_environment()?;

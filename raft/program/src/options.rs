@@ -9,6 +9,7 @@ mod follow;
 mod import;
 mod inspect;
 mod member;
+mod recover;
 mod restore;
 mod switch;
 mod takeover;
@@ -27,8 +28,6 @@ use console::argument_parsers;
 use structopt::StructOpt;
 use structopt::clap::{AppSettings, Shell};
 
-use ::backup::selection::until::Until;
-
 pub use self::archive::Archive;
 pub use self::backup::Backup;
 pub use self::cluster::{Set, Snapshot, Transfer, Upgrade, Verify, Why};
@@ -37,6 +36,7 @@ pub use self::follow::Follow;
 pub use self::import::Import;
 pub use self::inspect::Inspect;
 pub use self::member::{Change, Member, MemberList, MemberMove};
+pub use self::recover::Recover;
 pub use self::restore::Restore;
 pub use self::switch::Switch;
 pub use self::takeover::Takeover;
@@ -386,49 +386,6 @@ pub struct Status {
     /// Only checks whether the cluster stays available without this node, and exits with 69 if not
     #[structopt(long, value_name = "NODE", conflicts_with_all = &["watch", "limits"])]
     pub can_stop: Option<String>,
-}
-
-/// Rebuilds a cluster after a majority of its nodes is lost
-#[derive(Debug, StructOpt)]
-#[structopt(after_help = "\
-Stop all surviving nodes, and copy their data directories to one host. The new
-cluster starts from the most recent log. Entries that only the missing nodes had
-are lost. Nodes of the old and the new cluster reject each other.
-
-EXAMPLE:
-    raft recover ./new --secure --from n1 --from n3 --members a.example:7001")]
-pub struct Recover {
-    /// Empty or new directory in which the files are created
-    #[structopt(value_name = "DIR", parse(from_os_str))]
-    pub folder: Option<PathBuf>,
-    /// Data directory of a surviving node; may be given several times
-    #[structopt(
-        long,
-        value_name = "DIR",
-        number_of_values = 1,
-        required = true,
-        parse(from_os_str)
-    )]
-    pub from: Vec<PathBuf>,
-    /// Client address of each node, optionally prefixed with NAME=; peers use each port + 10000
-    #[structopt(long, value_name = "HOST:PORT,...", required_unless_one = &["plan", "save"])]
-    pub members: Vec<String>,
-    /// Writes a backup file for `raft restore`, instead of creating a cluster with DIR and
-    /// --members
-    #[structopt(long, value_name = "FILE", conflicts_with_all = &["folder", "members"], parse(from_os_str))]
-    pub save: Option<PathBuf>,
-    /// Point-in-time recovery: keeps the log only up to this entry (41@3, 41) or time
-    /// (2027-01-31T14:05:00Z, '10 minutes ago')
-    #[structopt(long, value_name = "POSITION|TIME")]
-    pub until: Option<Until>,
-    /// Shows the range to which each node can be recovered, and creates nothing
-    #[structopt(long)]
-    pub plan: bool,
-    /// Transport between the nodes: zeromq or tcp [default: zeromq]
-    #[structopt(long, value_name = "TRANSPORT")]
-    pub transport: Option<Transport>,
-    #[structopt(flatten)]
-    pub protection: Protection,
 }
 
 /// Checks a node in any language against languages/raft.proto

@@ -235,11 +235,20 @@ pub enum Action {
     Quarantine,
     /// Record these marks durably, and detach a running node if they stop it.
     Mark(Marks),
-    /// Quarantine the node's files, and create this identity with the state that it had in that
-    /// cluster. After a crash, that state may be in quarantine already.
+    /// Quarantine the node's files, and create this identity with the plan's upload, or else with the
+    /// state that the node had in that cluster. After a crash, that may be in quarantine already.
     Found(ClusterId, Identity),
     /// Quarantine the node's files, and bring back those that it had in this cluster.
     Return(ClusterId),
+    /// Tell a node of another cluster to stop, without waiting for the result.
+    Supersede {
+        /// The node's address.
+        address: String,
+        /// Its cluster.
+        cluster: ClusterId,
+        /// This node's cluster.
+        successor: ClusterId,
+    },
     /// Log a line.
     Log(log::Level, String),
     /// End the process.

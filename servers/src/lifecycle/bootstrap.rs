@@ -15,14 +15,15 @@
 //! node that lacks it is no initial member, and gets it from the leader. A witness needs no state.
 //!
 //! A standby is no initial member either. It must be empty and have seen the cluster like the others,
-//! since it may hold the only copy of an earlier one, and then joins.
+//! since it may hold the only copy of an earlier one, and then joins. After `raft restore`, it joins
+//! only the cluster that it has seen, and never the one that is being replaced.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use messages::{ClusterId, Level, LogPosition, NodeId, NodeKind};
+use messages::{ClusterId, Level, LogPosition, NodeId, NodeKind, SnapshotMeta};
 use states::quorum;
 
-use crate::lifecycle::creation;
+use crate::lifecycle::{creation, restored_roles};
 use crate::storage::identity::{has_hashed_ids, hash};
 use crate::storage::{self, Disk, Identity, OpenError, WalError};
 
@@ -188,6 +189,12 @@ impl Bootstrapper {
         self.offer.kind = kind;
     }
 
+    /// Lets a data node offer the role that it had in the state which it restores, if that tells.
+    pub fn adopt_role(&mut self, meta: &SnapshotMeta) {
+        let Offer { name, members, kind, .. } = &mut self.offer;
+        *kind = restored_roles::kind_of(meta, name, members).unwrap_or(*kind);
+    }
+
     /// Bootstraps only a cluster that begins with the state of another after this entry. Must be
     /// called before the first offer is made.
     pub fn restore(&mut self, cluster: ClusterId, position: LogPosition) {
@@ -200,6 +207,17 @@ impl Bootstrapper {
     pub fn restore_only(&mut self, state: String, advice: String) {
         (self.offer.restores, self.offer.objection) = (Some(state), None);
         self.only_restores = Some(advice);
+    }
+
+    /// Returns the cluster that a restoring standby has seen. It must store that before it answers,
+    /// since nothing else tells it after a restart which cluster has the restored state.
+    pub fn agreed(&self) -> Option<ClusterId> {
+        self.offer.seen.filter(|_| self.only_restores.is_some() && !self.offer.kind.can_vote())
+    }
+
+    /// Recalls what [`agreed`](Bootstrapper::agreed) has returned before a restart.
+    pub fn recall(&mut self, agreed: Option<ClusterId>) {
+        self.offer.seen = self.offer.seen.or(agreed.filter(|_| self.only_restores.is_some()));
     }
 
     /// Returns what this node answers until the next round has ended.
@@ -218,7 +236,7 @@ impl Bootstrapper {
     pub fn decide(&mut self, answers: &BTreeMap<String, MemberAnswer>) -> Step {
         match (self.meet_cluster(answers), self.only_restores.clone()) {
             (Some(step @ Step::Bootstrap(_)), _) | (Some(step), None) => step,
-            (Some(step), _) if !self.offer.kind.can_vote() => step,
+            (Some(Step::Join(cluster)), _) if self.agreed() == Some(cluster) => Step::Join(cluster),
             (_, advice) => match (self.agree(answers), advice) {
                 (Step::Wait(why), Some(advice)) => Step::Wait(format!("{why}. {advice}")),
                 (step, _) => step,
@@ -241,7 +259,8 @@ impl Bootstrapper {
         let voters = Vec::from_iter(offers.iter().filter(|offer| offer.kind.can_vote()));
         let members = BTreeMap::from_iter(voters.iter().map(|it| (it.ticket, it.name.clone())));
         if members.is_empty() {
-            return Step::Wait("all members are standbys; check node.standby".to_owned());
+            let why = "all members are standbys; turn node.standby off on those that are to vote";
+            return Step::Wait(why.to_owned());
         }
         if members.len() < voters.len() {
             return Step::Wait(
@@ -311,6 +330,10 @@ impl Bootstrapper {
             None => return Err("does not answer".to_owned()),
         };
         let listed = |offer: &Offer| Vec::from_iter(offer.members.iter().cloned()).join(", ");
+        // The staged state says who votes, so a host without it does not know its role.
+        let compares = |offer: &Offer| {
+            offer.needs_state() || (self.only_restores.is_some() && offer.kind.holds_data())
+        };
         if offer.name != name {
             Err(format!("is not at its address, where node {} answers", offer.name))
         } else if offer.members != own.members {
@@ -319,7 +342,7 @@ impl Bootstrapper {
             Err("runs another version".to_owned())
         } else if let Some(why) = &offer.objection {
             Err(format!("will not bootstrap a new cluster, since {why}"))
-        } else if offer.restores != own.restores && offer.needs_state() && own.needs_state() {
+        } else if offer.restores != own.restores && compares(offer) && compares(own) {
             let [its, own] = [offer, own].map(|it| it.restores.as_deref().unwrap_or("nothing"));
             Err(format!("restores {its}, but this node {own}"))
         } else {

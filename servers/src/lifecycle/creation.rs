@@ -7,12 +7,13 @@ use std::sync::Arc;
 use std::{io, slice};
 
 use messages::{
-    Boot, ClusterId, Level, LogIndex, LogPosition, Membership, NodeId, SnapshotMeta, Term,
+    Boot, ClusterId, Level, LogIndex, LogPosition, MemberRoles, Membership, NodeId, SnapshotMeta,
+    Term,
 };
 use rand::Rng;
 
-use crate::lifecycle::restore_time;
 use crate::lifecycle::takeover::Plan;
+use crate::lifecycle::{restore_time, restored_roles};
 use crate::machine::Chunks;
 use crate::os::clock;
 use crate::storage::format::snapshot;
@@ -112,7 +113,8 @@ pub fn create_restored(
     chunks: &mut dyn Chunks,
     superseded: BTreeSet<ClusterId>,
 ) -> Result<(), OpenError> {
-    create_with_state(disk, (identity, identity.membership()), meta, chunks, superseded)
+    let roles = MemberRoles { superseded, ..restored_roles(meta, identity) };
+    create_with_state(disk, identity, (identity.membership(), roles), meta, chunks)
 }
 
 /// Like [`create_restored`], for an application, whose fencing tokens must also exceed those of
@@ -126,12 +128,13 @@ pub fn create_restored_application(
     let Some(position) = restore_time::position(meta.position, identity) else {
         return create_restored(disk, identity, meta, chunks, BTreeSet::new());
     };
-    let meta = SnapshotMeta { position, ..for_members(meta, identity.membership()) };
+    let roles = Arc::new(restored_roles(meta, identity));
+    let meta = SnapshotMeta { position, roles, ..for_members(meta, identity.membership()) };
     fill(slice::from_mut(disk), slice::from_ref(identity), &meta, chunks, &Options::default())
 }
 
-/// Like [`create_restored`], for the founder of a successor to the cluster `from`. The marks that
-/// version 0.4.0 wrote have no plan.
+/// Like [`create_restored`], for a node that enters a successor to the cluster `from` with its state.
+/// The marks that version 0.4.0 wrote have no plan.
 pub fn create_successor(
     disk: &mut impl Disk,
     identity: &Identity,
@@ -139,25 +142,28 @@ pub fn create_successor(
     chunks: &mut dyn Chunks,
     (from, plan): (ClusterId, Option<&Plan>),
 ) -> Result<(), OpenError> {
-    let (mut members, mut superseded) = (identity.membership(), meta.roles.superseded.clone());
-    superseded.insert(from);
-    if let Some(plan) = plan {
-        // The log states the addresses, since the founder's list may lack a participant.
-        (members.version, members.contacts) = (1, plan.voters.iter().cloned().collect());
-        superseded.extend(&plan.replaces);
-    }
-    create_with_state(disk, (identity, members), meta, chunks, superseded)
+    let first = match plan {
+        Some(plan) => plan.first_members((&meta.membership, &meta.roles)),
+        None => {
+            let superseded = meta.roles.superseded.iter().copied().chain([from]).collect();
+            (identity.membership(), MemberRoles { superseded, ..MemberRoles::default() })
+        }
+    };
+    create_with_state(disk, identity, first, meta, chunks)
+}
+
+fn restored_roles(meta: &SnapshotMeta, identity: &Identity) -> MemberRoles {
+    MemberRoles { sites: restored_roles::sites(meta, identity), ..MemberRoles::default() }
 }
 
 fn create_with_state(
     disk: &mut impl Disk,
-    (identity, members): (&Identity, Membership),
+    identity: &Identity,
+    (members, roles): (Membership, MemberRoles),
     meta: &SnapshotMeta,
     chunks: &mut dyn Chunks,
-    superseded: BTreeSet<ClusterId>,
 ) -> Result<(), OpenError> {
-    let mut meta = for_members(meta, members);
-    Arc::make_mut(&mut meta.roles).superseded = superseded;
+    let mut meta = SnapshotMeta { roles: Arc::new(roles), ..for_members(meta, members) };
     meta.position.term = restored_term(meta.position.term);
     meta.position.index = restored_index(meta.position.index, identity.cluster);
     fill(slice::from_mut(disk), slice::from_ref(identity), &meta, chunks, &Options::default())

@@ -6,7 +6,8 @@ use states::Micros;
 
 use super::probe_round::Round;
 use super::{Action, Context, Creation, Exit, HostAnswer, Origin, Phase, Report, members, roles};
-use crate::lifecycle::bootstrap::{self, Bootstrapper, Step};
+use crate::lifecycle::bootstrap::{self, Bootstrapper, Offer, Step};
+use crate::lifecycle::takeover::Marks;
 use crate::os::log::Level::{Info, Warn};
 use crate::storage::{Identity, OpenError};
 
@@ -22,7 +23,9 @@ enum Verdict {
     Refuse(String),
 }
 
-pub(super) fn enter(context: &mut Context, bootstrapper: Option<Bootstrapper>) -> Phase {
+pub(super) fn enter(context: &mut Context, mut bootstrapper: Option<Bootstrapper>) -> Phase {
+    bootstrapper.iter_mut().for_each(|it| it.recall(context.settings.marks.agreed));
+    context.emptied_at = context.wall_time;
     match (&context.settings.origin, &bootstrapper) {
         (Origin::Hashed(identity), _) => {
             let (identity, level) = (identity.clone(), Level::NEWEST);
@@ -34,14 +37,10 @@ pub(super) fn enter(context: &mut Context, bootstrapper: Option<Bootstrapper>) -
                 replaces,
             }));
         }
-        (_, Some(bootstrapper)) => {
-            let text = "this node has no cluster yet".to_owned();
-            context.actions.push(Action::Offer(bootstrapper.offer().clone(), text));
-        }
         (_, None) if !context.settings.readmits => {
             return context.exit(Exit::Storage(missing(context)));
         }
-        (_, None) => {}
+        _ => offer(context, bootstrapper.as_ref(), "this node has no cluster yet".to_owned()),
     }
     Phase::EmptyDirectory(bootstrapper)
 }
@@ -68,13 +67,31 @@ pub(super) fn decide(
         Verdict::Wait(why) => {
             let why =
                 format!("{} is empty, and this node waits: {why}", context.settings.directory);
-            let offer = bootstrapper
-                .map(|bootstrapper| Action::Offer(bootstrapper.offer().clone(), why.clone()));
-            context.actions.extend(offer);
+            offer(context, bootstrapper.as_deref(), why.clone());
             context.log_wait_reason_if_persistent(why);
             None
         }
     }
+}
+
+/// Lets the node answer that it is empty. One from `raft init` does so too, although it bootstraps no
+/// cluster, so that it can take part in a recovery.
+fn offer(context: &mut Context, bootstrapper: Option<&Bootstrapper>, why: String) {
+    if let Some(agreed) = bootstrapper.and_then(Bootstrapper::agreed) {
+        context.mark(Marks { agreed: Some(agreed), ..context.settings.marks.clone() });
+    }
+    let settings = &context.settings;
+    let offer = bootstrapper.map(|it| it.offer().clone()).unwrap_or_else(|| Offer {
+        name: settings.name.clone(),
+        members: settings.names().into_iter().map(str::to_owned).collect(),
+        level: Level::NEWEST,
+        ticket: NodeId(context.emptied_at.0),
+        seen: None,
+        objection: Some("`raft init` has created its cluster".to_owned()),
+        restores: None,
+        kind: settings.kind,
+    });
+    context.actions.push(Action::Offer(offer, why));
 }
 
 fn bootstrap(context: &mut Context, bootstrapper: &mut Bootstrapper, mut round: Round) -> Verdict {
@@ -127,6 +144,8 @@ fn bootstrap(context: &mut Context, bootstrapper: &mut Bootstrapper, mut round: 
         }
     };
     round.cluster = Some(cluster);
+    // The node may have waited for readmission to a cluster that has been replaced since.
+    context.was_member &= context.readmitting.replace(cluster).is_none_or(|it| it == cluster);
     let Some(leader) = round.leader() else {
         return Verdict::Wait(format!(
             "cluster {:016x} runs, but {}",
@@ -136,10 +155,7 @@ fn bootstrap(context: &mut Context, bootstrapper: &mut Bootstrapper, mut round: 
     };
     match members::named(&round, leader, &context.settings.name) {
         Some(node) => replace(context, &round, leader, node),
-        None => {
-            context.adopt_role_of_site(&round, leader);
-            join(context, &round, leader, bootstrapper.id_for_joining())
-        }
+        None => join(context, &round, leader, bootstrapper.id_for_joining()),
     }
 }
 

@@ -28,10 +28,11 @@
 //! - `rebuild`: the restart of a node whose data is disputed
 //! - `bootstrap`: how empty nodes agree on a new cluster
 //! - `restore_time`: where the log of a restored application begins
+//! - `restored_roles`: who votes after a restore
 //! - `members`: which members a new directory starts with
 //! - `roles`: which nodes may be a witness (a voter that keeps only recent writes) or a standby (a
 //!   learner at a second site)
-//! - `takeover`: how standbys create a successor cluster in a forced takeover
+//! - `takeover`: how a forced takeover, a restore or a recovery creates a successor cluster
 //!
 //! All drivers share the operations on a data directory: [`directory`] performs the actions,
 //! [`creation`] fills a new directory, and [`offline_replay`] reads the directory of a stopped node.
@@ -49,6 +50,7 @@ mod probe_round;
 mod quarantine;
 mod rebuild;
 pub mod restore_time;
+pub mod restored_roles;
 mod roles;
 mod runtime_checks;
 pub mod settings_checks;
@@ -115,6 +117,10 @@ struct Context {
     /// Whether this process has ever seen its node in the membership. If so, it never joins as a
     /// new member.
     was_member: bool,
+    /// The cluster that this process has last found while its directory was empty.
+    readmitting: Option<ClusterId>,
+    /// When the directory was last found empty.
+    emptied_at: WallTime,
     /// Whether this process has bootstrapped its cluster, and so has heard from all listed hosts.
     has_bootstrapped: bool,
     /// Whether the data directory disagrees with other nodes but may hold the only correct data. If
@@ -164,6 +170,8 @@ impl Lifecycle {
             cluster: settings.origin.pinned(),
             settings,
             was_member: false,
+            readmitting: None,
+            emptied_at: WallTime(0),
             has_bootstrapped: false,
             has_disputed_data: false,
             rebuilt_at: None,

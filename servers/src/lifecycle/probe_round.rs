@@ -97,7 +97,8 @@ impl Round {
         } else if self.reports().any(|report| report.leader.is_some()) {
             "the leader does not answer"
         } else if self.reports().next().is_some() {
-            "the others have no leader. If most disks are lost, see `raft recover --help`"
+            "the others have no leader. If most disks are lost, run `raft recover`; after a cancelled \
+             restore, the data is intact in aside-N. See docs/disasters.md"
         } else {
             "no other member answers"
         }

@@ -92,6 +92,6 @@ pub(super) fn explain(context: &mut Context, blocker: &Blocker) {
     };
     context.log_wait_reason_if_persistent(format!(
         "this node keeps its files for now: {why}. If that lasts, an operator must decide which \
-         copy to keep; see \"When a node cannot heal\" in docs/backups.md"
+         copy to keep; see \"When a node cannot heal\" in docs/restoring.md"
     ));
 }

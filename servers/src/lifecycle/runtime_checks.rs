@@ -161,6 +161,9 @@ impl Running {
             self.next_successor_check = context.now + REMOVAL_INTERVAL;
         }
         context.ask_for_successor(&own, is_due);
+        if is_due || !self.has_asked {
+            context.ask_old_hosts();
+        }
         context.add_own(own);
     }
 
@@ -197,7 +200,9 @@ impl Running {
         let own = round.own.as_ref()?;
         let has_served = self.has_asked;
         self.awaits_successor = !has_served && self.must_await_successor(context, own, round);
-        self.has_asked = !self.awaits_successor;
+        let is_starting = self.started.is_some_and(|started| context.now < started + JOIN_GRACE);
+        let awaits_old_hosts = context.stop_old_hosts(own, round) && !has_served && is_starting;
+        self.has_asked = !self.awaits_successor && !awaits_old_hosts;
         for report in round.reports() {
             self.unmigrated.retain(|node, _| *node != report.node && report.members_version == 0);
         }
@@ -331,10 +336,11 @@ impl Running {
         let absent = Vec::from_iter(names.filter(|name| !self.seen_members.contains(*name)));
         let is_late = self.started.is_some_and(|started| context.now >= started + JOIN_GRACE);
         let problem = (is_member && is_late && !absent.is_empty()).then(|| {
-            let sites = &context.settings.marks.sites;
-            let advice = match absent.iter().all(|name| sites.iter().any(|it| it.contains(*name))) {
-                true => "Once the forced takeover is complete, start them, and run `raft takeover \
-                     --rejoin`",
+            let sites = context.settings.marks.sites(own.cluster, &own.sites);
+            let were_left = absent.iter().all(|name| sites.iter().any(|it| it.contains(*name)));
+            let advice = match were_left && !own.superseded.is_empty() {
+                true => "They were left behind when this cluster replaced another: start them, and \
+                     run `raft takeover --rejoin`",
                 false => "Check their logs to see why they have not joined",
             };
             let text = format!(
@@ -346,6 +352,8 @@ impl Running {
         });
         let problem = problem.or_else(|| self.unlisted(context, own).filter(|_| is_member));
         let is_sure = serves && !self.was_warned && !context.expects_successor(own);
+        let is_sure =
+            is_sure && (self.has_serving_peer || context.settings.marks.old_hosts.is_empty());
         (if is_sure || self.has_asked { Service::Open } else { Service::Pending }, problem)
     }
 
@@ -419,9 +427,13 @@ impl Running {
             (Neighbour::Foreign(cluster), Some(node))
                 if own.superseded.contains(cluster) && !own.has_heard(node, takeover::SILENCE) =>
             {
+                let (step, command) = match &context.settings.marks.plan {
+                    Some(plan) if plan.upload.is_some() => ("", "run `raft recover`"),
+                    _ => ("forced takeover, step 3 of 3: ", "repeat `raft takeover --force`"),
+                };
                 let text = format!(
-                    "forced takeover, step 3 of 3: node {name} has not joined the new cluster yet. \
-                     If the command is no longer running, repeat `raft takeover --force`"
+                    "{step}node {name} has not joined the new cluster yet. If the command is no \
+                     longer running, {command}"
                 );
                 Some(Conflict { stops: false, kind: "takeover", text })
             }

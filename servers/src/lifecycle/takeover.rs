@@ -3,21 +3,27 @@
 //! empty logs. So Raft itself lets the successor serve only once most of them have the data. A node
 //! of the old cluster stops when it finds the successor.
 //!
+//! A restore of a whole cluster and a recovery follow the same steps. There, every data node is first
+//! sent the state, and all hosts take part.
+//!
 //! All decisions are pure functions, which a model explores: those of a node are methods of
 //! [`Marks`], and those of `raft takeover` are in [`command`]. This file connects the first to the
 //! lifecycle. Must never act on a step before it is durable in the marks.
 
 pub mod command;
 mod marks;
+mod old_hosts;
 mod peer_reports;
 mod plan;
 
-use messages::{ClusterId, Contact, Level, LogIndex, LogPosition, NodeKind};
+use std::collections::BTreeSet;
+
+use messages::{ClusterId, Contact, Level, LogIndex, LogPosition, NodeId, NodeKind};
 use states::Micros;
 
 pub use self::marks::{Marks, Move, Receiver, Request, Stage, Stop, Succession};
 pub use self::peer_reports::Neighbour;
-pub use self::plan::{Plan, Sites, site_votes};
+pub use self::plan::{Plan, Upload};
 use super::probe_round::Round;
 use super::{Action, Context, Creation, HostAnswer, Lifecycle, Lineage, Origin, Phase, Report};
 pub use crate::group::health::report::TakeoverSummary as Summary;
@@ -26,35 +32,51 @@ use crate::os::log::Level::Warn;
 /// Silence after which a member's host may run a successor. Members report once a second.
 pub(super) const SILENCE: Micros = Micros(1_500_000);
 
+/// The node that gets a request, as its driver sees it.
+#[derive(Clone, Copy, Debug)]
+pub enum Addressee<'a> {
+    /// It runs, and has this report and last entry.
+    Running(&'a Report, LogPosition),
+    /// It waits with an empty directory, and offers this ticket.
+    Empty(NodeId),
+}
+
 impl Lifecycle {
-    /// Handles a request to the running node whose report and last entry these are. The first action
-    /// makes it durable.
+    /// Handles a request to a node that holds these uploads. The first action makes it durable.
     ///
     /// # Errors
     /// Why it is refused.
     pub fn request(
         &mut self,
         request: Request,
-        own: &Report,
-        last: LogPosition,
+        addressee: Addressee,
+        uploads: BTreeSet<u64>,
     ) -> Result<Vec<Action>, &'static str> {
         let settings = &self.context.settings;
+        let (cluster, own, last) = match (addressee, &self.phase) {
+            (Addressee::Running(own, last), _) => (own.cluster, Some(own), Some(last)),
+            (Addressee::Empty(ticket), Phase::EmptyDirectory(_)) => {
+                (ClusterId(ticket.0), None, None)
+            }
+            (Addressee::Empty(_), _) => return Err("this node is starting"),
+        };
         let receiver = Receiver {
             name: &settings.name,
-            cluster: own.cluster,
+            cluster,
             last,
-            has_leader: own.leader.is_some(),
-            is_witness: own.witnesses.contains(&own.node),
-            hosts: addresses(own),
+            has_leader: own.is_some_and(|own| own.leader.is_some()),
+            is_witness: settings.kind == NodeKind::Witness,
+            hosts: own.map(addresses).unwrap_or_default(),
+            uploads,
         };
         let marks = settings.marks.after(request, &receiver)?;
         self.context.actions.push(Action::Mark(marks.clone()));
         self.context.settings.marks = marks;
-        if self.context.settings.marks.is_moving(own.cluster) {
+        if self.context.settings.marks.is_moving(cluster) {
             self.context.adopt_succession();
             let phase = self.context.request_directory_change_and_reinspect(Action::Stop);
             self.enter_phase(phase);
-        } else if let Phase::Running(running) = &mut self.phase {
+        } else if let (Phase::Running(running), Some(own)) = (&mut self.phase, own) {
             running.publish(&mut self.context, own);
         }
         Ok(std::mem::take(&mut self.context.actions))
@@ -136,27 +158,10 @@ impl Context {
         Some(Phase::InspectingDirectory)
     }
 
-    /// Gives a new node the role that its site has since a forced takeover, whatever its setting.
-    pub(super) fn adopt_role_of_site(&mut self, round: &Round, leader: &Report) {
-        let is_voter =
-            |name: &str| leader.named(name).is_some_and(|it| leader.voters.contains(&it.node));
-        let by_sites = |it: &Report| site_votes(&it.takeover.sites, &self.settings.name, is_voter);
-        if self.settings.marks.succession.is_none()
-            && self.settings.kind.holds_data()
-            && let Some(votes) = round.reports().find_map(by_sites)
-            && let Some(&from) = leader.superseded.first()
-        {
-            let (to, stage, hosts) = (leader.cluster, Stage::Settled, addresses(leader));
-            let succession = Some(Succession { from, to, votes, stage, left_at: None, hosts });
-            self.mark(Marks { succession, ..self.settings.marks.clone() });
-            self.adopt_succession();
-        }
-    }
-
-    /// Returns the first voters of a cluster, if this node is one of them by a plan.
+    /// Returns the first members of a cluster, if this node is one of them by a plan.
     pub(super) fn planned_members(&self, cluster: ClusterId) -> Vec<Contact> {
         let plan = self.settings.marks.plan.as_ref().filter(|plan| plan.to == cluster);
-        plan.map(|plan| plan.voters.clone()).unwrap_or_default()
+        plan.into_iter().flat_map(Plan::members).cloned().collect()
     }
 
     /// Returns whether this node must ask before it serves, since a standby may have taken over.
@@ -247,17 +252,31 @@ impl Context {
                 );
                 return Some(("superseded", text));
             }
+            Some(_)
+                if let Some(plan) =
+                    marks.accepted(own.cluster).filter(|it| it.upload.is_some()) =>
+            {
+                let command = if plan.continues_log() { "recover" } else { "restore --cluster" };
+                format!(
+                    "this node has stopped following for `raft {command}`. If that is no longer \
+                     running, repeat it, or use `raft takeover --cancel`"
+                )
+            }
             Some(_) => "forced takeover, step 1 of 3: this node has stopped following. Next, \
                         finish with `raft takeover --force`, or use `raft takeover --cancel`"
                 .to_owned(),
             None => {
                 let plan = marks.plan.as_ref().filter(|plan| plan.to == own.cluster);
                 let plan = plan.filter(|plan| own.last <= plan.first_index())?;
+                let (step, command) = match plan.upload {
+                    Some(_) => ("", "run `raft recover`"),
+                    None => ("forced takeover, step 2 of 3: ", "repeat `raft takeover --force`"),
+                };
+                let voters = BTreeSet::from_iter(plan.voters.iter().map(|voter| &*voter.name));
                 format!(
-                    "forced takeover, step 2 of 3: this node is in the new cluster, which becomes \
-                     available once a majority of {} have its data. If the command is no longer \
-                     running, repeat `raft takeover --force`",
-                    Vec::from_iter(plan.names()).join(", ")
+                    "{step}this node is in the new cluster, which becomes available once a majority \
+                     of {} have its data. If the command is no longer running, {command}",
+                    Vec::from_iter(voters).join(", ")
                 )
             }
         };

@@ -1,4 +1,4 @@
-//! A snapshot as a file of its own, outside of any data directory: a backup. It has the same bytes
+//! A snapshot as a file of its own, outside of any data directory: a backup. It has the same format
 //! as in a node's directory. Only a new cluster may begin with it.
 //!
 //! The backup of an embedded application has a label before those bytes:
@@ -8,13 +8,14 @@
 //! ```
 
 use std::io::{self, Write};
+use std::sync::Arc;
 
 use crc32c::crc32c;
-use messages::{ClusterId, SnapshotMeta};
+use messages::{ClusterId, Contact, SnapshotMeta};
 
 use crate::machine::Chunks;
 use crate::storage::files::disk::Source;
-use crate::storage::format::snapshot::{Encoder, Reader};
+use crate::storage::format::snapshot::{self, Encoder, Reader};
 use crate::storage::{Damage, OpenError, WalError};
 
 pub use crate::storage::files::standalone_file::Growth;
@@ -71,6 +72,17 @@ pub fn read(file: &LooseFile) -> Result<Reader<'_, LooseFile>, OpenError> {
 /// If the file cannot be read.
 pub fn beginning(file: &LooseFile, length: usize) -> io::Result<Vec<u8>> {
     file.read_part("", 0, length)
+}
+
+/// Records the members' names and addresses in the first bytes of a backup, unless its log has stated
+/// them. A restore needs them to find the old cluster. Does nothing if the bytes hold no intact head.
+pub fn add_contacts(first_bytes: &mut Vec<u8>, known: &[Contact]) {
+    let Some((length, cluster, mut meta)) = snapshot::head_of(first_bytes) else { return };
+    if meta.membership.contacts.is_empty() {
+        let members = Arc::make_mut(&mut meta.membership);
+        members.contacts = known.iter().filter(|it| members.is_member(it.node)).cloned().collect();
+        first_bytes.splice(..length, Encoder::default().head(cluster, &meta));
+    }
 }
 
 /// Writes a backup. Returns its size in bytes.

@@ -61,7 +61,7 @@ pub(crate) fn has_hashed_ids(identity: &Identity) -> bool {
 
 /// Returns the FNV-1a hash of the names, each ended by a zero. It must be the same on every machine
 /// and in every version.
-pub(crate) fn hash<'a>(names: impl Iterator<Item = &'a str>) -> u64 {
+pub fn hash<'a>(names: impl Iterator<Item = &'a str>) -> u64 {
     let bytes = names.flat_map(|name| name.bytes().chain([0]));
     bytes.fold(0xCBF2_9CE4_8422_2325, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01B3)

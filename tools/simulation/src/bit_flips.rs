@@ -97,7 +97,7 @@ impl<W: Workload> World<W> {
 
     /// Checks that one flipped bit heals. A node whose snapshot may be a copy of wrong data cannot
     /// testify, so if more than `installed` snapshots were installed, it suffices that all nodes
-    /// report the difference ("A suspect node" in `docs/backups.md`).
+    /// report the difference ("A suspect node" in `docs/restoring.md`).
     pub fn await_healing(&mut self, installed: u64) -> Result<(), Violation> {
         if self.heals(World::are_right)? {
             return Ok(());
@@ -152,7 +152,7 @@ impl<W: Workload> World<W> {
     }
 
     /// No node heals without a healthy majority. If an intact node that is suspect prevents
-    /// one, a person helps ("When a node cannot heal" in `docs/backups.md`).
+    /// one, a person helps ("When a node cannot heal" in `docs/restoring.md`).
     pub(crate) fn unblock_healing(&mut self) -> Result<(), Violation> {
         if 2 * self.members_that(Node::has_recovered).count_ones() as usize > self.nodes.len() {
             return Ok(());

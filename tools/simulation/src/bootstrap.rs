@@ -235,6 +235,7 @@ impl World {
             peer: name.clone(),
         };
         lifecycle::Report {
+            sites: Default::default(),
             cluster: own.cluster,
             node: own.node,
             term: Term(1),

@@ -1,6 +1,8 @@
 //! Encodes envelopes in MessagePack by `docs/internals/wire.md` alone. This second encoder shares no code
 //! with `messages::wire`, and can use every form that a reader must accept, not only the shortest.
 
+use std::collections::BTreeSet;
+
 use messages::health::{ConsistencyCheck, HealthReport};
 use messages::{
     AppendOutcome, BatchOrigin, Contact, Content, Entry, Envelope, FenceRecord, ForwardOutcome,
@@ -154,8 +156,12 @@ fn nodes<'a>(nodes: impl IntoIterator<Item = &'a NodeId>) -> Tree {
 fn roles(roles: &MemberRoles) -> Tree {
     let short = Fields(vec![nodes(&roles.witnesses), nodes(&roles.abandoned)]);
     let superseded = List(roles.superseded.iter().map(|cluster| Number(cluster.0)).collect());
-    let is_long = !roles.standbys.is_empty() || !roles.superseded.is_empty();
-    extended(short, is_long, [nodes(&roles.standbys), superseded])
+    let has_sites = roles.sites.iter().any(|site| !site.is_empty());
+    let is_long = has_sites || !roles.standbys.is_empty() || !roles.superseded.is_empty();
+    let names =
+        |site: &BTreeSet<String>| List(site.iter().map(|it| bytes(it.as_bytes())).collect());
+    let long = extended(short, is_long, [nodes(&roles.standbys), superseded]);
+    extended(long, has_sites, [List(roles.sites.iter().map(names).collect())])
 }
 
 fn membership(members: &Membership) -> Tree {

@@ -164,6 +164,7 @@ VALUES = {
     "envelope/snapshot_part_reply": envelope(SNAPSHOT_PART_REPLY, group=3),
     "payload/fence": (6, 300, True),
     "payload/roles/standbys": (7, ([], [], [300], [7])),
+    "payload/roles/sites": (7, ([], [], [], [], [[b"d"], [b"a", b"b"]])),
     "item/version": (7, 300),
     "snapshot_meta/fenced": (*SNAPSHOT_META, [(2, 300, 70_000)]),
     "message/stamped": (17, 300, (6, (1, 70_000))),
@@ -214,12 +215,14 @@ OLDER = {
 }
 
 
+NO_SITES = [[], []]
 OMITTED = [
     (MEMBERSHIP, (0, [], [], [], 0)),
     (([],), (0, [], [], [], 0)),
     (MEMBERSHIP_CHANGING, (0,)),
-    (ROLES, ([], [])),
-    (([], []), ([], [])),
+    (ROLES, ([], [], NO_SITES)),
+    (([], []), ([], [], NO_SITES)),
+    (VALUES["payload/roles/standbys"][1], (NO_SITES,)),
     (SNAPSHOT_META, ([], ([], []))),
     (VALUES["snapshot_meta/fenced"], (([], []),)),
     (FORWARD, (0,)),

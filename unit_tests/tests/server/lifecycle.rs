@@ -57,6 +57,7 @@ fn report(node: NodeId) -> Report {
         witnesses: Default::default(),
         standbys: Default::default(),
         heirs: Default::default(),
+        sites: Default::default(),
         superseded: Default::default(),
         takeover: Default::default(),
     }

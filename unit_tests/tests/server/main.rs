@@ -41,6 +41,7 @@ mod read_times;
 mod removed_nodes;
 mod requests;
 mod restore_time;
+mod restored_roles;
 mod sessions;
 mod sharing;
 mod single_server;

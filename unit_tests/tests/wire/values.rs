@@ -472,6 +472,10 @@ fn fencing_cases() -> Vec<Case> {
             let (standbys, superseded) = ([NodeId(300)].into(), [ClusterId(7)].into());
             Payload::Roles(Arc::new(MemberRoles { standbys, superseded, ..MemberRoles::default() }))
         }),
+        case("payload/roles/sites", {
+            let sites = [["d".to_owned()].into(), ["a".to_owned(), "b".to_owned()].into()];
+            Payload::Roles(Arc::new(MemberRoles { sites, ..MemberRoles::default() }))
+        }),
         case("snapshot_meta/roles", SnapshotMeta { roles, ..snapshot_meta(Level::TWELFTH, 0) }),
         case("message/heartbeat/released", {
             let (released, awaited) = (index, vec![NodeId(2)]);

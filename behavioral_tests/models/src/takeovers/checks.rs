@@ -1,11 +1,12 @@
-//! The guarantees of a forced takeover (`docs/guarantees.md`), as the model checks them.
+//! The guarantees of a forced takeover, a restore and a recovery (`docs/guarantees.md`), as the model
+//! checks them.
 
-use servers::lifecycle::takeover::Marks;
 use servers::lifecycle::takeover::command::{Goal, Role, Step};
+use servers::lifecycle::takeover::{Marks, Request};
 
-use super::node::{Bits, HOSTS, NAMES, bits, has};
+use super::node::{Bits, HOSTS, NAMES, bits, has, place};
 use super::operator::Operator;
-use super::world::World;
+use super::world::{FIRST_CLUSTER, World};
 
 /// The number of commands within which an operator who follows their advice must succeed.
 const ATTEMPTS: usize = 4;
@@ -17,8 +18,14 @@ const ACTIONS: usize = 200;
 pub(super) enum Expectation {
     /// A cluster serves, with just these voters.
     Voters(&'static [usize]),
-    /// A cluster serves, or does after the operator has run `--force` and followed its advice.
-    NoDeadEnd,
+    /// A cluster serves, or does after the operator has run this command and followed its advice.
+    NoDeadEnd(Goal),
+    /// The first cluster still serves.
+    Unchanged,
+    /// All hosts that run are members of a cluster that serves, and hold its log.
+    Complete,
+    /// A cluster serves the writes of the backup, and no others.
+    Restored,
 }
 
 impl World {
@@ -28,7 +35,7 @@ impl World {
         }
     }
 
-    fn server(&self) -> Option<usize> {
+    pub fn server(&self) -> Option<usize> {
         HOSTS.into_iter().find(|host| self.serves(*host))
     }
 
@@ -41,6 +48,27 @@ impl World {
         self.require(keeps_its_writes, "no node gives up a confirmed write unless it is told to");
         let is_apart = self.cancelled.is_disjoint(&self.established);
         self.require(is_apart, "--cancel gives up no successor that can serve");
+        let servers = HOSTS.filter(|host| self.serves(*host));
+        let replaces = |new: usize, old: usize| {
+            let plan = self.nodes[new].marks.plan.as_ref().filter(|plan| plan.upload.is_some());
+            plan.is_some_and(|plan| {
+                plan.to == self.files(new).cluster && plan.names().contains(NAMES[old])
+            }) && self.files(new).superseded.contains(&self.files(old).cluster)
+        };
+        let is_alone = servers.clone().all(|new| !servers.clone().any(|old| replaces(new, old)));
+        self.require(is_alone, "no participant serves the old data beside the new");
+    }
+
+    pub fn check_request(&mut self, request: &Request) {
+        let Request::Prepare(plan) = request else { return };
+        let Some(upload) = &plan.upload else { return };
+        let has_state = |name: &String| {
+            let node = &self.nodes[place(name)];
+            // A crash, or another command, may have taken it away since the command has looked.
+            node.uploads.contains(&upload.state) || node.lost_disks > 0 || node.marks.plan.is_some()
+        };
+        let is_verified = plan.names().iter().all(has_state);
+        self.require(is_verified, "no node stops before all have the state");
     }
 
     pub fn check_first_commit(&mut self, leader: usize, holders: Bits) {
@@ -111,6 +139,15 @@ impl World {
                 self.require(is_kept, "the new cluster has the confirmed writes of all standbys");
             }
         }
+        if operator.goal == Goal::Recover {
+            let included = HOSTS.filter(|host| !has(operator.without, *host));
+            let promised = included.fold(0, |all, host| all | self.nodes[host].promised);
+            let is_kept = promised & !new.writes == 0;
+            self.require(
+                is_kept,
+                "a recovery keeps the confirmed writes of all that are not left out",
+            );
+        }
         if operator.goal == Goal::Rejoin {
             let mut wanted = HOSTS.filter(|host| !has(operator.without, *host));
             let have_joined = wanted.all(|host| new.members[host].is_some());
@@ -125,8 +162,23 @@ impl World {
                 let holds = voters == Some(bits(wanted.iter().copied()));
                 self.require(holds, "a cluster with the expected voters serves");
             }
-            Expectation::NoDeadEnd => {
-                if let Err(why) = self.clone().follow_advice() {
+            Expectation::Unchanged => {
+                let holds = self.server().is_some_and(|it| self.files(it).cluster == FIRST_CLUSTER);
+                self.require(holds, "the first cluster still serves");
+            }
+            Expectation::Complete => {
+                let log = self.server().map(|leader| self.files(leader));
+                let mut running = self.nodes.iter().filter(|node| node.is_up);
+                let holds = log.is_some() && running.all(|node| node.files.as_ref() == log);
+                self.require(holds, "all hosts that run have joined the cluster that serves");
+            }
+            Expectation::Restored => {
+                let served = self.server().map(|leader| self.files(leader).writes);
+                let holds = served.is_some() && served == self.backup.as_ref().map(|it| it.writes);
+                self.require(holds, "a cluster serves the writes of the backup");
+            }
+            Expectation::NoDeadEnd(goal) => {
+                if let Err(why) = self.clone().follow_advice(goal) {
                     self.require(false, &format!("there is always a way on ({why})"));
                 }
             }
@@ -134,9 +186,10 @@ impl World {
     }
 
     /// Runs commands without further faults, until a cluster serves.
-    fn follow_advice(mut self) -> Result<(), String> {
+    fn follow_advice(mut self, wanted: Goal) -> Result<(), String> {
         let running = HOSTS.rev().find(|host| self.nodes[*host].running().is_some());
-        let (mut goal, mut at, mut without) = (Goal::Force, running.ok_or("no node runs")?, 0);
+        let running = running.or(HOSTS.rev().find(|host| self.nodes[*host].answers()));
+        let (mut goal, mut at, mut without) = (wanted, running.ok_or("no node runs")?, 0);
         let mut told = Vec::new();
         while self.server().is_none() {
             if told.len() == ATTEMPTS {
@@ -152,7 +205,7 @@ impl World {
                 without |= bits(HOSTS) & !self.answering(at);
                 at = HOSTS.into_iter().find(|it| has(names("node"), *it)).unwrap_or(at);
             }
-            goal = if advice.contains("see --resume") { Goal::Resume } else { Goal::Force };
+            goal = if advice.contains("see --resume") { Goal::Resume } else { wanted };
             told.push(advice);
         }
         Ok(())

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use messages::{ClusterId, Contact, LogPosition, NodeId};
-use servers::lifecycle::takeover::command::{Host, Role};
+use messages::{
+    ClusterId, Contact, Learner, LogPosition, MemberRoles, Membership, NodeId, NodeKind, Sites,
+};
+use servers::lifecycle::takeover::command::{Host, Role, Source};
 use servers::lifecycle::takeover::{Marks, Move, Plan, Receiver};
-use servers::storage::Identity;
 
 pub(super) const NAMES: [&str; 4] = ["a", "d", "e", "f"];
 pub(super) const HOSTS: std::ops::Range<usize> = 0..NAMES.len();
@@ -35,6 +36,7 @@ pub(super) struct Files {
     pub writes: Bits,
     pub members: [Option<Role>; 4],
     pub superseded: BTreeSet<ClusterId>,
+    pub sites: Sites,
 }
 
 impl Files {
@@ -46,6 +48,38 @@ impl Files {
         let voters = self.with_role(Role::Voter);
         2 * (voters & hosts).count_ones() > voters.count_ones()
     }
+
+    /// Returns the members and their roles, as a snapshot would state them.
+    fn meta(&self) -> (Membership, MemberRoles) {
+        let nodes = |role| {
+            let hosts = HOSTS.filter(move |host| self.members[*host] == Some(role));
+            hosts.map(|host| NodeId(host as u64))
+        };
+        let learner = |node| Learner { node, joins: false, replaces: BTreeSet::new() };
+        let members = Membership {
+            learners: nodes(Role::Standby).map(learner).collect(),
+            contacts: HOSTS
+                .map(|it| Contact { node: NodeId(it as u64), ..contact(NAMES[it]) })
+                .collect(),
+            ..Membership::of(nodes(Role::Voter))
+        };
+        let (standbys, superseded) = (nodes(Role::Standby).collect(), self.superseded.clone());
+        let sites = self.sites.clone();
+        (members, MemberRoles { standbys, superseded, sites, ..MemberRoles::default() })
+    }
+
+    /// Returns these files as the state that a command sends. Its hash ends with the writes.
+    pub fn as_source(&self) -> Source {
+        let (members, roles) = self.meta();
+        let position = self.last.index.0.wrapping_mul(31).wrapping_add(self.last.term.0);
+        Source {
+            state: position << Bits::BITS | u64::from(self.writes),
+            cluster: self.cluster,
+            last: self.last,
+            sites: roles.hosts_by_site(&members),
+            ..Source::default()
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -55,6 +89,10 @@ pub(super) struct Node {
     pub files: Option<Files>,
     /// The quarantined files that are not empty, at most one for each cluster.
     pub aside: Vec<Files>,
+    /// The states that it has been sent.
+    pub uploads: BTreeSet<u64>,
+    /// The number of disks that it has lost, from which the ticket of an empty directory follows.
+    pub lost_disks: u64,
     pub leads: bool,
     /// It has ended a round of questions since it started.
     pub has_asked: bool,
@@ -77,6 +115,17 @@ impl Node {
     /// Returns its files if it runs, and so answers.
     pub fn running(&self) -> Option<&Files> {
         self.files.as_ref().filter(|_| self.is_up && !self.is_moving())
+    }
+
+    /// Returns whether it answers a command, even if it is empty.
+    pub fn answers(&self) -> bool {
+        self.is_up && !self.is_moving()
+    }
+
+    /// Returns the cluster that a request to it must name.
+    fn cluster(&self, name: &str) -> ClusterId {
+        let ticket = ClusterId(100 + 10 * self.lost_disks + place(name) as u64);
+        self.files.as_ref().map_or(ticket, |files| files.cluster)
     }
 
     /// Returns whether it exchanges messages in this cluster.
@@ -102,65 +151,93 @@ impl Node {
             Move::Quarantine => None,
             Move::Enter(identity) => Some(Files { cluster: identity.cluster, ..Files::default() }),
             Move::Return(cluster) => kept(cluster).map(|place| self.aside.remove(place)),
-            Move::Found(from, identity) => {
-                let old = &self.aside[kept(from).expect("a founder has its files")];
-                Some(inherit(old, &identity, self.marks.plan.as_ref().expect("a plan")))
+            Move::Found(from, _) => {
+                let plan = self.marks.plan.as_ref().expect("a plan");
+                Some(match &plan.upload {
+                    Some(upload) => {
+                        assert!(self.uploads.contains(&upload.state), "it was sent the state");
+                        inherit(&Files { writes: upload.state as Bits, ..Files::default() }, plan)
+                    }
+                    None => {
+                        inherit(&self.aside[kept(from).expect("a founder has its files")], plan)
+                    }
+                })
             }
         };
         marks
     }
 
+    /// Moves its files, stores its marks, and deletes the uploads that it has used.
+    pub fn finish_move(&mut self, name: &str) {
+        self.marks = self.move_files(name);
+        self.uploads.clear();
+    }
+
     pub fn receiver<'a>(&self, name: &'a str, has_leader: bool) -> Option<Receiver<'a>> {
-        let files = self.running()?;
-        Some(Receiver {
+        self.answers().then(|| Receiver {
             name,
-            cluster: files.cluster,
-            last: files.last,
+            cluster: self.cluster(name),
+            last: self.files.as_ref().map(|files| files.last),
             has_leader,
             is_witness: false,
             hosts: Vec::new(),
+            uploads: self.uploads.clone(),
         })
     }
 
     /// Returns what it answers the command.
     pub fn report(&self, name: &str, leader: Option<usize>, serves: bool) -> Option<Host> {
-        let files = self.running()?;
+        let host = self.answers().then(|| Host {
+            contact: contact(name),
+            // The settings are those of the first day, when only the first host voted.
+            kind: if name == NAMES[0] { NodeKind::Data } else { NodeKind::Standby },
+            is_empty: self.files.is_none(),
+            cluster: self.cluster(name),
+            uploads: Some(self.uploads.clone()),
+            marks: self.marks.clone(),
+            listed: NAMES.map(str::to_owned).into(),
+            is_intact: true,
+            is_settled: true,
+            clock_ahead: self.clock_ahead,
+            ..Host::default()
+        })?;
+        let Some(files) = &self.files else { return Some(host) };
         let members = HOSTS.filter_map(|host| Some((NAMES[host].to_owned(), files.members[host]?)));
         let standbys = members.clone().filter(|(_, role)| *role == Role::Standby);
         let standbys = BTreeSet::from_iter(standbys.map(|(name, _)| name));
-        let (peer, client) = Default::default();
         Some(Host {
-            contact: Contact { node: NodeId::default(), name: name.to_owned(), peer, client },
-            cluster: files.cluster,
             superseded: files.superseded.clone(),
+            sites: files.sites.clone(),
             last: files.last,
-            marks: self.marks.clone(),
             members: members.collect(),
-            addresses: Vec::new(),
             groups: Vec::from_iter(Some(standbys).filter(|it| !it.is_empty())),
-            listed: NAMES.map(str::to_owned).into(),
             leader: leader.map(|leader| NAMES[leader].to_owned()),
             serves,
-            is_intact: true,
             is_settled: self.marks.detaches(files.cluster),
-            is_outdated: false,
-            clock_ahead: self.clock_ahead,
-            free: None,
-            size: 0,
+            ..host
         })
     }
 }
 
-/// Returns the files with which a founder begins.
-fn inherit(old: &Files, identity: &Identity, plan: &Plan) -> Files {
-    let is_voter = |name| identity.members.values().any(|member| member == name);
-    let replaced = old.superseded.iter().chain([&old.cluster]).chain(&plan.replaces);
+fn contact(name: &str) -> Contact {
+    Contact { name: name.to_owned(), ..Contact::default() }
+}
+
+/// Returns the files with which a node enters a successor that begins with this state.
+fn inherit(old: &Files, plan: &Plan) -> Files {
+    let (members, roles) = old.meta();
+    let (members, roles) = plan.first_members((&members, &roles));
+    let role = |name: &str| {
+        let node = plan.members().find(|member| member.name == name)?.node;
+        Some(if members.is_voter(node) { Role::Voter } else { Role::Standby })
+    };
     Files {
-        cluster: identity.cluster,
-        term: old.last.term.0,
-        last: LogPosition { index: plan.first_index(), ..old.last },
+        cluster: plan.to,
+        term: plan.last.term.0,
+        last: LogPosition { index: plan.first_index(), ..plan.last },
         writes: old.writes,
-        members: NAMES.map(|name| is_voter(name).then_some(Role::Voter)),
-        superseded: replaced.copied().collect(),
+        members: NAMES.map(role),
+        superseded: roles.superseded,
+        sites: roles.sites,
     }
 }

@@ -1,9 +1,9 @@
-//! A run of `raft takeover`.
+//! A run of `raft takeover`, `raft restore --cluster` or `raft recover`.
 
 use std::collections::BTreeSet;
 
 use servers::lifecycle::takeover::Request;
-use servers::lifecycle::takeover::command::{Command, Goal, Host, Role, Step};
+use servers::lifecycle::takeover::command::{Command, Goal, Host, Role, Source, Step};
 
 use super::node::{Bits, HOSTS, NAMES, bits, has, place};
 use super::world::World;
@@ -26,7 +26,7 @@ pub(super) struct Operator {
 impl World {
     /// Returns the nodes that answer a command at this host.
     pub fn answering(&self, at: usize) -> Bits {
-        bits(HOSTS.filter(|it| self.reaches(at, *it) && self.nodes[*it].running().is_some()))
+        bits(HOSTS.filter(|it| self.reaches(at, *it) && self.nodes[*it].answers()))
     }
 
     /// Returns the reports of these nodes, that of `at` first.
@@ -41,9 +41,12 @@ impl World {
     pub fn operator(&self, goal: Goal, at: usize, without: Bits) -> Result<Operator, String> {
         let found = self.answering(at);
         let names = HOSTS.filter(|host| has(without, *host)).map(|host| NAMES[host].to_owned());
-        let command = Command::new(goal, BTreeSet::from_iter(names), &self.reports(at, found))?;
-        let named =
-            HOSTS.filter(|it| has(found, *it)).map(|it| self.files(it).with_role(Role::Standby));
+        let mut command = Command::new(goal, BTreeSet::from_iter(names), &self.reports(at, found))?;
+        if goal == Goal::Restore {
+            command.provide(self.backup.as_ref().expect("the scenario takes one").as_source());
+        }
+        let files = HOSTS.filter(|it| has(found, *it)).filter_map(|it| self.nodes[it].running());
+        let named = files.map(|files| files.with_role(Role::Standby));
         let known = named.fold(found, |known, standbys| known | standbys);
         Ok(Operator { command, goal, at, without, found, known, orders: Vec::new() })
     }
@@ -61,12 +64,23 @@ impl World {
         operator.command.next(&self.reports(operator.at, operator.found))
     }
 
-    pub fn advance_command(&mut self, place: usize) {
-        let Some(mut operator) = self.operators[place].take() else { return };
+    pub fn advance_command(&mut self, slot: usize) {
+        let Some(mut operator) = self.operators[slot].take() else { return };
         let goes_on = if operator.orders.is_empty() {
             match self.next_step(&mut operator) {
                 Step::Order(orders) => {
                     operator.orders = orders;
+                    true
+                }
+                Step::Read(names) => {
+                    let files = self.files(place(&names[0]));
+                    let read_at = Some((files.cluster, files.last));
+                    operator.command.provide(Source { read_at, ..files.as_source() });
+                    true
+                }
+                Step::Upload(plan, names) => {
+                    let state = plan.upload.expect("only such a plan has a state to send").state;
+                    self.nodes[place(&names[0])].uploads.insert(state);
                     true
                 }
                 Step::Wait(_) | Step::Blocked(_) => true,
@@ -80,19 +94,23 @@ impl World {
             // The real command tries again for a while, which is like a repeated one.
             self.deliver(&operator, &name, request).is_some()
         };
-        self.operators[place] = goes_on.then_some(operator);
+        self.operators[slot] = goes_on.then_some(operator);
     }
 
     fn deliver(&mut self, operator: &Operator, name: &str, request: Request) -> Option<()> {
         let host = Some(place(name)).filter(|host| self.reaches(operator.at, *host))?;
         let receiver = self.nodes[host].receiver(name, self.leader_of(host).is_some())?;
+        let marks = self.nodes[host].marks.after(request.clone(), &receiver).ok()?;
+        self.check_request(&request);
         let node = &mut self.nodes[host];
-        node.marks = node.marks.after(request.clone(), &receiver).ok()?;
+        node.marks = marks;
+        let is_restore = node.marks.plan.as_ref().is_some_and(|plan| !plan.continues_log());
         if node.is_moving() {
             node.stop();
         }
         match request {
             Request::Join { .. } if operator.goal == Goal::Rejoin => node.promised = 0,
+            Request::Enter { .. } if is_restore => node.promised = 0,
             Request::Return { cluster, .. } if self.abandoned.contains(&cluster) => {
                 node.promised = 0
             }

@@ -1,14 +1,18 @@
 //! The bounds of the model: which events happen, and in which order.
 
-use servers::lifecycle::takeover::command::Goal::{self, Cancel, Force, Rejoin, Resume};
+use servers::lifecycle::takeover::command::Goal::{
+    self, Cancel, Force, Recover, Rejoin, Restore, Resume,
+};
 
 use self::Event::*;
-use super::checks::Expectation::{self, NoDeadEnd, Voters};
+use super::checks::Expectation::{self, Complete, NoDeadEnd, Restored, Unchanged, Voters};
 
 const A: usize = 0;
 const D: usize = 1;
 const E: usize = 2;
 const F: usize = 3;
+const ALL: &[usize] = &[A, D, E, F];
+const THREE: &[usize] = &[A, D, E];
 const SECOND: &[usize] = &[D, E, F];
 
 /// Something that happens to the hosts, at any moment after the event before it.
@@ -17,7 +21,10 @@ pub(super) enum Event {
     /// A client writes, if a cluster serves.
     Write,
     Crash(&'static [usize]),
+    CrashAny,
     CrashAnyStandby,
+    /// An operator takes a backup, once a cluster serves.
+    Backup,
     /// These hosts start, unless they run. One that has no files joins the cluster that it finds.
     Start(&'static [usize]),
     /// Those of these hosts that are down lose their disks.
@@ -42,6 +49,10 @@ pub struct Scenario {
     pub name: &'static str,
     /// What it is about.
     pub about: &'static str,
+    /// The number of voters at first.
+    pub(super) voters: usize,
+    /// All settings name the first cluster's id.
+    pub(super) is_pinned: bool,
     /// The number of standbys at first.
     pub(super) standbys: usize,
     /// The host whose clock is a day ahead.
@@ -57,13 +68,18 @@ impl Scenario {
 }
 
 const fn scenario(name: &'static str, about: &'static str, events: &'static [Event]) -> Scenario {
-    Scenario { name, about, standbys: 3, wrong_clock: None, events }
+    Scenario { name, about, voters: 1, is_pinned: false, standbys: 3, wrong_clock: None, events }
+}
+
+/// Returns a scenario with three voters, whose settings name their cluster, and one standby.
+const fn of_three(name: &'static str, about: &'static str, events: &'static [Event]) -> Scenario {
+    Scenario { voters: 3, is_pinned: true, standbys: 1, ..scenario(name, about, events) }
 }
 
 #[rustfmt::skip]
 const LOST_FOR_GOOD: &[Event] = &[
-    Crash(&[A]), Run(Force, D), CrashAnyStandby, KillCommands, Expect(NoDeadEnd),
-    RunWithoutSilent(Force, E), Rest, Write, Rest, Start(SECOND), Expect(NoDeadEnd),
+    Crash(&[A]), Run(Force, D), CrashAnyStandby, KillCommands, Expect(NoDeadEnd(Force)),
+    RunWithoutSilent(Force, E), Rest, Write, Rest, Start(SECOND), Expect(NoDeadEnd(Force)),
 ];
 
 /// All scenarios.
@@ -78,13 +94,13 @@ pub static SCENARIOS: &[Scenario] = &[
     scenario("T3", "a takeover is cancelled without a standby, which returns at the next one", &[
         Crash(&[A]), Run(Force, D), CrashAnyStandby, KillCommands, Rest,
         RunWithoutSilent(Cancel, E), Rest, Start(&[A]), Rest, Write, Rest,
-        Crash(&[A]), Start(SECOND), Rest, Run(Force, E), Expect(NoDeadEnd),
+        Crash(&[A]), Start(SECOND), Rest, Run(Force, E), Expect(NoDeadEnd(Force)),
     ]),
     scenario("T4", "one operator takes over while another cancels", &[
-        Crash(&[A]), Run(Force, D), Run(Cancel, E), Rest, Start(&[A]), Expect(NoDeadEnd),
+        Crash(&[A]), Run(Force, D), Run(Cancel, E), Rest, Start(&[A]), Expect(NoDeadEnd(Force)),
     ]),
     scenario("T5", "two operators take over at once", &[
-        Crash(&[A]), Run(Force, D), Run(Force, F), Expect(NoDeadEnd),
+        Crash(&[A]), Run(Force, D), Run(Force, F), Expect(NoDeadEnd(Force)),
     ]),
     Scenario { standbys: 2, ..scenario("T6", "a standby misses the addition of another", &[
         Crash(&[D]), Start(&[F]), Rest, Crash(&[E]), Write, Crash(&[A]), Start(SECOND),
@@ -92,7 +108,7 @@ pub static SCENARIOS: &[Scenario] = &[
     ]) },
     scenario("T7", "a partition parts the standbys, and each side leaves the other out", &[
         Crash(&[A]), Run(Force, D), CutOff(&[D]), KillCommands, RunWithoutSilent(Force, D), Rest,
-        RunWithoutSilent(Force, E), Rest, Write, CutOff(&[]), Expect(NoDeadEnd),
+        RunWithoutSilent(Force, E), Rest, Write, CutOff(&[]), Expect(NoDeadEnd(Force)),
     ]),
     scenario("T8", "the old cluster is resumed, and hosts of its successor return", &[
         Crash(&[A]), Run(Force, D), Rest, Start(&[A]), Rest, Crash(SECOND), Run(Resume, A), Rest,
@@ -107,7 +123,7 @@ pub static SCENARIOS: &[Scenario] = &[
     ]),
     Scenario { wrong_clock: Some(D), ..scenario("T10", "the founder's clock is a day ahead", &[
         Crash(&[A]), Run(Force, D), Crash(&[E, F]), KillCommands, RunWithoutSilent(Force, D), Rest,
-        Start(SECOND), Expect(NoDeadEnd),
+        Start(SECOND), Expect(NoDeadEnd(Force)),
     ]) },
     scenario("T11", "a standby loses its disk, and so does the first site", &[
         Write, Crash(&[A]), Run(Force, D), CrashAnyStandby, KillCommands, EmptyStopped(SECOND),
@@ -116,7 +132,7 @@ pub static SCENARIOS: &[Scenario] = &[
     ]),
     scenario("T12", "the successor is lost while the first site rejoins", &[
         Crash(&[A]), Run(Force, D), Rest, Start(&[A]), Rest, Run(Rejoin, A), Crash(&[D, E]), Rest,
-        Crash(&[F]), Expect(NoDeadEnd),
+        Crash(&[F]), Expect(NoDeadEnd(Force)),
     ]),
     scenario("T13", "the first site returns and writes during the takeover", &[
         Crash(&[A]), Run(Force, D), Start(&[A]), Write, Crash(&[A]), Rest, Run(Force, E),
@@ -124,6 +140,50 @@ pub static SCENARIOS: &[Scenario] = &[
     ]),
     scenario("T14", "a standby is left out while it is only cut off, and gets further writes", &[
         CutOff(&[A, F]), RunWithoutSilent(Force, D), Write, Rest, Crash(&[A]), CutOff(&[]),
-        Run(Force, F), Expect(NoDeadEnd),
+        Run(Force, F), Expect(NoDeadEnd(Force)),
+    ]),
+    Scenario { is_pinned: true, ..scenario("T15", "a standby is empty when the first site is lost", &[
+        Write, Rest, Crash(&[A, E]), EmptyStopped(&[E]), Start(&[E]), Run(Force, D),
+        Expect(Voters(SECOND)),
+    ]) },
+    of_three("T16", "a host and the command crash during a restore, which is repeated", &[
+        Write, Rest, Backup, Write, Rest, Run(Restore, A), CrashAny, KillCommands, Start(ALL), Rest,
+        Run(Restore, F), Expect(Restored), Expect(Voters(THREE)), Expect(Complete),
+    ]),
+    of_three("T17", "two disks are lost; a host and the command crash during the recovery", &[
+        Write, Rest, Crash(&[A, D]), EmptyStopped(&[A, D]), Start(ALL), Run(Recover, A), CrashAny,
+        KillCommands, Start(ALL), Rest, Run(Recover, E), Expect(Voters(THREE)), Expect(Complete),
+    ]),
+    of_three("T18", "a further host is lost for good during a recovery", &[
+        Write, Rest, Crash(&[A, D]), EmptyStopped(&[A, D]), Start(ALL), Run(Recover, A), CrashAny,
+        KillCommands, Expect(NoDeadEnd(Recover)),
+    ]),
+    of_three("T19", "the lost voters return and write during a recovery without them", &[
+        Crash(&[A, D]), RunWithoutSilent(Recover, E), Start(ALL), Write, Crash(&[A, D]),
+        Expect(NoDeadEnd(Recover)),
+    ]),
+    of_three("T20", "the only node with the last write is down during a recovery", &[
+        Crash(&[E, F]), Write, Rest, Crash(&[A, D]), EmptyStopped(&[A]), Start(&[A, E, F]),
+        Run(Recover, E), Rest, Start(ALL), Expect(Unchanged),
+    ]),
+    of_three("T21", "a recovery is begun while the cluster serves", &[
+        Run(Recover, D), Expect(Unchanged),
+    ]),
+    of_three("T22", "one operator recovers while another cancels", &[
+        Crash(&[A, D]), EmptyStopped(&[A, D]), Start(ALL), Run(Recover, A), Run(Cancel, E),
+        Expect(NoDeadEnd(Recover)),
+    ]),
+    Scenario { standbys: 2, ..scenario("T23", "a backup from before a takeover is restored after it", &[
+        Backup, Crash(&[A]),
+        Run(Force, E), Rest, Start(&[A]), Rest, Run(Rejoin, A), Rest, Write, Rest,
+        RunWithoutSilent(Restore, A), Expect(Restored), Expect(Voters(&[D, E])),
+    ]) },
+    of_three("T24", "hosts that a restore has left out return", &[
+        Write, Rest, Backup, Crash(ALL), EmptyStopped(&[A, F]), Start(&[A, F]),
+        RunWithoutSilent(Restore, A), Expect(Restored), Start(ALL), Rest, Run(Rejoin, A),
+        Expect(Restored), Expect(Voters(THREE)),
+    ]),
+    of_three("T25", "a client writes while a restore switches", &[
+        Backup, Run(Restore, F), Write, Expect(Complete),
     ]),
 ];

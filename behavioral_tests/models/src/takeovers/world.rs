@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use messages::{ClusterId, LogIndex, LogPosition, Term};
+use messages::{ClusterId, LogIndex, LogPosition, Term, site_votes};
 use servers::lifecycle::takeover::command::Role;
-use servers::lifecycle::takeover::{Marks, Neighbour, Stage, Summary, site_votes};
+use servers::lifecycle::takeover::{Marks, Neighbour, Stage, Summary};
 
 use super::node::{Bits, Files, HOSTS, NAMES, Node, bits, has, place};
 use super::operator::Operator;
 use super::scenarios::{Event, Scenario};
 
-const FIRST_CLUSTER: ClusterId = ClusterId(1);
+pub(super) const FIRST_CLUSTER: ClusterId = ClusterId(1);
 const DAY: i64 = 86_400_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +41,9 @@ pub(super) struct World {
     /// The number of events so far.
     pub past: usize,
     pub writes: usize,
+    pub backup: Option<Files>,
+    /// The settings name the first cluster, so an empty node joins no other unless it is told to.
+    pub is_pinned: bool,
     /// The clusters that have committed an entry.
     pub established: BTreeSet<ClusterId>,
     /// The clusters that an operator has given up.
@@ -52,8 +55,9 @@ pub(super) struct World {
 
 impl World {
     pub fn new(scenario: &Scenario) -> World {
-        let role = |host| if host == 0 { Role::Voter } else { Role::Standby };
-        let members = [0, 1, 2, 3].map(|host| (host <= scenario.standbys).then(|| role(host)));
+        let role = |host| if host < scenario.voters { Role::Voter } else { Role::Standby };
+        let count = scenario.voters + scenario.standbys;
+        let members = [0, 1, 2, 3].map(|host| (host < count).then(|| role(host)));
         let last = LogPosition { term: Term(1), index: LogIndex(1) };
         let files = Files { cluster: FIRST_CLUSTER, term: 1, last, members, ..Files::default() };
         let node = |host: usize| Node {
@@ -65,7 +69,8 @@ impl World {
             ..Node::default()
         };
         let nodes = [0, 1, 2, 3].map(node);
-        World { nodes, established: [FIRST_CLUSTER].into(), ..World::default() }
+        let is_pinned = scenario.is_pinned;
+        World { nodes, is_pinned, established: [FIRST_CLUSTER].into(), ..World::default() }
     }
 
     pub fn reaches(&self, one: usize, other: usize) -> bool {
@@ -123,8 +128,12 @@ impl World {
 
     /// Returns the ways in which an event can happen now.
     pub fn ways(&self, event: Event) -> Vec<Action> {
-        let Event::CrashAnyStandby = event else { return vec![Action::Event(event, 0)] };
-        let up = HOSTS.skip(1).filter(|host| self.nodes[*host].is_up);
+        let spared = match event {
+            Event::CrashAny => 0,
+            Event::CrashAnyStandby => 1,
+            _ => return vec![Action::Event(event, 0)],
+        };
+        let up = HOSTS.skip(spared).filter(|host| self.nodes[*host].is_up);
         let moving = up.clone().filter(|host| self.nodes[*host].is_moving());
         let torn = moving.map(|host| Action::EventDuringMove(event, host));
         up.map(|host| Action::Event(event, host)).chain(torn).collect()
@@ -134,7 +143,7 @@ impl World {
     pub fn after(&self, action: Action) -> Option<World> {
         let mut next = self.clone();
         match action {
-            Action::Move(host) => next.nodes[host].marks = next.nodes[host].move_files(NAMES[host]),
+            Action::Move(host) => next.nodes[host].finish_move(NAMES[host]),
             Action::Join(host) => next.join(host)?,
             Action::Ask(host) => next.ask(host)?,
             Action::Elect(host) => next.elect(host)?,
@@ -211,10 +220,12 @@ impl World {
 
     fn join(&mut self, host: usize) -> Option<()> {
         let marks = self.nodes[host].marks.clone();
+        let pinned = marks.succession.as_ref().map(|it| it.to);
+        let pinned = pinned.or(self.is_pinned.then_some(FIRST_CLUSTER));
         let is_wanted = |leader: &usize| {
             self.serves(*leader)
                 && self.reaches(host, *leader)
-                && marks.succession.as_ref().is_none_or(|it| it.to == self.files(*leader).cluster)
+                && pinned.is_none_or(|pinned| pinned == self.files(*leader).cluster)
         };
         let Some(leader) = HOSTS.into_iter().find(is_wanted) else {
             self.nodes[host].marks = marks.after_failed_join()?;
@@ -222,16 +233,17 @@ impl World {
         };
         if self.files(leader).members[host].is_none() {
             let voters = self.files(leader).with_role(Role::Voter);
-            let sites = &self.nodes[leader].marks.sites;
+            let sites = &self.files(leader).sites;
             let by_site = site_votes(sites, NAMES[host], |name| has(voters, place(name)));
             let told = marks.succession.as_ref().filter(|it| it.stage == Stage::Joining);
-            let votes = told.map(|it| it.votes).or(by_site).unwrap_or(host == 0);
+            let votes = by_site.or(told.map(|it| it.votes)).unwrap_or(host == 0);
             let role = if votes { Role::Voter } else { Role::Standby };
             self.append(leader, |files| files.members[host] = Some(role));
             let told = self.peers(leader) & voters;
             HOSTS.filter(|voter| has(told, *voter)).for_each(|voter| self.copy(leader, voter));
         }
         self.nodes[host].marks = marks.after_admission();
+        self.nodes[host].uploads.clear();
         self.copy(leader, host);
         Some(())
     }
@@ -273,15 +285,17 @@ impl World {
                     self.writes += 1;
                 }
             }
+            Event::Backup => self.backup = Some(self.files(self.server()?).clone()),
             Event::Crash(hosts) => hosts.iter().for_each(|host| self.crash(*host)),
-            Event::CrashAnyStandby => self.crash(chosen),
+            Event::CrashAny | Event::CrashAnyStandby => self.crash(chosen),
             Event::Start(hosts) => hosts.iter().for_each(|host| self.nodes[*host].is_up = true),
             Event::EmptyStopped(hosts) => {
                 for host in
                     hosts.iter().filter(|host| !self.nodes[**host].is_up).collect::<Vec<_>>()
                 {
-                    let clock_ahead = self.nodes[*host].clock_ahead;
-                    self.nodes[*host] = Node { clock_ahead, ..Node::default() };
+                    let Node { clock_ahead, lost_disks, .. } = self.nodes[*host];
+                    let lost_disks = lost_disks + 1;
+                    self.nodes[*host] = Node { clock_ahead, lost_disks, ..Node::default() };
                 }
             }
             Event::CutOff(hosts) => self.cut_off = bits(hosts.iter().copied()),

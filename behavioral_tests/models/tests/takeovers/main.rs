@@ -1,4 +1,4 @@
-//! The scenarios of the model of forced takeovers.
+//! The scenarios of the model of forced takeovers, restores and recoveries.
 
 use models::takeovers::Scenario;
 
@@ -82,4 +82,59 @@ fn the_first_site_may_return_at_any_moment() {
 #[test]
 fn a_standby_with_newer_writes_is_not_overwritten() {
     holds("T14");
+}
+
+#[test]
+fn an_empty_standby_joins_the_successor() {
+    holds("T15");
+}
+
+#[test]
+fn a_crashed_restore_is_repaired_by_repeating() {
+    holds("T16");
+}
+
+#[test]
+fn a_crashed_recovery_is_repaired_by_repeating() {
+    holds("T17");
+}
+
+#[test]
+fn any_host_can_be_lost_during_a_recovery() {
+    holds("T18");
+}
+
+#[test]
+fn a_recovery_keeps_a_write_that_arrives_meanwhile() {
+    holds("T19");
+}
+
+#[test]
+fn a_recovery_waits_for_a_silent_host() {
+    holds("T20");
+}
+
+#[test]
+fn a_recovery_refuses_a_cluster_that_serves() {
+    holds("T21");
+}
+
+#[test]
+fn recover_and_cancel_at_once_do_not_both_succeed() {
+    holds("T22");
+}
+
+#[test]
+fn a_restore_keeps_the_present_voters() {
+    holds("T23");
+}
+
+#[test]
+fn hosts_that_a_restore_left_out_stop_and_rejoin() {
+    holds("T24");
+}
+
+#[test]
+fn the_old_data_is_never_served_beside_the_restored() {
+    holds("T25");
 }

@@ -131,6 +131,29 @@ fn the_first_site_stops_for_its_successor_and_becomes_its_standby() {
 
 #[test]
 #[ignore = "slow"]
+fn a_restore_keeps_the_roles_of_its_backup_in_whichever_order_the_hosts_come() {
+    let (site, nodes, _) = Site::two();
+    site.ok(0, "takeover --to c --yes");
+    site.ok(2, "backup monday.raft");
+    site.ok(2, "cli set kept wrong");
+    let restore = |(node, process): (usize, Process)| {
+        drop(process);
+        let staged = site.ok(node, "restore monday.raft");
+        assert!(staged.contains("c, d, e will vote, as in the source; a, b will be standbys"));
+        let mut process = site.start_at_its_site(node);
+        if node < 4 {
+            logs(&mut process, "Every member needs the same `raft restore`");
+        }
+        process
+    };
+    let _nodes = Vec::from_iter(nodes.into_iter().enumerate().map(restore));
+    (0..5).for_each(|node| site.await_key(node));
+    site.awaits(2, &["member", "list"], |list| list.matches("stands by").count() == 2);
+    assert_eq!(site.ok(0, "takeover --to c --yes"), "nothing to do: c, d, e vote\n");
+}
+
+#[test]
+#[ignore = "slow"]
 fn the_old_cluster_can_be_kept_whether_or_not_it_has_seen_its_successor() {
     for has_seen in [false, true] {
         let (site, mut second_site, cluster) = Site::two();

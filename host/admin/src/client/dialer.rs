@@ -260,7 +260,9 @@ impl From<io::Error> for Unanswered {
 impl fmt::Display for Unanswered {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Unanswered::Silent(why) | Unanswered::Empty(why) | Unanswered::Denied { why, .. } => why,
+            Unanswered::Silent(why) | Unanswered::Empty(why) | Unanswered::Denied { why, .. } => {
+                why
+            }
             Unanswered::Outdated(outdated) => return outdated.fmt(f),
             Unanswered::Down => "connection refused",
             Unanswered::Busy => "it has reached its max number of clients (client.max_clients)",

@@ -5,7 +5,7 @@ mod plan;
 use config::{Address, Member};
 use console::exit::{self, Failure};
 use console::text;
-use messages::{Level, NodeKind};
+use messages::{Level, NodeKind, site_votes};
 use servers::storage::Identity;
 
 pub use self::plan::{Plan, describe_voters};
@@ -81,6 +81,14 @@ impl Dialer {
     }
 }
 
+/// Returns the role of a host that a takeover or a restore has left behind: the one that its site has
+/// now, whatever its own setting says.
+fn kind_at_site(leader: &ClusterStatus, name: &str) -> Option<NodeKind> {
+    let is_voter = |host: &str| leader.members.iter().any(|it| it.name == host && it.voter);
+    let votes = site_votes(&report::of(leader)?.sites, name, is_voter)?;
+    Some(if votes { NodeKind::Data } else { NodeKind::Standby })
+}
+
 /// A node that is to be added.
 pub struct Newcomer {
     /// Where it has answered.
@@ -147,7 +155,9 @@ impl Plan {
             );
             return Err(Failure::new(exit::FAILED, text::plain(&text)));
         }
-        let kind = NodeKind::of_reported_role(role.as_deref().unwrap_or_default());
+        let configured = NodeKind::of_reported_role(role.as_deref().unwrap_or_default());
+        let kind = kind_at_site(status, name).filter(|_| configured.holds_data() && old.is_none());
+        let kind = kind.unwrap_or(configured);
         if kind == NodeKind::Standby && old.is_some() {
             let text = format!("node {name} is a standby, which cannot replace a member");
             return Err(Failure::new(exit::FAILED, text));

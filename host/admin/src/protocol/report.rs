@@ -3,11 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use messages::{Boot, ClusterId, Contact, Level, LogIndex, NodeId, NodeKind, Term};
+use messages::{Boot, ClusterId, Contact, Level, LogIndex, NodeId, NodeKind, Sites, Term};
 use serde::{Deserialize, Serialize};
 use servers::group::api::Status;
 use servers::group::health::member_health::{Integrity, SelfCheck};
-use servers::lifecycle::takeover::{Sites, Summary};
+use servers::lifecycle::takeover::Summary;
 use servers::lifecycle::{PeerReport, Report};
 use states::Micros;
 
@@ -42,7 +42,7 @@ pub struct Lifecycle {
     takeover: Takeover,
 }
 
-/// A [`Summary`] in JSON.
+/// A [`Summary`] and the sites, in JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Takeover {
     tentative: bool,
@@ -86,7 +86,8 @@ pub fn application(json: &[u8]) -> Option<String> {
 /// Returns the reply to `RAFT.STATUS`: `named`, completed with the standbys and the lifecycle.
 pub fn write(
     named: ClusterStatus,
-    (status, check, summary): (&Status, &SelfCheck, Summary),
+    (status, check): (&Status, &SelfCheck),
+    (summary, sites): (Summary, Sites),
     needed_capacity: u64,
 ) -> String {
     let hex = |number: u64| format!("{number:016x}");
@@ -109,7 +110,7 @@ pub fn write(
             closed: summary.is_closed,
             configured_standby: summary.is_configured_standby,
             abandoned: ids(&summary.abandoned),
-            sites: summary.sites,
+            sites,
         },
     };
     let standby_lag_ms = standby::lags(&named, status, check);
@@ -168,8 +169,8 @@ pub fn of(status: &ClusterStatus) -> Option<Report> {
             is_closed: lifecycle.takeover.closed,
             is_configured_standby: lifecycle.takeover.configured_standby,
             abandoned: ids(&lifecycle.takeover.abandoned),
-            sites: lifecycle.takeover.sites.clone(),
         },
+        sites: lifecycle.takeover.sites.clone(),
         members_version: status.members_version.unwrap_or(0),
         is_changing: status.changing,
         healthy: nodes(&|row| row.replicates == Some(true)),

@@ -2,25 +2,29 @@
 //! [forced takeover](servers::lifecycle::takeover).
 
 pub mod arguments;
+mod empty;
 pub(crate) mod recorded;
+pub mod transfer;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use messages::{ClusterId, Contact, NodeId};
+use messages::{ClusterId, Contact, NodeId, NodeKind, Sites};
 use serde::{Deserialize, Serialize};
 use servers::lifecycle::takeover::Marks;
 use servers::lifecycle::takeover::command::{Host, Role};
 use states::WallTime;
 
+pub use self::empty::EmptyState;
 pub use self::recorded::Recorded;
 use self::recorded::{Id, ids, position};
+use self::transfer::Uploads;
 use crate::protocol::report;
 use crate::protocol::status::{ClusterStatus, MemberStatus};
 
 /// The name of the command.
 pub const COMMAND: &str = "RAFT.TAKEOVER";
 
-/// The reply to every form of the command.
+/// The reply to every step, from a node that belongs to a cluster.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct State {
     /// The cluster as the node sees it.
@@ -56,17 +60,32 @@ pub(crate) struct Details {
     pub(crate) clock_us: u64,
     pub(crate) free_bytes: Option<u64>,
     pub(crate) size_bytes: u64,
+    #[serde(default)]
+    pub(crate) kind: String,
+    #[serde(default)]
+    pub(crate) sites: Sites,
+    #[serde(default)]
+    pub(crate) uploads: Option<Uploads>,
 }
 
 impl State {
+    /// Returns the node's uploads, unless it cannot take any.
+    pub fn uploads(&self) -> Option<&Uploads> {
+        self.details.uploads.as_ref()
+    }
+
+    /// Returns the addresses of the hosts in the node's list, and of the members in its log.
+    pub fn neighbours(&self) -> impl Iterator<Item = String> {
+        let members = self.status.members.iter().map(|member| &member.address);
+        members.chain(self.details.listed.values()).filter(|it| !it.is_empty()).cloned()
+    }
+
     /// Returns the addresses at which further nodes may answer.
     pub fn addresses(&self) -> Vec<String> {
         let Marks { succession, plan, .. } = self.marks.clone().into();
-        let members = self.status.members.iter().map(|member| member.address.clone());
-        let listed = self.details.listed.values().cloned();
         let planned = plan.into_iter().flat_map(|plan| plan.voters).map(|voter| voter.client);
         let recorded = succession.into_iter().flat_map(|it| it.hosts).chain(planned);
-        members.chain(listed).chain(recorded).filter(|address| !address.is_empty()).collect()
+        self.neighbours().chain(recorded.filter(|address| !address.is_empty())).collect()
     }
 
     /// Returns the node as the command's decisions see it. It has answered at `address` and `now`,
@@ -90,6 +109,8 @@ impl State {
         let client = own.map(|own| &*own.address).filter(|it| !it.is_empty()).unwrap_or(address);
         let leads = status.role == "leader" && status.survives >= Some(0) && !status.changing;
         let listed = details.listed.keys().chain([&status.node]);
+        let (cluster, marks) =
+            (ClusterId(report::id(&status.cluster)?), Marks::from(self.marks.clone()));
         Some(Host {
             contact: Contact {
                 node: NodeId::default(),
@@ -97,10 +118,14 @@ impl State {
                 peer: own.and_then(|own| own.peer.clone()).unwrap_or_default(),
                 client: client.to_owned(),
             },
-            cluster: ClusterId(report::id(&status.cluster)?),
+            kind: NodeKind::of_reported_role(&details.kind),
+            is_empty: false,
+            cluster,
+            sites: marks.sites(cluster, &details.sites).clone(),
+            uploads: details.uploads.as_ref().map(|uploads| uploads.states.clone()),
             superseded: ids(&self.superseded),
             last: position(self.last),
-            marks: self.marks.clone().into(),
+            marks,
             members: members.iter().map(|row| (row.name.clone(), role(row))).collect(),
             addresses: members.iter().map(|row| row.address.clone()).collect(),
             groups: details.groups.clone(),

@@ -65,7 +65,7 @@ impl Admin {
             let Some((name, arguments)) = words.split_first() else {
                 return connection.reply(&self.refusal()).await;
             };
-            connection.admit();
+            connection.admit(MAX_REQUEST);
             let caller =
                 if connection.knows_secret() { Caller::KnowsSecret } else { Caller::DefaultUser };
             let reply = self.execute(&lower_case(name), arguments, caller, &mut backup).await;

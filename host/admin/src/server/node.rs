@@ -189,7 +189,12 @@ impl Admin {
             embedded: self.embedded(),
             ..self.named(&status, limits)
         };
-        report::write(named, (&status, &check, self.takeover_summary(&status)), needed_capacity)
+        report::write(
+            named,
+            (&status, &check),
+            self.takeover_summary(&status, &check),
+            needed_capacity,
+        )
     }
 
     /// Returns the reply to `RAFT.HISTORY`.

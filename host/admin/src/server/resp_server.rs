@@ -86,8 +86,15 @@ impl Connection {
         self.socket.knows_secret()
     }
 
-    /// Keeps the connection open when others arrive, and while it is idle for a while.
-    pub(crate) fn admit(&self) {
+    /// Returns whether the other end is on this host.
+    pub fn is_local(&self) -> bool {
+        self.socket.tcp().peer_addr().is_ok_and(|peer| peer.ip().to_canonical().is_loopback())
+    }
+
+    /// Keeps the connection open when others arrive, and while it is idle for a while. From now on,
+    /// its requests may have this size in bytes.
+    pub fn admit(&mut self, max_request: usize) {
+        self.max_request = max_request;
         self.is_admitted.store(true, Ordering::Relaxed);
     }
 

@@ -3,9 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use messages::{Level, NodeId, NodeKind};
+use console::text;
+use messages::{Level, NodeId, NodeKind, Sites};
 use servers::group::api::Status;
-use servers::group::health::member_health::Integrity;
+use servers::group::health::member_health::{Integrity, SelfCheck};
 use servers::lifecycle::takeover::{Request, Summary};
 use servers::lifecycle::{LifecycleSettings, Service};
 use servers::os::clock;
@@ -16,55 +17,94 @@ use super::node::Admin;
 use crate::protocol::resp::Reply;
 use crate::protocol::standby;
 use crate::protocol::takeover::recorded::{ids, pair};
+use crate::protocol::takeover::transfer::{Transfer, Uploads};
 use crate::protocol::takeover::{Details, State, arguments};
 
-/// Where a node's driver is asked for its marks, after a request if there is one.
+/// Where a node's driver is asked.
 pub type Requests = mpsc::UnboundedSender<Asked>;
 
-/// A request, and the channel for the settings with the marks after it, or for its refusal.
-pub type Asked = (Option<Request>, oneshot::Sender<Result<LifecycleSettings, &'static str>>);
+/// A call, and the channel for its answer.
+pub type Asked = (Call, Answering);
+
+/// The channel for an answer, or for the reason of a refusal.
+pub type Answering = oneshot::Sender<Result<Answer, String>>;
+
+/// What `RAFT.TAKEOVER` asks of a node's driver.
+pub enum Call {
+    /// Change nothing.
+    Look,
+    /// Take a step.
+    Step(Box<Request>),
+    /// Move data.
+    Transfer(Transfer),
+}
+
+/// What a driver answers.
+pub enum Answer {
+    /// The node runs with these settings, which include its marks, and has these uploads.
+    Running(Box<LifecycleSettings>, Option<Uploads>),
+    /// This is the whole reply.
+    Bytes(Vec<u8>),
+}
+
+const STOPPING: &str = "TRYAGAIN the node is stopping";
+
+/// Executes `RAFT.TAKEOVER` at a node's driver. `describe` returns the reply of a running node.
+pub async fn call_driver(
+    requests: &Requests,
+    arguments: &[&[u8]],
+    describe: impl FnOnce(LifecycleSettings, Option<Uploads>) -> Option<State>,
+) -> Reply {
+    let step = || {
+        let words = arguments.iter().map(|word| str::from_utf8(word).ok());
+        let words: Vec<&str> = words.collect::<Option<_>>()?;
+        arguments::read(words.first()?, &words[1..]).map(|request| Call::Step(Box::new(request)))
+    };
+    let call = match Transfer::read(arguments).map(Call::Transfer).or_else(step) {
+        Some(call) => call,
+        None if arguments.is_empty() => Call::Look,
+        None => return Reply::Error(arguments::USAGE.into()),
+    };
+    let (to, answer) = oneshot::channel();
+    drop(requests.send((call, to)));
+    match answer.await {
+        Ok(Ok(Answer::Running(settings, uploads))) => match describe(*settings, uploads) {
+            Some(state) => Reply::text(serde_json::to_string(&state).expect("plain values only")),
+            None => Reply::Error(STOPPING.into()),
+        },
+        Ok(Ok(Answer::Bytes(bytes))) => Reply::Bulk(bytes),
+        Ok(Err(why)) => Reply::Error(format!("ERR {}", text::plain(&why))),
+        Err(_) => Reply::Error(STOPPING.into()),
+    }
+}
 
 impl Admin {
     /// Executes `RAFT.TAKEOVER`.
     pub async fn take_over(&self, arguments: &[&[u8]]) -> Reply {
-        let words: Option<Vec<&str>> = arguments.iter().map(|it| str::from_utf8(it).ok()).collect();
-        let request = match words.as_deref() {
-            Some([]) => None,
-            Some([step, rest @ ..]) if let Some(request) = arguments::read(step, rest) => {
-                Some(request)
-            }
-            _ => return Reply::Error(arguments::USAGE.into()),
-        };
         let Some(requests) = &self.settings.takeover else {
             return Reply::Error("ERR this kind of node takes part in no takeover".into());
         };
-        let (to, answer) = oneshot::channel();
-        drop(requests.send((request, to)));
-        let answer = tokio::select! {
+        let describe = |settings, uploads| Some(self.state(settings, uploads));
+        tokio::select! {
             biased;
-            answer = answer => answer.ok(),
-            () = self.mailbox.stopping() => None,
-        };
-        match answer {
-            Some(Ok(settings)) => Reply::text(
-                serde_json::to_string(&self.state(settings)).expect("plain values only"),
-            ),
-            Some(Err(why)) => Reply::Error(format!("ERR {why}")),
-            None => Reply::Error("TRYAGAIN the node is stopping".into()),
+            reply = call_driver(requests, arguments, describe) => reply,
+            () = self.mailbox.stopping() => Reply::Error(STOPPING.into()),
         }
     }
 
-    /// Returns what this node tells others of takeovers.
-    pub(crate) fn takeover_summary(&self, status: &Status) -> Summary {
-        let standing = self.standing.borrow();
-        Summary {
+    /// Returns what this node tells others of takeovers, and the hosts at both sites.
+    pub(crate) fn takeover_summary(&self, status: &Status, check: &SelfCheck) -> (Summary, Sites) {
+        let (standing, cluster) = (self.standing.borrow(), self.settings.names.cluster);
+        let summary = Summary {
             is_closed: standing.service != Service::Open,
             is_configured_standby: self.settings.kind == NodeKind::Standby,
-            ..standing.marks.summary(self.settings.names.cluster, status.last.index)
-        }
+            ..standing.marks.summary(cluster, status.last.index)
+        };
+        (summary, standing.marks.sites(cluster, &check.roles.sites).clone())
     }
 
-    fn state(&self, LifecycleSettings { marks, others, .. }: LifecycleSettings) -> State {
+    fn state(&self, settings: LifecycleSettings, uploads: Option<Uploads>) -> State {
+        let LifecycleSettings { marks, others, kind, .. } = settings;
         let (named, (status, check)) = (self.cluster(), self.mailbox.published().checked_status());
         let names = |nodes: &BTreeSet<NodeId>| {
             BTreeSet::from_iter(standby::rows(&named, nodes).map(|(_, row)| row.name.clone()))
@@ -86,6 +126,9 @@ impl Admin {
             size_bytes: status.snapshot.as_ref().map_or(0, |snapshot| snapshot.bytes)
                 + status.usage.since_snapshot.used
                 + 2 * Options::DEFAULT.first_segment,
+            kind: kind.name().to_owned(),
+            sites: check.roles.sites.clone(),
+            uploads,
         };
         State {
             heirs: heirs(status.id),

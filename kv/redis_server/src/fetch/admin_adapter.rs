@@ -1,6 +1,8 @@
 //! Presents a [`Backend`] to the dispatcher of the `RAFT.*` commands, which embedded nodes share.
 
-use admin::server::commands::{AdministeredNode, MembershipRestrictions, View, dispatch_or_forward};
+use admin::server::commands::{
+    AdministeredNode, MembershipRestrictions, View, dispatch_or_forward,
+};
 use admin::{Caller, Reply};
 use messages::Level;
 use servers::group::admin::levels::NotRaised;

@@ -237,6 +237,12 @@ impl Content {
         deep_digest(&mut self.replicated, &self.passed)
     }
 
+    /// Returns a description that is equal only for the same state of the same cluster.
+    pub fn describe_fully(&self) -> String {
+        let rest = self.replicated.1.digest() ^ self.meta.time.0;
+        format!("{}-{rest:x} of cluster {:016x}", self.describe(), self.cluster.0)
+    }
+
     /// Describes the content: number of keys, position, level and digest.
     pub fn describe(&self) -> String {
         let store = &self.replicated.0;

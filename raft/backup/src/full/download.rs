@@ -9,14 +9,16 @@ use std::thread;
 use std::time::Duration;
 
 use admin::backup_file::Target;
+use admin::protocol::report;
 use client::cluster::{Cluster, ClusterError};
 use client::{Reply, status};
 use console::exit::{self, Failure};
 use console::progress::Progress;
 use console::{logging, text, units};
 use jiff::SignedDuration;
+use messages::Contact;
 use servers::os::clock;
-use servers::storage::backup::{Growth, LooseFile};
+use servers::storage::backup::{self, Growth, LooseFile};
 
 use super::comparison::{self, Comparison};
 use crate::formats::content::{Checked, Keys};
@@ -147,6 +149,7 @@ fn fetch_with_retries(
 fn attempt(cluster: &mut Cluster, target: &Target, request: Request) -> Result<Backup, Stopped> {
     let mut progress = Progress::default();
     progress.begin("waiting for a snapshot");
+    let members = members(cluster);
     let (begun, is_stale) = begin(cluster, request)?;
     let Some(size) = snapshot_size(&begun) else {
         status::check_version(cluster)?;
@@ -154,11 +157,17 @@ fn attempt(cluster: &mut Cluster, target: &Target, request: Request) -> Result<B
     };
     (request.room)(size)?;
     cluster.set_timeout(PART_TIMEOUT);
-    let mut content = download(cluster, size, target, request, &mut progress)?;
+    let mut content = download(cluster, (size, &members), target, request, &mut progress)?;
     progress.begin("comparing the backup with the other nodes");
     let comparison = if request.compares { compare(cluster, &mut content)? } else { None };
     let otherwise = if is_stale { Comparison::NoAnswer } else { Comparison::NotApplicable };
     Ok(Backup { content, comparison: comparison.unwrap_or(otherwise), is_stale })
+}
+
+/// Returns the members' names and addresses. A user who may only take backups gets none.
+fn members(cluster: &mut Cluster) -> Vec<Contact> {
+    let Ok(Reply::Bulk(json)) = cluster.call(&["RAFT.STATUS"]) else { return Vec::new() };
+    report::read(&json).map(|report| report.members).unwrap_or_default()
 }
 
 /// Returns `None` if the node takes no digests.
@@ -178,7 +187,7 @@ fn compare(cluster: &mut Cluster, content: &mut Checked) -> Result<Option<Compar
 
 fn download(
     cluster: &mut Cluster,
-    size: u64,
+    (size, members): (u64, &[Contact]),
     target: &Target,
     Request { name, keys, .. }: Request,
     progress: &mut Progress,
@@ -186,7 +195,9 @@ fn download(
     let file = if keys == Keys::InFile { target.emptied()? } else { target.scratch()? };
     progress.begin("reading the backup");
     let show = |checked: u64| {
-        progress.show(|| format!("{} % of {}", checked * 100 / size, units::rounded_size(size)));
+        progress.show(|| {
+            format!("{} % of {}", checked.min(size) * 100 / size, units::rounded_size(size))
+        });
     };
     let growth = Arc::new(Growth::default());
     let reader = file.try_clone().map_err(|error| target.failed(&error))?;
@@ -194,7 +205,7 @@ fn download(
     thread::scope(|scope| {
         let (parts, received) = mpsc::sync_channel(PARTS);
         let receiving = scope.spawn(|| receive(cluster, size, parts));
-        let writing = scope.spawn(|| write(&file, received, &growth));
+        let writing = scope.spawn(|| write(&file, received, members, &growth));
         let syncing = scope.spawn(|| keep_synced(target, &growth));
         let content = Checked::check(reader, name, keys, show);
         writing.join().expect("it does not panic").map_err(|error| target.failed(&error))?;
@@ -204,9 +215,17 @@ fn download(
     })
 }
 
-fn write(mut file: &File, parts: Receiver<Vec<u8>>, growth: &Growth) -> io::Result<()> {
+fn write(
+    mut file: &File,
+    parts: Receiver<Vec<u8>>,
+    members: &[Contact],
+    growth: &Growth,
+) -> io::Result<()> {
     let mut size = 0;
-    let written = parts.into_iter().try_for_each(|part| {
+    let written = parts.into_iter().try_for_each(|mut part| {
+        if size == 0 {
+            backup::add_contacts(&mut part, members);
+        }
         size += part.len() as u64;
         file.write_all(&part).map(|()| growth.tell(size))
     });

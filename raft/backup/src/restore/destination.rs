@@ -45,7 +45,8 @@ pub fn create_cluster(
     transport: Transport,
     protection: &Protection,
 ) -> Result<Created, Failure> {
-    detach(&mut content, now().as_millis() as u64);
+    content.replicated.0.restart_feed(now().as_millis() as u64);
+    content.replicated.0.end_whole_link();
     if content.replicated.0.link().is_partial {
         logging::say("raft: the data are half loaded, so the new cluster will not serve them");
     }
@@ -87,10 +88,4 @@ pub(crate) fn expect_archiver(archive: Option<&str>, data: &Path, owner: Option<
              {error}"
         ));
     }
-}
-
-/// Ends the old cluster's link and cursors, at a time in milliseconds.
-pub(crate) fn detach(content: &mut Content, moment: u64) {
-    content.replicated.0.restart_feed(moment);
-    content.replicated.0.end_whole_link();
 }

@@ -26,7 +26,7 @@ use servers::lifecycle::{Creation, creation, directory, offline_replay};
 use servers::storage::{self, DirectoryDisk, Disk, Identity, Options, Superblock, WalError};
 use store::Store;
 
-use super::destination;
+use super::upload;
 use crate::formats::content::{Checked, Content, Keys};
 
 /// The staged backup, while the directory may hold data of the old cluster.
@@ -102,7 +102,10 @@ impl Pending {
                     quarantined.display()
                 );
             }
-            takeover::write_marks(data, Marks::default())?;
+            let superseding = content.iter().filter(|content| supersedes_source(content));
+            let old = superseding.flat_map(|content| &content.meta.membership.contacts);
+            let old_hosts = old.map(|it| it.client.clone()).filter(|it| !it.is_empty()).collect();
+            takeover::write_marks(data, Marks { old_hosts, ..Marks::default() })?;
             let renamed = fs::rename(&path, &under_way);
             renamed.and_then(|()| storage::sync_directory(data)).with_context(failed)?;
         }
@@ -118,6 +121,7 @@ impl Pending {
              {path} and restart this node"
         );
         bootstrapper.restore_only(state.clone(), advice);
+        content.iter().for_each(|content| bootstrapper.adopt_role(&content.meta));
         Box::new(move |disk, identity| {
             let failed = |error| WalError::new(path.clone(), "restore", error);
             note_successor(disk, pinned, identity.cluster).map_err(failed)?;
@@ -127,7 +131,7 @@ impl Pending {
                         true => content.meta.roles.superseded.clone(),
                         false => BTreeSet::new(),
                     };
-                    detach(content, identity);
+                    detach(content, identity, false);
                     let (mut chunks, meta) = (content.chunks(), &content.meta);
                     creation::create_restored(disk, identity, meta, &mut *chunks, superseded)?;
                 }
@@ -158,26 +162,35 @@ fn supersedes_source(content: &Content) -> bool {
 
 /// Returns a text that is equal only for members which restore the same state in the same way.
 fn describe(content: &Content) -> String {
-    let rest = content.replicated.1.digest() ^ content.meta.time.0;
     let flag = if supersedes_source(content) { " with --supersede" } else { "" };
-    format!("{}-{rest:x} of cluster {:016x}{flag}", content.describe(), content.cluster.0)
+    format!("{}{flag}", content.describe_fully())
 }
 
-fn detach(content: &mut Content, identity: &Identity) {
+/// Ends the old cluster's cursors. Its link to another server ends too, unless the new cluster
+/// continues its log: that server may still take the writes.
+fn detach(content: &mut Content, identity: &Identity, continues_log: bool) {
     // In place of the clock: equal on all members, and different for each restore.
     let moment = content.meta.wall / 1000 + identity.cluster.0 % (1 << 24);
-    destination::detach(content, moment);
+    content.replicated.0.restart_feed(moment);
+    if !continues_log {
+        content.replicated.0.end_whole_link();
+    }
 }
 
-/// Reads a standby's directory, for the cluster with which it takes over.
+/// Reads the state with which a node enters a successor: the plan's upload, or else the directory of a
+/// standby.
 pub fn inherit(source: &Path, plan: Option<Plan>) -> Result<Restore, Failure> {
-    let disk = DirectoryDisk::open_read_only(source)?;
-    let cluster = Superblock::read(&disk)?.identity.cluster;
-    let found = offline_replay::read(&disk, cluster, Store::new(), None)?;
-    let source = source.display().to_string();
-    let mut content = Content::complete(cluster, found.meta, found.state, &source, None)?;
+    let mut content = if plan.as_ref().is_some_and(|plan| plan.upload.is_some()) {
+        upload::read(source)?
+    } else {
+        let disk = DirectoryDisk::open_read_only(source)?;
+        let cluster = Superblock::read(&disk)?.identity.cluster;
+        let found = offline_replay::read(&disk, cluster, Store::new(), None)?;
+        Content::unchecked(cluster, found.meta, found.state)
+    };
     Ok(Box::new(move |disk, identity| {
-        detach(&mut content, identity);
+        detach(&mut content, identity, plan.as_ref().is_none_or(Plan::continues_log));
+        let cluster = content.cluster;
         let (mut chunks, origin) = (content.chunks(), (cluster, plan.as_ref()));
         creation::create_successor(disk, identity, &content.meta, &mut *chunks, origin)
     }))

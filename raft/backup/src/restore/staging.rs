@@ -1,17 +1,21 @@
 //! Puts the state for a restore into the data directory of a stopped node. One rename commits it;
 //! the node does [the rest](super::pending). Must never change a file of the node.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{MetadataExt, fchown, lchown};
 use std::path::{Path, PathBuf};
 
+use config::Member;
 use config::local_node::NodeDirectory;
 use console::exit::{self, Failure};
+use console::text;
 use console::units::rounded_size;
-use messages::NodeKind;
+use messages::{ClusterId, NodeKind, SnapshotMeta};
 use rustix::fs::fstatvfs;
 use rustix::process::geteuid;
+use servers::lifecycle::restored_roles;
 use servers::storage::{self, DirectoryDisk, OpenError, Superblock};
 
 use super::destination;
@@ -28,25 +32,54 @@ pub struct RestoreTarget {
     data: PathBuf,
     /// The kind of the node, by its directory or else by its settings.
     pub kind: NodeKind,
-    /// The names in its list of members, if the settings have one.
-    pub members: Vec<String>,
+    /// Its list of members, if the settings have one.
+    pub members: Vec<Member>,
+    /// The cluster that its directory belongs to.
+    pub cluster: Option<ClusterId>,
 }
 
 impl RestoreTarget {
     /// Fails if the node runs, so that nobody waits for that answer.
     pub fn stopped(settings: NodeDirectory) -> Result<RestoreTarget, Failure> {
         let NodeDirectory { data, mut kind, members, .. } = settings;
-        let members = members.into_iter().map(|member| member.name).collect();
+        let mut cluster = None;
         if data.is_dir() {
             let disk = DirectoryDisk::open_read_only(&data).map_err(refusal)?;
-            if let Some(superblock) =
-                Superblock::read(&disk).ok().filter(|it| !it.kind.holds_data())
-            {
-                kind = superblock.kind;
+            if let Ok(superblock) = Superblock::read(&disk) {
+                kind = if superblock.kind.holds_data() { kind } else { superblock.kind };
+                cluster = Some(superblock.identity.cluster);
             }
         }
         ownership::require_directory(&data)?;
-        Ok(RestoreTarget { data, kind, members })
+        Ok(RestoreTarget { data, kind, members, cluster })
+    }
+
+    /// Says who will vote once all listed hosts have restored this state.
+    pub fn describe_voters(&self, meta: &SnapshotMeta) -> String {
+        let listed = BTreeSet::from_iter(self.members.iter().map(|member| member.name.clone()));
+        let with = |kind| {
+            let names =
+                listed.iter().filter(|it| restored_roles::kind_of(meta, it, &listed) == kind);
+            text::plain(&Vec::from_iter(names.map(String::as_str)).join(", "))
+        };
+        let [voters, standbys, others] =
+            [Some(NodeKind::Data), Some(NodeKind::Standby), None].map(with);
+        let mut parts = Vec::new();
+        if !voters.is_empty() {
+            parts.push(format!("{voters} will vote, as in the source"));
+        }
+        if !standbys.is_empty() {
+            parts.push(format!("{standbys} will be standbys"));
+        }
+        if !others.is_empty() || listed.is_empty() {
+            let others = if listed.is_empty() { "all members" } else { &others };
+            let own = match self.kind {
+                NodeKind::Standby if voters.is_empty() => ", as this one does",
+                _ => "",
+            };
+            parts.push(format!("{others} will vote, except hosts that set RAFT_STANDBY=true{own}"));
+        }
+        parts.join("; ")
     }
 
     /// Stages the content, in the place of an earlier one. A witness needs none, and gets an empty file.
@@ -91,7 +124,7 @@ impl RestoreTarget {
             [] => "run the same restore on every other node, and then start the nodes".to_owned(),
             all => format!(
                 "run the same restore on each of {}, and then start the nodes",
-                all.join(", ")
+                Vec::from_iter(all.iter().map(|member| &*member.name)).join(", ")
             ),
         };
         Ok(format!(

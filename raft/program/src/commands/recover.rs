@@ -1,24 +1,33 @@
-//! `raft recover`: creates a cluster from the surviving data directories of one whose majority is lost
-//! for good, or from their log up to some entry. Must never make a node that could join the old cluster.
+//! `raft recover`: continues a cluster whose majority is lost for good, from the newest log of its
+//! running nodes, or from the data directories of stopped ones. Must never make a node that could join
+//! the old cluster.
 
 use backup::restore::recovery;
 use backup::selection::until::Until;
 use console::exit::{self, Failure};
 use console::print;
 
-use super::{init, restore};
+use super::{init, restore, takeover};
 use crate::node::protection;
 use crate::options;
 
 /// Runs the subcommand.
 pub fn recover(options: options::Recover) -> anyhow::Result<()> {
     Until::announce(options.until, false)?;
+    if options.from.is_empty() {
+        restore::refuse_protection("recover", &options.protection)?;
+        return takeover::recover(&options.change, &options.without, options.until);
+    }
+    if options.members.is_empty() && options.save.is_none() && !options.change.plan {
+        let text = "--from needs --save FILE, or DIR and --members; see raft recover --help";
+        return Err(Failure::new(exit::USAGE, text).into());
+    }
     let left = recovery::look_at_all(options.from.iter().map(|path| &**path), options.until)?;
     let cluster = left[0].cluster;
     print::text(left.iter().map(recovery::describe).collect::<String>())?;
     let left = recovery::attach_witnesses(left, &mut print::line)?;
     let chosen = recovery::choose(&left, options.until, &mut print::line)?;
-    if options.plan {
+    if options.change.plan {
         return Ok(print::line("nothing was changed")?);
     }
     let read = || {

@@ -1,6 +1,8 @@
-//! `raft restore`: lets a new cluster begin with a backup, an archive or the files of a Redis, in a
-//! node's own directory or in new ones. Must never write anything before all was read, and never
-//! make a node that could join the cluster it was made of.
+//! `raft restore`: lets a new cluster begin with a backup, an archive or the files of a Redis: on all
+//! running nodes, in one stopped node's directory, or in new directories. Must never write anything
+//! before all was read, and never make a node that could join the cluster it was made of.
+
+mod old_cluster;
 
 use std::path::Path;
 
@@ -15,11 +17,12 @@ use config::create::Protection;
 use config::local_node::{LocalNode, NodeDirectory};
 use config::{Address, Transport};
 use console::exit::{self, Failure};
-use console::{logging, print};
+use console::{logging, print, text};
 
 use super::init;
+use super::takeover::{self, Replacement};
 use crate::node::{listen, protection};
-use crate::options;
+use crate::options::{self, Change};
 
 /// Runs the subcommand.
 pub fn restore(options: options::Restore) -> anyhow::Result<()> {
@@ -35,11 +38,20 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
         let (content, done) = read(open(&file)?, &options)?;
         return begin(content, &done, &directory, &members, transport, &protection);
     };
-    let options::Protection { secure, insecure, like } = &options.protection;
-    if *secure || *insecure || like.is_some() {
-        let text =
-            "--secure, --insecure and --like need DIR and --members; see raft restore --help";
-        return Err(Failure::new(exit::USAGE, text).into());
+    refuse_protection("restore", &options.protection)?;
+    if options.cluster {
+        let change = Change { at: options.at.clone(), plan: options.plan, yes: options.yes };
+        return takeover::restore(&change, &options.without, |listed| {
+            let (content, done) = read(open(file)?, &options)?;
+            print::line(done.replacen("restored", "read", 1))?;
+            let old = old_cluster::find(&content, &options, listed.iter().cloned(), None)?;
+            let mut replacement = Replacement::of(content)?;
+            if let Some(old) = old {
+                (replacement.source.supersedes, replacement.source.old_hosts) =
+                    (old.clusters, old.hosts);
+            }
+            Ok(replacement)
+        });
     }
     if let Some(path) = &options.save {
         return save(path, || read(open(file)?, &options));
@@ -61,11 +73,14 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
              different data: convert it once with --save FILE and restore that, or use raft import";
         return Err(unchanged(Failure::new(exit::USAGE, text)).into());
     }
-    if options.supersede && matches!(source, Source::Redis(_)) {
-        let text = "--supersede needs a backup, an archive or a data directory";
-        return Err(unchanged(Failure::new(exit::USAGE, text)).into());
-    }
     let (mut content, done) = read(source, &options)?;
+    let (voters, listed) = (node.describe_voters(&content.meta), node.members.iter());
+    let listed = listed.map(|member| member.client.clone());
+    let mut done = format!("{done}\n{voters}");
+    if let Some(old) = old_cluster::find(&content, &options, listed, node.cluster)? {
+        old.record_in(&mut content);
+        done.extend(old.notes.iter().map(|note| format!("\n{}", text::plain(note))));
+    }
     let mut next = node.stage(Some(&mut content), options.supersede)?;
     if !options.supersede && !content.meta.roles.superseded.is_empty() {
         next += "\nthe cluster that was backed up had superseded other clusters. Without \
@@ -73,6 +88,18 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
     }
     std::mem::forget(content);
     Ok(print::line(format_args!("{done}\n{next}"))?)
+}
+
+/// Fails if a subcommand that creates no files of nodes was told how to protect them.
+pub fn refuse_protection(command: &str, protection: &options::Protection) -> Result<(), Failure> {
+    let options::Protection { secure, insecure, like } = protection;
+    if *secure || *insecure || like.is_some() {
+        let text = format!(
+            "--secure, --insecure and --like need DIR and --members; see raft {command} --help"
+        );
+        return Err(Failure::new(exit::USAGE, text));
+    }
+    Ok(())
 }
 
 /// Runs `raft restore --drill`.
@@ -84,6 +111,10 @@ pub fn drill(place: &Path, at: Option<&str>) -> anyhow::Result<()> {
 /// Returns the content, and the report about it.
 fn read(source: Source, options: &options::Restore) -> anyhow::Result<(Content, String)> {
     let (users, drops) = (options.users.as_deref(), &options.drops);
+    if options.supersede && matches!(source, Source::Redis(_)) {
+        let text = "--supersede needs a backup, an archive or a data directory";
+        return Err(unchanged(Failure::new(exit::USAGE, text)).into());
+    }
     let users = users_of(&source, users, drops)?;
     let (State { content, name, notes, .. }, described) =
         select(source, users, drops, Patterns::of(&options.keys))?;

@@ -11,12 +11,15 @@ use admin::server::takeover::Requests;
 use anyhow::Context;
 use backup::ownership;
 use backup::restore::pending::{self, Pending};
+use backup::restore::upload;
 use config::{Address, Config, Loaded, PASSWORD_VARIABLE};
 use console::exit::{self, Failure};
 use console::logging;
 use console::signals::{self, Hangup};
 use messages::ClusterId;
-use runtime::{Driver, DriverSettings, DriverStage, NotStarted, Restore, Security, Service};
+use runtime::{
+    CheckUpload, Driver, DriverSettings, DriverStage, NotStarted, Restore, Security, Service,
+};
 use servers::lifecycle::takeover::Plan;
 use servers::lifecycle::{Directory, Standing, Start};
 use servers::node::start::RunningNode;
@@ -102,6 +105,7 @@ impl Service for Store {
         standing: watch::Receiver<Standing>,
         takeover: Requests,
     ) -> Result<RunningNode, NotStarted> {
+        self.pending = None;
         pending::finish_at_standby(&config.data, self.pinned, start.identity.cluster)?;
         let warning = pending::stale_pin(self.pinned, start.identity.cluster);
         warning.iter().for_each(|warning| log::warn!("{}", warning.text));
@@ -121,6 +125,10 @@ impl Service for Store {
         }
         announce(config);
         Ok(node)
+    }
+
+    fn check_upload(&self) -> Option<CheckUpload> {
+        Some(upload::check)
     }
 
     fn inherit(

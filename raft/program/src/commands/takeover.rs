@@ -1,9 +1,12 @@
-//! `raft takeover`: swaps the two sites, or leads their nodes through a forced takeover. For that it
-//! only gathers facts and carries out the [decisions](servers::lifecycle::takeover::command). Must
-//! never change anything before that was shown and confirmed.
+//! `raft takeover`: swaps the two sites, or leads their nodes through a forced takeover.
+//! `raft restore --cluster` and `raft recover` lead all nodes through the same steps. This only
+//! gathers facts and carries out the [decisions](servers::lifecycle::takeover::command). Must never
+//! change anything before that was shown and confirmed.
 
 mod hosts;
 mod prompt;
+mod replacement;
+mod transfer;
 
 use std::collections::BTreeSet;
 use std::thread;
@@ -12,14 +15,16 @@ use std::time::{Duration, Instant};
 use admin::Unanswered;
 use admin::client::members;
 use backup::output::unchanged;
+use backup::selection::until::Until;
 use client::login;
 use console::exit::{self, Failure};
 use console::{print, text};
-use servers::lifecycle::takeover::Request;
-use servers::lifecycle::takeover::command::{Command, Goal, Step};
+use servers::lifecycle::takeover::command::{Command, Goal, Host, Step};
+use servers::lifecycle::takeover::{Plan, Request};
 
 use self::hosts::Hosts;
 use self::prompt::Consent;
+pub(super) use self::replacement::Replacement;
 use super::member;
 use crate::options::{Change, Takeover};
 
@@ -35,6 +40,8 @@ const SLOWEST_COPY: u64 = 5 << 20;
 /// first, and then the next step differs.
 const REFUSAL_PATIENCE: Duration = Duration::from_secs(5);
 
+const NO_PROGRESS: &str = "the nodes are making no progress";
+
 /// Runs the subcommand.
 pub fn takeover(options: Takeover) -> anyhow::Result<()> {
     let goal = match options {
@@ -44,21 +51,30 @@ pub fn takeover(options: Takeover) -> anyhow::Result<()> {
         Takeover { resume: true, .. } => Goal::Resume,
         _ => return swap(&options),
     };
-    login::prefer_secret();
-    let hosts = Hosts::find(options.change.at.as_deref())?;
-    let without = options.without.iter().map(|name| name.trim().to_owned()).collect();
-    let command =
-        Command::new(goal, without, &hosts.facts()).map_err(|why| refusal(&why, &hosts))?;
-    let size = hosts.facts().iter().map(|host| host.size).max().unwrap_or_default();
-    let run = Run {
-        change: &options.change,
-        command,
-        addresses: hosts.answers.iter().map(|answer| answer.address.clone()).collect(),
-        patience: PATIENCE + Duration::from_secs(size / SLOWEST_COPY),
-        consents: BTreeSet::new(),
-        begun: Instant::now(),
-    };
+    let (run, hosts) = Run::begin(goal, &options.change, &options.without)?;
     run.until_done(hosts)
+}
+
+/// Runs `raft restore --cluster`. The source is read only after the nodes have been found.
+pub(super) fn restore(
+    change: &Change,
+    without: &[String],
+    read: impl FnOnce(&[String]) -> anyhow::Result<Replacement>,
+) -> anyhow::Result<()> {
+    let (mut run, _) = Run::begin(Goal::Restore, change, without)?;
+    run.provide(read(&run.addresses)?);
+    let hosts = Hosts::at(&run.addresses);
+    run.until_done(hosts)
+}
+
+/// Runs `raft recover` on the running nodes.
+pub(super) fn recover(
+    change: &Change,
+    without: &[String],
+    until: Option<Until>,
+) -> anyhow::Result<()> {
+    let (run, hosts) = Run::begin(Goal::Recover, change, without)?;
+    Run { until, ..run }.until_done(hosts)
 }
 
 /// Carries out a planned takeover.
@@ -91,10 +107,56 @@ struct Run<'a> {
     /// What the operator has agreed to. While this is empty, nothing has changed.
     consents: BTreeSet<Consent>,
     begun: Instant,
+    /// The state that the nodes are sent.
+    replacement: Option<Replacement>,
+    /// The end of the log that a recovery keeps.
+    until: Option<Until>,
 }
 
-impl Run<'_> {
-    fn until_done(mut self, mut hosts: Hosts) -> anyhow::Result<()> {
+impl<'a> Run<'a> {
+    fn begin(
+        goal: Goal,
+        change: &'a Change,
+        without: &[String],
+    ) -> anyhow::Result<(Run<'a>, Hosts)> {
+        login::prefer_secret();
+        let hosts = Hosts::find(change.at.as_deref(), goal)?;
+        let without = without.iter().map(|name| name.trim().to_owned()).collect();
+        let command =
+            Command::new(goal, without, &hosts.facts()).map_err(|why| refusal(&why, &hosts))?;
+        let size = hosts.facts().iter().map(|host| host.size).max().unwrap_or_default();
+        let run = Run {
+            change,
+            command,
+            addresses: hosts.answers.iter().map(|answer| answer.address.clone()).collect(),
+            patience: PATIENCE + Duration::from_secs(size / SLOWEST_COPY),
+            consents: BTreeSet::new(),
+            begun: Instant::now(),
+            replacement: None,
+            until: None,
+        };
+        Ok((run, hosts))
+    }
+
+    fn provide(&mut self, replacement: Replacement) {
+        self.patience += Duration::from_secs(replacement.source.size / SLOWEST_COPY);
+        self.command.provide(replacement.source.clone());
+        self.replacement = Some(replacement);
+    }
+
+    fn until_done(mut self, hosts: Hosts) -> anyhow::Result<()> {
+        let result = self.take_steps(hosts);
+        let has_uploaded = self.replacement.is_some() && !self.consents.is_empty();
+        match result {
+            Err(error) if has_uploaded && self.command.planned().is_none() => {
+                transfer::discard(&Hosts::at(&self.addresses));
+                Err(error.downcast().map_or_else(|error| error, |it| unchanged(it).into()))
+            }
+            result => result,
+        }
+    }
+
+    fn take_steps(&mut self, mut hosts: Hosts) -> anyhow::Result<()> {
         let (mut seen, mut advanced, mut reported) = (BTreeSet::new(), self.begun, self.begun);
         let mut has_served = false;
         loop {
@@ -116,16 +178,28 @@ impl Run<'_> {
                 }
                 Step::Blocked(why) => (why, REFUSAL_PATIENCE),
                 Step::Wait(event) => (format!("still waiting until {event}"), self.patience),
+                Step::Read(names) => {
+                    self.provide(Replacement::of_survivors(&names, &hosts, self.until)?);
+                    (advanced, reported) = (Instant::now(), Instant::now());
+                    (NO_PROGRESS.to_owned(), self.patience)
+                }
+                Step::Upload(plan, names) => {
+                    if !self.upload(&plan, &names, &hosts)? {
+                        return Ok(());
+                    }
+                    (advanced, reported) = (Instant::now(), Instant::now());
+                    (NO_PROGRESS.to_owned(), self.patience)
+                }
                 Step::Order(orders) => {
                     let agreed = self.consents.len();
-                    if !self.confirm(&orders, &hosts)? {
+                    if !self.confirm(prompt::explain(&orders, &hosts, self.replacement.as_ref()))? {
                         return Ok(());
                     }
                     if self.consents.len() > agreed {
                         (advanced, reported) = (Instant::now(), Instant::now());
                     }
                     match send(orders, &hosts) {
-                        Ok(()) => ("the nodes are making no progress".to_owned(), self.patience),
+                        Ok(()) => (NO_PROGRESS.to_owned(), self.patience),
                         Err(why) => (why, REFUSAL_PATIENCE),
                     }
                 }
@@ -146,18 +220,32 @@ impl Run<'_> {
         }
     }
 
-    /// Shows and asks for what these requests do beyond what the operator has agreed to.
-    fn confirm(&mut self, orders: &[(String, Request)], hosts: &Hosts) -> anyhow::Result<bool> {
-        let before = self.consents.len();
-        for (consent, lines) in prompt::explain(orders, hosts) {
+    /// Sends the state to these nodes once the operator has agreed to the plan. Returns whether so.
+    fn upload(&mut self, plan: &Plan, names: &[String], hosts: &Hosts) -> anyhow::Result<bool> {
+        if !self.confirm(vec![prompt::explain_plan(plan, hosts, self.replacement.as_ref())])? {
+            return Ok(false);
+        }
+        let Replacement { file, source, .. } = self.replacement.as_ref().expect("it was provided");
+        transfer::upload(file, source, names, hosts)
+            .map_err(|why| Failure::new(exit::UNAVAILABLE, text::plain(&why)))?;
+        print::line(text::plain(&format!("the data is verified on {}", names.join(", "))))?;
+        Ok(true)
+    }
+
+    /// Shows and asks for what goes beyond what the operator has agreed to.
+    fn confirm(&mut self, explained: Vec<(Consent, Vec<String>)>) -> anyhow::Result<bool> {
+        let (before, mut must_ask) = (self.consents.len(), false);
+        for (consent, lines) in explained {
+            let is_implied = before > 0 && matches!(consent, Consent::JoinEmpty(_));
             if self.consents.insert(consent) {
+                must_ask |= !is_implied;
                 lines
                     .iter()
                     .flat_map(|it| it.lines())
                     .try_for_each(|it| print::line(text::plain(it)))?;
             }
         }
-        if self.consents.len() == before {
+        if !must_ask {
             return Ok(true);
         }
         if before == 0 {
@@ -168,16 +256,18 @@ impl Run<'_> {
         if self.change.yes || member::confirm()? {
             return Ok(true);
         }
-        Err(Failure::new(exit::FAILED, "the takeover is unfinished; see `raft status`").into())
+        Err(Failure::new(exit::FAILED, "the command is unfinished; see `raft status`").into())
     }
 
     /// Tells the operator when clients can use a new cluster, and returns whether it has.
     fn announce_service(&self, hosts: &Hosts) -> anyhow::Result<bool> {
         let is_founding = self.consents.iter().any(|it| matches!(it, Consent::Successor(_)));
+        let is_successor = |host: &&Host| {
+            self.command.planned() == Some(host.cluster)
+                || (is_founding && host.superseded.contains(&self.command.cluster()))
+        };
         let facts = hosts.facts();
-        let mut successors =
-            facts.iter().filter(|it| it.superseded.contains(&self.command.cluster()));
-        let Some(leader) = successors.find(|host| is_founding && host.serves) else {
+        let Some(leader) = facts.iter().filter(is_successor).find(|host| host.serves) else {
             return Ok(false);
         };
         print::line(format!(
@@ -202,7 +292,7 @@ fn send(orders: Vec<(String, Request)>, hosts: &Hosts) -> Result<(), String> {
 /// write or elections fail.
 fn progress(hosts: &Hosts) -> String {
     let states = hosts.facts().into_iter().map(|it| (it.cluster, it.members, it.marks, it.serves));
-    let rows = hosts.answers.iter().flat_map(|answer| &answer.state.status.members);
+    let rows = hosts.states().flat_map(|state| &state.status.members);
     let sent = rows.filter_map(|row| Some(row.snapshot.as_ref()?.bytes));
     format!("{:?} {:?}", Vec::from_iter(states), Vec::from_iter(sent))
 }

@@ -8,20 +8,22 @@ use config::Transport;
 use messages::ClusterId;
 use migration::files::Drops;
 use structopt::StructOpt;
+use structopt::clap::ArgGroup;
 
 use super::Protection;
 
 /// Restores a backup, an archive or Redis files
 #[derive(Debug, StructOpt)]
-#[structopt(after_help = "\
-Stop all nodes, run the same restore on each host, and start them. They move their
-old data aside, and form a new cluster once all have the same state. With DIR and
---members, this command creates the files of all nodes instead, like `raft init`.
+#[structopt(group = ArgGroup::with_name("online"), after_help = "\
+With --cluster, run this on any one host while the nodes run. It sends the data to
+all of them, and switches once each has verified it. It shows its plan, and asks.
+If nodes cannot start, run it without --cluster on each stopped host, and start them.
+With DIR and --members, it creates the files of all nodes instead, like `raft init`.
 FILE is verified completely before anything is written.
 
 EXAMPLES:
-    raft restore monday.raft
-    raft restore s3:my-bucket/raft --until 2027-01-31T14:05:00Z
+    raft restore monday.raft --cluster
+    raft restore s3:my-bucket/raft --cluster --until 2027-01-31T14:05:00Z
     raft restore s3:my-bucket/raft --drill
     raft restore dump.rdb ./new --secure --members a.example:7001,b.example:7001")]
 pub struct Restore {
@@ -32,6 +34,18 @@ pub struct Restore {
     /// Empty or new directory in which the files are created
     #[structopt(value_name = "DIR", requires = "members", parse(from_os_str))]
     pub folder: Option<PathBuf>,
+    /// Restores all nodes of the running cluster, which move their old data aside
+    #[structopt(long, group = "online", requires = "file", conflicts_with_all = &["members", "config", "data", "save", "once"])]
+    pub cluster: bool,
+    /// With --cluster, excludes a host that is lost for good; may be given several times
+    #[structopt(long, value_name = "NODE", number_of_values = 1, requires = "cluster")]
+    pub without: Vec<String>,
+    /// With --cluster, shows the plan, and changes nothing
+    #[structopt(long, requires = "cluster", conflicts_with = "yes")]
+    pub plan: bool,
+    /// Does not ask for confirmation
+    #[structopt(long)]
+    pub yes: bool,
     /// Client address of each node, optionally prefixed with NAME=; peers use each port + 10000
     #[structopt(long, value_name = "HOST:PORT,...", conflicts_with_all = &["config", "data", "save"])]
     pub members: Vec<String>,
@@ -47,15 +61,18 @@ pub struct Restore {
     pub save: Option<PathBuf>,
     /// Runs a test restore of the newest backup and the archive in FILE, and compares with the
     /// cluster's digest, without changing any node
-    #[structopt(long, requires = "file", conflicts_with_all = &["members", "config", "data", "save", "supersede", "until", "keys", "users"])]
+    #[structopt(long, group = "online", requires = "file", conflicts_with_all = &["members", "config", "data", "save", "supersede", "until", "keys", "users"])]
     pub drill: bool,
-    /// With --drill, the cluster to report the result to [default: $RAFT_AT, else the local node]
-    #[structopt(long, value_name = "HOST:PORT,...", requires = "drill")]
+    /// With --cluster or --drill, the addresses of the cluster [default: $RAFT_AT, else the local node]
+    #[structopt(long, value_name = "HOST:PORT,...", requires = "online")]
     pub at: Option<String>,
-    /// Fences the cluster that FILE was taken from: its nodes stop when they discover the new
-    /// cluster
+    /// Fences the cluster that FILE was taken from: the new cluster stops each of its nodes that it
+    /// can reach
     #[structopt(long, conflicts_with_all = &["members", "save"])]
     pub supersede: bool,
+    /// With --supersede, the client addresses of the old cluster, if FILE does not record them
+    #[structopt(long, value_name = "HOST:PORT,...", requires = "supersede")]
+    pub old_members: Option<String>,
     /// For an init container: does nothing if the node already belongs to a cluster, according to
     /// its data, its cluster.id or a running member
     #[structopt(long, conflicts_with_all = &["members", "save", "drill"])]

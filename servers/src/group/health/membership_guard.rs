@@ -45,7 +45,8 @@ impl Situation {
         [Situation { evidence, ..self.clone() }, repaired].into_iter().find_map(|now| {
             let changed = now.with_voters(voters.clone());
             let before = now.with_voters(now.membership.voters.clone()).tolerance();
-            let (after, broken_links) = (changed.tolerance(), Vec::from_iter(changed.broken_links()));
+            let (after, broken_links) =
+                (changed.tolerance(), Vec::from_iter(changed.broken_links()));
             // Without a healthy majority a learner may be the remedy, but not one that is cut off.
             let is_weaker = after < before || (after < 0 && !broken_links.is_empty());
             is_weaker.then_some(Weakening { before, after, broken_links })
@@ -81,7 +82,8 @@ impl Situation {
         let (mut together, mut waiting) = (self.membership.voters.clone(), Vec::new());
         let learners = self.membership.learners.iter();
         for learner in learners.filter(|it| it.joins && self.healthy.contains(&it.node)) {
-            let (alone, all) = (promote(&self.membership.voters, learner), promote(&together, learner));
+            let (alone, all) =
+                (promote(&self.membership.voters, learner), promote(&together, learner));
             let obstacle = match self.weakening(&all) {
                 Some(weakening) => Some(PromotionObstacle::Weakens(weakening)),
                 None => self.promotion_obstacle(&alone),

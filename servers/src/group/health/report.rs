@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use messages::{Boot, ClusterId, Contact, Level, LogIndex, NodeId, NodeKind, Term};
+use messages::{Boot, ClusterId, Contact, Level, LogIndex, NodeId, NodeKind, Sites, Term};
 use states::Micros;
 
 use crate::group::api::{PeerStatus, Status};
@@ -45,6 +45,8 @@ pub struct Report {
     pub heirs: BTreeSet<NodeId>,
     /// The clusters that the node's cluster has replaced.
     pub superseded: BTreeSet<ClusterId>,
+    /// See [`MemberRoles::sites`](messages::MemberRoles::sites).
+    pub sites: Sites,
     /// What the node tells of takeovers.
     pub takeover: TakeoverSummary,
     /// Number of entries so far that state the members, committed or not.
@@ -76,8 +78,6 @@ pub struct TakeoverSummary {
     pub is_configured_standby: bool,
     /// The clusters that an operator has abandoned for its own.
     pub abandoned: BTreeSet<ClusterId>,
-    /// The names of the hosts at both sites, at the last forced takeover.
-    pub sites: [BTreeSet<String>; 2],
 }
 
 /// What a node has received from another one.
@@ -140,6 +140,7 @@ impl Report {
             standbys: check.roles.standbys_among(membership),
             heirs: check.roles.members_after_forced_takeover(membership, status.id),
             superseded: check.roles.superseded.clone(),
+            sites: check.roles.sites.clone(),
             takeover: TakeoverSummary::default(),
             members_version: membership.version,
             is_changing: membership.is_joint(),

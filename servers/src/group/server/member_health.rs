@@ -142,7 +142,8 @@ impl<M: StateMachine> Server<M> {
     fn learners_to_defer(&self) -> Vec<NodeId> {
         let is_healthy = |learner: &&Learner| self.is_healthy(learner.node) == Some(true);
         let learners = || self.replica().membership().learners.iter();
-        let mut deferred = Vec::from_iter(learners().filter(|it| !is_healthy(it)).map(|it| it.node));
+        let mut deferred =
+            Vec::from_iter(learners().filter(|it| !is_healthy(it)).map(|it| it.node));
         if learners().any(|learner| learner.joins && is_healthy(&learner))
             && let Some(situation) = Situation::of(&self.status(), self.evidence())
         {

@@ -1,17 +1,20 @@
-//! The decisions of `raft takeover`: from what the nodes report to the next [`Step`]. All progress
-//! is stored at the nodes, so a repeated command continues where an earlier one has stopped.
+//! The decisions of `raft takeover`, `raft restore --cluster` and `raft recover`: from what the nodes
+//! report to the next [`Step`]. All progress is stored at the nodes, so a command can be repeated
+//! wherever an earlier one has stopped.
 
 mod force;
 mod rejoin;
+mod replace;
+mod roles;
 mod undo;
 mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use messages::{ClusterId, Contact, LogPosition};
+use messages::{ClusterId, Contact, LogPosition, NodeKind, Sites};
 
 use self::view::View;
-use super::{Marks, Request};
+use super::{Marks, Plan, Request};
 
 /// The number of plans that one command makes. A second one is needed if a log advances before its
 /// node has stopped.
@@ -28,6 +31,38 @@ pub enum Goal {
     Rejoin,
     /// A superseded cluster serves again.
     Resume,
+    /// All hosts start a new cluster from a [`Source`].
+    Restore,
+    /// All hosts start a new cluster from the newest log among them.
+    Recover,
+}
+
+impl Goal {
+    /// Returns whether all hosts take part, and are sent the state.
+    pub fn replaces_all(self) -> bool {
+        matches!(self, Goal::Restore | Goal::Recover)
+    }
+}
+
+/// A state that the command holds, and can send to the nodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Source {
+    /// The hash that identifies it.
+    pub state: u64,
+    /// Its size in bytes.
+    pub size: u64,
+    /// The cluster that had it.
+    pub cluster: ClusterId,
+    /// Its last entry.
+    pub last: LogPosition,
+    /// The hosts that voted then, and those at the other site.
+    pub sites: Sites,
+    /// For a recovery, the cluster and the last entry of the newest log that was read.
+    pub read_at: Option<(ClusterId, LogPosition)>,
+    /// Further clusters that the operator wants to stop.
+    pub supersedes: BTreeSet<ClusterId>,
+    /// The addresses of their nodes.
+    pub old_hosts: BTreeSet<String>,
 }
 
 /// The role of a member.
@@ -42,12 +77,20 @@ pub enum Role {
 }
 
 /// A node that has answered.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Host {
     /// Its name and addresses.
     pub contact: Contact,
-    /// Its cluster.
+    /// The kind of node that its settings ask for.
+    pub kind: NodeKind,
+    /// Its directory is empty.
+    pub is_empty: bool,
+    /// Its cluster. For an empty directory, that is its ticket.
     pub cluster: ClusterId,
+    /// The hosts at both sites, as far as its cluster has recorded them.
+    pub sites: Sites,
+    /// The states that it has been sent, or `None` if it cannot take any.
+    pub uploads: Option<BTreeSet<u64>>,
     /// The clusters that this one has replaced.
     pub superseded: BTreeSet<ClusterId>,
     /// Its last entry.
@@ -98,6 +141,21 @@ impl Host {
         self.marks.has_entries(self.cluster, self.last.index)
     }
 
+    fn has_log(&self) -> bool {
+        self.last != LogPosition::ZERO
+    }
+
+    fn has_accepted(&self, plan: &Plan) -> bool {
+        self.marks.accepted(self.cluster).is_some_and(|accepted| accepted.to == plan.to)
+    }
+
+    fn is_moving(&self) -> bool {
+        match self.is_empty {
+            true => self.marks.succession.as_ref().is_some_and(|it| it.is_under_way()),
+            false => self.marks.is_moving(self.cluster),
+        }
+    }
+
     fn is_stopped(&self) -> bool {
         self.marks.stop_of(self.cluster).is_some()
     }
@@ -117,7 +175,11 @@ impl Host {
 pub enum Step {
     /// It sends these requests to the named nodes, in order, and stops at the first that fails.
     Order(Vec<(String, Request)>),
-    /// It waits for the nodes to do this.
+    /// It replays the files of the named nodes, and [provides](Command::provide) the result.
+    Read(Vec<String>),
+    /// It sends the state of this plan to the named nodes, which verify it.
+    Upload(Plan, Vec<String>),
+    /// It waits until this has happened.
     Wait(String),
     /// It cannot go on with the nodes that answer. The text says what the operator can do.
     Blocked(String),
@@ -125,7 +187,7 @@ pub enum Step {
     Done(String),
 }
 
-/// One run of `raft takeover`.
+/// One run of a command.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Command {
     goal: Goal,
@@ -136,8 +198,11 @@ pub struct Command {
     cluster: ClusterId,
     /// The nodes that have been given a request. They are silent while they move their files.
     ordered: BTreeSet<String>,
-    /// The successors that `--force` has planned, or those that may be given up otherwise.
+    /// The successors that it has planned. For `--cancel` and `--resume`, those that may be given up.
     successors: BTreeSet<ClusterId>,
+    /// The latest of those that it has planned.
+    planned: Option<ClusterId>,
+    source: Option<Source>,
 }
 
 impl Command {
@@ -146,10 +211,12 @@ impl Command {
     /// # Errors
     /// If there is no such cluster, or an unknown node is left out.
     pub fn new(goal: Goal, without: BTreeSet<String>, hosts: &[Host]) -> Result<Command, String> {
-        let first = hosts.first().ok_or("no node answers")?;
+        let replaces_all = goal.replaces_all();
+        let first = hosts.iter().find(|host| replaces_all || !host.is_empty);
+        let first = first.ok_or("no node that answers has any data; see docs/disasters.md")?;
         let known = hosts.iter().flat_map(|host| {
             let planned = host.marks.plan.iter().flat_map(|plan| &plan.sites);
-            let sites = planned.chain(&host.marks.sites).flatten();
+            let sites = planned.chain(&host.sites).flatten();
             host.members.keys().chain(&host.listed).chain(sites)
         });
         let known = BTreeSet::from_iter(known.cloned());
@@ -162,10 +229,13 @@ impl Command {
         let (at, ordered) = (first.name().to_owned(), BTreeSet::new());
         let planned = hosts.iter().filter_map(|host| Some(host.marks.plan.as_ref()?.to));
         let found = planned.chain(hosts.iter().map(|host| host.cluster));
-        let successors = found.filter(|_| goal != Goal::Force).collect();
-        let cluster = first.cluster;
-        let mut command = Command { goal, at, without, cluster, ordered, successors };
+        let successors = found.filter(|_| goal != Goal::Force && !replaces_all).collect();
+        let (cluster, planned, source) = (first.cluster, None, None);
+        let mut command =
+            Command { goal, at, without, cluster, ordered, successors, planned, source };
+        let hosts = &Vec::from_iter(hosts.iter().filter(|host| !host.is_empty).cloned());
         command.cluster = match goal {
+            Goal::Restore | Goal::Recover => cluster,
             Goal::Rejoin => rejoin::target(hosts)?,
             Goal::Force | Goal::Cancel | Goal::Resume => command.old_cluster(first, hosts),
         };
@@ -177,22 +247,34 @@ impl Command {
         self.cluster
     }
 
+    /// Returns the successor that this command has planned last.
+    pub fn planned(&self) -> Option<ClusterId> {
+        self.planned
+    }
+
+    /// Sets the state for a restore, or the result of [`Step::Read`].
+    pub fn provide(&mut self, source: Source) {
+        self.source = Some(source);
+    }
+
     /// Returns the next step, by what the nodes report now.
     pub fn next(&mut self, hosts: &[Host]) -> Step {
-        if let Some(moving) = hosts.iter().find(|host| host.marks.is_moving(host.cluster)) {
-            return Step::Wait(format!("node {} is moving its files", moving.name()));
+        if let Some(moving) = hosts.iter().find(|host| host.is_moving()) {
+            return Step::Wait(format!("node {} has moved its files", moving.name()));
         }
-        let view = View { command: self, hosts };
+        let (empty, hosts): (Vec<_>, Vec<_>) = hosts.iter().cloned().partition(|it| it.is_empty);
+        let view = View { command: self, hosts: &hosts, empty: &empty };
         let step = match self.goal {
             Goal::Force => view.force(),
             Goal::Rejoin => view.rejoin(),
             Goal::Cancel | Goal::Resume => view.undo(),
+            Goal::Restore | Goal::Recover => view.replace(),
         };
         let step = step.unwrap_or_else(Step::Blocked);
         if let Step::Order(orders) = &step {
             if orders.iter().any(|(_, request)| self.works_against_another(request)) {
-                let why = "another `raft takeover` is already running. Wait for it to finish, then \
-                     check `raft status`";
+                let why = "another takeover or restore is already running. Wait for it to finish, \
+                     then check `raft status`";
                 return Step::Blocked(why.to_owned());
             }
             self.ordered.extend(orders.iter().map(|(name, _)| name.clone()));
@@ -203,7 +285,8 @@ impl Command {
     /// Returns whether a request suggests that two commands undo each other's steps.
     fn works_against_another(&mut self, request: &Request) -> bool {
         match (self.goal, request) {
-            (Goal::Force, Request::Prepare(plan)) => {
+            (_, Request::Prepare(plan)) => {
+                self.planned = Some(plan.to);
                 self.successors.insert(plan.to);
                 self.successors.len() > MAX_PLANS
             }
@@ -224,7 +307,7 @@ impl Command {
             return earlier;
         }
         let as_old = Command { cluster: earlier, ..self.clone() };
-        let view = View { command: &as_old, hosts };
+        let view = View { command: &as_old, hosts, empty: &[] };
         if view.is_void(first) {
             let is_resumed = self.goal == Goal::Resume && first.stopped_for().is_some();
             return if is_resumed { own } else { earlier };

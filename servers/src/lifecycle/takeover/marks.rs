@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use messages::{ClusterId, LogIndex, LogPosition, NodeId};
+use messages::{ClusterId, LogIndex, LogPosition, NodeId, Sites};
 
-use super::{Plan, Sites};
+use super::{Plan, Upload};
 use crate::storage::Identity;
 
 /// What a data directory records of takeovers and restores, beside the node's files.
@@ -21,8 +21,12 @@ pub struct Marks {
     pub withdrawn: BTreeSet<ClusterId>,
     /// Pairs of a cluster that an operator has kept, and another that was abandoned for it.
     pub abandoned: BTreeSet<(ClusterId, ClusterId)>,
-    /// The sites at the last forced takeover.
-    pub sites: Sites,
+    /// The sites, if version 0.5.0 has recorded them here instead of in the log.
+    pub unlogged_sites: Sites,
+    /// The addresses at which nodes of a superseded cluster may still serve.
+    pub old_hosts: BTreeSet<String>,
+    /// The cluster that this standby has agreed to restore. It joins no other.
+    pub agreed: Option<ClusterId>,
     /// The node's cluster, if that was restored without asking the other listed hosts, and they have
     /// not answered since. They may have restored clusters of their own.
     pub unconfirmed: Option<ClusterId>,
@@ -71,13 +75,13 @@ pub enum Stage {
     Returning,
 }
 
-/// A step that an operator asks of a running node. Each names the cluster that the node must be in.
+/// A step that an operator asks of a node. Each names the cluster that the node must be in.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "the fields are described with their variants")]
 pub enum Request {
     /// Stop following, and accept a plan.
     Prepare(Plan),
-    /// Become a first voter of the successor in the accepted plan.
+    /// Become a first member of the successor in the accepted plan.
     Enter { from: ClusterId, to: ClusterId },
     /// Join a cluster that has a leader, unless the node's log is newer than `up_to`.
     Join {
@@ -94,6 +98,8 @@ pub enum Request {
     Return { cluster: ClusterId, is_void: bool },
     /// Take part in the cluster again, and never stop for the `abandoned` ones.
     Resume { cluster: ClusterId, abandoned: BTreeSet<ClusterId> },
+    /// Stop serving, since a successor has superseded the cluster. That successor asks this itself.
+    Yield { cluster: ClusterId, successor: ClusterId },
 }
 
 impl Request {
@@ -103,7 +109,9 @@ impl Request {
             | Request::Enter { from, .. }
             | Request::Join { from, .. }
             | Request::Withdraw { from, .. } => from,
-            Request::Return { cluster, .. } | Request::Resume { cluster, .. } => cluster,
+            Request::Return { cluster, .. }
+            | Request::Resume { cluster, .. }
+            | Request::Yield { cluster, .. } => cluster,
         }
     }
 }
@@ -113,22 +121,25 @@ impl Request {
 pub struct Receiver<'a> {
     /// Its name.
     pub name: &'a str,
-    /// Its cluster.
+    /// Its cluster. For an empty directory, that is its ticket.
     pub cluster: ClusterId,
-    /// Its last entry.
-    pub last: LogPosition,
+    /// Its last entry, or `None` if its directory is empty.
+    pub last: Option<LogPosition>,
     /// It knows a leader.
     pub has_leader: bool,
     /// It is a witness.
     pub is_witness: bool,
     /// The addresses of its cluster's members.
     pub hosts: Vec<String>,
+    /// The states that it has been sent, and has verified.
+    pub uploads: BTreeSet<u64>,
 }
 
 /// What is to be done with the files of a node that moves. It may be repeated after a crash.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Move {
-    /// Quarantine them, and create this identity with the state that the node had in that cluster.
+    /// Quarantine them, and create this identity with the plan's upload, or else with the state that
+    /// the node had in that cluster.
     Found(ClusterId, Identity),
     /// Quarantine them, and create this identity with an empty log.
     Enter(Identity),
@@ -152,6 +163,14 @@ impl Marks {
     /// Returns the plan that a node of this cluster has accepted, and not yet carried out.
     pub fn accepted(&self, cluster: ClusterId) -> Option<&Plan> {
         self.plan.as_ref().filter(|plan| plan.from == cluster)
+    }
+
+    /// Returns the hosts at both sites, given those that the log of the node's cluster names. It names
+    /// none if version 0.5.0 has founded that cluster.
+    pub fn sites<'a>(&'a self, cluster: ClusterId, logged: &'a Sites) -> &'a Sites {
+        let planned = self.plan.iter().filter(|plan| plan.to == cluster).map(|plan| &plan.sites);
+        let mut all = [logged].into_iter().chain(planned);
+        all.find(|sites| !sites[0].is_empty()).unwrap_or(&self.unlogged_sites)
     }
 
     /// Returns the clusters that were abandoned for this one.
@@ -187,25 +206,33 @@ impl Marks {
         }
         let (mut next, accepted) = (self.clone(), self.accepted(cluster));
         let is_stopped = self.stop_of(cluster).is_some();
-        let leave = |to, votes, stage, hosts| match (own.is_witness, to == cluster) {
-            (true, _) => Err("this node is a witness"),
-            (_, true) => Err("a cluster cannot succeed itself"),
-            _ => Ok(Succession { from: cluster, to, votes, stage, left_at: Some(own.last), hosts }),
+        let leave = |to, votes, stage, hosts| match to == cluster {
+            true => Err("a cluster cannot succeed itself"),
+            false => Ok(Succession { from: cluster, to, votes, stage, left_at: own.last, hosts }),
         };
         match request {
-            Request::Prepare(_) if own.has_leader && !is_stopped => {
+            Request::Prepare(Plan { upload: None, .. }) if own.has_leader && !is_stopped => {
                 return Err("this node follows a leader");
             }
             Request::Prepare(plan) => next.accept(plan, own)?,
             Request::Enter { to, .. } => {
                 let plan = accepted.filter(|plan| plan.to == to).ok_or(OTHER_PLAN)?;
-                if own.last > plan.last || (plan.is_founded_by(own.name) && own.last != plan.last) {
+                let mut succession = leave(to, true, Stage::Entering, own.hosts.clone())?;
+                let last = own.last.unwrap_or_default();
+                if let Some(upload) = &plan.upload {
+                    succession.votes = !plan.sites[1].contains(own.name);
+                    succession.left_at = None;
+                    next.old_hosts.extend(upload.old_hosts.iter().cloned());
+                } else if last > plan.last || (plan.is_founded_by(own.name) && last != plan.last) {
                     return Err("this node's log has changed since the plan was made");
                 }
-                next.succession = Some(leave(to, true, Stage::Entering, own.hosts.clone())?);
-                (next.stop, next.sites) = (None, plan.sites.clone());
+                (next.succession, next.stop) = (Some(succession), None);
+                next.unlogged_sites = Sites::default();
             }
-            Request::Join { up_to: Some(up_to), .. } if own.last > up_to => {
+            Request::Join { .. } if own.is_witness && own.last.is_some() => {
+                return Err("this node is a witness");
+            }
+            Request::Join { up_to: Some(up_to), .. } if own.last > Some(up_to) => {
                 return Err("this node has writes that the new cluster lacks");
             }
             Request::Join { to, votes, hosts, .. } => {
@@ -236,16 +263,18 @@ impl Marks {
                 next.abandoned.extend(abandoned.into_iter().map(|other| (cluster, other)));
                 next.stop = None;
             }
+            Request::Yield { successor, .. } => return Ok(self.after_proof(cluster, successor)),
         }
         Ok(next)
     }
 
     fn accept(&mut self, plan: Plan, own: &Receiver) -> Result<(), &'static str> {
-        if own.is_witness {
-            return Err("this node is a witness");
-        }
-        if plan.identity(own.name).is_none() {
+        if plan.identity(own.name).is_none() || own.is_witness != plan.is_witness(own.name) {
             return Err("this node has no part in the plan");
+        }
+        let lacks = |upload: &Upload| !own.is_witness && !own.uploads.contains(&upload.state);
+        if plan.upload.as_ref().map_or(own.last.is_none(), lacks) {
+            return Err("this node lacks the state for the plan");
         }
         if self.accepted(own.cluster).is_none_or(|accepted| accepted.to != plan.to) {
             self.withdraw(own.cluster);
@@ -337,4 +366,4 @@ impl Succession {
     }
 }
 
-const OTHER_PLAN: &str = "another forced takeover or a cancellation has got there first";
+const OTHER_PLAN: &str = "another takeover, restore or cancellation has got there first";

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use messages::{ClusterId, LogIndex};
 
-use super::{Marks, Sites, Stop, Summary};
+use super::{Marks, Stop, Summary};
 
 /// A running node, as far as it matters for the choice between two clusters.
 #[derive(Clone, Copy, Debug)]
@@ -36,7 +36,6 @@ impl Marks {
             is_closed: false,
             is_configured_standby: false,
             abandoned: self.abandoned_for(cluster).collect(),
-            sites: self.sites.clone(),
         }
     }
 
@@ -53,9 +52,6 @@ impl Marks {
         for peer in peers {
             successors.extend(peer.successor);
             next.abandoned.extend(peer.abandoned.iter().map(|other| (cluster, *other)));
-            if next.sites == Sites::default() {
-                next.sites.clone_from(&peer.sites);
-            }
         }
         let abandoned = BTreeSet::from_iter(next.abandoned_for(cluster));
         let was_cancelled = self.accepted(cluster).is_some_and(|it| abandoned.contains(&it.to));

@@ -1,65 +1,102 @@
-//! The plan of a forced takeover, which all participants store before anybody creates a cluster.
+//! The plan by which a cluster is replaced, which all participants store before anybody creates the
+//! successor. A forced takeover, a restore and a recovery differ only in where the state comes from,
+//! and in who takes part.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use messages::{ClusterId, Contact, LogIndex, LogPosition, NodeId};
+use messages::{
+    ClusterId, Contact, Learner, LogIndex, LogPosition, MemberRoles, Membership, NodeId, Sites,
+    with_absent_hosts,
+};
 
 use crate::lifecycle::creation;
 use crate::storage::Identity;
 use crate::storage::identity::hash;
 
-/// The names of the hosts at the site that has taken over by force, and at the other site.
-pub type Sites = [BTreeSet<String>; 2];
-
 /// One attempt to replace a cluster by a successor.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Plan {
-    /// The old cluster.
+    /// The old cluster. If the participants belong to several, each stores its own.
     pub from: ClusterId,
     /// The successor.
     pub to: ClusterId,
-    /// The founder's last entry. The successor begins with the state after it.
+    /// The successor begins with the state after this entry.
     pub last: LogPosition,
-    /// The participants, which are the successor's first voters. The first is the founder.
+    /// The successor's first voters. Unless the state is uploaded, the first is the *founder*, whose
+    /// log has that state.
     pub voters: Vec<Contact>,
-    /// The successors of earlier attempts. This one supersedes them too, in case they exist.
+    /// The other clusters that the successor supersedes, such as those of earlier attempts.
     pub replaces: BTreeSet<ClusterId>,
-    /// The hosts of both sites, including those that do not take part.
+    /// The hosts at the site that is to vote, and at the other site, including those that do not
+    /// take part.
     pub sites: Sites,
+    /// For a restore or a recovery, the state that every data node has been sent.
+    pub upload: Option<Upload>,
+}
+
+/// The part of a [`Plan`] that only a restore or a recovery has.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Upload {
+    /// The hash that identifies the state.
+    pub state: u64,
+    /// The state is that of the old cluster's newest log.
+    pub is_recovery: bool,
+    /// The participants that do not vote. Those at the second site are standbys.
+    pub learners: Vec<Contact>,
+    /// The names of the voters that are witnesses.
+    pub witnesses: BTreeSet<String>,
+    /// The addresses of old nodes that do not take part, which the successor stops if it finds them.
+    pub old_hosts: BTreeSet<String>,
 }
 
 impl Plan {
-    /// Creates a plan whose ids follow from its content. So operators who run the command at the
-    /// same time make the same plan, and one id never stands for two different states.
-    pub fn new(
-        from: ClusterId,
-        last: LogPosition,
-        mut voters: Vec<Contact>,
-        replaces: BTreeSet<ClusterId>,
-        sites: Sites,
-    ) -> Plan {
-        let earlier = replaces.iter().map(|cluster| cluster.0);
-        let numbers = [from.0, last.term.0, last.index.0].into_iter().chain(earlier);
-        let numbers = Vec::from_iter(numbers.map(|number| number.to_string()));
-        let words = numbers.iter().chain(voters.iter().map(|voter| &voter.name));
-        let to = ClusterId(hash(words.map(String::as_str)));
-        for (place, voter) in (0..).zip(&mut voters) {
-            voter.node = NodeId((!to.0).wrapping_add(place));
+    /// Returns this plan with ids that follow from its content, and from the clusters that its
+    /// participants leave. So operators who run the command at the same time make the same plan, and
+    /// one id never stands for two different states.
+    #[must_use]
+    pub fn with_ids(mut self, left: &[ClusterId]) -> Plan {
+        let position = [self.last.term.0, self.last.index.0];
+        let numbers = left.iter().map(|cluster| cluster.0).chain(position);
+        let numbers = numbers.chain(self.replaces.iter().map(|cluster| cluster.0));
+        let mut words = Vec::from_iter(numbers.map(|number| number.to_string()));
+        words.extend(self.voters.iter().map(|voter| voter.name.clone()));
+        if let Some(upload) = &self.upload {
+            words.push(format!("{upload:?} {:?}", self.sites));
         }
-        Plan { from, to, last, voters, replaces, sites }
+        self.to = ClusterId(hash(words.iter().map(String::as_str)));
+        let learners = self.upload.iter_mut().flat_map(|upload| &mut upload.learners);
+        for (place, member) in (0..).zip(self.voters.iter_mut().chain(learners)) {
+            member.node = NodeId((!self.to.0).wrapping_add(place));
+        }
+        self
     }
 
     /// Returns whether this node creates the successor from its log.
     pub fn is_founded_by(&self, name: &str) -> bool {
-        self.voters.first().is_some_and(|founder| founder.name == name)
+        self.upload.is_none() && self.voters.first().is_some_and(|founder| founder.name == name)
+    }
+
+    /// Returns whether this participant is a witness.
+    pub fn is_witness(&self, name: &str) -> bool {
+        self.upload.as_ref().is_some_and(|upload| upload.witnesses.contains(name))
+    }
+
+    /// Returns whether the successor continues the old cluster's log, as opposed to a backup.
+    pub fn continues_log(&self) -> bool {
+        self.upload.as_ref().is_none_or(|upload| upload.is_recovery)
+    }
+
+    /// Returns the participants, voters first.
+    pub fn members(&self) -> impl Iterator<Item = &Contact> {
+        self.voters.iter().chain(self.upload.iter().flat_map(|upload| &upload.learners))
     }
 
     /// Returns the names of the participants.
     pub fn names(&self) -> BTreeSet<String> {
-        self.voters.iter().map(|voter| voter.name.clone()).collect()
+        self.members().map(|member| member.name.clone()).collect()
     }
 
-    /// Returns whether most participants satisfy a condition.
+    /// Returns whether most voters satisfy a condition.
     pub fn has_majority(&self, agrees: impl Fn(&str) -> bool) -> bool {
         2 * self.voters.iter().filter(|voter| agrees(&voter.name)).count() > self.voters.len()
     }
@@ -69,18 +106,46 @@ impl Plan {
         creation::restored_index(self.last.index, self.to)
     }
 
-    /// Returns a participant's identity in the successor. Only the founder knows at first that it
-    /// is a voter, so that nodes with empty logs vote but cannot elect each other.
-    pub(super) fn identity(&self, name: &str) -> Option<Identity> {
-        let node = self.voters.iter().find(|voter| voter.name == name)?.node;
-        let members = BTreeMap::from_iter(self.voters.iter().map(|it| (it.node, it.name.clone())));
-        Some(Identity { cluster: self.to, node, members, joined: !self.is_founded_by(name) })
+    /// Returns the successor's first members and their roles. `old` are those in the state with which
+    /// it begins.
+    pub fn first_members(&self, old: (&Membership, &MemberRoles)) -> (Membership, MemberRoles) {
+        // The log states the addresses, since a participant's list may lack another.
+        let mut members = Membership {
+            version: 1,
+            contacts: self.members().cloned().collect(),
+            ..Membership::of(self.voters.iter().map(|voter| voter.node))
+        };
+        let mut roles = MemberRoles { superseded: self.replaces.clone(), ..MemberRoles::default() };
+        if self.continues_log() {
+            members.lease = old.0.lease;
+            roles.superseded.extend(&old.1.superseded);
+        }
+        let Some(upload) = &self.upload else {
+            roles.superseded.insert(self.from);
+            roles.sites = with_absent_hosts(self.sites.clone(), &old.1.hosts_by_site(old.0));
+            return (members, roles);
+        };
+        if members.contacts.len() == 1 {
+            // A node that runs alone may be started at another address.
+            members = Membership::of(members.voters);
+        }
+        for Contact { node, name, .. } in &upload.learners {
+            members.learners.insert(Learner { node: *node, joins: false, replaces: [].into() });
+            roles.standbys.extend(self.sites[1].contains(name).then_some(*node));
+        }
+        let witnesses = self.voters.iter().filter(|voter| self.is_witness(&voter.name));
+        roles.witnesses = witnesses.map(|witness| witness.node).collect();
+        roles.sites = self.sites.clone();
+        (members, roles)
     }
-}
 
-/// Returns whether a host's site is the one that votes now, unless the sites do not tell.
-pub fn site_votes(sites: &Sites, name: &str, is_voter: impl Fn(&str) -> bool) -> Option<bool> {
-    let votes = sites.each_ref().map(|site| site.iter().any(|host| is_voter(host)));
-    let own = sites.iter().position(|site| site.contains(name))?;
-    (votes[0] != votes[1]).then_some(votes[own])
+    /// Returns a participant's identity in the successor. Only those that begin with its state know
+    /// at first that they are voters, so that nodes with empty logs vote but cannot elect each other.
+    pub(super) fn identity(&self, name: &str) -> Option<Identity> {
+        let node = self.members().find(|member| member.name == name)?.node;
+        let members = BTreeMap::from_iter(self.members().map(|it| (it.node, it.name.clone())));
+        let has_state =
+            self.is_founded_by(name) || (self.upload.is_some() && !self.is_witness(name));
+        Some(Identity { cluster: self.to, node, members, joined: !has_state })
+    }
 }

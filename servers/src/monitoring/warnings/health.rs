@@ -20,9 +20,9 @@ pub const SET_ASIDE: &str = "set-aside";
 
 const SUSPECT: &str = "it will not serve clients until its data matches theirs again. It keeps its \
      files, because the majority may have copied incorrect data. See \"A suspect node\" in \
-     docs/backups.md";
+     docs/restoring.md";
 const DIVERGED: &str = "the cluster has lost acknowledged writes that this node has, so it does \
-     not participate and keeps its files. See \"A diverged node\" in docs/backups.md";
+     not participate and keeps its files. See \"A diverged node\" in docs/restoring.md";
 
 /// Time in which one of two nodes that differ has found out that it is the wrong one.
 const UNDECIDED: Micros = Micros(2_000_000);

@@ -112,14 +112,24 @@ impl Encoder {
     }
 }
 
+/// Splits a snapshot's first bytes after its head, if that is intact.
+fn split_head(file: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (head, rest) = file.split_at_checked(FIXED + get_u32(file.get(..FIXED)?, 12) as usize)?;
+    (head[..4] == MAGIC && crc32c(&head[8..]) == get_u32(head, 4)).then_some((head, rest))
+}
+
+/// Returns the length, the cluster and the meta of the head that these bytes begin with, if this
+/// program would write just that head.
+pub(crate) fn head_of(file: &[u8]) -> Option<(usize, ClusterId, SnapshotMeta)> {
+    let (head, _) = split_head(file)?;
+    let (cluster, meta) = (ClusterId(get_u64(head, 16)), decode(&head[FIXED..]).ok()?);
+    (Encoder::default().head(cluster, &meta) == head).then_some((head.len(), cluster, meta))
+}
+
 /// Returns the chunks of a snapshot's file that is in memory, or `None` if it is not as it was
 /// written.
 pub(crate) fn chunks(file: &[u8]) -> Option<Vec<&[u8]>> {
-    let fixed = file.get(..FIXED)?;
-    let (head, mut rest) = file.split_at_checked(FIXED + get_u32(fixed, 12) as usize)?;
-    if head[..4] != MAGIC || crc32c(&head[8..]) != get_u32(head, 4) {
-        return None;
-    }
+    let (_, mut rest) = split_head(file)?;
     let (mut encoder, mut chunks) = (Encoder::default(), Vec::new());
     while get_u32(rest.get(..CHUNK_HEAD)?, 0) != END_MARK {
         let length = get_u32(rest, 0) as usize;

@@ -32,6 +32,9 @@ impl Leader {
             return Err(Answer::InvalidMembership);
         }
         let mut roles = MemberRoles::clone(replica.log.roles());
+        let plain = |node| Learner { node, joins: false, replaces: BTreeSet::new() };
+        wanted.learners.extend(new.iter().copied().map(plain));
+        roles.update_sites(present, &wanted);
         roles.standbys.retain(|node| present.is_member(*node));
         roles.standbys.extend(&new);
         if roles != **replica.log.roles() {
@@ -41,8 +44,6 @@ impl Leader {
             }
             self.append(replica, payload);
         }
-        let plain = |node| Learner { node, joins: false, replaces: BTreeSet::new() };
-        wanted.learners.extend(new.into_iter().map(plain));
         Ok(wanted)
     }
 }

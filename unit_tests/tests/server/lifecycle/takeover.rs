@@ -88,6 +88,30 @@ fn a_successor_is_announced_only_by_a_node_that_has_its_entries() {
     }
 }
 
+#[test]
+fn a_successor_stops_an_old_node_before_it_serves_and_then_forgets_its_host() {
+    let is_told = |scene: &Scene| last!(scene, Action::Supersede { cluster, .. } => *cluster);
+    let old = Report { cluster: ClusterId(6), members: Vec::new(), ..report(A) };
+    for (has_secret, is_superseded) in [(true, true), (false, true), (true, false)] {
+        let mut scene = two_sites(has_secret);
+        scene.restart_with(|settings| settings.marks.old_hosts = ["old".to_owned()].into());
+        scene.own.superseded.extend(is_superseded.then_some(old.cluster));
+        scene.answers.insert("old", HostAnswer::Report(old.clone()));
+        scene.finds_intact();
+        scene.pass(3);
+        let stops_it = has_secret && is_superseded;
+        assert_eq!(
+            (is_told(&scene), has_served(&scene)),
+            (stops_it.then_some(old.cluster), !stops_it)
+        );
+
+        scene.at("old").takeover.is_superseded = true;
+        scene.pass(3);
+        assert_eq!(standing(&scene).0, Service::Open);
+        assert_eq!(scene.lifecycle.settings().marks.old_hosts.is_empty(), has_secret);
+    }
+}
+
 /// Like [`two_sites`], when all voters have just started.
 fn after_an_outage() -> Scene {
     let mut scene = two_sites(true);
@@ -124,7 +148,8 @@ fn a_node_asks_its_silent_standbys_before_it_serves() {
     scene.pass(10);
     assert_eq!(standing(&scene).0, Service::OtherCluster, "only a person ends the stop");
     let resume = Request::Resume { cluster: CLUSTER, abandoned: [SUCCESSOR].into() };
-    scene.actions.extend(scene.lifecycle.request(resume, &scene.own, LAST).unwrap());
+    let addressee = servers::lifecycle::takeover::Addressee::Running(&scene.own, LAST);
+    scene.actions.extend(scene.lifecycle.request(resume, addressee, [].into()).unwrap());
     scene.answers.insert("b", successor(CLUSTER));
     scene.pass(10);
     assert_eq!(standing(&scene).0, Service::Open, "an abandoned successor stops nobody");

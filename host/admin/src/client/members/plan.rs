@@ -155,7 +155,10 @@ impl Plan {
             // Other nodes may have joined meanwhile.
             false => row.voter || self.after.contains(&row.name),
         };
-        (health::situation(status, broken_links), health::nodes(status, stays).into_iter().collect())
+        (
+            health::situation(status, broken_links),
+            health::nodes(status, stays).into_iter().collect(),
+        )
     }
 
     /// Returns the member that is to become a voter, if there is one.

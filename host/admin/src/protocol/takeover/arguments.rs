@@ -7,8 +7,9 @@ use super::recorded::{Id, RecordedPlan, pair, position};
 use crate::protocol::report;
 
 pub(crate) const USAGE: &str = "ERR expected PREPARE plan, ENTER OLD NEW, WITHDRAW OLD NEW, RETURN \
-                                NEW [void], RESUME OLD abandon [id ...], or JOIN OLD NEW \
-                                voter|standby [upto term index] [address ...]";
+                                NEW [void], RESUME OLD abandon [id ...], YIELD OLD NEW, JOIN OLD NEW \
+                                voter|standby [upto term index] [address ...], UPLOAD state offset \
+                                bytes, VERIFY state, DISCARD, FILES, or READ file offset";
 
 /// Returns the arguments for a request.
 pub fn write(request: Request) -> Vec<String> {
@@ -23,6 +24,7 @@ pub fn write(request: Request) -> Vec<String> {
         }
         Request::Enter { from, to } => step("ENTER", &[from, to]),
         Request::Withdraw { from, to } => step("WITHDRAW", &[from, to]),
+        Request::Yield { cluster, successor } => step("YIELD", &[cluster, successor]),
         Request::Return { cluster, is_void } => {
             [step("RETURN", &[cluster]), Vec::from_iter(is_void.then(|| "void".to_owned()))]
                 .concat()
@@ -51,6 +53,7 @@ pub fn read(step: &str, arguments: &[&str]) -> Option<Request> {
     Some(match (&*step, rest) {
         ("enter", [to]) => Request::Enter { from, to: id(to)? },
         ("withdraw", [to]) => Request::Withdraw { from, to: id(to)? },
+        ("yield", [to]) => Request::Yield { cluster: from, successor: id(to)? },
         ("return", [] | ["void"]) => Request::Return { cluster: from, is_void: !rest.is_empty() },
         ("resume", ["abandon", ids @ ..]) => {
             let abandoned = ids.iter().map(id).collect::<Option<_>>()?;

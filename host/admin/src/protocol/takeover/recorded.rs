@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use messages::{ClusterId, Contact, LogIndex, LogPosition, NodeId, Term};
+use messages::{ClusterId, Contact, LogIndex, LogPosition, NodeId, Sites, Term};
 use serde::{Deserialize, Serialize};
-use servers::lifecycle::takeover::{Marks, Plan, Sites, Stage, Stop, Succession};
+use servers::lifecycle::takeover::{Marks, Plan, Stage, Stop, Succession, Upload};
 
 use crate::protocol::report;
 
@@ -67,6 +67,10 @@ pub struct Recorded {
     sites: Sites,
     #[serde(skip_serializing_if = "Option::is_none")]
     unconfirmed: Option<Id>,
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    old_hosts: BTreeSet<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    agreed: Option<Id>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -108,13 +112,24 @@ pub(super) struct RecordedPlan {
     from: Id,
     to: Id,
     last: (u64, u64),
-    voters: Vec<RecordedVoter>,
+    voters: Vec<RecordedMember>,
     replaces: BTreeSet<Id>,
     sites: Sites,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    upload: Option<RecordedUpload>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct RecordedVoter {
+struct RecordedUpload {
+    state: Id,
+    recovery: bool,
+    learners: Vec<RecordedMember>,
+    witnesses: BTreeSet<String>,
+    old_hosts: BTreeSet<String>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct RecordedMember {
     id: Id,
     name: String,
     peer: String,
@@ -122,34 +137,51 @@ struct RecordedVoter {
 }
 
 impl From<Plan> for RecordedPlan {
-    fn from(Plan { from, to, last, voters, replaces, sites }: Plan) -> RecordedPlan {
-        let voter = |Contact { node, name, peer, client }| RecordedVoter {
+    fn from(Plan { from, to, last, voters, replaces, sites, upload }: Plan) -> RecordedPlan {
+        let member = |Contact { node, name, peer, client }| RecordedMember {
             id: Id(node.0),
             name,
             peer,
             address: client,
         };
-        let (voters, replaces) = (voters.into_iter().map(voter).collect(), ids(&replaces));
-        RecordedPlan { from: from.into(), to: to.into(), last: pair(last), voters, replaces, sites }
+        let upload = upload.map(|upload| RecordedUpload {
+            state: Id(upload.state),
+            recovery: upload.is_recovery,
+            learners: upload.learners.into_iter().map(member).collect(),
+            witnesses: upload.witnesses,
+            old_hosts: upload.old_hosts,
+        });
+        let (from, to, last) = (from.into(), to.into(), pair(last));
+        let (voters, replaces) = (voters.into_iter().map(member).collect(), ids(&replaces));
+        RecordedPlan { from, to, last, voters, replaces, sites, upload }
     }
 }
 
 impl From<RecordedPlan> for Plan {
-    fn from(RecordedPlan { from, to, last, voters, replaces, sites }: RecordedPlan) -> Plan {
-        let voter = |RecordedVoter { id, name, peer, address }| Contact {
+    fn from(recorded: RecordedPlan) -> Plan {
+        let RecordedPlan { from, to, last, voters, replaces, sites, upload } = recorded;
+        let member = |RecordedMember { id, name, peer, address }| Contact {
             node: NodeId(id.0),
             name,
             peer,
             client: address,
         };
-        let (voters, replaces) = (voters.into_iter().map(voter).collect(), ids(&replaces));
-        Plan { from: from.into(), to: to.into(), last: position(last), voters, replaces, sites }
+        let upload = upload.map(|upload| Upload {
+            state: upload.state.0,
+            is_recovery: upload.recovery,
+            learners: upload.learners.into_iter().map(member).collect(),
+            witnesses: upload.witnesses,
+            old_hosts: upload.old_hosts,
+        });
+        let (from, to, last) = (from.into(), to.into(), position(last));
+        let (voters, replaces) = (voters.into_iter().map(member).collect(), ids(&replaces));
+        Plan { from, to, last, voters, replaces, sites, upload }
     }
 }
 
 impl From<Marks> for Recorded {
     fn from(marks: Marks) -> Recorded {
-        let Marks { stop, succession, plan, withdrawn, abandoned, sites, unconfirmed } = marks;
+        let Marks { stop, succession, plan, withdrawn, abandoned, unconfirmed, agreed, .. } = marks;
         let succession = succession.map(|it| RecordedSuccession {
             from: it.from.into(),
             to: it.to.into(),
@@ -170,8 +202,10 @@ impl From<Marks> for Recorded {
             plan: plan.map(RecordedPlan::from),
             withdrawn: ids(&withdrawn),
             abandoned: abandoned.into_iter().map(|(kept, it)| (kept.into(), it.into())).collect(),
-            sites,
+            sites: marks.unlogged_sites,
             unconfirmed: unconfirmed.map(Id::from),
+            old_hosts: marks.old_hosts,
+            agreed: agreed.map(Id::from),
         }
     }
 }
@@ -199,7 +233,9 @@ impl From<Recorded> for Marks {
             plan: recorded.plan.map(Plan::from),
             withdrawn: ids(&recorded.withdrawn),
             abandoned: abandoned.map(|(kept, other)| (kept.into(), other.into())).collect(),
-            sites: recorded.sites,
+            unlogged_sites: recorded.sites,
+            old_hosts: recorded.old_hosts,
+            agreed: recorded.agreed.map(ClusterId::from),
             unconfirmed: recorded.unconfirmed.map(ClusterId::from),
         }
     }

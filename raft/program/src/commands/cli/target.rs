@@ -35,8 +35,22 @@ pub fn cluster(options: &mut Cli) -> Result<Cluster, Failure> {
 /// Returns whether a command asks about or changes the node that gets it, so that no other can stand in.
 fn concerns_one_node(name: &str) -> bool {
     const NAMES: [&str; 16] = [
-        "bgsave", "client", "config", "info", "lastsave", "latency", "monitor", "ping", "role", "save",
-        "slowlog", "raft.history", "raft.log", "raft.record", "raft.snapshot", "raft.status",
+        "bgsave",
+        "client",
+        "config",
+        "info",
+        "lastsave",
+        "latency",
+        "monitor",
+        "ping",
+        "role",
+        "save",
+        "slowlog",
+        "raft.history",
+        "raft.log",
+        "raft.record",
+        "raft.snapshot",
+        "raft.status",
     ];
     NAMES.iter().any(|known| name.eq_ignore_ascii_case(known))
 }

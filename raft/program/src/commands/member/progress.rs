@@ -24,7 +24,8 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
 /// # Errors
 /// If the leader has taken the change back, or a new member cannot be promoted for a long time.
 pub fn until_it_ends(before: &ClusterStatus, plan: &Plan) -> anyhow::Result<()> {
-    let mut cluster = Cluster::new(Some(&plan.addresses(before).join(",")))?.with_id(&before.cluster);
+    let mut cluster =
+        Cluster::new(Some(&plan.addresses(before).join(",")))?.with_id(&before.cluster);
     let (begun, mut told) = (Instant::now(), Instant::now());
     let mut first: Option<(Instant, Progress)> = None;
     let (mut blocked_since, mut heard) = (None, begun);

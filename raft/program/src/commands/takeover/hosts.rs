@@ -5,14 +5,15 @@ use std::collections::BTreeSet;
 use std::thread;
 use std::time::Duration;
 
-use admin::protocol::takeover::{COMMAND, State, arguments};
+use admin::protocol::takeover::{COMMAND, EmptyState, State, arguments};
 use admin::{Reply, Unanswered};
 use client::cluster::Cluster;
 use client::login;
 use console::exit::{self, Failure};
 use console::text;
+use serde::Deserialize;
 use servers::lifecycle::takeover::Request;
-use servers::lifecycle::takeover::command::Host;
+use servers::lifecycle::takeover::command::{Goal, Host};
 use servers::os::clock;
 use states::WallTime;
 
@@ -24,8 +25,15 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 /// What a node has answered, where, and when.
 pub struct Answer {
     pub address: String,
-    pub state: State,
+    node: Node,
     received: WallTime,
+}
+
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Node {
+    Member(Box<State>),
+    Empty(Box<EmptyState>),
 }
 
 /// The nodes that answer now, those at the given addresses first.
@@ -40,10 +48,10 @@ fn ask(address: &str) -> Result<Answer, Unanswered> {
     let dialer = login::dialer();
     let why = match dialer.json(address, TIMEOUT, COMMAND) {
         Ok(json) => match serde_json::from_slice(&json) {
-            Ok(state) => {
-                return Ok(Answer { address: address.to_owned(), state, received: clock::wall() });
+            Ok(node) => {
+                return Ok(Answer { address: address.to_owned(), node, received: clock::wall() });
             }
-            Err(_) => "it does not belong to a cluster yet".to_owned(),
+            Err(_) => "it is empty, and runs an older version".to_owned(),
         },
         Err(Unanswered::Silent(why)) if why.starts_with("ERR") => why,
         Err(unanswered) => return Err(unanswered),
@@ -55,14 +63,19 @@ fn ask(address: &str) -> Result<Answer, Unanswered> {
 }
 
 impl Hosts {
-    /// Asks the given addresses, and all that their answers name.
-    pub fn find(at: Option<&str>) -> Result<Hosts, Failure> {
-        let mut next = Cluster::new(at)?.addresses().to_vec();
+    /// Asks the given addresses, and all that their answers name. A command that overwrites every
+    /// node does not look beyond hosts that know the first one, since another service may use the same
+    /// names.
+    pub fn find(at: Option<&str>, goal: Goal) -> Result<Hosts, Failure> {
+        let mut next = Cluster::new(at)?.candidates();
         let (mut asked, mut hosts) = (BTreeSet::new(), Hosts::default());
         while !next.is_empty() {
             hosts.add(&next);
             asked.extend(next);
-            let named = hosts.answers.iter().flat_map(|answer| answer.state.addresses());
+            let first = hosts.answers.first().map_or("", Answer::name);
+            let is_followed = |answer: &&Answer| !goal.replaces_all() || answer.knows(first);
+            let followed = hosts.answers.iter().filter(is_followed);
+            let named = followed.flat_map(|answer| answer.addresses(goal));
             next = BTreeSet::from_iter(named).difference(&asked).cloned().collect();
         }
         for (_, why) in &hosts.silent {
@@ -101,15 +114,17 @@ impl Hosts {
 
     /// Returns the nodes as the decisions see them.
     pub fn facts(&self) -> Vec<Host> {
-        let level = self.answers.iter().filter_map(|it| it.state.status.level).max();
-        self.answers
-            .iter()
-            .filter_map(|it| it.state.host(&it.address, it.received, level))
-            .collect()
+        let level = self.states().filter_map(|state| state.status.level).max();
+        self.answers.iter().filter_map(|answer| answer.host(level)).collect()
+    }
+
+    /// Returns the states of the nodes that belong to a cluster.
+    pub fn states(&self) -> impl Iterator<Item = &State> {
+        self.answers.iter().filter_map(Answer::state)
     }
 
     pub fn named(&self, name: &str) -> Option<&Answer> {
-        self.answers.iter().find(|answer| answer.state.status.node == name)
+        self.answers.iter().find(|answer| answer.name() == name)
     }
 
     /// Has a node take a step. The error is the reason why it has not.
@@ -125,8 +140,51 @@ impl Hosts {
 }
 
 impl Answer {
+    pub fn name(&self) -> &str {
+        match &self.node {
+            Node::Member(state) => &state.status.node,
+            Node::Empty(state) => &state.name,
+        }
+    }
+
+    /// Returns the node's state, unless it is empty.
+    pub fn state(&self) -> Option<&State> {
+        match &self.node {
+            Node::Member(state) => Some(state),
+            Node::Empty(_) => None,
+        }
+    }
+
+    /// Returns the size of the largest upload request that the node takes, in bytes.
+    pub fn max_request(&self) -> u64 {
+        let uploads = match &self.node {
+            Node::Member(state) => state.uploads(),
+            Node::Empty(state) => state.uploads.as_ref(),
+        };
+        uploads.map_or(0, |uploads| uploads.max_request)
+    }
+
+    fn host(&self, level: Option<u64>) -> Option<Host> {
+        match &self.node {
+            Node::Member(state) => state.host(&self.address, self.received, level),
+            Node::Empty(state) => Some(state.host(&self.address, self.received)),
+        }
+    }
+
+    fn knows(&self, name: &str) -> bool {
+        self.host(None).is_some_and(|it| it.listed.contains(name) || it.members.contains_key(name))
+    }
+
+    fn addresses(&self, goal: Goal) -> Vec<String> {
+        match &self.node {
+            Node::Member(state) if goal.replaces_all() => state.neighbours().collect(),
+            Node::Member(state) => state.addresses(),
+            Node::Empty(state) => state.listed.values().cloned().collect(),
+        }
+    }
+
     fn is_of_same_node(&self, other: &Answer) -> bool {
-        let (one, other) = (&self.state.status, &other.state.status);
-        (&one.cluster, &one.node) == (&other.cluster, &other.node)
+        let cluster = |answer: &Answer| answer.host(None).map(|host| host.cluster);
+        self.name() == other.name() && cluster(self) == cluster(other)
     }
 }

@@ -10,28 +10,41 @@ use servers::os::clock;
 use states::WallTime;
 
 use super::hosts::Hosts;
+use super::replacement::Replacement;
 
 /// What an operator has to agree to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Consent {
     /// These nodes form a new cluster.
     Successor(BTreeSet<String>),
+    /// These nodes form a new cluster with this state.
+    Replacement(BTreeSet<String>, u64),
     /// This node gives up its files for this cluster.
     Join(String, ClusterId),
+    /// This empty node joins. That is asked only if nothing else was.
+    JoinEmpty(String),
     /// An unfinished takeover or a successor is given up.
     GiveUp,
 }
 
 /// Returns what these requests need consent for, each with the lines that explain it.
-pub fn explain(orders: &[(String, Request)], hosts: &Hosts) -> Vec<(Consent, Vec<String>)> {
+pub fn explain(
+    orders: &[(String, Request)],
+    hosts: &Hosts,
+    replacement: Option<&Replacement>,
+) -> Vec<(Consent, Vec<String>)> {
     let facts = hosts.facts();
     let explain = |(name, request): &(String, Request)| {
         let host = facts.iter().find(|host| host.name() == name)?;
-        let successor =
-            |plan: &Plan| (Consent::Successor(plan.names()), of_plan(plan, hosts, &facts));
+        let successor = |plan: &Plan| explain_plan(plan, hosts, replacement);
         Some(match request {
             Request::Prepare(plan) => successor(plan),
             Request::Enter { from, .. } => successor(host.marks.accepted(*from)?),
+            Request::Yield { .. } => return None,
+            Request::Join { to, .. } if host.is_empty => {
+                let line = format!("node {name} is empty, and joins cluster {:016x}", to.0);
+                (Consent::JoinEmpty(name.clone()), vec![line])
+            }
             Request::Join { from, to, votes, .. } => {
                 let part = if *votes { "voter" } else { "standby" };
                 let line = format!(
@@ -53,25 +66,91 @@ pub fn explain(orders: &[(String, Request)], hosts: &Hosts) -> Vec<(Consent, Vec
     orders.iter().filter_map(explain).collect()
 }
 
-fn of_plan(plan: &Plan, hosts: &Hosts, facts: &[Host]) -> Vec<String> {
+/// Returns what a plan needs consent for, with the lines that explain it.
+pub fn explain_plan(
+    plan: &Plan,
+    hosts: &Hosts,
+    replacement: Option<&Replacement>,
+) -> (Consent, Vec<String>) {
+    let Some(upload) = &plan.upload else {
+        return (Consent::Successor(plan.names()), of_takeover(plan, hosts, &hosts.facts()));
+    };
+    let mut lines = match replacement.filter(|it| it.source.state == upload.state) {
+        Some(replacement) => of_replacement(plan, hosts, replacement),
+        None => vec!["an interrupted restore or recovery is completed".to_owned()],
+    };
+    let voters = BTreeSet::from_iter(plan.voters.iter().map(|voter| voter.name.clone()));
+    let standbys = &plan.names() & &plan.sites[1];
+    let learners = &(&plan.names() - &voters) - &standbys;
+    let roles = [("voters", voters), ("standbys", standbys), ("learners", learners)];
+    let roles = roles.iter().filter(|(_, names)| !names.is_empty());
+    let roles = Vec::from_iter(roles.map(|(role, names)| format!("{role}: {}", list(names))));
+    lines.push(format!("the new cluster has the {}", roles.join("; ")));
+    if !upload.old_hosts.is_empty() {
+        lines.push(format!(
+            "left out: the old nodes at {}. Keep them shut down: they stop when they reach the new \
+             cluster, but only if it has a cluster.secret or peer TLS",
+            list(&upload.old_hosts)
+        ));
+    }
+    (Consent::Replacement(plan.names(), upload.state), lines)
+}
+
+fn of_replacement(plan: &Plan, hosts: &Hosts, replacement: &Replacement) -> Vec<String> {
+    let (facts, names) = (hosts.facts(), plan.names());
+    let taking_part = Vec::from_iter(facts.iter().filter(|host| names.contains(host.name())));
+    let mut lines = Vec::from_iter(taking_part.iter().map(|host| describe(host, hosts)));
+    let (moment, from) = (time(replacement.moment), replacement.source.cluster);
+    let is_related = |host: &&Host| host.cluster == from || host.superseded.contains(&from);
+    lines.push(match taking_part.iter().find(|host| !host.is_empty) {
+        _ if plan.continues_log() => format!(
+            "the new cluster has the writes up to {moment}. Acknowledged writes that only the lost \
+             disks had are lost"
+        ),
+        None => format!("the new cluster has the writes up to {moment}"),
+        Some(_) if taking_part.iter().any(is_related) => format!(
+            "the cluster goes back to {moment}: all later writes are lost, including those that \
+             clients make from now until the switch"
+        ),
+        Some(host) => format!(
+            "all data of cluster {:016x} is lost, and replaced by that of another cluster up to \
+             {moment}",
+            host.cluster.0
+        ),
+    });
+    lines.push(
+        "keys whose TTL has passed since then expire. Each node keeps its old files in aside-N"
+            .to_owned(),
+    );
+    lines
+}
+
+/// Returns the time of a node's last entry, in microseconds since 1970.
+fn written(host: &Host, hosts: &Hosts) -> u64 {
+    hosts.named(host.name()).and_then(|answer| answer.state()).map_or(0, |state| state.written_us)
+}
+
+fn of_takeover(plan: &Plan, hosts: &Hosts, facts: &[Host]) -> Vec<String> {
     let names = plan.names();
     let taking_part = Vec::from_iter(facts.iter().filter(|host| names.contains(host.name())));
-    let written = |host: &Host| hosts.named(host.name()).map_or(0, |it| it.state.written_us);
     let old = Vec::from_iter(taking_part.iter().filter(|host| host.cluster == plan.from));
-    let mut lines = Vec::from_iter(old.iter().map(|host| describe(host, written(host))));
+    let mut lines = Vec::from_iter(old.iter().map(|host| describe(host, hosts)));
     lines.push(format!(
         "a new cluster of {} starts from the data of node {}; later writes are lost",
         list(&names),
         plan.voters[0].name
     ));
-    if let Some(since) = old.iter().map(|host| written(host)).max() {
+    if let Some(since) = old.iter().map(|host| written(host, hosts)).max() {
         let ahead = agreed_clock(taking_part.iter().map(|host| host.clock_ahead));
         let jump = clock::wall().0.saturating_add_signed(ahead).saturating_sub(since) / 1_000_000;
         lines.push(format!(
             "the cluster's time jumps forward by {jump} s, and keys with a shorter TTL expire"
         ));
     }
-    let left_out = BTreeSet::from_iter(plan.sites[0].difference(&names).cloned());
+    let empty = facts.iter().filter(|host| host.is_empty && plan.sites[0].contains(host.name()));
+    lines.extend(empty.clone().map(|host| describe(host, hosts) + ", and joins it afterwards"));
+    let empty = BTreeSet::from_iter(empty.map(|host| host.name().to_owned()));
+    let left_out = &(&plan.sites[0] - &names) - &empty;
     if !left_out.is_empty() {
         lines.push(format!(
             "left out: {}. Writes that only they have are lost, even if WAIT has confirmed them. \
@@ -101,7 +180,11 @@ fn of_plan(plan: &Plan, hosts: &Hosts, facts: &[Host]) -> Vec<String> {
     lines
 }
 
-fn describe(host: &Host, written: u64) -> String {
+fn describe(host: &Host, hosts: &Hosts) -> String {
+    if host.is_empty {
+        return format!("node {} is empty", host.name());
+    }
+    let written = written(host, hosts);
     let ago = clock::wall().0.saturating_sub(written) / 1_000_000;
     let doubt = if host.is_intact { "" } else { ", but its data or files have failed a check" };
     let (name, written, last) = (host.name(), time(WallTime(written)), host.last);

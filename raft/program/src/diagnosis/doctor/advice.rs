@@ -77,7 +77,7 @@ pub fn for_warning(warning: &TroubleStatus, evidence: &Evidence) -> String {
         "wrong-data" | "damaged-log" => for_corruption(node, &warning.kind, evidence),
         "suspect-data" => format!(
             "Keep the files of node {node}, because the majority may be wrong instead. Follow \"A \
-             suspect node\" in docs/backups.md."
+             suspect node\" in docs/restoring.md."
         ),
         "differs" | "disputed-data" => {
             "Do not empty a data directory before you know which node is wrong. Take a backup from \
@@ -109,7 +109,7 @@ pub fn for_warning(warning: &TroubleStatus, evidence: &Evidence) -> String {
                 .into()
         }
         "drill-failed" => "Take a new backup, and repeat `raft restore --drill`.".into(),
-        "takeover" => "Repeat `raft takeover --force`. Until the new cluster starts serving, you \
+        "takeover" => "Run the command that the warning names. Until the new cluster starts, you \
              can abort with `raft takeover --cancel`."
             .into(),
         "superseded" => {
@@ -178,7 +178,7 @@ pub fn for_warning(warning: &TroubleStatus, evidence: &Evidence) -> String {
         ),
         "two-pasts" | "diverged" => {
             "Stop all nodes, and copy their data directories before you change \
-                                     anything. Then follow \"A diverged node\" in docs/backups.md."
+                                     anything. Then follow \"A diverged node\" in docs/restoring.md."
                 .into()
         }
         "nonsense" => format!(
@@ -292,7 +292,7 @@ fn for_corruption(node: &str, kind: &str, evidence: &Evidence) -> String {
         ),
         false => format!(
             "Node {node} cannot heal without a healthy majority of other voters, so do not restart it \
-             or delete its files. Follow \"When a node cannot heal\" in docs/backups.md, and test its \
+             or delete its files. Follow \"When a node cannot heal\" in docs/restoring.md, and test its \
              host's {part}."
         ),
     }

@@ -10,10 +10,11 @@ use jiff::Timestamp;
 use crate::diagnosis::link_faults::{self, LinkFault};
 use crate::diagnosis::survey;
 
-const START_OR_RECOVER: &str = "start the voters that do not answer; if their data is lost for good, see `raft recover --help`";
+const START_OR_RECOVER: &str = "start the voters that do not answer; if their data is lost for good, \
+     run `raft recover`, as docs/disasters.md describes";
 
 const START_OR_TAKE_OVER: &str = "start the voters that do not answer; if their site is lost, keep \
-     it shut down, and run `raft takeover --force` on a standby";
+     it shut down, and run `raft takeover --force` on a standby, as docs/disasters.md describes";
 
 /// What the advice for a cluster without a leader depends on, besides its status.
 #[derive(Default)]
@@ -138,7 +139,7 @@ pub fn why_no_leader(
     if voters - lost.len() < majority && !lost.is_empty() {
         lines.push(
             "too few voters have intact data, so waiting will not help: put their current data \
-             directories back, or stop all nodes and see `raft recover --help`"
+             directories back, or run `raft recover`, as docs/disasters.md describes"
                 .to_owned(),
         );
         return lines;

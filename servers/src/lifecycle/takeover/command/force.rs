@@ -3,11 +3,11 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use messages::{ClusterId, LogPosition};
+use messages::{ClusterId, LogPosition, Sites};
 
 use super::view::{Decision, View};
 use super::{Host, Role, Step, agreed_clock, orders};
-use crate::lifecycle::takeover::{Plan, Request, Sites};
+use crate::lifecycle::takeover::{Plan, Request};
 
 /// How far the new voters' clocks may be ahead of most other clocks, in microseconds. It is well
 /// above the error of reading a clock over the network.
@@ -52,10 +52,7 @@ impl View<'_> {
         }
         // Only now can no leader of the old cluster advance a log any more.
         if let Some(busy) = hosts.iter().find(|host| !host.is_settled) {
-            return Ok(Step::Wait(format!(
-                "node {} is still detaching from the old leader",
-                busy.name()
-            )));
+            return Ok(Step::Wait(format!("node {} has stopped following", busy.name())));
         }
         Ok(Step::Order(vec![(plan.voters[0].name.clone(), Request::Enter { from, to: plan.to })]))
     }
@@ -104,25 +101,34 @@ impl View<'_> {
     /// Refuses participants with which the takeover would fail or do harm.
     fn check(self, hosts: &[&Host]) -> Result<(), String> {
         let size = hosts.iter().map(|host| host.size).max();
-        let size = size.ok_or("--without leaves no standby; see `raft recover --help`")?;
-        for host in hosts {
-            let name = host.name();
-            let why = match host.free {
-                _ if host.is_outdated => format!(
-                    "node {name} runs a version that is too old for this takeover. Restart it with \
-                     this version"
-                ),
-                Some(free) if free < size => format!(
-                    "node {name} has {} MiB of free disk space, and needs {} MiB for a second copy \
-                     of the data. Free some space",
-                    free >> 20,
-                    size.div_ceil(1 << 20)
-                ),
-                _ => continue,
-            };
-            return Err(format!("{why}, or add --without {name}"));
+        let size = size.ok_or("no standby with data is left; see `raft recover --help`")?;
+        if let Some(name) = hosts.iter().find(|host| host.is_outdated).map(|host| host.name()) {
+            return Err(format!(
+                "node {name} runs a version that is too old for this takeover. Restart it with this \
+                 version, or add --without {name}"
+            ));
         }
-        let others = agreed_clock(self.hosts.iter().map(|host| host.clock_ahead).chain([0]));
+        self.check_disks(hosts, size)?;
+        self.check_clocks(hosts)
+    }
+
+    /// Refuses participants that have less free space than this.
+    pub(super) fn check_disks(self, hosts: &[&Host], size: u64) -> Result<(), String> {
+        match hosts.iter().find_map(|host| Some((host.name(), host.free.filter(|it| *it < size)?)))
+        {
+            Some((name, free)) => Err(format!(
+                "node {name} has {} MiB of free disk space, and needs {} MiB in addition to its \
+                 old data. Free some space, or add --without {name}",
+                free >> 20,
+                size.div_ceil(1 << 20)
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Refuses participants whose clocks would let keys expire early.
+    pub(super) fn check_clocks(self, hosts: &[&Host]) -> Result<(), String> {
+        let others = agreed_clock(self.all().map(|host| host.clock_ahead).chain([0]));
         let ahead = agreed_clock(hosts.iter().map(|host| host.clock_ahead)).saturating_sub(others);
         match hosts.iter().max_by_key(|host| host.clock_ahead) {
             Some(host) if ahead > CLOCK_TOLERANCE => Err(format!(
@@ -158,7 +164,8 @@ impl View<'_> {
         }
         attempts.extend(&given_up);
         let fits = |plan: &&&Plan| {
-            plan.last == founder.last
+            plan.upload.is_none()
+                && plan.last == founder.last
                 && plan.voters.iter().map(|it| &it.name).eq(voters.iter().map(|it| &it.name))
                 && !given_up.contains(&plan.to)
                 && !self.abandoned().contains(&plan.to)
@@ -166,7 +173,11 @@ impl View<'_> {
         };
         Ok(match accepted.iter().find(fits) {
             Some(plan) => Plan::clone(plan),
-            None => Plan::new(from, founder.last, voters, attempts, sites(site, founder)),
+            None => {
+                let (last, sites) = (founder.last, sites(site, founder));
+                let (to, replaces, upload) = (ClusterId::default(), attempts, None);
+                Plan { from, to, last, voters, replaces, sites, upload }.with_ids(&[from])
+            }
         })
     }
 
@@ -224,15 +235,9 @@ impl View<'_> {
     }
 }
 
-/// Returns the hosts of both sites, including those that have not been members since an earlier
-/// takeover.
-fn sites(mut own: BTreeSet<String>, founder: &Host) -> Sites {
+/// Returns the site that takes over, and the other one.
+fn sites(own: BTreeSet<String>, founder: &Host) -> Sites {
     let members = founder.members.iter().filter(|(_, role)| **role != Role::Other);
-    let mut other = BTreeSet::from_iter(members.map(|(name, _)| name.clone()));
-    for earlier in &founder.marks.sites {
-        let absent = earlier.iter().filter(|name| !founder.members.contains_key(*name)).cloned();
-        if earlier.is_disjoint(&own) { other.extend(absent) } else { own.extend(absent) }
-    }
-    other.retain(|name| !own.contains(name));
+    let other = members.map(|(name, _)| name.clone()).filter(|name| !own.contains(name)).collect();
     [own, other]
 }

@@ -9,7 +9,7 @@ use super::{Host, Role, Step, orders};
 use crate::lifecycle::takeover::Request;
 
 /// Returns whether the cluster of one node has taken the place of another node's.
-fn replaces(host: &Host, other: &Host) -> bool {
+pub(super) fn replaces(host: &Host, other: &Host) -> bool {
     let abandons = |it: &Host, cluster| it.marks.abandoned.contains(&(it.cluster, cluster));
     other.stopped_for() == Some(host.cluster)
         || (host.superseded.contains(&other.cluster) && !abandons(other, host.cluster))
@@ -47,7 +47,7 @@ impl View<'_> {
     pub(super) fn rejoin(self) -> Decision {
         let to = self.command.cluster;
         let Some(leader) = self.server(to) else {
-            return Ok(Step::Wait(format!("cluster {:016x} is electing a leader", to.0)));
+            return Ok(Step::Wait(format!("cluster {:016x} has elected a leader", to.0)));
         };
         let is_left = |host: &&Host| {
             host.cluster != to
@@ -67,7 +67,7 @@ impl View<'_> {
         }
         // A host that is neither listed nor a member any more is not expected back.
         let is_expected = |name: &&String| self.hosts.iter().any(|it| it.listed.contains(*name));
-        let sites = self.of(to).flat_map(|host| &host.marks.sites).flatten().filter(is_expected);
+        let sites = self.of(to).flat_map(|host| &host.sites).flatten().filter(is_expected);
         let mut names = BTreeSet::from_iter(sites.cloned());
         if names.is_empty() && leader.groups.is_empty() {
             names.clone_from(&leader.listed);
@@ -76,6 +76,7 @@ impl View<'_> {
         names.retain(|name| {
             self.is_included(name)
                 && leader.members.get(name).is_none_or(|role| *role == Role::Standby)
+                && self.all().all(|host| host.name() != name || host.kind.holds_data())
                 && self.named(name).is_none_or(|host| host.role() != Some(Role::Other))
         });
         names.extend(self.command.ordered.iter().cloned());

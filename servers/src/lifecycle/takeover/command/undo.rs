@@ -19,6 +19,17 @@ impl View<'_> {
             ));
         }
         let mut names = self.command.ordered.clone();
+        let accepted = self.old().filter_map(|host| host.marks.accepted(cluster));
+        for plan in accepted.filter(|plan| plan.upload.is_some()) {
+            if let Some(entered) = self.of(plan.to).next() {
+                return Err(format!(
+                    "node {} has entered the new cluster already. To complete that, run `raft \
+                     recover`",
+                    entered.name()
+                ));
+            }
+            names.extend(plan.names());
+        }
         if self.command.goal == Goal::Cancel {
             names.extend(self.standbys());
             self.refuse_superseded(|_| false)?;
@@ -122,6 +133,6 @@ impl View<'_> {
                 list(missing)
             ));
         }
-        Ok(Step::Wait(format!("cluster {:016x} is electing a leader", cluster.0)))
+        Ok(Step::Wait(format!("cluster {:016x} has elected a leader", cluster.0)))
     }
 }

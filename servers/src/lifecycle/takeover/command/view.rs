@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use messages::ClusterId;
+use messages::{ClusterId, NodeKind, site_votes};
 
 use super::{Command, Host, Role, Step, list, orders};
-use crate::lifecycle::takeover::{Plan, Request, site_votes};
+use crate::lifecycle::takeover::{Plan, Request};
 
 /// The next step, or why the command is [blocked](Step::Blocked).
 pub(super) type Decision = Result<Step, String>;
@@ -14,10 +14,22 @@ pub(super) type Decision = Result<Step, String>;
 #[derive(Clone, Copy)]
 pub(super) struct View<'a> {
     pub command: &'a Command,
+    /// The nodes that belong to a cluster.
     pub hosts: &'a [Host],
+    /// The nodes whose directories are empty.
+    pub empty: &'a [Host],
 }
 
 impl<'a> View<'a> {
+    /// Returns all nodes, including the empty ones.
+    pub fn all(self) -> impl Iterator<Item = &'a Host> + Clone {
+        self.hosts.iter().chain(self.empty)
+    }
+
+    pub fn is_empty(self, name: &str) -> bool {
+        self.empty.iter().any(|host| host.name() == name)
+    }
+
     /// Returns the nodes of a cluster.
     pub fn of(self, cluster: ClusterId) -> impl Iterator<Item = &'a Host> + Clone {
         self.hosts.iter().filter(move |host| host.cluster == cluster)
@@ -120,24 +132,26 @@ impl<'a> View<'a> {
             with(&self.command.at).or(with(newest.name())).or(newest.groups.first())
         });
         let plans = self.hosts.iter().filter_map(|host| host.marks.plan.as_ref());
-        let plans = plans.filter(|it| it.from == self.command.cluster);
+        let plans = plans.filter(|it| it.from == self.command.cluster && it.upload.is_none());
         let planned = plans.filter(|it| !self.abandoned().contains(&it.to));
         let planned = planned.flat_map(|plan| plan.sites[0].iter());
         group.into_iter().flatten().chain(planned).cloned().collect()
     }
 
-    /// Returns these nodes, except those that are left out. All must answer: a missing one may
-    /// have the newest writes, or may have created a successor.
+    /// Returns these nodes, except those that are left out or empty. All must answer: a missing one
+    /// may have the newest writes, or may have created a successor.
     pub fn require(self, names: &BTreeSet<String>) -> Result<Vec<&'a Host>, String> {
         let find = |name: &String| {
             self.named(name).ok_or_else(|| {
+                let role = if self.standbys().contains(name) { "standby" } else { "node" };
                 format!(
-                    "standby {name} does not answer, and may have newer data than the others. \
+                    "{role} {name} does not answer, and may have newer data than the others. \
                      Start it, or leave it stopped and add --without {name}"
                 )
             })
         };
-        names.iter().filter(|name| self.is_included(name)).map(find).collect()
+        let with_data = names.iter().filter(|name| !self.is_empty(name));
+        with_data.filter(|name| self.is_included(name)).map(find).collect()
     }
 
     /// Brings those of these nodes back to the old cluster that have entered a failed successor.
@@ -161,7 +175,7 @@ impl<'a> View<'a> {
     /// Returns whether a host is to vote in the cluster of which this node knows most.
     pub fn votes_in(self, name: &str, target: &Host) -> bool {
         let voters = target.with_role(Role::Voter);
-        let by_sites = |it: &Host| site_votes(&it.marks.sites, name, |it| voters.contains(it));
+        let by_sites = |it: &Host| site_votes(&it.sites, name, |it| voters.contains(it));
         // A successor from version 0.4.0 or from a restore does not know the sites.
         let is_beside = || {
             let mut groups = self.hosts.iter().flat_map(|host| &host.groups);
@@ -176,18 +190,35 @@ impl<'a> View<'a> {
 
     /// Returns the result once these nodes have the leader's data and their roles.
     pub fn await_members(self, leader: &Host, names: &BTreeSet<String>) -> Decision {
-        let voters = leader.with_role(Role::Voter);
-        let missing = Vec::from_iter(names.iter().filter(|name| self.named(name).is_none()));
+        let (to, hosts) = (leader.cluster, &leader.addresses);
+        // Its settings may name the old cluster, so it would not join by itself.
+        let is_untold = |host: &&Host| {
+            let is_told = host.marks.succession.as_ref().is_some_and(|it| it.to == to);
+            names.contains(host.name()) && !is_told
+        };
+        let join = |host: &Host| {
+            let (from, votes) = (host.cluster, self.votes_in(host.name(), leader));
+            let request = Request::Join { from, to, votes, up_to: None, hosts: hosts.clone() };
+            (host.name().to_owned(), request)
+        };
+        if let Some(step) = orders(self.empty.iter().filter(is_untold).map(join)) {
+            return Ok(step);
+        }
+        let find = |name: &String| self.all().find(|host| host.name() == name);
+        let missing = Vec::from_iter(names.iter().filter(|name| find(name).is_none()));
         let has_arrived = |host: &Host| {
-            let role = if self.votes_in(host.name(), leader) { Role::Voter } else { Role::Standby };
+            let role = match leader.members.get(host.name()) {
+                Some(Role::Other) if self.command.goal.replaces_all() => Role::Other,
+                _ if self.votes_in(host.name(), leader) => Role::Voter,
+                _ => Role::Standby,
+            };
             host.cluster == leader.cluster
                 && host.has_entries()
                 && host.role() == Some(role)
                 && leader.members.get(host.name()) == Some(&role)
         };
-        if let Some(late) = names.iter().filter_map(|it| self.named(it)).find(|it| !has_arrived(it))
-        {
-            return Ok(Step::Wait(format!("node {} is receiving the data", late.name())));
+        if let Some(late) = names.iter().filter_map(find).find(|it| !has_arrived(it)) {
+            return Ok(Step::Wait(format!("node {} has received the data", late.name())));
         }
         if let Some(first) = missing.first() {
             return Err(format!(
@@ -197,6 +228,9 @@ impl<'a> View<'a> {
                 list(missing.iter().copied())
             ));
         }
+        let mut voters = leader.with_role(Role::Voter);
+        let witnesses = self.of(to).filter(|host| host.kind == NodeKind::Witness);
+        voters.extend(witnesses.map(|host| host.name().to_owned()).filter(|it| names.contains(it)));
         let verb = if voters.len() == 1 { "votes" } else { "vote" };
         Ok(Step::Done(format!("{} {verb}", list(&voters))))
     }
@@ -207,7 +241,7 @@ impl<'a> View<'a> {
         let runs = |name: &&String| self.of(cluster).any(|it| it.name() == *name);
         let (running, missing): (Vec<_>, Vec<_>) = voters.iter().partition(runs);
         if running.len() > missing.len() {
-            return Ok(Step::Wait(format!("a majority of cluster {:016x} is starting", cluster.0)));
+            return Ok(Step::Wait(format!("a majority of cluster {:016x} has started", cluster.0)));
         }
         Err(format!(
             "cluster {:016x} has no majority, so it is unavailable. Start {}. If they are \

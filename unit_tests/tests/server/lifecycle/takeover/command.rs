@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use admin::protocol::takeover::{Recorded, arguments};
 use messages::LogPosition;
 use servers::lifecycle::takeover::command::{Command, Goal, Host, Role, Step};
+use servers::lifecycle::takeover::{Plan, Upload};
 
 use super::*;
 
@@ -29,6 +30,7 @@ fn standbys() -> Vec<Host> {
         clock_ahead: 0,
         free: Some(10 << 20),
         size: 10 << 20,
+        ..Host::default()
     };
     report(A).members[1..].iter().map(host).collect()
 }
@@ -75,8 +77,17 @@ fn requests_and_marks_are_read_as_they_were_written_and_cut_ones_do_no_harm() {
     let Step::Order(orders) = force(&standbys()) else { panic!("no plan") };
     let Request::Prepare(plan) = orders[0].1.clone() else { panic!("{orders:?}") };
     let (from, to, hosts) = (CLUSTER, SUCCESSOR, vec!["b:1".to_owned()]);
+    let upload = Upload {
+        state: u64::MAX,
+        is_recovery: true,
+        learners: plan.voters.clone(),
+        witnesses: ["c".to_owned()].into(),
+        old_hosts: ["a:1".to_owned()].into(),
+    };
     let requests = [
         Request::Prepare(plan.clone()),
+        Request::Prepare(Plan { upload: Some(upload), ..plan.clone() }),
+        Request::Yield { cluster: from, successor: to },
         Request::Enter { from, to },
         Request::Withdraw { from, to },
         Request::Return { cluster: to, is_void: true },
@@ -102,7 +113,9 @@ fn requests_and_marks_are_read_as_they_were_written_and_cut_ones_do_no_harm() {
             succession: Some(Succession { from, to, votes: true, stage, left_at, hosts }),
             withdrawn: [to].into(),
             abandoned: [(from, to)].into(),
-            sites: plan.sites.clone(),
+            unlogged_sites: plan.sites.clone(),
+            old_hosts: ["a:1".to_owned()].into(),
+            agreed: Some(from),
             plan: Some(plan.clone()),
             unconfirmed: Some(to),
         };

@@ -1,0 +1,110 @@
+//! `raft restore --supersede`: finds the old cluster's nodes, which the restored cluster will stop.
+//! Must never let a restore go on that would leave a reachable old node serving.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use admin::Unanswered;
+use admin::protocol::takeover::{COMMAND, State};
+use client::login;
+use console::exit::{self, Failure};
+use console::text;
+use messages::{ClusterId, Contact};
+use servers::os::clock;
+
+use crate::formats::content::Content;
+use crate::output::unchanged;
+
+/// Maximum time to wait for an old node.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What the host that restores knows.
+pub struct Restoring<'a> {
+    /// The addresses of the restored cluster's hosts.
+    pub listed: BTreeSet<String>,
+    /// The cluster that this host's data directory belongs to.
+    pub cluster: Option<ClusterId>,
+    /// The restored nodes will have a secret or peer TLS.
+    pub has_credentials: bool,
+    /// The addresses of the old cluster that the operator has given.
+    pub given: &'a [String],
+}
+
+/// The nodes that a restore is to stop.
+pub struct OldCluster {
+    /// Their clusters.
+    pub clusters: BTreeSet<ClusterId>,
+    /// Their addresses, except those that the restored cluster takes over.
+    pub hosts: BTreeSet<String>,
+    /// Lines for people about what will happen to them.
+    pub notes: Vec<String>,
+}
+
+impl OldCluster {
+    /// Adds the addresses to the old members of a state, where a restoring node finds them.
+    pub fn record_in(&self, content: &mut Content) {
+        let members = Arc::make_mut(&mut content.meta.membership);
+        let is_new = |address: &&String| members.contacts.iter().all(|it| it.client != **address);
+        let contact = |address: &String| Contact { client: address.clone(), ..Contact::default() };
+        let new = Vec::from_iter(self.hosts.iter().filter(is_new).map(contact));
+        members.contacts.extend(new);
+    }
+}
+
+/// Returns the nodes that the cluster which begins with this content has to stop.
+///
+/// # Errors
+/// If nothing says where they are, or they would not obey.
+pub fn find(content: &Content, restoring: &Restoring) -> Result<OldCluster, Failure> {
+    let refuse = |why: String| {
+        let text = format!(
+            "--supersede cannot stop the old cluster: {why}. If you have shut it down for good, \
+             restore without --supersede"
+        );
+        unchanged(Failure::new(exit::FAILED, text::plain(&text)))
+    };
+    let recorded = content.meta.membership.contacts.iter().map(|member| &member.client);
+    let known = recorded.chain(restoring.given).filter(|address| !address.is_empty());
+    let known = BTreeSet::from_iter(known.cloned());
+    let was_member = restoring.cluster == Some(content.cluster);
+    if known.is_empty() && !was_member {
+        let why = "the source does not record its addresses. Name them with --old-members";
+        return Err(refuse(why.to_owned()));
+    }
+    let hosts = &known - &restoring.listed;
+    if !hosts.is_empty() && !restoring.has_credentials {
+        return Err(refuse("that needs cluster.secret or peer TLS".to_owned()));
+    }
+    let mut clusters = content.meta.roles.superseded.clone();
+    clusters.insert(content.cluster);
+    // Old nodes ask their members' addresses, and so find a cluster that has taken one of them.
+    let is_found = was_member || hosts.len() < known.len();
+    let mut notes = Vec::new();
+    for address in &hosts {
+        let reply = login::dialer().json(address, TIMEOUT, COMMAND);
+        let state = reply.as_ref().ok().and_then(|json| serde_json::from_slice::<State>(json).ok());
+        let host = state.and_then(|state| state.host(address, clock::wall(), None));
+        let obstacle = match (host, reply) {
+            (Some(host), _) if !clusters.contains(&host.cluster) => continue,
+            (Some(host), _) if host.marks.successor_of(host.cluster).is_some() => continue,
+            (Some(host), _) => host.uploads.is_none().then(|| "runs an older version".to_owned()),
+            (None, Ok(_) | Err(Unanswered::Empty(_))) => continue,
+            (None, Err(why @ Unanswered::Denied { .. })) => {
+                Some(format!("refuses this host's credentials ({why})"))
+            }
+            (None, Err(why)) => {
+                notes.push(format!(
+                    "the old node at {address} does not answer ({why}); the restored cluster stops \
+                     it once they reach each other"
+                ));
+                continue;
+            }
+        };
+        if let Some(why) = obstacle.filter(|_| !is_found) {
+            return Err(refuse(format!("the node at {address} {why}. Stop that node, and repeat")));
+        }
+        notes.push(format!("the old node at {address} serves until the restored cluster starts"));
+    }
+    Ok(OldCluster { clusters, hosts, notes })
+}

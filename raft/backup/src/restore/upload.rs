@@ -1,0 +1,50 @@
+//! The state that `raft restore --cluster` and `raft recover` send to all nodes, as a backup.
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::path::Path;
+
+use console::exit::{self, Failure};
+use servers::lifecycle::takeover::command::Source;
+use servers::storage::identity::hash;
+
+use super::destination;
+use crate::formats::content::{Checked, Content, Keys};
+use crate::output::unchanged;
+use crate::storage::temporary::temporary;
+
+/// Writes the content to a temporary file. Returns that, and what the command's decisions need of it.
+pub fn prepare(mut content: Content) -> Result<(File, Source), Failure> {
+    let file = temporary()?;
+    let size = destination::write(&mut content, &file, false).map_err(|error| {
+        let text = format!("cannot write the data to a file in $TMPDIR: {error}");
+        unchanged(Failure::new(exit::STORAGE, text))
+    })?;
+    let source = Source {
+        state: identify(&content),
+        size,
+        cluster: content.cluster,
+        last: content.meta.position,
+        sites: content.meta.roles.hosts_by_site(&content.meta.membership),
+        read_at: None,
+        supersedes: BTreeSet::new(),
+        old_hosts: BTreeSet::new(),
+    };
+    Ok((file, source))
+}
+
+/// Reads an uploaded backup, and checks every byte of it.
+pub(super) fn read(path: &Path) -> Result<Content, Failure> {
+    let name = path.display().to_string();
+    let failed = |error| Failure::new(exit::STORAGE, format!("cannot open {name}: {error}"));
+    Checked::read(File::open(path).map_err(failed)?, &name, Keys::InFile)?.of_store(&name)
+}
+
+/// Checks every byte of an uploaded backup, and returns the hash that identifies its state.
+pub fn check(path: &Path) -> Result<u64, Failure> {
+    read(path).map(|content| identify(&content))
+}
+
+fn identify(content: &Content) -> u64 {
+    hash([content.describe_fully().as_str()].into_iter())
+}

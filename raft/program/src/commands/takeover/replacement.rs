@@ -1,0 +1,75 @@
+//! The state with which `raft restore --cluster` or `raft recover` replaces a cluster.
+
+use std::fs::File;
+use std::path::PathBuf;
+
+use backup::formats::content::Content;
+use backup::formats::timeline::Cursor;
+use backup::output::unchanged;
+use backup::restore::{recovery, upload};
+use backup::selection::until::Until;
+use console::exit::{self, Failure};
+use console::{print, text};
+use servers::lifecycle::takeover::command::Source;
+use states::WallTime;
+
+use super::hosts::Hosts;
+use super::transfer;
+
+/// A state that is ready to be sent.
+pub struct Replacement {
+    /// The state as a backup.
+    pub file: File,
+    /// What the decisions know of it.
+    pub source: Source,
+    /// The time of its last entry.
+    pub moment: WallTime,
+}
+
+impl Replacement {
+    /// Writes the content to a temporary file.
+    pub fn of(content: Content) -> Result<Replacement, Failure> {
+        let moment = Cursor::after(&content.meta).wall();
+        let (file, source) = upload::prepare(content)?;
+        Ok(Replacement { file, source, moment })
+    }
+
+    /// Copies the files of these nodes, and replays the newest log as `raft recover --from` does.
+    pub fn of_survivors(
+        names: &[String],
+        hosts: &Hosts,
+        until: Option<Until>,
+    ) -> Result<Replacement, Failure> {
+        let failed = |why: String| unchanged(Failure::new(exit::UNAVAILABLE, text::plain(&why)));
+        let copies = tempfile::tempdir();
+        let copies =
+            copies.map_err(|it| failed(format!("cannot create a file in $TMPDIR: {it}")))?;
+        let path = |place: usize| copies.path().join(format!("{place}.copy"));
+        let directories: Vec<PathBuf> = (0..names.len()).map(path).collect();
+        for (name, directory) in names.iter().zip(&directories) {
+            let node = hosts.named(name).expect("the decision has named a node that answers");
+            transfer::download(node, directory).map_err(|error| {
+                failed(format!("cannot copy the files of node {name}: {error}"))
+            })?;
+        }
+        // The operator knows the nodes, and not their copies.
+        let rename = |line: String| {
+            names.iter().zip(&directories).fold(line, |line, (name, directory)| {
+                line.replace(&*directory.to_string_lossy(), &format!("node {}", text::plain(name)))
+            })
+        };
+        let read = || {
+            let mut say = |line| print::line(rename(line));
+            let left = recovery::look_at_all(directories.iter().map(|path| &**path), until)?;
+            let left = recovery::attach_witnesses(left, &mut say)?;
+            recovery::choose(&left, until, &mut say)?.complete_content()
+        };
+        let content = read().map_err(|it| Failure::new(it.code(), rename(it.to_string())))?;
+        let mut replacement = Replacement::of(content)?;
+        // The copies were made after these reports, so they reach at least as far.
+        let facts = hosts.facts();
+        let read = facts.iter().filter(|host| names.iter().any(|name| name == host.name()));
+        replacement.source.read_at = read.map(|host| (host.cluster, host.last)).max();
+        Ok(replacement)
+    }
+}

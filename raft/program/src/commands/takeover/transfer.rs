@@ -1,0 +1,118 @@
+//! Sends a state to the nodes, and copies the files of those that a recovery starts from.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use admin::Reply;
+use admin::protocol::takeover::COMMAND;
+use admin::protocol::takeover::transfer::Transfer;
+use client::Client;
+use console::progress::Progress;
+use console::text;
+use console::units::rounded_size;
+use servers::lifecycle::takeover::command::Source;
+
+use super::hosts::{Answer, Hosts};
+
+/// Maximum size of a part that is sent, in bytes.
+const PART: u64 = 1 << 20;
+/// Room that a request needs besides its part, in bytes.
+const OVERHEAD: u64 = 256;
+/// Maximum time to connect, and for one part.
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// The slowest rate at which a node is expected to verify a backup, in bytes a second.
+const SLOWEST_CHECK: u64 = 2 << 20;
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+fn call(client: &mut Client, transfer: Transfer) -> io::Result<Vec<u8>> {
+    let mut words = transfer.arguments();
+    words.insert(0, COMMAND.into());
+    match client.call(&words) {
+        Ok(Reply::Bulk(bytes)) => Ok(bytes),
+        Ok(Reply::Error(error)) => Err(io::Error::other(text::plain(&error))),
+        Ok(_) => Err(io::Error::other("it is not a Raft node")),
+        Err(error) => Err(io::Error::other(error.to_string())),
+    }
+}
+
+/// Sends a backup to these nodes at the same time, and has each verify it. The error names the first
+/// node that has failed.
+pub fn upload(file: &File, source: &Source, names: &[String], hosts: &Hosts) -> Result<(), String> {
+    let (sent, total) = (AtomicU64::new(0), source.size * names.len() as u64);
+    let mut progress = Progress::default();
+    progress.begin("sending the data");
+    thread::scope(|scope| {
+        let send = |name: &String| {
+            let node = hosts.named(name).ok_or(io::ErrorKind::NotConnected.into());
+            let result = node.and_then(|node| upload_to(node, file, source, &sent));
+            result.map_err(|error| format!("cannot send the data to node {name}: {error}"))
+        };
+        let uploads = Vec::from_iter(names.iter().map(|name| scope.spawn(move || send(name))));
+        while uploads.iter().any(|upload| !upload.is_finished()) {
+            progress.show(|| match sent.load(Ordering::Relaxed) {
+                sent if sent < total => {
+                    format!("sending the data: {} % of {}", sent * 100 / total, rounded_size(total))
+                }
+                _ => "the nodes are verifying the data".to_owned(),
+            });
+            thread::sleep(POLL_INTERVAL);
+        }
+        uploads.into_iter().try_for_each(|upload| upload.join().expect("it does not panic"))
+    })
+}
+
+fn upload_to(node: &Answer, file: &File, source: &Source, sent: &AtomicU64) -> io::Result<()> {
+    let Source { state, size, .. } = *source;
+    let part = node.max_request().saturating_sub(OVERHEAD).clamp(1, PART);
+    let mut client = Client::connect(&node.address, TIMEOUT)?;
+    call(&mut client, Transfer::Discard)?;
+    for offset in (0..size).step_by(part as usize) {
+        let mut bytes = vec![0; part.min(size - offset) as usize];
+        file.read_exact_at(&mut bytes, offset)?;
+        sent.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+        call(&mut client, Transfer::Upload { state, offset, bytes })?;
+    }
+    client.set_timeout(TIMEOUT + Duration::from_secs(size / SLOWEST_CHECK))?;
+    call(&mut client, Transfer::Verify { state }).map(drop)
+}
+
+/// Has all nodes delete their uploads. One that fails to does so at its next start.
+pub fn discard(hosts: &Hosts) {
+    for node in &hosts.answers {
+        let client = Client::connect(&node.address, Duration::from_secs(2));
+        drop(client.and_then(|mut client| call(&mut client, Transfer::Discard)));
+    }
+}
+
+/// Copies a node's state and log into a new directory.
+pub fn download(node: &Answer, directory: &Path) -> io::Result<()> {
+    let mut client = Client::connect(&node.address, TIMEOUT)?;
+    let files: Vec<(String, u64)> = serde_json::from_slice(&call(&mut client, Transfer::Files)?)?;
+    let (mut progress, mut copied) = (Progress::default(), 0);
+    let (title, total) = (text::plain(node.name()), files.iter().map(|(_, size)| size).sum());
+    progress.begin(&format!("reading node {title}"));
+    fs::create_dir(directory)?;
+    for (name, _) in files {
+        if Path::new(&name).file_name() != Some(name.as_ref()) {
+            return Err(io::Error::other(format!("{name:?} is not the name of a file")));
+        }
+        let (mut file, mut offset) = (File::create_new(directory.join(&name))?, 0);
+        loop {
+            let bytes = call(&mut client, Transfer::Read { name: name.clone(), offset })?;
+            if bytes.is_empty() {
+                break;
+            }
+            file.write_all(&bytes)?;
+            (offset, copied) = (offset + bytes.len() as u64, copied + bytes.len() as u64);
+            progress.show(|| {
+                format!("reading node {title}: {} of {}", rounded_size(copied), rounded_size(total))
+            });
+        }
+    }
+    Ok(())
+}

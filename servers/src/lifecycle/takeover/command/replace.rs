@@ -1,0 +1,270 @@
+//! `raft restore --cluster` and `raft recover`. Every data node gets the state before any node stops,
+//! and all stop before any enters the successor. Nobody returns from there: since each data node
+//! has the whole state, a successor that fails is simply replaced in turn.
+
+use std::collections::BTreeSet;
+
+use messages::{ClusterId, NodeKind};
+
+use super::rejoin::replaces;
+use super::view::{Decision, View};
+use super::{Goal, Host, Role, Source, Step, list, orders, roles};
+use crate::lifecycle::takeover::{Plan, Request, Upload};
+
+impl<'a> View<'a> {
+    pub(super) fn replace(self) -> Decision {
+        if let Some(plan) = self.begun()
+            && let Some(step) = self.complete(plan)?
+        {
+            return Ok(step);
+        }
+        let is_recovery = self.command.goal == Goal::Recover;
+        if is_recovery && let Some(step) = self.await_loss_of_leader()? {
+            return Ok(step);
+        }
+        let newest = self.newest()?;
+        let hosts = self.participants(newest)?;
+        let source = match (&self.command.source, newest) {
+            (Some(source), _) if !is_recovery => source,
+            (Some(source), Some(it)) if source.read_at == Some((it.cluster, it.last)) => source,
+            (_, Some(newest)) => return Ok(Step::Read(survivors(&hosts, newest))),
+            (_, None) => {
+                return Err("no host that answers has any data. Restore a backup with `raft \
+                     restore SOURCE --cluster`"
+                    .to_owned());
+            }
+        };
+        let plan = self.plan_upload(source, &hosts, newest)?;
+        let has_state = |host: &Host| host.uploads.iter().flatten().any(|it| *it == source.state);
+        let lacks_state = |host: &&&Host| host.kind.holds_data() && !has_state(host);
+        let lacking = Vec::from_iter(hosts.iter().filter(lacks_state).copied());
+        self.check_uploads(&hosts, &lacking, source)?;
+        if !lacking.is_empty() {
+            return Ok(Step::Upload(plan, lacking.iter().map(|it| it.name().to_owned()).collect()));
+        }
+        let prepare = |host: &&Host| {
+            let own = Plan { from: host.cluster, ..plan.clone() };
+            (host.name().to_owned(), Request::Prepare(own))
+        };
+        if let Some(step) = orders(hosts.iter().filter(|it| !it.has_accepted(&plan)).map(prepare)) {
+            return Ok(step);
+        }
+        // Only now can no leader of an old cluster advance a log any more.
+        if let Some(busy) = hosts.iter().find(|host| !host.is_settled) {
+            return Ok(Step::Wait(format!("node {} has stopped following", busy.name())));
+        }
+        Ok(Step::Order(self.entries(&plan)))
+    }
+
+    /// Returns a plan whose successor exists, if this command is to complete it. A repeated restore
+    /// begins anew, since that successor may have taken writes.
+    fn begun(self) -> Option<&'a Plan> {
+        let is_replaced = |host: &Host| self.hosts.iter().any(|other| replaces(other, host));
+        let entered =
+            self.hosts.iter().filter(|it| self.is_included(it.name()) && !is_replaced(it));
+        let plans = entered.filter_map(|host| {
+            let plan = host.marks.plan.as_ref();
+            plan.filter(|plan| plan.to == host.cluster && plan.upload.is_some())
+        });
+        let is_wanted = |plan: &&Plan| {
+            self.command.goal == Goal::Recover || self.command.planned == Some(plan.to)
+        };
+        plans.filter(is_wanted).max_by_key(|plan| plan.replaces.len())
+    }
+
+    /// Returns the requests with which the nodes that have accepted a plan enter its successor. A node
+    /// of the old cluster goes first, so that it decides a race with `--cancel`.
+    fn entries(self, plan: &Plan) -> Vec<(String, Request)> {
+        let prepared = self.all().filter(|it| self.is_included(it.name()) && it.has_accepted(plan));
+        let mut prepared = Vec::from_iter(prepared);
+        prepared.sort_by_key(|host| (host.is_empty, !host.kind.holds_data()));
+        let enter = |host: &Host| Request::Enter { from: host.cluster, to: plan.to };
+        prepared.into_iter().map(|host| (host.name().to_owned(), enter(host))).collect()
+    }
+
+    /// Returns the next step for a successor that exists, unless that is to be replaced in turn.
+    fn complete(self, plan: &Plan) -> Result<Option<Step>, String> {
+        if let Some(step) = orders(self.entries(plan)) {
+            return Ok(Some(step));
+        }
+        let is_own = self.command.planned == Some(plan.to);
+        if let Some(leader) = self.server(plan.to) {
+            let is_wanted = is_own || plan.continues_log() || !self.command.ordered.is_empty();
+            return is_wanted.then(|| self.await_all_members(leader)).transpose();
+        }
+        let is_new = is_own || self.of(plan.to).all(|host| !host.has_entries());
+        let runs = |name: &str| self.of(plan.to).any(|host| host.name() == name);
+        if is_new && plan.has_majority(runs) {
+            return Ok(Some(Step::Wait(format!("cluster {:016x} has a leader", plan.to.0))));
+        }
+        if is_own {
+            let missing = plan.voters.iter().map(|voter| &voter.name).filter(|name| !runs(name));
+            return Err(format!(
+                "the new cluster has no majority, since it lacks {}. Start them, and repeat the \
+                 command. If they are lost, add --without for each",
+                list(missing)
+            ));
+        }
+        Ok(None)
+    }
+
+    /// Returns the result once all members that are not left out have the leader's data.
+    fn await_all_members(self, leader: &Host) -> Decision {
+        let mut names = BTreeSet::from_iter(leader.members.keys().cloned());
+        names.retain(|name| self.is_included(name));
+        self.await_members(leader, &names)
+    }
+
+    /// Fails if a cluster serves. Waits for nodes that have not yet noticed that their leader is gone.
+    fn await_loss_of_leader(self) -> Result<Option<Step>, String> {
+        let running = self.hosts.iter().filter(|host| !host.is_stopped());
+        if let Some(leader) = running.clone().find(|host| host.serves) {
+            return Err(format!(
+                "node {} leads a majority, so there is nothing to recover. A node that has lost its \
+                 disk rejoins by itself",
+                leader.name()
+            ));
+        }
+        // A witness or a learner may name a leader that is long gone.
+        let mut voters = running.filter(|host| host.role() == Some(Role::Voter));
+        let wait = |name| Step::Wait(format!("node {name} is no longer the leader"));
+        Ok(voters.find_map(|host| host.leader.as_ref()).map(wait))
+    }
+
+    /// Returns the node with the newest log of the cluster that is replaced, if any node has a log.
+    fn newest(self) -> Result<Option<&'a Host>, String> {
+        let with_log = self.hosts.iter().filter(|it| self.is_included(it.name()) && it.has_log());
+        let is_replaced = |host: &&Host| with_log.clone().any(|other| replaces(other, host));
+        let current = with_log.clone().filter(|host| !is_replaced(host));
+        let Some(first) = current.clone().find(|it| it.serves).or(current.clone().next()) else {
+            return Ok(None);
+        };
+        if self.command.goal == Goal::Recover {
+            if let Some(other) = current.clone().find(|host| host.cluster != first.cluster) {
+                return Err(format!(
+                    "node {} belongs to cluster {:016x}, but node {} to {:016x}. Stop the nodes \
+                     of the wrong cluster, and add --without for each",
+                    first.name(),
+                    first.cluster.0,
+                    other.name(),
+                    other.cluster.0
+                ));
+            }
+            if let Some(successor) = current.clone().find_map(Host::stopped_for) {
+                return Err(format!(
+                    "cluster {:016x} has superseded this one, and has newer data. Start its nodes; \
+                     if they are all lost, run `raft takeover --resume` first",
+                    successor.0
+                ));
+            }
+        }
+        let own = current.filter(|host| host.cluster == first.cluster);
+        Ok(own.max_by_key(|host| (host.last, host.is_intact, host.kind.holds_data())))
+    }
+
+    /// Returns the members, and the hosts in the first node's list. All must answer: one that is
+    /// silent may have the newest writes, or go on serving the old data.
+    fn participants(self, newest: Option<&Host>) -> Result<Vec<&'a Host>, String> {
+        let first = self.all().find(|host| host.name() == self.command.at);
+        let first = first.ok_or_else(|| format!("node {} does not answer", self.command.at))?;
+        let mut names = first.listed.clone();
+        names.extend(newest.iter().flat_map(|host| host.members.keys().cloned()));
+        let mut hosts = Vec::new();
+        for name in names.iter().filter(|name| self.is_included(name)) {
+            let Some(host) = self.all().find(|host| host.name() == name) else {
+                return Err(format!(
+                    "node {name} does not answer. Start it, with an empty data directory if its \
+                     disk is lost. If the host is lost for good, keep it off, and add --without \
+                     {name}"
+                ));
+            };
+            let is_member = newest.is_some_and(|newest| newest.members.contains_key(name));
+            if !is_member && !host.listed.contains(first.name()) && !host.is_empty {
+                return Err(format!(
+                    "node {name} is no member, and its list lacks node {}, so it may belong to \
+                     another service. Add --without {name}",
+                    first.name()
+                ));
+            }
+            let was_removed = newest.is_some_and(|it| it.cluster == host.cluster) && !is_member;
+            if !(was_removed && host.has_log()) {
+                hosts.push(host);
+            }
+        }
+        Ok(hosts)
+    }
+
+    /// Refuses participants that cannot take the state, or whose clocks would expire it.
+    fn check_uploads(
+        self,
+        hosts: &[&Host],
+        lacking: &[&Host],
+        source: &Source,
+    ) -> Result<(), String> {
+        if let Some(host) = hosts.iter().find(|host| host.uploads.is_none()) {
+            return Err(format!(
+                "node {} cannot be sent a state, since it runs an older version or an embedded \
+                 application. See \"Restore host by host\" in docs/restoring.md",
+                host.name()
+            ));
+        }
+        // The upload, and the snapshot that is made of it.
+        self.check_disks(lacking, 2 * source.size)?;
+        self.check_clocks(hosts)
+    }
+
+    /// Returns the plan that this command has begun to prepare if it still fits, or else a new one.
+    fn plan_upload(
+        self,
+        source: &Source,
+        hosts: &[&Host],
+        newest: Option<&Host>,
+    ) -> Result<Plan, String> {
+        let roles = roles::assign(hosts, newest, source)?;
+        let addresses = newest.iter().flat_map(|host| &host.addresses).chain(&source.old_hosts);
+        let is_left_out =
+            |address: &&String| hosts.iter().all(|host| host.contact.client != **address);
+        let witnesses = hosts.iter().filter(|host| host.kind == NodeKind::Witness);
+        let upload = Upload {
+            state: source.state,
+            is_recovery: source.read_at.is_some(),
+            learners: roles.learners,
+            witnesses: witnesses.map(|host| host.name().to_owned()).collect(),
+            old_hosts: addresses.filter(|it| !it.is_empty()).filter(is_left_out).cloned().collect(),
+        };
+        let mut replaced = source.supersedes.clone();
+        for host in hosts {
+            replaced.extend((!host.is_empty).then_some(host.cluster));
+            replaced.extend(host.superseded.iter().chain(&host.marks.withdrawn));
+            replaced.extend(host.stopped_for());
+        }
+        let accepted = hosts.iter().filter_map(|host| Some(host.marks.accepted(host.cluster)?.to));
+        let left = Vec::from_iter(hosts.iter().map(|host| host.cluster));
+        let plan = |kept: Option<ClusterId>| {
+            let given_up = accepted.clone().filter(|to| Some(*to) != kept);
+            let plan = Plan {
+                from: ClusterId::default(),
+                to: ClusterId::default(),
+                last: source.last,
+                voters: roles.voters.clone(),
+                replaces: replaced.iter().copied().chain(given_up).collect(),
+                sites: roles.sites.clone(),
+                upload: Some(upload.clone()),
+            };
+            plan.with_ids(&left)
+        };
+        let same =
+            Some(plan(self.command.planned)).filter(|it| Some(it.to) == self.command.planned);
+        Ok(same.unwrap_or_else(|| plan(None)))
+    }
+}
+
+/// Returns the nodes whose files are needed to replay the newest log. A witness has no state, and a
+/// node that has failed a check is compared with the others.
+fn survivors(hosts: &[&Host], newest: &Host) -> Vec<String> {
+    if newest.kind.holds_data() && newest.is_intact {
+        return vec![newest.name().to_owned()];
+    }
+    let others = hosts.iter().filter(|host| host.cluster == newest.cluster && host.has_log());
+    others.map(|host| host.name().to_owned()).collect()
+}

@@ -1,0 +1,48 @@
+//! A cluster calls the hosts of those that it has superseded, until each node there has stopped. An
+//! old node asks only its own members, so it would never find a successor at new addresses.
+
+use super::Marks;
+use crate::lifecycle::probe_round::Round;
+use crate::lifecycle::{Action, Context, HostAnswer, Report};
+
+impl Context {
+    /// Adds the old hosts to the round. Without credentials, a stranger could answer there.
+    pub(in crate::lifecycle) fn ask_old_hosts(&mut self) {
+        if self.settings.has_credentials() {
+            for address in self.settings.marks.old_hosts.clone() {
+                self.ask(address);
+            }
+        }
+    }
+
+    /// Stops the old nodes that have answered, and forgets the hosts that have none any more.
+    /// Returns whether an old node may still serve.
+    pub(in crate::lifecycle) fn stop_old_hosts(&mut self, own: &Report, round: &Round) -> bool {
+        let marks = &self.settings.marks;
+        let may_serve = |its: &Report| {
+            own.superseded.contains(&its.cluster)
+                && !its.takeover.is_superseded
+                && !its.takeover.abandoned.contains(&own.cluster)
+        };
+        let (mut old_hosts, mut is_any_serving) = (marks.old_hosts.clone(), false);
+        for address in marks.old_hosts.iter().filter(|_| marks.stop_of(own.cluster).is_none()) {
+            match round.answer(address) {
+                Some(HostAnswer::Report(its)) if may_serve(its) => {
+                    let (cluster, successor) = (its.cluster, own.cluster);
+                    let address = address.clone();
+                    self.actions.push(Action::Supersede { address, cluster, successor });
+                    // Members may have been added since the addresses were recorded.
+                    old_hosts.extend(super::addresses(its));
+                    is_any_serving = true;
+                }
+                Some(HostAnswer::Report(_) | HostAnswer::Empty(_)) => {
+                    old_hosts.remove(address);
+                }
+                _ => {}
+            }
+        }
+        old_hosts.retain(|address| own.members.iter().all(|member| member.client != *address));
+        self.mark(Marks { old_hosts, ..self.settings.marks.clone() });
+        is_any_serving
+    }
+}
