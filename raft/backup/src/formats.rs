@@ -6,6 +6,7 @@ pub mod content;
 pub mod digest;
 pub(crate) mod full_backups;
 pub(crate) mod head;
+pub(crate) mod header;
 pub(crate) mod partial_imports;
 pub(crate) mod pieces;
 pub mod timeline;

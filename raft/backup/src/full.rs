@@ -3,6 +3,7 @@
 
 pub mod comparison;
 pub(crate) mod download;
+pub mod existing;
 pub mod file;
 mod rdb;
 pub mod scheduled;

@@ -13,7 +13,7 @@ use states::WallTime;
 
 use super::continuity::{Follower, Unstored};
 use super::environment::{Fetched, Task, World};
-use super::retention::{self, Pruning};
+use super::retention::{self, Garbage, Pruning};
 use super::settings::Plan;
 use crate::formats::catalog::{Catalog, Kind, Piece, Stored};
 use crate::formats::content::Keys;
@@ -99,8 +99,7 @@ pub struct Chores {
     pub hole: Option<[LogIndex; 2]>,
     /// The end of the last hole that they were asked for.
     tried_hole: Option<LogIndex>,
-    /// The full backups and the other files to delete. In that order, none is left without its log.
-    garbage: [Vec<String>; 2],
+    garbage: Garbage,
     next_listing: Duration,
     next_probe: Duration,
     backup_ended: Option<Duration>,
@@ -122,6 +121,7 @@ impl Chores {
         leftovers: &Listing,
     ) -> Chores {
         let names = leftovers.iter().map(|(name, _)| name.clone());
+        let unfinished = names.filter(|name| name.ends_with(UNFINISHED));
         Chores {
             place: place.clone(),
             cluster,
@@ -139,7 +139,7 @@ impl Chores {
             needs_backup: false,
             hole: None,
             tried_hole: None,
-            garbage: [Vec::new(), names.filter(|name| name.ends_with(UNFINISHED)).collect()],
+            garbage: Garbage { fulls: Vec::new(), rest: unfinished.collect() },
             next_listing: Duration::ZERO,
             next_probe: Duration::ZERO,
             backup_ended: None,
@@ -170,7 +170,7 @@ impl Chores {
     }
 
     pub fn delete_later(&mut self, pieces: &[Piece]) {
-        self.garbage[1].extend(pieces.iter().map(Piece::name));
+        self.garbage.rest.extend(pieces.iter().map(Piece::name));
     }
 
     /// Judges the archive by a listing, which began when the log was stored up to `end`.
@@ -207,8 +207,8 @@ impl Chores {
         if self.restorable_from.is_some() && !self.is_backup_needed(follower) {
             self.failed_backup = None; // the archive was repaired in another way
         }
-        self.garbage[0] = fulls.iter().map(Piece::name).collect();
-        self.garbage[1].retain(|name| name.ends_with(UNFINISHED));
+        self.garbage.fulls = fulls;
+        self.garbage.rest.retain(|name| name.ends_with(UNFINISHED));
         self.delete_later(&rest);
         Ok(())
     }
@@ -358,7 +358,7 @@ impl Chores {
             |it: &mut Box<Staged>| it.is_confirmed && it.cursor().position().index <= stored;
         if let Some(staged) = self.staged.take_if(is_ready) {
             self.task.start(world, move || Done::Published(publish(&place, *staged)));
-        } else if self.garbage.iter().any(|names| !names.is_empty()) {
+        } else if !self.garbage.is_empty() {
             let delete = self.deletion();
             self.task.start(world, move || Done::Deleted(delete()));
         } else if now >= self.next_listing {
@@ -373,15 +373,8 @@ impl Chores {
     /// Returns the work of deleting the garbage. What is left of it is found again by a listing.
     pub fn deletion(&mut self) -> impl FnOnce() -> Result<(), Failure> + use<> {
         let (place, can_delete) = (self.place.clone(), self.can_delete);
-        let [fulls, rest] = mem::take(&mut self.garbage);
-        move || {
-            if !can_delete {
-                place.remove(&Vec::from_iter(fulls.iter().chain(&rest).take(1).cloned()))?;
-            }
-            place.remove(&fulls)?;
-            fulls.iter().for_each(|name| log::info!("deleted {name}"));
-            place.remove(&rest)
-        }
+        let garbage = mem::take(&mut self.garbage);
+        move || garbage.delete(&place, can_delete)
     }
 
     fn is_backup_needed(&self, follower: &Follower) -> bool {

@@ -1,13 +1,16 @@
-//! Decides which files of an archive are deleted. Must never let an incomplete or unverified backup
-//! displace the last one that can be trusted.
+//! Decides which files of an archive are deleted, and deletes them. Must never let an incomplete or
+//! unverified backup displace the last one that can be trusted, nor delete one that it cannot open.
 
 use std::time::Duration;
 
+use console::exit::{self, Failure};
 use states::WallTime;
 
-use crate::formats::catalog::{Catalog, Kind, Piece};
+use crate::formats::catalog::{Catalog, Kind, Piece, Stored};
 use crate::formats::full_backups::{FullBackups, Quality};
+use crate::formats::header::Header;
 use crate::selection::until::time_here;
+use crate::storage::place::Place;
 
 /// Says how `--keep` was understood.
 pub fn describe(keep: Duration, now: WallTime) -> String {
@@ -18,7 +21,7 @@ pub fn describe(keep: Duration, now: WallTime) -> String {
 /// The files of an archive, sorted by what becomes of them.
 pub struct Pruning {
     /// The full backups to delete.
-    pub fulls: Vec<Piece>,
+    pub fulls: Vec<Stored>,
     /// The other files to delete afterwards.
     pub rest: Vec<Piece>,
     /// The complete files that stay with their log.
@@ -44,11 +47,54 @@ impl Pruning {
         let newest_good = listed.fulls().rfind(|(it, _)| known.quality(*it) == Some(Quality::Good));
         let is_spared = |full: &Piece| newest_good.is_some_and(|((good, _), _)| good == *full);
         let fulls =
-            listed.fulls().map(|((full, _), _)| full).filter(|it| is_gone(it) && !is_spared(it));
+            listed.fulls().map(|(full, _)| full).filter(|(it, _)| is_gone(it) && !is_spared(it));
         Pruning {
             fulls: fulls.collect(),
             rest,
             kept: complete.without(|(piece, _)| is_gone(piece)),
         }
+    }
+}
+
+/// The files that are to be deleted.
+#[derive(Default)]
+pub struct Garbage {
+    /// They go first, so that none is left without its log.
+    pub fulls: Vec<Stored>,
+    /// The names of the other files.
+    pub rest: Vec<String>,
+}
+
+impl Garbage {
+    pub fn is_empty(&self) -> bool {
+        self.fulls.is_empty() && self.rest.is_empty()
+    }
+
+    /// Deletes all but the full backups that cannot be read. If none can, the password may have changed,
+    /// so it deletes nothing. Unless deleting `has_worked` last time, it first tries a single file.
+    pub fn delete(self, place: &Place, has_worked: bool) -> Result<(), Failure> {
+        let (mut fulls, mut unread) = (Vec::new(), Ok(()));
+        let mut is_permitted = has_worked;
+        let mut try_once = |name: Option<&String>| {
+            if let Some(name) = name.filter(|_| !is_permitted) {
+                place.remove(std::slice::from_ref(name))?;
+                is_permitted = true;
+            }
+            Ok::<(), Failure>(())
+        };
+        for (full, size) in self.fulls {
+            match Header::read(&place.join(&full.name()), size) {
+                Err(failure) if failure.code() != exit::DATA => unread = Err(failure),
+                _ => fulls.push(full.name()),
+            }
+            try_once(fulls.first())?;
+        }
+        if fulls.is_empty() && unread.is_err() {
+            return unread;
+        }
+        try_once(self.rest.first())?;
+        place.remove(&fulls)?;
+        fulls.iter().for_each(|name| log::info!("deleted {name}"));
+        place.remove(&self.rest).and(unread)
     }
 }

@@ -1,6 +1,8 @@
 //! `raft backup --to`: stores a backup at a place, checks it there, and deletes the oldest ones.
-//! Must never delete one before the new one has been read again, nor the newest verified one.
+//! Must never delete one before the new one has been read again, nor the newest verified one, nor one
+//! whose header it has not read.
 
+use std::cmp::Reverse;
 use std::path::Path;
 
 use client::cluster::Cluster;
@@ -11,8 +13,10 @@ use messages::ClusterId;
 
 use super::comparison::Comparison;
 use super::download::{self, Request};
+use super::existing;
 use crate::formats::content::{Checked, Keys};
 use crate::formats::digest::RecordedDigest;
+use crate::formats::header::Header;
 use crate::storage::place::{Listing, Place, Reserve, UNFINISHED};
 
 /// Age from which an unfinished upload is not that of another host that shares the place.
@@ -23,7 +27,7 @@ const ABANDONED: SignedDuration = SignedDuration::from_hours(24);
 pub(crate) struct Scheduled {
     pub cluster: ClusterId,
     pub time: Timestamp,
-    is_unverified: bool,
+    pub is_unverified: bool,
 }
 
 impl Scheduled {
@@ -39,6 +43,25 @@ impl Scheduled {
         let is_unverified = ending.starts_with("unverified");
         Some(Scheduled { cluster, time: time.parse().ok()?, is_unverified })
             .filter(|it| it.name() == name)
+    }
+
+    /// Returns the backups with their sizes, ordered by the times in their names.
+    pub fn newest_first(listing: &Listing) -> Vec<(Scheduled, u64)> {
+        let parsed = listing.iter().filter_map(|(name, size)| Some((Scheduled::parse(name)?, *size)));
+        let mut all = Vec::from_iter(parsed);
+        all.sort_by_key(|(backup, _)| Reverse(backup.time));
+        all
+    }
+
+    /// Reads the header of this backup, which must be of the cluster that its name says.
+    pub fn read_header(&self, place: &Place, size: u64) -> Result<Header, Failure> {
+        let file = place.join(&self.name());
+        let header = Header::read(&file, size)?;
+        if header.cluster != self.cluster {
+            let text = format!("{file} is misnamed: it is of cluster {:016x}", header.cluster.0);
+            return Err(Failure::new(exit::DATA, text));
+        }
+        Ok(header)
     }
 
     /// Returns the cluster's backup that has the latest time in its name.
@@ -80,7 +103,9 @@ pub struct Settings {
 /// Stores a new backup at a place, reads it back, and deletes the oldest ones. Prints each step.
 pub fn store(path: &Path, cluster: &mut Cluster, settings: Settings) -> Result<(), Failure> {
     let (place, time) = (Place::new(path)?, Timestamp::now());
-    let (listing, staged) = (place.list()?, place.stage()?);
+    let listing = place.list()?;
+    existing::require_readable(&place, &listing)?;
+    let staged = place.stage()?;
     let room = &|backup_size| {
         place.require_room_to_stage(&staged, Reserve { given: settings.reserve, backup_size })
     };
@@ -110,17 +135,32 @@ pub fn store(path: &Path, cluster: &mut Cluster, settings: Settings) -> Result<(
     if is_stale {
         return Ok(()); // earlier backups may have newer data
     }
-    remove(&place, &surplus(&listing, new, settings.keep))
+    let opens = |backup: Scheduled, size| {
+        let warn = |failure: &Failure| {
+            logging::say(&format!(
+                "raft: warning: {failure}; this backup is neither counted nor deleted"
+            ));
+        };
+        backup.read_header(&place, size).inspect_err(warn).is_ok()
+    };
+    remove(&place, &surplus(&listing, new, settings.keep, opens))
 }
 
 /// Returns the oldest backups beyond `keep` with their digests, and abandoned uploads. The new backup
 /// stays, whatever the clock has said. Only those of its cluster count, so that a new, empty cluster
-/// cannot push out the backups of the old one.
-fn surplus(before: &Listing, new: Scheduled, keep: usize) -> Vec<String> {
+/// cannot push out the backups of the old one, and only those for which `opens` holds.
+fn surplus(
+    before: &Listing,
+    new: Scheduled,
+    keep: usize,
+    opens: impl Fn(Scheduled, u64) -> bool,
+) -> Vec<String> {
     let parse = |name: &str| Scheduled::parse(name).filter(|it| it.cluster == new.cluster);
-    let complete = before.iter().filter(|(name, size)| *size > 0 && *name != new.name());
-    let mut old = Vec::from_iter(complete.filter_map(|(name, _)| parse(name)));
-    old.sort_by_key(|backup| backup.time);
+    let mut listed = Scheduled::newest_first(before);
+    listed.retain(|(backup, size)| backup.cluster == new.cluster && *size > 0 && *backup != new);
+    let is_full = listed.len() >= keep;
+    listed.retain(|(backup, size)| is_full && opens(*backup, *size));
+    let mut old = Vec::from_iter(listed.into_iter().rev().map(|(backup, _)| backup));
     let spared = old.iter().copied().rfind(|backup| new.is_unverified && !backup.is_unverified);
     old.truncate(old.len().saturating_sub(keep - 1));
     let old = Vec::from_iter(old.iter().filter(|it| Some(**it) != spared).map(Scheduled::name));
@@ -149,20 +189,25 @@ fn remove(place: &Place, names: &[String]) -> Result<(), Failure> {
 mod tests {
     use super::*;
 
+    /// The size of the files that cannot be opened.
+    const UNREADABLE: u64 = 2;
+
     fn name(day: u8, ending: &str) -> String {
         format!("raft-00000000000000c1-202701{day:02}T000000Z.{ending}")
     }
 
     #[test]
-    fn only_complete_backups_count_and_the_newest_verified_one_stays() {
+    fn only_readable_backups_count_and_the_newest_verified_one_stays() {
         let complete = [name(1, "raft"), name(2, "raft"), name(3, "unverified.raft")];
         let [first, second, unverified] = complete.clone();
         let (abandoned, under_way) = (name(4, "raft.1f.unfinished"), name(9, "raft.2e.unfinished"));
         let others = [digest_name(&first), abandoned.clone(), under_way, first.replace("c1", "c2")];
         let mut listing = Listing::from_iter(complete.into_iter().chain(others).map(|it| (it, 1)));
         listing.push((name(5, "raft"), 0));
+        listing.extend([(name(6, "raft"), UNREADABLE), (name(1, "unverified.raft"), UNREADABLE)]);
         let surplus = |ending, keep| {
-            let mut names = surplus(&listing, Scheduled::parse(&name(9, ending)).unwrap(), keep);
+            let new = Scheduled::parse(&name(9, ending)).unwrap();
+            let mut names = surplus(&listing, new, keep, |_, size| size != UNREADABLE);
             assert_eq!(names.pop().as_ref(), Some(&abandoned));
             names
         };

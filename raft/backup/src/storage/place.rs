@@ -36,6 +36,8 @@ pub trait Storage: Send + Sync {
     fn has(&self, file: &Path) -> io::Result<bool>;
     /// A file that does not exist may read as empty.
     fn read(&self, file: &Path) -> io::Result<Vec<u8>>;
+    /// Like `read`, for at most this many bytes.
+    fn read_start(&self, file: &Path, length: u64) -> io::Result<Vec<u8>>;
     /// Like `read`, for a file that may not fit into memory.
     fn open(&self, file: &Path) -> io::Result<File>;
     /// Creates or replaces a file, atomically and durably.
@@ -44,6 +46,12 @@ pub trait Storage: Send + Sync {
     fn publish(&self, file: &Path, staged: Target) -> io::Result<()>;
     /// Removes those of these files that exist.
     fn remove(&self, directory: &Path, names: &[String]) -> io::Result<()>;
+
+    /// Fails if the names in or above a directory show that the password is wrong. Returns whether
+    /// names are encrypted, so that a meaningful one shows that it is right.
+    fn check_names(&self, _directory: &Path) -> io::Result<bool> {
+        Ok(false)
+    }
 
     /// Waits before a request is repeated. Tests replace this with virtual time.
     fn pause(&self, duration: Duration) {
@@ -140,6 +148,11 @@ impl Place {
         self.failed("list", io::Error::other("no files were returned"))
     }
 
+    /// See [`Storage::check_names`].
+    pub(crate) fn check_names(&self) -> Result<bool, Failure> {
+        self.storage.check_names(&self.path).map_err(|error| self.failed("list", error))
+    }
+
     pub(crate) fn exists(&self) -> Result<bool, Failure> {
         or_absent(self.storage.has(&self.path)).map_err(|error| self.failed("find", error))
     }
@@ -157,6 +170,13 @@ impl Place {
     /// Like [`read`](Place::read), for a file that may have been replaced since then.
     pub fn read_within(&self, sizes: RangeInclusive<u64>) -> Result<Vec<u8>, Failure> {
         self.fetch(sizes, || self.storage.read(&self.path).map(|it| (it.len() as u64, it)))
+    }
+
+    /// Reads the beginning of a file that a listing has shown with at least this size.
+    pub(crate) fn read_start(&self, length: u64) -> Result<Vec<u8>, Failure> {
+        self.fetch(length..=length, || {
+            self.storage.read_start(&self.path, length).map(|it| (it.len() as u64, it))
+        })
     }
 
     /// Like [`read`](Place::read), for a file that may not fit into memory.

@@ -66,3 +66,16 @@ fn the_newest_verified_backup_outlives_its_retention_until_there_is_another() {
     run_for(40);
     assert!(fulls()[0] > verified);
 }
+
+#[test]
+fn a_backup_that_cannot_be_opened_is_not_pruned_and_does_not_keep_the_others() {
+    site::begin(0, plan(20, 10));
+    run_for(15);
+    let [first, second] = [0, 1].map(|number| fulls().remove(number));
+    with(|site| site.undecryptable.push(first.clone()));
+    run_for(100);
+    assert!(fulls()[0] == first && fulls()[1] > second, "{:?}", fulls());
+    with(|site| site.undecryptable.clear());
+    run_for(30);
+    assert!(fulls()[0] > second);
+}

@@ -61,6 +61,8 @@ pub struct Site {
     pub plan: Plan,
     pub cluster: Cluster,
     pub files: BTreeMap<PathBuf, Vec<u8>>,
+    /// The backups whose header cannot be read.
+    pub undecryptable: Vec<PathBuf>,
     /// Uploads that have timed out, and may still arrive.
     pub late: Vec<(PathBuf, Vec<u8>)>,
     /// The living archivers by their numbers; `None` during a step.
@@ -90,6 +92,7 @@ pub fn begin(seed: u64, plan: Plan) {
         plan,
         cluster: Cluster::new(),
         files: BTreeMap::new(),
+        undecryptable: Vec::new(),
         late: Vec::new(),
         archivers: BTreeMap::new(),
         exits: Vec::new(),
@@ -252,6 +255,13 @@ impl Storage for Sender {
 
     fn read(&self, file: &Path) -> io::Result<Vec<u8>> {
         self.query(|site| site.files.get(file).cloned().unwrap_or_default())
+    }
+
+    fn read_start(&self, file: &Path, length: u64) -> io::Result<Vec<u8>> {
+        if with(|site| site.undecryptable.iter().any(|it| it == file)) {
+            return Err(io::Error::other("bad password?"));
+        }
+        Ok(Storage::read(self, file)?.into_iter().take(length as usize).collect())
     }
 
     fn open(&self, file: &Path) -> io::Result<File> {

@@ -6,6 +6,7 @@ use std::{process, thread};
 use backup::archiver::metrics::Metrics;
 use backup::archiver::settings::Plan;
 use backup::archiver::{Archiver, STOP_LIMIT, reports, run};
+use backup::full::existing;
 use backup::ownership;
 use backup::storage::place::Place;
 use client::cluster::Cluster;
@@ -28,7 +29,7 @@ pub fn archive(options: options::Archive) -> anyhow::Result<()> {
     let port = options.metrics.as_deref().map(claim).transpose()?;
     ownership::require_cluster(&cluster, "an archive")?;
     let root = root.outlasting_interrupts();
-    root.list()?;
+    existing::require_password(&root)?;
     logging::start("", log::LevelFilter::Info, LogFormat::Text);
     let stop = signals::take_over_within(Hangup::Stop, STOP_LIMIT)?;
     let host = rustix::system::uname().nodename().to_string_lossy().into_owned();

@@ -2,7 +2,7 @@
 //! service can go on after a run with `sudo`.
 
 use std::fs::{self, File, TryLockError};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::Path;
 
@@ -33,6 +33,11 @@ impl Storage for Directory {
 
     fn read(&self, file: &Path) -> io::Result<Vec<u8>> {
         fs::read(file)
+    }
+
+    fn read_start(&self, file: &Path, length: u64) -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        File::open(file)?.take(length).read_to_end(&mut bytes).map(|_| bytes)
     }
 
     fn open(&self, file: &Path) -> io::Result<File> {

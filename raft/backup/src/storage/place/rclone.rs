@@ -37,6 +37,8 @@ const NO_CHECK_BUCKET: &str = "RCLONE_S3_NO_CHECK_BUCKET";
 const SHORT_STREAM: u64 = 64 << 20;
 /// Size from which rclone must know a stream's length, since S3 limits the number of parts.
 const LONG_STREAM: u64 = 32 << 30;
+/// Maximum number of names that are looked up to check a password.
+const NAMES_TRIED: usize = 4;
 
 /// The way to one remote.
 #[derive(Default)]
@@ -51,52 +53,51 @@ pub struct Rclone {
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Backend {
-    string: String,
     features: BTreeMap<String, bool>,
 }
 
 impl Backend {
-    fn is_encrypted(&self) -> bool {
-        self.string.starts_with("Encrypted")
+    fn has(&self, feature: &str) -> Option<bool> {
+        self.features.get(feature).copied()
+    }
+
+    /// Returns whether it wraps another remote. `crypt` does, and may lie below any that does.
+    fn may_encrypt(&self) -> bool {
+        self.has("UnWrap") == Some(true)
     }
 
     /// Returns whether a file is visible while it is uploaded, and can be renamed afterwards. Object
     /// stores can do neither. Before 1.63, rclone does not tell the former.
     fn needs_temporary_names(&self) -> bool {
-        let has = |feature| self.features.get(feature).copied();
-        has("Move") == Some(true)
-            && has("PartialUploads").unwrap_or(has("DuplicateFiles") != Some(true))
+        self.has("Move") == Some(true)
+            && self.has("PartialUploads").unwrap_or(self.has("DuplicateFiles") != Some(true))
     }
 }
 
 impl Storage for Rclone {
     fn list(&self, directory: &Path) -> io::Result<Listing> {
         let listing = self.list_decrypted(directory)?;
-        if listing.is_empty() && self.backend(directory)?.is_encrypted() {
-            // With a wrong password, the directory's name is encrypted to one that does not exist.
-            let (mut parent, mut name) = split(directory);
-            while !name.is_empty() {
-                match self.list_decrypted(&parent) {
-                    Ok(above) if above.is_empty() => (parent, name) = split(&parent),
-                    Err(error) if error.kind() == ErrorKind::InvalidData => return Err(error),
-                    _ => break, // the key may not be allowed to list there
-                }
-            }
+        if listing.is_empty() && self.backend(directory)?.may_encrypt() {
+            self.list_nearest_parent(directory)?;
         }
         Ok(listing)
     }
 
     fn has(&self, file: &Path) -> io::Result<bool> {
-        Ok(!self.on_file("lsf", file, Stdio::piped())?.is_empty())
+        Ok(!self.on_file(&["lsf"], file, Stdio::piped())?.is_empty())
     }
 
     fn read(&self, file: &Path) -> io::Result<Vec<u8>> {
-        self.on_file("cat", file, Stdio::piped())
+        self.on_file(&["cat"], file, Stdio::piped())
+    }
+
+    fn read_start(&self, file: &Path, length: u64) -> io::Result<Vec<u8>> {
+        self.on_file(&["cat", &format!("--count={length}")], file, Stdio::piped())
     }
 
     fn open(&self, file: &Path) -> io::Result<File> {
         let copy = temporary().map_err(io::Error::other)?;
-        self.on_file("cat", file, copy.try_clone()?.into()).map(|_| copy)
+        self.on_file(&["cat"], file, copy.try_clone()?.into()).map(|_| copy)
     }
 
     fn write(&self, file: &Path, bytes: &[u8]) -> io::Result<()> {
@@ -108,7 +109,26 @@ impl Storage for Rclone {
     }
 
     fn remove(&self, directory: &Path, names: &[String]) -> io::Result<()> {
-        self.on_files("delete", directory, names, Stdio::null()).map(drop)
+        self.on_files(&["delete"], directory, names, Stdio::null()).map(drop)
+    }
+
+    fn check_names(&self, directory: &Path) -> io::Result<bool> {
+        if !self.backend(directory)?.may_encrypt() {
+            return Ok(false);
+        }
+        let nearest = match self.list_decrypted(directory)? {
+            listing if listing.is_empty() => self.list_nearest_parent(directory)?,
+            listing => Some((directory.to_owned(), listing)),
+        };
+        if let Some((directory, listing)) = nearest
+            && listing.iter().take(NAMES_TRIED).all(|entry| self.is_garbled(&directory, entry))
+        {
+            return Err(wrong_password());
+        }
+        // Only `crypt` itself has this command. If it leaves names readable, it adds a suffix.
+        let (words, paths) = (["backend", "encode"], [as_directory(directory), "name".into()]);
+        let encoded = self.run(&words, &paths, Stdio::null(), Stdio::piped());
+        Ok(encoded.is_ok_and(|done| !done.stdout.is_empty() && !done.stdout.starts_with(b"name")))
     }
 }
 
@@ -146,9 +166,7 @@ impl Rclone {
         if String::from_utf8_lossy(&done.stderr).contains("Skipping undecryptable") {
             // A wrong password decrypts a few names by chance, to random bytes.
             if !listing.iter().any(|(name, _)| name.bytes().all(|it| it.is_ascii_graphic())) {
-                let text = "it has files, but rclone cannot decrypt their names; check the password \
-                            of the crypt remote";
-                return Err(io::Error::new(ErrorKind::InvalidData, text));
+                return Err(wrong_password());
             }
             self.undecryptable_warning.get_or_init(|| {
                 logging::say(
@@ -159,6 +177,38 @@ impl Rclone {
             });
         }
         Ok(listing)
+    }
+
+    /// Lists the nearest directory above this one that has entries. With a wrong password, the name of
+    /// a directory is encrypted to one that does not exist, so only those above it show the mistake.
+    fn list_nearest_parent(&self, directory: &Path) -> io::Result<Option<(PathBuf, Listing)>> {
+        let (mut parent, mut name) = split(directory);
+        while !name.is_empty() {
+            match self.list_decrypted(&parent) {
+                Ok(above) if above.is_empty() => (parent, name) = split(&parent),
+                Ok(above) => return Ok(Some((parent, above))),
+                Err(error) if error.kind() == ErrorKind::InvalidData => return Err(error),
+                Err(_) => break, // the key may not be allowed to list there
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns whether an entry of a listing does not exist under its name. With `obfuscate`, every
+    /// password decodes every name, but only the right one encodes the result to that name again.
+    fn is_garbled(&self, directory: &Path, (name, size): &(String, u64)) -> bool {
+        let mut path = as_directory(directory);
+        path.push(name);
+        if *size > 0 {
+            return matches!(self.has(path.as_ref()), Ok(false));
+        }
+        match self.run(&["lsf"], &[as_directory(path.as_ref())], Stdio::null(), Stdio::piped()) {
+            Ok(done) => {
+                let can_be_empty = |it: &Backend| it.has("CanHaveEmptyDirectories") == Some(true);
+                done.stdout.is_empty() && !self.backend.get().is_some_and(can_be_empty)
+            }
+            Err(error) => error.kind() == ErrorKind::NotFound,
+        }
     }
 
     /// Gives the file its name only when it is complete.
@@ -196,7 +246,7 @@ impl Rclone {
         self.run(&words, &[file.into()], content.into(), Stdio::null()).map(drop)
     }
 
-    fn on_file(&self, command: &str, file: &Path, output: Stdio) -> io::Result<Vec<u8>> {
+    fn on_file(&self, command: &[&str], file: &Path, output: Stdio) -> io::Result<Vec<u8>> {
         let (directory, name) = split(file);
         self.on_files(command, &directory, &[name], output)
     }
@@ -205,13 +255,13 @@ impl Rclone {
     /// file whose request fails for an empty directory.
     fn on_files(
         &self,
-        command: &str,
+        command: &[&str],
         directory: &Path,
         names: &[String],
         output: Stdio,
     ) -> io::Result<Vec<u8>> {
         let names = spooled(names.join("\n").as_bytes())?;
-        let words = [command, "--no-traverse", "--files-from-raw=-"];
+        let words = [command, &["--no-traverse", "--files-from-raw=-"]].concat();
         Ok(self.run(&words, &[as_directory(directory)], names.into(), output)?.stdout)
     }
 
@@ -246,6 +296,12 @@ impl Rclone {
         let why = reason(&String::from_utf8_lossy(&done.stderr));
         Err(io::Error::new(kind, format!("rclone: {}", why.unwrap_or(done.status.to_string()))))
     }
+}
+
+fn wrong_password() -> io::Error {
+    let text = "it has files, but rclone cannot decrypt their names; check the password of the crypt \
+                remote";
+    io::Error::new(ErrorKind::InvalidData, text)
 }
 
 /// Starts a process whose files and directories only their owner can access. rclone has no option
