@@ -25,7 +25,7 @@ use client::cluster::Cluster;
 use console::exit::Failure;
 use console::signals::Stop;
 
-use self::cluster_environment::Nodes;
+pub(crate) use self::cluster_environment::Nodes;
 use self::environment::World;
 pub use self::lifecycle::Archiver;
 use self::metrics::Metrics;
@@ -49,6 +49,7 @@ pub fn run(
         if stop.is_requested() {
             archiver.stop(nodes.now());
         }
+        reporter.damage().for_each(|damage| archiver.on_damage(&damage));
         let pause = match archiver.step(&mut nodes) {
             ControlFlow::Continue(pause) => pause,
             ControlFlow::Break(result) => {

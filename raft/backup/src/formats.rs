@@ -3,6 +3,7 @@
 pub(crate) mod catalog;
 mod chunk_copy;
 pub mod content;
+pub(crate) mod damage;
 pub mod digest;
 pub(crate) mod full_backups;
 pub(crate) mod head;

@@ -3,10 +3,16 @@
 use console::exit::Failure;
 use console::text;
 
+const UNCHANGED: &str = ". Nothing was changed";
+
 /// Adds to a failure that it had no effect.
 pub fn unchanged(failure: Failure) -> Failure {
-    let (text, ending) = (failure.to_string(), ". Nothing was changed");
-    Failure::new(failure.code(), format!("{}{ending}", text.trim_end_matches(ending)))
+    Failure::new(failure.code(), format!("{}{UNCHANGED}", cause(failure)))
+}
+
+/// Removes what [`unchanged`] adds, so that the failure can be part of another message.
+pub(crate) fn cause(failure: Failure) -> Failure {
+    Failure::new(failure.code(), failure.to_string().trim_end_matches(UNCHANGED))
 }
 
 /// Returns a number with its noun.

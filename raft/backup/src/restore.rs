@@ -4,6 +4,7 @@
 pub mod archive_reader;
 mod archive_replay;
 pub mod archive_verification;
+pub mod contents;
 pub mod data_directory;
 pub mod destination;
 pub mod drill;
@@ -15,4 +16,5 @@ pub mod source;
 pub mod staging;
 pub mod state;
 pub mod supersede;
+pub mod survey;
 pub mod upload;

@@ -1,7 +1,7 @@
 //! `raft restore --drill` proves that a place can be restored, and the cluster knows when it last did.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Output;
 
 use client::Reply;
@@ -9,8 +9,8 @@ use rustix::process::Signal;
 
 use super::{Archive, warns, within};
 use crate::common::cluster::{Cluster, await_some, ok};
-use crate::common::{http, raft};
-use crate::program::output::{done, failed};
+use crate::common::{Ports, Process, http, raft};
+use crate::program::output::{done, failed, run};
 
 const METRIC: &str = "raft_drill_success_timestamp_seconds";
 
@@ -147,6 +147,134 @@ fn no_backup_hides_the_archive_or_a_later_backup_from_the_drill() {
     let future = backup.with_file_name(format!("{}29990101T000000Z.raft", prefix(&backup)));
     fs::copy(&backup, &future).unwrap();
     failed(&drill(&cluster, place), 65, "29990101T000000Z.raft is dated in the future");
-    let restored = raft().arg("restore").arg(place).arg("--save").arg(place.join("saved")).output();
-    assert!(done(&restored.unwrap()).contains("warning: the archive ends before"));
+}
+
+/// Stores a scheduled backup, and gives it a time of its own. Returns its path.
+fn store_backup(cluster: &Cluster, place: &Path, day: u8) -> PathBuf {
+    let report =
+        done(&run(&["backup", "--at", &cluster.address(1), "--to", place.to_str().unwrap()]));
+    let stored = Path::new(report.lines().next().unwrap().split_once(": ").unwrap().1);
+    let dated = stored.with_file_name(format!("{}202001{day:02}T000000Z.raft", prefix(stored)));
+    fs::rename(stored, &dated).unwrap();
+    dated
+}
+
+fn damage(file: &Path) {
+    let mut bytes = fs::read(file).unwrap();
+    let position = bytes.len() - 2;
+    bytes[position] ^= 4;
+    fs::write(file, bytes).unwrap();
+}
+
+fn restore(source: &Path) -> Output {
+    let scratch = tempfile::tempdir().unwrap();
+    raft()
+        .arg("restore")
+        .arg(source)
+        .arg("--save")
+        .arg(scratch.path().join("saved"))
+        .output()
+        .unwrap()
+}
+
+fn stop(mut archiver: Process) {
+    archiver.signal(Signal::TERM);
+    assert_eq!(archiver.exit_code(), Some(0));
+}
+
+fn is_claimed(cluster: &Cluster) -> bool {
+    cluster.status(1)["archives"][0]["restorable_us"].is_array()
+}
+
+#[test]
+fn every_command_takes_the_newest_state_of_a_place() {
+    let (cluster, archive) = (Cluster::start_new(1, &[]), Archive::new());
+    let (archiver, place) = (archive.start(&cluster, &[]), archive.0.path());
+    stop(archiver);
+    let directory = within(place).remove(0);
+    let [older, newer] = [1, 2].map(|day| {
+        assert_eq!(cluster.ask(1, &["set", &day.to_string(), "1"]), ok());
+        store_backup(&cluster, place, day)
+    });
+    for source in [place, &directory] {
+        assert!(
+            done(&restore(source)).contains(&format!("{}: 3 keys", name(&newer))),
+            "{source:?}"
+        );
+    }
+    assert!(done(&archive.inspect(&[])).contains(&format!("newest state: {}", newer.display())));
+
+    damage(&newer);
+    failed(&restore(place), 65, &format!("that is left is {}", older.display()));
+    failed(&archive.inspect(&[]), 65, name(&newer));
+    fs::remove_file(newer).unwrap();
+    fs::remove_dir_all(directory).unwrap();
+    assert!(done(&restore(place)).contains(": 2 keys"));
+    assert!(done(&drill(&cluster, place)).contains("days ago"));
+
+    let other = Cluster::start_new(1, &[]);
+    for source in [place, &older] {
+        failed(&drill(&other, source), 65, "no backup of the running cluster");
+    }
+    store_backup(&other, place, 3);
+    failed(&restore(place), 2, "several clusters");
+    assert!(done(&drill(&other, place)).contains(": 0 keys") && !warns(&other, 1, "drill-failed"));
+}
+
+#[test]
+fn a_drill_fails_on_a_stopped_archive_and_only_that_place_ends_the_warning() {
+    let (cluster, archive) = (Cluster::start_new(1, &[]), Archive::new());
+    let (archiver, place) = (archive.start(&cluster, &[]), archive.0.path());
+    stop(archiver);
+    let head = archive.files("head.json").remove(0);
+    let mut aged = serde_json::from_slice::<serde_json::Value>(&fs::read(&head).unwrap()).unwrap();
+    aged["reach"] = 1.into();
+    aged["log"].take();
+    fs::write(&head, aged.to_string()).unwrap();
+    done(&drill(&cluster, place));
+
+    assert_eq!(cluster.ask(1, &["set", "unarchived", "1"]), ok());
+    failed(&drill(&cluster, place), 65, "lacks the cluster's writes");
+    let second = tempfile::tempdir().unwrap();
+    store_backup(&cluster, second.path(), 1);
+    done(&drill(&cluster, second.path()));
+    assert!(warns(&cluster, 1, "drill-failed"));
+
+    stop(archive.start(&cluster, &[]));
+    done(&drill(&cluster, &place.join(".")));
+    assert!(!warns(&cluster, 1, "drill-failed"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_archiver_repairs_what_a_drill_has_found() {
+    let (cluster, archive) = (Cluster::start_new(1, &[]), Archive::new());
+    let (mut archiver, place) = (archive.start(&cluster, &[]), archive.0.path());
+    let nobody = Ports::claim(1).unwrap();
+    for (ending, reaches_nodes) in [(".log", true), (".raft", true), (".log", false)] {
+        archive.set(&cluster, "written");
+        await_some("a claimed range", || is_claimed(&cluster).then_some(()));
+        stop(archiver);
+        let file = archive.files(ending).pop().unwrap();
+        damage(&file);
+        if reaches_nodes {
+            failed(&drill(&cluster, place), 65, name(&file));
+            assert!(!is_claimed(&cluster));
+            // As if the drill had no permission to write.
+            archive.files(".damaged").into_iter().for_each(|it| fs::remove_file(it).unwrap());
+        } else {
+            let at = nobody.address(0).to_string();
+            failed(
+                &run(&["restore", place.to_str().unwrap(), "--drill", "--at", &at]),
+                65,
+                name(&file),
+            );
+        }
+        archiver = Process::start(&mut archive.command(&cluster.address(1)));
+        archiver.log_where(|line| line.contains("a drill has found damage in"));
+        archiver.log_where(|line| line.contains("stored a full backup"));
+        await_some("a claimed range", || is_claimed(&cluster).then_some(()));
+        done(&drill(&cluster, place));
+        archive.restores(None, "2 keys");
+    }
 }

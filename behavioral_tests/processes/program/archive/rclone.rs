@@ -62,7 +62,8 @@ fn files_below(path: &Path) -> Vec<PathBuf> {
 #[ignore = "needs rclone"]
 fn a_wrong_password_changes_nothing_and_one_damaged_backup_stops_nothing() {
     let cluster = Cluster::start_new(1, &[]);
-    let obscured = |password| done(&Command::new("rclone").args(["obscure", password]).output().unwrap());
+    let obscured =
+        |password| done(&Command::new("rclone").args(["obscure", password]).output().unwrap());
     let [right, wrong] = ["the right password", "the rihgt password"].map(obscured);
     for (names, place) in [
         ("off", "vault:"),
@@ -96,10 +97,14 @@ fn a_wrong_password_changes_nothing_and_one_damaged_backup_stops_nothing() {
             fs::write(&stored[0], bytes).unwrap();
             // Within the same second, the new backup would replace the damaged one.
             let modified = stored[0].metadata().unwrap().modified().unwrap();
-            await_some("the next second", || (modified.elapsed().ok()?.as_secs() > 0).then_some(()));
+            await_some("the next second", || {
+                (modified.elapsed().ok()?.as_secs() > 0).then_some(())
+            });
             let output = run(&right, "backup --keep 1 --to");
             assert!(output.status.success(), "{output:?}");
-            assert!(String::from_utf8_lossy(&output.stderr).contains("neither counted nor deleted"));
+            assert!(
+                String::from_utf8_lossy(&output.stderr).contains("neither counted nor deleted")
+            );
             assert_eq!(files_below(directory.path()).len(), 2);
         }
     }

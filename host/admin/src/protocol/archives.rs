@@ -36,6 +36,9 @@ pub struct ArchiveStatus {
     /// The highest level whose entries the archiver can read. Version 0.5.0 does not report it.
     #[serde(default)]
     pub supported_level: u64,
+    /// The IDs of the [`Damage`] reports that the range takes into account.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub known_damage: Vec<u32>,
 }
 
 impl ArchiveStatus {
@@ -86,12 +89,29 @@ pub(crate) fn save_json(
 }
 
 /// What `raft restore --drill` says when it ends.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DrillReport {
     /// The ID of the cluster that is told.
     pub cluster: String,
-    /// The place or file that was restored.
+    /// The place or file that was restored, as the user has named it.
     pub drilled: String,
+    /// Its absolute path, with the host if it is local. Version 0.5.0 does not report it.
+    pub place: Option<String>,
+    /// Likewise the place that contains it, if it is one archive or one scheduled backup.
+    pub parent: Option<String>,
     /// Why the drill has failed, if it has.
     pub failure: Option<String>,
+    /// The damage that it has found in an archive.
+    pub damage: Option<Damage>,
+}
+
+/// Damage in an archive. Nodes pass it on in their reply to an archiver's report.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Damage {
+    /// A random number, so that an archiver acts on each report once.
+    pub id: u32,
+    /// The archive, named as in [`ArchiveStatus::place`].
+    pub archive: String,
+    /// The name of the damaged file. `None` if files are missing.
+    pub file: Option<String>,
 }

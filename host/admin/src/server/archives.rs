@@ -16,7 +16,7 @@ use states::{Micros, Time};
 
 use self::drills::Drills;
 use crate::protocol::archives::{
-    ArchiveStatus, DrillReport, FAILING, FILE, SILENT, read_json, save_json,
+    ArchiveStatus, Damage, DrillReport, FAILING, FILE, SILENT, save_json,
 };
 use crate::protocol::exposition::{Page, seconds};
 use crate::protocol::resp::Reply;
@@ -35,16 +35,15 @@ pub(crate) struct Archives {
     reports: BTreeMap<String, (Time, ArchiveStatus)>,
     failing_since: Option<Time>,
     saved: Option<Time>,
-    /// The kind of the warning that was logged last.
-    logged: Option<&'static str>,
+    /// The kinds of the warnings that were logged last.
+    logged: [Option<&'static str>; 2],
     drills: Drills,
 }
 
 impl Archives {
     /// Reads the last report. It counts as new, since the archiver could not reach a stopped node.
     pub fn load(data: &Path, cluster: &str) -> Archives {
-        let drills = read_json(data, drills::FILE).unwrap_or_default();
-        let mut archives = Archives { drills, ..Archives::default() };
+        let mut archives = Archives { drills: Drills::load(data), ..Archives::default() };
         if let Some(report) = ArchiveStatus::stored_in(data) {
             // The archive of a predecessor has none of this cluster's writes.
             let restorable_us = report.restorable_us.filter(|_| report.cluster == cluster);
@@ -80,13 +79,20 @@ impl Archives {
         kept.map(|(_, report)| report.clone())
     }
 
+    /// Returns the reports, without the range of an archive whose damage the archiver has not seen.
     pub fn all(&self) -> Vec<ArchiveStatus> {
-        self.reports.values().map(|(_, report)| report.clone()).collect()
+        let corrected = |(_, report): &(Time, ArchiveStatus)| {
+            let is_damaged =
+                self.drills.damage_unknown_to(report).any(|it| it.archive == report.place);
+            let restorable_us = report.restorable_us.filter(|_| !is_damaged);
+            ArchiveStatus { restorable_us, ..report.clone() }
+        };
+        self.reports.values().map(corrected).collect()
     }
 
-    /// Returns the most urgent warning.
-    pub fn warning(&self, now: Time) -> Option<Trouble> {
-        self.warning_about_archiver(now).or_else(|| self.drills.warning(clock::wall()))
+    /// Returns the warning about the archivers, and that about the drills.
+    pub fn warnings(&self, now: Time) -> [Option<Trouble>; 2] {
+        [self.warning_about_archiver(now), self.drills.warning(clock::wall())]
     }
 
     fn warning_about_archiver(&self, now: Time) -> Option<Trouble> {
@@ -108,61 +114,78 @@ impl Archives {
     }
 
     pub fn log_changes(&mut self, now: Time) {
-        let warning = self.warning(now);
-        let kind = warning.as_ref().map(|warning| warning.kind);
-        match warning {
-            _ if std::mem::replace(&mut self.logged, kind) == kind => {}
-            Some(warning) => log::warn!("{}", warning.text),
-            None => log::info!("the backup warning has cleared"),
+        for (warning, logged) in self.warnings(now).into_iter().zip(&mut self.logged) {
+            let kind = warning.as_ref().map(|warning| warning.kind);
+            match (warning, std::mem::replace(logged, kind)) {
+                (Some(warning), earlier) if earlier != kind => log::warn!("{}", warning.text),
+                (None, Some(earlier)) => log::info!("the backup warning {earlier} has cleared"),
+                _ => {}
+            }
         }
     }
+}
+
+/// The result of a report that was accepted.
+#[derive(Default)]
+struct Noted {
+    /// The files are to be renewed.
+    must_save: bool,
+    /// What the archiver has yet to learn from drills.
+    damage: Vec<Damage>,
 }
 
 impl Admin {
     /// Executes `RAFT.BACKUP REPORT`, or `RAFT.BACKUP FORGET` if there is no report.
     pub async fn note_archive(self: &Arc<Self>, json: Option<&[u8]>) -> Reply {
-        match json.map(|json| self.note_report(json)) {
-            Some(None) => {
-                let text = "ERR expected the report of this cluster's archiver or drill";
-                return Reply::Error(text.into());
-            }
-            Some(Some(false)) => return Reply::Status("OK".into()),
-            Some(Some(true)) => {}
-            None => {
-                let mut archives = self.archives();
-                *archives = Archives { logged: archives.logged, ..Archives::default() };
-                self.mailbox.set_outdated_archiver(false);
+        let noted = json.map_or_else(|| Some(self.forget_reports()), |json| self.note_report(json));
+        let Some(Noted { must_save, damage }) = noted else {
+            let text = "ERR expected the report of this cluster's archiver or drill";
+            return Reply::Error(text.into());
+        };
+        if must_save {
+            let admin = Arc::clone(self);
+            let saved = tokio::task::spawn_blocking(move || admin.save_reports()).await;
+            if let Err(error) = saved.unwrap_or_else(|error| Err(error.into())) {
+                return Reply::Error(format!("ERR cannot save the report: {error}"));
             }
         }
-        let admin = Arc::clone(self);
-        let saved = tokio::task::spawn_blocking(move || admin.save_reports()).await;
-        match saved.unwrap_or_else(|error| Err(error.into())) {
-            Ok(()) => Reply::Status("OK".into()),
-            Err(error) => Reply::Error(format!("ERR cannot save the report: {error}")),
+        match damage.is_empty() {
+            true => Reply::Status("OK".into()),
+            false => Reply::Bulk(serde_json::to_vec(&damage).expect("texts and numbers")),
         }
     }
 
-    /// Returns whether the files are to be renewed, or `None` if the report is refused.
-    fn note_report(&self, json: &[u8]) -> Option<bool> {
+    fn forget_reports(&self) -> Noted {
+        let mut archives = self.archives();
+        *archives = Archives { logged: archives.logged, ..Archives::default() };
+        self.mailbox.set_outdated_archiver(false);
+        Noted { must_save: true, ..Noted::default() }
+    }
+
+    /// Returns `None` if the report is refused.
+    fn note_report(&self, json: &[u8]) -> Option<Noted> {
         let json = Some(json).filter(|json| json.len() <= ArchiveStatus::MAX_SIZE)?;
         let (cluster, now) = (format!("{:016x}", self.settings.names.cluster.0), clock::now());
         let mut archives = self.archives();
         if let Ok(report) = serde_json::from_slice::<DrillReport>(json) {
             archives.drills.note(Some(report).filter(|it| it.cluster == cluster)?, clock::wall());
-            return Some(true);
+            return Some(Noted { must_save: true, ..Noted::default() });
         }
         let report = serde_json::from_slice::<ArchiveStatus>(json).ok();
+        let report = report.filter(|it| it.cluster == cluster)?;
+        let damage = archives.drills.damage_unknown_to(&report).cloned().collect();
         let was_outdated = archives.has_outdated_archiver();
-        archives.note(report.filter(|it| it.cluster == cluster)?, now);
+        archives.note(report, now);
         let has_changed = archives.has_outdated_archiver() != was_outdated;
         if has_changed {
             self.mailbox.set_outdated_archiver(!was_outdated);
         }
-        let is_due = has_changed || archives.saved.is_none_or(|saved| now - saved >= SAVE_INTERVAL);
-        if is_due {
+        let must_save =
+            has_changed || archives.saved.is_none_or(|saved| now - saved >= SAVE_INTERVAL);
+        if must_save {
             archives.saved = Some(now);
         }
-        Some(is_due)
+        Some(Noted { must_save, damage })
     }
 
     fn save_reports(&self) -> io::Result<()> {
@@ -209,12 +232,16 @@ mod tests {
             problem: problem.map(Into::into),
             ..ArchiveStatus::default()
         };
-        let kind = |archives: &Archives, second| archives.warning(at(second)).map(|it| it.kind);
+        let kind = |archives: &Archives, second| {
+            archives.warning_about_archiver(at(second)).map(|it| it.kind)
+        };
         let mut archives = Archives::default();
         assert_eq!(kind(&archives, 1_000), None);
         archives.note(report("a", Some("full\x1b")), at(0));
         archives.note(report("b", None), at(10));
-        assert!(archives.warning(at(11)).unwrap().text.ends_with("a fails: full\\u{1b}"));
+        assert!(
+            archives.warning_about_archiver(at(11)).unwrap().text.ends_with("a fails: full\\u{1b}")
+        );
         archives.note(report("b", None), at(35));
         assert_eq!((kind(&archives, 64), archives.all().len()), (None, 1));
         assert_eq!([65, 1_000_000].map(|second| kind(&archives, second)), [Some(SILENT); 2]);

@@ -148,9 +148,10 @@ impl Admin {
             lasts: (clock::now() - since).0,
             text,
         });
-        let of_archives =
-            self.archives().warning(clock::now()).filter(|_| service != Service::Removed);
-        let own = [(self.settings.certificates)().warning, warning, of_archives];
+        let of_backups = self.archives().warnings(clock::now());
+        let [of_archiver, of_drills] =
+            of_backups.map(|it| it.filter(|_| service != Service::Removed));
+        let own = [(self.settings.certificates)().warning, warning, of_archiver, of_drills];
         for problem in more.into_iter().chain(own).flatten() {
             status.troubles = status.troubles.iter().cloned().chain([problem]).collect();
         }

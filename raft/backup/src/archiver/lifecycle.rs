@@ -5,7 +5,7 @@ use std::mem;
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::time::Duration;
 
-use admin::protocol::archives::ArchiveStatus;
+use admin::protocol::archives::{ArchiveStatus, Damage};
 use console::exit::{self, Failure};
 use console::text;
 
@@ -15,7 +15,8 @@ use super::maintenance::Counts;
 use super::session::{Found, Session};
 use super::settings::Plan;
 use super::writer::busy;
-use crate::formats::catalog::History;
+use crate::formats::catalog::{History, Piece};
+use crate::formats::damage::Report;
 use crate::formats::head::Head;
 use crate::storage::place::{self, Place};
 
@@ -144,6 +145,14 @@ impl Archiver {
         let outage = self.of_cluster.as_ref().filter(|outage| now - outage.since > BRIEF);
         status.problem = status.problem.or(outage.map(|outage| outage.text.clone()));
         Some(status)
+    }
+
+    /// Takes damage that a drill has found. The nodes repeat it until the status shows it as known.
+    pub fn on_damage(&mut self, damage: &Damage) {
+        if let Phase::Writing(session) = &mut self.phase {
+            let file = damage.file.as_deref().and_then(Piece::parse);
+            session.on_damage(Report { id: damage.id, file });
+        }
     }
 
     /// Does the next piece of work. Returns the pause before the next call, or the final result.

@@ -17,6 +17,7 @@ use super::retention::{self, Garbage, Pruning};
 use super::settings::Plan;
 use crate::formats::catalog::{Catalog, Kind, Piece, Stored};
 use crate::formats::content::Keys;
+use crate::formats::damage::{KnownDamage, Report};
 use crate::formats::digest::RecordedDigest;
 use crate::formats::full_backups::{FullBackups, Quality};
 use crate::formats::head::Head;
@@ -62,7 +63,7 @@ enum Done {
     Fetched(Result<Box<Staged>, Failure>),
     Published(Result<(Fetched, u64), Failure>),
     Checked(Stored, Result<(), Failure>),
-    Refilled(Result<(), Failure>),
+    Refilled(Result<Piece, Failure>),
 }
 
 /// What an archiver has counted since it started.
@@ -83,6 +84,9 @@ pub struct Chores {
     /// The log time of each full backup, by its index.
     pub backups: BTreeMap<u64, u64>,
     pub fulls: FullBackups,
+    pub damage: KnownDamage,
+    /// What the nodes have passed on from drills since the last listing.
+    reported: Vec<Report>,
     /// The full backups that do not count until they were read, the newest last.
     unchecked: Vec<Stored>,
     /// An unverified backup was repeated early, and no good one has followed.
@@ -131,6 +135,8 @@ impl Chores {
             newest: None,
             backups: head.backups.clone(),
             fulls: head.fulls.clone(),
+            damage: head.damage.clone(),
+            reported: Vec::new(),
             unchecked: Vec::new(),
             has_repeated_backup: false,
             is_disputed: false,
@@ -173,6 +179,32 @@ impl Chores {
         self.garbage.rest.extend(pieces.iter().map(Piece::name));
     }
 
+    /// Takes what a drill has found. It counts from the next listing on, which is then due.
+    pub fn on_damage(&mut self, report: Report) {
+        if !self.damage.reports.contains(&report.id) && !self.reported.contains(&report) {
+            self.reported.push(report);
+            self.next_listing = Duration::ZERO;
+        }
+    }
+
+    /// Notes the reports of drills. Returns the markers that were noted before, and can be deleted.
+    fn note_damage(&mut self, listing: &Listing, catalog: &Catalog) -> Vec<String> {
+        let marked = Vec::from_iter(listing.iter().filter_map(|(name, _)| Report::of_marker(name)));
+        let known = marked.iter().filter(|report| self.damage.reports.contains(&report.id));
+        let obsolete = known.filter_map(Report::marker).collect();
+        for report in mem::take(&mut self.reported).into_iter().chain(marked) {
+            if self.damage.note(report) {
+                let what = report.file.map_or("that files are missing".into(), |file| {
+                    format!("damage in {}", file.name())
+                });
+                log::warn!("a drill has found {what}, so a new full backup is taken");
+                (self.needs_backup, self.tried_hole) = (true, None);
+            }
+        }
+        self.damage.retain(catalog);
+        obsolete
+    }
+
     /// Judges the archive by a listing, which began when the log was stored up to `end`.
     pub fn review(
         &mut self,
@@ -188,10 +220,12 @@ impl Chores {
         let catalog = Catalog::new(&self.place, listing, Some(self.cluster))?;
         self.date_backups(&catalog, follower);
         self.fulls.retain(&catalog);
+        let markers = self.note_damage(listing, &catalog);
         let listed = catalog.fulls().map(|(full, _)| full);
         self.unchecked = listed.filter(|full| self.fulls.quality(*full).is_none()).collect();
         let Pruning { fulls, rest, kept } = self.plan_pruning(&catalog, follower, world.wall());
-        let from = kept.restorable_from(end).filter(|_| end >= self.resumed);
+        let range = kept.newest_range(end).filter(|it| it.last >= end && end >= self.resumed);
+        let from = range.map(|range| range.from);
         let was_restorable = mem::replace(&mut self.restorable_from, from);
         self.newest = kept.fulls().next_back().map(|(full, _)| full);
         self.hole = kept.last_hole(end).filter(|[_, last]| self.tried_hole != Some(*last));
@@ -199,7 +233,7 @@ impl Chores {
             self.is_broken = false;
         } else if was_restorable.is_some() {
             log::warn!(
-                "files are missing from {}, so the archive needs a new full backup",
+                "files in {} are missing or damaged, so the archive needs a new full backup",
                 self.place
             );
             self.is_broken = true;
@@ -209,6 +243,7 @@ impl Chores {
         }
         self.garbage.fulls = fulls;
         self.garbage.rest.retain(|name| name.ends_with(UNFINISHED));
+        self.garbage.rest.extend(markers);
         self.delete_later(&rest);
         Ok(())
     }
@@ -217,7 +252,7 @@ impl Chores {
         let keep = self.plan.keep;
         let count = keep.div_duration_f64(self.plan.full_every) as usize;
         let is_old = |full| self.is_old(full, keep, follower, here);
-        let pruning = Pruning::of(catalog, &self.fulls, is_old, count);
+        let pruning = Pruning::of(catalog, &self.fulls, &self.damage, is_old, count);
         if !pruning.fulls.is_empty() && self.can_delete {
             log::info!("pruning older files: {}", retention::describe(keep, here));
         }
@@ -269,8 +304,13 @@ impl Chores {
                     .for_each(|it| log::warn!("{it}; retrying"));
             }
             Done::Probed(true) => {}
-            Done::Refilled(Ok(())) if self.hole.is_some() => {}
-            Done::Probed(false) | Done::Refilled(Ok(())) => self.next_listing = Duration::ZERO,
+            Done::Probed(false) => self.next_listing = Duration::ZERO,
+            Done::Refilled(Ok(piece)) => {
+                self.damage.forget(piece);
+                if self.hole.is_none() {
+                    self.next_listing = Duration::ZERO;
+                }
+            }
             Done::Refilled(Err(failure)) => {
                 log::warn!("could not archive the missing entries again: {failure}");
                 (self.hole, self.tried_hole) = (None, None);
@@ -288,6 +328,7 @@ impl Chores {
             Done::Published(Ok((Fetched { cluster, meta, comparison, .. }, size))) => {
                 let quality = comparison.doubt().map_or(Quality::Good, |_| Quality::Unverified);
                 self.fulls.record((Piece::full(cluster, &meta), size), quality);
+                self.damage.forget(Piece::full(cluster, &meta));
                 self.backups.insert(meta.position.index.0, meta.time.0);
                 self.has_repeated_backup &= quality != Quality::Good;
                 self.is_disputed = matches!(comparison, Comparison::Differs(_));
@@ -433,7 +474,7 @@ impl Chores {
         let store = move || {
             let bytes = pieces::encode(piece.cluster, anchor, &excerpts);
             place.require_room(bytes.len() as u64, reserve)?;
-            place.join(&piece.name()).write(&bytes)
+            place.join(&piece.name()).write(&bytes).map(|()| piece)
         };
         self.task.start(world, move || Done::Refilled(store()));
     }

@@ -1,11 +1,12 @@
 //! Tells every member how the archive stands, so that each can warn if the archiver falls silent.
+//! The members answer with the damage that drills have found.
 
 use std::collections::BTreeMap;
-use std::sync::mpsc::{self, SyncSender};
+use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use admin::protocol::archives::{ArchiveStatus, DrillReport};
+use admin::protocol::archives::{ArchiveStatus, Damage, DrillReport};
 use client::cluster::Cluster;
 use client::status::{self, ClusterStatus};
 use client::{Client, Reply, login};
@@ -21,12 +22,14 @@ const LONGEST: usize = ArchiveStatus::MAX_SIZE / 16;
 /// A thread that sends the reports, since a node may hang.
 pub(crate) struct Reporter {
     reports: SyncSender<(ArchiveStatus, Vec<String>)>,
+    damage: Receiver<Damage>,
     thread: JoinHandle<()>,
 }
 
 impl Reporter {
     pub fn start() -> Reporter {
         let (reports, received) = mpsc::sync_channel::<(ArchiveStatus, Vec<String>)>(1);
+        let (found, damage) = mpsc::channel();
         let thread = thread::spawn(move || {
             let mut clients = BTreeMap::new();
             for (status, addresses) in received {
@@ -36,12 +39,22 @@ impl Reporter {
                     let connect = || Client::connect(&address, CONNECT_TIMEOUT).ok();
                     let mut client = open.remove(&address).or_else(connect)?;
                     // A node warns by itself if it gets none.
-                    client.call(&["RAFT.BACKUP", "REPORT", &json]).ok()?;
+                    if let Reply::Bulk(json) =
+                        client.call(&["RAFT.BACKUP", "REPORT", &json]).ok()?
+                    {
+                        let all = serde_json::from_slice::<Vec<Damage>>(&json).unwrap_or_default();
+                        all.into_iter().try_for_each(|damage| found.send(damage)).ok()?;
+                    }
                     Some((address, client))
                 }));
             }
         });
-        Reporter { reports, thread }
+        Reporter { reports, damage, thread }
+    }
+
+    /// Returns what the nodes have answered since the last call.
+    pub fn damage(&self) -> impl Iterator<Item = Damage> {
+        self.damage.try_iter()
     }
 
     /// Drops the report if earlier ones are still waiting.
@@ -87,11 +100,9 @@ pub fn forget(mut cluster: Cluster) -> Result<(), Failure> {
 pub(crate) fn report_drill(
     cluster: &Cluster,
     status: &ClusterStatus,
-    drilled: &str,
-    failure: Option<&Failure>,
+    report: DrillReport,
 ) -> Vec<String> {
-    let (drilled, failure) = (cut(drilled), failure.map(|it| cut(&it.to_string())));
-    let report = DrillReport { cluster: status.cluster.clone(), drilled, failure };
+    let report = DrillReport { failure: report.failure.as_deref().map(cut), ..report };
     let json = serde_json::to_string(&report).expect("texts");
     tell_members(cluster, status, &["RAFT.BACKUP", "REPORT", &json])
 }

@@ -7,6 +7,7 @@ use console::exit::{self, Failure};
 use states::WallTime;
 
 use crate::formats::catalog::{Catalog, Kind, Piece, Stored};
+use crate::formats::damage::KnownDamage;
 use crate::formats::full_backups::{FullBackups, Quality};
 use crate::formats::header::Header;
 use crate::selection::until::time_here;
@@ -33,18 +34,23 @@ impl Pruning {
     pub fn of(
         listed: &Catalog,
         known: &FullBackups,
+        damage: &KnownDamage,
         is_old: impl Fn(Piece) -> bool,
         count: usize,
     ) -> Pruning {
         let complete = listed.without(|file| match file.0.kind {
+            _ if damage.contains(file.0) => true,
             Kind::Full(_) => !known.is_complete(*file),
             Kind::Log(_) | Kind::Gap(_) => file.1 == 0,
         });
-        let [obsolete, rest] = complete.obsolete(is_old, count);
+        let [obsolete, mut rest] = complete.obsolete(is_old, count);
         let last_gone = obsolete.last().map(|full| full.last.index);
         let is_gone = |piece: &Piece| Some(piece.last.index) <= last_gone;
+        let is_damaged_log = |it: &Piece| matches!(it.kind, Kind::Log(_)) && damage.contains(*it);
+        rest.extend(listed.all().map(|(it, _)| it).filter(|it| is_damaged_log(it) && is_gone(it)));
         // It stays without its log, which would otherwise grow for as long as a node is missing.
-        let newest_good = listed.fulls().rfind(|(it, _)| known.quality(*it) == Some(Quality::Good));
+        let newest_good =
+            complete.fulls().rfind(|(it, _)| known.quality(*it) == Some(Quality::Good));
         let is_spared = |full: &Piece| newest_good.is_some_and(|((good, _), _)| good == *full);
         let fulls =
             listed.fulls().map(|(full, _)| full).filter(|(it, _)| is_gone(it) && !is_spared(it));

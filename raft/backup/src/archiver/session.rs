@@ -20,6 +20,7 @@ use super::settings::Plan;
 use super::writer::{Merger, Round};
 use crate::formats::catalog::{Catalog, History, Kind, Piece};
 use crate::formats::content::Keys;
+use crate::formats::damage::Report;
 use crate::formats::digest::RecordedDigest;
 use crate::formats::head::{Head, Track};
 use crate::formats::pieces::{self, Entries};
@@ -129,7 +130,7 @@ impl Session {
         let follower = Follower::new(cluster, track, WallTime(head.reach));
         let mut chores = Chores::new(&place, cluster, plan, &head, &listing);
         chores.review(&listing, end, &follower, world)?;
-        chores.needs_backup = is_damaged || last_time.is_none();
+        chores.needs_backup |= is_damaged || last_time.is_none();
         if let Err(failure) = head.write(&place) {
             // The volume may be full.
             chores.deletion()().and_then(|()| head.write(&place)).map_err(|_| failure)?;
@@ -365,11 +366,17 @@ impl Session {
             heartbeat: self.head.heartbeat.wrapping_add(1),
             backups: self.chores.backups.clone(),
             fulls: self.chores.fulls.clone(),
+            damage: self.chores.damage.clone(),
             digest: self.digest,
             log,
             ..self.head.clone()
         };
         Round { pieces, covered: covered.concat(), head }
+    }
+
+    /// Takes what a drill has found.
+    pub fn on_damage(&mut self, report: Report) {
+        self.chores.on_damage(report);
     }
 
     /// Returns whether a full backup and its log lead to the last entry that was read.
@@ -387,8 +394,7 @@ impl Session {
     }
 
     pub fn status(&self, now: Duration) -> ArchiveStatus {
-        let last_time = self.head.log.as_ref().and_then(Track::cursor).map(Cursor::wall);
-        let reach = self.head.reach.max(last_time.unwrap_or_default().0);
+        let reach = self.head.restorable_until().0;
         let Chores { failure, failed_backup, is_broken, is_disputed, .. } = &self.chores;
         let failures =
             [&self.failure, failed_backup, failure].map(|it| it.as_ref().map(Failure::to_string));
@@ -396,7 +402,7 @@ impl Session {
         let states = [
             (is_overdue, "an upload does not end"),
             (self.follower.is_in_gap, "the nodes no longer have the next entries"),
-            (*is_broken, "files are lost, and a new full backup is not done yet"),
+            (*is_broken, "files are lost or damaged, and a new full backup is not done yet"),
             (*is_disputed, "the newest full backup is unverified, since the nodes' data differed"),
         ];
         let states = states.map(|(holds, text)| holds.then(|| text.to_owned()));
@@ -407,6 +413,7 @@ impl Session {
             problem: failures.into_iter().chain(states).flatten().next(),
             cannot_delete: !self.chores.can_delete,
             supported_level: messages::Level::NEWEST.0,
+            known_damage: self.chores.damage.reports.clone(),
         }
     }
 }

@@ -105,6 +105,15 @@ impl Piece {
 /// A piece, and the size of its file.
 pub type Stored = (Piece, u64);
 
+/// Moments that can all be restored.
+#[derive(Clone, Copy)]
+pub struct Restorable {
+    /// The time of the full backup with which they begin.
+    pub from: WallTime,
+    /// The entry with which they end.
+    pub last: LogIndex,
+}
+
 /// The pieces of an archive. Those of each kind are ordered by their last index.
 #[derive(Clone, Default)]
 pub struct Catalog {
@@ -149,7 +158,7 @@ impl Catalog {
         catalog
     }
 
-    fn all(&self) -> impl Iterator<Item = Stored> {
+    pub fn all(&self) -> impl Iterator<Item = Stored> {
         [&self.fulls, &self.logs, &self.redundant, &self.gaps].into_iter().flatten().copied()
     }
 
@@ -222,10 +231,16 @@ impl Catalog {
         self.fulls.iter().copied().filter(move |(earlier, _)| reach.contains(&earlier.last.index))
     }
 
-    /// Returns the time of the oldest full backup from which the log leads to `end`.
-    pub fn restorable_from(&self, end: LogIndex) -> Option<WallTime> {
-        let start = self.unbroken_after(end);
-        self.fulls().find(|((full, _), _)| full.last.index >= start).map(|(_, time)| time)
+    /// Returns the newest range that these pieces can restore, of a log that was stored up to `end`.
+    /// The archiver's status, restores, drills and `raft inspect` all judge an archive by it.
+    pub fn newest_range(&self, end: LogIndex) -> Option<Restorable> {
+        let mut last = self.fulls.last()?.0.last.index;
+        while let Some((log, _)) = self.log_after(last).filter(|_| last < end) {
+            last = log.last.index.min(end);
+        }
+        let start = self.unbroken_after(last.min(end));
+        let (_, from) = self.fulls().find(|((full, _), _)| full.last.index >= start)?;
+        Some(Restorable { from, last })
     }
 
     /// Returns the last entries before `end` that were archived and are lost: the index before the
@@ -298,15 +313,21 @@ mod tests {
         let judge = |pieces: &[Piece]| {
             let (catalog, end) = (catalog(pieces), LogIndex(9));
             (
-                catalog.restorable_from(end).map(|it| it.0),
+                catalog.newest_range(end).map(|it| [it.from.0, it.last.0]),
                 catalog.last_hole(end).map(|it| it.map(|it| it.0)),
             )
         };
-        assert_eq!(judge(&[full(2), log(3, 4), log(3, 7), log(6, 9), full(8)]), (Some(2), None));
+        assert_eq!(
+            judge(&[full(2), log(3, 4), log(3, 7), log(6, 9), full(8)]),
+            (Some([2, 9]), None)
+        );
         assert_eq!(judge(&[log(1, 9)]), (None, None));
-        assert_eq!(judge(&[full(2), log(3, 7), log(9, 9)]), (None, Some([7, 8])));
-        assert_eq!(judge(&[full(2), log(3, 5), full(9)]), (Some(9), Some([5, 9])));
-        assert_eq!(judge(&[full(2), piece(Kind::Gap(LogIndex(5)), 9), full(9)]), (Some(9), None));
+        assert_eq!(judge(&[full(2), log(3, 7), log(9, 9)]), (Some([2, 7]), Some([7, 8])));
+        assert_eq!(judge(&[full(2), log(3, 5), full(9)]), (Some([9, 9]), Some([5, 9])));
+        assert_eq!(
+            judge(&[full(2), piece(Kind::Gap(LogIndex(5)), 9), full(9)]),
+            (Some([9, 9]), None)
+        );
     }
 
     #[test]

@@ -8,6 +8,7 @@ use messages::{ClusterId, Entry, LogIndex, LogPosition, LogTime, Payload};
 use serde::{Deserialize, Serialize};
 use states::WallTime;
 
+use super::damage::KnownDamage;
 use super::digest::RecordedDigest;
 use super::full_backups::FullBackups;
 use super::timeline::{Cursor, Mark};
@@ -39,6 +40,9 @@ pub struct Head {
     pub fulls: FullBackups,
     /// The cluster's newest deep digest within the archived log.
     pub digest: Option<RecordedDigest>,
+    /// From 0.6.0 on.
+    #[serde(default)]
+    pub damage: KnownDamage,
 }
 
 impl Head {
@@ -61,6 +65,12 @@ impl Head {
 
     pub fn write(&self, place: &Place) -> Result<(), Failure> {
         place.join(Head::NAME).write(&serde_json::to_vec(self).expect("texts and numbers"))
+    }
+
+    /// Returns the latest time that the stored log covers.
+    pub fn restorable_until(&self) -> WallTime {
+        let last_entry = self.log.as_ref().and_then(Track::cursor).map(Cursor::wall);
+        WallTime(self.reach).max(last_entry.unwrap_or_default())
     }
 
     pub fn cluster(&self) -> Option<ClusterId> {

@@ -10,6 +10,7 @@ use console::exit::{self, Failure};
 use console::{logging, print};
 use jiff::{SignedDuration, Timestamp};
 use messages::ClusterId;
+use states::WallTime;
 
 use super::comparison::Comparison;
 use super::download::{self, Request};
@@ -21,6 +22,8 @@ use crate::storage::place::{Listing, Place, Reserve, UNFINISHED};
 
 /// Age from which an unfinished upload is not that of another host that shares the place.
 const ABANDONED: SignedDuration = SignedDuration::from_hours(24);
+/// How far a backup's time may be ahead of this host's clock.
+const CLOCK_TOLERANCE: SignedDuration = SignedDuration::from_hours(1);
 
 /// What the name of a scheduled backup says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,12 +48,23 @@ impl Scheduled {
             .filter(|it| it.name() == name)
     }
 
+    /// Returns the time in its name, which is by the clock of the host that took it.
+    pub fn wall(&self) -> WallTime {
+        WallTime(self.time.as_microsecond().unsigned_abs())
+    }
+
     /// Returns the backups with their sizes, ordered by the times in their names.
     pub fn newest_first(listing: &Listing) -> Vec<(Scheduled, u64)> {
-        let parsed = listing.iter().filter_map(|(name, size)| Some((Scheduled::parse(name)?, *size)));
+        let parsed =
+            listing.iter().filter_map(|(name, size)| Some((Scheduled::parse(name)?, *size)));
         let mut all = Vec::from_iter(parsed);
         all.sort_by_key(|(backup, _)| Reverse(backup.time));
         all
+    }
+
+    /// Returns whether its time is too far ahead of this host's clock to be right.
+    pub fn is_dated_in_future(&self) -> bool {
+        self.time > Timestamp::now() + CLOCK_TOLERANCE
     }
 
     /// Reads the header of this backup, which must be of the cluster that its name says.
@@ -62,12 +76,6 @@ impl Scheduled {
             return Err(Failure::new(exit::DATA, text));
         }
         Ok(header)
-    }
-
-    /// Returns the cluster's backup that has the latest time in its name.
-    pub fn newest(listing: &Listing, cluster: ClusterId) -> Option<Scheduled> {
-        let all = listing.iter().filter_map(|(name, _)| Scheduled::parse(name));
-        all.filter(|it| it.cluster == cluster).max_by_key(|it| it.time)
     }
 }
 

@@ -1,19 +1,15 @@
 //! Reads an archive, even while it is written. Must never skip an entry, join two histories, or call
 //! a file damaged that it could not read.
 
-use std::path::Path;
-
 use console::exit::{self, Failure};
 use messages::{ClusterId, Entry, LogIndex, LogPosition};
 use states::WallTime;
 
-use crate::formats::catalog::{Catalog, History, Kind, Piece, Stored};
+use crate::formats::catalog::{Catalog, Kind, Piece, Stored};
 use crate::formats::content::{Content, Keys};
 use crate::formats::head::Head;
 use crate::formats::pieces::{self, Entries, bad};
 use crate::formats::timeline::Cursor;
-use crate::full::scheduled::Scheduled;
-use crate::selection::until::time;
 use crate::storage::place::{Listing, Place};
 
 /// Stands for the end of the log.
@@ -29,8 +25,8 @@ pub struct Archive {
     cluster: Option<ClusterId>,
     /// The full backups that are left out of the catalog.
     avoided: Vec<Piece>,
-    /// The full backup that was last found to be damaged.
-    pub(super) damaged: Option<Piece>,
+    /// The files that this reader has found to be damaged, in that order.
+    pub(super) damaged: Vec<Piece>,
 }
 
 /// What is done with the entries of an archive.
@@ -55,33 +51,16 @@ pub(super) enum End {
 }
 
 impl Archive {
-    /// Opens the archive at or directly below a path. Returns `None` if the path is something else.
-    pub fn find(path: &Path) -> Result<Option<Archive>, Failure> {
-        match Place::new(path) {
-            _ if Place::of_remote_backup(path).is_some() => Ok(None),
-            Err(advice) if path.starts_with("s3:") => Err(advice),
-            Ok(place) if place.is_remote || path.is_dir() => Archive::at(place),
-            _ => Ok(None),
-        }
+    /// Opens the directory of one history.
+    pub fn open(place: Place) -> Result<Archive, Failure> {
+        let listing = place.list()?;
+        Archive::of_listing(place, &listing)
     }
 
-    /// Like [`find`](Archive::find), for a directory.
-    pub fn at(mut place: Place) -> Result<Option<Archive>, Failure> {
-        let mut listing = place.list()?;
-        if !has_archive_files(&listing) {
-            listing.sort();
-            let inner = listing.iter().filter(|(name, _)| History::parse(name).is_some());
-            place = match &Vec::from_iter(inner.map(|(name, _)| place.join(name)))[..] {
-                [] if place.is_remote => return Err(no_archive(&place, &listing)),
-                [] => return Ok(None),
-                [only] => only.clone(),
-                several => return Err(ambiguous(&place, several)),
-            };
-            listing = place.list()?;
-        }
-        let head = Head::read(&place, &listing)?;
+    pub(super) fn of_listing(place: Place, listing: &Listing) -> Result<Archive, Failure> {
+        let head = Head::read(&place, listing)?;
         let cluster = head.as_ref().and_then(Head::cluster);
-        let catalog = Catalog::new(&place, &listing, cluster)?;
+        let catalog = Catalog::new(&place, listing, cluster)?;
         let end = catalog.end().max(LogIndex(head.as_ref().map_or(0, |head| head.index)));
         if listing.is_empty() && place.is_remote {
             return Err(place.listed_nothing());
@@ -91,13 +70,22 @@ impl Archive {
                 None => format!("{place} has no full backup: it is missing, or not done yet"),
             }));
         }
-        Ok(Some(Archive { place, catalog, head, end, cluster, avoided: Vec::new(), damaged: None }))
+        let (avoided, damaged) = Default::default();
+        Ok(Archive { place, catalog, head, end, cluster, avoided, damaged })
+    }
+
+    /// Returns the last entry that can be restored, given the damage that the archiver has recorded
+    /// and that this reader has found.
+    pub(super) fn last_restorable(&self) -> Option<LogIndex> {
+        let is_recorded = |piece| self.head.as_ref().is_some_and(|it| it.damage.contains(piece));
+        let usable = self.catalog.without(|(it, _)| self.damaged.contains(it) || is_recorded(*it));
+        usable.newest_range(self.end).map(|range| range.last)
     }
 
     /// Returns the same archive as if it lacked some full backups.
     pub(super) fn avoiding(&self, fulls: Vec<Piece>) -> Archive {
         let catalog = self.catalog.without(|(piece, _)| fulls.contains(piece));
-        Archive { catalog, avoided: fulls, damaged: None, ..self.clone() }
+        Archive { catalog, avoided: fulls, damaged: Vec::new(), ..self.clone() }
     }
 
     pub(super) fn is_unverified(&self, full: Stored) -> bool {
@@ -118,7 +106,7 @@ impl Archive {
     pub(super) fn load(&mut self, full: Stored, keys: Keys) -> Result<Content, Failure> {
         let loaded = pieces::load(&self.place, full, keys);
         if loaded.as_ref().is_err_and(|failure| failure.code() == exit::DATA) {
-            self.damaged = Some(full.0);
+            self.damaged.push(full.0);
         }
         loaded
     }
@@ -212,7 +200,9 @@ impl Archive {
                 }
             } else if is_fresh || (failed.is_empty() && self.catalog.gap_after(index).is_some()) {
                 failed.retain(|(piece, _)| self.catalog.has(*piece));
-                return failed.into_iter().next().map_or(Ok(None), |(_, failure)| Err(failure));
+                let Some((piece, failure)) = failed.into_iter().next() else { return Ok(None) };
+                self.damaged.extend(Some(piece).filter(|_| failure.code() == exit::DATA));
+                return Err(failure);
             }
             self.refresh()?;
             is_fresh = true;
@@ -225,31 +215,4 @@ impl Archive {
             }
         }
     }
-}
-
-/// Returns whether a directory is the archive of one history.
-pub(super) fn has_archive_files(listing: &Listing) -> bool {
-    listing.iter().any(|(name, _)| name == Head::NAME || Piece::parse(name).is_some())
-}
-
-fn no_archive(place: &Place, listing: &Listing) -> Failure {
-    let backups = listing.iter().filter_map(|(name, _)| Scheduled::parse(name));
-    bad(match backups.max_by_key(|backup| backup.time) {
-        Some(newest) => {
-            format!("{place} holds no archive; its newest backup is {}", place.join(&newest.name()))
-        }
-        None => format!(
-            "{place} holds no archive; download a backup whose name does not end with .raft"
-        ),
-    })
-}
-
-fn ambiguous(place: &Place, archives: &[Place]) -> Failure {
-    let described = archives.iter().map(|archive| match Head::peek(archive) {
-        Ok(Some(head)) => format!("{archive} (up to {})", time(WallTime(head.reach))),
-        _ => archive.to_string(),
-    });
-    let list = Vec::from_iter(described).join(", ");
-    let text = format!("{place} holds several clusters or histories; name one of {list}");
-    Failure::new(exit::USAGE, text)
 }

@@ -11,12 +11,13 @@ use store::snapshot_scan::Passed;
 
 use super::archive_reader::{ALL, Archive, End, Visitor};
 use super::state::State;
-use crate::formats::catalog::{Catalog, Piece, Stored};
+use crate::formats::catalog::{Catalog, Kind, Piece, Stored};
 use crate::formats::content::{self, Content, Keys};
 use crate::formats::head::Setback;
 use crate::formats::partial_imports::has_link_command;
 use crate::formats::pieces::bad;
 use crate::formats::timeline::{Cursor, Passes};
+use crate::output::cause;
 use crate::selection::until::{Until, time};
 
 const NEVER: WallTime = WallTime(u64::MAX);
@@ -110,7 +111,7 @@ impl Visitor for Search<'_> {
 impl Archive {
     /// Returns the state at a moment, by default the last. In the place of a damaged or unverified full
     /// backup it takes an earlier one, if the log leads on from there.
-    pub fn replay(self, until: Option<Until>) -> Result<State, Failure> {
+    pub fn replay(&mut self, until: Option<Until>) -> Result<State, Failure> {
         let (mut unverified, mut damaged) = (self.replaceable_unverified(), Vec::new());
         let mut notes = Vec::new();
         loop {
@@ -122,28 +123,32 @@ impl Archive {
                 }
                 Err(failure) => failure,
             };
-            match archive.damaged {
+            match archive.damaged.last().copied().filter(|it| matches!(it.kind, Kind::Full(_))) {
                 Some(full) if archive.catalog.substitutes(full).next().is_some() => {
-                    let why = failure.to_string().replace(". Nothing was changed", "");
+                    let why = cause(failure);
                     notes.push(format!("warning: an earlier full backup was used, because {why}"));
                     damaged.push(full);
                 }
                 _ if failure.code() == exit::DATA && !unverified.is_empty() => unverified.clear(),
-                _ => return Err(failure),
+                _ => {
+                    self.damaged = [damaged, archive.damaged].concat();
+                    return Err(failure);
+                }
             }
         }
     }
 
     /// Returns the last state for a drill, and the entry at which it had the cluster's digest. Unlike a
     /// restore, it fails if the newest full backup is damaged or missing.
-    pub(super) fn replay_and_compare(mut self) -> Result<(State, Option<LogIndex>), Failure> {
+    pub(super) fn replay_and_compare(&mut self) -> Result<(State, Option<LogIndex>), Failure> {
         if let Some(newest) = self.head.as_ref().and_then(|head| head.fulls.newest())
             && !self.catalog.has(newest)
             && !self.refresh().map(|()| self.catalog.has(newest))?
         {
+            self.damaged.push(newest);
             return Err(bad(format!("{} is missing", self.place.join(&newest.name()))));
         }
-        self = self.avoiding(self.replaceable_unverified());
+        *self = self.avoiding(self.replaceable_unverified());
         let full = self.catalog.full_up_to(ALL).ok_or_else(|| self.too_early(None))?;
         let (mut replay, mut cursor) = Replay::of(self.load(full, Keys::InStore)?);
         let mut compared = None;
@@ -155,6 +160,7 @@ impl Archive {
             if compared.is_some()
                 && content::deep_digest(state, &Passed::default()) != recorded.digest
             {
+                self.damaged.push(full.0);
                 return Err(bad(format!(
                     "{} and the log up to entry {index} give other data than the cluster had there",
                     self.place.join(&full.0.name())

@@ -55,7 +55,7 @@ impl Visitor for Checker<'_> {
 impl Archive {
     /// Verifies all that is needed from a moment on. Goes on after damage, and returns the first.
     pub fn verify(
-        mut self,
+        &mut self,
         since: Option<Until>,
         inspector: &mut dyn Inspector,
         shows_progress: bool,

@@ -1,13 +1,16 @@
-//! `raft restore --drill`: restores the newest backup and the archive of a place as a test, and tells
-//! the cluster how that went. Its files have no names, so it leaves nothing behind even if it is killed.
+//! `raft restore --drill`: restores the newest backup and the archive of a place as a test, checks that
+//! they protect the running cluster, and tells the cluster how that went. Its files have no names, so it
+//! leaves nothing behind on this host even if it is killed.
 
-use std::collections::BTreeMap;
+mod lag;
+
 use std::io::{BufWriter, Write};
 use std::path::Path;
 use std::time::Instant;
 
+use admin::protocol::archives::{Damage, DrillReport};
 use client::cluster::Cluster;
-use client::status;
+use client::status::{self, ClusterStatus};
 use console::exit::{self, Failure};
 use console::progress::Progress;
 use console::text;
@@ -15,31 +18,36 @@ use jiff::{SignedDuration, Timestamp};
 use messages::{ClusterId, LogIndex};
 use servers::storage::backup;
 
-use super::archive_reader::{Archive, has_archive_files};
+use super::archive_reader::Archive;
+use super::contents::Contents;
+use super::survey::{Survey, not_of_running_cluster};
 use crate::archiver::reports;
-use crate::formats::catalog::History;
+use crate::formats::catalog::{History, Piece};
 use crate::formats::content::{Checked, Content, Keys};
-use crate::formats::head::Head;
+use crate::formats::damage::Report;
 use crate::formats::pieces::bad;
 use crate::formats::timeline::Cursor;
 use crate::full::scheduled::{self, Scheduled};
+use crate::output::cause;
 use crate::selection::until::time_here;
 use crate::storage::place::Place;
 use crate::storage::temporary::temporary;
 
-/// How far a backup's time may be ahead of this host's clock.
-const CLOCK_TOLERANCE: SignedDuration = SignedDuration::from_hours(1);
+/// Age from which a backup cannot be that of a daily schedule. The drill does not know the schedule.
+const OLD: SignedDuration = SignedDuration::from_hours(48);
 
-/// What a drill restores. A place can hold both, and users may rely on either.
-struct Sources {
-    backup: Option<Place>,
-    archive: Option<Place>,
+/// The cluster that has answered.
+struct Running<'a> {
+    id: ClusterId,
+    status: &'a ClusterStatus,
+    addresses: &'a [String],
 }
 
-/// A drill that has passed.
-struct Passed {
-    cluster: ClusterId,
-    report: String,
+struct Drill<'a> {
+    running: Option<Running<'a>>,
+    begun: Instant,
+    lines: Vec<String>,
+    damage: Option<Damage>,
 }
 
 /// Runs the drill, and returns the lines of its report. The cluster at `at` need not be reachable.
@@ -47,105 +55,156 @@ pub fn run(path: &Path, at: Option<&str>) -> anyhow::Result<Vec<String>> {
     let (begun, place) = (Instant::now(), Place::new(path)?);
     let mut cluster = Cluster::new(at)?;
     let status = status::ask(&mut cluster);
-    let own =
-        status.as_ref().ok().and_then(|it| admin::protocol::report::id(&it.cluster)).map(ClusterId);
-    let result = choose(path, &place, own).and_then(restore);
-    let took = begun.elapsed().as_secs_f64();
-    let untold = match (&status, &result) {
-        (Err(unreachable), _) => vec![unreachable.to_string()],
-        (Ok(_), Ok(passed)) if Some(passed.cluster) != own => {
-            vec![format!("{place} has no backup of the running cluster, only of another one")]
-        }
-        (Ok(status), _) => {
-            reports::report_drill(&cluster, status, &place.to_string(), result.as_ref().err())
-        }
+    let running = status.as_ref().ok().and_then(|status| {
+        let id = ClusterId(admin::protocol::report::id(&status.cluster)?);
+        Some(Running { id, status, addresses: cluster.addresses() })
+    });
+    let mut drill = Drill { running, begun, lines: Vec::new(), damage: None };
+    let result = match path.is_file() || Place::of_remote_backup(path).is_some() {
+        true => drill.test_file(&place),
+        false => drill.test_place(&place),
     };
-    let report =
-        result.map_err(|it| Failure::new(it.code(), format!("the drill has failed: {it}")))?.report;
-    let warnings = untold
-        .iter()
-        .map(|why| format!("warning: not reported for monitoring: {}", text::plain(why)));
-    Ok([format!("{report}\nthe drill has passed in {took:.1} s")]
-        .into_iter()
-        .chain(warnings)
-        .collect())
-}
-
-/// Returns the newest backup and the archive of one cluster: `own`, or else the one that has stored
-/// something last.
-fn choose(path: &Path, place: &Place, own: Option<ClusterId>) -> Result<Sources, Failure> {
-    if path.is_file() || Place::of_remote_backup(path).is_some() {
-        return Ok(Sources { backup: Some(place.clone()), archive: None });
-    }
-    let listing = place.list()?;
-    if has_archive_files(&listing) {
-        return Ok(Sources { backup: None, archive: Some(place.clone()) });
-    }
-    let (mut times, mut archives) = (Vec::new(), BTreeMap::new());
-    for (name, _) in &listing {
-        if let Some(Scheduled { cluster, time, .. }) = Scheduled::parse(name) {
-            times.push((cluster, time.as_microsecond().unsigned_abs()));
-        } else if let Some(history) = History::parse(name)
-            && history == History::latest(&listing, history.cluster)
-        {
-            // An archive that has lost its head must fail the drill, and not be passed over.
-            let reach = Head::peek(&place.join(name))?.map_or(u64::MAX, |head| head.reach);
-            times.push((history.cluster, reach));
-            archives.insert(history.cluster, place.join(name));
+    let (Drill { mut lines, damage, .. }, took) = (drill, begun.elapsed().as_secs_f64());
+    let untold = match &status {
+        Ok(status) => {
+            let (parent, name) = place.absolute().split();
+            let is_part = History::parse(&name).is_some() || Scheduled::parse(&name).is_some();
+            let report = DrillReport {
+                cluster: status.cluster.clone(),
+                drilled: place.to_string(),
+                place: Some(full_name(&place)),
+                parent: is_part.then(|| full_name(&parent)),
+                failure: result.as_ref().err().map(Failure::to_string),
+                damage,
+            };
+            reports::report_drill(&cluster, status, report)
         }
-    }
-    let newest = times.into_iter().max_by_key(|(cluster, time)| (Some(*cluster) == own, *time));
-    let (cluster, _) =
-        newest.ok_or_else(|| bad(format!("{place} holds no backup and no archive")))?;
-    let backup = Scheduled::newest(&listing, cluster);
-    // It would pass for the newest until that time, and hide all later backups from the drills.
-    if let Some(backup) = backup.filter(|it| it.time > Timestamp::now() + CLOCK_TOLERANCE) {
-        return Err(bad(format!(
-            "{} is dated in the future, so the newest backup is unknown. Correct the clocks of the \
-             hosts, or delete that file",
-            place.join(&backup.name())
-        )));
-    }
-    let backup = backup.map(|backup| place.join(&backup.name()));
-    Ok(Sources { backup, archive: archives.remove(&cluster) })
-}
-
-fn restore(Sources { backup, archive }: Sources) -> Result<Passed, Failure> {
-    let of_backup = backup.as_ref().map(of_backup).transpose()?;
-    let of_archive = archive.map(of_archive).transpose()?;
-    let both = |first: Passed, second: Passed| Passed {
-        report: format!("{}\n{}", first.report, second.report),
-        ..second
+        Err(unreachable) => vec![unreachable.to_string()],
     };
-    Ok(of_backup.into_iter().chain(of_archive).reduce(both).expect("`choose` finds a source"))
+    result.map_err(|it| Failure::new(it.code(), format!("the drill has failed: {it}")))?;
+    lines.push(format!("the drill has passed in {took:.1} s"));
+    let warning =
+        |why: &String| format!("warning: not reported for monitoring: {}", text::plain(why));
+    lines.extend(untold.iter().map(warning));
+    Ok(lines)
 }
 
-fn of_backup(file: &Place) -> Result<Passed, Failure> {
-    let name = file.to_string();
-    let mut content =
-        Checked::read(file.find_and_open()?, &name, Keys::InStore)?.of_store(&name)?;
-    let (index, recorded) = (content.meta.position.index, scheduled::recorded_digest(file)?);
-    if recorded.is_some_and(|it| (it.index, it.digest) != (index.0, content.deep_digest())) {
-        return Err(bad(format!("{name} has other data than the cluster had at entry {index}")));
-    }
-    let moment = time_here(Cursor::after(&content.meta).wall());
-    let lines = [format!("restored {name}: {}", content.describe()), format!("reached {moment}")];
-    let report = [&lines[..], &[verdict(recorded.map(|_| index))]].concat().join("\n");
-    Ok(Passed { cluster: content.cluster, report })
+/// Returns the name by which the nodes know a place.
+fn full_name(place: &Place) -> String {
+    format!("{}{}", place.absolute(), place.host_suffix())
 }
 
-fn of_archive(directory: Place) -> Result<Passed, Failure> {
-    let name = directory.to_string();
-    let archive = Archive::at(directory)?.ok_or_else(|| bad(format!("{name} is empty")))?;
-    let (state, compared) = archive.replay_and_compare()?;
-    let (cluster, described) = (state.content.cluster, state.content.describe());
-    let moment = time_here(state.moment);
-    let loaded = write_and_load(state.content)?.describe();
-    if loaded != described {
-        return Err(bad(format!("{name} gives {described}, but its snapshot loads as {loaded}")));
+impl Drill<'_> {
+    fn test_file(&mut self, file: &Place) -> Result<(), Failure> {
+        let name = file.to_string();
+        let content =
+            Checked::read(file.find_and_open()?, &name, Keys::InStore)?.of_store(&name)?;
+        if self.running.as_ref().is_some_and(|running| running.id != content.cluster) {
+            return Err(not_of_running_cluster(file));
+        }
+        self.compare_backup(file, content)
     }
-    let lines = [format!("restored {name}: {described}"), format!("reached {moment}")];
-    Ok(Passed { cluster, report: [&lines[..], &[verdict(compared)]].concat().join("\n") })
+
+    /// Tests both the backups and the archive, since users may rely on either. No failure hides another.
+    fn test_place(&mut self, place: &Place) -> Result<(), Failure> {
+        let running = self.running.as_ref().map(|running| running.id);
+        let mut contents = Survey::of(place.clone())?.choose_for_drill(running)?;
+        let is_current = match (&self.running, &contents.archive) {
+            (Some(running), Some(Ok(archive))) => {
+                lag::require_current(archive, running, self.begun)
+            }
+            _ => Ok(()),
+        };
+        let results =
+            [self.test_newest_backup(&contents), self.test_archive(&mut contents), is_current];
+        let failures = results.into_iter().filter_map(Result::err).map(cause);
+        let both = |first: Failure, next| Failure::new(first.code(), format!("{first}; {next}"));
+        failures.reduce(both).map_or(Ok(()), Err)?;
+        self.lines.extend(contents.newest().map(|newest| format!("newest state: {newest}")));
+        Ok(())
+    }
+
+    fn test_newest_backup(&mut self, contents: &Contents) -> Result<(), Failure> {
+        let Some((latest, _)) = contents.files.backups.first() else { return Ok(()) };
+        // Rotation would keep it until that time, in the place of a newer one.
+        if latest.is_dated_in_future() {
+            return Err(bad(format!(
+                "{} is dated in the future. Correct the clocks of the hosts, or delete that file",
+                contents.files.place.join(&latest.name())
+            )));
+        }
+        let readable = contents.backup.as_ref();
+        contents.unreadable_after(readable.map(|it| it.name.wall())).map_or(Ok(()), Err)?;
+        let backup = readable.expect("otherwise one is unreadable");
+        self.compare_backup(&backup.file, backup.load(Keys::InStore)?)?;
+        let age = Timestamp::now().duration_since(latest.time);
+        if age > OLD && contents.archive.is_none() {
+            let days = age.as_hours() / 24;
+            self.lines.push(format!("warning: the last backup was taken {days} days ago"));
+        }
+        Ok(())
+    }
+
+    fn compare_backup(&mut self, file: &Place, mut content: Content) -> Result<(), Failure> {
+        let (index, recorded) = (content.meta.position.index, scheduled::recorded_digest(file)?);
+        if recorded.is_some_and(|it| (it.index, it.digest) != (index.0, content.deep_digest())) {
+            return Err(bad(format!(
+                "{file} has other data than the cluster had at entry {index}"
+            )));
+        }
+        self.lines.extend([
+            format!("restored {file}: {}", content.describe()),
+            format!("reached {}", time_here(Cursor::after(&content.meta).wall())),
+            verdict(recorded.map(|_| index)),
+        ]);
+        Ok(())
+    }
+
+    fn test_archive(&mut self, contents: &mut Contents) -> Result<(), Failure> {
+        let Some((opened, directory)) =
+            contents.archive.as_mut().zip(contents.files.archive.as_ref())
+        else {
+            return Ok(());
+        };
+        let result = opened.as_mut().map_err(|it| it.clone()).and_then(|it| self.replay(it));
+        if result.as_ref().is_err_and(|failure| failure.code() == exit::DATA) {
+            let archive = opened.as_ref().ok();
+            let file = archive.and_then(|it| it.damaged.last().copied());
+            if file.is_some() || archive.is_none_or(|it| it.last_restorable() < Some(it.end)) {
+                self.note_damage(directory, file);
+            }
+        }
+        result
+    }
+
+    fn replay(&mut self, archive: &mut Archive) -> Result<(), Failure> {
+        let (state, compared) = archive.replay_and_compare()?;
+        let (name, described) = (&archive.place, state.content.describe());
+        let loaded = write_and_load(state.content)?.describe();
+        if loaded != described {
+            return Err(bad(format!(
+                "{name} gives {described}, but its snapshot loads as {loaded}"
+            )));
+        }
+        self.lines.extend([
+            format!("restored {name}: {described}"),
+            format!("reached {}", time_here(state.moment)),
+            verdict(compared),
+        ]);
+        Ok(())
+    }
+
+    /// Lets the archiver know, so that it takes a full backup.
+    fn note_damage(&mut self, archive: &Place, file: Option<Piece>) {
+        let report = Report { id: rand::random(), file };
+        if let Some(marker) = report.marker() {
+            // A drill needs no permission to write, since the nodes also pass the report on.
+            let _ =
+                archive.join(&marker).write(b"A restore drill found this file to be damaged.\n");
+        }
+        let file = file.as_ref().map(Piece::name);
+        self.damage = Some(Damage { id: report.id, archive: full_name(archive), file });
+    }
 }
 
 /// Writes a state to a temporary file and reads it again, as a restore and the node's start do.

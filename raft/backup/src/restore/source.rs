@@ -8,11 +8,10 @@ use messages::{ClusterId, Level, LogIndex, LogPosition, LogTime, SnapshotMeta, T
 use migration::files::{Drops, Files, Users};
 use servers::group::apply::sessions::Sessions;
 
-use super::archive_reader::Archive;
 use super::state::{State, now};
+use super::survey::Survey;
 use super::{data_directory, recovery};
 use crate::formats::content::{Checked, Content, Keys};
-use crate::full::scheduled::Scheduled;
 use crate::output::{counted, unchanged};
 use crate::selection::keys::Patterns;
 use crate::selection::until::Until;
@@ -29,12 +28,8 @@ pub enum Source {
 
 /// Opens a path. The keys of a log are always in the store.
 pub fn open(path: &Path, until: Option<Until>, keys: Keys) -> Result<Source, Failure> {
-    if let Some(archive) = Archive::find(path).map_err(unchanged)? {
-        let mut state = archive.replay(until).map_err(unchanged)?;
-        if until.is_none() {
-            state.notes.extend(note_on_newer_backup(path, &state));
-        }
-        return Ok(Source::Raft(state.into()));
+    if let Some(survey) = Survey::find(path).map_err(unchanged)? {
+        return Ok(Source::Raft(of_place(&survey, until, keys).map_err(unchanged)?.into()));
     }
     if data_directory::is_data_directory(path) {
         return Ok(Source::Raft(recovery::read(path, until)?.into()));
@@ -62,14 +57,15 @@ pub fn open(path: &Path, until: Option<Until>, keys: Keys) -> Result<Source, Fai
     Ok(Source::Raft(State::new(checked.of_store(&name)?, name, Vec::new()).into()))
 }
 
-/// Returns a warning if the place of an archive has a scheduled backup from after the archive's end.
-fn note_on_newer_backup(path: &Path, archived: &State) -> Option<String> {
-    let place = Place::new(path).ok()?;
-    let backup = Scheduled::newest(&place.list().ok()?, archived.content.cluster)?;
-    (backup.time.as_microsecond().unsigned_abs() > archived.moment.0).then(|| {
-        let file = place.join(&backup.name());
-        format!("warning: the archive ends before {file} was taken, which may have newer data")
-    })
+/// Returns the state at a moment, or else the newest one.
+fn of_place(survey: &Survey, until: Option<Until>, keys: Keys) -> Result<State, Failure> {
+    if until.is_some() {
+        return survey.archive("--until")?.replay(until);
+    }
+    let (contents, warnings) = survey.choose()?;
+    let mut state = contents.restore(keys)?;
+    state.notes.extend(warnings);
+    Ok(state)
 }
 
 /// Reads the users that go with the files of a Redis. Fails if a backup has the options for those.

@@ -105,6 +105,24 @@ impl Place {
         }
     }
 
+    /// Returns the same place, spelt the same way wherever a command runs on this host.
+    pub fn absolute(&self) -> Place {
+        let path = match self.is_remote {
+            true => self.path.to_string_lossy().trim_end_matches('/').into(),
+            false => std::path::absolute(&self.path)
+                .map_or_else(|_| self.path.clone(), |path| path.components().collect()),
+        };
+        Place { path, ..self.clone() }
+    }
+
+    /// Returns what other hosts need after the path to identify the place.
+    pub fn host_suffix(&self) -> String {
+        match self.is_remote {
+            true => String::new(),
+            false => format!(" on {}", rustix::system::uname().nodename().to_string_lossy()),
+        }
+    }
+
     /// Returns a file or directory within this one.
     pub fn join(&self, name: &str) -> Place {
         let path = match self.path.to_str().filter(|path| self.is_remote && path.ends_with(':')) {

@@ -1,9 +1,13 @@
-//! Only complete full backups count, and an unverified one never displaces the last verified one.
+//! Only complete and intact files count, and an unverified backup never displaces the last verified one.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
+use admin::protocol::archives::Damage;
 use backup::full::comparison::Comparison;
 use backup::restore::archive_reader::Archive;
+use backup::selection::until::Until;
+use states::WallTime;
 
 use crate::site::{self, READER, with};
 use crate::{directories, plan, restore, run_for};
@@ -19,7 +23,7 @@ fn truncate(file: &PathBuf) {
 }
 
 fn notes_of_restore() -> String {
-    let archive = Archive::at(site::place(READER, &directories()[0])).unwrap().unwrap();
+    let mut archive = Archive::open(site::place(READER, &directories()[0])).unwrap();
     archive.replay(None).unwrap().notes.join("\n")
 }
 
@@ -78,4 +82,44 @@ fn a_backup_that_cannot_be_opened_is_not_pruned_and_does_not_keep_the_others() {
     with(|site| site.undecryptable.clear());
     run_for(30);
     assert!(fulls()[0] > second);
+}
+
+#[test]
+fn damage_that_a_drill_reports_is_repaired_once_and_never_claimed() {
+    for nodes_have_entries in [true, false] {
+        site::begin(0, plan(3_600, 3_600));
+        run_for(20);
+        let is_log = |file: &&PathBuf| file.extension().unwrap() == "log";
+        let file = with(|site| site.files.keys().filter(is_log).nth(1).cloned()).unwrap();
+        with(|site| {
+            site.files.get_mut(&file).unwrap().fill(0);
+            site.cluster.trimmed =
+                if nodes_have_entries { 0 } else { site.cluster.log().len() - 9 };
+        });
+        let name = file.file_name().unwrap().to_str().map(str::to_owned);
+        let damage = Damage { id: 7, archive: String::new(), file: name };
+        let report = || {
+            with(|site| {
+                let now = Duration::from_micros(site.cluster.now);
+                let archiver = site.archivers.values_mut().flatten().next().unwrap();
+                archiver.on_damage(&damage);
+                archiver.status(now).unwrap()
+            })
+        };
+        let [begin, _] = report().restorable_us.unwrap();
+        for _ in 0..30 {
+            run_for(1);
+            let status = report();
+            for time in
+                status.restorable_us.filter(|_| status.known_damage == [7]).into_iter().flatten()
+            {
+                restore(&directories()[0], Some(Until::Time(WallTime(time)))).unwrap();
+            }
+        }
+        with(|site| site.archivers.clear());
+        run_for(60);
+        let status = report();
+        assert_eq!((status.known_damage, fulls().len()), (vec![7], 2));
+        assert_eq!(status.restorable_us.unwrap()[0] == begin, nodes_have_entries);
+    }
 }

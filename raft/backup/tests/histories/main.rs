@@ -49,7 +49,7 @@ fn count(directory: &Path, ending: &str) -> usize {
 
 /// Restores, and checks that the state has existed at that moment. Returns its last entry.
 fn restore(directory: &Path, until: Option<Until>) -> Result<Cursor, Failure> {
-    let state = Archive::at(site::place(READER, directory))?.unwrap().replay(until)?;
+    let state = Archive::open(site::place(READER, directory))?.replay(until)?;
     let (last, mut value) = (Cursor::after(&state.content.meta), Vec::new());
     if let Some(key) = dump::key(&state.content.replicated.0, 0, KEY.as_bytes()) {
         key.requests_as(b"", &mut |words| value = words[2].to_vec());

@@ -28,13 +28,13 @@ pub fn archive(options: options::Archive) -> anyhow::Result<()> {
     let claim = |address| runtime::ports::claim(address, |_| Ok(()), "HTTP", "--metrics");
     let port = options.metrics.as_deref().map(claim).transpose()?;
     ownership::require_cluster(&cluster, "an archive")?;
-    let root = root.outlasting_interrupts();
+    let root = root.absolute().outlasting_interrupts();
     existing::require_password(&root)?;
     logging::start("", log::LevelFilter::Info, LogFormat::Text);
     let stop = signals::take_over_within(Hangup::Stop, STOP_LIMIT)?;
     let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
     let name = format!("process {} on {host} ({:08x})", process::id(), rand::random::<u32>());
-    let location = if root.is_remote { String::new() } else { format!(" on {host}") };
+    let location = root.host_suffix();
     let options::Archive { keep, full_every, interval, reserve, .. } = options;
     let archiver = Archiver::new(name, root, Plan { keep, full_every, interval, reserve });
     let metrics = Arc::<Metrics>::default();

@@ -1,5 +1,5 @@
 //! `raft inspect`: prints a stopped node's vote and its log, entry by entry, and what is damaged
-//! and where; or checks a backup or an archive. Must never change any of them.
+//! and where; or checks backups and archives. Must never change any of them.
 
 mod entry_format;
 mod key_changes;
@@ -9,9 +9,10 @@ use std::path::{Path, PathBuf};
 use backup::formats::content::{Checked, Content, Keys};
 use backup::formats::timeline::Cursor;
 use backup::ownership;
-use backup::restore::archive_reader::{Archive, Visitor};
+use backup::restore::archive_reader::Visitor;
 use backup::restore::archive_verification::Inspector;
 use backup::restore::data_directory::{doubt, is_data_directory, lost_history};
+use backup::restore::survey::Survey;
 use backup::selection::keys::Patterns;
 use backup::selection::until::time;
 use backup::storage::place::Place;
@@ -99,9 +100,8 @@ pub fn inspect(options: options::Inspect) -> anyhow::Result<()> {
     let (owner, patterns) = (Application::Store, Patterns::of(&options.keys));
     let mut lister =
         Lister { options: &options, owner, term: Term(0), changes: None, unprinted: String::new() };
-    if let Some(archive) = Archive::find(&options.folder)? {
-        let shows_progress = !lister.lists();
-        archive.verify(options.since, &mut lister, shows_progress)?;
+    if let Some(survey) = Survey::find(&options.folder)? {
+        verify_place(&survey, &mut lister)?;
         return Ok(print::line(WHOLE)?);
     }
     if let Some(meant) = meant(&options.folder) {
@@ -166,6 +166,19 @@ pub fn inspect(options: options::Inspect) -> anyhow::Result<()> {
         ))?;
     }
     conclude(inspection)
+}
+
+/// Lists the log of an archive, or else checks all files of a place and names its newest state.
+fn verify_place(survey: &Survey, lister: &mut Lister) -> Result<(), Failure> {
+    let (since, lists) = (lister.options.since, lister.lists());
+    if lists || since.is_some() {
+        return survey.archive("listing the log")?.verify(since, lister, !lists);
+    }
+    let (mut contents, warnings) = survey.choose()?;
+    let verified = contents.verify(lister, !survey.names_archive());
+    let newest = contents.newest().map(|newest| format!("newest state: {newest}"));
+    newest.into_iter().chain(warnings).try_for_each(print::line)?;
+    verified
 }
 
 /// Returns an error text if `path` is not a data directory but a node's configuration, or the

@@ -108,7 +108,9 @@ pub fn for_warning(warning: &TroubleStatus, evidence: &Evidence) -> String {
             "Read the archiver's log. `raft inspect` on the archive shows what can be restored."
                 .into()
         }
-        "drill-failed" => "Take a new backup, and repeat `raft restore --drill`.".into(),
+        "drill-failed" => "Replace a damaged scheduled backup with `raft backup --to`. A running \
+             archiver repairs its archive by itself. Then repeat `raft restore --drill` on that place."
+            .into(),
         "takeover" => "Run the command that the warning names. Until the new cluster starts, you \
              can abort with `raft takeover --cancel`."
             .into(),
