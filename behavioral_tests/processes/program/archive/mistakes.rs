@@ -1,5 +1,6 @@
 //! A mistake is found in an archive or a stopped node's log, and only that is undone.
 
+use std::fs;
 use std::path::Path;
 use std::process::Output;
 use std::time::UNIX_EPOCH;
@@ -157,4 +158,73 @@ fn the_longest_element_is_imported() {
         [call(&cluster, "llen|list"), call(&cluster, "ttl|list")],
         [2, -1].map(Reply::Integer)
     );
+}
+
+#[test]
+fn one_import_undoes_a_flush_of_one_database() {
+    let (cluster, archive) = (Cluster::start_new(1, &[]), Archive::new());
+    let mut archiver = archive.start(&cluster, &[]);
+    let (place, at) = (archive.0.path(), cluster.address(1));
+    let in_database = |number: u8, line: &str| {
+        let url = format!("redis://{at}/{number}");
+        done(&raft().args(["cli", "--at", &url]).args(line.split(' ')).output().unwrap())
+    };
+    for (number, line) in
+        [(3, "set a 3"), (4, "mset a 4 b 4"), (4, "flushdb"), (3, "del a"), (4, "set b new")]
+    {
+        in_database(number, line);
+    }
+    archiver.signal(Signal::TERM);
+    assert_eq!(archiver.exit_code(), Some(0));
+
+    let found = changes(place, "--db|4");
+    let flush = found.iter().find(|(_, line)| line.starts_with("del [4] a  by [4] flushdb"));
+    assert!(found.len() == 5 && changes(place, "--db|3|--db|4|--keys|a").len() == 4, "{found:#?}");
+    let import = |at: &str, options: &str| {
+        on("import", place, &format!("--at|{at}|--until|{}|{options}", flush.unwrap().0))
+    };
+    failed(&import(&at, "--db|5"), 1, "is in database 5");
+    failed(&import(&at, "--db|16"), 2, "from 0 to 15");
+    failed(&import(&format!("redis://{at}/3"), "--db|4"), 2, "names database 3");
+    assert!(done(&import(&at, "--db|4")).contains(": 1 key; kept 1 existing key"));
+    assert_eq!([in_database(4, "mget a b"), in_database(3, "exists a")], ["4\nnew\n", "0\n"]);
+}
+
+#[test]
+fn a_partial_copy_has_no_users_and_replaces_data_only_if_confirmed() {
+    let mut cluster = Cluster::start_new(1, &[]);
+    for line in [
+        "config|set|changes-max-bytes|1mb",
+        "acl|setuser|production|on|>hush",
+        "mset|wanted|1|confidential|2",
+        "move|wanted|4",
+    ] {
+        call(&cluster, line);
+    }
+    let (at, directory) = (cluster.address(1), tempfile::tempdir().unwrap());
+    let [all, copy] = ["all", "copy"].map(|name| directory.path().join(name));
+    done(&on("backup", &all, &format!("--at|{at}")));
+    for (options, has_users) in
+        [("--db|4", false), ("--keys|w*", false), ("--db|4|--with-users", true)]
+    {
+        for (command, file, more) in [
+            ("backup", &copy, format!("--at|{at}")),
+            ("restore", &all, format!("--save|{}", copy.display())),
+        ] {
+            assert!(done(&on(command, file, &format!("{more}|{options}"))).contains(": 1 key "));
+            let stored = String::from_utf8_lossy(&fs::read(&copy).unwrap()).into_owned();
+            let found = ["wanted", "confidential", "production"].map(|word| stored.contains(word));
+            assert_eq!(found, [true, false, has_users], "{command} {options}");
+            fs::remove_file(&copy).unwrap();
+        }
+    }
+
+    cluster.kill(1);
+    let restore = |data: &Path, more: &str| {
+        on("restore", &all, &format!("--data|{}|--db|4{more}", data.display()))
+    };
+    failed(&restore(&cluster.data(1), ""), 2, "discards all other keys, and all users");
+    assert!(!cluster.data(1).join("restore-pending").exists());
+    done(&restore(&directory.path().join("empty"), ""));
+    done(&restore(&cluster.data(1), "|--yes"));
 }

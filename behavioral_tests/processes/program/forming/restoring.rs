@@ -103,7 +103,7 @@ fn hosts_serve_only_when_all_have_restored_the_same() {
 
     let mut a = restore(0, a, "restore good");
     logs(&mut a, &format!("node b belongs to cluster {old}"));
-    let b = restore(1, b, "restore good --keys other");
+    let b = restore(1, b, "restore good --keys other --yes");
     let c = restore(2, c, "restore good");
     logs(&mut a, "node b restores 0 keys");
     failed(&site.run(0, &["status"]), 69, "Every member needs the same `raft restore`");

@@ -14,7 +14,6 @@ use crate::keyspace::pair::Pair;
 use crate::keyspace::state::{Local, Replicated, Request};
 use crate::memory::deadline::{Clock, Deadline, Deadlines};
 use crate::memory::hasher::{self, Hasher};
-use crate::protocol::glob;
 use crate::protocol::scope::DATABASES;
 use crate::users::registry::Users;
 
@@ -81,21 +80,21 @@ impl Store {
         self.len() == 0
     }
 
-    /// Removes all keys that do not match a pattern of `KEYS`.
-    pub fn keep_only(&mut self, pattern: &[u8]) {
-        self.retain(&|key| pattern == b"*" || glob::matches(pattern, key));
-    }
-
-    /// Removes all keys that are not wanted.
-    pub fn retain(&mut self, is_wanted: &dyn Fn(&[u8]) -> bool) {
+    /// Removes all keys that are not wanted, by their database and name.
+    pub fn retain(&mut self, is_wanted: &dyn Fn(u8, &[u8]) -> bool) {
         for number in 0..DATABASES {
             let keys = self.state.databases.get(number).pairs.iter().map(Pair::key);
             let others: Vec<Vec<u8>> =
-                keys.filter(|key| !is_wanted(key)).map(<[u8]>::to_vec).collect();
+                keys.filter(|key| !is_wanted(number, key)).map(<[u8]>::to_vec).collect();
             for key in others {
                 self.in_database(number, |store| store.remove(&key));
             }
         }
+    }
+
+    /// Removes all users and what is recorded about passwords, as in a new store.
+    pub fn remove_users(&mut self) {
+        self.set_users(Users::default());
     }
 
     /// The selected database, for a change.

@@ -56,17 +56,18 @@ pub fn all_requests<E>(
 
 /// Iterates in order over the keys that have not expired.
 pub fn keys(store: &Store) -> impl Iterator<Item = Key<'_>> {
-    keys_where(store, &|_| true)
+    keys_where(store, &|_, _| true)
 }
 
-/// Like [`keys`], for those with a wanted name.
+/// Like [`keys`], for those with a wanted database and name.
 pub fn keys_where<'a>(
     store: &'a Store,
-    is_wanted: &'a dyn Fn(&[u8]) -> bool,
+    is_wanted: &'a dyn Fn(u8, &[u8]) -> bool,
 ) -> impl Iterator<Item = Key<'a>> {
     (0..DATABASES).flat_map(move |database| {
         let (view, now) = (store.view().of_database(database), store.state.now);
-        let pairs = view.sorted_keys(is_wanted).into_iter().filter_map(move |key| view.pair(key));
+        let names = view.sorted_keys(|name| is_wanted(database, name));
+        let pairs = names.into_iter().filter_map(move |key| view.pair(key));
         pairs.map(move |pair| Key { database, pair, now })
     })
 }

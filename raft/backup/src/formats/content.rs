@@ -21,7 +21,7 @@ use store::snapshot_scan::Passed;
 use super::chunk_copy::Copying;
 use crate::output::unchanged;
 use crate::ownership;
-use crate::selection::keys::Patterns;
+use crate::selection::keys::Selection;
 use crate::storage::place::Place;
 use crate::storage::temporary::spool;
 
@@ -225,11 +225,16 @@ impl Content {
         }
     }
 
-    /// Keeps only the keys that match, and no sessions: what they remember may
-    /// be about other keys. The keys must be in the store.
-    pub fn keep_only(&mut self, patterns: Patterns) {
-        self.replicated.0.retain(&|key| patterns.matches(key));
-        self.replicated.1 = Sessions::default();
+    /// Keeps only what is selected. Sessions and the history of changes go, since what they remember
+    /// may be about other keys. The keys must be in the store.
+    pub fn keep_only(&mut self, selection: Selection) {
+        let (store, sessions) = &mut self.replicated;
+        store.retain(&|database, key| selection.contains(database, key));
+        store.restart_feed(self.meta.wall / 1_000);
+        *sessions = Sessions::default();
+        if !selection.has_users {
+            store.remove_users();
+        }
     }
 
     /// Returns the digest that running nodes with this state report for a deep check.

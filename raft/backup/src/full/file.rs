@@ -17,7 +17,7 @@ use super::download::{self, Request};
 use super::rdb;
 use crate::formats::content::{Checked, Content, Keys};
 use crate::ownership;
-use crate::selection::keys::Patterns;
+use crate::selection::keys::Selection;
 use crate::storage::temporary::temporary;
 
 /// The form of a backup.
@@ -49,7 +49,7 @@ pub struct Settings<'a> {
     /// The format of the file.
     pub format: Format,
     /// The keys to include, or `None` for all.
-    pub keys: Option<Patterns<'a>>,
+    pub keys: Option<Selection<'a>>,
     /// Accepts what the node has applied, without asking a leader whether that is current.
     pub allow_stale: bool,
     /// Compares the backup with the digests of the other nodes.
@@ -78,7 +78,7 @@ pub fn take(
     let shown = file.map_or("standard output".into(), |file| file.display().to_string());
     let keys = if as_it_is { Keys::InFile } else { Keys::InStore };
     if !as_it_is {
-        ownership::require_cluster(cluster, "a backup with --format or --keys")?;
+        ownership::require_cluster(cluster, "a backup with --format, --keys or --db")?;
     }
     let (allows_stale, compares) = (settings.allow_stale, settings.compare);
     let request = Request { name: &shown, keys, room: &|_| Ok(()), allows_stale, compares };
@@ -86,8 +86,8 @@ pub fn take(
     let (caveats, mut content) = (fetched.caveats(), fetched.content);
     if !as_it_is {
         let mut of_store = content.of_store(&shown)?;
-        if let Some(patterns) = settings.keys {
-            of_store.keep_only(patterns);
+        if let Some(selection) = settings.keys {
+            of_store.keep_only(selection);
         }
         if settings.format == Format::Rdb {
             rdb::check(&of_store.replicated.0, settings)?;
@@ -102,7 +102,9 @@ pub fn take(
     users.map(Target::finish).transpose()?;
     let size = units::rounded_size(size);
     let summary = format!("{shown}: {}, {size}", content.describe());
-    Ok([summary].into_iter().chain(caveats).collect())
+    // The other formats never have users.
+    let note = settings.keys.filter(|_| settings.format == Format::Raft).and_then(Selection::note);
+    Ok([summary].into_iter().chain(note).chain(caveats).collect())
 }
 
 /// Writes the content, or what is left of it, in the form that was asked for.

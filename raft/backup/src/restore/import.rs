@@ -22,7 +22,7 @@ use super::source::{self, Source};
 use crate::formats::content::Keys;
 use crate::output::{unchanged, with};
 use crate::ownership;
-use crate::selection::keys::Patterns;
+use crate::selection::keys::Selection;
 use crate::selection::until::Until;
 
 /// Number of requests after which the progress is looked at.
@@ -40,8 +40,6 @@ pub struct Settings<'a> {
     pub drops: &'a Drops,
     /// For [`load_all`]: removes the data that the cluster holds, instead of failing.
     pub replace: bool,
-    /// For [`merge_keys`]: the only database whose keys are imported.
-    pub database: Option<u8>,
     /// For [`merge_keys`]: replaces keys that exist.
     pub overwrite: bool,
     /// For [`merge_keys`]: gives keys the time to live that they had when the backup was made.
@@ -106,10 +104,10 @@ fn failure(error: anyhow::Error) -> Failure {
     )
 }
 
-/// Adds the keys that match to a serving cluster.
+/// Adds the selected keys to a serving cluster.
 pub fn merge_keys(
     settings: &Settings,
-    patterns: Patterns,
+    selection: Selection,
     mut cluster: Cluster,
 ) -> anyhow::Result<Merged> {
     ownership::require_cluster(&cluster, "raft import")?;
@@ -119,11 +117,10 @@ pub fn merge_keys(
         let text = "--keep-ttl needs a backup, an archive or a data directory";
         return Err(unchanged(Failure::new(exit::USAGE, text)).into());
     }
-    let (state, _) = source::select(source, None, settings.drops, Some(patterns))?;
+    let (state, _) = source::select(source, None, settings.drops, Some(selection))?;
     let (store, name) = (&state.content.replicated.0, text::plain(&state.name));
-    if merging::selected(store, settings.database).next().is_none() {
-        let scope = settings.database.map(|it| format!(" in database {it}")).unwrap_or_default();
-        let text = format!("no key in {name} matches {patterns}{scope}");
+    if dump::keys(store).next().is_none() {
+        let text = format!("no key in {name} {selection}");
         return Err(unchanged(Failure::new(exit::FAILED, text)).into());
     }
     let moment = settings.keep_ttl.then_some((state.moment.0 / 1_000).cast_signed());

@@ -13,7 +13,7 @@ use super::survey::Survey;
 use super::{data_directory, recovery};
 use crate::formats::content::{Checked, Content, Keys};
 use crate::output::{counted, unchanged};
-use crate::selection::keys::Patterns;
+use crate::selection::keys::Selection;
 use crate::selection::until::Until;
 use crate::storage::place::Place;
 use crate::storage::temporary::spool;
@@ -85,19 +85,19 @@ pub fn users_of(
     }
 }
 
-/// Returns the state with the keys that match, and its description.
+/// Returns the state with what is selected, and its description.
 pub fn select(
     source: Source,
     users: Option<Users>,
     drops: &Drops,
-    keys: Option<Patterns>,
+    keys: Option<Selection>,
 ) -> anyhow::Result<(State, String)> {
     match source {
         Source::Redis(files) => of_redis(files, users, drops, keys)
             .map_err(|error| error.downcast().map_or_else(|it| it, |it| unchanged(it).into())),
         Source::Raft(mut state) => {
-            if let Some(patterns) = keys {
-                state.content.keep_only(patterns);
+            if let Some(selection) = keys {
+                state.content.keep_only(selection);
             }
             let described = state.content.describe();
             Ok((*state, described))
@@ -109,20 +109,21 @@ fn of_redis(
     files: Files,
     users: Option<Users>,
     drops: &Drops,
-    keys: Option<Patterns>,
+    keys: Option<Selection>,
 ) -> anyhow::Result<(State, String)> {
     let (position, now) =
         (LogPosition { term: Term(1), index: LogIndex(1) }, now().as_micros() as u64);
     let (name, gauge, mut progress) = (files.name().to_owned(), files.gauge(), Progress::default());
     progress.begin(&format!("reading {name}"));
     let mut show = || progress.show(|| format!("reading {name}: {gauge}"));
+    let users = users.filter(|_| keys.is_none_or(|selection| selection.has_users));
     let (mut store, summary) =
         files.fill(drops, users.as_ref(), (position.index, now), &mut show)?;
     let all = store.len();
     store.remove_expired();
     let expired = all - store.len();
-    if let Some(patterns) = keys {
-        store.retain(&|key| patterns.matches(key));
+    if let Some(selection) = keys {
+        store.retain(&|database, key| selection.contains(database, key));
     }
     let mut described = counted(store.len(), "key");
     if expired > 0 {

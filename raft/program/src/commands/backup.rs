@@ -2,7 +2,7 @@
 
 use backup::full::file::{self, Format};
 use backup::full::scheduled;
-use backup::selection::keys::Patterns;
+use backup::selection::keys::Selection;
 use client::cluster::Cluster;
 use console::exit::{self, Failure};
 use console::{logging, print};
@@ -18,7 +18,7 @@ pub fn backup(options: options::Backup) -> anyhow::Result<()> {
         let text = "--target, --drop-unsupported and --users need --format rdb";
         return Err(Failure::new(exit::USAGE, text).into());
     }
-    database::refuse(options.at.as_deref(), false, "a backup covers all databases")?;
+    database::refuse_other_than(options.at.as_deref(), &options.db)?;
     if options.allow_stale {
         client::login::prefer_secret();
     }
@@ -34,9 +34,10 @@ pub fn backup(options: options::Backup) -> anyhow::Result<()> {
         return Ok(scheduled::store(place, &mut cluster, settings)?);
     };
     let is_piped = ["-", "/dev/stdout"].iter().any(|name| path.as_os_str() == *name);
+    let has_users = options.with_users || options.users.is_some();
     let settings = file::Settings {
         format: options.format,
-        keys: Patterns::of(&options.keys),
+        keys: Selection::of(&options.keys, &options.db).map(|it| it.with_users(has_users)),
         allow_stale: options.allow_stale,
         compare: !options.no_compare,
         target: options.target,

@@ -11,6 +11,14 @@ pub fn named(at: Option<&str>) -> Option<u8> {
     ClusterAddress::read(&text, Address::DEFAULT_PORT).ok()?.database
 }
 
+/// Fails if the URL names a database, and `--db` does not select just that one, apart from the conventional `/0`.
+pub fn refuse_other_than(at: Option<&str>, selected: &[u8]) -> Result<(), Failure> {
+    match named(at) {
+        Some(number) if selected == [number] => Ok(()),
+        _ => refuse(at, false, "only --db selects the databases here"),
+    }
+}
+
 /// Fails if the URL names a database, although the subcommand cannot select one, for the reason
 /// `why`. Many URLs end with `/0` by convention, so that is accepted unless data would be deleted.
 pub fn refuse(at: Option<&str>, deletes: bool, why: &str) -> Result<(), Failure> {

@@ -2,7 +2,7 @@
 
 use backup::output::unchanged;
 use backup::restore::import::{self, Imported, Merged, Settings};
-use backup::selection::keys::Patterns;
+use backup::selection::keys::Selection;
 use backup::selection::until::Until;
 use client::cluster::Cluster;
 use console::exit::{self, Failure};
@@ -22,15 +22,15 @@ pub fn import(options: options::Import) -> anyhow::Result<()> {
         users: options.users.as_deref(),
         drops: &options.drops,
         replace: options.replace,
-        database: database::named(options.at.as_deref()),
         overwrite: options.overwrite,
         keep_ttl: options.keep_ttl,
         dry_run: options.dry_run,
     };
-    if let Some(patterns) = Patterns::of(&options.keys) {
-        return import_keys(&settings, patterns, cluster);
+    let databases = selected_databases(&options)?;
+    if let Some(selection) = Selection::of(&options.keys, &databases) {
+        return import_keys(&settings, selection, cluster);
     }
-    let why = "only an import with --keys, such as --keys '*', can be limited to one";
+    let why = "only an import with --db or --keys can be limited to one";
     database::refuse(options.at.as_deref(), options.replace, why)?;
     let link = Link::new(Cluster::new(options.at.as_deref())?);
     let Imported { name, is_from_redis, key_count, summary, users } =
@@ -56,13 +56,23 @@ pub fn import(options: options::Import) -> anyhow::Result<()> {
     Ok(users.notes.iter().try_for_each(print::line)?)
 }
 
-/// Runs `raft import --keys`.
-fn import_keys(settings: &Settings, patterns: Patterns, cluster: Cluster) -> anyhow::Result<()> {
+/// Returns the databases of `--db`, or else for `--keys` the one in the URL.
+fn selected_databases(options: &options::Import) -> Result<Vec<u8>, Failure> {
+    let at = options.at.as_deref();
+    if options.db.is_empty() {
+        return Ok(Vec::from_iter(database::named(at).filter(|_| !options.keys.is_empty())));
+    }
+    database::refuse_other_than(at, &options.db).map(|()| options.db.clone())
+}
+
+/// Runs `raft import --keys` or `--db`.
+fn import_keys(settings: &Settings, selection: Selection, cluster: Cluster) -> anyhow::Result<()> {
     if settings.replace {
-        let text = "--replace would remove all keys of the cluster; with --keys, use --overwrite";
+        let text =
+            "--replace would remove all keys of the cluster; with --keys or --db, use --overwrite";
         return Err(unchanged(Failure::new(exit::USAGE, text)).into());
     }
-    let Merged { name, summary, notes } = import::merge_keys(settings, patterns, cluster)?;
+    let Merged { name, summary, notes } = import::merge_keys(settings, selection, cluster)?;
     let done = if settings.dry_run { "would import" } else { "imported" };
     print::line(format_args!("{done} {name}: {summary}"))?;
     Ok(notes.iter().try_for_each(print::line)?)

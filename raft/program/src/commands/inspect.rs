@@ -13,7 +13,7 @@ use backup::restore::archive_reader::Visitor;
 use backup::restore::archive_verification::Inspector;
 use backup::restore::data_directory::{doubt, is_data_directory, lost_history};
 use backup::restore::survey::Survey;
-use backup::selection::keys::Patterns;
+use backup::selection::keys::Selection;
 use backup::selection::until::time;
 use backup::storage::place::Place;
 use console::exit::{self, Failure};
@@ -44,7 +44,7 @@ struct Lister<'a> {
     unprinted: String,
 }
 
-impl Lister<'_> {
+impl<'a> Lister<'a> {
     fn add(&mut self, entry: &Entry, at: WallTime) -> Result<(), Failure> {
         let begins = std::mem::replace(&mut self.term, entry.position.term) != entry.position.term;
         let changes = self.changes.as_mut().map(|changes| changes.apply(entry)).transpose()?;
@@ -64,9 +64,13 @@ impl Lister<'_> {
         print::text(std::mem::take(&mut self.unprinted))
     }
 
+    fn selection(&self) -> Option<Selection<'a>> {
+        Selection::of(&self.options.keys, &self.options.db)
+    }
+
     /// Returns whether the entries of an archive are wanted.
     fn lists(&self) -> bool {
-        self.options.times || !self.options.keys.is_empty()
+        self.options.times || self.selection().is_some()
     }
 }
 
@@ -82,12 +86,12 @@ impl Visitor for Lister<'_> {
 
 impl Inspector for Lister<'_> {
     fn keys(&self) -> Keys {
-        if self.options.keys.is_empty() { Keys::InFile } else { Keys::InStore }
+        if self.selection().is_none() { Keys::InFile } else { Keys::InStore }
     }
 
     fn begin(&mut self, full: Content) {
         let survivor = Survivor { meta: full.meta, state: full.replicated };
-        self.changes = Patterns::of(&self.options.keys).map(|it| Changes::after(survivor, it));
+        self.changes = self.selection().map(|it| Changes::after(survivor, it));
     }
 
     fn say(&mut self, line: String) -> Result<(), Failure> {
@@ -97,9 +101,10 @@ impl Inspector for Lister<'_> {
 
 /// Runs the subcommand.
 pub fn inspect(options: options::Inspect) -> anyhow::Result<()> {
-    let (owner, patterns) = (Application::Store, Patterns::of(&options.keys));
+    let owner = Application::Store;
     let mut lister =
         Lister { options: &options, owner, term: Term(0), changes: None, unprinted: String::new() };
+    let selection = lister.selection();
     if let Some(survey) = Survey::find(&options.folder)? {
         verify_place(&survey, &mut lister)?;
         return Ok(print::line(WHOLE)?);
@@ -109,8 +114,8 @@ pub fn inspect(options: options::Inspect) -> anyhow::Result<()> {
     }
     let is_remote = Place::of_remote_backup(&options.folder).is_some();
     if is_remote || options.folder.is_file() || migration::files::is_piped(&options.folder) {
-        if patterns.is_some() {
-            let text = "--keys needs a log, which only an archive or a data directory has";
+        if selection.is_some() {
+            let text = "--keys and --db need a log, which only an archive or a data directory has";
             return Err(Failure::new(exit::USAGE, text).into());
         }
         let (content, name) = Checked::open(&options.folder, Keys::InFile)?;
@@ -134,20 +139,20 @@ pub fn inspect(options: options::Inspect) -> anyhow::Result<()> {
     }
     lister.owner = ownership::of(&disk, &inspection);
     if lister.owner != Application::Store {
-        if patterns.is_some() {
-            let advice = "--keys works only on data of the key-value store";
+        if selection.is_some() {
+            let advice = "--keys and --db work only on data of the key-value store";
             return Err(ownership::refusal(options.folder.display(), &lister.owner, advice).into());
         }
         print::line(format_args!("the data of {}", lister.owner))?;
     }
     print::text(heading(&inspection))?;
-    if let Some(patterns) = patterns {
+    if let Some(selection) = selection {
         inspection.drop_detached_entries();
         let first =
             inspection.snapshot.as_ref().map(|meta| meta.position.index).unwrap_or_default();
         let cluster = storage::cluster_of(&disk).unwrap_or_default();
         let survivor = offline_replay::read(&disk, cluster, Store::new(), Some(first))?;
-        lister.changes = Some(Changes::after(survivor, patterns));
+        lister.changes = Some(Changes::after(survivor, selection));
     }
     inspection.visit(&disk, |entry, at| anyhow::Ok(lister.add(entry, at)?))?;
     lister.flush()?;

@@ -3,15 +3,16 @@
 //! before all was read, and never make a node that could join the cluster it was made of.
 
 mod old_cluster;
+mod partial;
 
 use std::path::Path;
 
 use backup::formats::content::{Content, Keys};
 use backup::output::unchanged;
+use backup::restore::data_directory::is_data_directory;
 use backup::restore::source::{self, Source, select, users_of};
 use backup::restore::state::State;
 use backup::restore::{destination, drill, once, staging};
-use backup::selection::keys::Patterns;
 use backup::selection::until::Until;
 use config::create::Protection;
 use config::local_node::{LocalNode, NodeDirectory};
@@ -27,7 +28,7 @@ use crate::options::{self, Change};
 /// Runs the subcommand.
 pub fn restore(options: options::Restore) -> anyhow::Result<()> {
     Until::announce(options.until, options.save.as_ref().is_some_and(|path| path == "-"))?;
-    let keys = if options.keys.is_empty() { Keys::InFile } else { Keys::InStore };
+    let keys = if partial::selection(&options).is_none() { Keys::InFile } else { Keys::InStore };
     let open = |file: &Path| source::open(file, options.until, keys);
     let Some(file) = options.file.as_deref().filter(|_| options.members.is_empty()) else {
         let given = [options.file.clone(), options.folder.clone()];
@@ -44,6 +45,7 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
         return takeover::restore(&change, &options.without, |listed| {
             let (content, done) = read(open(file)?, &options)?;
             print::line(done.replacen("restored", "read", 1))?;
+            partial::warning(&options, "the cluster").map(print::line).transpose()?;
             let old = old_cluster::find(&content, &options, listed.iter().cloned(), None)?;
             let mut replacement = Replacement::of(content)?;
             if let Some(old) = old {
@@ -62,10 +64,14 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
     {
         return Ok(print::line(reason)?);
     }
+    let data = settings.data.clone();
     let node = staging::RestoreTarget::stopped(settings)?;
     if !node.kind.holds_data() {
         let next = node.stage(None, options.supersede)?;
         return Ok(print::line(format_args!("prepared the witness, which needs no data\n{next}"))?);
+    }
+    if is_data_directory(&data) {
+        partial::confirm(&options, &data.display().to_string())?;
     }
     let source = open(file)?;
     if matches!(source, Source::Redis(_)) && node.members.len() > 1 {
@@ -116,8 +122,10 @@ fn read(source: Source, options: &options::Restore) -> anyhow::Result<(Content, 
         return Err(unchanged(Failure::new(exit::USAGE, text)).into());
     }
     let users = users_of(&source, users, drops)?;
-    let (State { content, name, notes, .. }, described) =
-        select(source, users, drops, Patterns::of(&options.keys))?;
+    let selection = partial::selection(options);
+    let (State { content, name, mut notes, .. }, described) =
+        select(source, users, drops, selection)?;
+    notes.extend(selection.and_then(|selection| selection.note()));
     Ok((content, [vec![format!("restored {name}: {described}")], notes].concat().join("\n")))
 }
 

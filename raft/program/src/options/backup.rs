@@ -7,9 +7,11 @@ use std::path::PathBuf;
 use backup::full::file::Format;
 use store::export::Target;
 use structopt::StructOpt;
+use structopt::clap::ArgGroup;
 
 /// Writes all data of a running cluster to a file
 #[derive(Debug, StructOpt)]
+#[structopt(group = ArgGroup::with_name("selection").multiple(true))]
 #[structopt(after_help = "\
 The backup is a consistent snapshot with every write that was acknowledged before
 the command began. The file gets its final name only after it has been synced to disk,
@@ -20,6 +22,7 @@ EXAMPLES:
     raft backup monday.raft --at 127.0.0.1:7002
     raft backup --to s3:my-bucket/raft --keep 7
     raft backup - | gzip > monday.raft.gz
+    raft backup staging.raft --db 4
     raft backup users.txt --keys 'user:*' --format redis
     redis-cli --pipe < users.txt
     raft backup dump.rdb --format rdb --target redis-8.0 --users users.acl")]
@@ -29,7 +32,7 @@ pub struct Backup {
     pub file: Option<PathBuf>,
     /// Stores the backup in this directory or rclone path, in a file named after the cluster and
     /// the time, and verifies the stored copy
-    #[structopt(long, value_name = "PLACE", conflicts_with_all = &["file", "keys", "format"], parse(from_os_str))]
+    #[structopt(long, value_name = "PLACE", conflicts_with_all = &["file", "keys", "db", "format"], parse(from_os_str))]
     pub to: Option<PathBuf>,
     /// With --to, keeps this many of the cluster's newest backups there, and deletes the older ones
     #[structopt(long, value_name = "NUMBER", requires = "to")]
@@ -48,8 +51,20 @@ pub struct Backup {
     #[structopt(long, conflicts_with = "to")]
     pub no_compare: bool,
     /// Includes only the keys that match this pattern, as in KEYS; may be given several times
-    #[structopt(long, value_name = "PATTERN", number_of_values = 1, parse(from_os_str))]
+    #[structopt(
+        long,
+        value_name = "PATTERN",
+        number_of_values = 1,
+        group = "selection",
+        parse(from_os_str)
+    )]
     pub keys: Vec<OsString>,
+    /// Includes only the keys in this database; may be given several times
+    #[structopt(long, value_name = "NUMBER", number_of_values = 1, group = "selection", parse(try_from_str = client::url::database))]
+    pub db: Vec<u8>,
+    /// With --keys or --db, also includes the users and their password hashes
+    #[structopt(long, requires = "selection")]
+    pub with_users: bool,
     /// File format: raft (native), rdb (for Redis and Valkey) or redis (commands for `redis-cli
     /// --pipe`)
     #[structopt(long, value_name = "FORMAT", default_value = "raft")]

@@ -14,6 +14,7 @@ use super::Protection;
 
 /// Restores a backup, an archive or Redis files
 #[derive(Debug, StructOpt)]
+#[structopt(group = ArgGroup::with_name("selection").multiple(true))]
 #[structopt(group = ArgGroup::with_name("online"), after_help = "\
 With --cluster, run this on any one host while the nodes run. It sends the data to
 all of them, and switches once each has verified it. It shows its plan, and asks.
@@ -27,8 +28,9 @@ EXAMPLES:
     raft restore s3:my-bucket/raft --drill
     raft restore dump.rdb ./new --secure --members a.example:7001,b.example:7001")]
 pub struct Restore {
-    /// A backup, an archive or a stopped node's data directory; a Redis or Valkey RDB file,
-    /// append-only file or a directory of these; or - for standard input. Files may be compressed
+    /// A backup, a place with backups, an archive or a stopped node's data directory; a Redis or
+    /// Valkey RDB file, append-only file or a directory of these; or - for standard input. Files
+    /// may be compressed
     #[structopt(value_name = "FILE", parse(from_os_str))]
     pub file: Option<PathBuf>,
     /// Empty or new directory in which the files are created
@@ -59,9 +61,9 @@ pub struct Restore {
     /// Writes the result to a backup file, or to standard output for -, without changing any node
     #[structopt(long, value_name = "FILE", conflicts_with_all = &["config", "data"], parse(from_os_str))]
     pub save: Option<PathBuf>,
-    /// Runs a test restore of the newest backup and the archive in FILE, and compares with the
-    /// cluster's digest, without changing any node
-    #[structopt(long, group = "online", requires = "file", conflicts_with_all = &["members", "config", "data", "save", "supersede", "until", "keys", "users"])]
+    /// Runs a test restore of the newest backup and the archive in FILE, and compares them with the
+    /// running cluster, without changing any node
+    #[structopt(long, group = "online", requires = "file", conflicts_with_all = &["members", "config", "data", "save", "supersede", "until", "keys", "db", "users"])]
     pub drill: bool,
     /// With --cluster or --drill, the addresses of the cluster [default: $RAFT_AT, else the local node]
     #[structopt(long, value_name = "HOST:PORT,...", requires = "online")]
@@ -85,8 +87,20 @@ pub struct Restore {
     #[structopt(long, value_name = "TIME|INDEX")]
     pub until: Option<Until>,
     /// Includes only the keys that match this pattern, as in KEYS; may be given several times
-    #[structopt(long, value_name = "PATTERN", number_of_values = 1, parse(from_os_str))]
+    #[structopt(
+        long,
+        value_name = "PATTERN",
+        number_of_values = 1,
+        group = "selection",
+        parse(from_os_str)
+    )]
     pub keys: Vec<OsString>,
+    /// Includes only the keys in this database; may be given several times
+    #[structopt(long, value_name = "NUMBER", number_of_values = 1, group = "selection", parse(try_from_str = client::url::database))]
+    pub db: Vec<u8>,
+    /// With --keys or --db, also includes the users and their password hashes
+    #[structopt(long, requires = "selection")]
+    pub with_users: bool,
     /// ACL file with the Redis users [default: users.acl next to FILE, if it exists]
     #[structopt(long, value_name = "FILE", parse(from_os_str))]
     pub users: Option<PathBuf>,

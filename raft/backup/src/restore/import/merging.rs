@@ -1,4 +1,4 @@
-//! `raft import --keys`: writes keys into a serving cluster, as an ordinary client. Must never show
+//! `raft import --keys` and `--db`: writes keys into a serving cluster, as an ordinary client. Must never show
 //! clients a part of a value, nor change a key that exists unless it was told to.
 
 use std::thread::sleep;
@@ -47,12 +47,7 @@ struct Merger {
     kept: usize,
 }
 
-/// Returns the keys of one database, or else of all.
-pub fn selected(store: &Store, database: Option<u8>) -> impl Iterator<Item = Key<'_>> {
-    dump::keys(store).filter(move |key| database.is_none_or(|number| number == key.database))
-}
-
-/// Writes the selected keys of a store that have not expired. They keep the TTLs that they had at
+/// Writes the keys of a store that have not expired. They keep the TTLs that they had at
 /// `moment`, in milliseconds since 1970, if that is given. Returns a summary.
 pub fn merge(
     store: &Store,
@@ -64,7 +59,7 @@ pub fn merge(
         (settings.overwrite, moment.map_or(0, |it| now().as_millis() as i64 - it));
     let mut merger =
         Merger { cluster, client: None, database: 0, overwrites, delay, written: 0, kept: 0 };
-    let keys = Vec::from_iter(selected(store, settings.database));
+    let keys = Vec::from_iter(dump::keys(store));
     let result = if settings.dry_run { merger.list_all(&keys) } else { merger.write_all(&keys) };
     let Merger { written, kept, .. } = merger;
     let mut summary = counted(written, "key");

@@ -1,10 +1,11 @@
-//! `raft inspect --keys`: replays a log, and lists the entries that have changed matching keys. The
-//! store tells what it changes, so scripts, expiry and eviction are found like any command.
+//! `raft inspect --keys` and `--db`: replays a log, and lists the entries that have changed the selected
+//! keys. The store tells what it changes, so scripts, expiry and eviction are found like any
+//! command.
 
 use std::collections::BTreeMap;
 
 use backup::output::word;
-use backup::selection::keys::Patterns;
+use backup::selection::keys::Selection;
 use console::exit::Failure;
 use messages::{Entry, Item, LogIndex, Payload, split_origin};
 use servers::lifecycle::offline_replay::Survivor;
@@ -24,7 +25,7 @@ const SHOWN: usize = 120;
 type Key = (u8, Vec<u8>);
 
 pub struct Changes<'a> {
-    patterns: Patterns<'a>,
+    selection: Selection<'a>,
     survivor: Option<Survivor<Store>>,
     events: Events,
     /// The matching keys with their versions, since a flush does not tell which keys it removes.
@@ -32,10 +33,11 @@ pub struct Changes<'a> {
 }
 
 impl<'a> Changes<'a> {
-    pub fn after(survivor: Survivor<Store>, patterns: Patterns<'a>) -> Changes<'a> {
-        let (events, versions) = (survivor.state.0.events(), versions(&survivor.state.0, patterns));
+    pub fn after(survivor: Survivor<Store>, selection: Selection<'a>) -> Changes<'a> {
+        let (events, versions) =
+            (survivor.state.0.events(), versions(&survivor.state.0, selection));
         events.set_trackers(true);
-        Changes { patterns, survivor: Some(survivor), events, versions }
+        Changes { selection, survivor: Some(survivor), events, versions }
     }
 
     /// Applies the next entry. Returns a line for each change, without the entry's time.
@@ -48,7 +50,9 @@ impl<'a> Changes<'a> {
         for event in self.events.take() {
             has_untold |= matches!(event, Event::AllChanged | Event::Gap);
             let Event::Noted { notes, .. } = event else { continue };
-            for (note, name) in notes.iter().filter(|(_, name)| self.patterns.matches(name)) {
+            let selected =
+                notes.iter().filter(|(it, name)| self.selection.contains(it.database, name));
+            for (note, name) in selected {
                 let key = (note.database, name.to_vec());
                 match dump::key(store, key.0, name) {
                     Some(found) => self.versions.insert(key.clone(), found.version()),
@@ -60,7 +64,7 @@ impl<'a> Changes<'a> {
             }
         }
         if has_untold {
-            let before = std::mem::replace(&mut self.versions, versions(store, self.patterns));
+            let before = std::mem::replace(&mut self.versions, versions(store, self.selection));
             let is_cause = |item: &&Item| {
                 let text = command(item, &Application::Store).to_lowercase();
                 ["flush", "swapdb", "raft.link"].iter().any(|name| text.contains(name))
@@ -86,8 +90,8 @@ impl<'a> Changes<'a> {
     }
 }
 
-fn versions(store: &Store, patterns: Patterns) -> BTreeMap<Key, u64> {
-    let is_wanted = |name: &[u8]| patterns.matches(name);
+fn versions(store: &Store, selection: Selection) -> BTreeMap<Key, u64> {
+    let is_wanted = |database, name: &[u8]| selection.contains(database, name);
     let keys = dump::keys_where(store, &is_wanted);
     keys.map(|key| ((key.database, key.name().to_vec()), key.version())).collect()
 }

@@ -1,0 +1,42 @@
+//! `raft restore --keys` and `--db`. They look like the options of `raft import`, but the restored
+//! cluster has nothing else.
+
+use std::io::{self, IsTerminal};
+
+use backup::output::unchanged;
+use backup::selection::keys::Selection;
+use console::exit::{self, Failure};
+use console::print;
+
+use crate::commands::member;
+use crate::options;
+
+/// Returns what is restored, unless that is everything.
+pub fn selection(options: &options::Restore) -> Option<Selection<'_>> {
+    let has_users = options.with_users || options.users.is_some();
+    Selection::of(&options.keys, &options.db).map(|selection| selection.with_users(has_users))
+}
+
+/// Says what a partial restore does to the existing data in `replaced`.
+pub fn warning(options: &options::Restore, replaced: &str) -> Option<String> {
+    let selection = selection(options)?;
+    let users = if selection.has_users { "" } else { ", and all users and passwords" };
+    Some(format!(
+        "this restore replaces all data in {replaced}. It restores each key that {selection}, and \
+         discards all other keys{users}. To keep them, use raft import instead"
+    ))
+}
+
+/// Fails unless the user agrees to that warning.
+pub fn confirm(options: &options::Restore, replaced: &str) -> anyhow::Result<()> {
+    let Some(warning) = warning(options, replaced).filter(|_| !options.yes) else { return Ok(()) };
+    if !io::stdin().is_terminal() {
+        let text = format!("{warning}; to go on, add --yes");
+        return Err(unchanged(Failure::new(exit::USAGE, text)).into());
+    }
+    print::line(warning)?;
+    match member::confirm()? {
+        true => Ok(()),
+        false => Err(unchanged(Failure::new(exit::FAILED, "the restore was not confirmed")).into()),
+    }
+}
