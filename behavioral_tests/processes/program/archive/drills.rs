@@ -6,6 +6,7 @@ use std::process::Output;
 
 use client::Reply;
 use rustix::process::Signal;
+use serde_json::Value;
 
 use super::{Archive, warns, within};
 use crate::common::cluster::{Cluster, await_some, ok};
@@ -30,7 +31,7 @@ fn name(file: &Path) -> &str {
 #[ignore = "slow"]
 fn a_drill_compares_the_replayed_log_and_names_each_bad_file() {
     let ((mut cluster, monitoring), archive) = (http::monitored(1), Archive::new());
-    let mut archiver = archive.start(&cluster, &[]);
+    let archiver = archive.start(&cluster, &[]);
     let Reply::Integer(session) = cluster.ask(1, &["raft.session", "open"]) else { panic!() };
     for words in [
         &["raft.do", &session.to_string(), "1", "incr", "once"][..],
@@ -42,14 +43,14 @@ fn a_drill_compares_the_replayed_log_and_names_each_bad_file() {
     let index: u64 = ["a", "b"].map(|key| archive.set(&cluster, key))[1].parse().unwrap();
     done(&raft().args(["verify", "--at", &cluster.address(1)]).output().unwrap());
     let head = archive.files("head.json").remove(0);
-    let read_head =
-        || serde_json::from_slice::<serde_json::Value>(&fs::read(&head).unwrap()).unwrap();
+    let read_head = || serde_json::from_slice::<Value>(&fs::read(&head).unwrap()).unwrap();
     let recorded = await_some("the digest in the head", || {
         read_head()["digest"]["index"].as_u64().filter(|recorded| *recorded >= index)
     });
     archive.set(&cluster, "later");
-    archiver.signal(Signal::TERM);
-    assert_eq!(archiver.exit_code(), Some(0));
+    stop(archiver);
+    // However long this test takes, the archive must not count as left behind.
+    change_head(&archive, |head| head["interval_ms"] = 3_600_000.into());
 
     let (place, logs) = (archive.0.path(), archive.files(".log"));
     for file in [&archive.files(".raft")[0], &logs[logs.len() - 2], &logs[logs.len() - 1]] {
@@ -74,12 +75,9 @@ fn a_drill_compares_the_replayed_log_and_names_each_bad_file() {
     cluster.start(1);
     assert!(!warns(&cluster, 1, "drill-failed") && http::metric(monitoring(1), METRIC) > 0.0);
 
-    let mut changed = read_head();
-    changed["digest"]["digest"] = 1.into();
-    fs::write(&head, changed.to_string()).unwrap();
+    change_head(&archive, |head| head["digest"]["digest"] = 1.into());
     failed(&drill(&cluster, place), 65, "other data than the cluster had");
-    changed["digest"].take();
-    fs::write(&head, changed.to_string()).unwrap();
+    change_head(&archive, |head| head["digest"] = Value::Null);
     assert!(done(&drill(&cluster, place)).contains("replayed, but could not compare"));
 }
 
@@ -182,6 +180,13 @@ fn stop(mut archiver: Process) {
     assert_eq!(archiver.exit_code(), Some(0));
 }
 
+fn change_head(archive: &Archive, change: impl FnOnce(&mut Value)) {
+    let file = archive.files("head.json").remove(0);
+    let mut head = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
+    change(&mut head);
+    fs::write(file, head.to_string()).unwrap();
+}
+
 fn is_claimed(cluster: &Cluster) -> bool {
     cluster.status(1)["archives"][0]["restorable_us"].is_array()
 }
@@ -224,14 +229,13 @@ fn every_command_takes_the_newest_state_of_a_place() {
 #[test]
 fn a_drill_fails_on_a_stopped_archive_and_only_that_place_ends_the_warning() {
     let (cluster, archive) = (Cluster::start_new(1, &[]), Archive::new());
-    let (archiver, place) = (archive.start(&cluster, &[]), archive.0.path());
-    stop(archiver);
-    let head = archive.files("head.json").remove(0);
-    let mut aged = serde_json::from_slice::<serde_json::Value>(&fs::read(&head).unwrap()).unwrap();
-    aged["reach"] = 1.into();
-    aged["log"].take();
-    fs::write(&head, aged.to_string()).unwrap();
-    done(&drill(&cluster, place));
+    let place = archive.0.path();
+    // A new cluster writes some settings by itself, so it may not be idle at the first attempt.
+    await_some("a drill that passes on the old archive of an idle cluster", || {
+        stop(archive.start(&cluster, &[]));
+        change_head(&archive, |head| (head["reach"], head["log"]) = (1.into(), Value::Null));
+        drill(&cluster, place).status.success().then_some(())
+    });
 
     assert_eq!(cluster.ask(1, &["set", "unarchived", "1"]), ok());
     failed(&drill(&cluster, place), 65, "lacks the cluster's writes");

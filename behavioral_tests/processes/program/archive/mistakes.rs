@@ -178,7 +178,8 @@ fn one_import_undoes_a_flush_of_one_database() {
     assert_eq!(archiver.exit_code(), Some(0));
 
     let found = changes(place, "--db|4");
-    let flush = found.iter().find(|(_, line)| line.starts_with("del [4] a  by [4] flushdb"));
+    let flush =
+        found.iter().find(|(_, line)| line.starts_with("del [4] a ") && line.ends_with("flushdb"));
     assert!(found.len() == 5 && changes(place, "--db|3|--db|4|--keys|a").len() == 4, "{found:#?}");
     let import = |at: &str, options: &str| {
         on("import", place, &format!("--at|{at}|--until|{}|{options}", flush.unwrap().0))

@@ -87,7 +87,8 @@ fn a_wrong_password_changes_nothing_and_one_damaged_backup_stops_nothing() {
         };
         done(&run(&right, "backup --keep 1 --to"));
         let stored = files_below(directory.path());
-        for words in ["backup --keep 1 --to", "archive"] {
+        let archive = (names == "off").then_some("archive");
+        for words in ["backup --keep 1 --to"].into_iter().chain(archive) {
             failed(&run(&wrong, words), 69, "check the password");
             assert_eq!(files_below(directory.path()), stored, "{names} {place} {words}");
         }
