@@ -40,7 +40,7 @@ const OLD: SignedDuration = SignedDuration::from_hours(48);
 struct Running<'a> {
     id: ClusterId,
     status: &'a ClusterStatus,
-    addresses: &'a [String],
+    cluster: &'a Cluster,
 }
 
 struct Drill<'a> {
@@ -57,7 +57,7 @@ pub fn run(path: &Path, at: Option<&str>) -> anyhow::Result<Vec<String>> {
     let status = status::ask(&mut cluster);
     let running = status.as_ref().ok().and_then(|status| {
         let id = ClusterId(admin::protocol::report::id(&status.cluster)?);
-        Some(Running { id, status, addresses: cluster.addresses() })
+        Some(Running { id, status, cluster: &cluster })
     });
     let mut drill = Drill { running, begun, lines: Vec::new(), damage: None };
     let result = match path.is_file() || Place::of_remote_backup(path).is_some() {
