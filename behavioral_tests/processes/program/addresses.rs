@@ -152,9 +152,7 @@ fn a_move_can_be_ordered_on_the_moved_host() {
     club.relocate(moved, 5);
     club.restart(moved);
     let words = ["member", "move", &moved.to_string(), &club.address(5), "--yes"];
-    await_some("the move", || {
-        club.on_host(moved, &words).output().ok().filter(|it| it.status.success())
-    });
+    done(&club.on_host(moved, &words).output().expect("it runs"));
 }
 
 #[test]

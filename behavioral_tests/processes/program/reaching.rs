@@ -85,6 +85,8 @@ fn a_follower_forwards_only_what_the_user_may_do() {
 fn a_witness_without_a_password_does_not_open_the_leader() {
     let mut cluster = Cluster::create(&builder(3, &[]).witness(true));
     [1, 2].into_iter().for_each(|node| cluster.set(node, "RAFT_CLIENT_PASSWORD", "hush"));
+    let secret = "5f1c0e7a9b3d48e2a6c47d10b8f3e95c";
+    (1..=3).for_each(|node| cluster.set(node, "RAFT_CLUSTER_SECRET", secret));
     cluster.start_all();
     await_some("a refusal", || {
         let mut stranger = Client::connect(&cluster.address(3), TIMEOUT).ok()?;

@@ -94,6 +94,10 @@ impl Dialer {
         }
         let forwarded = through_follower.then(|| self.ask_for_leader(address));
         let refusal = match forwarded {
+            // A node that has lost touch with the leader finds it, but forwards only for some callers.
+            Some(Ok(status)) if direct.is_none() && status.cluster == follower.cluster => {
+                return Ok(Some(self.reached_at(status, address.to_owned())));
+            }
             Some(Ok(status)) => return Ok(if_leader(status, address)),
             Some(Err(refusal)) => refusal,
             None => None,
