@@ -244,12 +244,26 @@ fn when_a_node_dies_behind_the_fence_exactly_one_side_takes_writes() {
 
 #[test]
 #[ignore = "needs redis-server"]
-fn a_switch_that_fails_leaves_the_fence_of_one_that_has_succeeded() {
+fn a_second_switch_is_refused_while_the_first_runs() {
     let it = Move::begin(Redis::start(&[]), 1);
-    let (mut second, release) = it.held_at_fence(&[LONG]);
-    it.ends_with(&["--yes", LONG], 0, &["Switched"]);
+    let (mut first, release) = it.held_at_fence(&[LONG]);
+    it.ends_with(&["--yes", LONG], 1, &["another raft switch is under way"]);
     release.send(()).unwrap();
-    ended_with(&mut second, 1, &["The fence stays in place", "not switched"]);
+    ended_with(&mut first, 0, &["Switched"]);
+    assert!(refuses(it.redis.ask(&["SET", "a", "2"]), "NOREPLICAS"));
+}
+
+#[test]
+#[ignore = "needs redis-server"]
+fn a_switch_that_has_lost_its_claim_leaves_the_fence_of_the_next() {
+    let it = Move::begin(Redis::start(&[]), 1);
+    let (mut stalled, release) = it.held_at_fence(&["--pause=1s"]);
+    stalled.signal(rustix::process::Signal::STOP);
+    let switches = || it.command(&["--yes", LONG]).output().unwrap().status.success();
+    await_some("the next switch", || switches().then_some(()));
+    release.send(()).unwrap();
+    stalled.signal(rustix::process::Signal::CONT);
+    ended_with(&mut stalled, 1, &["The fence stays in place", "not switched"]);
     assert!(refuses(it.redis.ask(&["SET", "a", "2"]), "NOREPLICAS"));
 }
 

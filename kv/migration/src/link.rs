@@ -72,6 +72,8 @@ pub struct Link {
     timeout: Duration,
     /// Until a node has answered, an address at which nobody listens is taken for a mistake.
     has_answered: bool,
+    /// The token of the `raft switch` under whose claim the link is fenced and ended.
+    switch: Option<String>,
 }
 
 /// Returns whether an error of a node says nothing of the request itself.
@@ -96,7 +98,20 @@ impl Link {
             cluster: cluster.with_timeout(TIMEOUT),
             timeout: CLUSTER_TIMEOUT,
             has_answered: false,
+            switch: None,
         }
+    }
+
+    /// Returns a link that tries each order once, and hardly waits for the reply.
+    pub(crate) fn impatient(cluster: Cluster) -> Link {
+        let mut link = Link::new(cluster).with_timeout(Duration::ZERO);
+        link.cluster.set_timeout(BRIEF_TIMEOUT);
+        link
+    }
+
+    /// Lets [`fence`](Link::fence) and [`end`](Link::end) take effect only under this claim.
+    pub(crate) fn of_switch(self, token: Option<String>) -> Link {
+        Link { switch: token, ..self }
     }
 
     /// Sets for how long the cluster is tried, by this and by its feeders.
@@ -151,13 +166,6 @@ impl Link {
         status.ok_or_else(|| Error::Refused(foreign()))
     }
 
-    /// Returns the phase of a cluster's link, if a node tells it at the first try and without delay.
-    pub(crate) fn phase_at_once(cluster: Cluster) -> Option<Phase> {
-        let cluster = cluster.with_timeout(BRIEF_TIMEOUT);
-        let mut link = Link { cluster, timeout: Duration::ZERO, has_answered: false };
-        Some(link.status().ok()?.phase)
-    }
-
     /// Gives an order that makes the run after `before`. If that is there after a lost reply and
     /// `is_its`, it is taken for the result. Should it be another's, the serial keeps the two apart.
     fn next_run(
@@ -203,9 +211,21 @@ impl Link {
         }
     }
 
+    /// Takes a step of the `raft switch` with this token.
+    pub(crate) fn switch_step(&mut self, token: &str, step: &[&str]) -> Result<(), Error> {
+        self.send_command(&[&["SWITCH", token], step].concat())
+    }
+
+    fn send_under_claim(&mut self, order: &str) -> Result<(), Error> {
+        match self.switch.clone() {
+            Some(token) => self.switch_step(&token, &[order]),
+            None => self.send_command(&[order]),
+        }
+    }
+
     /// Opens the cluster for writes, unless its data are half loaded.
     pub fn end(&mut self) -> Result<(), Error> {
-        self.send_command(&["END"])
+        self.send_under_claim("END")
     }
 
     /// Removes what an open link has brought, and ends it.
@@ -215,7 +235,7 @@ impl Link {
 
     /// Lets the data stand still until [`end`](Link::end).
     pub fn fence(&mut self) -> Result<(), Error> {
-        self.send_command(&["FENCE"])
+        self.send_under_claim("FENCE")
     }
 
     /// Returns a feeder that goes on where the link stands, with connections of its own.

@@ -3,6 +3,7 @@
 //! saying so.
 
 mod changed_keys;
+mod claim;
 mod cutover;
 mod live_comparison;
 mod operator;
@@ -25,6 +26,7 @@ use console::{argument_parsers, print};
 use structopt::StructOpt;
 
 use self::changed_keys::FeedOn;
+use self::claim::Claim;
 use self::cutover::Inward;
 use self::live_comparison::{QUIET, Tally};
 use self::operator::User;
@@ -94,13 +96,6 @@ trait Way {
     /// Makes the master refuse writes.
     fn fence(&mut self) -> anyhow::Result<()>;
 
-    /// Returns whether the master is known to take writes.
-    fn is_unfenced(&mut self) -> bool;
-
-    /// Returns whether the replica is known to take writes. Writes are paused meanwhile, so this must
-    /// not wait long.
-    fn replica_accepts_writes(&mut self) -> bool;
-
     /// Leaves the master as it was before the fence. Returns a sentence about that.
     fn lift(&mut self) -> String;
 
@@ -167,7 +162,12 @@ pub fn switch(server: &Server, at: Option<&str>, options: &Options) -> anyhow::R
             return users::create(&accounts, || ours.connect());
         }
     }
-    let inward = (!options.back).then(|| Inward::begin(server, &ours, options)).transpose()?;
+    let claim = Claim::take(&ours, &user)?;
+    let link = || ours.cluster().map(|cluster| claim.link(cluster));
+    let inward = match options.back {
+        true => None,
+        false => Some(Inward::begin(server, &ours, link()?, options)?),
+    };
     let settings = inventory::settings(&mut access.from.client, &mut access.to.client);
     settings.iter().for_each(|text| say(text));
     check_sentinels(server, options).context("not switched")?;
@@ -175,9 +175,9 @@ pub fn switch(server: &Server, at: Option<&str>, options: &Options) -> anyhow::R
     users::check_protection(&access, &accounts, options).context("not switched")?;
     let mut way: Box<dyn Way> = match inward {
         Some(inward) => Box::new(inward),
-        None => Box::new(Outward::begin(server, &ours, &access.from, options, &user)?),
+        None => Box::new(Outward::begin(server, &ours, link()?, &access.from, options, &user)?),
     };
-    guide(&mut *way, server, &ours, &accounts, options, &user)
+    guide(&mut *way, claim, server, &ours, &accounts, options, &user)
 }
 
 /// Fails if Sentinels watch the old server, and no flag allows it.
@@ -224,6 +224,7 @@ fn compare(server: &Server, ours: &Ours, options: &Options, user: &User) -> anyh
 
 fn guide(
     way: &mut dyn Way,
+    claim: Claim,
     server: &Server,
     ours: &Ours,
     accounts: &[Account],
@@ -236,12 +237,18 @@ fn guide(
     let worker = prepare(way, ours.cluster()?, others, options, user).map_err(unswitched)?;
     // A Sentinel may have been restarted during the comparison.
     check_sentinels(server, options).map_err(unswitched)?;
+    claim.extend_over(options.pause).map_err(unswitched)?;
     let start = Instant::now();
-    let opened = behind_fence(way, &worker, options, user).map_err(NotOpened::Surely);
+    let compared = behind_fence(way, &worker, options, user);
+    let opened =
+        compared.and_then(|tally| claim.confirm().map(|()| tally)).map_err(NotOpened::Surely);
     let tally = match opened.and_then(|tally| way.open().map(|()| tally)) {
         Ok(tally) => tally,
         Err(NotOpened::Surely(error)) => {
-            say(&lift_unless_open(way));
+            say(&match claim.confirm() {
+                Ok(()) => way.lift(),
+                Err(why) => format!("The fence stays in place, since it may be another's: {why}."),
+            });
             return Err(unswitched(error));
         }
         Err(NotOpened::Perhaps(error, advice)) => {
@@ -252,10 +259,7 @@ fn guide(
         }
     };
     let took = start.elapsed();
-    drop(feed);
-    if way.is_unfenced() {
-        bail!("switched, but the fence was lifted meanwhile. {}", fence_again(way));
-    }
+    drop((feed, claim));
     // This may shut out the connections that the switch needs, so it comes last.
     let created = users::create(default, || way.replica());
     tell_unfinished(&tally);
@@ -266,30 +270,6 @@ fn guide(
     let advice = if options.back { "set it with ACL SETUSER" } else { "repeat this with --users" };
     created.with_context(|| format!("switched, but without the default user; {advice}"))?;
     Ok(print::line(format!("Switched. Writes were paused for {}.", seconds(took)))?)
-}
-
-/// Lifts the fence, unless another switch has opened the replica. That one checks the fence after
-/// opening, and this one checks the replica after lifting, so at least one of them notices a race.
-fn lift_unless_open(way: &mut dyn Way) -> String {
-    if way.replica_accepts_writes() {
-        return "The fence stays in place, because the destination accepts writes: another switch \
-                has completed, or the migration was cancelled."
-            .to_owned();
-    }
-    let lifted = way.lift();
-    if way.replica_accepts_writes() && way.is_unfenced() { fence_again(way) } else { lifted }
-}
-
-/// Restores the fence after both sides have accepted writes. Returns what the user has to know.
-fn fence_again(way: &mut dyn Way) -> String {
-    let state = match way.fence() {
-        Ok(()) => "The source is fenced again".to_owned(),
-        Err(error) => format!("The source cannot be fenced again ({error}), so stop its clients"),
-    };
-    format!(
-        "Both sides have accepted writes, perhaps because two switches ran at once. {state}. Look \
-         for its last writes with raft switch --compare."
-    )
 }
 
 /// Does all that comes before the fence.

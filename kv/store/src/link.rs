@@ -24,6 +24,9 @@ pub const MAX_COMMAND: usize = MAX_VALUE + BESIDES_VALUE;
 /// The error for an order or an item that is meant for another state of the link.
 pub const MOVED_ON: &str = "ERR the link has another run, serial or phase; not applied";
 
+/// How the error for a claim begins, after `ERR`, while another `raft switch` has one.
+pub const CLAIMED: &str = "another raft switch is under way";
+
 const READ_ONLY: &str = "READONLY You can't write against a read only replica. This cluster's data \
     are being moved; raft status tells more";
 const LOADING: &str =
@@ -164,6 +167,17 @@ pub(crate) struct Link {
     pub begun: Vec<u8>,
     /// When the last copy or item came, in milliseconds since the UNIX epoch; from level 11 on.
     pub fed_at: Option<u64>,
+    /// The latest claim of a `raft switch`, even if it has expired; from level 14 on.
+    pub claim: Option<SwitchClaim>,
+}
+
+/// The right of one `raft switch` to fence either side, and to end the link.
+#[derive(Debug)]
+pub(crate) struct SwitchClaim {
+    /// What the switch calls itself.
+    pub token: String,
+    /// When another switch may claim the link, in milliseconds of log time.
+    pub until: u64,
 }
 
 impl Link {
@@ -177,10 +191,14 @@ impl Link {
         self.status.words().into_iter().chain(self.fed_at.map(word)).collect()
     }
 
-    /// The chunk of a snapshot; none if there never was a link.
+    /// The chunk of a snapshot; none if there never was a link or a claim.
     pub fn chunk(&self) -> Option<Vec<u8>> {
-        (self.status.phase != Phase::None).then(|| {
-            let words = self.words();
+        (self.status.phase != Phase::None || self.claim.is_some()).then(|| {
+            let mut words = self.words();
+            if let Some(SwitchClaim { token, until }) = &self.claim {
+                words.resize(Status::FIELDS.len() + 1, Vec::new()); // the place of `fed_at`
+                words.extend([token.clone().into(), word(*until)]);
+            }
             let words = words.iter().map(Vec::as_slice);
             arguments::encode(Vec::from_iter([MARK, &self.begun].into_iter().chain(words)))
         })
@@ -189,7 +207,12 @@ impl Link {
     /// Decodes what follows the mark; `None` if it is invalid.
     pub fn read(mut parts: Arguments) -> Option<Link> {
         let (begun, status) = (parts.next()?.to_vec(), Status::take(&mut parts)?);
-        Some(Link { status, begun, fed_at: parts.next().and_then(number) })
+        let fed_at = parts.next().and_then(number);
+        let claim = match parts.next() {
+            Some(token) => Some(SwitchClaim { token: line(token)?, until: number(parts.next()?)? }),
+            None => None,
+        };
+        Some(Link { status, begun, fed_at, claim })
     }
 }
 

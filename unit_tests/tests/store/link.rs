@@ -214,6 +214,28 @@ fn commands_may_be_cut_anywhere_and_all_nodes_agree_meanwhile() {
 }
 
 #[test]
+fn the_link_admits_one_switch_at_a_time() {
+    let mut node = Node::new();
+    assert_eq!(node.run("raft.link|switch|a|claim|60000"), "+OK");
+    let mut node = node.restarted();
+    begins(node.run("raft.link|switch|b|claim|60000"), "-ERR another raft switch is under way");
+    begins(node.run("raft.link|switch|b|fence"), "-ERR another raft switch has claimed");
+    assert_eq!(node.run("raft.link|switch|a|fence"), "+OK");
+    assert_eq!(node.run("raft.link|switch|a|release"), "+OK");
+    // A claim that has expired still counts until the next, and never again.
+    assert_eq!(node.run("raft.link|switch|b|claim|0"), "+OK");
+    assert_eq!(node.run("raft.link|switch|b|renew|0"), "+OK");
+    assert_eq!(node.run("raft.link|switch|c|claim|0"), "+OK");
+    for step in ["renew|60000", "end"] {
+        let reply = node.run(&format!("raft.link|switch|b|{step}"));
+        begins(reply, "-ERR another raft switch has claimed");
+    }
+    assert_eq!(node.store.link().phase, Phase::Fenced);
+    assert_eq!(node.run("raft.link|switch|c|end"), "+OK");
+    assert_eq!(node.store.link().phase, Phase::Ended);
+}
+
+#[test]
 fn the_digests_show_the_link() {
     let [one, other] = ["one", "other"].map(|source| {
         let mut node = Node::new();

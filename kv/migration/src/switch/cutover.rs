@@ -110,8 +110,13 @@ pub fn sides(server: &Server, ours: &Ours) -> anyhow::Result<Sides> {
 }
 
 impl Inward {
-    pub fn begin(server: &Server, ours: &Ours, options: &Options) -> anyhow::Result<Inward> {
-        let (mut old, mut link) = (server.connect()?, Link::new(ours.cluster()?));
+    pub fn begin(
+        server: &Server,
+        ours: &Ours,
+        mut link: Link,
+        options: &Options,
+    ) -> anyhow::Result<Inward> {
+        let mut old = server.connect()?;
         let replication = server.info(&mut old, "replication")?;
         check(&link.status()?, server, &replication)?;
         if replication.text("role") != Some("master") {
@@ -179,24 +184,7 @@ impl Way for Inward {
     }
 
     fn fence(&mut self) -> anyhow::Result<()> {
-        // Another switch may have lifted a fence that was there when this one began.
-        let set = match self.settings.as_deref() {
-            Some([]) => {
-                let request = request!["CONFIG", "SET", FENCE.0, FENCE.1];
-                requests::ask(&mut self.server.connect()?, request).map(drop)
-            }
-            _ => self.set(FENCED),
-        };
-        set.context("the fence cannot be set (see --fence-by-hand)")
-    }
-
-    fn is_unfenced(&mut self) -> bool {
-        self.settings.is_some() && is_fenced(&self.server).is_ok_and(|is_fenced| !is_fenced)
-    }
-
-    fn replica_accepts_writes(&mut self) -> bool {
-        let phase = self.ours.cluster().ok().and_then(Link::phase_at_once);
-        phase == Some(Phase::Ended)
+        self.set(FENCED).context("the fence cannot be set (see --fence-by-hand)")
     }
 
     fn lift(&mut self) -> String {

@@ -24,7 +24,7 @@ use crate::access_comparison::Guard;
 use crate::inventory::{self, FENCE, Ours, count_keys};
 use crate::link::{Link, Phase};
 use crate::requests::{self, request};
-use crate::source_server::{Info, Server};
+use crate::source_server::{Info, Server, TIMEOUT};
 
 /// Time between two checks of a replica that takes its full copy.
 const SLOW_POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -37,6 +37,10 @@ pub struct Outward {
     was_fenced: bool,
     /// Whether the old server still has the fence of the move in.
     has_old_fence: bool,
+    /// The longest pause of writes.
+    pause: Duration,
+    /// The connection to the old server for the time behind the fence.
+    old: Option<Client>,
 }
 
 /// Returns the lines of a node's `INFO` about its replicas.
@@ -70,11 +74,12 @@ impl Outward {
     pub fn begin(
         server: &Server,
         ours: &Ours,
+        mut link: Link,
         guard: &Guard,
         options: &Options,
         user: &User,
     ) -> anyhow::Result<Outward> {
-        let (mut old, mut link) = (server.connect()?, Link::new(ours.cluster()?));
+        let mut old = server.connect()?;
         let (phase, replication) = (link.status()?.phase, server.info(&mut old, "replication")?);
         if phase.is_open() && phase != Phase::Fenced {
             bail!(
@@ -111,7 +116,15 @@ impl Outward {
         };
         say(&format!("{server} is a replica of {node}; REPLICAOF NO ONE would end that."));
         let (was_fenced, has_old_fence) = (phase == Phase::Fenced, fence == FENCE.1);
-        Ok(Outward { server: server.clone(), node, link, was_fenced, has_old_fence })
+        Ok(Outward {
+            server: server.clone(),
+            node,
+            link,
+            was_fenced,
+            has_old_fence,
+            pause: options.pause,
+            old: None,
+        })
     }
 }
 
@@ -295,17 +308,9 @@ impl Way for Outward {
     }
 
     fn fence(&mut self) -> anyhow::Result<()> {
+        // If the old server hangs, connecting to it would outlast the pause.
+        self.old = Some(self.server.connect()?);
         Ok(self.link.fence()?)
-    }
-
-    fn is_unfenced(&mut self) -> bool {
-        self.link.status().is_ok_and(|status| !status.phase.is_open())
-    }
-
-    fn replica_accepts_writes(&mut self) -> bool {
-        let Ok(mut old) = self.server.connect() else { return false };
-        let replication = self.server.info(&mut old, "replication");
-        replication.is_ok_and(|it| it.text("role") == Some("master"))
     }
 
     fn lift(&mut self) -> String {
@@ -324,11 +329,15 @@ impl Way for Outward {
     }
 
     fn open(&mut self) -> Result<(), NotOpened> {
-        let mut old = self.server.connect().map_err(|error| NotOpened::Surely(error.into()))?;
-        if self.has_old_fence {
-            requests::ask(&mut old, request!["CONFIG", "SET", FENCE.0, "0"])
-                .map_err(NotOpened::Surely)?;
-        }
+        let mut old = self.old.take().expect("the cluster is fenced");
+        // As long as the old server has not been told to take over, the fence can still be lifted.
+        let mut prepare = || {
+            old.set_timeout(self.pause / 2)?;
+            let unfence = request!["CONFIG", "SET", FENCE.0, "0"];
+            requests::ask(&mut old, if self.has_old_fence { unfence } else { request!["PING"] })?;
+            anyhow::Ok(old.set_timeout(TIMEOUT)?)
+        };
+        prepare().map_err(NotOpened::Surely)?;
         match self.server.call(&mut old, &["REPLICAOF", "NO", "ONE"]) {
             Ok(Reply::Error(error)) => {
                 Err(NotOpened::Surely(self.server.refusal("REPLICAOF", &error).into()))

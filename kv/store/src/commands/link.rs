@@ -3,12 +3,14 @@
 
 pub mod replicated_commands;
 
+use messages::Level;
+
 use crate::capacity::number;
 use crate::commands::row::Price::Forbidden;
 use crate::commands::row::{Call, Find, Row, TENTH, container, help, row};
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
-use crate::link::{self, BESIDES_VALUE, Item, Link, MOVED_ON, Phase, Status};
+use crate::link::{self, BESIDES_VALUE, CLAIMED, Item, Link, MOVED_ON, Phase, Status, SwitchClaim};
 use crate::memory::deadline::Scale;
 use crate::protocol::arguments::{Arguments, take_argument};
 use crate::protocol::categories::ADMIN;
@@ -36,6 +38,8 @@ const SUBCOMMANDS: &[Row] = &[
         .writes(|store, call| alone(store, call, fence)),
     row("raft.link|end", -2, TENTH, &[ADMIN], NO_KEYS, Forbidden, " | discard")
         .writes(|store, call| alone(store, call, end)),
+    row("raft.link|switch", -4, Level::FOURTEENTH, &[ADMIN], NO_KEYS, Forbidden, "K claim N | K renew N | K release | K fence | K end")
+        .writes(|store, call| alone(store, call, switch)),
     row("raft.link|help", 2, TENTH, &[ADMIN], NO_KEYS, Forbidden, "")
         .reads(|_, call| help(call, HELP)),
 ];
@@ -105,7 +109,7 @@ fn begin_copy(store: &mut Store, call: &mut Call, source: String) {
     flush(store);
     let (phase, run) = (Phase::Loading, store.state.link.status.run);
     let status = Status { phase, source, run, is_partial: true, ..Status::default() };
-    store.state.link = Link { status, ..Link::default() };
+    store.state.link = Link { status, claim: store.state.link.claim.take(), ..Link::default() };
     note_feeding(store);
     next_run(store, call);
 }
@@ -170,6 +174,40 @@ fn end(store: &mut Store, call: &mut Call) -> Result {
         (false, _) => {}
     }
     store.end_whole_link();
+    reply::ok(call.reply);
+    Ok(())
+}
+
+/// Takes a step of a `raft switch`. Only the switch that has claimed the link last may take any other
+/// than a claim, even after its time is over.
+fn switch(store: &mut Store, call: &mut Call) -> Result {
+    let token = link::line(call.shift()).ok_or(SYNTAX_ERROR)?;
+    let (step, now) =
+        (call.shift().to_ascii_lowercase(), store.state.now.millis(Scale::Log) as u64);
+    let until = match (&step[..], call.arguments.len()) {
+        (b"claim" | b"renew", 1) => {
+            now.saturating_add(number(call.shift()).ok_or(reply::NOT_AN_INTEGER)?)
+        }
+        (b"release" | b"fence" | b"end", 0) => 0,
+        _ => return Err(SYNTAX_ERROR.into()),
+    };
+    match (&step[..], &mut store.state.link.claim) {
+        (b"claim", Some(other)) if other.token != token && other.until > now => {
+            let seconds = (other.until - now).div_ceil(1_000);
+            return Err(format!("ERR {CLAIMED}; if it was killed, try again in {seconds} s").into());
+        }
+        (b"claim", claim) if claim.as_ref().is_none_or(|it| it.token != token) => {
+            *claim = Some(SwitchClaim { token, until });
+        }
+        (_, Some(own)) if own.token == token => match &step[..] {
+            b"fence" => return fence(store, call),
+            b"end" => return end(store, call),
+            b"release" => own.until = 0,
+            // A late renewal must not shorten a later one.
+            _ => own.until = own.until.max(until),
+        },
+        _ => return Err("ERR another raft switch has claimed the link; not applied".into()),
+    }
     reply::ok(call.reply);
     Ok(())
 }

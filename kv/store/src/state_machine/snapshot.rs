@@ -232,7 +232,7 @@ pub fn read(store: &mut Store, chunk: &[u8]) -> Option<()> {
         }
         (subscriptions::MARK, 1) => store.state.subscriptions.read(parts.shift()),
         (event_commands::MARK, 1) => event_commands::read(store, parts.shift()),
-        (link::MARK, 8 | 9) => Link::read(parts).map(|link| store.state.link = link),
+        (link::MARK, 8 | 9 | 11) => Link::read(parts).map(|link| store.state.link = link),
         (feed::MARK, 2) => store.state.feed.read(parts.shift(), parts.shift()),
         (staged_requests::MARK, 2) => store.state.staged.read(parts.shift(), parts.shift()),
         (TOUCHES, 2) => read_touches(store, parts.shift(), parts.shift()),

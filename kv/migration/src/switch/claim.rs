@@ -1,0 +1,120 @@
+//! Lets only one `raft switch` run at a time, so that one which fails never lifts the fence of another.
+//!
+//! The claim is a lease in the cluster's link, so a killed switch blocks the next only briefly. Once
+//! another switch has claimed the link, this one never gets it back.
+
+use std::sync::mpsc::{self, RecvTimeoutError, Sender};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::bail;
+use client::cluster::Cluster;
+use console::logging::say;
+use store::link::CLAIMED;
+
+use super::operator::User;
+use crate::inventory::Ours;
+use crate::link::{Error, Link};
+
+/// Time for which a claim outlasts its last renewal.
+const LEASE: Duration = Duration::from_secs(5);
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
+/// Time between two attempts to claim the link.
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+/// The part of a lease that is not relied on, so that a request still arrives within it.
+const MARGIN: Duration = Duration::from_secs(1);
+
+/// The right to switch. It is renewed in the background, and released when this is dropped.
+pub struct Claim {
+    ours: Ours,
+    /// `None` if the cluster is too old to record a claim.
+    lease: Option<Arc<Lease>>,
+    /// Ends the renewals when it is dropped.
+    _renewals: Sender<()>,
+}
+
+struct Lease {
+    token: String,
+    /// Until when no other switch can have claimed the link.
+    until: Mutex<Instant>,
+}
+
+impl Lease {
+    fn until(&self) -> MutexGuard<'_, Instant> {
+        self.until.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn renew(&self, link: &mut Link, duration: Duration) -> Result<(), Error> {
+        let asked = Instant::now();
+        link.switch_step(&self.token, &["RENEW", &duration.as_millis().to_string()])?;
+        let mut until = self.until();
+        *until = (*until).max(asked + duration);
+        Ok(())
+    }
+}
+
+impl Claim {
+    /// Claims the link. Waits for the claim of a killed switch to expire, but not for one that runs.
+    pub fn take(ours: &Ours, user: &User) -> anyhow::Result<Claim> {
+        let (token, mut link) =
+            (format!("{:016x}", rand::random::<u64>()), Link::new(ours.cluster()?));
+        let (renewals, ended) = mpsc::channel();
+        let begun = Instant::now();
+        let until = loop {
+            let asked = Instant::now();
+            match link.switch_step(&token, &["CLAIM", &LEASE.as_millis().to_string()]) {
+                Ok(()) => break asked + LEASE,
+                Err(Error::Refused(why)) if why.starts_with(CLAIMED) => {
+                    if begun.elapsed() > LEASE + MARGIN {
+                        bail!("not switched: {why}");
+                    }
+                }
+                Err(Error::Refused(why)) if why.contains("unknown subcommand") => {
+                    say("Until `raft upgrade`, the cluster cannot keep out a second raft switch.");
+                    return Ok(Claim { ours: ours.clone(), lease: None, _renewals: renewals });
+                }
+                Err(error) => return Err(error.into()),
+            }
+            user.goes_on()?;
+            thread::sleep(RETRY_INTERVAL);
+        };
+        let lease = Arc::new(Lease { token, until: Mutex::new(until) });
+        let renewed = Arc::clone(&lease);
+        thread::spawn(move || {
+            while ended.recv_timeout(RENEWAL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                let _ = renewed.renew(&mut link, LEASE); // `confirm` reports a lost claim
+            }
+        });
+        Ok(Claim { ours: ours.clone(), lease: Some(lease), _renewals: renewals })
+    }
+
+    /// Returns a link whose fence and end take effect only under this claim.
+    pub fn link(&self, cluster: Cluster) -> Link {
+        Link::new(cluster).of_switch(self.lease.as_ref().map(|lease| lease.token.clone()))
+    }
+
+    /// Secures the claim for a pause of writes, so that the fence can be lifted without the cluster.
+    pub fn extend_over(&self, pause: Duration) -> anyhow::Result<()> {
+        let Some(lease) = &self.lease else { return Ok(()) };
+        Ok(lease.renew(&mut Link::new(self.ours.cluster()?), pause + LEASE)?)
+    }
+
+    /// Fails if another switch may have claimed the link. Asks the cluster only if the lease has run out.
+    pub fn confirm(&self) -> anyhow::Result<()> {
+        match &self.lease {
+            Some(lease) if Instant::now() + MARGIN > *lease.until() => {
+                Ok(lease.renew(&mut Link::impatient(self.ours.cluster()?), LEASE)?)
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        if let (Some(lease), Ok(cluster)) = (&self.lease, self.ours.cluster()) {
+            let _ = Link::impatient(cluster).switch_step(&lease.token, &["RELEASE"]); // or it expires
+        }
+    }
+}
