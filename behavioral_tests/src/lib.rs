@@ -3,6 +3,7 @@
 //!
 //! - [`chaos`]: a cluster under faults of all kinds, with a check that it is linearizable;
 //! - [`soak`]: applications under those faults for any duration, with a check for leaks;
+//! - [`random_operator`]: the manual's procedures in a random order, mixed with faults;
 //! - [`mixed`]: pairs of heavy workloads, which must not harm another client;
 //! - [`counts`]: a counter that must not lose an increment while nodes are killed;
 //! - [`changes`]: members that come, go and are replaced while clients write;
@@ -36,6 +37,8 @@ pub mod mixed;
 pub mod operator;
 #[cfg(feature = "processes")]
 pub mod program;
+#[cfg(feature = "processes")]
+pub mod random_operator;
 #[cfg(feature = "processes")]
 pub mod rolling_upgrade;
 #[cfg(feature = "processes")]

@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 use std::{env, thread};
@@ -26,14 +26,11 @@ pub struct Operator {
 }
 
 impl Operator {
-    /// Prepares a subcommand. Neither Ctrl-C nor the user's own settings reach it.
+    /// Prepares a subcommand.
     pub fn raft(&self, subcommand: &str) -> Command {
-        let mut command = Command::new(&self.program);
-        let others =
-            env::vars_os().filter(|(name, _)| !name.to_string_lossy().starts_with("RAFT_"));
-        command.env_clear().envs(others).env("RAFT_AT", self.addresses.join(","));
-        command.envs(self.variables.clone());
-        command.arg(subcommand).process_group(0);
+        let mut command = isolated_command(&self.program);
+        command.env("RAFT_AT", self.addresses.join(",")).envs(self.variables.clone());
+        command.arg(subcommand);
         command
     }
 
@@ -44,6 +41,14 @@ impl Operator {
     pub fn insist(&self, subcommand: &str) -> Result<String> {
         retry(|| run_to_end(&mut self.raft(subcommand)))
     }
+}
+
+/// Prepares to run a program that neither Ctrl-C nor the user's own `RAFT_` variables reach.
+pub fn isolated_command(program: &Path) -> Command {
+    let mut command = Command::new(program);
+    let others = env::vars_os().filter(|(name, _)| !name.to_string_lossy().starts_with("RAFT_"));
+    command.env_clear().envs(others).process_group(0);
+    command
 }
 
 /// Repeats an attempt until it succeeds.

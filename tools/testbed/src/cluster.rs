@@ -88,18 +88,12 @@ impl Cluster {
             ports,
         };
         for (address, number) in addresses.iter().zip(1..) {
-            cluster.nodes.push(Node {
-                number,
-                name: number.to_string(),
-                address: address.to_string(),
-                program: program.clone(),
-                config: cluster.directory.join(format!("n{number}.toml")),
-                log: cluster.directory.join(format!("n{number}.log")),
-                settings: builder.settings.clone(),
-                process: None,
-                paused: false,
-                retired: false,
-            });
+            let [config, log] =
+                ["toml", "log"].map(|ending| cluster.directory.join(format!("n{number}.{ending}")));
+            let mut node =
+                Node::new(number, number.to_string(), address.to_string(), program.clone(), config, log);
+            node.settings.clone_from(&builder.settings);
+            cluster.nodes.push(node);
         }
         if let Some(last) = cluster.nodes.last_mut().filter(|_| builder.has_witness) {
             last.settings.insert(WITNESS, "true".into());
@@ -185,18 +179,11 @@ impl Cluster {
         let told = builder::run_init(init.args(["--member", &address]))?;
         let name = told.strip_prefix("created node ").and_then(|rest| rest.split(' ').next());
         let name = name.with_context(|| format!("raft init names no node: {told}"))?.to_owned();
-        self.nodes.push(Node {
-            number,
-            address,
-            program: program.clone(),
-            config: directory.join(format!("n{name}.toml")),
-            name,
-            log: self.directory.join(format!("n{number}.log")),
-            settings: settings.clone(),
-            process: None,
-            paused: false,
-            retired: false,
-        });
+        let config = directory.join(format!("n{name}.toml"));
+        let log = self.directory.join(format!("n{number}.log"));
+        let mut node = Node::new(number, name, address, program.clone(), config, log);
+        node.settings.clone_from(settings);
+        self.nodes.push(node);
         self.connections.push(None);
         self.start_node(number)?;
         let end = Instant::now() + self.patience;

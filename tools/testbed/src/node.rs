@@ -49,6 +49,19 @@ pub struct Node {
 }
 
 impl Node {
+    /// Returns a node that is not running, and has no further settings.
+    pub fn new(
+        number: usize,
+        name: String,
+        address: String,
+        program: PathBuf,
+        config: PathBuf,
+        log: PathBuf,
+    ) -> Node {
+        let (settings, process, paused, retired) = Default::default();
+        Node { number, name, address, program, config, log, settings, process, paused, retired }
+    }
+
     /// Returns the command that starts the node.
     pub fn command(&self) -> Command {
         let mut command = Command::new(&self.program);

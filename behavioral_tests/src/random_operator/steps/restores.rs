@@ -1,0 +1,219 @@
+//! The restores and the recovery of docs/backups.md.
+
+use anyhow::{Result, anyhow, ensure};
+use rand::seq::IndexedRandom;
+
+use super::Backup;
+use crate::random_operator::commands::Outcome;
+use crate::random_operator::deployment::{Deployment, HostId, Role, Standing};
+
+/// Returns whether each listed host votes after a restore. `listed` has their names and
+/// `RAFT_STANDBY`, and `recorded` the members of the backup and whether they voted.
+fn votes_after_restore(listed: &[(String, bool)], recorded: &[(String, bool)]) -> Vec<bool> {
+    let voted = |name: &String| recorded.iter().find(|it| it.0 == *name).map(|it| it.1);
+    let has_voter = listed.iter().any(|(name, _)| voted(name) == Some(true));
+    let votes = |(name, is_standby): &(String, bool)| {
+        voted(name).filter(|_| has_voter).unwrap_or(!is_standby)
+    };
+    listed.iter().map(votes).collect()
+}
+
+impl Deployment<'_> {
+    /// Chooses what to restore, and stops the application.
+    fn choose_backup(&mut self) -> Result<Backup> {
+        if self.archives() && self.chance(0.4) {
+            return self.whole_archive();
+        }
+        let backup = match self.backups.choose(&mut self.random).cloned() {
+            Some(earlier) if self.chance(0.6) => earlier,
+            _ => self.any_host().and_then(|host| self.back_up_on(host))?,
+        };
+        self.application.stop();
+        Ok(backup)
+    }
+
+    /// "Restore", on the present hosts. Their disks may all be lost.
+    pub(super) fn restore_in_place(&mut self) -> Result<()> {
+        let backup = self.choose_backup()?;
+        if self.chance(0.2) {
+            self.wipe(&self.members())?;
+        }
+        let supersedes = self.chance(0.3) && self.has_secret() && backup.cluster == self.cluster;
+        self.restore(&backup, supersedes)
+    }
+
+    /// "Restore", on new hosts after all old ones are lost.
+    pub(super) fn restore_on_new_hosts(&mut self) -> Result<()> {
+        let backup = self.choose_backup()?;
+        let old = self.replace_all_hosts()?;
+        self.kill(&old)?;
+        self.restore(&backup, false)
+    }
+
+    /// A restore with `--supersede` on new hosts, which must stop the old ones.
+    pub(super) fn supersede_from_new_hosts(&mut self) -> Result<()> {
+        let host = self.any_host()?;
+        let backup = self.back_up_on(host)?;
+        self.application.stop();
+        let old = self.replace_all_hosts()?;
+        let printed = self.restore_each_host(&backup, true)?;
+        self.await_new_cluster()?;
+        self.wait_for("the old cluster serves beside the one that supersedes it", |this| {
+            let serving = old.iter().find(|host| this[**host].is_up() && this.accepts_writes(**host));
+            serving.map_or(Ok(()), |host| Err(anyhow!("at {}", this.address(*host))))
+        })?;
+        self.finish_restore(&backup, &printed)?;
+        self.await_writes("the restored cluster refuses writes")?;
+        self.kill(&old)
+    }
+
+    /// Sets up a new host for each member, with its name or a new one. Returns the old hosts, whose
+    /// nodes are left as they are.
+    fn replace_all_hosts(&mut self) -> Result<Vec<HostId>> {
+        let (old, keeps_names) = (self.members(), self.chance(0.5));
+        for host in old.iter().copied().chain(self.lost_hosts()) {
+            (self[host].standing, self[host].is_listed) = (Standing::Retired, false);
+        }
+        for host in &old {
+            self.new_host(self[*host].role, keeps_names.then(|| self.name(*host)))?;
+        }
+        Ok(old)
+    }
+
+    /// "Permanent loss of quorum".
+    pub(super) fn recover(&mut self) -> Result<()> {
+        let confirmed = self.confirm_writes()?;
+        // One survivor has the data, and a majority of the voters is lost.
+        let survivor = self.choose(self.members_where(|host| host.is_up() && host.has_data()))?;
+        let mut lost = self.shuffled(self.voters());
+        let majority = lost.len() / 2 + 1;
+        lost.retain(|host| *host != survivor);
+        lost.truncate(majority);
+        self.wipe(&lost)?;
+        self.application.stop();
+        let remaining = self.shuffled(self.members_where(|host| !host.is_empty));
+        remaining.iter().try_for_each(|host| self.stop(*host))?;
+        let from = remaining.iter().map(|host| format!("--from {}", self[*host].data().display()));
+        let (from, file) = (Vec::from_iter(from).join(" "), self.new_path("recovered.raft"));
+        self.insist(survivor, &format!("recover {from} --plan"))?;
+        self.insist(survivor, &format!("recover {from} --save {file}"))?;
+        let backup = self.describe(file, self.application.ledger().at_least(confirmed));
+        self.restore(&backup, false)
+    }
+
+    fn restore(&mut self, backup: &Backup, supersedes: bool) -> Result<()> {
+        // Every listed host must take part, so those of a lost site leave the list. They can return
+        // to a cluster that knows of their takeover, and with their data to one that stops them.
+        for host in self.lost_hosts() {
+            self[host].is_listed = false;
+            if backup.cluster != self.cluster {
+                self[host].standing = Standing::Retired;
+            } else if !supersedes {
+                self.wipe(&[host])?;
+            }
+        }
+        let printed = self.restore_each_host(backup, supersedes)?;
+        self.await_new_cluster()?;
+        self.finish_restore(backup, &printed)
+    }
+
+    /// Gives each member the role that it must have after the restore.
+    fn predict_roles(&mut self, backup: &Backup) {
+        let members = self.members();
+        let votes = |this: &Self| {
+            let setting = |host: &HostId| (this.name(*host), this[*host].standby_setting);
+            votes_after_restore(&Vec::from_iter(members.iter().map(setting)), &backup.roles)
+        };
+        if !votes(self).contains(&true) {
+            members.iter().for_each(|host| self[*host].standby_setting = !self[*host].votes());
+        }
+        for (host, votes) in members.iter().zip(votes(self)) {
+            let host = &mut self[*host];
+            host.has_lost_disk = false;
+            if host.role != Role::Witness {
+                host.role = if votes { Role::Voter } else { Role::Standby };
+            }
+        }
+    }
+
+    /// Stops, restores and starts each host, in any order. Returns what the commands have printed.
+    fn restore_each_host(&mut self, backup: &Backup, supersedes: bool) -> Result<Vec<Outcome>> {
+        self.expects_outage = true;
+        self.predict_roles(backup);
+        self.write_all_settings()?;
+        let hosts = self.shuffled(self.members());
+        let (stops_all_first, starts_all_last) = (self.chance(0.25), self.chance(0.15));
+        if stops_all_first {
+            hosts.iter().try_for_each(|host| self.stop(*host))?;
+        }
+        let flag = if supersedes { " --supersede" } else { "" };
+        let (mut source, mut printed) = (backup.source.clone(), Vec::new());
+        for host in hosts.iter().copied() {
+            self.stop(host)?;
+            self.maybe_interrupt(host, &format!("restore {source}{flag}"), &[])?;
+            let mut outcome = self.persist(host, &format!("restore {source}{flag}"))?;
+            if outcome.text.contains("name one of") {
+                let is_wanted = |word: &&str| word.ends_with(&backup.cluster);
+                let named = outcome.text.split([' ', ',']).find(is_wanted);
+                source = named.ok_or_else(|| outcome.error("omits an archive"))?.to_owned();
+                outcome = self.persist(host, &format!("restore {source}{flag}"))?;
+            }
+            let outcome = outcome.success()?;
+            if let Some(until) = outcome.word_after("pass --until ") {
+                source = format!("{} --until {until}", source.split(' ').next().unwrap_or_default());
+            }
+            printed.push(outcome);
+            if !starts_all_last {
+                self.start(host)?;
+                if self.chance(0.1) {
+                    self.crash_and_restart(host)?;
+                }
+                self.dawdle();
+            }
+        }
+        if starts_all_last {
+            self.start_in_any_order(hosts)?;
+        }
+        Ok(printed)
+    }
+
+    /// Checks the restored cluster, and does what the manual asks for after a restore.
+    fn finish_restore(&mut self, backup: &Backup, printed: &[Outcome]) -> Result<()> {
+        let voters = self.names(&self.voters());
+        for outcome in printed {
+            if let Some(line) = outcome.text.lines().find(|line| line.contains("will vote")) {
+                let named = self.names_in(line.split("will vote").next().unwrap_or(line));
+                ensure!(named == voters, "{}\n{voters:?}", outcome.error("names other voters"));
+            }
+        }
+        self.resume_with(&backup.contents)?;
+        if let Some(password) = self.credentials.password.clone()
+            && backup.password != self.credentials.password
+        {
+            // The users are those of the backup. This is "Locked out" of docs/security.md.
+            let rules = format!("on resetpass >{password} ~* &* +@all");
+            self.insist_anywhere(&format!("cli acl setuser default {rules}"))?;
+        }
+        if self.shape.is_pinned {
+            self.pin(&self.members())?;
+            self.restart_all()?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_backup_decides_who_votes_unless_none_of_its_voters_is_listed() {
+        let named = |hosts: &[(&str, bool)]| {
+            Vec::from_iter(hosts.iter().map(|(name, flag)| (name.to_string(), *flag)))
+        };
+        let recorded = named(&[("a", false), ("d", true)]);
+        let listed = named(&[("a", false), ("d", true), ("e", true), ("f", false)]);
+        assert_eq!(votes_after_restore(&listed, &recorded), [false, true, false, true]);
+        assert_eq!(votes_after_restore(&listed[..1], &recorded), [true]);
+    }
+}
