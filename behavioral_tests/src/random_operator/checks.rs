@@ -101,21 +101,25 @@ impl Deployment<'_> {
 
     /// Waits until all members that are up belong to one new cluster with a leader, and adopts its ID.
     pub fn await_new_cluster(&mut self) -> Result<()> {
-        let mut waiting = self.members_where(Host::is_up);
-        let mut id = None;
-        self.poll(|this| {
-            while let Some(host) = waiting.last() {
-                let name = this.name(*host);
-                let status = this.status_on(*host);
-                let cluster = status.map_err(|it| anyhow!("no new cluster serves\n{it}"))?.cluster;
-                ensure!(cluster != this.cluster, "the old cluster still serves\non {name}");
-                let first = id.get_or_insert_with(|| cluster.clone());
-                ensure!(cluster == *first, "two new clusters serve\n{first} and {cluster}");
-                waiting.pop();
+        let hosts = self.members_where(Host::is_up);
+        let mut ids = Vec::new();
+        let waited = self.poll(|this| {
+            for host in &hosts[ids.len()..] {
+                let id = this.status_on(*host)?.cluster;
+                ensure!(id != this.cluster, "{} is in the old cluster", this.name(*host));
+                ids.push(id);
             }
             Ok(())
-        })??;
-        self.cluster = id.context("no member is up")?;
+        })?;
+        if let Err(error) = waited {
+            let is_old = |host| self.status_on(host).is_ok_and(|it| it.cluster == self.cluster);
+            let serves_old = hosts.into_iter().any(is_old);
+            let what = if serves_old { "the old cluster still serves" } else { "no cluster serves" };
+            bail!("{what}\n{error:#}");
+        }
+        ids.dedup();
+        ensure!(ids.len() == 1, "two new clusters serve\n{ids:?}");
+        self.cluster = ids.remove(0);
         self.note(format_args!("the cluster is now {}", self.cluster));
         Ok(())
     }

@@ -32,6 +32,9 @@ const COMMON_SETTINGS: [(&str, &str); 4] = [
     ("RAFT_CLIENT_SENTINEL", "off"),
 ];
 
+/// The longest pause between two hosts, of which each step gets one.
+const PACES_MS: [u64; 5] = [0, 0, 300, 2000, 6000];
+
 /// A host's position in [`Deployment::hosts`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HostId(usize);
@@ -94,6 +97,7 @@ pub struct Deployment<'a> {
     pub directory: &'a Path,
     /// The choices of the present step.
     pub random: StdRng,
+    pace: Duration,
     pub credentials: Credentials,
     pub login: Login,
     pub application: Application,
@@ -123,6 +127,7 @@ impl<'a> Deployment<'a> {
             shape,
             directory,
             random: StdRng::seed_from_u64(0),
+            pace: Duration::ZERO,
             credentials,
             application: Application::new(login.clone()),
             login,
@@ -257,10 +262,17 @@ impl<'a> Deployment<'a> {
         hosts
     }
 
-    /// Takes the time that a script or a person needs to get to the next host.
-    pub fn dawdle(&mut self) {
-        let milliseconds = [0, 0, 0, 100, 500, 1500, 4000].choose(&mut self.random);
-        thread::sleep(Duration::from_millis(*milliseconds.expect("not empty")));
+    /// Seeds the choices of a step, and decides whether a script or a person carries it out.
+    pub fn begin_step(&mut self, seed: u64) {
+        self.random = StdRng::seed_from_u64(seed);
+        self.pace = Duration::from_millis(*PACES_MS.choose(&mut self.random).expect("not empty"));
+        self.expects_outage = false;
+        self.application.take_longest_pause();
+    }
+
+    /// Takes the time that the operator needs to get to the next host.
+    pub fn pause(&mut self) {
+        thread::sleep(self.pace.mul_f64(self.random.random_range(0.5..1.0)));
     }
 
     pub fn claim_address(&mut self) -> Result<String> {

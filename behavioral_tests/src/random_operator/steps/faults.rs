@@ -70,7 +70,7 @@ impl Deployment<'_> {
         let host = self.choose_often_leader(self.dispensable_disks())?;
         self.wipe(&[host])?;
         if self.chance(0.5) {
-            self.dawdle();
+            self.pause();
             self.start(host)?;
         }
         Ok(())
@@ -113,7 +113,7 @@ impl Deployment<'_> {
     pub(super) fn start_in_any_order(&mut self, hosts: Vec<HostId>) -> Result<()> {
         for host in self.shuffled(hosts) {
             self.bring_up(host)?;
-            self.dawdle();
+            self.pause();
         }
         Ok(())
     }

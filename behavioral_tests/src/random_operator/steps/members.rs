@@ -58,7 +58,7 @@ impl Deployment<'_> {
         self.write_settings(host)?;
         self.start(host)?;
         if self.chance(0.2) {
-            self.dawdle();
+            self.pause();
             let victim = self.any_host()?;
             self.expects_outage |= self.has_faults();
             self.crash_and_restart(victim)?;
@@ -136,7 +136,7 @@ impl Deployment<'_> {
                 let new = self.new_host(Role::Voter, None)?;
                 self.write_settings(new)?;
                 self.start(new)?;
-                self.dawdle();
+                self.pause();
                 let line = format!("member replace {} {} --yes", self.name(old), self.address(new));
                 self.take_out(old, &line)
             }
@@ -185,7 +185,7 @@ impl Deployment<'_> {
         self[host].node.address = self.claim_address()?;
         self.write_settings(host)?;
         self.start(host)?;
-        self.dawdle();
+        self.pause();
         let line = format!("member move {} {} --yes", self.name(host), self.address(host));
         let asked = if self.chance(0.4) { host } else { self.any_host()? };
         self.maybe_interrupt(asked, &line, &[])?;

@@ -17,7 +17,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{RngExt, SeedableRng};
+use rand::RngExt;
 
 pub(super) use self::backups::{Archiver, Backup};
 use super::deployment::Deployment;
@@ -118,9 +118,7 @@ impl Step {
     /// Runs the step and the checks. Returns the longest pause of writes, unless one was expected.
     pub(super) fn run(self, deployment: &mut Deployment) -> Result<Option<Duration>> {
         deployment.note(format_args!("==== {self}"));
-        deployment.random = StdRng::seed_from_u64(self.number);
-        deployment.expects_outage = false;
-        deployment.application.take_longest_pause();
+        deployment.begin_step(self.number);
         (self.kind.run)(deployment)?;
         deployment.keep_archiving()?;
         deployment.settle()?;

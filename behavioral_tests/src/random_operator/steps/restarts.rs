@@ -151,7 +151,7 @@ impl Deployment<'_> {
         self.credentials.authorities.as_mut().context("no TLS")?.reverse();
         for host in &hosts {
             self.credentials.certify(&self[*host].directory, &self.name(*host))?;
-            self.dawdle();
+            self.pause();
         }
         let login = self.credentials.login(self.directory, false)?;
         for host in self.members_where(Host::is_up) {

@@ -168,7 +168,7 @@ impl Deployment<'_> {
                 if self.chance(0.1) {
                     self.crash_and_restart(host)?;
                 }
-                self.dawdle();
+                self.pause();
             }
         }
         if starts_all_last {
