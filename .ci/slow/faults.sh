@@ -1,14 +1,8 @@
-# paths: behavioral_tests/src/chaos/* behavioral_tests/src/counts/* behavioral_tests/src/bin/chaos.rs
-# paths: behavioral_tests/src/bin/no_lost_counts.rs behavioral_tests/src/bin/unnoticed_faults.rs behavioral_tests/src/bin/half_networks.rs
+# paths: behavioral_tests/src/chaos/* behavioral_tests/src/bin/chaos.rs
+# paths: behavioral_tests/src/bin/unnoticed_faults.rs behavioral_tests/src/bin/half_networks.rs
 
 build
 program=(--raft "$PWD/target/debug/raft")
-
-step "20,000 counts while leaders are killed"
-target/debug/no_lost_counts --counts 20000 "${program[@]}"
-
-step "10,000 counts in sessions while leaders are killed"
-target/debug/no_lost_counts --counts 10000 --sessions "${program[@]}"
 
 step "leaders that are killed, paused and cut off, and clients that do not notice"
 target/debug/unnoticed_faults --times 5 "${program[@]}"

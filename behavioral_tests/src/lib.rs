@@ -6,7 +6,6 @@
 //! - [`random_operator`]: the manual's procedures in a random order, mixed with faults;
 //! - [`mixed`]: pairs of heavy workloads, which must not harm another client;
 //! - [`counts`]: a counter that must not lose an increment while nodes are killed;
-//! - [`changes`]: members that come, go and are replaced while clients write;
 //! - [`rolling_upgrade`], with [`every_command`] as its load and [`same_data`] as its check;
 //! - [`keys`]: the key-value store in the simulator; [`subject`]: that or a machine on disk;
 //! - [`defects`]: known defects, seeded to check that tests find them;
@@ -15,8 +14,6 @@
 
 #[cfg(feature = "processes")]
 pub mod borders;
-#[cfg(feature = "processes")]
-pub mod changes;
 #[cfg(feature = "processes")]
 pub mod chaos;
 #[cfg(feature = "processes")]

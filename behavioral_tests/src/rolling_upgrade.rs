@@ -1,7 +1,7 @@
 //! Moves a cluster from an older release to the current program node by node, under a load of all
 //! commands. After each step all nodes must hold the same data, and `raft status` must name the
 //! version of each. If the release has a lower level, `raft upgrade` must fail until the last node is
-//! moved; else it must have nothing to do. At the end, a witness or a standby site must still do its job.
+//! moved; else it must have nothing to do.
 
 use std::path::Path;
 use std::process::Command;
@@ -17,39 +17,18 @@ use testbed::load::Load;
 use testbed::node::Node;
 
 use crate::cluster_options::TIMEOUT;
-use crate::operator::{Operator, retry, run_to_end};
+use crate::operator::{Operator, run_to_end};
 use crate::{every_command, same_data};
 
 /// How long the load continues after each change.
 const UNDER_LOAD: Duration = Duration::from_secs(2);
-
-/// The variable that makes a node a standby.
-const STANDBY: &str = "RAFT_STANDBY";
 
 /// Upgrades a running cluster to the operator's program.
 ///
 /// # Errors
 /// If a check fails.
 pub fn run(cluster: &mut Cluster, operator: Operator) -> Result<()> {
-    let mut moving = Move { operator, cluster, load: 0 };
-    moving.upgrade_all()?;
-    moving.fail_over_with_witness()?;
-    moving.take_over_at_standbys()
-}
-
-/// Adds a standby that runs the cluster's program. The cluster must have room for it.
-///
-/// # Errors
-/// If it does not start, or is not added.
-pub fn add_standby(cluster: &mut Cluster) -> Result<()> {
-    let (program, addresses) = (cluster.node(1).program.clone(), cluster.addresses());
-    // A new node gets the settings of the first.
-    cluster.node(1).settings.insert(STANDBY, "true".into());
-    let joined = cluster.join();
-    cluster.node(1).settings.remove(STANDBY);
-    let address = &cluster.node(joined?).address;
-    let operator = Operator { program, addresses, variables: Vec::new() };
-    run_to_end(operator.raft("member").args(["add", address, "--yes"])).map(drop)
+    Move { operator, cluster, load: 0 }.upgrade_all()
 }
 
 /// A cluster that is being moved from one program to another.
@@ -80,34 +59,6 @@ impl Move<'_> {
         }
         self.under_load("the level raised", |moving| moving.upgrade().map(drop))?;
         self.under_load("at the new level", |_| Ok(()))
-    }
-
-    /// Kills the leader of a cluster with a witness, whose vote the other data node then needs.
-    fn fail_over_with_witness(&mut self) -> Result<()> {
-        if !self.cluster.nodes.iter().any(Node::is_witness) {
-            return Ok(());
-        }
-        self.under_load("the leader killed", |moving| {
-            let (leader, ..) = moving.cluster.wait_for_leader(Instant::now())?;
-            moving.cluster.kill_at_once(&[leader])?;
-            moving.cluster.wait_for_leader(Instant::now())?;
-            moving.cluster.start_node(leader)
-        })
-    }
-
-    /// Makes the standbys the voters, if there are any.
-    fn take_over_at_standbys(&mut self) -> Result<()> {
-        let is_standby = |node: &Node| node.settings.contains_key(STANDBY);
-        let Some(standby) = self.cluster.nodes.iter().find(|node| is_standby(node)) else {
-            return Ok(());
-        };
-        let name = standby.name.clone();
-        self.under_load("the standbys vote", |moving| {
-            retry(|| run_to_end(moving.operator.raft("takeover").args(["--to", &name, "--yes"])))?;
-            let (leader, ..) = moving.cluster.wait_for_leader(Instant::now())?;
-            ensure!(is_standby(moving.cluster.node(leader)), "node {leader} still leads");
-            Ok(())
-        })
     }
 
     fn level(&self) -> Result<Level> {

@@ -1,5 +1,4 @@
-//! No acknowledged count is lost when leaders, and then all nodes, are killed. A shorter run of the
-//! workload of the tool `no_lost_counts`.
+//! No acknowledged count is lost when leaders, and then all nodes, are killed.
 
 use behavioral_tests::counts::{self, Plan, Report, violations};
 

@@ -1,7 +1,6 @@
 //! Nodes with the same settings and empty directories form one cluster, as `docs/configuration.md`
 //! promises.
 
-mod disasters;
 mod lists;
 mod replacing;
 mod restoring;

@@ -98,9 +98,13 @@ fn run(options: Options) -> Result<()> {
     let plans = options.replay.into_iter().map(Plan::Replay).chain(random).take_while(has_time);
 
     let (mut runs, mut longest_pause, mut groups) = (0, Duration::ZERO, BTreeMap::new());
+    let mut is_complete = true;
     search::run_all(&setup, plans, jobs, |plan, report| {
         runs += 1;
         longest_pause = longest_pause.max(report.longest_pause.map_or(Duration::ZERO, |it| it.0));
+        if let Plan::Replay(script) = plan {
+            is_complete &= report.failure.is_some() || report.script.steps.len() == script.steps.len();
+        }
         record(plan, report, &mut groups);
     })?;
 
@@ -114,6 +118,7 @@ fn run(options: Options) -> Result<()> {
         println!("    --replay '{shortest}'");
     }
     ensure!(failed == 0, "{failed} of {runs} runs failed");
+    ensure!(is_complete, "some steps were left out, since they did not apply at their turn");
     Ok(())
 }
 

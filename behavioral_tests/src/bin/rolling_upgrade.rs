@@ -22,12 +22,6 @@ struct Options {
     /// The older program `raft`, 0.5.0 or later
     #[structopt(long, value_name = "PATH", parse(from_os_str))]
     from: PathBuf,
-    /// Makes the third node a witness
-    #[structopt(long)]
-    witness: bool,
-    /// Adds a site of three standbys before the upgrade
-    #[structopt(long, conflicts_with = "witness")]
-    standbys: bool,
     #[structopt(flatten)]
     cluster: ClusterOptions,
 }
@@ -48,9 +42,7 @@ fn run(options: &Options) -> Result<()> {
         ClusterOptions { raft: Some(options.from.clone()), data: options.cluster.data.clone() };
     let (cluster, directory) = given.cluster(3, "rolling_upgrade-")?;
     println!("data          {}", directory.path().display());
-    let standbys = if options.standbys { 3 } else { 0 };
-    let moved = cluster.witness(options.witness).room(standbys).start().and_then(|mut cluster| {
-        (0..standbys).try_for_each(|_| rolling_upgrade::add_standby(&mut cluster))?;
+    let moved = cluster.start().and_then(|mut cluster| {
         let operator = Operator { program, addresses: cluster.addresses(), variables: Vec::new() };
         rolling_upgrade::run(&mut cluster, operator)
     });

@@ -182,7 +182,7 @@ fn takes_write(history: &Arc<History>, address: &str) -> bool {
 ///
 /// # Errors
 /// If a read is not answered.
-pub fn read_everything(address: &str, history: &Arc<History>) -> Result<()> {
+fn read_everything(address: &str, history: &Arc<History>) -> Result<()> {
     let reads: Vec<Command> = history.keys(b"").into_iter().map(Command::Get).collect();
     let mut connection = Connection::open(history, address, TIMEOUT).context("the last reads")?;
     for some in reads.chunks(READ_AT_ONCE) {

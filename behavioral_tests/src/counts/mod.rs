@@ -133,7 +133,7 @@ pub fn run(plan: &Plan) -> Result<Report> {
 ///
 /// # Errors
 /// If one was answered in a way that is never permitted.
-pub fn without_reply(outcomes: &BTreeMap<String, u64>) -> Result<[u64; 2]> {
+fn without_reply(outcomes: &BTreeMap<String, u64>) -> Result<[u64; 2]> {
     let wrong = outcomes.keys().find(|word| !USUAL.contains(&word.as_str()));
     ensure!(wrong.is_none(), "a count was answered by {wrong:?}");
     let count = |words: &[&str]| words.iter().filter_map(|word| outcomes.get(*word)).sum();

@@ -5,12 +5,11 @@ use std::process::{Command, Output};
 
 use console::exit::USAGE;
 
-const TOOLS: [&str; 8] = [
-    env!("CARGO_BIN_EXE_changing_members"),
+const TOOLS: [&str; 7] = [
     env!("CARGO_BIN_EXE_chaos"),
     env!("CARGO_BIN_EXE_mixed_loads"),
     env!("CARGO_BIN_EXE_mutations"),
-    env!("CARGO_BIN_EXE_no_lost_counts"),
+    env!("CARGO_BIN_EXE_random_operator"),
     env!("CARGO_BIN_EXE_rolling_upgrade"),
     env!("CARGO_BIN_EXE_simulate"),
     env!("CARGO_BIN_EXE_soak"),

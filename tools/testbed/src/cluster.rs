@@ -159,12 +159,6 @@ impl Cluster {
             .collect()
     }
 
-    /// Returns the addresses for clients of the present nodes and of all that can still
-    /// [`join`](Cluster::join).
-    pub fn addresses_to_come(&self) -> Vec<String> {
-        (0..self.room).map(|number| self.ports.address(number as u16).to_string()).collect()
-    }
-
     /// Creates a node by `raft init --join`, in a directory of its own as if on another host, and
     /// starts it. It is no member until the cluster is told to add it. Returns its number when it
     /// answers. Needs [`room`](Builder::room), and a cluster without links.
@@ -195,16 +189,9 @@ impl Cluster {
         Ok(number)
     }
 
-    /// Stops a node that is no member any more. From now on, no majority needs it.
-    pub fn retire(&mut self, number: usize) -> anyhow::Result<()> {
-        self.node(number).retired = true;
-        self.node(number).stop()
-    }
-
-    /// Returns the addresses for clients of all nodes that were not retired.
+    /// Returns the addresses for clients of all nodes, including a witness.
     pub fn members(&self) -> Vec<String> {
-        let members = self.nodes.iter().filter(|node| !node.retired);
-        members.map(|node| node.address.clone()).collect()
+        self.nodes.iter().map(|node| node.address.clone()).collect()
     }
 
     /// Returns the temporary directory, which is removed when the cluster ends.

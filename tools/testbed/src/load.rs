@@ -11,7 +11,6 @@ mod commands;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::mem;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
@@ -55,9 +54,6 @@ pub struct Plan {
     pub keys: Keys,
     /// Maximum number of operations per second, of all clients together.
     pub rate: Option<u64>,
-    /// Whether operations are due at fixed times, as if from many independent clients: those that
-    /// were due while no node answered are sent afterwards.
-    pub steady: bool,
     /// Number of acknowledged writes after which clients send nothing more.
     pub goal: Option<u64>,
     /// Whether each client numbers its commands in a session, so that no outcome stays unknown.
@@ -87,7 +83,6 @@ impl Plan {
             mix,
             keys: Keys { prefix: prefix.to_owned(), groups, fresh_after: u64::MAX },
             rate: None,
-            steady: false,
             goal: None,
             sessions: false,
             any: None,
@@ -197,13 +192,6 @@ impl Load {
             longest_gap: tally.longest_gap.max(tally.last_acknowledged.elapsed()),
             slowed: self.shared.slowed.load(Ordering::Relaxed),
         }
-    }
-
-    /// Returns the longest time without an acknowledged write, and measures it anew from now on.
-    pub fn take_longest_gap(&self) -> Duration {
-        let mut tally = self.shared.tally();
-        let gap = mem::take(&mut tally.longest_gap);
-        gap.max(tally.last_acknowledged.elapsed())
     }
 
     /// Changes the commands that clients draw from now on. Has no effect on clients with sessions.
@@ -460,8 +448,7 @@ impl Worker<'_> {
             let commands: Vec<Command> = (0..operations)
                 .map(|_| self.drawer.draw(&mut self.random, mix, &plan.keys, generation))
                 .collect();
-            let begin = if plan.steady { due } else { due.max(Instant::now()) };
-            due = begin + self.shared.pause_after(operations);
+            due = due.max(Instant::now()) + self.shared.pause_after(operations);
             let (outcomes, result) = connection.pipeline(&commands);
             for (command, outcome) in commands.iter().zip(&outcomes) {
                 self.shared.count(command, outcome);

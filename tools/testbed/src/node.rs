@@ -44,8 +44,6 @@ pub struct Node {
     pub settings: BTreeMap<&'static str, OsString>,
     pub(crate) process: Option<Child>,
     pub(crate) paused: bool,
-    /// The node was a member, and is none any more.
-    pub(crate) retired: bool,
 }
 
 impl Node {
@@ -58,8 +56,8 @@ impl Node {
         config: PathBuf,
         log: PathBuf,
     ) -> Node {
-        let (settings, process, paused, retired) = Default::default();
-        Node { number, name, address, program, config, log, settings, process, paused, retired }
+        let (settings, process, paused) = Default::default();
+        Node { number, name, address, program, config, log, settings, process, paused }
     }
 
     /// Returns the command that starts the node.

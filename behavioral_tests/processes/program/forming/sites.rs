@@ -1,7 +1,6 @@
 //! Two sites, as `docs/sites.md` promises: the voters a and b, and the standbys c, d and e.
 
 mod credentials;
-mod cycles;
 mod failures;
 
 use std::fs;

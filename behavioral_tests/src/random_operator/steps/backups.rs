@@ -38,7 +38,7 @@ pub struct Backup {
 
 /// The service `raft-archive`, which is active on one host.
 pub struct Archiver {
-    host: HostId,
+    pub host: HostId,
     process: Child,
     started: Instant,
 }
@@ -138,7 +138,7 @@ impl Deployment<'_> {
         file.map(str::to_owned).ok_or_else(|| outcome.error("names no file"))
     }
 
-    fn start_archiver(&mut self, host: HostId) -> Result<()> {
+    pub(super) fn start_archiver(&mut self, host: HostId) -> Result<()> {
         self.archiver = None;
         self.note(format_args!("start the archiver on {}", self.name(host)));
         let log = self.directory.join("archiver.log");
@@ -272,7 +272,11 @@ impl Deployment<'_> {
         self.back_up_to(&place)?;
         let (host, line) = (self.any_host()?, format!("restore {place} --drill"));
         self.maybe_interrupt(host, &line, &[])?;
-        self.insist(host, &line).map(drop)
+        let outcome = self.insist(host, &line)?;
+        // A digest is recorded only if a second node has confirmed it.
+        let is_compared = self.has_faults() || outcome.text.contains("match the digest");
+        ensure!(is_compared, outcome.error("compares no digest"));
+        Ok(())
     }
 
     /// Runs a drill that must find damage, and waits for the nodes' warning.

@@ -32,14 +32,25 @@ impl Deployment<'_> {
         Ok(backup)
     }
 
-    /// "Restore", on the present hosts. Their disks may all be lost.
+    /// "Restore", on the present hosts. Their disks may all be lost, which also ends the archiver.
     pub(super) fn restore_in_place(&mut self) -> Result<()> {
         let backup = self.choose_backup()?;
+        let mut lost_archiver = None;
         if self.chance(0.2) {
             self.wipe(&self.members())?;
+            lost_archiver = self.archiver.take().map(|archiver| archiver.host);
         }
         let supersedes = self.chance(0.3) && self.has_secret() && backup.cluster == self.cluster;
-        self.restore(&backup, supersedes)
+        self.restore(&backup, supersedes)?;
+        let Some(host) = lost_archiver else { return Ok(()) };
+        if backup.source == self.place() {
+            self.wait_for("the status does not say that the archive has ended", |this| {
+                let outcome = this.run_quietly(host, "status")?;
+                ensure!(outcome.text.contains("cannot restore the latest writes"), "{outcome}");
+                Ok(())
+            })?;
+        }
+        self.start_archiver(host)
     }
 
     /// "Restore", on new hosts after all old ones are lost.

@@ -143,25 +143,6 @@ fn a_rate_is_not_exceeded() {
 }
 
 #[test]
-fn what_was_due_while_no_node_answered_is_sent_afterwards() {
-    let begun = Instant::now();
-    let pause = Duration::from_secs(1);
-    let server = Fake::start(move |_| {
-        thread::sleep(pause.saturating_sub(begun.elapsed()));
-        Some(":1\r\n".to_owned())
-    })
-    .address;
-    let plan = Plan { rate: Some(1_000), steady: true, ..plan(Mix::Increments) };
-    let load = Load::start(&History::new(), vec![server], plan);
-    wait_for(&load, |report| {
-        let due = 1_000.0 * report.time.as_secs_f64();
-        report.time > pause && report.acknowledged as f64 > 0.95 * due
-    });
-    let first = load.take_longest_gap();
-    assert!(first >= pause / 2 && load.take_longest_gap() < first, "{first:?}");
-}
-
-#[test]
 fn a_full_history_slows_clients_down_and_takes_no_more_than_it_may() {
     let keys = Keys { fresh_after: u64::MAX, ..plan(Mix::Counts).keys };
     let plan = Plan { most: 400, keys, ..plan(Mix::Counts) };
