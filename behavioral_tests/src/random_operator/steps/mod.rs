@@ -3,6 +3,7 @@
 //! follow every step.
 
 mod backups;
+mod disasters;
 mod faults;
 mod members;
 mod restarts;
@@ -86,6 +87,8 @@ const KINDS: &[Kind] = kinds! {
     "restore-elsewhere", 3, if is_upgraded => restore_on_new_hosts;
     "supersede", 2, if is_upgraded && has_secret => supersede_from_new_hosts;
     "recover", 3, if is_upgraded => recover;
+    "restore-cluster", 5, if is_upgraded => restore_cluster;
+    "recover-cluster", 4, if is_upgraded => recover_cluster;
 
     "takeover", 12, if is_upgraded && has_two_sites => planned_takeover;
     "force", 14, if is_upgraded && has_two_sites => forced_takeover;

@@ -20,7 +20,7 @@ fn votes_after_restore(listed: &[(String, bool)], recorded: &[(String, bool)]) -
 
 impl Deployment<'_> {
     /// Chooses what to restore, and stops the application.
-    fn choose_backup(&mut self) -> Result<Backup> {
+    pub(super) fn choose_backup(&mut self) -> Result<Backup> {
         if self.archives() && self.chance(0.4) {
             return self.whole_archive();
         }
@@ -94,13 +94,8 @@ impl Deployment<'_> {
     /// "Permanent loss of quorum".
     pub(super) fn recover(&mut self) -> Result<()> {
         let confirmed = self.confirm_writes()?;
-        // One survivor has the data, and a majority of the voters is lost.
-        let survivor = self.choose(self.members_where(|host| host.is_up() && host.has_data()))?;
-        let mut lost = self.shuffled(self.voters());
-        let majority = lost.len() / 2 + 1;
-        lost.retain(|host| *host != survivor);
-        lost.truncate(majority);
-        self.wipe(&lost)?;
+        let survivor = self.choose_survivor()?;
+        self.lose_majority(survivor)?;
         self.application.stop();
         let remaining = self.shuffled(self.members_where(|host| !host.is_empty));
         remaining.iter().try_for_each(|host| self.stop(*host))?;
@@ -110,6 +105,26 @@ impl Deployment<'_> {
         self.insist(survivor, &format!("recover {from} --save {file}"))?;
         let backup = self.describe(file, self.application.ledger().at_least(confirmed));
         self.restore(&backup, false)
+    }
+
+    /// Chooses a node that has all confirmed writes.
+    pub(super) fn choose_survivor(&mut self) -> Result<HostId> {
+        self.choose(self.members_where(|host| host.is_up() && host.has_data()))
+    }
+
+    /// Wipes the disks of most voters, but not that of the survivor.
+    pub(super) fn lose_majority(&mut self, survivor: HostId) -> Result<()> {
+        let mut lost = self.shuffled(self.voters());
+        let majority = lost.len() / 2 + 1;
+        lost.retain(|host| *host != survivor);
+        lost.truncate(majority);
+        self.wipe(&lost)
+    }
+
+    /// Returns the archive of a backup's cluster, among those that a refusal has listed.
+    pub(super) fn archive_named_in(&self, outcome: &Outcome, backup: &Backup) -> Result<String> {
+        let named = outcome.text.split([' ', ',', '\n']).find(|word| word.ends_with(&backup.cluster) && word.contains("archive-"));
+        named.map(str::to_owned).ok_or_else(|| outcome.error("fails"))
     }
 
     fn restore(&mut self, backup: &Backup, supersedes: bool) -> Result<()> {
@@ -164,9 +179,7 @@ impl Deployment<'_> {
             self.maybe_interrupt(host, &format!("restore {source}{flag}"), &[])?;
             let mut outcome = self.persist(host, &format!("restore {source}{flag}"))?;
             if outcome.text.contains("name one of") {
-                let is_wanted = |word: &&str| word.ends_with(&backup.cluster);
-                let named = outcome.text.split([' ', ',']).find(is_wanted);
-                source = named.ok_or_else(|| outcome.error("omits an archive"))?.to_owned();
+                source = self.archive_named_in(&outcome, backup)?;
                 outcome = self.persist(host, &format!("restore {source}{flag}"))?;
             }
             let outcome = outcome.success()?;
@@ -189,7 +202,7 @@ impl Deployment<'_> {
     }
 
     /// Checks the restored cluster, and does what the manual asks for after a restore.
-    fn finish_restore(&mut self, backup: &Backup, printed: &[Outcome]) -> Result<()> {
+    pub(super) fn finish_restore(&mut self, backup: &Backup, printed: &[Outcome]) -> Result<()> {
         let voters = self.names(&self.voters());
         for outcome in printed {
             if let Some(line) = outcome.text.lines().find(|line| line.contains("will vote")) {

@@ -106,12 +106,12 @@ impl Deployment<'_> {
         self.retire(&without)
     }
 
-    fn flags_without(&self, hosts: &[HostId]) -> String {
+    pub(super) fn flags_without(&self, hosts: &[HostId]) -> String {
         self.names(hosts).iter().flat_map(|name| [" --without ", name]).collect()
     }
 
     /// Fails if a command keeps asking for a node that runs, or that is no member.
-    fn check_advice(&self, outcome: Outcome) -> Result<Outcome> {
+    pub(super) fn check_advice(&self, outcome: Outcome) -> Result<Outcome> {
         if let Some(name) = outcome.word_after("--without ").filter(|_| !outcome.is_success()) {
             let named = self.members_where(|host| host.node.name == name);
             ensure!(!named.is_empty(), outcome.error("asks for a node that is no member"));
@@ -121,7 +121,7 @@ impl Deployment<'_> {
     }
 
     /// Changes `cluster.id` on these hosts, if it is set, and restarts the nodes.
-    fn pin_new_id(&mut self, hosts: Vec<HostId>) -> Result<()> {
+    pub(super) fn pin_new_id(&mut self, hosts: Vec<HostId>) -> Result<()> {
         if self.shape.is_pinned {
             self.pin(&hosts)?;
             self.restart_in_turn(hosts, None)?;

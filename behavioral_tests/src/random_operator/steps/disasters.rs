@@ -1,0 +1,91 @@
+//! The commands of docs/disasters.md, which run once, on any host.
+
+use anyhow::{Result, ensure};
+
+use crate::random_operator::commands::Outcome;
+use crate::random_operator::deployment::{Deployment, Host, HostId, Role};
+
+impl Deployment<'_> {
+    /// "Restore". The cluster serves, has lost its majority, or has lost all disks.
+    pub(super) fn restore_cluster(&mut self) -> Result<()> {
+        let backup = self.choose_backup()?;
+        // A backup of an earlier cluster may record other roles, and the plan then shows those.
+        let keeps_roles = backup.cluster == self.cluster;
+        let mut loses_all = false;
+        if self.chance(0.4) {
+            let survivor = self.choose_survivor()?;
+            self.lose_majority(survivor)?;
+        } else if self.chance(0.3) {
+            self.wipe(&self.members())?;
+            loses_all = true;
+        }
+        let lost_archiver = self.archiver.take_if(|_| loses_all).map(|archiver| archiver.host);
+        let (mut source, host) = (backup.source.clone(), self.start_all_members()?);
+        let flags = format!("--cluster --yes{}", self.flags_without(&self.lost_hosts()));
+        let mut outcome = self.replace_cluster(host, &format!("restore {source} {flags}"))?;
+        if !outcome.is_success() {
+            source = self.archive_named_in(&outcome, &backup)?;
+            outcome = self.replace_cluster(host, &format!("restore {source} {flags}"))?;
+        }
+        let outcome = outcome.success()?;
+        let is_announced = ["lost", "has the writes up to"].iter().any(|it| outcome.text.contains(it));
+        ensure!(is_announced, outcome.error("does not say which writes are lost"));
+        if !keeps_roles || loses_all {
+            self.adopt_announced_roles(&outcome)?;
+        }
+        self.await_new_cluster()?;
+        self.check_printed_voters(&outcome)?;
+        if !keeps_roles || loses_all {
+            // The cluster that knew the site of these hosts may be forgotten.
+            self.retire(&self.lost_hosts())?;
+        }
+        self.finish_restore(&backup, &[])?;
+        lost_archiver.map_or(Ok(()), |host| self.start_archiver(host))
+    }
+
+    /// "Recover".
+    pub(super) fn recover_cluster(&mut self) -> Result<()> {
+        let confirmed = self.confirm_writes()?;
+        let survivor = self.choose_survivor()?;
+        self.lose_majority(survivor)?;
+        self.application.stop();
+        let host = self.start_all_members()?;
+        let line = format!("recover --yes{}", self.flags_without(&self.lost_hosts()));
+        let outcome = self.replace_cluster(host, &line)?.success()?;
+        self.await_new_cluster()?;
+        self.check_printed_voters(&outcome)?;
+        self.resume_with(&self.application.ledger().at_least(confirmed))?;
+        self.pin_new_id(self.members())
+    }
+
+    /// Starts the nodes, and returns the host on which the operator works.
+    fn start_all_members(&mut self) -> Result<HostId> {
+        self.expects_outage = true;
+        self.write_all_settings()?;
+        for host in self.shuffled(self.members()) {
+            self.bring_up(host)?;
+        }
+        self.any_host()
+    }
+
+    /// Runs a command that replaces the cluster. It is repeated only after an interruption, or if it
+    /// says that it may work later.
+    fn replace_cluster(&mut self, host: HostId, line: &str) -> Result<Outcome> {
+        self.maybe_interrupt(host, line, &self.members_where(Host::is_up))?;
+        let outcome = self.persist(host, line)?;
+        self.members().into_iter().for_each(|host| self[host].has_lost_disk = false);
+        self.check_advice(outcome)
+    }
+
+    /// Gives each data node the role that the command's plan has shown.
+    fn adopt_announced_roles(&mut self, outcome: &Outcome) -> Result<()> {
+        let line = outcome.text.lines().find_map(|line| line.split_once("has the voters:"));
+        let (_, roles) = line.ok_or_else(|| outcome.error("does not say who will vote"))?;
+        let voters = self.names_in(roles.split(';').next().unwrap_or(roles));
+        for host in self.members_where(Host::has_data) {
+            let votes = voters.contains(&self.name(host));
+            self[host].role = if votes { Role::Voter } else { Role::Standby };
+        }
+        Ok(())
+    }
+}
