@@ -12,6 +12,8 @@ import statistics
 import subprocess
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 from connection import Connection
 from page.servers import FREE, Bed, output
@@ -128,15 +130,114 @@ def compare_backups(options: argparse.Namespace) -> None:
         print(f"| {name} | {f'{old[name]:.1f} s' if name in old else ''} | {seconds:.1f} s |")
 
 
+class ThreeHosts:
+    """Three nodes with one list of members, on which the manual's procedures run."""
+
+    def __init__(self, bed: Bed) -> None:
+        self.bed, self.ports, self.commands = bed, {name: next(FREE) for name in "abc"}, 0
+        self.processes: dict[str, int] = {}
+
+    def variables(self, name: str) -> dict[str, str]:
+        members = ",".join(f"{name}=127.0.0.1:{port}" for name, port in self.ports.items())
+        own = {"RAFT_NAME": name, "RAFT_DATA": str(self.bed.folder / name), "RAFT_MEMORY": "5GiB"}
+        return own | {"RAFT_CLUSTER_MEMBERS": members, "RAFT_CLUSTER_SECRET": "the secret of all three"}
+
+    def start(self, name: str) -> None:
+        self.processes[name] = self.bed.start([self.bed.raft, "serve"], self.variables(name))
+
+    def stop(self, name: str, how: signal.Signals = signal.SIGTERM) -> None:
+        os.kill(self.processes[name], how)
+        os.waitid(os.P_PID, self.processes.pop(name), os.WEXITED | os.WNOWAIT)
+
+    def run(self, name: str, *words: object) -> None:
+        self.commands += 1
+        command = list(map(str, [self.bed.raft, *words]))
+        subprocess.run(command, env=os.environ | self.variables(name), check=True, stdout=subprocess.DEVNULL)
+
+    def restore_host_by_host(self, file: Path) -> None:
+        """Works on all hosts at the same time, which is the fastest way to follow that procedure."""
+
+        def restore(name: str) -> None:
+            if name in self.processes:
+                self.stop(name)
+                self.commands += 1
+            self.run(name, "restore", file)
+            self.start(name)
+            self.commands += 1
+
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(restore, self.ports))
+
+    def time_until_served(self, count: str, procedure: Callable[[], None]) -> tuple[int, float]:
+        """Returns the number of commands, and the seconds from the first until a node has this many keys."""
+        os.sync()
+        self.commands, begun = 0, time.monotonic()
+        with ThreadPoolExecutor() as pool:
+            running = pool.submit(procedure)
+            wait_until(lambda: Connection(self.ports["a"]).text("DBSIZE") == count)
+            seconds = time.monotonic() - begun
+            running.result()
+        wait_until(lambda: all(Connection(port).text("DBSIZE") == count for port in self.ports.values()))
+        return self.commands, seconds
+
+
+def time_disasters(program: str, keys: int) -> list[tuple[int, float]]:
+    """Restores a backup, and then recovers from two lost disks, in the way that this version's manual gives."""
+    has_one_command = "--cluster" in output(program, "restore", "--help")
+    with Bed(program) as bed:
+        hosts, backup, recovered = ThreeHosts(bed), bed.folder / "monday.raft", bed.folder / "recovered.raft"
+        for name in "abc":
+            hosts.start(name)
+        wait_until(lambda: Connection(hosts.ports["a"]).text("DBSIZE") == "0")
+        count = fill(hosts.ports["a"], keys, 250)
+        hosts.run("a", "backup", backup)
+        Connection(hosts.ports["a"]).text("SET key:wrong 1")
+
+        def restore() -> None:
+            if has_one_command:
+                hosts.run("a", "restore", backup, "--cluster", "--yes")
+            else:
+                hosts.restore_host_by_host(backup)
+
+        def recover() -> None:
+            if has_one_command:
+                hosts.run("a", "recover", "--yes")
+            else:
+                hosts.stop("a")
+                hosts.commands += 1
+                hosts.run("a", "recover", "--from", bed.folder / "a", "--save", recovered)
+                hosts.restore_host_by_host(recovered)
+
+        restored = hosts.time_until_served(count, restore)
+        for name in "bc":
+            hosts.stop(name, signal.SIGKILL)
+            shutil.rmtree(bed.folder / name)
+            if has_one_command:
+                hosts.start(name)
+        wait_until(lambda: not json.loads(Connection(hosts.ports["a"]).text("RAFT.STATUS")).get("leader"))
+        return [restored, hosts.time_until_served(count, recover)]
+
+
+def compare_disasters(options: argparse.Namespace) -> None:
+    programs, keys = (options.old, options.new), options.keys or 1_000_000
+    rounds = [[time_disasters(program, keys) for program in programs] for _ in range(options.rounds)]
+    print("| until clients are served | old | new |\n|---|---:|---:|")
+    for place, name in enumerate(["a restore", "a lost quorum"]):
+        results = ([each[place] for each in of_program] for of_program in zip(*rounds))
+        old, new = (f"{statistics.median(time for _, time in it):.1f} s, {it[0][0]} commands" for it in results)
+        print(f"| {name} | {old} | {new} |")
+
+
 def main() -> None:
+    figures = {"takeover": compare_takeovers, "backups": compare_backups, "disasters": compare_disasters}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("old", type=release_build)
     parser.add_argument("new", type=release_build)
-    parser.add_argument("figure", choices=["takeover", "backups"])
-    parser.add_argument("--keys", type=int, help="by default, a million of 1 KiB for a takeover, and two million of 250 bytes for backups")
+    parser.add_argument("figure", choices=list(figures))
+    parser.add_argument("--keys", type=int, help="by default, a million, or two for backups")
     parser.add_argument("--rounds", type=int, default=3, help="number of measurements")
     options = parser.parse_args()
-    (compare_takeovers if options.figure == "takeover" else compare_backups)(options)
+    figures[options.figure](options)
 
 
 if __name__ == "__main__":

@@ -55,7 +55,7 @@ struct Options {
     #[structopt(
         long,
         value_name = "LIST",
-        default_value = "three,five,witness,sites,sites",
+        default_value = "three,five,witness,sites,sites,init",
         use_delimiter = true
     )]
     layouts: Vec<Layout>,

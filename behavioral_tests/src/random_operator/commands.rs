@@ -107,7 +107,10 @@ impl Deployment<'_> {
     /// Starts a subcommand. The words of `line` are separated by single spaces.
     pub fn spawn(&mut self, host: HostId, line: &str, output: &File) -> Result<Child> {
         let mut command = isolated_command(&self[host].node.program);
-        command.env("RAFT_CONFIG", &self[host].node.config).current_dir(&self[host].directory);
+        let node = &self[host].node;
+        // A host has no file yet when it runs `raft init`.
+        command.envs(node.config.exists().then_some(("RAFT_CONFIG", &node.config)));
+        command.envs(&node.settings).current_dir(&self[host].directory);
         command.args(line.split(' ')).stdin(Stdio::null());
         let child = command.stdout(output.try_clone()?).stderr(output.try_clone()?).spawn()?;
         self.guard.watch(&child)?;

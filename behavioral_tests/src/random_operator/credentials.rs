@@ -45,9 +45,7 @@ impl Credentials {
     pub fn settings(&self, host: &Path) -> Vec<(&'static str, String)> {
         let file = |name| self.authorities.as_ref().map(|_| host.join(name).display().to_string());
         let mode = self.authorities.as_ref().map(|_| "required".to_owned());
-        let is_open = self.secret.is_none() || self.second_secret.as_deref() == Some("none");
         let settings = [
-            ("RAFT_CLUSTER_INSECURE", is_open.then(|| "true".to_owned())),
             ("RAFT_CLUSTER_SECRET", self.secret.clone()),
             ("RAFT_CLUSTER_SECOND_SECRET", self.second_secret.clone()),
             ("RAFT_CLIENT_PASSWORD", self.password.clone()),

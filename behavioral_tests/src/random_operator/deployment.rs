@@ -1,9 +1,9 @@
 //! The hosts, and what their operator knows of them. That knowledge is the model with which the
 //! cluster is compared.
 
-use std::fmt::{self, Write as _};
+use std::fmt;
 use std::fs::{self, File};
-use std::io::Write as _;
+use std::io::Write;
 use std::net::TcpStream;
 use std::ops::{Index, IndexMut};
 use std::path::{Path, PathBuf};
@@ -20,17 +20,9 @@ use testbed::ports::Ports;
 
 use super::Setup;
 use super::application::{Application, Login, USER};
-use super::credentials::{self, Credentials};
+use super::credentials::Credentials;
 use super::shape::{Layout, Shape};
 use super::steps::{Archiver, Backup};
-
-/// Timeouts with which a busy machine causes no elections, and no port that is not claimed.
-const COMMON_SETTINGS: [(&str, &str); 4] = [
-    ("RAFT_HEARTBEAT", "200ms"),
-    ("RAFT_ELECTION", "1s"),
-    ("RAFT_CLIENT_TIMEOUT", "3s"),
-    ("RAFT_CLIENT_SENTINEL", "off"),
-];
 
 /// The longest pause between two hosts, of which each step gets one.
 const PACES_MS: [u64; 5] = [0, 0, 300, 2000, 6000];
@@ -145,11 +137,11 @@ impl<'a> Deployment<'a> {
         })
     }
 
-    /// Creates the cluster as docs/production.md says, and starts the application.
+    /// Creates the cluster as docs/production.md or docs/init.md says, and starts the application.
     pub fn bootstrap(&mut self) -> Result<()> {
         use Role::{Standby, Voter, Witness};
         let roles: &[Role] = match self.shape.layout {
-            Layout::Three => &[Voter; 3],
+            Layout::Three | Layout::Init => &[Voter; 3],
             Layout::Five => &[Voter; 5],
             Layout::Witness => &[Voter, Voter, Witness],
             Layout::Sites => &[Voter, Voter, Voter, Standby, Standby, Standby],
@@ -159,6 +151,11 @@ impl<'a> Deployment<'a> {
             if self.shape.is_from_release {
                 self[host].node.program = self.setup.release.clone().context("needs --release")?;
             }
+        }
+        if self.uses_init() {
+            let (created, hosts) = (self.new_path("cluster"), self.members());
+            self.insist(hosts[0], &format!("init {created} --members {}", self.member_list(&hosts)))?;
+            self.distribute(&created, &hosts)?;
         }
         self.write_all_settings()?;
         self.members().into_iter().try_for_each(|host| self.start(host))?;
@@ -290,7 +287,8 @@ impl<'a> Deployment<'a> {
         fs::create_dir_all(directory.join("data"))?;
         self.credentials.certify(&directory, &name)?;
         self.credentials.trust(&directory, false)?;
-        let [config, log] = ["raft.env", "node.log"].map(|file| directory.join(file));
+        let config = if self.uses_init() { "raft.toml" } else { "raft.env" };
+        let [config, log] = [config, "node.log"].map(|file| directory.join(file));
         let (address, program) = (self.claim_address()?, self.setup.program.clone());
         self.note(format_args!("host {number} is {name} at {address}, a {role:?}"));
         self.hosts.push(Host {
@@ -305,44 +303,6 @@ impl<'a> Deployment<'a> {
             has_lost_disk: false,
         });
         Ok(HostId(number - 1))
-    }
-
-    fn id_to_pin(&self) -> Option<String> {
-        Some(self.cluster.clone()).filter(|id| self.shape.is_pinned && !id.is_empty())
-    }
-
-    /// Puts the cluster's ID into the settings of these hosts, if the shape has that.
-    pub fn pin(&mut self, hosts: &[HostId]) -> Result<()> {
-        for host in hosts {
-            self[*host].pinned_id = self.id_to_pin();
-            self.write_settings(*host)?;
-        }
-        Ok(())
-    }
-
-    /// Writes a host's settings, with the present member list and credentials.
-    pub fn write_settings(&self, host: HostId) -> Result<()> {
-        let listed = self.hosts.iter().filter(|host| host.is_listed);
-        let entry = |host: &Host| format!("{}={}", host.node.name, host.node.address);
-        let host = &self[host];
-        let mut settings = vec![
-            ("RAFT_CLUSTER_MEMBERS", Vec::from_iter(listed.map(entry)).join(",")),
-            ("RAFT_NAME", host.node.name.clone()),
-            ("RAFT_DATA", host.data().display().to_string()),
-            ("RAFT_STANDBY", host.standby_setting.to_string()),
-            ("RAFT_WITNESS", (host.role == Role::Witness).to_string()),
-        ];
-        settings.extend(host.pinned_id.clone().map(|id| ("RAFT_CLUSTER_ID", id)));
-        settings.extend(self.credentials.settings(&host.directory));
-        settings.extend(COMMON_SETTINGS.map(|(name, value)| (name, value.to_owned())));
-        let mut text = String::new();
-        settings.iter().try_for_each(|(name, value)| writeln!(text, "{name}={value}"))?;
-        credentials::replace(&host.node.config, text.as_bytes())
-    }
-
-    /// Updates the settings of all members, without restarting them.
-    pub fn write_all_settings(&self) -> Result<()> {
-        self.members().into_iter().try_for_each(|host| self.write_settings(host))
     }
 
     /// Starts a node, and waits until it listens.

@@ -3,7 +3,7 @@
 //! what fails on a cluster with a history.
 //!
 //! - `shape`: the cluster that a run begins with; `steps`: the procedures and faults;
-//! - `deployment`: the hosts, and what the operator knows of them; `credentials`: their secrets;
+//! - `deployment`: the hosts, and what the operator knows of them; their `settings` and `credentials`;
 //! - `commands`: subcommands, each with only its host's settings; `status`: what one of them prints;
 //! - `application` and its `ledger`: the writes; `checks`: what must hold after each step;
 //! - [`search`]: many runs at once, and the shortening of one that fails.
@@ -18,6 +18,7 @@ mod credentials;
 mod deployment;
 mod ledger;
 pub mod search;
+mod settings;
 mod shape;
 mod status;
 mod steps;
@@ -196,7 +197,7 @@ mod tests {
     fn a_script_is_read_as_it_was_printed() {
         let text = "sites,tls,pinned,from-release takeover:7 restore:512";
         assert_eq!(text.parse::<Script>().unwrap().to_string(), text);
-        for wrong in ["", "six,open", "three,open restore", "three,open dance:1", "sites,open"] {
+        for wrong in ["", "six,tls", "three,tls restore", "three,tls dance:1", "sites,open"] {
             assert!(wrong.parse::<Script>().is_err(), "{wrong}");
         }
     }

@@ -19,6 +19,8 @@ pub enum Layout {
     Witness,
     /// Three voters, and three standbys at a second site.
     Sites,
+    /// Three voters that `raft init` has created, with member tables instead of a list.
+    Init,
 }
 
 /// The credentials of a cluster. Each includes those before it.
@@ -32,11 +34,12 @@ pub(super) enum Protection {
     Tls,
 }
 
-const LAYOUTS: [(Layout, &str); 4] = [
+const LAYOUTS: [(Layout, &str); 5] = [
     (Layout::Three, "three"),
     (Layout::Five, "five"),
     (Layout::Witness, "witness"),
     (Layout::Sites, "sites"),
+    (Layout::Init, "init"),
 ];
 
 const PROTECTIONS: [(Protection, &str); 4] = [
@@ -64,16 +67,16 @@ impl Shape {
         Shape {
             layout,
             protection: protection.max(layout.least_protection()),
-            is_pinned: random.random_bool(0.5),
+            is_pinned: random.random_bool(0.5) || layout == Layout::Init,
             is_from_release: random.random_bool(0.3) && has_release,
         }
     }
 }
 
 impl Layout {
-    /// The manual requires a secret for two sites.
+    /// A member list requires a secret.
     fn least_protection(self) -> Protection {
-        if self == Layout::Sites { Protection::Secret } else { Protection::Open }
+        if self == Layout::Init { Protection::Open } else { Protection::Secret }
     }
 }
 
@@ -102,7 +105,7 @@ impl FromStr for Shape {
         let mut words = text.split(',');
         let layout: Layout = words.next().unwrap_or_default().parse()?;
         let protection = value_of(&PROTECTIONS, words.next().unwrap_or_default())?;
-        ensure!(protection >= layout.least_protection(), "two sites need a secret");
+        ensure!(protection >= layout.least_protection(), "only the layout init can be open");
         let mut shape = Shape { layout, protection, is_pinned: false, is_from_release: false };
         for word in words {
             match word {
@@ -111,6 +114,7 @@ impl FromStr for Shape {
                 _ => bail!("'{word}': expected pinned or from-release"),
             }
         }
+        ensure!(shape.is_pinned || layout != Layout::Init, "the layout init is always pinned");
         Ok(shape)
     }
 }

@@ -15,19 +15,15 @@ impl Deployment<'_> {
         if self.chance(0.4) {
             let survivor = self.choose_survivor()?;
             self.lose_majority(survivor)?;
-        } else if self.chance(0.3) {
+        } else if self.chance(0.3) && self.uses_list() {
             self.wipe(&self.members())?;
             loses_all = true;
         }
         let lost_archiver = self.archiver.take_if(|_| loses_all).map(|archiver| archiver.host);
         let (mut source, host) = (backup.source.clone(), self.start_all_members()?);
-        let flags = format!("--cluster --yes{}", self.flags_without(&self.lost_hosts()));
-        let mut outcome = self.replace_cluster(host, &format!("restore {source} {flags}"))?;
-        if !outcome.is_success() {
-            source = self.archive_named_in(&outcome, &backup)?;
-            outcome = self.replace_cluster(host, &format!("restore {source} {flags}"))?;
-        }
-        let outcome = outcome.success()?;
+        let flags = format!(" --cluster --yes{}", self.flags_without(&self.lost_hosts()));
+        self.maybe_interrupt(host, &format!("restore {source}{flags}"), &self.members())?;
+        let outcome = self.run_restore(host, &backup, &mut source, &flags)?;
         let is_announced = ["lost", "has the writes up to"].iter().any(|it| outcome.text.contains(it));
         ensure!(is_announced, outcome.error("does not say which writes are lost"));
         if !keeps_roles || loses_all {
@@ -51,7 +47,9 @@ impl Deployment<'_> {
         self.application.stop();
         let host = self.start_all_members()?;
         let line = format!("recover --yes{}", self.flags_without(&self.lost_hosts()));
-        let outcome = self.replace_cluster(host, &line)?.success()?;
+        self.maybe_interrupt(host, &line, &self.members())?;
+        let outcome = self.persist(host, &line)?;
+        let outcome = self.check_advice(outcome)?.success()?;
         self.await_new_cluster()?;
         self.check_printed_voters(&outcome)?;
         self.resume_with(&self.application.ledger().at_least(confirmed))?;
@@ -64,17 +62,9 @@ impl Deployment<'_> {
         self.write_all_settings()?;
         for host in self.shuffled(self.members()) {
             self.bring_up(host)?;
+            self[host].has_lost_disk = false;
         }
         self.any_host()
-    }
-
-    /// Runs a command that replaces the cluster. It is repeated only after an interruption, or if it
-    /// says that it may work later.
-    fn replace_cluster(&mut self, host: HostId, line: &str) -> Result<Outcome> {
-        self.maybe_interrupt(host, line, &self.members_where(Host::is_up))?;
-        let outcome = self.persist(host, line)?;
-        self.members().into_iter().for_each(|host| self[host].has_lost_disk = false);
-        self.check_advice(outcome)
     }
 
     /// Gives each data node the role that the command's plan has shown.

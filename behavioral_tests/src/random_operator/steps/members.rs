@@ -52,12 +52,30 @@ impl Deployment<'_> {
         self.add(role)
     }
 
-    /// "Add a node".
-    fn add(&mut self, role: Role) -> Result<()> {
+    /// Sets up a new host, and starts its node.
+    fn start_new_host(&mut self, role: Role) -> Result<HostId> {
         let host = self.new_host(role, None)?;
+        if self.uses_init() {
+            let (created, member) = (self.new_path("joining"), self.any_host()?);
+            let (address, entry) = (self.address(member), self.member_list(&[host]));
+            self.insist(member, &format!("init {created} --join {address} --member {entry}"))?;
+            self.distribute(&created, &[host])?;
+        }
         self.write_settings(host)?;
-        self.start(host)?;
-        if self.chance(0.2) {
+        self.start(host).map(|()| host)
+    }
+
+    /// "Add a node", or "Change the members" of docs/init.md.
+    fn add(&mut self, role: Role) -> Result<()> {
+        let others = self.members_where(Host::is_up);
+        let host = self.start_new_host(role)?;
+        if self.uses_init() {
+            let (asked, name) = (self.choose(others.clone())?, self.name(host));
+            let line = format!("member add {} --yes", self.address(host));
+            let was_interrupted = self.maybe_interrupt(asked, &line, &others)?;
+            let is_done = |status: &Status| status.voters().contains(&name);
+            self.change_members(asked, asked, &line, was_interrupted, is_done)?;
+        } else if self.chance(0.2) {
             self.pause();
             let victim = self.any_host()?;
             self.expects_outage |= self.has_faults();
@@ -86,14 +104,14 @@ impl Deployment<'_> {
     /// "Remove a node".
     fn remove(&mut self, host: HostId) -> Result<()> {
         let name = self.name(host);
-        self.take_out(host, &format!("member remove {name} --yes"))
+        self.take_out(host, &format!("member remove {name} --yes"), self.members_where(Host::is_up))
     }
 
-    /// Runs a command that removes a member, and switches that host off.
-    fn take_out(&mut self, host: HostId, line: &str) -> Result<()> {
-        let (asked, name) = (self.any_host()?, self.name(host));
+    /// Runs a command that removes a member on one of `hosts`, and switches that member's host off.
+    fn take_out(&mut self, host: HostId, line: &str, hosts: Vec<HostId>) -> Result<()> {
+        let (asked, name) = (self.choose(hosts.clone())?, self.name(host));
         // The removed node rejects requests, so a repeated command needs another host.
-        let observers = self.members_where(|other| other.is_up() && other.node.name != name);
+        let observers = Vec::from_iter(hosts.into_iter().filter(|other| *other != host));
         let observer = self.choose(observers.clone())?;
         let is_done = |status: &Status| status.member(&name).is_none();
         let was_interrupted = self.maybe_interrupt(asked, line, &observers)?;
@@ -126,19 +144,18 @@ impl Deployment<'_> {
         Ok(())
     }
 
-    /// "Replace a node", and its variants with a witness.
+    /// "Replace a node", and its variants with a witness and after `raft init`.
     pub(super) fn replace_node(&mut self) -> Result<()> {
         let candidates = if self.has_faults() { self.faulty() } else { self.members() };
         let old = self.choose_often_leader(candidates)?;
         match self[old].role {
             Role::Witness => self.remove(old).and_then(|()| self.add(Role::Witness)),
-            Role::Voter if self.witness().is_some() && !self[old].is_up() => {
-                let new = self.new_host(Role::Voter, None)?;
-                self.write_settings(new)?;
-                self.start(new)?;
+            Role::Voter if self.uses_init() || self.witness().is_some() && !self[old].is_up() => {
+                let hosts = self.members_where(Host::is_up);
+                let new = self.start_new_host(Role::Voter)?;
                 self.pause();
                 let line = format!("member replace {} {} --yes", self.name(old), self.address(new));
-                self.take_out(old, &line)
+                self.take_out(old, &line, hosts)
             }
             role => self.add(role).and_then(|()| self.remove(old)),
         }

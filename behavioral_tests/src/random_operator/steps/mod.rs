@@ -61,7 +61,7 @@ const KINDS: &[Kind] = kinds! {
     "remove", 7, if is_upgraded && can_remove => remove_node;
     "replace", 4, if is_upgraded => replace_node;
     "replace-by-mistake", 1, if is_upgraded && has_three_voters => replace_with_a_voter;
-    "convert", 2, if is_upgraded && can_convert => convert;
+    "convert", 2, if is_upgraded && uses_list && can_convert => convert;
     "move", 5, if is_upgraded => move_node;
     "move-majority", 2, if is_upgraded => move_majority;
     "transfer", 2, if always => transfer;
@@ -85,7 +85,7 @@ const KINDS: &[Kind] = kinds! {
 
     "restore", 9, if is_upgraded => restore_in_place;
     "restore-elsewhere", 3, if is_upgraded => restore_on_new_hosts;
-    "supersede", 2, if is_upgraded && has_secret => supersede_from_new_hosts;
+    "supersede", 2, if is_upgraded && uses_list => supersede_from_new_hosts;
     "recover", 3, if is_upgraded => recover;
     "restore-cluster", 5, if is_upgraded => restore_cluster;
     "recover-cluster", 4, if is_upgraded => recover_cluster;

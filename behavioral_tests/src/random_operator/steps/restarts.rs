@@ -34,10 +34,6 @@ impl Deployment<'_> {
         self.has_old_level
     }
 
-    pub(super) fn has_secret(&self) -> bool {
-        self.credentials.secret.is_some()
-    }
-
     pub(super) fn has_password(&self) -> bool {
         self.credentials.password.is_some()
     }

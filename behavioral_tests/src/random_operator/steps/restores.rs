@@ -40,7 +40,7 @@ impl Deployment<'_> {
             self.wipe(&self.members())?;
             lost_archiver = self.archiver.take().map(|archiver| archiver.host);
         }
-        let supersedes = self.chance(0.3) && self.has_secret() && backup.cluster == self.cluster;
+        let supersedes = self.chance(0.3) && self.uses_list() && backup.cluster == self.cluster;
         self.restore(&backup, supersedes)?;
         let Some(host) = lost_archiver else { return Ok(()) };
         if backup.source == self.place() {
@@ -58,7 +58,21 @@ impl Deployment<'_> {
         let backup = self.choose_backup()?;
         let old = self.replace_all_hosts()?;
         self.kill(&old)?;
-        self.restore(&backup, false)
+        if self.uses_list() {
+            return self.restore(&backup, false);
+        }
+        let (created, members) = (self.new_path("restored"), self.member_list(&self.members()));
+        self.run_restore(old[0], &backup, &mut backup.source.clone(), &format!(" {created} --members {members}"))?;
+        self.start_created(&created, &backup)
+    }
+
+    /// Starts the cluster whose files `raft restore` or `raft recover` has created.
+    fn start_created(&mut self, created: &str, backup: &Backup) -> Result<()> {
+        self.expects_outage = true;
+        self.distribute(created, &self.members())?;
+        self.start_in_any_order(self.members())?;
+        self.await_new_cluster()?;
+        self.resume_from(backup)
     }
 
     /// A restore with `--supersede` on new hosts, which must stop the old ones.
@@ -102,8 +116,14 @@ impl Deployment<'_> {
         let from = remaining.iter().map(|host| format!("--from {}", self[*host].data().display()));
         let (from, file) = (Vec::from_iter(from).join(" "), self.new_path("recovered.raft"));
         self.insist(survivor, &format!("recover {from} --plan"))?;
+        let backup = self.describe(file.clone(), self.application.ledger().at_least(confirmed));
+        if self.uses_init() && self.chance(0.5) {
+            self.replace_all_hosts()?;
+            let (created, members) = (self.new_path("recovered"), self.member_list(&self.members()));
+            self.insist(survivor, &format!("recover {created} {from} --members {members}"))?;
+            return self.start_created(&created, &backup);
+        }
         self.insist(survivor, &format!("recover {from} --save {file}"))?;
-        let backup = self.describe(file, self.application.ledger().at_least(confirmed));
         self.restore(&backup, false)
     }
 
@@ -119,12 +139,6 @@ impl Deployment<'_> {
         lost.retain(|host| *host != survivor);
         lost.truncate(majority);
         self.wipe(&lost)
-    }
-
-    /// Returns the archive of a backup's cluster, among those that a refusal has listed.
-    pub(super) fn archive_named_in(&self, outcome: &Outcome, backup: &Backup) -> Result<String> {
-        let named = outcome.text.split([' ', ',', '\n']).find(|word| word.ends_with(&backup.cluster) && word.contains("archive-"));
-        named.map(str::to_owned).ok_or_else(|| outcome.error("fails"))
     }
 
     fn restore(&mut self, backup: &Backup, supersedes: bool) -> Result<()> {
@@ -177,16 +191,7 @@ impl Deployment<'_> {
         for host in hosts.iter().copied() {
             self.stop(host)?;
             self.maybe_interrupt(host, &format!("restore {source}{flag}"), &[])?;
-            let mut outcome = self.persist(host, &format!("restore {source}{flag}"))?;
-            if outcome.text.contains("name one of") {
-                source = self.archive_named_in(&outcome, backup)?;
-                outcome = self.persist(host, &format!("restore {source}{flag}"))?;
-            }
-            let outcome = outcome.success()?;
-            if let Some(until) = outcome.word_after("pass --until ") {
-                source = format!("{} --until {until}", source.split(' ').next().unwrap_or_default());
-            }
-            printed.push(outcome);
+            printed.push(self.run_restore(host, backup, &mut source, flag)?);
             if !starts_all_last {
                 self.start(host)?;
                 if self.chance(0.1) {
@@ -201,6 +206,26 @@ impl Deployment<'_> {
         Ok(printed)
     }
 
+    /// Runs `raft restore`, and changes `source` as the command advises for this and the other hosts.
+    pub(super) fn run_restore(
+        &mut self,
+        host: HostId,
+        backup: &Backup,
+        source: &mut String,
+        options: &str,
+    ) -> Result<Outcome> {
+        let mut outcome = self.persist(host, &format!("restore {source}{options}"))?;
+        if outcome.text.contains("name one of") {
+            let named = outcome.text.split([' ', ',']).find(|word| word.ends_with(&backup.cluster));
+            *source = named.ok_or_else(|| outcome.error("omits an archive"))?.to_owned();
+            outcome = self.persist(host, &format!("restore {source}{options}"))?;
+        }
+        if let Some(until) = outcome.word_after("pass --until ") {
+            *source = format!("{} --until {until}", source.split(' ').next().unwrap_or_default());
+        }
+        outcome.success()
+    }
+
     /// Checks the restored cluster, and does what the manual asks for after a restore.
     pub(super) fn finish_restore(&mut self, backup: &Backup, printed: &[Outcome]) -> Result<()> {
         let voters = self.names(&self.voters());
@@ -210,6 +235,12 @@ impl Deployment<'_> {
                 ensure!(named == voters, "{}\n{voters:?}", outcome.error("names other voters"));
             }
         }
+        self.resume_from(backup)?;
+        self.pin_new_id(self.members())
+    }
+
+    /// Checks the restored data, and starts the application again.
+    fn resume_from(&mut self, backup: &Backup) -> Result<()> {
         self.resume_with(&backup.contents)?;
         if let Some(password) = self.credentials.password.clone()
             && backup.password != self.credentials.password
@@ -217,10 +248,6 @@ impl Deployment<'_> {
             // The users are those of the backup. This is "Locked out" of docs/security.md.
             let rules = format!("on resetpass >{password} ~* &* +@all");
             self.insist_anywhere(&format!("cli acl setuser default {rules}"))?;
-        }
-        if self.shape.is_pinned {
-            self.pin(&self.members())?;
-            self.restart_all()?;
         }
         Ok(())
     }
