@@ -186,4 +186,9 @@ pub static SCENARIOS: &[Scenario] = &[
     of_three("T25", "a client writes while a restore switches", &[
         Backup, Run(Restore, F), Write, Expect(Complete),
     ]),
+    Scenario { standbys: 2, ..scenario("T26", "a backup of an abandoned successor moves the voters", &[
+        Crash(&[A]), Run(Force, D), Rest, Backup, Start(&[A]), Rest, Crash(SECOND), Run(Resume, A),
+        Rest, EmptyStopped(SECOND), Start(&[D, E]), Rest, RunWithoutSilent(Restore, D),
+        Expect(Voters(&[D, E])), Expect(Complete),
+    ]) },
 ];

@@ -135,6 +135,11 @@ fn hosts_that_a_restore_left_out_stop_and_rejoin() {
 }
 
 #[test]
-fn the_old_data_is_never_served_beside_the_restored() {
+fn a_restore_completes_while_a_client_writes() {
     holds("T25");
+}
+
+#[test]
+fn the_old_voters_never_serve_beside_the_restored_ones() {
+    holds("T26");
 }
