@@ -26,7 +26,7 @@ pub use self::scenarios::{SCENARIOS, Scenario};
 use self::world::{Action, World};
 
 const SAFE: &str = "no rule is broken";
-const COMPLETED: &str = "the end of the scenario, after a successor has served";
+const COMPLETED: &str = "the end of the scenario, after a successor has served if one should";
 
 impl Scenario {
     /// Explores all states within the bounds. Returns their number.
@@ -71,7 +71,8 @@ impl Model for Explorer {
         vec![
             Property::always(SAFE, |_, world: &World| world.broken.is_none()),
             Property::sometimes(COMPLETED, |model: &Explorer, world: &World| {
-                world.past == model.0.events.len() && world.established.len() > 1
+                let is_replaced = world.established.len() > 1;
+                world.past == model.0.events.len() && (is_replaced || model.0.expects_refusal())
             }),
         ]
     }

@@ -92,7 +92,8 @@ fn run(options: Options) -> Result<()> {
         layouts: options.layouts,
     };
     let seeds = if options.replay.is_empty() { options.seeds } else { Vec::new() };
-    let random = seeds.into_iter().flatten().map(|seed| Plan::Random { seed, steps: options.steps });
+    let random =
+        seeds.into_iter().flatten().map(|seed| Plan::Random { seed, steps: options.steps });
     let (start, jobs) = (Instant::now(), options.jobs.get());
     let has_time = |_: &Plan| options.minutes.is_none_or(|it| start.elapsed().as_secs() / 60 < it);
     let plans = options.replay.into_iter().map(Plan::Replay).chain(random).take_while(has_time);
@@ -103,17 +104,22 @@ fn run(options: Options) -> Result<()> {
         runs += 1;
         longest_pause = longest_pause.max(report.longest_pause.map_or(Duration::ZERO, |it| it.0));
         if let Plan::Replay(script) = plan {
-            is_complete &= report.failure.is_some() || report.script.steps.len() == script.steps.len();
+            is_complete &=
+                report.failure.is_some() || report.script.steps.len() == script.steps.len();
         }
         record(plan, report, &mut groups);
     })?;
 
     let failed: usize = groups.values().map(|group| group.runs.len()).sum();
-    println!("{} of {runs} runs passed; writes paused for at most {longest_pause:.1?}", runs - failed);
+    println!(
+        "{} of {runs} runs passed; writes paused for at most {longest_pause:.1?}",
+        runs - failed
+    );
     for (kind, Group { runs, mut shortest }) in groups {
         println!("\n{kind}\n    {}", runs.join(", "));
         if options.shorten {
-            shortest = search::shorten(&setup, shortest, &kind, jobs).context("while shortening")?;
+            shortest =
+                search::shorten(&setup, shortest, &kind, jobs).context("while shortening")?;
         }
         println!("    --replay '{shortest}'");
     }
@@ -130,7 +136,8 @@ fn record(plan: &Plan, report: Report, groups: &mut BTreeMap<String, Group>) {
     };
     let Report { script, longest_pause, elapsed, failure } = report;
     let verdict = if failure.is_some() { "FAILED" } else { "passed" };
-    let pause = longest_pause.map(|(pause, step)| format!("; longest pause {pause:.1?}, in {step}"));
+    let pause =
+        longest_pause.map(|(pause, step)| format!("; longest pause {pause:.1?}, in {step}"));
     let (steps, pause) = (script.steps.len(), pause.unwrap_or_default());
     println!("{name} {verdict} after {steps} steps and {elapsed:.0?}{pause}\n    {script}");
     let Some(failure) = failure else { return };

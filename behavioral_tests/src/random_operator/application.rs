@@ -163,7 +163,8 @@ fn write_until_dropped(shared: &Weak<Mutex<State>>, login: &Login) {
             state.addresses.clone()
         };
         let is_listed = |client: &Client| addresses.iter().any(|it| it == client.address());
-        let kept = connection.take().filter(|it| is_listed(it) && number % WRITES_PER_CONNECTION > 0);
+        let kept =
+            connection.take().filter(|it| is_listed(it) && number % WRITES_PER_CONNECTION > 0);
         let client = kept.or_else(|| {
             turn += 1;
             login.open(&addresses[turn % addresses.len()]).ok()

@@ -114,7 +114,8 @@ impl Deployment<'_> {
         if let Err(error) = waited {
             let is_old = |host| self.status_on(host).is_ok_and(|it| it.cluster == self.cluster);
             let serves_old = hosts.into_iter().any(is_old);
-            let what = if serves_old { "the old cluster still serves" } else { "no cluster serves" };
+            let what =
+                if serves_old { "the old cluster still serves" } else { "no cluster serves" };
             bail!("{what}\n{error:#}");
         }
         ids.dedup();
@@ -222,18 +223,25 @@ impl Deployment<'_> {
         for host in self.members_where(Host::is_up) {
             let host = &self[host];
             let member = status.member(&host.node.name).context("compared above")?;
-            ensure!(member.address == host.node.address, "a member has a wrong address\n{member:?}");
+            ensure!(
+                member.address == host.node.address,
+                "a member has a wrong address\n{member:?}"
+            );
             ensure!(member.version.is_some(), "a running member does not answer\n{member:?}");
             let is_standby = member.role.as_deref() == Some("standby");
             ensure!(is_standby != host.votes(), "a member has a wrong role\n{member:?}");
         }
         let (survives, expected) = (status.survives, self.spare_among(&self.voters()));
-        ensure!(survives == expected, "\"survives\" is wrong\n{survives:?} instead of {expected:?}");
+        ensure!(
+            survives == expected,
+            "\"survives\" is wrong\n{survives:?} instead of {expected:?}"
+        );
         let has_faults = !self.faulty().is_empty();
         for warning in &status.warnings {
             let kind = warning.kind.as_str();
             ensure!(
-                HARMLESS_WARNINGS.contains(&kind) || has_faults && WARNINGS_OF_FAULTS.contains(&kind),
+                HARMLESS_WARNINGS.contains(&kind)
+                    || has_faults && WARNINGS_OF_FAULTS.contains(&kind),
                 "the warning {kind} does not end\nnode {} says: {}",
                 warning.node,
                 warning.text

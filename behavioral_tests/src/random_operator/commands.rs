@@ -170,7 +170,12 @@ impl Deployment<'_> {
 
     /// Sometimes starts a command, and at a random moment either kills it, or crashes and restarts
     /// one of `victims`. The caller then repeats the command. Returns whether it was started.
-    pub fn maybe_interrupt(&mut self, host: HostId, line: &str, victims: &[HostId]) -> Result<bool> {
+    pub fn maybe_interrupt(
+        &mut self,
+        host: HostId,
+        line: &str,
+        victims: &[HostId],
+    ) -> Result<bool> {
         if !self.chance(INTERRUPTED) {
             return Ok(false);
         }

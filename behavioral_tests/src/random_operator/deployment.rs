@@ -154,7 +154,10 @@ impl<'a> Deployment<'a> {
         }
         if self.uses_init() {
             let (created, hosts) = (self.new_path("cluster"), self.members());
-            self.insist(hosts[0], &format!("init {created} --members {}", self.member_list(&hosts)))?;
+            self.insist(
+                hosts[0],
+                &format!("init {created} --members {}", self.member_list(&hosts)),
+            )?;
             self.distribute(&created, &hosts)?;
         }
         self.write_all_settings()?;

@@ -68,7 +68,8 @@ impl Deployment<'_> {
                 ("RAFT_WITNESS", (own.role == Role::Witness).to_string()),
             ]);
             variables.extend(own.pinned_id.clone().map(|id| ("RAFT_CLUSTER_ID", id)));
-            Vec::from_iter(variables.iter().map(|(name, value)| format!("{name}={value}\n"))).concat()
+            Vec::from_iter(variables.iter().map(|(name, value)| format!("{name}={value}\n")))
+                .concat()
         };
         replace(&self[host].node.config, text.as_bytes())
     }

@@ -121,7 +121,8 @@ impl FromStr for Shape {
 
 impl fmt::Display for Shape {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut words = vec![name_of(&LAYOUTS, self.layout), name_of(&PROTECTIONS, self.protection)];
+        let mut words =
+            vec![name_of(&LAYOUTS, self.layout), name_of(&PROTECTIONS, self.protection)];
         words.extend(self.is_pinned.then_some("pinned"));
         words.extend(self.is_from_release.then_some("from-release"));
         f.write_str(&words.join(","))

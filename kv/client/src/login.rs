@@ -44,6 +44,9 @@ static NEEDS_TLS: OnceLock<()> = OnceLock::new();
 /// Set by [`prefer_secret`].
 static PREFERS_SECRET: OnceLock<()> = OnceLock::new();
 
+/// Set by [`insist_on_secret`].
+static NEEDS_SECRET: OnceLock<()> = OnceLock::new();
+
 /// Set by [`prefer_password`].
 static PREFERS_PASSWORD: OnceLock<()> = OnceLock::new();
 
@@ -155,6 +158,12 @@ pub fn prefer(user: Option<Vec<u8>>, password: Option<Vec<u8>>) {
 /// learn what other clients may do.
 pub fn prefer_secret() {
     PREFERS_SECRET.get_or_init(|| ());
+}
+
+/// Like [`prefer_secret`], and fails at a node that refuses this host's secret, as a node would.
+pub fn insist_on_secret() {
+    prefer_secret();
+    NEEDS_SECRET.get_or_init(|| ());
 }
 
 /// Lets all later connections log in with the password in the environment, even if they prove the
@@ -292,7 +301,7 @@ impl Client {
                 };
                 // This also tells a node that has just stopped from one that refuses the secret.
                 (client, refusal) = open(connector)?;
-                if refusal.is_some() {
+                if refusal.is_some() || NEEDS_SECRET.get().is_some() {
                     return Err(error);
                 }
                 local.allow_without_secret(&client, error)?;

@@ -90,8 +90,14 @@ impl Cluster {
         for (address, number) in addresses.iter().zip(1..) {
             let [config, log] =
                 ["toml", "log"].map(|ending| cluster.directory.join(format!("n{number}.{ending}")));
-            let mut node =
-                Node::new(number, number.to_string(), address.to_string(), program.clone(), config, log);
+            let mut node = Node::new(
+                number,
+                number.to_string(),
+                address.to_string(),
+                program.clone(),
+                config,
+                log,
+            );
             node.settings.clone_from(&builder.settings);
             cluster.nodes.push(node);
         }

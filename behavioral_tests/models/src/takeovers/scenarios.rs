@@ -65,6 +65,11 @@ impl Scenario {
     pub fn named(name: &str) -> Option<&'static Scenario> {
         SCENARIOS.iter().find(|scenario| scenario.name == name)
     }
+
+    /// Returns whether the first cluster must outlast the commands.
+    pub(super) fn expects_refusal(&self) -> bool {
+        self.events.last() == Some(&Expect(Unchanged))
+    }
 }
 
 const fn scenario(name: &'static str, about: &'static str, events: &'static [Event]) -> Scenario {
@@ -146,10 +151,10 @@ pub static SCENARIOS: &[Scenario] = &[
         Write, Rest, Crash(&[A, E]), EmptyStopped(&[E]), Start(&[E]), Run(Force, D),
         Expect(Voters(SECOND)),
     ]) },
-    of_three("T16", "a host and the command crash during a restore, which is repeated", &[
-        Write, Rest, Backup, Write, Rest, Run(Restore, A), CrashAny, KillCommands, Start(ALL), Rest,
-        Run(Restore, F), Expect(Restored), Expect(Voters(THREE)), Expect(Complete),
-    ]),
+    Scenario { standbys: 0, ..of_three("T16", "a host and the command crash during a restore", &[
+        Write, Rest, Backup, Write, Rest, RunWithoutSilent(Restore, A), CrashAny, KillCommands,
+        Start(THREE), Rest, RunWithoutSilent(Restore, E), Expect(Restored), Expect(Complete),
+    ]) },
     of_three("T17", "two disks are lost; a host and the command crash during the recovery", &[
         Write, Rest, Crash(&[A, D]), EmptyStopped(&[A, D]), Start(ALL), Run(Recover, A), CrashAny,
         KillCommands, Start(ALL), Rest, Run(Recover, E), Expect(Voters(THREE)), Expect(Complete),
@@ -175,7 +180,7 @@ pub static SCENARIOS: &[Scenario] = &[
     ]),
     Scenario { standbys: 2, ..scenario("T23", "a backup from before a takeover is restored after it", &[
         Backup, Crash(&[A]),
-        Run(Force, E), Rest, Start(&[A]), Rest, Run(Rejoin, A), Rest, Write, Rest,
+        Run(Force, E), Rest, Start(&[A]), Rest, RunWithoutSilent(Rejoin, A), Rest, Write, Rest,
         RunWithoutSilent(Restore, A), Expect(Restored), Expect(Voters(&[D, E])),
     ]) },
     of_three("T24", "hosts that a restore has left out return", &[

@@ -36,7 +36,7 @@ fn one_command_restores_a_cluster_that_serves() {
         plan.contains("all later writes are lost") && plan.contains("voters: a, b, c"),
         "{plan}"
     );
-    failed(&site.run(1, &["restore", "monday.raft", "--cluster"]), 64, "add --yes");
+    failed(&site.run(1, &["restore", "monday.raft", "--cluster"]), 2, "add --yes");
     assert_eq!(site.ok(0, "cli get kept"), "wrong\n");
 
     let restored = site.ok(1, "restore monday.raft --cluster --yes");

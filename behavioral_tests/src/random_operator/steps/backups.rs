@@ -121,7 +121,8 @@ impl Deployment<'_> {
         }
         self.insist(host, &format!("inspect {file}"))?;
         let Reply::Integer(most) = self.send(&["LLEN", LIST])? else { bail!("no length") };
-        let contents = Contents { ledger: self.application.ledger(), lengths: least..=most as usize };
+        let contents =
+            Contents { ledger: self.application.ledger(), lengths: least..=most as usize };
         let backup = self.describe(file, contents);
         self.backups.push(backup.clone());
         // A restore that does nothing must differ from one that works.
@@ -203,7 +204,8 @@ impl Deployment<'_> {
         if self.chance(0.5) {
             self.stop_archiver()?;
         }
-        let hosts = if self.has_faults() && self.chance(0.5) { self.faulty() } else { self.members() };
+        let hosts =
+            if self.has_faults() && self.chance(0.5) { self.faulty() } else { self.members() };
         let host = self.choose(hosts)?;
         self.start_archiver(host)
     }

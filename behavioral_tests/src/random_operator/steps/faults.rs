@@ -148,7 +148,8 @@ impl Deployment<'_> {
     pub(super) fn ask_beside_fault(&mut self) -> Result<()> {
         let host = self.choose(self.faulty())?;
         self.insist(host, "member list")?;
-        let cluster = self.wait_for("no status beside a node that is down", |it| it.status_on(host));
+        let cluster =
+            self.wait_for("no status beside a node that is down", |it| it.status_on(host));
         ensure!(cluster?.cluster == self.cluster, "`raft status` shows another cluster");
         self.back_up_on(host).map(drop)
     }

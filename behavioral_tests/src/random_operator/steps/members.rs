@@ -232,7 +232,8 @@ impl Deployment<'_> {
                     warning.text[warning.text.find(&start)?..].split('`').next()
                 });
                 // Until its first membership change, a cluster takes its addresses from the lists.
-                let is_stored = status.member(&name).is_some_and(|it| it.address == this.address(host));
+                let is_stored =
+                    status.member(&name).is_some_and(|it| it.address == this.address(host));
                 ensure!(advice.is_some() || is_stored, "{:?}", status.warnings);
                 Ok(advice.map(str::to_owned))
             })?;

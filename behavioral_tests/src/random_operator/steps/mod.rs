@@ -16,9 +16,9 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::RngExt;
 
 pub(super) use self::backups::{Archiver, Backup};
 use super::deployment::Deployment;

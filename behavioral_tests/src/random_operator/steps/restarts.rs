@@ -44,7 +44,11 @@ impl Deployment<'_> {
 
     /// "Stop and restart", for these hosts in any order, each with this program if one is given.
     /// Nodes that are down stay down if the cluster can do without them.
-    pub(super) fn restart_in_turn(&mut self, hosts: Vec<HostId>, program: Option<&PathBuf>) -> Result<()> {
+    pub(super) fn restart_in_turn(
+        &mut self,
+        hosts: Vec<HostId>,
+        program: Option<&PathBuf>,
+    ) -> Result<()> {
         if self.spare_among(&self.voters()) == Some(0) {
             self.repair_all()?;
         }
@@ -96,7 +100,10 @@ impl Deployment<'_> {
     /// "Rollback".
     pub(super) fn roll_back(&mut self) -> Result<()> {
         let release = self.setup.release.as_ref().context("needs --release")?;
-        self.restart_in_turn(self.members_where(|host| host.node.program != *release), Some(release))?;
+        self.restart_in_turn(
+            self.members_where(|host| host.node.program != *release),
+            Some(release),
+        )?;
         self.check_versions()?;
         self.restart_archiver()
     }

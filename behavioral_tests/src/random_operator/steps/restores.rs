@@ -62,7 +62,12 @@ impl Deployment<'_> {
             return self.restore(&backup, false);
         }
         let (created, members) = (self.new_path("restored"), self.member_list(&self.members()));
-        self.run_restore(old[0], &backup, &mut backup.source.clone(), &format!(" {created} --members {members}"))?;
+        self.run_restore(
+            old[0],
+            &backup,
+            &mut backup.source.clone(),
+            &format!(" {created} --members {members}"),
+        )?;
         self.start_created(&created, &backup)
     }
 
@@ -84,7 +89,8 @@ impl Deployment<'_> {
         let printed = self.restore_each_host(&backup, true)?;
         self.await_new_cluster()?;
         self.wait_for("the old cluster serves beside the one that supersedes it", |this| {
-            let serving = old.iter().find(|host| this[**host].is_up() && this.accepts_writes(**host));
+            let serving =
+                old.iter().find(|host| this[**host].is_up() && this.accepts_writes(**host));
             serving.map_or(Ok(()), |host| Err(anyhow!("at {}", this.address(*host))))
         })?;
         self.finish_restore(&backup, &printed)?;
@@ -119,7 +125,8 @@ impl Deployment<'_> {
         let backup = self.describe(file.clone(), self.application.ledger().at_least(confirmed));
         if self.uses_init() && self.chance(0.5) {
             self.replace_all_hosts()?;
-            let (created, members) = (self.new_path("recovered"), self.member_list(&self.members()));
+            let (created, members) =
+                (self.new_path("recovered"), self.member_list(&self.members()));
             self.insist(survivor, &format!("recover {created} {from} --members {members}"))?;
             return self.start_created(&created, &backup);
         }

@@ -91,7 +91,8 @@ impl Deployment<'_> {
         // An empty standby has nothing to take over. It joins once its settings name the new cluster.
         let printed = outcome.text.lines().last().map(|line| self.names_in(line));
         let late = Vec::from_iter(empty.into_iter().filter(|host| {
-            self.shape.is_pinned || printed.as_ref().is_none_or(|it| !it.contains(&self.name(*host)))
+            self.shape.is_pinned
+                || printed.as_ref().is_none_or(|it| !it.contains(&self.name(*host)))
         }));
         late.iter().for_each(|host| self[*host].standing = Standing::Retired);
         self.await_new_cluster()?;
@@ -152,7 +153,8 @@ impl Deployment<'_> {
                 self.wipe(&[*host])?;
             }
         }
-        let (empty, with_data): (Vec<_>, Vec<_>) = returning.iter().partition(|it| self[**it].is_empty);
+        let (empty, with_data): (Vec<_>, Vec<_>) =
+            returning.iter().partition(|it| self[**it].is_empty);
         self.pin(&empty)?;
         self.write_all_settings()?;
         with_data.iter().try_for_each(|host| self.write_settings(*host))?;

@@ -74,6 +74,7 @@ impl<S: Service> Driver<S> {
         let state = EmptyState {
             name: settings.name.clone(),
             ticket: ticket.0,
+            pinned: settings.origin.pinned().map(|cluster| cluster.0),
             kind: settings.kind.name().to_owned(),
             peer: config.me().map(|own| own.peer.clone()).unwrap_or_default(),
             listed: config.members.iter().map(|it| (it.name.clone(), it.client.clone())).collect(),

@@ -216,8 +216,10 @@ async fn a_follower_switches_to_an_import_and_all_other_copies_go() {
         |node| ["machine-", "export-", "received-"].map(|it| names(&site.data(node), it).len());
     until("one copy each", async || ([0, 1, 2].map(copies) == [[1, 0, 0]; 3]).then_some(())).await;
     node.shutdown().await.unwrap();
+    // After an election, the new leader may have sent its export too.
+    let imports = calls(&data, "import");
     assert_eq!(read(&site.start(2, vault()).await).await, 7);
-    assert_eq!(calls(&data, "import"), 2);
+    assert_eq!(calls(&data, "import"), imports, "a restart imports nothing");
 }
 
 #[tokio::test]

@@ -91,7 +91,7 @@ pub struct Host {
     pub sites: Sites,
     /// The states that it has been sent, or `None` if it cannot take any.
     pub uploads: Option<BTreeSet<u64>>,
-    /// The clusters that this one has replaced.
+    /// The clusters that this one has replaced. For an empty directory, the one in its settings.
     pub superseded: BTreeSet<ClusterId>,
     /// Its last entry.
     pub last: LogPosition,
@@ -99,7 +99,7 @@ pub struct Host {
     pub marks: Marks,
     /// The members, by its log.
     pub members: BTreeMap<String, Role>,
-    /// Their addresses.
+    /// Their addresses. For an empty directory, those of the listed hosts.
     pub addresses: Vec<String>,
     /// The [groups](messages::MemberRoles::members_after_forced_takeover) that may take over, by its log.
     pub groups: Vec<BTreeSet<String>>,

@@ -17,6 +17,8 @@ pub struct EmptyState {
     pub name: String,
     /// The ticket of its directory, which requests name in place of a cluster.
     pub ticket: u64,
+    /// The cluster that its settings name.
+    pub pinned: Option<u64>,
     /// The [name](NodeKind::name) of its kind.
     pub kind: String,
     /// The address at which other nodes connect to it.
@@ -44,6 +46,8 @@ impl EmptyState {
             is_empty: true,
             cluster: ClusterId(self.ticket),
             uploads: self.uploads.as_ref().map(|uploads| uploads.states.clone()),
+            superseded: self.pinned.map(ClusterId).into_iter().collect(),
+            addresses: self.listed.values().cloned().collect(),
             marks: self.marks.clone().into(),
             listed: self.listed.keys().cloned().collect(),
             is_settled: true,

@@ -34,7 +34,7 @@ pub fn find(
     if options.config.is_some() {
         login::enable_as_node(node.password().map_err(wrong)?.as_ref(), secret.as_ref())?;
     }
-    login::prefer_secret();
+    login::insist_on_secret();
     let has_credentials = secret.is_some() || node.tls().map_err(wrong)?.peers != Mode::Off;
     let restoring = Restoring { listed: listed.collect(), cluster, has_credentials, given: &given };
     supersede::find(content, &restoring).map(Some)

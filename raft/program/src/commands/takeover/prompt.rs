@@ -101,7 +101,8 @@ fn of_replacement(plan: &Plan, hosts: &Hosts, replacement: &Replacement) -> Vec<
     let taking_part = Vec::from_iter(facts.iter().filter(|host| names.contains(host.name())));
     let mut lines = Vec::from_iter(taking_part.iter().map(|host| describe(host, hosts)));
     let (moment, from) = (time(replacement.moment), replacement.source.cluster);
-    let is_related = |host: &&Host| host.cluster == from || host.superseded.contains(&from);
+    let is_related =
+        |host: &&Host| !host.is_empty && (host.cluster == from || host.superseded.contains(&from));
     lines.push(match taking_part.iter().find(|host| !host.is_empty) {
         _ if plan.continues_log() => format!(
             "the new cluster has the writes up to {moment}. Acknowledged writes that only the lost \

@@ -221,7 +221,8 @@ impl<'a> View<'a> {
         newest: Option<&Host>,
     ) -> Result<Plan, String> {
         let roles = roles::assign(hosts, newest, source)?;
-        let addresses = newest.iter().flat_map(|host| &host.addresses).chain(&source.old_hosts);
+        let informed = newest.or(hosts.first().copied());
+        let addresses = informed.iter().flat_map(|host| &host.addresses).chain(&source.old_hosts);
         let is_left_out =
             |address: &&String| hosts.iter().all(|host| host.contact.client != **address);
         let witnesses = hosts.iter().filter(|host| host.kind == NodeKind::Witness);
@@ -233,6 +234,9 @@ impl<'a> View<'a> {
             old_hosts: addresses.filter(|it| !it.is_empty()).filter(is_left_out).cloned().collect(),
         };
         let mut replaced = source.supersedes.clone();
+        // No participant remembers the cluster of the hosts that are left out. It is probably this one.
+        let is_forgotten = newest.is_none() && !self.command.without.is_empty();
+        replaced.extend(is_forgotten.then_some(source.cluster));
         for host in hosts {
             replaced.extend((!host.is_empty).then_some(host.cluster));
             replaced.extend(host.superseded.iter().chain(&host.marks.withdrawn));
