@@ -58,6 +58,8 @@ mod startup_checks;
 mod stray_calls;
 pub mod takeover;
 
+use std::collections::BTreeSet;
+
 use messages::{ClusterId, LogIndex, Term};
 use states::{Micros, Time, WallTime};
 
@@ -119,6 +121,8 @@ struct Context {
     was_member: bool,
     /// The cluster that this process has last found while its directory was empty.
     readmitting: Option<ClusterId>,
+    /// The listed hosts that were removed while this process ran. It reads its list only once.
+    removed_hosts: BTreeSet<String>,
     /// When the directory was last found empty.
     emptied_at: WallTime,
     /// Whether this process has bootstrapped its cluster, and so has heard from all listed hosts.
@@ -171,6 +175,7 @@ impl Lifecycle {
             settings,
             was_member: false,
             readmitting: None,
+            removed_hosts: BTreeSet::new(),
             emptied_at: WallTime(0),
             has_bootstrapped: false,
             has_disputed_data: false,
@@ -195,6 +200,11 @@ impl Lifecycle {
     /// Returns the settings.
     pub fn settings(&self) -> &LifecycleSettings {
         &self.context.settings
+    }
+
+    /// Returns whether a listed host was removed from the cluster after the list was read.
+    pub fn was_removed(&self, name: &str) -> bool {
+        self.context.removed_hosts.contains(name)
     }
 
     /// Returns when the driver must next pass [`Fact::Tick`], or `None` if no timer is set.

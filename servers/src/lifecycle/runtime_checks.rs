@@ -288,7 +288,9 @@ impl Running {
     pub fn publish(&mut self, context: &mut Context, own: &Report) {
         self.leader.take_if(|_| own.leader.is_some());
         let members = context.settings.others.iter().filter(|host| host.member_in(own).is_some());
-        self.seen_members.extend(members.map(|it| it.name.clone()));
+        let members = BTreeSet::from_iter(members.map(|it| it.name.clone()));
+        context.removed_hosts = &(&context.removed_hosts | &self.seen_members) - &members;
+        self.seen_members.extend(members);
         let assessed = self.assess(context, own);
         let (service, problem) = self.stray_calls.restrict(context, own, assessed);
         let problem = problem.or_else(|| rebuild::warning(context, own));

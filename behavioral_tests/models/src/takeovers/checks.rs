@@ -223,7 +223,7 @@ impl World {
             }
             let Some(next) = self.any_next() else {
                 let step = self.operators[0].take().map(|mut it| self.next_step(&mut it));
-                return Ok(if let Some(Step::Blocked(why)) = step {
+                return Ok(if let Some(Step::Blocked(why) | Step::Unanswered(why)) = step {
                     why
                 } else {
                     format!("{step:?}")

@@ -83,7 +83,7 @@ impl World {
                     self.nodes[place(&names[0])].uploads.insert(state);
                     true
                 }
-                Step::Wait(_) | Step::Blocked(_) => true,
+                Step::Wait(_) | Step::Unanswered(_) | Step::Blocked(_) => true,
                 Step::Done(result) => {
                     self.check_done(&operator, &result);
                     false

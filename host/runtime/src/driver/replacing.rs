@@ -69,7 +69,9 @@ impl<S: Service> Driver<S> {
             max_request: config.max_request,
         });
         let Addressee::Empty(ticket) = addressee else {
-            return Answer::Running(Box::new(settings.clone()), uploads);
+            let mut settings = Box::new(settings.clone());
+            settings.others.retain(|host| !self.lifecycle.was_removed(&host.name));
+            return Answer::Running(settings, uploads);
         };
         let state = EmptyState {
             name: settings.name.clone(),

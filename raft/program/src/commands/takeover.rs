@@ -86,15 +86,20 @@ fn swap(options: &Takeover) -> anyhow::Result<()> {
     }
 }
 
-/// Returns the error of a command that has changed nothing. A node that refuses this process's
-/// secret or password, or has no free connection, looks lost to the decisions, so that is named too.
+/// Returns the error of a command that has changed nothing.
 fn refusal(why: &str, hosts: &Hosts) -> anyhow::Error {
+    unchanged(Failure::new(exit::FAILED, text::plain(&with_denials(why, hosts)))).into()
+}
+
+/// Also names the nodes that refuse this process's secret or password, or have no free connection,
+/// since they look lost to the decisions.
+fn with_denials(why: &str, hosts: &Hosts) -> String {
     let denied = hosts
         .silent
         .iter()
         .filter(|(_, why)| matches!(why, Unanswered::Denied { .. } | Unanswered::Busy));
     let denied = String::from_iter(denied.map(|(address, why)| format!(". {address}: {why}")));
-    unchanged(Failure::new(exit::FAILED, text::plain(&format!("{why}{denied}")))).into()
+    format!("{why}{denied}")
 }
 
 /// A command that is under way.
@@ -170,8 +175,16 @@ impl<'a> Run<'a> {
                     return Ok(print::line(format!("nothing left to do\ndone: {result}"))?);
                 }
                 Step::Done(result) => return Ok(print::line(format!("done: {result}"))?),
-                Step::Blocked(why) if hosts.answers.len() < self.addresses.len() => {
+                Step::Blocked(why) | Step::Unanswered(why)
+                    if hosts.answers.len() < self.addresses.len() =>
+                {
                     (why, self.patience)
+                }
+                Step::Unanswered(why) => {
+                    let found = Hosts::find(self.change.at.as_deref(), self.command.goal())?;
+                    let new = found.answers.iter().filter(|it| hosts.named(it.name()).is_none());
+                    self.addresses.extend(new.map(|answer| answer.address.clone()));
+                    (with_denials(&why, &found), REFUSAL_PATIENCE)
                 }
                 Step::Blocked(why) if self.consents.is_empty() => {
                     return Err(refusal(&why, &hosts));

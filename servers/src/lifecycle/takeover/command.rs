@@ -181,6 +181,8 @@ pub enum Step {
     Upload(Plan, Vec<String>),
     /// It waits until this has happened.
     Wait(String),
+    /// It needs a node that does not answer, and may be starting. The text says what else to do.
+    Unanswered(String),
     /// It cannot go on with the nodes that answer. The text says what the operator can do.
     Blocked(String),
     /// This result holds.
@@ -245,6 +247,11 @@ impl Command {
     /// Returns the cluster that is replaced, kept or joined.
     pub fn cluster(&self) -> ClusterId {
         self.cluster
+    }
+
+    /// Returns what the operator wants.
+    pub fn goal(&self) -> Goal {
+        self.goal
     }
 
     /// Returns the successor that this command has planned last.

@@ -23,7 +23,19 @@ impl<'a> View<'a> {
             return Ok(step);
         }
         let newest = self.newest()?;
-        let hosts = self.participants(newest)?;
+        let first = self.all().find(|host| host.name() == self.command.at);
+        let mut names =
+            first.map_or_else(|| [self.command.at.clone()].into(), |it| it.listed.clone());
+        names.extend(newest.iter().flat_map(|host| host.members.keys().cloned()));
+        names.retain(|name| self.is_included(name));
+        // A silent host may have the newest writes, or go on serving the old data.
+        if let Some(name) = names.iter().find(|name| self.all().all(|host| host.name() != *name)) {
+            return Ok(Step::Unanswered(format!(
+                "node {name} does not answer. Start it, with an empty data directory if its disk is \
+                 lost. If the host is lost for good, keep it off, and add --without {name}"
+            )));
+        }
+        let hosts = self.participants(&names, newest)?;
         let source = match (&self.command.source, newest) {
             (Some(source), _) if !is_recovery => source,
             (Some(source), Some(it)) if source.read_at == Some((it.cluster, it.last)) => source,
@@ -162,28 +174,20 @@ impl<'a> View<'a> {
         Ok(own.max_by_key(|host| (host.last, host.is_intact, host.kind.holds_data())))
     }
 
-    /// Returns the members, and the hosts in the first node's list. All must answer: one that is
-    /// silent may have the newest writes, or go on serving the old data.
-    fn participants(self, newest: Option<&Host>) -> Result<Vec<&'a Host>, String> {
-        let first = self.all().find(|host| host.name() == self.command.at);
-        let first = first.ok_or_else(|| format!("node {} does not answer", self.command.at))?;
-        let mut names = first.listed.clone();
-        names.extend(newest.iter().flat_map(|host| host.members.keys().cloned()));
-        let mut hosts = Vec::new();
-        for name in names.iter().filter(|name| self.is_included(name)) {
-            let Some(host) = self.all().find(|host| host.name() == name) else {
-                return Err(format!(
-                    "node {name} does not answer. Start it, with an empty data directory if its \
-                     disk is lost. If the host is lost for good, keep it off, and add --without \
-                     {name}"
-                ));
-            };
+    /// Returns the named nodes, except those that were removed from the cluster.
+    fn participants(
+        self,
+        names: &BTreeSet<String>,
+        newest: Option<&Host>,
+    ) -> Result<Vec<&'a Host>, String> {
+        let (first, mut hosts) = (&self.command.at, Vec::new());
+        for host in names.iter().filter_map(|name| self.all().find(|host| host.name() == name)) {
+            let name = host.name();
             let is_member = newest.is_some_and(|newest| newest.members.contains_key(name));
-            if !is_member && !host.listed.contains(first.name()) && !host.is_empty {
+            if !is_member && !host.listed.contains(first) && !host.is_empty {
                 return Err(format!(
-                    "node {name} is no member, and its list lacks node {}, so it may belong to \
-                     another service. Add --without {name}",
-                    first.name()
+                    "node {name} is no member, and its list lacks node {first}, so it may belong to \
+                     another service. Add --without {name}"
                 ));
             }
             let was_removed = newest.is_some_and(|it| it.cluster == host.cluster) && !is_member;
