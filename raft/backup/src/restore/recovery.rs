@@ -34,7 +34,8 @@ pub struct Left<'a> {
     pub cluster: ClusterId,
     name: String,
     owner: Application,
-    last: LogPosition,
+    /// Its last intact entry.
+    pub last: LogPosition,
     /// The earliest and the latest entry up to which it can be recovered, with their times.
     reach: Option<[(LogPosition, WallTime); 2]>,
     /// The entry that `--until` names, if the directory has it.

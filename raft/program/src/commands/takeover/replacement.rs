@@ -58,18 +58,21 @@ impl Replacement {
                 line.replace(&*directory.to_string_lossy(), &format!("node {}", text::plain(name)))
             })
         };
+        let mut reported = hosts.facts();
+        reported.retain(|host| names.iter().any(|name| name == host.name()));
         let read = || {
             let mut say = |line| print::line(rename(line));
             let left = recovery::look_at_all(directories.iter().map(|path| &**path), until)?;
+            if reported.iter().any(|host| host.is_intact && host.last > left[0].last) {
+                let why = "a log has changed while it was copied; repeat the command";
+                return Err(failed(why.to_owned()));
+            }
             let left = recovery::attach_witnesses(left, &mut say)?;
             recovery::choose(&left, until, &mut say)?.complete_content()
         };
         let content = read().map_err(|it| Failure::new(it.code(), rename(it.to_string())))?;
         let mut replacement = Replacement::of(content)?;
-        // The copies were made after these reports, so they reach at least as far.
-        let facts = hosts.facts();
-        let read = facts.iter().filter(|host| names.iter().any(|name| name == host.name()));
-        replacement.source.read_at = read.map(|host| (host.cluster, host.last)).max();
+        replacement.source.read_at = reported.iter().map(|host| (host.cluster, host.last)).max();
         Ok(replacement)
     }
 }

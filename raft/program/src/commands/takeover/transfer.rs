@@ -1,6 +1,6 @@
 //! Sends a state to the nodes, and copies the files of those that a recovery starts from.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Write};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
@@ -16,6 +16,7 @@ use console::progress::Progress;
 use console::text;
 use console::units::rounded_size;
 use servers::lifecycle::takeover::command::Source;
+use servers::storage;
 
 use super::hosts::{Answer, Hosts};
 
@@ -96,12 +97,13 @@ pub fn download(node: &Answer, directory: &Path) -> io::Result<()> {
     let (mut progress, mut copied) = (Progress::default(), 0);
     let (title, total) = (text::plain(node.name()), files.iter().map(|(_, size)| size).sum());
     progress.begin(&format!("reading node {title}"));
-    fs::create_dir(directory)?;
+    storage::create_directory(directory).map_err(io::Error::other)?;
     for (name, _) in files {
         if Path::new(&name).file_name() != Some(name.as_ref()) {
             return Err(io::Error::other(format!("{name:?} is not the name of a file")));
         }
-        let (mut file, mut offset) = (File::create_new(directory.join(&name))?, 0);
+        let mut file = storage::private_file().create_new(true).open(directory.join(&name))?;
+        let mut offset = 0;
         loop {
             let bytes = call(&mut client, Transfer::Read { name: name.clone(), offset })?;
             if bytes.is_empty() {
