@@ -98,6 +98,7 @@ pub fn select(
         Source::Raft(mut state) => {
             if let Some(selection) = keys {
                 state.content.keep_only(selection);
+                state.notes.extend(selection.note());
             }
             let described = state.content.describe();
             Ok((*state, described))
@@ -116,7 +117,8 @@ fn of_redis(
     let (name, gauge, mut progress) = (files.name().to_owned(), files.gauge(), Progress::default());
     progress.begin(&format!("reading {name}"));
     let mut show = || progress.show(|| format!("reading {name}: {gauge}"));
-    let users = users.filter(|_| keys.is_none_or(|selection| selection.has_users));
+    let omitted = keys.and_then(Selection::note).filter(|_| users.is_some());
+    let users = users.filter(|_| omitted.is_none());
     let (mut store, summary) =
         files.fill(drops, users.as_ref(), (position.index, now), &mut show)?;
     let all = store.len();
@@ -129,9 +131,12 @@ fn of_redis(
     if expired > 0 {
         described += &format!("; {expired} more had expired");
     }
-    described += &match &users {
-        Some(users) => format!("\n{} of {}", counted(users.requests.len(), "user"), users.name),
-        None => {
+    described += &match (&users, omitted) {
+        (Some(users), _) => {
+            format!("\n{} of {}", counted(users.requests.len(), "user"), users.name)
+        }
+        (None, Some(note)) => format!("\n{note}"),
+        (None, None) => {
             "\nno users: Redis stores users and passwords in separate files; see --users".to_owned()
         }
     };

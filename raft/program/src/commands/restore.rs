@@ -122,10 +122,8 @@ fn read(source: Source, options: &options::Restore) -> anyhow::Result<(Content, 
         return Err(unchanged(Failure::new(exit::USAGE, text)).into());
     }
     let users = users_of(&source, users, drops)?;
-    let selection = partial::selection(options);
-    let (State { content, name, mut notes, .. }, described) =
-        select(source, users, drops, selection)?;
-    notes.extend(selection.and_then(|selection| selection.note()));
+    let (State { content, name, notes, .. }, described) =
+        select(source, users, drops, partial::selection(options))?;
     Ok((content, [vec![format!("restored {name}: {described}")], notes].concat().join("\n")))
 }
 
