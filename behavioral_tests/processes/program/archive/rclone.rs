@@ -44,7 +44,7 @@ fn only_the_owner_can_read_backups_and_archives() {
 
     let mut archiver =
         Process::start(raft_with_open_umask(&cluster).args(["archive", &remote(&archive)]));
-    archiver.log_where(|line| line.contains("archiving to"));
+    archiver.log_where(|line| line.contains("stored a full backup"));
     archiver.signal(Signal::TERM);
     assert_eq!(archiver.exit_code(), Some(0));
     assert!(count_private_files(&archive) >= 2);
