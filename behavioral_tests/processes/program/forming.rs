@@ -95,6 +95,8 @@ impl Site {
             ("RAFT_NAME", NAMES[node]),
             ("RAFT_DATA", NAMES[node]),
         ]);
+        // Tests use `raft cli` to probe one node, so no other member may answer for it.
+        command.envs((words[0] == "cli").then(|| ("RAFT_AT", self.address(node))));
         command.envs(self.secret.map(|secret| ("RAFT_CLUSTER_SECRET", secret)));
         if let Some(authority) = &self.authority {
             let (own, trusted) = (authority.member(NAMES[node]), authority.file());
@@ -118,13 +120,14 @@ impl Site {
         self.raft(node, words).output().expect("it runs")
     }
 
-    /// Waits until a subcommand succeeds, and prints this.
+    /// Waits until a subcommand succeeds at this node, and prints this.
     fn awaits(&self, node: usize, words: &[&str], fits: impl Fn(&str) -> bool) -> String {
         await_some(&words.join(" "), || {
             let Output { status, stdout, stderr } = self.run(node, words);
             let text = String::from_utf8(stdout).ok()?;
             print!("{text}{}", String::from_utf8_lossy(&stderr)); // shown if the test fails
-            (status.success() && fits(&text)).then_some(text)
+            let is_own = !String::from_utf8_lossy(&stderr).contains("instead of this host's node");
+            (status.success() && is_own && fits(&text)).then_some(text)
         })
     }
 
@@ -211,7 +214,7 @@ fn clients_outlast_a_refusing_peer(site: &Site, settings: &[(&str, &str)], refus
     let b = site.start(1, settings);
     let mut a = site.start(0, &[]);
     logs(&mut a, refusal);
-    failed(&site.run(0, &["status"]), 69, refusal);
+    failed(&site.run(0, &["status", "--at", &site.address(0)]), 69, refusal);
     let words = ["archive", "archive", "--at", &site.address(0)];
     let mut archiver = Process::start(&mut site.raft(0, &words));
     logs(&mut archiver, "cannot read the log");

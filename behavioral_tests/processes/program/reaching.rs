@@ -56,6 +56,11 @@ fn commands_for_the_leader_work_through_a_tunnel_or_a_load_balancer() {
         done(&through(way, &["set", "lease", "0ms"]));
         assert!(done(&through(way, &["upgrade"])).contains("nothing to do"));
     }
+    await_some("the leader's view, and who was not asked", || {
+        let status = done(&through(&tunnel, &["status"]));
+        let is_named = status.contains(&format!("node {leader} was not asked"));
+        (is_named && status.contains("survives 1 more")).then_some(())
+    });
     let verified = String::from_utf8(through(&tunnel, &["verify"]).stdout).expect("text");
     assert!(verified.contains(&format!("node {leader}: digest")), "{verified}");
     // The node at the end of the tunnel must also tell of its own removal.

@@ -121,9 +121,10 @@ fn cli_tries_the_next_address_and_exits_69_when_none_answers() {
     );
 }
 
-/// Returns the reply to `RAFT.SESSION`, and `None` for other commands, which closes the connection.
+/// Returns the replies to `RAFT.SESSION` and to the check of the cluster, and `None` for other commands,
+/// which closes the connection.
 fn opens(words: &[String]) -> Option<Vec<u8>> {
-    (words[0] == "RAFT.SESSION").then(|| b":1024\r\n".to_vec())
+    ["RAFT.SESSION", "RAFT.STATUS"].contains(&&*words[0]).then(|| b":1024\r\n".to_vec())
 }
 
 #[test]
@@ -132,8 +133,11 @@ fn cli_sends_a_write_again_with_its_number() {
     let other = Fake::start(|_| Some(b":1\r\n".to_vec()));
     let at = format!("{},{}", dying.address, other.address);
     succeeded(&run(&["cli", "--at", &at, "incr", "hits"]), "1\n");
-    assert_eq!(dying.asked(), ["RAFT.SESSION OPEN", "RAFT.DO 1024 1 incr hits"]);
-    assert_eq!(other.asked(), ["RAFT.DO 1024 1 incr hits", "RAFT.SESSION CLOSE 1024"]);
+    assert_eq!(dying.asked(), ["RAFT.STATUS", "RAFT.SESSION OPEN", "RAFT.DO 1024 1 incr hits"]);
+    assert_eq!(
+        other.asked(),
+        ["RAFT.STATUS", "RAFT.DO 1024 1 incr hits", "RAFT.SESSION CLOSE 1024"]
+    );
 }
 
 /// A write without a reply may have been applied, even if another node refuses its repetition. Only
@@ -182,7 +186,7 @@ fn cli_writes_without_a_session_where_there_are_none() {
 
 #[test]
 fn cli_never_sends_a_command_again_whose_outcome_is_unknown() {
-    let dying = Fake::start(|_| None::<Vec<u8>>);
+    let dying = Fake::start(opens);
     let other = Fake::start(|_| Some(b":1\r\n".to_vec()));
     let at = format!("{},{}", dying.address, other.address);
     let line = format!(
@@ -190,7 +194,7 @@ fn cli_never_sends_a_command_again_whose_outcome_is_unknown() {
         dying.address
     );
     failed(&run(&["cli", "--at", &at, "raft.do", "1024", "1", "incr", "hits"]), 1, &line);
-    assert_eq!(dying.asked(), ["raft.do 1024 1 incr hits"]);
+    assert_eq!(dying.asked(), ["RAFT.STATUS", "raft.do 1024 1 incr hits"]);
     assert_eq!(other.asked(), [""; 0]);
 }
 

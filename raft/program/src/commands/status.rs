@@ -116,9 +116,9 @@ fn whole_view(
     mut status: ClusterStatus,
     address: &str,
 ) -> (ClusterStatus, Versions, Option<Health>) {
-    let Survey { answers, failures, health, .. } =
+    let Survey { answers, failures, leader: newest, health, .. } =
         survey::ask(&status, address, |client| Ok(version(client)));
-    let ours: Vec<&ClusterStatus> = answers.iter().map(|(status, _)| status).collect();
+    let ours = Vec::from_iter(answers.iter().map(|(status, _)| status).chain(&newest));
     let leader = ours.iter().filter(|answer| answer.role == "leader").max_by_key(|a| a.term);
     let current = leader.filter(|leader| leader.term >= status.term);
     status.standby_lag_ms = current.map(|it| it.standby_lag_ms.clone()).unwrap_or_default();

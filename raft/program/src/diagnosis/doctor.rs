@@ -70,11 +70,11 @@ fn gather_for_page(nodes: &[(String, String)]) -> Option<Evidence> {
 }
 
 fn gather(first: ClusterStatus, address: &str, period: Duration, timeout: Duration) -> Evidence {
-    let Survey { answers, failures, health, kinds } =
+    let Survey { answers, failures, leader, health, kinds } =
         survey::ask_within(timeout, &first, address, |client| measure(client, period));
     let statuses = answers.iter().map(|(status, _)| status);
     let newest = statuses.max_by_key(|it| (it.term, it.role == "leader", it.leader.is_some()));
-    let status = newest.cloned().unwrap_or(first);
+    let status = leader.or(newest.cloned()).unwrap_or(first);
     let nodes =
         answers.into_iter().map(|(status, measured)| ExaminedNode { status, measured }).collect();
     Evidence { period, status, nodes, failures, health, kinds, why_no_leader: None }

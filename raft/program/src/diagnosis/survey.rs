@@ -19,6 +19,8 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 const ERROR: &str = "error";
 /// The kind of warning for a member whose name this host cannot resolve.
 const UNRESOLVED: &str = "unresolved";
+/// The kind of warning for a member that works, but that this host does not reach.
+const OUT_OF_REACH: &str = "out-of-reach";
 /// The kind of warning for a member that is too old to be understood.
 const OUTDATED: &str = "outdated";
 
@@ -28,7 +30,9 @@ pub struct Survey<T> {
     pub answers: Vec<(ClusterStatus, T)>,
     /// Why others have not, unless they are simply down or silent.
     pub failures: Vec<TroubleStatus>,
-    /// The verdict on the cluster, if the leader of the newest term has answered.
+    /// The status of the newest term's leader, if that has answered, be it through another node.
+    pub leader: Option<ClusterStatus>,
+    /// That leader's verdict on the cluster.
     pub health: Option<Health>,
     /// The kinds of the members.
     pub kinds: Kinds,
@@ -64,7 +68,7 @@ pub fn ask_within<T: Send>(
         }
         Ok((status, more(&mut client)?))
     };
-    let (mut answers, mut failures) = (Vec::new(), Vec::new());
+    let (mut answers, mut failures, mut silent) = (Vec::new(), Vec::new(), Vec::new());
     thread::scope(|scope| {
         let known = first.members.iter().filter(|member| !member.address.is_empty());
         let asked = known.map(|member| (member, scope.spawn(|| ask(member))));
@@ -72,32 +76,52 @@ pub fn ask_within<T: Send>(
             let result: Result<_, NoAnswer> = thread.join().expect("a panic ends the process");
             match result {
                 Ok(answer) => answers.push(answer),
-                Err(Some((kind, text))) => {
-                    let (node, kind) = (member.name.clone(), kind.to_owned());
-                    failures.push(TroubleStatus { node, kind, about: None, lasts_ms: 0, text });
-                }
-                Err(None) => {}
+                Err(Some((kind, text))) => failures.push(failure(member, kind, text)),
+                Err(None) => silent.push(member),
             }
         }
     });
     let newest = answers.iter().max_by_key(|(status, ..)| (status.term, status.role == "leader"));
     let kinds = newest.map(|(status, _)| status.kinds()).unwrap_or_default();
     let leaders = answers.iter().filter(|(it, ..)| it.role == "leader" && it.term >= first.term);
-    let health = leaders
-        .max_by_key(|(status, ..)| status.term)
-        .and_then(|(status, _)| status.health.clone());
-    Survey { answers, failures, health, kinds }
+    let leader = leaders.map(|(status, _)| status).max_by_key(|status| status.term).cloned();
+    let leader = leader.or_else(|| {
+        first.leader.as_ref()?;
+        let forwarded = login::dialer().ask_for_leader(address, 2 * timeout).ok();
+        forwarded.filter(|leader| leader.cluster == first.cluster && leader.term >= first.term)
+    });
+    // If others answer, silence more likely means a failure that the leader has yet to notice.
+    if let (Some(leader), [_]) = (&leader, &answers[..]) {
+        let is_healthy = |member: &&MemberStatus| {
+            leader.members.iter().any(|it| it.name == member.name && it.replicates == Some(true))
+        };
+        failures.extend(silent.into_iter().filter(is_healthy).map(|member| {
+            failure(member, OUT_OF_REACH, format!("this host does not reach {}", member.address))
+        }));
+    }
+    let health = leader.as_ref().and_then(|leader| leader.health.clone());
+    Survey { answers, failures, leader, health, kinds }
+}
+
+fn failure(member: &MemberStatus, kind: &str, text: String) -> TroubleStatus {
+    TroubleStatus {
+        node: member.name.clone(),
+        kind: kind.to_owned(),
+        about: None,
+        lasts_ms: 0,
+        text,
+    }
 }
 
 /// Returns whether a warning is one of the [failures](Survey::failures).
 pub fn is_failure(warning: &TroubleStatus) -> bool {
-    [ERROR, UNRESOLVED, OUTDATED].contains(&&*warning.kind)
+    [ERROR, UNRESOLVED, OUT_OF_REACH, OUTDATED].contains(&&*warning.kind)
 }
 
 /// Formats a warning, or one of the [failures](Survey::failures).
 pub fn line(warning: &TroubleStatus) -> String {
     let verb = match &*warning.kind {
-        UNRESOLVED | OUTDATED => "was not asked",
+        UNRESOLVED | OUT_OF_REACH | OUTDATED => "was not asked",
         _ => "says",
     };
     console::text::plain(&format!("node {} {verb}: {}", warning.node, warning.text))

@@ -92,7 +92,7 @@ impl Dialer {
                 return Ok(Some(leader));
             }
         }
-        let forwarded = through_follower.then(|| self.ask_for_leader(address));
+        let forwarded = through_follower.then(|| self.ask_for_leader(address, TIMEOUT));
         let refusal = match forwarded {
             // A node that has lost touch with the leader finds it, but forwards only for some callers.
             Some(Ok(status)) if direct.is_none() && status.cluster == follower.cluster => {
@@ -113,8 +113,12 @@ impl Dialer {
     }
 
     /// Asks a node for its leader's status. The error says why it has not told it, if it has answered.
-    fn ask_for_leader(&self, address: &str) -> Result<ClusterStatus, Option<String>> {
-        match self.call(address, TIMEOUT, &LEADER_STATUS) {
+    pub fn ask_for_leader(
+        &self,
+        address: &str,
+        timeout: Duration,
+    ) -> Result<ClusterStatus, Option<String>> {
+        match self.call(address, timeout, &LEADER_STATUS) {
             Ok(Reply::Bulk(json)) => serde_json::from_slice(&json).or(Err(None)),
             Ok(Reply::Error(error)) if error.starts_with("ERR ") => Err(Some(format!(
                 "the node at {address} is too old to forward requests, so the leader must be \

@@ -57,6 +57,7 @@ pub fn for_warning(warning: &TroubleStatus, evidence: &Evidence) -> String {
              the TLS settings that the command uses, and the node's server log."
         ),
         "outdated" => "Stop all nodes, then start them with this version.".into(),
+        "out-of-reach" => "Run this command on a member's host.".to_owned(),
         "unresolved" => format!(
             "Node {node} may be fine. Add its name to DNS on this host, or run `raft doctor` on a \
              member's host."
