@@ -119,6 +119,7 @@ fn bootstrap(context: &mut Context, bootstrapper: &mut Bootstrapper, mut round: 
         Some(succession) => Step::Join(succession.to),
         None => bootstrapper.decide(&answers.collect()),
     };
+    let is_all_empty = round.answers().all(|answer| matches!(answer, HostAnswer::Empty(_)));
     let cluster = match step {
         Step::Wait(why)
             if context.settings.is_standalone
@@ -126,6 +127,9 @@ fn bootstrap(context: &mut Context, bootstrapper: &mut Bootstrapper, mut round: 
                     || bootstrapper.offer().objection.is_some()) =>
         {
             return Verdict::Refuse(format!("{}: {why}", context.settings.directory));
+        }
+        Step::Wait(why) if bootstrapper.offer().objection.is_some() && is_all_empty => {
+            return Verdict::Wait(format!("{why}. If all disks are lost, see docs/disasters.md"));
         }
         Step::Wait(why) => return Verdict::Wait(why),
         Step::Join(cluster) if context.cluster.is_none_or(|own| own == cluster) => cluster,

@@ -269,7 +269,7 @@ impl Context {
                 let plan = marks.plan.as_ref().filter(|plan| plan.to == own.cluster);
                 let plan = plan.filter(|plan| own.last <= plan.first_index())?;
                 let (step, command) = match plan.upload {
-                    Some(_) => ("", "run `raft recover`"),
+                    Some(_) => ("", "complete the switch with `raft recover`"),
                     None => ("forced takeover, step 2 of 3: ", "repeat `raft takeover --force`"),
                 };
                 let voters = BTreeSet::from_iter(plan.voters.iter().map(|voter| &*voter.name));

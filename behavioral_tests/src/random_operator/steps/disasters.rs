@@ -24,8 +24,7 @@ impl Deployment<'_> {
         let flags = format!(" --cluster --yes{}", self.flags_without(&self.lost_hosts()));
         self.maybe_interrupt(host, &format!("restore {source}{flags}"), &self.members())?;
         let outcome = self.run_restore(host, &backup, &mut source, &flags)?;
-        let is_announced =
-            ["lost", "has the writes up to"].iter().any(|it| outcome.text.contains(it));
+        let is_announced = ["are lost", "is lost"].iter().any(|it| outcome.text.contains(it));
         ensure!(is_announced, outcome.error("does not say which writes are lost"));
         if !keeps_roles || loses_all {
             self.adopt_announced_roles(&outcome)?;

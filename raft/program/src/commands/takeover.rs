@@ -289,6 +289,7 @@ impl<'a> Run<'a> {
             leader.cluster.0,
             self.begun.elapsed().as_secs_f64()
         ))?;
+        print::line("if cluster.id is set, change it to this ID on every host")?;
         Ok(true)
     }
 }

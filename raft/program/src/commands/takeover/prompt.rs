@@ -108,7 +108,7 @@ fn of_replacement(plan: &Plan, hosts: &Hosts, replacement: &Replacement) -> Vec<
             "the new cluster has the writes up to {moment}. Acknowledged writes that only the lost \
              disks had are lost"
         ),
-        None => format!("the new cluster has the writes up to {moment}"),
+        None => format!("the new cluster has the writes up to {moment}; any later ones are lost"),
         Some(_) if taking_part.iter().any(is_related) => format!(
             "the cluster goes back to {moment}: all later writes are lost, including those that \
              clients make from now until the switch"

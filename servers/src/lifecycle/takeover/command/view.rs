@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use messages::{ClusterId, NodeKind, site_votes};
 
-use super::{Command, Host, Role, Step, list, orders};
+use super::{Command, Goal, Host, Role, Step, list, orders};
 use crate::lifecycle::takeover::{Plan, Request};
 
 /// The next step, or why the command is [blocked](Step::Blocked).
@@ -219,6 +219,13 @@ impl<'a> View<'a> {
         };
         if let Some(late) = names.iter().filter_map(find).find(|it| !has_arrived(it)) {
             return Ok(Step::Wait(format!("node {} has received the data", late.name())));
+        }
+        if !missing.is_empty() && self.command.goal == Goal::Restore {
+            return Err(format!(
+                "the restored cluster serves, but these nodes do not answer: {}. Start them, and run \
+                 `raft recover` if one does not join. Another restore would discard new writes",
+                list(missing)
+            ));
         }
         if let Some(first) = missing.first() {
             return Err(format!(
