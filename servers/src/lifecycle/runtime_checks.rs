@@ -430,7 +430,9 @@ impl Running {
                 if own.superseded.contains(cluster) && !own.has_heard(node, takeover::SILENCE) =>
             {
                 let (step, command) = match &context.settings.marks.plan {
-                    Some(plan) if plan.upload.is_some() => ("", "complete the switch with `raft recover`"),
+                    Some(plan) if plan.upload.is_some() => {
+                        ("", "complete the switch with `raft recover`")
+                    }
                     _ => ("forced takeover, step 3 of 3: ", "repeat `raft takeover --force`"),
                 };
                 let text = format!(
