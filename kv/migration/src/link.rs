@@ -24,6 +24,9 @@ const BRIEF_TIMEOUT: Duration = Duration::from_millis(500);
 /// Time between two tries.
 const PAUSE: Duration = Duration::from_millis(20);
 
+/// Part of the error for a command that needs `raft upgrade` first.
+pub(crate) const BELOW_LEVEL: &str = "at this cluster's level";
+
 /// The reason why an order or an item has not taken effect.
 #[derive(Debug)]
 pub enum Error {
@@ -84,7 +87,7 @@ pub fn is_passing(reply: &Reply) -> bool {
 
 fn refusal(error: &str) -> Error {
     Error::Refused(match error.strip_prefix("ERR ") {
-        Some(text) if text.starts_with("unknown command") => {
+        Some(text) if text.starts_with("unknown command") && !text.contains(BELOW_LEVEL) => {
             "the server at --at does not support RAFT.LINK; is it a Raft node?".to_owned()
         }
         text => login::explained(text.unwrap_or(error)),

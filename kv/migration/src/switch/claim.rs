@@ -15,7 +15,7 @@ use store::link::CLAIMED;
 
 use super::operator::User;
 use crate::inventory::Ours;
-use crate::link::{Error, Link};
+use crate::link::{BELOW_LEVEL, Error, Link};
 
 /// Time for which a claim outlasts its last renewal.
 const LEASE: Duration = Duration::from_secs(5);
@@ -54,6 +54,11 @@ impl Lease {
     }
 }
 
+/// Returns whether a refusal comes from an older node, or from a cluster that has not been upgraded.
+fn is_too_old(refusal: &str) -> bool {
+    refusal.starts_with("unknown subcommand") || refusal.contains(BELOW_LEVEL)
+}
+
 impl Claim {
     /// Claims the link. Waits for the claim of a killed switch to expire, but not for one that runs.
     pub fn take(ours: &Ours, user: &User) -> anyhow::Result<Claim> {
@@ -70,7 +75,7 @@ impl Claim {
                         bail!("not switched: {why}");
                     }
                 }
-                Err(Error::Refused(why)) if why.contains("unknown subcommand") => {
+                Err(Error::Refused(why)) if is_too_old(&why) => {
                     say("Until `raft upgrade`, the cluster cannot keep out a second raft switch.");
                     return Ok(Claim { ours: ours.clone(), lease: None, _renewals: renewals });
                 }
