@@ -130,7 +130,14 @@ impl<'a> View<'a> {
     /// Fails if a cluster serves. Waits for nodes that have not yet noticed that their leader is gone.
     fn await_loss_of_leader(self) -> Result<Option<Step>, String> {
         let running = self.hosts.iter().filter(|host| !host.is_stopped());
-        if let Some(leader) = running.clone().find(|host| host.serves) {
+        let keeps_majority = |leader: &Host| {
+            let mut voters = leader.with_role(Role::Voter);
+            let witnesses = self.all().filter(|host| host.kind == NodeKind::Witness);
+            voters.extend(witnesses.map(|host| host.name().to_owned()));
+            let left = voters.iter().filter(|name| self.is_included(name) && !self.is_empty(name));
+            2 * left.count() > voters.len()
+        };
+        if let Some(leader) = running.clone().find(|host| host.serves && keeps_majority(host)) {
             return Err(format!(
                 "node {} leads a majority, so there is nothing to recover. A node that has lost its \
                  disk rejoins by itself",
