@@ -75,7 +75,7 @@ class Due(Project):
             ".ci/slow/newer.sh": {"newer"},
             "deploy/compose.yaml": {"deploy"},
             "behavioral_tests/models/src/lib.rs": {"other_packages", "worlds"},
-            "behavioral_tests/src/bin/rolling_upgrade.rs": {"releases"},
+            "behavioral_tests/released/make.py": {"releases"},
             "tools/simulation/src/lib.rs": {"seeds"},
             "messages/src/lib.rs": {"other_packages", "seeds", "worlds"},
             "states/src/lib.rs": {"other_packages", "seeds", "worlds"},

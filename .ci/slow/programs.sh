@@ -10,5 +10,5 @@ node_redis=6.4.0
 from_npm=("redis@$node_redis" ioredis@5.8.2 socket.io@4.8.4 socket.io-client@4.8.4 @socket.io/redis-adapter@8.3.0)
 echo "Installing into target/clients/node from npm: ${from_npm[*]}"
 npm install --silent --no-audit --no-fund --save-exact --prefix "$PWD/target/clients/node" "${from_npm[@]}"
-ignored_tests --test processes | grep -Ev ' slow$|operator::|upgrade::|newer::|manual::' |
+ignored_tests --test processes | grep -Ev ' slow$|upgrade::|newer::|manual::' |
     run_ignored as_root env "RAFT_CLIENTS=$PWD/target/clients" cargo test --test processes

@@ -1,4 +1,4 @@
-# paths: behavioral_tests/released/* behavioral_tests/src/*rolling_upgrade.rs behavioral_tests/processes/program/operator.rs
+# paths: behavioral_tests/released/* behavioral_tests/src/random_operator/steps/restarts.rs
 
 released=
 find_released "$(newest_release)"
@@ -6,13 +6,11 @@ program=$(realpath "$released/$(newest_release)/raft")
 
 build
 
-for shape in witness standbys; do
-    step "rolling upgrade from $(newest_release) with --$shape"
-    target/debug/rolling_upgrade --from "$program" --raft target/debug/raft "--$shape"
-done
-
-step "the operator's recipes, starting from $(newest_release)"
-RELEASED_RAFT=$program cargo test --test processes -- --ignored operator::
+step "upgrades from $(newest_release) and rollbacks, and other procedures after them"
+target/debug/random_operator --raft target/debug/raft --release "$program" --jobs 3 \
+    --replay 'witness,users,from-release upgrade:1 crash-leader:1 roll-back:1 upgrade:2 raise-level:1 try-survives:1' \
+    --replay 'sites,secret,from-release upgrade:1 takeover:1 raise-level:1 restore:1' \
+    --replay 'init,tls,pinned,from-release upgrade:1 raise-level:1 replace:1 rotate-authority:1 restore-elsewhere:1'
 
 if [ -x "$released/check" ]; then
     step "data, flags and users' programs of the released versions"

@@ -19,7 +19,7 @@ concurrency:
 jobs:
   check:
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 260
     container:
       # The checks use Debian 12's packages, and install the binary on a Debian 12, whose glibc is older than the runner's.
       image: rust:1.95-bookworm
@@ -89,6 +89,17 @@ jobs:
         run: |
           cargo build --locked --release --bin raft
           target/debug/chaos --minutes 3 --nodes 5 --raft "$PWD/target/release/raft"
+
+      # Each night has seeds of its own.
+      - name: An hour of the random operator
+        if: github.event_name == 'schedule'
+        shell: bash
+        run: |
+          source .ci/helpers.sh
+          released=
+          find_released "$(newest_release)"
+          target/debug/random_operator --raft target/release/raft --release "$released/$(newest_release)/raft" \
+            --seeds "${GITHUB_RUN_NUMBER}0000..${GITHUB_RUN_NUMBER}9999" --minutes 60 --jobs 6
 
       - name: Disk usage
         if: always()

@@ -19,7 +19,6 @@ mod init;
 mod lost_disks;
 mod manual;
 mod members;
-mod operator;
 pub mod output;
 pub mod page;
 mod passwords;

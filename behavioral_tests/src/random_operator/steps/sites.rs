@@ -162,10 +162,7 @@ impl Deployment<'_> {
         self.start_superseded(with_data.clone())?;
         returning.iter().for_each(|host| self[*host].standing = Standing::Member);
         if !with_data.is_empty() {
-            let (host, line) = (self.any_host()?, "takeover --rejoin --yes");
-            self.maybe_interrupt(host, line, &self.members_where(Host::is_up))?;
-            let outcome = self.repeat_while(host, line, |_, _| true)?;
-            let outcome = self.check_advice(outcome)?.success()?;
+            let outcome = self.rejoin()?;
             self.check_printed_voters(&outcome)?;
             self.pin_new_id(with_data)?;
         }
@@ -174,6 +171,25 @@ impl Deployment<'_> {
             self.planned_takeover()?;
         }
         Ok(())
+    }
+
+    /// Runs `raft takeover --rejoin`. Nodes that were not restarted may still list a host that is gone
+    /// for good, which the operator then leaves out as the command advises.
+    fn rejoin(&mut self) -> Result<Outcome> {
+        let (host, mut line) = (self.any_host()?, "takeover --rejoin --yes".to_owned());
+        self.maybe_interrupt(host, &line, &self.members_where(Host::is_up))?;
+        let members = self.names(&self.members());
+        let gone = |outcome: &Outcome| {
+            let name = outcome.word_after("--without ").filter(|_| !outcome.is_success());
+            name.map(str::to_owned).filter(|name| !members.contains(name))
+        };
+        loop {
+            let outcome = self.repeat_while(host, &line, |_, outcome| gone(outcome).is_none())?;
+            match gone(&outcome).map(|name| format!(" --without {name}")) {
+                Some(flag) if !line.contains(&flag) => line += &flag,
+                _ => return self.check_advice(outcome)?.success(),
+            }
+        }
     }
 
     /// A forced takeover, and then "To keep the old cluster instead".
