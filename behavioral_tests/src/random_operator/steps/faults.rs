@@ -65,7 +65,7 @@ impl Deployment<'_> {
         self.freeze(host)
     }
 
-    /// docs/backups.md, "A lost disk". The node may stay down until a later step.
+    /// docs/restoring.md, "A lost disk". The node may stay down until a later step.
     pub(super) fn lose_disk(&mut self) -> Result<()> {
         let host = self.choose_often_leader(self.dispensable_disks())?;
         self.wipe(&[host])?;

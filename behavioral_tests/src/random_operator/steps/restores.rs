@@ -1,11 +1,11 @@
-//! The restores and the recovery of docs/backups.md.
+//! The restores and the recovery of docs/restoring.md, which go from host to host.
 
 use anyhow::{Result, anyhow, ensure};
 use rand::seq::IndexedRandom;
 
 use super::Backup;
 use crate::random_operator::commands::Outcome;
-use crate::random_operator::deployment::{Deployment, HostId, Role, Standing};
+use crate::random_operator::deployment::{Deployment, Host, HostId, Role, Standing};
 
 /// Returns whether each listed host votes after a restore. `listed` has their names and
 /// `RAFT_STANDBY`, and `recorded` the members of the backup and whether they voted.
@@ -235,15 +235,25 @@ impl Deployment<'_> {
 
     /// Checks the restored cluster, and does what the manual asks for after a restore.
     pub(super) fn finish_restore(&mut self, backup: &Backup, printed: &[Outcome]) -> Result<()> {
-        let voters = self.names(&self.voters());
-        for outcome in printed {
-            if let Some(line) = outcome.text.lines().find(|line| line.contains("will vote")) {
-                let named = self.names_in(line.split("will vote").next().unwrap_or(line));
-                ensure!(named == voters, "{}\n{voters:?}", outcome.error("names other voters"));
-            }
-        }
+        printed.iter().try_for_each(|outcome| self.check_announced_roles(outcome))?;
         self.resume_from(backup)?;
         self.pin_new_id(self.members())
+    }
+
+    /// Checks a line such as `c, d will vote, as in the source; a, b will be standbys`.
+    fn check_announced_roles(&self, outcome: &Outcome) -> Result<()> {
+        let claims = outcome.text.split(['\n', ';']).filter_map(|part| part.split_once(" will "));
+        for (hosts, claim) in claims {
+            let names = self.names_in(hosts);
+            let is_wrong = |host: &Host| match claim {
+                "be standbys" => host.votes(),
+                _ if claim.starts_with("vote, except") => host.votes() == host.standby_setting,
+                _ => claim.starts_with("vote") && !host.votes(),
+            };
+            let wrong = self.members_where(|it| names.contains(&it.node.name) && is_wrong(it));
+            ensure!(wrong.is_empty(), "{}\n{:?}", outcome.error("announces wrong roles"), self.names(&wrong));
+        }
+        Ok(())
     }
 
     /// Checks the restored data, and starts the application again.
