@@ -70,13 +70,16 @@ impl Deployment<'_> {
     /// Returns the status on a host, if its cluster has a leader.
     pub fn status_on(&mut self, host: HostId) -> Result<Status> {
         let outcome = self.run_quietly(host, "status -o json")?;
-        if !outcome.is_success() {
-            return Err(self.run_quietly(host, "status")?.error("reports no leader"));
-        }
         // Warnings on standard error may surround the JSON.
-        let json = &outcome.text[outcome.text.find('{').unwrap_or_default()..];
-        let status = Status::deserialize(&mut serde_json::Deserializer::from_str(json));
-        status.map_err(|error| outcome.error(&format!("prints unexpected JSON\n{error}")))
+        if let Some(start) = outcome.text.find('{') {
+            let mut json = serde_json::Deserializer::from_str(&outcome.text[start..]);
+            match Status::deserialize(&mut json) {
+                Ok(status) if status.leader.is_some() => return Ok(status),
+                Err(error) if outcome.is_success() => bail!("{}\n{error}", outcome.error("prints unexpected JSON")),
+                _ => {}
+            }
+        }
+        Err(self.run_quietly(host, "status")?.error("reports no leader"))
     }
 
     /// Returns a voter with data that is up. Checks use it, since they must not use up random numbers.

@@ -26,6 +26,7 @@ use super::steps::{Archiver, Backup};
 
 /// The longest pause between two hosts, of which each step gets one.
 const PACES_MS: [u64; 5] = [0, 0, 300, 2000, 6000];
+const LONGEST_PACE: Duration = Duration::from_secs(8);
 
 /// A host's position in [`Deployment::hosts`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -268,6 +269,11 @@ impl<'a> Deployment<'a> {
         self.pace = Duration::from_millis(*PACES_MS.choose(&mut self.random).expect("not empty"));
         self.expects_outage = false;
         self.application.take_longest_pause();
+    }
+
+    /// Lengthens the pauses of this step, for a procedure with several commands on each host.
+    pub fn slow_down(&mut self) {
+        self.pace = (3 * self.pace).min(LONGEST_PACE);
     }
 
     /// Takes the time that the operator needs to get to the next host.

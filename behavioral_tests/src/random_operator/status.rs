@@ -6,6 +6,7 @@ use serde::Deserialize;
 #[derive(Debug, Deserialize)]
 pub struct Status {
     pub cluster: String,
+    pub leader: Option<String>,
     pub level: u32,
     pub survives: Option<usize>,
     pub changing: bool,

@@ -186,6 +186,7 @@ impl Deployment<'_> {
     /// Stops, restores and starts each host, in any order. Returns what the commands have printed.
     fn restore_each_host(&mut self, backup: &Backup, supersedes: bool) -> Result<Vec<Outcome>> {
         self.expects_outage = true;
+        self.slow_down();
         self.predict_roles(backup);
         self.write_all_settings()?;
         let hosts = self.shuffled(self.members());
