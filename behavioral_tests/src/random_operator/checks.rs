@@ -75,7 +75,9 @@ impl Deployment<'_> {
             let mut json = serde_json::Deserializer::from_str(&outcome.text[start..]);
             match Status::deserialize(&mut json) {
                 Ok(status) if status.leader.is_some() => return Ok(status),
-                Err(error) if outcome.is_success() => bail!("{}\n{error}", outcome.error("prints unexpected JSON")),
+                Err(error) if outcome.is_success() => {
+                    bail!("{}\n{error}", outcome.error("prints unexpected JSON"))
+                }
                 _ => {}
             }
         }

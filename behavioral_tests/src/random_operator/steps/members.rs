@@ -161,11 +161,11 @@ impl Deployment<'_> {
         }
     }
 
-    /// Gives `raft member replace` the address of a node that votes already.
+    /// Gives `raft member replace` the address of a node that votes already. It may then remove the
+    /// old node only if the cluster survives as many failures without it.
     pub(super) fn replace_with_a_voter(&mut self) -> Result<()> {
         self.repair_all()?;
         let voters = self.shuffled(self.members_where(|host| host.role == Role::Voter));
-        // A node that has joined on its own may be meant to replace another.
         let (old, host) = (self.name(voters[0]), self.any_host()?);
         let line = format!("member replace {old} {} --yes", self.address(voters[1]));
         if !self.run(host, &line)?.is_success() {

@@ -252,7 +252,12 @@ impl Deployment<'_> {
                 _ => claim.starts_with("vote") && !host.votes(),
             };
             let wrong = self.members_where(|it| names.contains(&it.node.name) && is_wrong(it));
-            ensure!(wrong.is_empty(), "{}\n{:?}", outcome.error("announces wrong roles"), self.names(&wrong));
+            ensure!(
+                wrong.is_empty(),
+                "{}\n{:?}",
+                outcome.error("announces wrong roles"),
+                self.names(&wrong)
+            );
         }
         Ok(())
     }
