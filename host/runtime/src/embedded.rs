@@ -267,7 +267,7 @@ impl Service for EmbeddedService<'_> {
         plan: Option<Plan>,
     ) -> Result<Restore, Failure> {
         let (embedded, machine) = ((self.embedded, self.cause), (self.factory)());
-        let purpose = restore::Purpose::Takeover(plan);
+        let purpose = restore::Purpose::Takeover(plan.map(Box::new));
         let read = restore::of_survivor(source, &settings.application, embedded, machine, purpose);
         read.map(|(.., restore)| restore).map_err(|why| Failure::new(exit::DATA, why))
     }

@@ -160,7 +160,7 @@ pub(crate) fn of_backup(
 pub(crate) enum Purpose {
     Recovery,
     /// The new cluster supersedes the node's own.
-    Takeover(Option<Plan>),
+    Takeover(Option<Box<Plan>>),
 }
 
 /// Reads the directory of a stopped node.
@@ -220,7 +220,7 @@ pub(crate) fn of_survivor(
                 creation::create_restored_application(disk, identity, meta, chunks)
             }
             Purpose::Takeover(plan) => {
-                creation::create_successor(disk, identity, meta, chunks, (cluster, plan.as_ref()))
+                creation::create_successor(disk, identity, meta, chunks, (cluster, plan.as_deref()))
             }
         }
     };

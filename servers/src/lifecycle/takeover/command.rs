@@ -178,7 +178,7 @@ pub enum Step {
     /// It replays the files of the named nodes, and [provides](Command::provide) the result.
     Read(Vec<String>),
     /// It sends the state of this plan to the named nodes, which verify it.
-    Upload(Plan, Vec<String>),
+    Upload(Box<Plan>, Vec<String>),
     /// It waits until this has happened.
     Wait(String),
     /// It needs a node that does not answer, and may be starting. The text says what else to do.

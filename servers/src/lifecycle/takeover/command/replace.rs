@@ -52,7 +52,8 @@ impl<'a> View<'a> {
         let lacking = Vec::from_iter(hosts.iter().filter(lacks_state).copied());
         self.check_uploads(&hosts, &lacking, source)?;
         if !lacking.is_empty() {
-            return Ok(Step::Upload(plan, lacking.iter().map(|it| it.name().to_owned()).collect()));
+            let names = lacking.iter().map(|host| host.name().to_owned()).collect();
+            return Ok(Step::Upload(Box::new(plan), names));
         }
         let prepare = |host: &&Host| {
             let own = Plan { from: host.cluster, ..plan.clone() };
