@@ -28,7 +28,7 @@ pub fn run_all(
                 {}
             });
         }
-        reports.into_iter().try_for_each(|(report, plan)| Ok(conclude(&plan, report?)))
+        reports.into_iter().try_for_each(|(report, plan)| report.map(|it| conclude(&plan, it)))
     })
 }
 
