@@ -85,6 +85,12 @@ impl Cluster {
         Cluster { next: self.next, ..new }
     }
 
+    /// Returns the addresses that this host's settings have now, or none if addresses were given.
+    pub fn configured_addresses(&self) -> Vec<String> {
+        let again = self.fallback.has_local_node().then(|| Cluster::new(None).ok()).flatten();
+        again.map(|cluster| cluster.candidates()).unwrap_or_default()
+    }
+
     /// Passes over the addresses at which another cluster than the one with this ID answers.
     pub fn with_id(mut self, cluster: &str) -> Cluster {
         self.fallback.expect(cluster);

@@ -52,6 +52,10 @@ impl Fallback {
         }
     }
 
+    pub fn has_local_node(&self) -> bool {
+        !self.host.own.is_empty()
+    }
+
     pub fn is_local(&self, address: &str) -> bool {
         self.host.own.iter().any(|own| own == address)
     }

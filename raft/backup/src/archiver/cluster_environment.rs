@@ -119,7 +119,10 @@ impl Nodes {
     fn add_members(&mut self, client: &mut Client) {
         let Some(status) = status_of(client) else { return };
         self.cluster = self.cluster.or(report::of(&status).map(|it| it.cluster));
-        let mut new = addresses_of(status);
+        self.add_addresses(addresses_of(status));
+    }
+
+    fn add_addresses(&mut self, mut new: Vec<String>) {
         new.retain(|address| !self.members.contains(address));
         self.members.append(&mut new);
     }
@@ -195,6 +198,10 @@ impl World for Nodes {
             self.cluster = self.replacement.take();
         }
         self.find_members();
+        if is_due && self.cluster.is_some() {
+            // All members may have moved.
+            self.add_addresses(self.finder.configured_addresses());
+        }
         Err(reason)
     }
 
