@@ -242,7 +242,10 @@ impl Cluster {
         let mut first_waiting = None;
         while failures.len() < self.addresses.len() || self.turn_to_listed_members(&failures) {
             let address = self.addresses[self.next].clone();
-            let connected = Client::connect_within(&address, CONNECT_TIMEOUT, self.timeout);
+            // A reply may take an hour, but a node that hangs must not hold up the login that long.
+            let connected =
+                Client::connect_within(&address, CONNECT_TIMEOUT, self.timeout.min(CALL_TIMEOUT))
+                    .and_then(|client| client.set_timeout(self.timeout).map(|()| client));
             let called = connected.map_err(CallError::NotSent).and_then(|mut client| {
                 self.choices.repeat(words, |choice| client.call(choice))?;
                 self.check_cluster(&mut client).map_err(CallError::NotSent)?;
