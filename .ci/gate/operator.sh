@@ -5,6 +5,6 @@ build
 # Fixed steps, since those of a seed change whenever the operator learns another one.
 step "the manual's procedures on clusters with a history"
 target/debug/random_operator --raft target/debug/raft --release "$released/$(newest_release)/raft" --jobs 3 \
-    --replay 'sites,secret takeover:1 restore:2 force:3 remove:4 return:5' \
+    --replay 'sites,secret takeover:1 restore:2 force:3 return:5' \
     --replay 'witness,users,from-release upgrade:2 raise-level:1 archive:1 kill:1 replace:2 restore:3 drill:1' \
-    --replay 'init,tls,pinned add:1 move:2 lose-disk:3 repair:1 recover:2 try-can-stop:1'
+    --replay 'init,open,pinned add:1 move:2 lose-disk:3 repair:1 recover:2 remove:1'
