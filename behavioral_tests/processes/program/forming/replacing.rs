@@ -37,6 +37,9 @@ fn one_command_restores_a_cluster_that_serves() {
         "{plan}"
     );
     failed(&site.run(1, &["restore", "monday.raft", "--cluster"]), 2, "add --yes");
+    site.ok(1, "restore monday.raft --cluster --plan --keys kept --supersede");
+    let until = site.run(1, &["restore", "monday.raft", "--cluster", "--until", "5"]);
+    failed(&until, 2, "--until needs an archive");
     assert_eq!(site.ok(0, "cli get kept"), "wrong\n");
 
     let restored = site.ok(1, "restore monday.raft --cluster --yes");

@@ -27,6 +27,10 @@ use crate::options::{self, Change};
 
 /// Runs the subcommand.
 pub fn restore(options: options::Restore) -> anyhow::Result<()> {
+    if options.at.is_some() && !options.cluster {
+        let text = "--at needs --cluster or --drill; see raft restore --help";
+        return Err(Failure::new(exit::USAGE, text).into());
+    }
     Until::announce(options.until, options.save.as_ref().is_some_and(|path| path == "-"))?;
     let keys = if partial::selection(&options).is_none() { Keys::InFile } else { Keys::InStore };
     let open = |file: &Path| source::open(file, options.until, keys);

@@ -8,14 +8,13 @@ use config::Transport;
 use messages::ClusterId;
 use migration::files::Drops;
 use structopt::StructOpt;
-use structopt::clap::ArgGroup;
 
 use super::Protection;
 
 /// Restores a backup, an archive or Redis files
 #[derive(Debug, StructOpt)]
 #[structopt(group = ArgGroup::with_name("selection").multiple(true))]
-#[structopt(group = ArgGroup::with_name("online"), after_help = "\
+#[structopt(after_help = "\
 With --cluster, run this on any one host while the nodes run. It sends the data to
 all of them, and switches once each has verified it. It shows its plan, and asks.
 If nodes cannot start, run it without --cluster on each stopped host, and start them.
@@ -37,7 +36,7 @@ pub struct Restore {
     #[structopt(value_name = "DIR", requires = "members", parse(from_os_str))]
     pub folder: Option<PathBuf>,
     /// Restores all nodes of the running cluster, which move their old data aside
-    #[structopt(long, group = "online", requires = "file", conflicts_with_all = &["members", "config", "data", "save", "once"])]
+    #[structopt(long, requires = "file", conflicts_with_all = &["members", "config", "data", "save", "once", "drill"])]
     pub cluster: bool,
     /// With --cluster, excludes a host that is lost for good; may be given several times
     #[structopt(long, value_name = "NODE", number_of_values = 1, requires = "cluster")]
@@ -63,10 +62,10 @@ pub struct Restore {
     pub save: Option<PathBuf>,
     /// Runs a test restore of the newest backup and the archive in FILE, and compares them with the
     /// running cluster, without changing any node
-    #[structopt(long, group = "online", requires = "file", conflicts_with_all = &["members", "config", "data", "save", "supersede", "until", "keys", "db", "users"])]
+    #[structopt(long, requires = "file", conflicts_with_all = &["members", "config", "data", "save", "supersede", "until", "keys", "db", "users"])]
     pub drill: bool,
     /// With --cluster or --drill, the addresses of the cluster [default: $RAFT_AT, else the local node]
-    #[structopt(long, value_name = "HOST:PORT,...", requires = "online")]
+    #[structopt(long, value_name = "HOST:PORT,...")]
     pub at: Option<String>,
     /// Fences the cluster that FILE was taken from: the new cluster stops each of its nodes that it
     /// can reach
