@@ -8,6 +8,7 @@ use config::Transport;
 use messages::ClusterId;
 use migration::files::Drops;
 use structopt::StructOpt;
+use structopt::clap::ArgGroup;
 
 use super::Protection;
 
