@@ -9,8 +9,8 @@ build
 step "upgrades from $(newest_release) and rollbacks, and other procedures after them"
 target/debug/random_operator --raft target/debug/raft --release "$program" --jobs 3 \
     --replay 'witness,users,from-release upgrade:1 crash-leader:1 roll-back:1 upgrade:2 raise-level:1 try-survives:1' \
-    --replay 'sites,secret,from-release upgrade:1 takeover:1 raise-level:1 restore:1' \
-    --replay 'init,tls,pinned,from-release upgrade:1 raise-level:1 move:1 rotate-authority:1 restore-elsewhere:1'
+    --replay 'sites,secret,from-release upgrade:1 upgrade:2 takeover:1 raise-level:1 restore:1' \
+    --replay 'init,tls,pinned,from-release upgrade:1 upgrade:2 raise-level:1 move:1 rotate-authority:1 restore-elsewhere:1'
 
 if [ -x "$released/check" ]; then
     step "data, flags and users' programs of the released versions"
