@@ -67,7 +67,8 @@ fn what_became_of_a_transaction_whose_connection_was_lost_is_said() {
         let text = "the server closed the connection; it may or may not have been applied";
         let unsure = format!("raft: {}: {text}\n", dying.address);
         assert_eq!(complaints, if refused == 0 { unsure } else { String::new() }, "{dies_at}");
-        let asked = [dying.asked(), other.asked()].concat();
+        let mut asked = [dying.asked(), other.asked()].concat();
+        asked.retain(|command| command != "RAFT.STATUS"); // the check of each address's cluster
         let (once, next) = asked.split_at(asked.len() - 3);
         assert_eq!(once, &["multi", "set a 1", "incr a", "exec"][..once.len()], "{dies_at}");
         let expected = ["RAFT.SESSION OPEN", "RAFT.DO 1024 1 set b 2", "RAFT.SESSION CLOSE 1024"];

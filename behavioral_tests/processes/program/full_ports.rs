@@ -94,7 +94,10 @@ fn only_the_error_code_makes_a_denial() {
             Unanswered::Denied { is_about_password, .. } => {
                 assert_eq!(Some(is_about_password), denial)
             }
-            other => assert_eq!((other, denial), (Unanswered::Silent(error.into()), None)),
+            Unanswered::Silent(why) | Unanswered::Empty(why) => {
+                assert_eq!((&*why, denial), (error, None))
+            }
+            other => panic!("{other:?}"),
         }
     }
 }

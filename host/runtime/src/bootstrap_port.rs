@@ -4,6 +4,7 @@
 //! from those who could log in if the node ran.
 
 use std::collections::BTreeSet;
+use std::hint::black_box;
 use std::io;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
@@ -25,7 +26,6 @@ use servers::net::listen::Claimed;
 use servers::net::socket::Encryption;
 use servers::os::log;
 use servers::storage::application::Application;
-use subtle::ConstantTimeEq;
 use tokio::runtime;
 use tokio::sync::watch;
 
@@ -160,7 +160,12 @@ impl Access {
     /// Returns whether a request is `AUTH` with the node's own password.
     fn is_login(&self, words: &[&[u8]]) -> bool {
         let ([name, given] | [name, b"default", given]) = words else { return false };
-        let is_own = |own: &Password| bool::from(own.expose().ct_eq(given));
+        // Every byte is compared, so that the time tells nothing of the password's beginning.
+        let is_own = |own: &Password| {
+            let pairs = own.expose().iter().zip(*given);
+            let difference = pairs.fold(0, |bits, (one, other)| black_box(bits | (one ^ other)));
+            difference == 0 && own.expose().len() == given.len()
+        };
         name.eq_ignore_ascii_case(b"auth") && self.password.as_ref().is_some_and(is_own)
     }
 }

@@ -83,11 +83,14 @@ fn read_environment(
 ) -> Result<(), Failure> {
     let connector = Connector::of_environment();
     let mut connector = connector.map_err(|why| Failure::new(exit::CONFIGURATION, why))?;
-    if let Some(secret) = secret {
-        connector = Some(connector.unwrap_or_default().with_secret(secret));
-    }
     let local =
         LocalNode::find().map_err(|error| Failure::new(exit::CONFIGURATION, error.to_string()))?;
+    if let Some(secret) = secret {
+        // A connection with a secret is not tried again with certificates, so it needs them at once.
+        let required = local.tls().ok().filter(|tls| tls.clients == config::tls::Mode::Required);
+        let certified = || Connector::of_node(&required?).ok()?;
+        connector = Some(connector.or_else(certified).unwrap_or_default().with_secret(secret));
+    }
     let in_file = path_in(PASSWORD_FILE_VARIABLE).map(|file| Password::from_file(&file));
     let wrong = |what| {
         Failure::new(exit::CONFIGURATION, format!("${PASSWORD_FILE_VARIABLE}: expected {what}"))
