@@ -4,7 +4,7 @@ use library::{Application, At, MemoryMachine, Node};
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
-use crate::cluster::{Site, in_time, read};
+use crate::cluster::{Site, read, until};
 
 /// Counts commands, and replies with each command and its place in its entry.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -33,20 +33,25 @@ async fn callers_that_share_an_entry_get_their_own_replies_at_every_node() {
     const CALLERS: usize = 2000;
     let site = Site::new(3);
     let nodes = site.start_all(|_| Node::builder("echo", Echo::default)).await;
+    let mut sent = 0;
     for node in &nodes {
-        let callers = (0..CALLERS).map(|length| {
-            let node = node.clone();
-            async move {
-                let (text, place) = node.propose("x".repeat(length)).await.unwrap();
-                assert_eq!(text.len(), length);
-                assert!(length <= 1024 || place == 0, "a large command has its own entry");
-                place
-            }
-        });
-        let places = in_time(JoinSet::from_iter(callers).join_all()).await;
-        assert!((1..64).contains(places.iter().max().unwrap()), "{places:?}");
+        // On a busy machine, the node may take each command before the next is sent.
+        let shares = async || {
+            let callers = (0..CALLERS).map(|length| {
+                let node = node.clone();
+                async move {
+                    let (text, place) = node.propose("x".repeat(length)).await.unwrap();
+                    assert_eq!(text.len(), length);
+                    assert!(length <= 1024 || place == 0, "a large command has its own entry");
+                    place
+                }
+            });
+            sent += CALLERS;
+            JoinSet::from_iter(callers).join_all().await.into_iter().max().filter(|last| *last > 0)
+        };
+        assert!(until("a shared entry", shares).await < 64);
     }
     for node in &nodes {
-        assert_eq!(read(node).await, 3 * CALLERS);
+        assert_eq!(read(node).await, sent);
     }
 }
