@@ -152,7 +152,7 @@ class Hosts(Site):
         restore = restore.replace("sudo raft restore monday.raft", until_now(from_s3))
         self.on("a", login + "raft cli flushall")
         until("the mistake is archived", lambda: "flushall" in self.on("a", entries).lower())
-        self.on_all("systemctl stop raft; rm -r /var/lib/raft/*")
+        self.on_all("systemctl stop raft; find /var/lib/raft -mindepth 1 -delete")
         self.on("b", "rmdir /var/lib/raft")
         self.on_all(restore)
         until("the keys are back", lambda: self.on("c", login + "raft cli exists greeting user:1 late") == "3\n")
