@@ -108,6 +108,7 @@ class Archives(Site):
         found = until("the deletion", lambda: [it for it in self.shell(FIND).splitlines() if "del cart:7" in it])
         imported = self.shell(IMPORT.replace("83001", found[0].split()[3]))
         self.assertIn("add cart:7", imported)
+        until("enough writes", lambda: len(acknowledged) > 500)
         undone = time.time()
         until("the import is archived", lambda: self.reported_end() > undone)
         reported = self.reported_end()

@@ -1,7 +1,7 @@
 //! Lets only one `raft switch` run at a time, so that one which fails never lifts the fence of another.
 //!
-//! The claim is a lease in the cluster's link, so a killed switch blocks the next only briefly. Once
-//! another switch has claimed the link, this one never gets it back.
+//! The claim is a lease in the cluster's link, so a switch that was killed or cut off only delays the
+//! next. Once another switch has claimed the link, this one never gets it back.
 
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -36,20 +36,26 @@ pub struct Claim {
 
 struct Lease {
     token: String,
+    period: Mutex<Period>,
+}
+
+struct Period {
+    /// The time that each renewal asks for.
+    length: Duration,
     /// Until when no other switch can have claimed the link.
-    until: Mutex<Instant>,
+    until: Instant,
 }
 
 impl Lease {
-    fn until(&self) -> MutexGuard<'_, Instant> {
-        self.until.lock().unwrap_or_else(PoisonError::into_inner)
+    fn period(&self) -> MutexGuard<'_, Period> {
+        self.period.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn renew(&self, link: &mut Link, duration: Duration) -> Result<(), Error> {
-        let asked = Instant::now();
-        link.switch_step(&self.token, &["RENEW", &duration.as_millis().to_string()])?;
-        let mut until = self.until();
-        *until = (*until).max(asked + duration);
+    fn renew(&self, link: &mut Link) -> Result<(), Error> {
+        let (asked, length) = (Instant::now(), self.period().length);
+        link.switch_step(&self.token, &["RENEW", &length.as_millis().to_string()])?;
+        let mut period = self.period();
+        period.until = period.until.max(asked + length);
         Ok(())
     }
 }
@@ -59,36 +65,51 @@ fn is_too_old(refusal: &str) -> bool {
     refusal.starts_with("unknown subcommand") || refusal.contains(BELOW_LEVEL)
 }
 
+/// Returns the seconds for which another switch still holds the link, if the refusal says so.
+fn seconds_left(refusal: &str) -> Option<u64> {
+    refusal.strip_prefix(CLAIMED)?.strip_suffix(" s")?.rsplit(' ').next()?.parse().ok()
+}
+
 impl Claim {
-    /// Claims the link. Waits for the claim of a killed switch to expire, but not for one that runs.
+    /// Claims the link. Waits while another claim runs down, and fails if that one is being renewed.
     pub fn take(ours: &Ours, user: &User) -> anyhow::Result<Claim> {
         let (token, mut link) =
             (format!("{:016x}", rand::random::<u64>()), Link::new(ours.cluster()?));
         let (renewals, ended) = mpsc::channel();
-        let begun = Instant::now();
+        let (mut fewest_seconds, mut last_decrease) = (u64::MAX, Instant::now());
         let until = loop {
             let asked = Instant::now();
             match link.switch_step(&token, &["CLAIM", &LEASE.as_millis().to_string()]) {
                 Ok(()) => break asked + LEASE,
-                Err(Error::Refused(why)) if why.starts_with(CLAIMED) => {
-                    if begun.elapsed() > LEASE + MARGIN {
-                        bail!("not switched: {why}");
-                    }
-                }
                 Err(Error::Refused(why)) if is_too_old(&why) => {
                     say("Until `raft upgrade`, the cluster cannot keep out a second raft switch.");
                     return Ok(Claim { ours: ours.clone(), lease: None, _renewals: renewals });
+                }
+                Err(Error::Refused(why)) => {
+                    let Some(seconds) = seconds_left(&why) else {
+                        return Err(Error::Refused(why).into());
+                    };
+                    if fewest_seconds == u64::MAX {
+                        say(&format!(
+                            "Another switch has claimed the link for {seconds} s. Waiting."
+                        ));
+                    }
+                    if seconds < fewest_seconds {
+                        (fewest_seconds, last_decrease) = (seconds, Instant::now());
+                    } else if last_decrease.elapsed() > LEASE {
+                        bail!("not switched: {why}");
+                    }
                 }
                 Err(error) => return Err(error.into()),
             }
             user.goes_on()?;
             thread::sleep(RETRY_INTERVAL);
         };
-        let lease = Arc::new(Lease { token, until: Mutex::new(until) });
+        let lease = Arc::new(Lease { token, period: Mutex::new(Period { length: LEASE, until }) });
         let renewed = Arc::clone(&lease);
         thread::spawn(move || {
             while ended.recv_timeout(RENEWAL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-                let _ = renewed.renew(&mut link, LEASE); // `confirm` reports a lost claim
+                let _ = renewed.renew(&mut link); // `confirm` reports a lost claim
             }
         });
         Ok(Claim { ours: ours.clone(), lease: Some(lease), _renewals: renewals })
@@ -102,14 +123,15 @@ impl Claim {
     /// Secures the claim for a pause of writes, so that the fence can be lifted without the cluster.
     pub fn extend_over(&self, pause: Duration) -> anyhow::Result<()> {
         let Some(lease) = &self.lease else { return Ok(()) };
-        Ok(lease.renew(&mut Link::new(self.ours.cluster()?), pause + LEASE)?)
+        lease.period().length = pause + LEASE;
+        Ok(lease.renew(&mut Link::new(self.ours.cluster()?))?)
     }
 
     /// Fails if another switch may have claimed the link. Asks the cluster only if the lease has run out.
     pub fn confirm(&self) -> anyhow::Result<()> {
         match &self.lease {
-            Some(lease) if Instant::now() + MARGIN > *lease.until() => {
-                Ok(lease.renew(&mut Link::impatient(self.ours.cluster()?), LEASE)?)
+            Some(lease) if Instant::now() + MARGIN > lease.period().until => {
+                Ok(lease.renew(&mut Link::impatient(self.ours.cluster()?))?)
             }
             _ => Ok(()),
         }

@@ -1,6 +1,6 @@
 //! When a node stops for a successor, and which steps of a forced takeover it accepts.
 
-use servers::lifecycle::takeover::{Marks, Request, Stage, Stop, Succession, Summary};
+use servers::lifecycle::takeover::{Marks, Receiver, Request, Stage, Stop, Succession, Summary};
 
 use super::slow_hosts::pass_with_delay;
 use super::*;
@@ -222,4 +222,23 @@ fn the_marks_of_a_founder_without_a_plan_lead_to_a_successor_of_one_voter() {
         marks,
         Marks { stop: None, succession: Some(Succession { stage: Stage::Settled, .. }), .. }
     ));
+}
+
+#[test]
+fn a_late_request_does_not_move_a_host_whose_disk_was_replaced() {
+    let (first_ticket, second_ticket) = (ClusterId(101), ClusterId(102));
+    let hosts = Vec::new();
+    let join = Request::Join { from: first_ticket, to: SUCCESSOR, votes: true, up_to: None, hosts };
+    for (ticket, is_accepted) in [(first_ticket, true), (second_ticket, false)] {
+        let empty = Receiver {
+            name: "c",
+            cluster: ticket,
+            last: None,
+            has_leader: false,
+            is_witness: false,
+            hosts: Vec::new(),
+            uploads: [].into(),
+        };
+        assert_eq!(Marks::default().after(join.clone(), &empty).is_ok(), is_accepted);
+    }
 }
