@@ -58,9 +58,11 @@ impl Move {
     fn held_at_fence(&self, flags: &[&str]) -> (Process, Sender<()>) {
         let (url, reached, release) =
             gate(self.redis.address(), b"\r\nmin-replicas-to-write\r\n$4");
-        let switch =
+        let mut switch =
             Process::start(command("switch", &url, &self.cluster).arg("--yes").args(flags));
-        reached.recv_timeout(TIMEOUT).expect("it fences");
+        // It may first have to wait out an earlier switch's claim, which covers a `LONG` pause.
+        let fences = reached.recv_timeout(2 * TIMEOUT).is_ok();
+        assert!(fences, "it sets no fence\n{}", switch.log_so_far().join("\n"));
         (switch, release)
     }
 }
