@@ -59,7 +59,12 @@ impl World {
         self.require(is_alone, "no participant serves the old data beside the new");
     }
 
-    pub fn check_request(&mut self, request: &Request) {
+    /// Checks a request that a host has accepted.
+    pub fn check_request(&mut self, host: usize, request: &Request) {
+        if let Request::Enter { to, .. } = request {
+            let is_first = !self.nodes[host].forgotten.contains(to);
+            self.require(is_first, "a host that has lost its votes enters no successor again");
+        }
         let Request::Prepare(plan) = request else { return };
         let Some(upload) = &plan.upload else { return };
         let has_state = |name: &String| {

@@ -1,6 +1,7 @@
 //! One host: its directory, and what its node reports.
 
 use std::collections::BTreeSet;
+use std::mem;
 
 use messages::{
     ClusterId, Contact, Learner, LogPosition, MemberRoles, Membership, NodeId, NodeKind, Sites,
@@ -101,6 +102,8 @@ pub(super) struct Node {
     /// For the checks: the acknowledged writes that it has stored, unless an operator has given
     /// them up.
     pub promised: Bits,
+    /// For the checks: the clusters in which it may have voted with a disk that is lost.
+    pub forgotten: BTreeSet<ClusterId>,
 }
 
 impl Node {
@@ -135,6 +138,13 @@ impl Node {
 
     pub fn stop(&mut self) {
         (self.leads, self.has_asked) = (false, false);
+    }
+
+    /// Gives it an empty disk.
+    pub fn replace_disk(&mut self) {
+        let Node { clock_ahead, lost_disks, mut forgotten, files, .. } = mem::take(self);
+        forgotten.extend(files.map(|files| files.cluster));
+        *self = Node { clock_ahead, lost_disks: lost_disks + 1, forgotten, ..Node::default() };
     }
 
     /// Moves its files as the driver would, and returns the marks that it is to store then.

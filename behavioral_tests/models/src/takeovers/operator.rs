@@ -101,7 +101,7 @@ impl World {
         let host = Some(place(name)).filter(|host| self.reaches(operator.at, *host))?;
         let receiver = self.nodes[host].receiver(name, self.leader_of(host).is_some())?;
         let marks = self.nodes[host].marks.after(request.clone(), &receiver).ok()?;
-        self.check_request(&request);
+        self.check_request(host, &request);
         let node = &mut self.nodes[host];
         node.marks = marks;
         let is_restore = node.marks.plan.as_ref().is_some_and(|plan| !plan.continues_log());

@@ -35,7 +35,12 @@ pub(super) enum Event {
     Run(Goal, usize),
     /// The same, with `--without` for each node that does not answer.
     RunWithoutSilent(Goal, usize),
+    /// The commands that run are killed. A suspended one is not.
     KillCommands,
+    /// The only command pauses, so that its next requests arrive late.
+    SuspendCommand,
+    /// It goes on, beside at most one other.
+    ContinueCommand,
     /// The next event waits until nodes and commands have nothing left to do.
     Rest,
     /// The same, and then this must hold.
@@ -196,4 +201,15 @@ pub static SCENARIOS: &[Scenario] = &[
         Rest, EmptyStopped(SECOND), Start(&[D, E]), Rest, RunWithoutSilent(Restore, D),
         Expect(Voters(&[D, E])), Expect(Complete),
     ]) },
+    Scenario { voters: 2, standbys: 0, ..of_three("T27", "a late request reaches a replaced disk", &[
+        Backup, Crash(&[A, D]), EmptyStopped(&[A, D]), Start(&[A, D]), RunWithoutSilent(Restore, A),
+        SuspendCommand, Rest, RunWithoutSilent(Restore, A), Rest,
+        Crash(&[A]), EmptyStopped(&[A]), Start(&[A]), RunWithoutSilent(Restore, A), KillCommands,
+        ContinueCommand, Rest, RunWithoutSilent(Recover, D), Expect(NoDeadEnd(Recover)),
+    ]) },
+    of_three("T28", "one operator cancels an interrupted recovery, and another repeats it", &[
+        Crash(&[A, D]), EmptyStopped(&[A, D]), Start(ALL), Run(Recover, A), KillCommands, Rest,
+        Run(Cancel, F), SuspendCommand, Rest, Run(Recover, A), ContinueCommand,
+        Expect(NoDeadEnd(Recover)),
+    ]),
 ];

@@ -36,6 +36,7 @@ pub(super) enum Action {
 pub(super) struct World {
     pub nodes: [Node; 4],
     pub operators: [Option<Operator>; 2],
+    pub suspended: Option<Operator>,
     /// The hosts on one side of a partition.
     pub cut_off: Bits,
     /// The number of events so far.
@@ -290,18 +291,18 @@ impl World {
             Event::CrashAny | Event::CrashAnyStandby => self.crash(chosen),
             Event::Start(hosts) => hosts.iter().for_each(|host| self.nodes[*host].is_up = true),
             Event::EmptyStopped(hosts) => {
-                for host in
-                    hosts.iter().filter(|host| !self.nodes[**host].is_up).collect::<Vec<_>>()
-                {
-                    let Node { clock_ahead, lost_disks, .. } = self.nodes[*host];
-                    let lost_disks = lost_disks + 1;
-                    self.nodes[*host] = Node { clock_ahead, lost_disks, ..Node::default() };
+                for host in hosts {
+                    if !self.nodes[*host].is_up {
+                        self.nodes[*host].replace_disk();
+                    }
                 }
             }
             Event::CutOff(hosts) => self.cut_off = bits(hosts.iter().copied()),
             Event::Run(goal, at) => self.begin_command(goal, at, false)?,
             Event::RunWithoutSilent(goal, at) => self.begin_command(goal, at, true)?,
             Event::KillCommands => self.operators = Default::default(),
+            Event::SuspendCommand => self.suspended = self.operators[0].take(),
+            Event::ContinueCommand => self.operators[1] = self.suspended.take(),
             Event::Rest => self.rest()?,
             Event::Expect(expectation) => {
                 self.rest()?;

@@ -143,3 +143,13 @@ fn a_restore_completes_while_a_client_writes() {
 fn the_old_voters_never_serve_beside_the_restored_ones() {
     holds("T26");
 }
+
+#[test]
+fn a_replaced_disk_does_not_enter_a_successor_again() {
+    holds("T27");
+}
+
+#[test]
+fn a_repeated_recovery_and_a_cancellation_do_not_both_succeed() {
+    holds("T28");
+}
