@@ -54,12 +54,12 @@ jobs:
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
 
       # The released versions never change, and each takes minutes to build.
-      - uses: actions/cache@v4
+      - uses: actions/cache@v5
         with:
           path: target/released/*/raft
           key: released-${{ hashFiles('behavioral_tests/released/*/answers.txt') }}-${{ github.event_name }}
 
-      - uses: actions/cache@v4
+      - uses: actions/cache@v5
         with:
           path: /usr/local/cargo/registry/cache
           key: crates-${{ hashFiles('**/Cargo.lock') }}

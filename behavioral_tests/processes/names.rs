@@ -3,6 +3,7 @@
 //! has a network and a hosts file of its own, and a name server if it needs one.
 
 mod slow;
+mod startup;
 
 use std::fs;
 use std::net::UdpSocket;

@@ -382,6 +382,13 @@ class Upgrades(Helm):
         run("helm", *upgrade)
         self.assertEqual(run("kubectl", "get", "statefulsets", "-o=name"), "statefulset.apps/raft\n")
 
+    def test_the_flag_that_a_failed_job_names_forces_the_next_upgrade(self) -> None:
+        run("helm", "install", "raft", CHART, "--set=replicas=5")
+        upgrade = ("upgrade", "raft", CHART, "--reuse-values", "--set=replicas=3", "--timeout=1s")
+        self.assertIn("raft-members-removed", self.refusal(*upgrade))  # nothing runs the Job's pod
+        (container,) = self.fetch("job", "raft-members-removed")["spec"]["template"]["spec"]["containers"]
+        run("helm", *upgrade, "--set", re.search(r"anyway, add --set (\S+)", " ".join(container["command"]))[1])
+
     def test_each_subchart_checks_its_own_cluster(self) -> None:
         parent = self.parent_chart()
         run("helm", "install", "shop", parent, "--set=cache.fullnameOverride=cache,queue.enabled=false")

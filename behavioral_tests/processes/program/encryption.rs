@@ -10,7 +10,7 @@ use tls::testing::CertificateAuthority;
 
 use crate::common::cluster::{Cluster, await_some};
 use crate::common::http::metric;
-use crate::common::{Ports, Process, TIMEOUT, raft};
+use crate::common::{Ports, Process, TIMEOUT, program, raft, raft_at};
 
 /// Returns a node's file with its certificate and key.
 fn own(cluster: &Cluster, node: usize) -> PathBuf {
@@ -224,10 +224,38 @@ fn a_certificate_that_only_names_the_host_serves_clients() {
     let mut cluster = bootstrap(1, &public);
     cluster.set(1, "RAFT_TLS_PEERS", "off");
     fs::copy(public.issue(&["shop.example"], 4000), own(&cluster, 1)).unwrap();
-    fails(&mut cluster.node(1).command(), "does not name");
+    fails(
+        &mut cluster.node(1).command(),
+        "subjectAltName, or 127.0.0.1, which is this node's host",
+    );
     fs::copy(public.issue(&["127.0.0.1"], 4000), own(&cluster, 1)).unwrap();
     cluster.start_all();
     succeeds(&mut tool(&cluster, 1, &public.file(), "cli set a 1"));
+}
+
+#[test]
+fn a_standalone_node_takes_any_name_and_the_subcommands_on_its_host_know_its_certificate() {
+    let (public, ports) = (CertificateAuthority::default(), Ports::claim(1).unwrap());
+    let (directory, own) = (tempfile::tempdir().unwrap(), public.issue(&["shop.example"], 4000));
+    let on_host = |line: &str, certificate: &Path| {
+        let mut command = raft_at(&program());
+        command.args(line.split(' ')).current_dir(&directory).envs([
+            ("RAFT_STANDALONE", "true"),
+            ("RAFT_CLIENT_LISTEN", &ports.address(0).to_string()),
+            ("RAFT_TLS_CLIENTS", "required"),
+        ]);
+        command.env("RAFT_TLS_CERTIFICATE", certificate).env("RAFT_TLS_KEY", certificate);
+        command.env("RAFT_TLS_AUTHORITY", public.file());
+        command
+    };
+    let _node = Process::start(&mut on_host("serve", &own));
+    succeeds(&mut on_host("cli set a 1", &own));
+    succeeds(&mut on_host("status", &own));
+    fails(&mut on_host("cli get a", &public.issue(&["other.example"], 4000)), "does not name");
+
+    fails(&mut on_host("check-config", &public.issue(&["shop.example"], 2000)), "has expired");
+    let unknown = CertificateAuthority::default();
+    fails(&mut on_host("check-config", &unknown.issue(&["shop.example"], 4000)), "unknown CA");
 }
 
 /// Runs the recipe of `docs/tls.md` with one change, and returns a node that uses its files.

@@ -33,6 +33,7 @@ mod secret;
 mod serve;
 mod shell;
 mod snapshot_command;
+mod thread_shortage;
 mod three_terminals;
 mod upgrade;
 mod versions;

@@ -62,17 +62,16 @@ fn a_node_takes_the_advice_and_keeps_the_port() {
             "node = {{ name = 'a', data = 'd' }}\ncluster.secret = '0123456789abcdef0123'\n{advice}"
         );
         let config = config::read("f".as_ref(), &file, |_| None, &[]).expect(&file).config;
-        assert_eq!(
-            [&config.client_listen, &config.members[0].client],
-            ["0.0.0.0:6380", "a.example:6380"]
-        );
+        assert!(config.client_listen.ends_with(":6380"), "{}", config.client_listen);
+        assert_eq!(config.members[0].client, "a.example:6380");
     }
 }
 
 #[test]
 fn an_env_file_is_checked_on_any_host() {
     let text = "RAFT_CLUSTER_MEMBERS=a=192.0.2.201,b=192.0.2.202\nRAFT_CLUSTER_SECRET=0123456789abcdef0123\n\
-                RAFT_MEMROY=1\nRAFT_CLIENT_LISTEN=0.0.0.0:6379\nRAFT_PEER_LISTEN=localhost:17001";
+                RAFT_MEMROY=1\nRAFT_CLIENT_LISTEN=0.0.0.0:6379\nRAFT_PEER_LISTEN=localhost:17001\n\
+                RAFT_PASSWORD=abcdef";
     let output = check(&[("raft.env", text)]);
     assert!(output.status.success(), "{output:?}");
     let said = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
@@ -80,6 +79,7 @@ fn an_env_file_is_checked_on_any_host() {
         "# raft.env:4",
         "known one is RAFT_MEMORY",
         "this host is not one of",
+        "$RAFT_PASSWORD is only used to log in",
         "client.listen is 0.0.0.0:6379, but",
         "localhost:17001, a loopback address",
     ] {

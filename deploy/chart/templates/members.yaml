@@ -6,7 +6,9 @@ for name; do
   if echo "$members" | grep -q "^$name "; then left="$left $name"; fi
 done
 [ -z "$left" ] || { echo "Run 'raft member remove$left' in a running pod, and then repeat the upgrade. $0"; exit 1; }` }}
-{{- $command := concat (list "sh" "-c" $script (print "To upgrade anyway, add " (include "raft.force" $))) (splitList " " $dropped) }}
+{{- /* Unlike a failed template, a failed hook uses up its revision. */}}
+{{- $hint := printf "To upgrade anyway, add --set %sforceRevision=%d" (include "raft.prefix" $) (add1 $.Release.Revision) }}
+{{- $command := concat (list "sh" "-c" $script $hint) (splitList " " $dropped) }}
 # The pod of a removed member is not ready, but neither is that of a member that is down. Only the cluster can tell.
 apiVersion: batch/v1
 kind: Job

@@ -7,7 +7,7 @@ use servers::os::log;
 use servers::storage::identity::by_names;
 
 use crate::document::{Document, Value};
-use crate::members::{self, line};
+use crate::members::{self, line, this_host};
 use crate::resolution::Reading;
 use crate::tls::Tls;
 use crate::{
@@ -109,7 +109,7 @@ impl Sources {
             reading.take_members(&document, &variable)?;
         }
         let is_alone = self.take_members(&mut reading.config)?;
-        reading.complete(line::on_this_host)?;
+        reading.complete(this_host::identify)?;
         if reading.config.password.is_some() {
             let expected = "no password, because an embedded node is protected by cluster.secret";
             let is_in_file = reading.config.password_file.is_some();

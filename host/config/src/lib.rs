@@ -183,6 +183,7 @@ pub enum Origin {
 pub struct ConfigError {
     place: String,
     text: String,
+    is_temporary: bool,
 }
 
 impl Setting {
@@ -207,7 +208,7 @@ impl Origin {
 
 impl ConfigError {
     fn new(place: impl fmt::Display, text: impl Into<String>) -> ConfigError {
-        ConfigError { place: place.to_string(), text: text.into() }
+        ConfigError { place: place.to_string(), text: text.into(), is_temporary: false }
     }
 
     fn value(place: String, key: &str, value: &Value, expected: &str) -> ConfigError {
@@ -219,6 +220,11 @@ impl ConfigError {
     /// The description of the mistake, without its place.
     pub fn text(&self) -> &str {
         &self.text
+    }
+
+    /// Returns whether the same settings may be valid once a name resolves.
+    pub fn is_temporary(&self) -> bool {
+        self.is_temporary
     }
 }
 

@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 use crate::document::Document;
 use crate::env_file::Variables;
 use crate::local_node::{CONFIG_VARIABLE, DATA_VARIABLE, PACKAGE_SETTINGS};
+use crate::members::this_host::{self, Identify, Unidentified};
 use crate::resolution::{PACKAGE_DATA, Reading};
 use crate::{
-    ConfigError, Loaded, Member, environment, members, parsing, protective_variables, strangers,
+    ConfigError, Loaded, PASSWORD_VARIABLE, environment, parsing, protective_variables, strangers,
     systemd, unquoted,
 };
 
@@ -48,7 +49,7 @@ impl Sources {
 /// which is a key's [`short`](crate::Key::short), and its value. Without a file, the environment has
 /// to state everything.
 pub fn load(file: Option<&Path>, flags: &[(&str, String)]) -> Result<Loaded, ConfigError> {
-    read_here(&Sources::open(file)?, flags, members::line::on_this_host)
+    read_here(&Sources::open(file)?, flags, this_host::identify)
 }
 
 /// Like [`load`]. All members share an env file, so it is also checked on other hosts.
@@ -58,13 +59,14 @@ pub fn check(file: Option<&Path>) -> Result<Loaded, ConfigError> {
     if let Some(file) = file.filter(|file| is_of_package(file)) {
         systemd::require_no_dropped_line(file)?;
     }
-    match read_here(&sources, &[], members::line::on_this_host) {
+    match read_here(&sources, &[], this_host::identify) {
         Err(_) if sources.document.is_env_file => {
             let warning = "this host is not one of cluster.members, so the settings of the first \
                  member are shown; to run a node here, set RAFT_NAME";
             sources.document.warnings.push(warning.to_owned());
-            read_here(&sources, &[], |members| {
-                members::line::on_this_host(members).or_else(|| Some(members.first()?.name.clone()))
+            read_here(&sources, &[], |config| {
+                let first = config.members.first().map(|member| member.name.clone());
+                this_host::identify(config).or_else(|why| first.ok_or(why))
             })
         }
         read => read,
@@ -79,7 +81,7 @@ fn is_of_package(file: &Path) -> bool {
 fn read_here(
     sources: &Sources,
     flags: &[(&str, String)],
-    own: fn(&[Member]) -> Option<String>,
+    own: Identify,
 ) -> Result<Loaded, ConfigError> {
     let Sources { file, document, service, service_file } = sources;
     protective_variables::check_file(service_file, service)?;
@@ -88,6 +90,14 @@ fn read_here(
     let reading = Reading::of(file, document, |name| sources.variable(name), flags, own)?;
     let mut loaded = reading.finish(document);
     loaded.warnings.extend(strangers(std::env::vars_os()));
+    let has_login = sources.variable(PASSWORD_VARIABLE).is_some()
+        || document.variables.contains_key(PASSWORD_VARIABLE);
+    if has_login && loaded.config.password.is_none() {
+        loaded.warnings.push(format!(
+            "${PASSWORD_VARIABLE} is only used to log in to other nodes; set client.password \
+             (RAFT_CLIENT_PASSWORD) to protect this node"
+        ));
+    }
     Ok(loaded)
 }
 
@@ -100,5 +110,6 @@ pub fn read(
 ) -> Result<Loaded, ConfigError> {
     let document = parsing::parse(&file.display().to_string(), text)?;
     protective_variables::check_file(&document.file, &document.variables)?;
-    Ok(Reading::of(file, &document, environment, flags, |_| None)?.finish(&document))
+    let own = |_: &_| Err(Unidentified::Unlisted { unresolved: Vec::new() });
+    Ok(Reading::of(file, &document, environment, flags, own)?.finish(&document))
 }

@@ -2,7 +2,6 @@
 //! subcommand never fails for a file that only the node may read, or for a key that it does not use.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use messages::{ClusterId, NodeKind};
 
@@ -127,15 +126,21 @@ impl LocalNode {
 
     /// Returns where this host reaches its node, and the other members.
     pub fn addresses(&self) -> Result<HostAddresses, ConfigError> {
-        let keys = ["node.name", "node.standalone", "client.listen", "tls.clients", "tls.peers"];
+        let keys = [
+            "node.name",
+            "node.data",
+            "node.standalone",
+            "client.listen",
+            "tls.clients",
+            "tls.peers",
+        ];
         let mut reading = self.read(|name| keys.contains(&name))?;
         reading.take_members(&self.sources.document, &|name| self.sources.variable(name))?;
         if reading.config.name.is_empty() {
-            reading.config.name =
-                members::line::on_this_host(&reading.config.members).unwrap_or_default();
+            reading.config.name = members::this_host::identify(&reading.config).unwrap_or_default();
         }
-        // The node is reached at 127.0.0.1 either way, so a subcommand need not wait long.
-        reading.complete_addresses(Duration::from_secs(2));
+        // The node is reached at 127.0.0.1 either way, so a subcommand need not look up names.
+        reading.complete_addresses(|_| false);
         let config = &reading.config;
         // A certificate that only clients see may name nothing but the member's host.
         let needs_name = config.tls.clients != Mode::Off && config.tls.peers == Mode::Off;

@@ -1,6 +1,7 @@
 //! The members: every node's name and addresses. No two may share any of them.
 
 pub(crate) mod line;
+pub(crate) mod this_host;
 
 use super::address::PEER_PORT_OFFSET;
 use super::address::are_same;

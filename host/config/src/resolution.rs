@@ -2,12 +2,10 @@
 
 use std::cell::LazyCell;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
-
-use servers::net::dns;
 
 use crate::address::SENTINEL_PORT_OFFSET;
 use crate::document::{Document, Value};
+use crate::members::this_host::Identify;
 use crate::secret::Secret;
 use crate::{
     Address, Config, ConfigError, KEYS, Key, MEMBERS_VARIABLE, Member, OFF, Origin, Password,
@@ -50,7 +48,7 @@ impl Reading {
         document: &Document,
         environment: impl Fn(&str) -> Option<String>,
         flags: &[(&str, String)],
-        own: fn(&[Member]) -> Option<String>,
+        own: Identify,
     ) -> Result<Reading, ConfigError> {
         let mut reading = Reading::new(file, document);
         reading.take_all(|_| true, document, &environment, flags)?;
@@ -60,7 +58,7 @@ impl Reading {
     }
 
     /// Derives what no source has stated, and checks how the values go together.
-    pub fn complete(&mut self, own: fn(&[Member]) -> Option<String>) -> Result<(), ConfigError> {
+    pub fn complete(&mut self, own: Identify) -> Result<(), ConfigError> {
         self.complete_secrets()?;
         self.complete_password()?;
         if let Some((key, expected)) = placeholders::find(&self.config) {
@@ -69,7 +67,7 @@ impl Reading {
         if self.config.forms_itself {
             self.complete_forming(own)?;
         }
-        self.complete_addresses(dns::SLOW_LOOKUP);
+        self.complete_addresses(members::line::may_use_ipv6);
         self.check_required()?;
         self.check_relations()
     }
@@ -166,26 +164,17 @@ impl Reading {
     }
 
     /// Gives a node that forms its cluster its name, and the defaults that `raft init` would write.
-    fn complete_forming(
-        &mut self,
-        own: fn(&[Member]) -> Option<String>,
-    ) -> Result<(), ConfigError> {
-        let missing = |text: &str| ConfigError::new(&self.file, text);
+    fn complete_forming(&mut self, own: Identify) -> Result<(), ConfigError> {
         if self.config.name.is_empty() {
-            let names = Vec::from_iter(self.config.members.iter().map(|member| &*member.name));
-            let text = format!(
-                "node.name is missing, and neither this host's name nor its addresses identify a \
-                 member. If the host is new, add it to cluster.members; otherwise set RAFT_NAME to \
-                 one of {}",
-                names.join(", ")
-            );
-            self.config.name = own(&self.config.members).ok_or_else(|| missing(&text))?;
+            self.config.name =
+                own(&self.config).map_err(|why| why.error(&self.file, &self.config.members))?;
         }
         if self.config.secret == Secret::default()
             && !self.config.is_standalone
             && !self.is_embedded
         {
-            return Err(missing(
+            return Err(ConfigError::new(
+                &self.file,
                 "cluster.secret is missing; all nodes need the same one to bootstrap a cluster; \
                  generate it with `openssl rand -hex 32`",
             ));
@@ -201,16 +190,13 @@ impl Reading {
     }
 
     /// Makes the node listen at its own addresses among the members, as far as no others were given.
-    /// Waits at most `timeout` for the members' names.
-    pub fn complete_addresses(&mut self, timeout: Duration) {
+    pub fn complete_addresses(&mut self, may_use_ipv6: fn(&[Member]) -> bool) {
         let Some(Member { mut client, mut peer, .. }) = self.config.me().cloned() else { return };
         if self.config.is_standalone {
             [client, peer] = standalone::listen_addresses(&self.config);
         } else if self.config.forms_itself {
             let is_open = self.is_unsaid("client.listen") || self.is_unsaid("peer.listen");
-            let (own, all) = (client.clone(), &self.config.members);
-            let needs_ipv6 =
-                LazyCell::new(|| is_open && members::line::has_only_ipv6(&own, all, timeout));
+            let needs_ipv6 = LazyCell::new(|| is_open && may_use_ipv6(&self.config.members));
             [client, peer] =
                 [&client, &peer].map(|at| members::line::listening_for(at, || *needs_ipv6));
         }
@@ -241,10 +227,16 @@ impl Reading {
     }
 
     fn check_required(&self) -> Result<(), ConfigError> {
-        if self.config.members.is_empty()
-            && matches!(self.key("node.standalone").1, Origin::Environment(_))
-        {
-            return Err(self.wrong("node.standalone", "true, since cluster.members is missing"));
+        if self.config.members.is_empty() {
+            if matches!(self.key("node.standalone").1, Origin::Environment(_)) {
+                let expected = "true, since cluster.members is missing";
+                return Err(self.wrong("node.standalone", expected));
+            }
+            let text = format!(
+                "cluster.members is missing; list all nodes in it or in ${MEMBERS_VARIABLE}, or \
+                 set node.standalone = true for a single node"
+            );
+            return Err(ConfigError::new(&self.file, text));
         }
         for (key, origin) in KEYS.iter().zip(&self.origins) {
             let is_found_out = match key.name {
@@ -255,11 +247,6 @@ impl Reading {
                 let text = format!("{} is missing; it is {}", key.name, key.comment);
                 return Err(ConfigError::new(&self.file, text));
             }
-        }
-        if self.config.members.is_empty() {
-            let text = "[[cluster.members]] is missing: expected one for each node, with name, \
-                        client and peer";
-            return Err(ConfigError::new(&self.file, text));
         }
         Ok(())
     }

@@ -22,6 +22,9 @@ const ONE_PER_LINE: &str =
     "write one NAME=VALUE on each line, with a name such as RAFT_CLIENT_PASSWORD";
 const COMMENT_IN_VALUE: &str = "a comment would become part of the value; put the comment on its \
                                 own line. To keep it in the value, put the whole value in single quotes";
+const NOT_UTF_8: &str = "the value is not UTF-8, so systemd would ignore the whole file; save it as \
+                         plain text in UTF-8";
+const ODD_BLANK: &str = "a no-break space does not separate options; replace it with a plain one";
 const CONTINUED: &str =
     "it continues an earlier line, which has an open quote or ends with a backslash";
 
@@ -33,15 +36,42 @@ pub(crate) struct Assignment<'a> {
     pub value: String,
     /// The value with its quotes and backslashes.
     pub written: &'a str,
-    /// The value includes what looks like a comment, outside of quotes.
-    has_comment: bool,
+    /// The words after the quoted parts that begin after a blank, as a comment would.
+    later_words: Vec<&'a str>,
 }
 
-/// Fails if systemd would drop a line of this file, or make a comment part of a credential. The unit
-/// decides whether the file must exist.
+impl Assignment<'_> {
+    /// Describes a value that the service would not get as it was meant.
+    fn mistake(&self) -> Option<&'static str> {
+        // A semicolon may separate members.
+        let comments: &[char] = if is_credential(self.name) { &COMMENTS } else { &['#'] };
+        let is_odd_blank = |letter: char| letter.is_whitespace() && !letter.is_ascii();
+        if self.value.contains(is_unreadable) {
+            Some(NOT_UTF_8)
+        } else if is_setting(self.name)
+            && self.later_words.iter().any(|it| it.starts_with(comments))
+        {
+            Some(COMMENT_IN_VALUE)
+        } else if self.name.ends_with("OPTIONS") && self.value.contains(is_odd_blank) {
+            Some(ODD_BLANK)
+        } else {
+            None
+        }
+    }
+}
+
+/// Returns whether a character stands for bytes that are not UTF-8, or is one that systemd refuses
+/// likewise: zero, and Unicode's noncharacters.
+fn is_unreadable(letter: char) -> bool {
+    matches!(letter, '\0' | char::REPLACEMENT_CHARACTER | '\u{fdd0}'..='\u{fdef}')
+        || u32::from(letter) & 0xfffe == 0xfffe
+}
+
+/// Fails if systemd would drop this file or one of its lines, or make a comment part of a setting.
+/// The unit decides whether the file must exist.
 pub fn require_no_dropped_line(path: &Path) -> Result<(), ConfigError> {
     match fs::read(path) {
-        // systemd accepts comments in any 8-bit encoding.
+        // systemd accepts comments in any 8-bit encoding. Elsewhere the parser finds the replacements.
         Ok(bytes) => parse(path.display(), &String::from_utf8_lossy(&bytes)).map(drop),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         Err(error) => Err(ConfigError::new(path.display(), format!("cannot be read: {error}"))),
@@ -76,8 +106,8 @@ pub(crate) fn parse(file: impl Display, text: &str) -> Result<Vec<Assignment<'_>
             if assignment.name == "Environment" {
                 return Err(lost(line, settings_in(assignment.written).next(), ONE_PER_LINE));
             }
-            if assignment.has_comment && is_credential(assignment.name) {
-                let text = format!("{}: {COMMENT_IN_VALUE}", assignment.name);
+            if let Some(why) = assignment.mistake() {
+                let text = format!("{}: {why}", assignment.name);
                 return Err(ConfigError::new(format!("{file}:{line}"), text));
             }
             assignments.push(assignment);
@@ -175,9 +205,9 @@ impl<'a> Scanner<'a> {
         let (line, quoted) = (self.line, self.quoted_parts());
         let (follows_blank, rest) = (self.read_since(start).ends_with(BLANKS), self.rest.as_str());
         let value = quoted + &self.bare_value();
-        let mut words = self.read_since(rest).split(BLANKS).skip(usize::from(!follows_blank));
-        let has_comment = words.any(|word| word.starts_with(COMMENTS));
-        Some(Assignment { line, name, value, written: self.read_since(start).trim(), has_comment })
+        let words = self.read_since(rest).split(BLANKS).skip(usize::from(!follows_blank));
+        let (written, later_words) = (self.read_since(start).trim(), words.collect());
+        Some(Assignment { line, name, value, written, later_words })
     }
 
     fn quoted_parts(&mut self) -> String {

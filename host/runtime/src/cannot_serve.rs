@@ -39,11 +39,11 @@ pub(crate) async fn wait(embedded: &Embedded, admin: watch::Receiver<Option<Arc<
 }
 
 async fn find(embedded: &Embedded, admin: Arc<Admin>) -> Option<Error> {
-    let (own, dialer) = (admin.mailbox.published().status(), admin.settings.dialer.clone());
+    let (own, pool) = (admin.mailbox.published().status(), admin.settings.pool.clone());
     if own.membership.voters.is_empty() {
         let hosts = Vec::from_iter(embedded.config.members.iter().map(|it| it.client.clone()));
         let cluster = admin.settings.names.cluster;
-        let asked = dialer.spawn(move |dialer| cluster_version(dialer, cluster, &hosts));
+        let asked = admin.dial(move |dialer| cluster_version(dialer, cluster, &hosts));
         let needed = asked.await.ok()?.filter(|needed| {
             *needed > embedded.program.version && embedded.config.kind().holds_data()
         })?;
@@ -55,7 +55,7 @@ async fn find(embedded: &Embedded, admin: Arc<Admin>) -> Option<Error> {
     if own.membership.is_member(own.id) && (!has_missed_removal || embedded.waits_to_be_added) {
         return None;
     }
-    let leader = dialer.spawn(move |_| admin.leader()).await.ok()?.ok()?;
+    let leader = pool.run(move || admin.leader()).await.ok()?.ok()?;
     has_removed(&leader, own.id, (own.term, own.membership.version))
         .then(|| Error::of_kind(ErrorKind::Removed, REMOVED))
 }

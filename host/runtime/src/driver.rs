@@ -334,7 +334,7 @@ impl<S: Service> Driver<S> {
     /// Supplies a fact from a thread that ends by its own timeouts.
     fn in_background(&self, find: impl FnOnce() -> Fact + Send + 'static) {
         let facts = self.facts.0.clone();
-        drop(self.settings.security.dialer.spawn(move |_| drop(facts.send(find()))));
+        drop(self.settings.security.pool.run(move || drop(facts.send(find()))));
     }
 
     fn inspect(&mut self) -> Result<Directory, Failure> {

@@ -108,6 +108,7 @@ pub fn admin_settings(
         locks: admin::protocol::protection::of(config),
         certificates: Box::new(move || certificates()),
         dialer: security.dialer.clone(),
+        pool: security.pool.clone(),
     }
 }
 

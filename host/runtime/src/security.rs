@@ -10,6 +10,7 @@ use console::exit::{self, Failure};
 use messages::ClusterId;
 use servers::lifecycle::{Lineage, Report};
 use servers::net::socket::Encryption;
+use servers::os::pool::Pool;
 use servers::transport::StrayCallListener;
 
 /// How a node protects its connections.
@@ -21,6 +22,8 @@ pub struct Security {
     pub peers: Option<Arc<dyn Encryption>>,
     /// How the node connects to the others' ports for clients.
     pub dialer: Dialer,
+    /// Runs those calls, and other work that blocks.
+    pub(crate) pool: Pool,
     pub(crate) certificates: Arc<dyn Fn() -> Certificates + Send + Sync>,
     stop_tls: Arc<dyn Fn() + Send + Sync>,
     /// Gets the authenticated calls that are meant for another node.
@@ -45,6 +48,7 @@ impl Security {
             clients: None,
             peers: None,
             dialer: Dialer::plain(),
+            pool: Pool::start(),
             certificates: Arc::new(Certificates::default),
             stop_tls: Arc::new(|| ()),
             successions: None,
@@ -55,6 +59,7 @@ impl Security {
     /// Ends the node's calls, and waits for all threads of its connections.
     pub(crate) fn close(&self) {
         self.dialer.close();
+        self.pool.close();
         (self.stop_tls)();
     }
 
@@ -83,6 +88,7 @@ impl From<tls::NodeTls> for Security {
             clients: tls.for_clients(),
             peers: tls.for_peers(),
             dialer: Dialer::encrypted(move |to, socket| caller.connector().connect_to(to, socket)),
+            pool: Pool::start(),
             stop_tls: Arc::new(move || stopped.stop()),
             successions: Some(Arc::new(tls.clone())),
             stray_calls: Arc::new(drop),

@@ -65,6 +65,8 @@ pub struct Credentials {
 pub struct Outgoing {
     pub settings: Arc<ClientConfig>,
     verifier: Arc<WebPkiServerVerifier>,
+    /// The certificate of the node on this host, if it is known.
+    local: Option<CertificateDer<'static>>,
 }
 
 /// Takes what the usual verifier does, and one more kind of certificate.
@@ -74,8 +76,9 @@ struct Lenient(Arc<WebPkiServerVerifier>, Also);
 #[derive(Debug)]
 enum Also {
     /// Also accepts a certificate for the dialed host, because public CAs do not certify node
-    /// names.
-    ForHost(Option<ServerName<'static>>),
+    /// names. The certificate of the node on this host may have any name, since a standalone node is
+    /// dialed at a loopback address.
+    ForHost { host: Option<ServerName<'static>>, local: Option<CertificateDer<'static>> },
     /// Also accepts any of these certificates, whoever has signed it, and even if it is marked as a
     /// CA.
     Pinned(Vec<CertificateDer<'static>>),
@@ -108,11 +111,21 @@ impl Files {
         let invalid = |error| certificate.blame(describe(&error));
         let is_for_peers = config.tls.peers != Mode::Off;
         let address = config.me().filter(|_| !is_for_peers).map(|me| &*me.client);
-        let of_servers = Lenient(of_servers, Also::ForHost(address.and_then(host)));
+        let host = address.and_then(host);
+        let local = (config.is_standalone && !is_for_peers).then(|| own.clone());
+        let other_name = host.as_ref().map(|host| host.to_str().into_owned());
+        let unfit = |error| match &other_name {
+            Some(host) if is_about_name(&error) => certificate.blame(format!(
+                "{}, or {host}, which is this node's host in cluster.members",
+                describe(&error)
+            )),
+            _ => invalid(error),
+        };
+        let of_servers = Lenient(of_servers, Also::ForHost { host, local });
         for member in [None].into_iter().chain(is_for_peers.then_some(Some(&*config.name))) {
             of_servers
                 .verify_server_cert(own, between, &name_of(member)?, &[], now)
-                .map_err(invalid)?;
+                .map_err(unfit)?;
         }
         if is_for_peers || config.tls.client_certificates {
             of_nodes.verify_client_cert(own, between, now).map_err(invalid)?;
@@ -127,7 +140,7 @@ impl Files {
             for_public: public.map(|pair| pair.incoming(Arc::clone(&of_clients))).transpose()?,
             for_clients: self.own.incoming(of_clients)?,
             for_peers: self.own.incoming(of_nodes)?,
-            outgoing: Outgoing::new(&self.authority, Some((certificate, key)))?,
+            outgoing: Outgoing::new(&self.authority, Some((certificate, key)))?.beside(certificate),
             ends: self.ends(&chain)?,
             own: CertifiedKey::from_der(chain, key.key()?, &ring())
                 .map_err(|error| blame(certificate, key, &error))?
@@ -207,7 +220,13 @@ impl Outgoing {
             None => builder.with_no_client_auth(),
         };
         config.resumption = Resumption::disabled();
-        Ok(Outgoing { settings: Arc::new(config), verifier })
+        Ok(Outgoing { settings: Arc::new(config), verifier, local: None })
+    }
+
+    /// Returns the settings for a process on the host of the node with this certificate.
+    pub fn beside(self, certificate: &Pem) -> Outgoing {
+        let chain = certificate.certificates().unwrap_or_default();
+        Outgoing { local: chain.into_iter().next(), ..self }
     }
 
     /// Returns whether a member has signed a message. Its certificate may have expired since.
@@ -233,7 +252,7 @@ impl Outgoing {
 
     /// Returns the settings for the port for clients at this `HOST:PORT`.
     pub fn to(&self, address: &str) -> Arc<ClientConfig> {
-        self.taking(Also::ForHost(host(address)))
+        self.taking(Also::ForHost { host: host(address), local: self.local.clone() })
     }
 
     /// Returns the settings for a server that may show one of these certificates as its own.
@@ -259,6 +278,12 @@ fn is_about_chain(error: &Error) -> bool {
     }
 }
 
+/// Returns whether a certificate was refused for its names. All else is checked earlier.
+fn is_about_name(error: &Error) -> bool {
+    use CertificateError::{NotValidForName, NotValidForNameContext};
+    matches!(error, Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. }))
+}
+
 /// Returns whether a certificate was refused because it has no `subjectAltName` at all.
 fn is_nameless(error: &Error) -> bool {
     let Error::InvalidCertificate(why) = error else { return false };
@@ -276,7 +301,10 @@ impl ServerCertVerifier for Lenient {
     ) -> Result<ServerCertVerified, Error> {
         let verify = |name: &ServerName| self.0.verify_server_cert(shown, between, name, ocsp, now);
         verify(name).or_else(|error| match &self.1 {
-            Also::ForHost(Some(host)) => verify(host).or(Err(error)),
+            Also::ForHost { local: Some(local), .. } if local == shown && is_about_name(&error) => {
+                Ok(ServerCertVerified::assertion())
+            }
+            Also::ForHost { host: Some(host), .. } => verify(host).or(Err(error)),
             Also::Pinned(all)
                 if all.contains(shown) && (is_about_chain(&error) || is_nameless(&error)) =>
             {

@@ -86,8 +86,12 @@ impl Connector {
     pub fn of_node(tls: &Tls) -> Result<Option<Connector>, String> {
         let Some(authority) = &tls.authority else { return Ok(None) };
         let own = tls.certificate.as_deref().zip(tls.key.as_deref());
-        let certified =
+        let mut certified =
             read_files(&Pem::read(authority)?, own.filter(|_| tls.client_certificates))?;
+        // The file may also hold the key, which only the node may read.
+        if let Some(Ok(certificate)) = tls.certificate.as_deref().map(Pem::read) {
+            certified = certified.beside(&certificate);
+        }
         Ok(Some(Connector { certified: Some(certified), secret: None }))
     }
 

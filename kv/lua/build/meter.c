@@ -27,6 +27,8 @@ void raft_meter_make_strict(size_t bytes) {
   raft_meter.bytes = bytes;
 }
 
+void raft_meter_hash_nans_alike(void) { raft_meter.hashes_nans_alike = 1; }
+
 void raft_meter_set_in_host(_Bool is_in_host) {
   raft_meter.is_in_host = is_in_host;
   raft_meter.reserved = 0;

@@ -23,6 +23,8 @@ typedef struct {
   size_t joined;
   /* The price of reaching a value, which rises once the run's memory exceeds the caches. */
   size_t miss;
+  /* From level 14 on, all NaNs have one hash. Processors differ in their signs and payloads. */
+  int hashes_nans_alike;
 } raft_Meter;
 
 extern _Thread_local raft_Meter raft_meter;

@@ -91,6 +91,8 @@ pub const CHANGES: &[Change] = &[
 
     // Results in which processors and C libraries differ.
     ("lcode.c", "case OP_POW: r =", "case OP_POW: if (raft_meter.is_on) return 0; r ="),
+    // No key is a NaN, but the search for one is counted.
+    ("ltable.c", "if (luai_numeq(n, 0))", "if (luai_numeq(n, 0) || (isnan(n) && raft_meter.hashes_nans_alike))"),
     ("lstrlib.c", "(int)luaL_checknumber(L, arg)", "raft_int(luaL_checknumber(L, arg))"),
     ("lstrlib.c", "(LUA_INTFRM_T)luaL_checknumber(L, arg)", "raft_long(luaL_checknumber(L, arg))"),
     ("lstrlib.c", "(unsigned LUA_INTFRM_T)luaL_checknumber(L, arg)", "raft_unsigned(luaL_checknumber(L, arg))"),

@@ -13,6 +13,7 @@ pub use stack::{Returned, Scalar, Stack};
 unsafe extern "C" {
     safe fn raft_meter_reset(is_on: bool, most_bytes: usize);
     safe fn raft_meter_make_strict(bytes: usize);
+    safe fn raft_meter_hash_nans_alike();
     safe fn raft_meter_set_in_host(is_in_host: bool);
     safe fn raft_meter_bytes() -> usize;
     safe fn raft_meter_take_steps() -> usize;
@@ -24,7 +25,7 @@ pub fn switch(is_on: bool) {
     raft_meter_reset(is_on, 0);
 }
 
-/// The memory of a run, in bytes.
+/// The memory of a run, in bytes, and the rules by which its work counts.
 #[derive(Clone, Copy, Debug)]
 pub struct Memory {
     /// Joining strings fails if it would take the run beyond this.
@@ -32,12 +33,17 @@ pub struct Memory {
     /// From level 12 on, what its arguments take. Other large allocations then fail likewise, and
     /// more work counts.
     pub of_arguments: Option<usize>,
+    /// From level 14 on, the place where a table is searched for a NaN does not depend on its bits.
+    pub hashes_nans_alike: bool,
 }
 
 /// Turns the meter on, and counts from zero what the coroutines do that are made from now on.
 pub fn begin_run(memory: Memory) {
     raft_meter_reset(true, memory.most.clamp(1, isize::MAX as usize));
     memory.of_arguments.into_iter().for_each(|bytes| raft_meter_make_strict(bytes));
+    if memory.hashes_nans_alike {
+        raft_meter_hash_nans_alike();
+    }
 }
 
 /// Runs code that Lua has called. Its tables never fail to grow, since the error would pass through

@@ -136,7 +136,8 @@ impl Budget {
         if of_arguments > self.bytes() {
             self.end()?;
         }
-        Ok(self.bytes().map(|most| lua::Memory { most, of_arguments }))
+        let hashes_nans_alike = self.rules() >= Rules::Fourteenth;
+        Ok(self.bytes().map(|most| lua::Memory { most, of_arguments, hashes_nans_alike }))
     }
 
     /// Pays for the bytes of a string that is made, copied or searched.

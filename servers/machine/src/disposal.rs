@@ -4,7 +4,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::mpsc::{self, Sender};
-use std::sync::{LazyLock, Mutex, OnceLock, PoisonError};
+use std::sync::{Mutex, OnceLock, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -23,8 +23,13 @@ static TRIM: OnceLock<fn()> = OnceLock::new();
 /// A value, and about the bytes that it holds.
 type Garbage = (Box<dyn Send>, usize);
 
-/// `None` if the system refuses a thread.
-static THREAD: LazyLock<Option<Sender<Garbage>>> = LazyLock::new(|| {
+static THREAD: OnceLock<Sender<Garbage>> = OnceLock::new();
+
+/// Returns the way to the thread, and starts it if need be. `None` while the system refuses that.
+fn thread() -> Option<&'static Sender<Garbage>> {
+    if let Some(thread) = THREAD.get() {
+        return Some(thread);
+    }
     let (sender, all) = mpsc::channel::<Garbage>();
     let free = move || {
         for (value, bytes) in all {
@@ -33,12 +38,13 @@ static THREAD: LazyLock<Option<Sender<Garbage>>> = LazyLock::new(|| {
             WAITING.fetch_sub(bytes, Relaxed);
         }
     };
-    std::thread::Builder::new().name("disposal".into()).spawn(free).ok().map(|_| sender)
-});
+    std::thread::Builder::new().name("disposal".into()).spawn(free).ok()?;
+    Some(THREAD.get_or_init(|| sender)) // if two were started at once, the other one ends
+}
 
 /// Drops a value that holds about this many bytes, on another thread if that keeps up.
 pub fn dispose(value: impl Send + 'static, bytes: usize) {
-    if let Some(thread) = THREAD.as_ref().filter(|_| WAITING.load(Relaxed) <= MOST_WAITING) {
+    if let Some(thread) = thread().filter(|_| WAITING.load(Relaxed) <= MOST_WAITING) {
         WAITING.fetch_add(bytes, Relaxed);
         drop(thread.send((Box::new(value), bytes))); // if the thread has ended, this frees it
         if bytes >= MUCH {

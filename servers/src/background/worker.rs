@@ -27,7 +27,7 @@ use crate::machine::typed::thread_for;
 use crate::os::clock::now;
 use crate::os::log::warn;
 use crate::os::panics::{catch, lock, try_catch};
-use crate::os::threads::{Interrupt, Threads};
+use crate::os::threads::{Interrupt, Threads, try_start};
 use crate::storage::retention::{DiskUsage, Outlook};
 use crate::storage::snapshot_files::{SnapshotFiles, Whole};
 use crate::storage::{Disk, WalError};
@@ -358,18 +358,16 @@ where
     }
 
     /// Runs a check on a thread of its own, so that it holds up neither snapshots nor other checks.
+    /// If the system refuses one, this thread runs it.
     fn spawn_check(&self, check: impl FnOnce() -> Option<BackgroundEvent> + Send + 'static) {
         let (results, wake) = (Arc::clone(&self.results), Arc::clone(&self.wake));
-        let begun = self.checkers.spawn_as(thread_for::<M>("check"), move || {
+        self.checkers.spawn_or_run(thread_for::<M>("check"), move || {
             match catch(check) {
                 Ok(told) => lock(&results).reports.extend(told.map(WorkerReport::Event)),
                 Err(panic) => lock(&results).failed = Some(panic.into()),
             }
             wake();
         });
-        if let Err(error) = begun {
-            warn!("cannot run consistency checks on this node's data until it restarts: {error}");
-        }
     }
 
     /// Reads a part of a snapshot for a client. If that fails, only the client is told: the node
@@ -390,10 +388,11 @@ where
         // ended.
         let files = &mut self.snapshot_files;
         let done = std::thread::scope(|scope| {
-            let thread = thread_for::<M>("restore");
-            let begun = thread.spawn_scoped(scope, move || restored(files, whole, fresh));
-            let begun = begun.map_err(|why| WalError::new(whole.name.clone(), "restore", why))?;
-            begun.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+            let (thread, work) = (thread_for::<M>("restore"), || restored(files, whole, fresh));
+            match try_start(work, |work| thread.spawn_scoped(scope, move || work.take()())) {
+                Ok(begun) => begun.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
+                Err((work, _)) => work(),
+            }
         });
         if let Some(restored) = done? {
             self.tell(WorkerReport::Restored(whole.meta.clone(), restored));

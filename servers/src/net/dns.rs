@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
+use crate::os::threads::{refusal, try_start};
+
 /// Maximum time to wait for a lookup whose result is needed. By default, the system's resolver waits
 /// 5 s for each name server that is down, tries up to three of them, and does all that twice.
 pub const SLOW_LOOKUP: Duration = Duration::from_secs(30);
@@ -76,8 +78,10 @@ fn look_up(address: &str, tell: impl FnOnce(Found) + Send + 'static) {
     }
     let address = address.to_owned();
     let thread = std::thread::Builder::new().name("resolver".to_owned());
-    // Without a thread `tell` is dropped, which the receiver treats as a silent name server.
-    let _ = thread.spawn(move || tell(resolve(&address)));
+    let started = try_start(tell, |tell| thread.spawn(move || tell.take()(resolve(&address))));
+    if let Err((tell, error)) = started {
+        tell(Err(io::Error::other(refusal(&error))));
+    }
 }
 
 fn resolve(address: &str) -> Found {

@@ -4,13 +4,13 @@
 
 use std::future::{Future, poll_fn};
 use std::io;
-use std::net::{self, Ipv4Addr, SocketAddr};
+use std::net::{self, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use rustix::io::Errno;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
@@ -24,6 +24,8 @@ const TRIES: u32 = 50;
 const PACE: Duration = Duration::from_millis(20);
 /// Pause between two later attempts to look up a name.
 const REST: Duration = Duration::from_millis(500);
+/// Number of connections that may wait to be accepted, as in the standard library.
+const BACKLOG: i32 = 128;
 
 /// A function that sets options on a listening socket; accepted connections inherit them.
 pub type Prepare = fn(&net::TcpListener) -> io::Result<()>;
@@ -201,14 +203,25 @@ fn bind_with_retries(
     bind(addresses, prepare)
 }
 
-/// `[::]` stands for all addresses, also on a kernel without IPv6.
+/// `[::]` stands for all addresses, also on a host without IPv6.
 fn bind_one(address: SocketAddr) -> io::Result<net::TcpListener> {
-    net::TcpListener::bind(address).or_else(|error| match Errno::from_io_error(&error) {
-        Some(Errno::AFNOSUPPORT) if address.ip().is_unspecified() => {
-            net::TcpListener::bind((Ipv4Addr::UNSPECIFIED, address.port()))
-        }
-        _ => Err(error),
+    if address.ip() != Ipv6Addr::UNSPECIFIED {
+        return net::TcpListener::bind(address);
+    }
+    bind_both_families(address).or_else(|error| match error.kind() {
+        io::ErrorKind::AddrInUse => Err(error),
+        _ => net::TcpListener::bind((Ipv4Addr::UNSPECIFIED, address.port())),
     })
+}
+
+/// Unlike the standard library, overrules `net.ipv6.bindv6only`.
+fn bind_both_families(address: SocketAddr) -> io::Result<net::TcpListener> {
+    let socket = TcpSocket::new_v6()?;
+    rustix::net::sockopt::set_ipv6_v6only(&socket, false)?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    rustix::net::listen(&socket, BACKLOG)?; // Tokio's own needs a runtime
+    Ok(socket.as_fd().try_clone_to_owned()?.into())
 }
 
 /// Listens at all addresses except those that this machine does not have. Fails if another program

@@ -12,6 +12,7 @@ pub mod lazy_timer;
 pub mod log;
 pub mod panics;
 pub mod polled_file;
+pub mod pool;
 pub mod threads;
 
 use std::io;

@@ -1,5 +1,5 @@
-//! What a node needs to share a process with an application: threads that end with the node, and
-//! futures that may block.
+//! What a node needs to share a process with an application: threads that end with the node, work
+//! that outlasts a shortage of threads, and futures that may block.
 
 use std::io;
 use std::pin::{Pin, pin};
@@ -7,10 +7,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, JoinHandle};
+use std::time::Duration;
 
 use tokio::sync::Notify;
 
+use super::log::warn;
 use super::panics::lock;
+
+/// Pause between two attempts to start a thread.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Threads that are joined together. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -22,8 +27,13 @@ impl Threads {
         self.spawn_as(thread::Builder::new().name(name.to_owned()), work)
     }
 
-    /// Like [`spawn`](Self::spawn), for a thread with further settings.
-    pub fn spawn_as(
+    /// Runs work on a new thread, or on the caller's if the system refuses one.
+    pub fn spawn_or_run(&self, thread: thread::Builder, work: impl FnOnce() + Send + 'static) {
+        try_start(work, |work| self.spawn_as(thread, move || work.take()()))
+            .unwrap_or_else(|(work, _)| work());
+    }
+
+    fn spawn_as(
         &self,
         thread: thread::Builder,
         work: impl FnOnce() + Send + 'static,
@@ -39,6 +49,52 @@ impl Threads {
         let take = || lock(&self.0).pop();
         std::iter::from_fn(take).for_each(|thread| drop(thread.join())); // a panic was printed
     }
+}
+
+/// Work on its way to a new thread. The standard library drops the closure of a thread that the
+/// system refuses, so the closure only holds this.
+pub(crate) struct Handover<F>(Arc<Mutex<Option<F>>>);
+
+impl<F> Handover<F> {
+    /// Returns the work, on the new thread.
+    pub fn take(self) -> F {
+        lock(&self.0).take().expect("a thread that has started keeps its work")
+    }
+}
+
+/// Has `start` start a thread that runs `work`. Gives the work back if the system refuses the thread.
+pub(crate) fn try_start<F, H>(
+    work: F,
+    start: impl FnOnce(Handover<F>) -> io::Result<H>,
+) -> Result<H, (F, io::Error)> {
+    let slot = Arc::new(Mutex::new(Some(work)));
+    let started = start(Handover(Arc::clone(&slot)));
+    started.map_err(|error| (lock(&slot).take().expect("no thread has taken it"), error))
+}
+
+/// Like [`try_start`], but blocks until the system grants the thread. This is for work that cannot
+/// run on the caller's thread, and whose failure would end the node.
+pub(crate) fn start_when_possible<F, H>(
+    mut work: F,
+    mut start: impl FnMut(Handover<F>) -> io::Result<H>,
+) -> H {
+    let mut has_warned = false;
+    loop {
+        let error;
+        (work, error) = match try_start(work, &mut start) {
+            Ok(thread) => return thread,
+            Err(refused) => refused,
+        };
+        if !std::mem::replace(&mut has_warned, true) {
+            warn!("{}; waiting until that is possible", refusal(&error));
+        }
+        thread::sleep(RETRY_INTERVAL);
+    }
+}
+
+/// Describes the error with which the system has refused a thread.
+pub(crate) fn refusal(error: &io::Error) -> String {
+    format!("cannot start a thread: {error}; check ulimit -u, and the limits on tasks and memory")
 }
 
 /// Tells long work that its node is stopping. Clones share it.
@@ -84,5 +140,23 @@ pub fn poll_outside<T>(
                 false => woken.await,
             }
         }));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn work_waits_until_the_system_grants_a_thread() {
+        let mut refusals = 0..2;
+        let thread = start_when_possible(
+            || 7,
+            |work| match refusals.next() {
+                Some(_) => Err(io::ErrorKind::WouldBlock.into()),
+                None => thread::Builder::new().spawn(move || work.take()()),
+            },
+        );
+        assert_eq!(thread.join().ok(), Some(7));
     }
 }

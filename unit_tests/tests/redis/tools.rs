@@ -203,7 +203,8 @@ fn parameters_take_the_units_of_configuration_files() {
         ("timeout", "1ms", "1"),
         ("slowlog-log-slower-than", "2.5ms", "2500"),
         ("latency-monitor-threshold", "1m30s", "90000"),
-        ("tcp-keepalive", "5m", "300"),
+        ("tcp-keepalive", "1m", "60"),
+        ("tcp-keepalive", "300", "60"),
         ("stream-node-max-bytes", "4KiB", "4096"),
     ] {
         talk(&mut server.connect(), &format!("config set {name} {given} => +OK"));

@@ -13,7 +13,6 @@ use console::exit::{self, Failure};
 use console::text;
 use servers::net::SLOW_CONNECTION;
 use servers::os::threads::Threads;
-use tokio::sync::oneshot;
 
 pub use self::connecting::connect;
 use crate::protocol::resp::{self, CallError, Reply, reason};
@@ -36,7 +35,7 @@ pub struct Dialer {
     call: Arc<Call>,
     explain: fn(&str) -> String,
     connections: Arc<Mutex<Connections>>,
-    threads: Threads,
+    pub(super) threads: Threads,
     /// Maximum time to connect.
     set_up: Duration,
 }
@@ -134,17 +133,6 @@ impl Dialer {
     #[must_use]
     pub fn patient(&self) -> Dialer {
         Dialer { set_up: SLOW_CONNECTION, ..self.clone() }
-    }
-
-    /// Runs work that makes calls on a thread of its own. The receiver fails if the work panics, or
-    /// the system refuses a thread.
-    pub fn spawn<T: Send + 'static>(
-        &self,
-        work: impl FnOnce(&Dialer) -> T + Send + 'static,
-    ) -> oneshot::Receiver<T> {
-        let (dialer, (sender, result)) = (self.clone(), oneshot::channel());
-        drop(self.threads.spawn("call", move || drop(sender.send(work(&dialer)))));
-        result
     }
 
     /// Makes the calls of an [`encrypted`](Self::encrypted) dialer and its clones fail from now on,

@@ -144,8 +144,8 @@ impl Admin {
         };
         if must_save {
             let admin = Arc::clone(self);
-            let saved = tokio::task::spawn_blocking(move || admin.save_reports()).await;
-            if let Err(error) = saved.unwrap_or_else(|error| Err(error.into())) {
+            let saved = self.settings.pool.run(move || admin.save_reports()).await;
+            if let Err(error) = saved.unwrap_or_else(|error| Err(std::io::Error::other(error))) {
                 return Reply::Error(format!("ERR cannot save the report: {error}"));
             }
         }

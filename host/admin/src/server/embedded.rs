@@ -133,7 +133,7 @@ impl Admin {
                     let (address, cluster) =
                         (String::from_utf8_lossy(address).into_owned(), self.cluster());
                     let check = move |dialer: &Dialer| dialer.check_program(&address, &cluster);
-                    if let Ok(Err(refusal)) = self.settings.dialer.spawn(check).await {
+                    if let Ok(Err(refusal)) = self.dial(check).await {
                         return Reply::Error(format!("ERR {refusal}"));
                     }
                 }

@@ -13,6 +13,8 @@ use crate::protocol::resp::{CallError, Reply, reason};
 use crate::protocol::status::ClusterStatus;
 use crate::server::node::Admin;
 
+const STOPPING: &str = "it is stopping";
+
 /// How the caller of a request has logged in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Caller {
@@ -50,8 +52,8 @@ impl Admin {
     /// Returns the leader's status, or the reply that says why this caller cannot be served.
     async fn leader_for(&self, caller: Caller) -> Result<ClusterStatus, Reply> {
         let search = self.leader_search();
-        let found = self.settings.dialer.spawn(move |dialer| dialer.find_leader(search)).await;
-        let found = found.map_err(|_| unreachable_leader("no thread could be started"))?;
+        let found = self.dial(move |dialer| dialer.find_leader(search)).await;
+        let found = found.map_err(|_| unreachable_leader(STOPPING))?;
         let leader = found.map_err(|failure| unreachable_leader(&failure.to_string()))?;
         match missing_protection(&self.settings.locks, &leader.protection, caller) {
             None => Ok(leader),
@@ -78,7 +80,7 @@ impl Admin {
             Err(refusal) => return self.mailbox.published().status().leader.map(|_| refusal),
         };
         let timeout = timeout_of(&words);
-        let sent = self.settings.dialer.spawn(move |dialer| dialer.call(&address, timeout, &words));
+        let sent = self.dial(move |dialer| dialer.call(&address, timeout, &words));
         Some(match sent.await {
             Ok(Ok(reply)) => reply,
             Ok(Err(CallError::NotSent(error))) => unreachable_leader(&reason(&error)),
@@ -86,7 +88,7 @@ impl Admin {
                 "UNCERTAIN the leader has not answered, and may still do it: {}",
                 reason(&error)
             )),
-            Err(_) => unreachable_leader("no thread could be started"),
+            Err(_) => unreachable_leader(STOPPING),
         })
     }
 }

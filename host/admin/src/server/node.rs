@@ -18,10 +18,11 @@ use servers::group::requests::pending::Placement;
 use servers::lifecycle::{Service, Standing, Warning};
 use servers::monitoring::observer::Stages;
 use servers::node::mailbox::Mailbox;
+use servers::os::pool::Pool;
 use servers::os::{clock, lazy_timer};
 use servers::storage::committed::CommittedLog;
 use states::{Time, WallTime};
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 
 use crate::client::dialer::Dialer;
 use crate::protocol::health::Obstacle;
@@ -67,6 +68,8 @@ pub struct AdminSettings {
     pub certificates: Box<dyn Fn() -> Certificates + Send + Sync>,
     /// How the node calls the others.
     pub dialer: Dialer,
+    /// Runs work that waits for the disk or for other nodes.
+    pub pool: Pool,
 }
 
 /// When a node's certificates expire.
@@ -275,10 +278,19 @@ impl Admin {
         self.standing.borrow().why_not_ready(&self.mailbox.published().checked_status().1)
     }
 
-    /// Examines the data directory on a thread of its own, since that may wait for the disk.
+    /// Runs work that calls other nodes. The receiver fails if the node stops first.
+    pub fn dial<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Dialer) -> T + Send + 'static,
+    ) -> oneshot::Receiver<T> {
+        let dialer = self.settings.dialer.clone();
+        self.settings.pool.run(move || work(&dialer))
+    }
+
+    /// Examines the data directory on another thread, since that may wait for the disk.
     pub async fn files(&self) -> Option<Files> {
         let data = self.settings.data.clone();
-        let files = tokio::task::spawn_blocking(move || Files::of(&data));
+        let files = self.settings.pool.run(move || Files::of(&data));
         tokio::time::timeout(FILES_LIMIT, files).await.ok()?.ok()?.ok()
     }
 

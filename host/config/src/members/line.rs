@@ -1,8 +1,8 @@
 //! The members in one line, such as `a.example, b.example, c.example`, which is the same on all
 //! nodes. A name must follow from its own entry alone, so that it stays when the list changes.
 
-use std::net::{IpAddr, SocketAddr, UdpSocket};
-use std::time::{Duration, Instant};
+use std::net::{IpAddr, SocketAddr};
+use std::time::Instant;
 
 use servers::net::dns::{self, Lookup};
 
@@ -20,9 +20,21 @@ pub(crate) fn parse_with(
     line: &str,
     known: impl Fn(&Address) -> Option<Member>,
 ) -> Result<Vec<Member>, String> {
+    if is_printed_list(line) {
+        return Err("expected hosts without brackets or quotes, such as a.example,b.example; in \
+                    a template, join the list with commas"
+            .to_owned());
+    }
     let addresses = Address::named_list(line).map_err(|why| why.to_string())?;
     let member = |address| member(address).map_err(|what| format!("'{address}': expected {what}"));
     addresses.iter().map(|address| known(address).map_or_else(|| member(address), Ok)).collect()
+}
+
+/// Recognizes a list as template engines print it, such as `['a', 'b']` or `[a b]`. Unlike that, an
+/// IPv6 address has only one word between its brackets.
+fn is_printed_list(line: &str) -> bool {
+    let inner = line.trim().strip_prefix('[').and_then(|rest| rest.split(']').next());
+    inner.is_some_and(|inner| inner.contains(['\'', '"', ',', ' ']))
 }
 
 fn member(address: &Address) -> Result<Member, String> {
@@ -44,36 +56,18 @@ fn implied_name(address: &Address) -> Result<String, String> {
         .map_err(|_| format!("a NAME= prefix, where NAME is {}", values::NAME))
 }
 
-fn short(host: &str) -> String {
+pub(super) fn short(host: &str) -> String {
     host.trim().split('.').next().unwrap_or_default().to_lowercase()
 }
 
-/// Returns the name of the only member that is called as this host is, or else of the only one whose
-/// address this host has.
-pub(crate) fn on_this_host(members: &[Member]) -> Option<String> {
-    let only = |fits: &dyn Fn(&Member) -> bool| {
-        let mut fitting = members.iter().filter(|member| fits(member));
-        fitting.next().filter(|_| fitting.next().is_none()).map(|member| member.name.clone())
-    };
-    let host = short(&servers::os::host_name());
-    only(&|member| member.name.eq_ignore_ascii_case(&host)).or_else(|| {
-        let addresses = members.iter().map(|member| &*member.client);
-        let is_own = |address: &SocketAddr| UdpSocket::bind((address.ip(), 0)).is_ok();
-        let found = members.iter().zip(resolve_all(addresses, dns::SLOW_LOOKUP));
-        let own = Vec::from_iter(found.filter(|(_, found)| found.iter().any(is_own)));
-        only(&|member| own.iter().any(|(own, _)| own.name == member.name))
-    })
-}
-
 /// Looks up addresses concurrently, and yields their results in order, as each is needed. A result
-/// is empty if its lookup fails or takes longer than `timeout`.
-fn resolve_all<'a>(
+/// is empty if its lookup fails or takes too long.
+pub(super) fn resolve_all<'a>(
     addresses: impl Iterator<Item = &'a str>,
-    timeout: Duration,
 ) -> impl Iterator<Item = Vec<SocketAddr>> {
     let (lookups, began) = (Vec::from_iter(addresses.map(Lookup::start)), Instant::now());
     lookups.into_iter().map(move |mut lookup| {
-        let found = lookup.wait(timeout.saturating_sub(began.elapsed()));
+        let found = lookup.wait(dns::SLOW_LOOKUP.saturating_sub(began.elapsed()));
         found.and_then(Result::ok).unwrap_or_default()
     })
 }
@@ -91,15 +85,10 @@ pub(crate) fn listening_for(reached: &str, needs_ipv6: impl Fn() -> bool) -> Str
     }
 }
 
-/// Returns whether a node's name has only IPv6 addresses. If it tells nothing, because it is not
-/// registered yet or is Debian's `127.0.1.1`, the first other member decides whose name does.
-pub(crate) fn has_only_ipv6(own: &str, members: &[Member], timeout: Duration) -> bool {
-    let others = members.iter().map(|member| &*member.client).filter(|it| *it != own);
-    for mut found in resolve_all([own].into_iter().chain(others), timeout) {
-        found.retain(|it| it.is_ipv6() || !it.ip().is_loopback());
-        if !found.is_empty() {
-            return found.iter().all(SocketAddr::is_ipv6);
-        }
-    }
-    false
+/// Returns whether a member's name has an IPv6 address, or may have one because it does not resolve
+/// yet. A node's own name does not tell, since its hosts file may hide what the others see.
+pub(crate) fn may_use_ipv6(members: &[Member]) -> bool {
+    let is_name = |address: &&str| address.parse::<SocketAddr>().is_err();
+    let names = members.iter().map(|member| &*member.client).filter(is_name);
+    resolve_all(names).any(|found| found.is_empty() || found.iter().any(SocketAddr::is_ipv6))
 }

@@ -57,7 +57,7 @@ pub(super) const ROWS: &[(&str, Meaning)] = &[
     ("unixsocket*", Differs(None, "clients connect over TCP")),
     ("include", Differs(None, "the file was not found, and wildcards are not expanded: check the included files separately")),
     ("lua-time-limit busy-reply-threshold", Differs(None, "scripts are limited by the work they do, not by time; a script that exceeds the limit has no effect")),
-    ("tcp-keepalive", Differs(Some("300"), "it is always 300 seconds")),
+    ("tcp-keepalive", Needless("idle connections are always probed after 60 seconds")),
     ("stream-node-max-entries", Differs(Some("100"), "it is always 100")),
     ("stream-node-max-bytes", Differs(Some("4096"), "it is always 4096")),
     ("tls-key-file-pass", Differs(None, "the key must not be encrypted")),

@@ -355,11 +355,13 @@ fn what_must_be_given_is_missed() {
         assert_eq!(mistake_of(removed, ""), message);
     }
     let (before, _) = FILE.split_once("[[").expect("members");
-    assert_eq!(
-        read(before).expect_err("a mistake"),
-        "conf/n1.toml: [[cluster.members]] is missing: expected one for each node, with name, client \
-         and peer"
-    );
+    for text in [before, ""] {
+        assert_eq!(
+            read(text).expect_err("a mistake"),
+            "conf/n1.toml: cluster.members is missing; list all nodes in it or in \
+             $RAFT_CLUSTER_MEMBERS, or set node.standalone = true for a single node"
+        );
+    }
 }
 
 #[test]

@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use crate::members::line::{on_this_host, parse};
+use crate::members::line::parse;
+use crate::members::this_host::{Location, Unidentified, choose, identify};
 use crate::{Config, MEMBERS_VARIABLE, Unavailable};
 
 const SECRET: &str = "cluster.secret = '0123456789abcdef0123'\n";
@@ -36,9 +37,10 @@ fn a_text_a_list_and_the_variable_mean_the_same() {
     for members in ["'a.example,b.example'", "['a.example', 'b.example']"] {
         assert_eq!(read(&format!("{SECRET}cluster.members = {members}"), ""), Ok(config.clone()));
     }
-    assert_eq!([config.client_listen, config.peer_listen], ["0.0.0.0:7001", "0.0.0.0:17001"]);
     assert_eq!((config.protected, config.unavailable), (true, Unavailable::Loading));
     assert_eq!(read(SECRET, "a=127.0.0.2").expect("a list").client_listen, "127.0.0.2:7001");
+    let config = read(SECRET, "a=192.0.2.1").expect("a list");
+    assert_eq!([config.client_listen, config.peer_listen], ["0.0.0.0:7001", "0.0.0.0:17001"]);
 }
 
 #[test]
@@ -50,6 +52,8 @@ fn a_mistake_names_its_cause() {
         (SECRET, "a.example,[::1]", "expected a NAME= prefix"),
         (SECRET, "a=0.0.0.0", "expected an address that other hosts can reach"),
         (SECRET, "redis://a.example", "without \"redis://\""),
+        (SECRET, "['a', 'b']", "without brackets or quotes"),
+        (SECRET, "[a.example b.example]", "without brackets or quotes"),
         (SECRET, "b.example", "expected the name of a member: b"),
     ] {
         let error = read(lines, members).expect_err(members);
@@ -59,8 +63,34 @@ fn a_mistake_names_its_cause() {
 
 #[test]
 fn a_host_is_the_only_member_whose_address_it_has() {
-    let own = |line| on_this_host(&parse(line).expect("a list"));
+    let own = |line| {
+        identify(&Config { members: parse(line).expect("a list"), ..Config::default() }).ok()
+    };
     assert_eq!(own("x=192.0.2.1,y=127.0.0.1").as_deref(), Some("y"));
-    assert_eq!(own("x=127.0.0.1:7001,y=127.0.0.1:7002"), None);
+    assert_eq!(own("x=127.0.0.1:7001,y=127.0.0.2:7002"), None);
     assert_eq!(own("x=192.0.2.1"), None);
+}
+
+#[test]
+fn the_data_directory_only_decides_between_members_on_this_host() {
+    use Location::{Elsewhere, Here, Unresolved};
+    use Unidentified::{OwnerIsElsewhere, OwnerIsUnresolved, Several, Unlisted};
+    let members = parse("a,b,c").expect("a list");
+    let (a, name) = (|| members[0].clone(), str::to_owned);
+    for (locations, owner, expected) in [
+        ([Here, Here, Elsewhere], Some("b"), Ok(name("b"))),
+        ([Here, Here, Elsewhere], None, Err(Several(vec![name("a"), name("b")]))),
+        ([Elsewhere, Here, Elsewhere], Some("a"), Ok(name("b"))),
+        ([Elsewhere, Here, Here], Some("a"), Err(OwnerIsElsewhere(a()))),
+        ([Elsewhere; 3], Some("a"), Err(OwnerIsElsewhere(a()))),
+        ([Unresolved; 3], Some("a"), Err(OwnerIsUnresolved(a()))),
+        (
+            [Elsewhere, Elsewhere, Unresolved],
+            Some("d"),
+            Err(Unlisted { unresolved: vec![name("c")] }),
+        ),
+    ] {
+        let located = Vec::from_iter(members.iter().zip(locations));
+        assert_eq!(choose(&located, owner), expected, "{locations:?}");
+    }
 }

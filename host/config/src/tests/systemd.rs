@@ -61,12 +61,29 @@ fn a_service_does_not_start_without_a_setting_of_its_file() {
 }
 
 #[test]
+fn a_service_does_not_start_with_a_value_that_is_misread() {
+    for (text, cause) in [
+        (&b"BACKUP_TO=s3:b\nPLACE=hush Z\xfcrich"[..], ":2: PLACE: the value is not UTF-8"),
+        (b"BACKUP_TO='hush\0'", "ignore the whole file"),
+        (b"BACKUP_TO=hush\xef\xbf\xbe", "ignore the whole file"),
+        (b"A=1\n\xef\xbb\xbfBACKUP_TO=hush", ":2: systemd would ignore BACKUP_TO"),
+        (b"BACKUP_TO=hush:  # off site", "BACKUP_TO: a comment"),
+        (b"RAFT_DATA='/hush' # fast disk", "RAFT_DATA: a comment"),
+        (b"ARCHIVE_OPTIONS=--hush\xc2\xa030d", "no-break space"),
+    ] {
+        let error = at_start(text).expect_err(cause);
+        assert!(error.contains(cause) && !error.contains("hush"), "{error}");
+    }
+}
+
+#[test]
 fn a_service_that_gets_all_its_settings_starts() {
     for text in [
         &b"# caf\xe9\nRAFT_CLIENT_PASSWORD=$a\\b\r\n"[..],
         b"RAFT_CLUSTER_MEMBERS=a,\\\n  b,c\n  RAFT_NAME = a",
         b"RCLONE_KEY='a\nb==\n'\n# export RAFT_NAME=a\n; RAFT_NAME: a",
         b"\xef\xbb\xbf\r\nRAFT_NAME=a",
+        "RAFT_CLUSTER_MEMBERS=a ; b\nBACKUP_TO='/Zürich #1'\nRAFT_DATA=/a#b".as_bytes(),
         b"\xef\xbb\xbf# settings\nRAFT_NAME=a",
     ] {
         assert_eq!(at_start(text), Ok(()), "{}", text.escape_ascii());

@@ -102,7 +102,7 @@ impl<S: Service> Driver<S> {
             }
             Transfer::Verify { state } => {
                 let verify = move || uploads::verify(&data, state, check).map(|()| Vec::new());
-                return drop(self.settings.security.dialer.spawn(move |_| reply(to, verify())));
+                return drop(self.settings.security.pool.run(move || reply(to, verify())));
             }
             Transfer::Discard => uploads::discard(&data, marks).map(|()| Vec::new()),
             Transfer::Files => serde_json::to_vec(&uploads::node_files(&data)).map_err(Into::into),
@@ -148,7 +148,7 @@ impl<S: Service> Driver<S> {
     pub(super) fn supersede(&self, address: String, cluster: ClusterId, successor: ClusterId) {
         let mut words = arguments::write(Request::Yield { cluster, successor });
         words.insert(0, COMMAND.to_owned());
-        let dialer = &self.settings.security.dialer;
-        drop(dialer.spawn(move |dialer| drop(dialer.call(&address, YIELD_TIMEOUT, &words))));
+        let (dialer, pool) = (self.settings.security.dialer.clone(), &self.settings.security.pool);
+        drop(pool.run(move || drop(dialer.call(&address, YIELD_TIMEOUT, &words))));
     }
 }

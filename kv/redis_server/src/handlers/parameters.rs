@@ -46,7 +46,7 @@ const FIXED: &[(&str, &str)] = &[
     ("stream-node-max-bytes", "4096"),
     ("stream-node-max-entries", "100"),
     // `notice_vanished` of the program sets it.
-    ("tcp-keepalive", "300"),
+    ("tcp-keepalive", "60"),
 ];
 
 fn all(settings: &Settings) -> Vec<(&'static str, String)> {
@@ -205,7 +205,9 @@ fn changes(settings: &Settings, mut words: Arguments) -> Result<Changes, String>
                 true => units::duration_in(Duration::from_secs(1), given),
                 false => units::size_in_redis(given),
             };
-            if given.eq_ignore_ascii_case(value.as_bytes())
+            // Tools set Redis's default, and probing sooner serves the same purpose.
+            if (is_it("tcp-keepalive") && number == Some(300))
+                || given.eq_ignore_ascii_case(value.as_bytes())
                 || number.is_some_and(|number| number.to_string() == *value)
             {
                 continue;

@@ -187,7 +187,7 @@ impl<A> Handle<A> {
         work: impl FnOnce(&Admin) -> Result<(), E> + Send + 'static,
     ) -> Result<(), Error> {
         let admin = self.admin().await?;
-        let result = admin.settings.dialer.clone().spawn(move |_| work(&admin));
+        let result = admin.settings.pool.clone().run(move || work(&admin));
         result
             .await
             .map_err(|_| Error::new("the thread handling the request has failed"))?

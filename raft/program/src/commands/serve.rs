@@ -6,16 +6,18 @@ mod member_list;
 mod systemd;
 
 use std::path::Path;
+use std::thread;
+use std::time::Duration;
 
 use admin::server::takeover::Requests;
 use anyhow::Context;
 use backup::ownership;
 use backup::restore::pending::{self, Pending};
 use backup::restore::upload;
-use config::{Address, Config, Loaded, PASSWORD_VARIABLE};
+use config::{Address, Config, Loaded};
 use console::exit::{self, Failure};
 use console::logging;
-use console::signals::{self, Hangup};
+use console::signals::{self, Hangup, Stop};
 use messages::ClusterId;
 use runtime::{
     CheckUpload, Driver, DriverSettings, DriverStage, NotStarted, Restore, Security, Service,
@@ -31,6 +33,9 @@ use super::check_config;
 use crate::node::{hosting, listen};
 use crate::options;
 
+/// Pause between two attempts to read settings that depend on a name server.
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+
 /// Runs the subcommand.
 pub fn serve(options: options::Serve) -> anyhow::Result<()> {
     // First of all, since reading the configuration may wait for a name server.
@@ -38,7 +43,7 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
     if let Some(parent) = options.guarded {
         guard::die_with_parent(parent)?;
     }
-    let loaded = load(&options)?;
+    let Some(loaded) = load(&options, &stop)? else { return Ok(()) };
     check_config::exposure(&loaded)?;
     let mut config = loaded.config.clone();
     #[cfg(feature = "grpc")]
@@ -156,15 +161,30 @@ impl Service for Store {
     }
 }
 
-fn load(options: &options::Serve) -> Result<Loaded, Failure> {
+/// Reads the settings. A host may start before its name server, so this waits for a name that
+/// decides which member the node is. Returns `None` if the node is stopped meanwhile.
+fn load(options: &options::Serve, stop: &Stop) -> Result<Option<Loaded>, Failure> {
     let file = check_config::file("serve", options.config.as_deref(), options.standalone)?;
     let read = |flags: &[_]| {
-        config::load(file.as_deref(), flags)
-            .map_err(|error| Failure::new(exit::CONFIGURATION, error.to_string()))
+        let mut has_warned = false;
+        while !stop.is_requested() {
+            match config::load(file.as_deref(), flags) {
+                Ok(loaded) => return Ok(Some(loaded)),
+                Err(error) if !error.is_temporary() => {
+                    return Err(Failure::new(exit::CONFIGURATION, error.to_string()));
+                }
+                Err(_) if has_warned => thread::sleep(RETRY_INTERVAL),
+                Err(error) => {
+                    logging::say(&format!("raft: warning: waiting for a name to resolve: {error}"));
+                    has_warned = true;
+                }
+            }
+        }
+        Ok(None)
     };
     let mut flags = flags(options);
     if let Some(port) = options.port {
-        let config = read(&flags)?.config;
+        let Some(Loaded { config, .. }) = read(&flags)? else { return Ok(None) };
         if !config.is_standalone {
             let text =
                 format!("--port needs --standalone; in a cluster, list each member as HOST:{port}");
@@ -215,10 +235,4 @@ fn announce(config: &Config) {
     systemd::is_up(&format!("node {} of cluster {:016x}", config.name, config.cluster.0));
     listen::warn_if_exposed(config);
     listen::unlisted_addresses(config).iter().for_each(|line| log::warn!("{line}"));
-    if config.password.is_none() && std::env::var_os(PASSWORD_VARIABLE).is_some() {
-        log::warn!(
-            "${PASSWORD_VARIABLE} is only used to log in to other nodes; set client.password to \
-             protect this node"
-        );
-    }
 }

@@ -43,9 +43,9 @@ use self::stored_users::StoredUsers;
 use super::{defrag, listen, memory_trimming, memory_watch};
 use crate::os::ram;
 
-/// Time without data from a client after which the system checks whether it is still there. Redis
-/// has the same default.
-const SILENCE: Duration = Duration::from_secs(300);
+/// Time without data from a client after which the system checks whether it is still there. These
+/// checks also keep the connection alive in load balancers, of which some drop it after 240 s.
+const SILENCE: Duration = Duration::from_secs(60);
 /// Number of unanswered checks after which the system closes a client's connection.
 const ASKED: u32 = 3;
 /// Interval of the checks whether a silent client is still there.

@@ -7,6 +7,7 @@ use messages::{ClusterId, SnapshotMeta};
 
 use super::Draft;
 use crate::machine::Chunks;
+use crate::os::threads::start_when_possible;
 use crate::storage::format::snapshot::{self, Encoder};
 use crate::storage::{Disk, WalError};
 
@@ -29,7 +30,11 @@ pub(crate) fn put<D: Disk>(
     let drafts = thread::scope(|scope| {
         let begin = |disk| {
             let (sender, parts) = mpsc::sync_channel(PARTS);
-            (sender, scope.spawn(move || write_restored(disk, meta, parts)))
+            let writer = start_when_possible(
+                move || write_restored(disk, meta, parts),
+                |work| thread::Builder::new().spawn_scoped(scope, move || work.take()()),
+            );
+            (sender, writer)
         };
         let (senders, writers): (Vec<_>, Vec<_>) = disks.iter_mut().map(begin).unzip();
         let mut encoder = Encoder::default();

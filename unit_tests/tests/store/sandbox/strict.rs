@@ -98,3 +98,22 @@ fn scripts_of_queues_take_the_steps_that_they_always_did() {
         [299_890, 1_103_317, 380_890, 1_143_890, 1_165_390]
     );
 }
+
+/// Processors differ in the sign of `0/0`, so one processor with both signs stands for them.
+#[test]
+fn from_level_14_on_the_search_for_a_nan_costs_the_same_whatever_its_sign() {
+    let colliding = "local t, zero = {}, tonumber('0') for i = 1, 200 do local high = 0x40000000 + i \
+        t[struct.unpack('>d', struct.pack('>I4I4', high, 0x7ff80000 - high))] = true end \
+        local nans = {zero / zero, -(zero / zero)}";
+    for search in ["local x = t[nan]", "rawget(t, nan)", "pcall(next, t, nan)"] {
+        let is_same = [Budget::strict, Budget::with_shortest_doubles].map(|level| {
+            let [one, other] = [1, 2].map(|sign| {
+                let script =
+                    format!("{colliding} local nan = nans[{sign}] for i = 1, 99 do {search} end");
+                run_on(&Engine::default(), &script, &[], &level(1 << 26, MEMORY)).2
+            });
+            one == other
+        });
+        assert_eq!(is_same, [false, true], "{search}");
+    }
+}

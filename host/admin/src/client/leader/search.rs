@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::mpsc::{self, Receiver};
+use std::thread;
 use std::time::Duration;
 
 use console::exit::{self, Failure};
@@ -130,9 +131,12 @@ impl Dialer {
     }
 
     /// Asks on another thread, since resolving a name that this host does not know can take long.
+    /// If the system refuses a thread, this one asks.
     fn ask_in_background(&self, address: &str) -> Receiver<Answer> {
-        let (address, (sender, receiver)) = (address.to_owned(), mpsc::channel());
-        self.spawn(move |dialer| sender.send(dialer.ask_within(&address, STATUS_TIMEOUT)).is_ok());
+        let (dialer, address, (sender, receiver)) =
+            (self.clone(), address.to_owned(), mpsc::channel());
+        let ask = move || drop(sender.send(dialer.ask_within(&address, STATUS_TIMEOUT)));
+        self.threads.spawn_or_run(thread::Builder::new().name("call".to_owned()), ask);
         receiver
     }
 

@@ -31,7 +31,7 @@ impl Admin {
             }
             Some(Committed::OnDisk(commit)) => {
                 let (log, data) = (Arc::clone(&self.committed), self.settings.data.clone());
-                let read = tokio::task::spawn_blocking(move || {
+                let read = self.settings.pool.run(move || {
                     let disk = WithRetained::new(&DirectoryDisk::of_running_node(&data));
                     let mut log = log.lock().unwrap_or_else(PoisonError::into_inner);
                     let (after, entries) = log.read(&disk, after?, commit, Committed::BYTES)?;

@@ -89,7 +89,7 @@ impl Backend for Clients {
             && let Some(answer) = replies.first()
         {
             // Boxed, so that the future of every other request stays small.
-            Box::pin(stored.save(answer)).await;
+            Box::pin(stored.save(answer, &self.admin.settings.pool)).await;
         }
         outcome
     }

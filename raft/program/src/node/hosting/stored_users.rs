@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use messages::ClusterId;
+use servers::os::pool::Pool;
 use servers::storage;
 use store::users::mirror::Mirror;
 
@@ -60,7 +61,7 @@ impl StoredUsers {
 
     /// Stores the leader's answer to [`Mirror::question`] if it has newer users, or else retries an
     /// answer that could not be stored.
-    pub async fn save(self: &Arc<Self>, answer: &Bytes) {
+    pub async fn save(self: &Arc<Self>, answer: &Bytes, pool: &Pool) {
         let version = Mirror::version_in(answer);
         let is_due = self.with_newest(|newest| {
             if version > newest.version {
@@ -70,7 +71,7 @@ impl StoredUsers {
         });
         if is_due {
             let stored = Arc::clone(self);
-            let writing = tokio::task::spawn_blocking(move || stored.write_newest());
+            let writing = pool.run(move || stored.write_newest());
             drop(tokio::time::timeout(WRITE_TIMEOUT, writing).await);
         }
     }

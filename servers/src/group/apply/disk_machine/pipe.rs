@@ -8,6 +8,7 @@ use std::thread::JoinHandle;
 use super::engine::Source;
 use crate::machine::Chunks;
 use crate::machine::typed::large_thread;
+use crate::os::threads::start_when_possible;
 
 /// Size of each chunk but the last, in bytes. Digests depend on it.
 pub const CHUNK: usize = 256 << 10;
@@ -34,20 +35,22 @@ impl Pipe {
     }
 }
 
-fn start(source: Source) -> io::Result<Running> {
+fn start(source: Source) -> Running {
     let (sender, chunks) = mpsc::sync_channel(1);
-    let thread = large_thread("view").spawn(move || {
+    let work = move || {
         let mut inlet = Inlet { chunk: Vec::new(), sender };
         source(&mut inlet)?;
         inlet.send()
-    })?;
-    Ok(Running { chunks, thread })
+    };
+    let thread =
+        start_when_possible(work, |work| large_thread("view").spawn(move || work.take()()));
+    Running { chunks, thread }
 }
 
 impl Chunks for Pipe {
     fn next(&mut self) -> Option<Vec<u8>> {
         if let Some(source) = self.source.take() {
-            self.running = start(source).map_err(|error| self.error = Some(error)).ok();
+            self.running = Some(start(source));
         }
         let chunk = self.running.as_ref()?.chunks.recv().ok();
         if chunk.is_none() {

@@ -1,0 +1,287 @@
+"""Runs the code blocks of docs/sharding.md as they are, while leaders are killed.
+
+    sudo unshare --net --mount --pid --fork --kill-child python run.py RAFT
+
+It needs those namespaces: it takes the page's ports, replaces /etc/hosts, and leaves it to the
+kernel to end the processes.
+"""
+
+import itertools
+import os
+import re
+import runpy
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from redis import Redis, RedisError
+from redis.exceptions import NoPermissionError
+
+PAGE = (Path(__file__).parents[2] / "docs/sharding.md").read_text()
+CLUSTERS = {"a": 6381, "b": 6382}
+NODES = [f"{cluster}{number}" for cluster in CLUSTERS for number in (1, 2, 3)]
+KILLS = 10
+WRITERS = 4
+INCREMENTS_PER_KEY = 5
+# So many successes in a row involve both clusters.
+STREAK = 300
+
+
+def blocks(language: str) -> list[str]:
+    return re.findall(rf"(?s)```{language}\n(.*?)```", PAGE)
+
+
+def until(what: str, look: Callable[[], Any]) -> Any:
+    deadline = time.monotonic() + 60
+    while time.monotonic() < deadline:
+        try:
+            if found := look():
+                return found
+        except RedisError:
+            pass
+        time.sleep(0.05)
+    raise AssertionError(f"never: {what}")
+
+
+def address(node: str) -> str:
+    return f"127.0.1.{NODES.index(node) + 1}"
+
+
+def connect(host: str, port: int) -> Any:
+    return Redis(host, port, password="PASSWORD", decode_responses=True, protocol=2)
+
+
+class Nodes:
+    def __init__(self, program: Path) -> None:
+        self.program = program
+        self.processes: dict[str, subprocess.Popen[bytes]] = {}
+
+    def start(self, node: str) -> None:
+        settings = {
+            "RAFT_NAME": node,
+            "RAFT_CLUSTER_MEMBERS": ",".join(f"{it}.example" for it in members(node[0])),
+            "RAFT_CLUSTER_SECRET": f"the secret of the cluster {node[0]}",
+            "RAFT_CLIENT_PASSWORD": "PASSWORD",
+            "RAFT_CLIENT_LISTEN": address(node),
+            "RAFT_PEER_LISTEN": address(node),
+        }
+        with open(f"{node}.log", "ab") as log:
+            command: list[str | Path] = [self.program, "serve", "--data", node]
+            self.processes[node] = subprocess.Popen(command, env=settings, stderr=log)
+
+    def kill(self, node: str) -> None:
+        self.processes[node].kill()
+        self.processes[node].wait()
+
+
+def members(cluster: str) -> list[str]:
+    return [node for node in NODES if node.startswith(cluster)]
+
+
+def await_leader(cluster: str) -> str:
+    """Waits until all nodes of a cluster serve, and returns the one that leads."""
+
+    def look() -> str | None:
+        clients = {node: connect(address(node), 7001) for node in members(cluster)}
+        for client in clients.values():
+            client.get("health")
+        return next((node for node, it in clients.items() if it.role()[0] == "master"), None)
+
+    return str(until(f"cluster {cluster} is complete", look))
+
+
+@dataclass
+class Counter:
+    """A key with one writer, which leaves it at the first error. So its value is known exactly,
+    but for that one increment."""
+
+    key: str
+    replies: list[int] = field(default_factory=list)
+    has_failed: bool = False
+
+
+class Route:
+    """One of the page's two set-ups, with clients that increment counters through it."""
+
+    def __init__(self, name: str, client_for: Callable[[str], Any]) -> None:
+        self.name, self.client_for = name, client_for
+        self.counters: list[Counter] = []
+        self.streak = self.errors = 0
+        self.numbers = itertools.count()
+        self.stopping = threading.Event()
+        self.writers = [threading.Thread(target=self.write, daemon=True) for _ in range(WRITERS)]
+        for writer in self.writers:
+            writer.start()
+
+    def write(self) -> None:
+        while not self.stopping.is_set():
+            counter = Counter(f"{self.name}:{next(self.numbers)}")
+            self.counters.append(counter)
+            try:
+                for _ in range(INCREMENTS_PER_KEY):
+                    counter.replies.append(self.client_for(counter.key).incr(counter.key))
+                    self.streak += 1
+            except RedisError:
+                counter.has_failed, self.streak = True, 0
+                self.errors += 1
+                time.sleep(0.02)
+
+    def await_service(self) -> None:
+        self.streak = 0
+        until(f"both clusters serve through the {self.name}", lambda: self.streak >= STREAK)
+
+    def await_errors(self, count: int) -> None:
+        """A route that ejects a cluster stops failing, so this does not insist."""
+        wanted, deadline = self.errors + count, time.monotonic() + 10
+        while self.errors < wanted and time.monotonic() < deadline:
+            time.sleep(0.05)
+
+    def stop(self) -> None:
+        self.stopping.set()
+        for writer in self.writers:
+            writer.join()
+
+    def value(self, key: str) -> int:
+        (value,) = until(f"a read of {key}", lambda: [self.client_for(key).get(key)])
+        return int(value or 0)
+
+    def judge(self) -> bool:
+        acknowledged = lost = doubled = misnumbered = 0
+        for counter in self.counters:
+            count, value = len(counter.replies), self.value(counter.key)
+            acknowledged += count
+            lost += max(0, count - value)
+            doubled += max(0, value - count - counter.has_failed)
+            misnumbered += counter.replies != list(range(1, count + 1))
+        print(
+            f"{self.name}: {acknowledged} acknowledged increments, {lost} lost, {doubled} doubled, "
+            f"{misnumbered} counters with wrong replies, {self.errors} errors"
+        )
+        for port in CLUSTERS.values():
+            assert connect("127.0.0.1", port).keys(f"{self.name}:*"), "a cluster got no keys"
+        return not (lost or doubled or misnumbered)
+
+
+def allowed_with_several_keys(port: int) -> set[str]:
+    """Asks the cluster, so that a new command cannot be forgotten on the page."""
+    client, allowed = connect("127.0.0.1", port), set()
+    for name, command in client.command().items():
+        is_single = command["first_key_pos"] == command["last_key_pos"]
+        if (is_single and "movablekeys" not in command["flags"]) or "pubsub" in command["flags"]:
+            continue
+        arguments = ["1"] * (abs(command["arity"]) - 1)
+        if "no permissions" not in client.acl_dryrun("default", name, *arguments):
+            allowed.add(name)
+    return allowed
+
+
+def check_denials(store: Any) -> None:
+    for_both, for_ring = blocks("sh")
+    subprocess.run(["sh", "-ec", for_both], check=True, stdout=subprocess.DEVNULL)
+    for port in CLUSTERS.values():
+        allowed = allowed_with_several_keys(port)
+        assert allowed == {"mget", "del", "unlink", "touch"}, allowed
+
+    keys = [f"split:{number}" for number in range(40)]
+    for remove in store.delete, store.unlink:
+        for key in keys:
+            store.set(key, key)
+        assert store.mget(keys) == [key.encode() for key in keys]
+        assert (store.touch(*keys), remove(*keys)) == (len(keys), len(keys))
+    try:
+        store.rpoplpush("from", "to")
+    except NoPermissionError:
+        pass
+    else:
+        raise AssertionError("the proxy has passed on a command for two clusters")
+
+    subprocess.run(["sh", "-ec", for_ring], check=True, stdout=subprocess.DEVNULL)
+    for port in CLUSTERS.values():
+        allowed = allowed_with_several_keys(port)
+        assert allowed == {"del", "unlink"}, allowed
+
+
+def start_proxies() -> None:
+    Path("haproxy.cfg").write_text(*blocks("haproxy"))
+    Path("nutcracker.yml").write_text(*blocks("yaml"))
+    with open("proxies.log", "ab") as log:
+        for command in "haproxy -db -f haproxy.cfg", "nutcracker -c nutcracker.yml -a 127.0.0.1":
+            subprocess.Popen(command.split(), stdout=log, stderr=log)
+    for port in CLUSTERS.values():
+        until("HAProxy serves", connect("127.0.0.1", port).ping)
+
+
+def run_example(code: str) -> dict[str, Any]:
+    Path("example.py").write_text(code)
+    return dict(until("the example runs", lambda: runpy.run_path("example.py")))
+
+
+def check(nodes: Nodes) -> bool:
+    for node in NODES:
+        nodes.start(node)
+    for cluster in CLUSTERS:
+        await_leader(cluster)
+    start_proxies()
+    of_ring, of_proxy = map(run_example, blocks("python"))
+    check_denials(of_proxy["store"])
+
+    routes = [
+        Route("ring", lambda key: of_ring["ring"][key]),
+        Route("proxy", lambda _: of_proxy["store"]),
+    ]
+
+    def await_service() -> None:
+        for route in routes:
+            route.await_service()
+
+    await_service()
+    for cluster in itertools.islice(itertools.cycle(CLUSTERS), KILLS):
+        leader = await_leader(cluster)
+        nodes.kill(leader)
+        await_service()
+        nodes.start(leader)
+
+    for node in members("a"):
+        nodes.kill(node)
+    for route in routes:
+        route.await_errors(100)
+    for node in members("a"):
+        nodes.start(node)
+    await_leader("a")
+    await_service()
+
+    for route in routes:
+        route.stop()
+    print(f"killed {KILLS} leaders, and then a whole cluster")
+    verdicts = [route.judge() for route in routes]
+    return all(verdicts)
+
+
+def main() -> None:
+    if os.getpid() != 1:
+        sys.exit(__doc__)
+    nodes = Nodes(Path(sys.argv[1]).resolve())
+    with tempfile.TemporaryDirectory() as directory:
+        os.chdir(directory)
+        Path("hosts").write_text("".join(f"{address(node)} {node}.example\n" for node in NODES))
+        subprocess.run(["mount", "--bind", "hosts", "/etc/hosts"], check=True)
+        subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+        try:
+            assert check(nodes), "acknowledged increments were lost or doubled"
+        except BaseException:
+            for log in sorted(Path().glob("*.log")):
+                print(f"--- {log}", *log.read_text().splitlines()[-10:], sep="\n")
+            raise
+        finally:
+            for node in nodes.processes:
+                nodes.kill(node)
+
+
+if __name__ == "__main__":
+    main()
