@@ -39,7 +39,7 @@ jobs:
           venv/bin/pip install -c "$GITHUB_WORKSPACE/raft/python/pinned.txt" pytest dist/*.whl
           venv/bin/pytest -q "$GITHUB_WORKSPACE/raft/python/tests"
 
-      - uses: actions/upload-artifact@v6
+      - uses: actions/upload-artifact@v4
         with:
           name: wheel
           path: /tmp/dist/*.whl

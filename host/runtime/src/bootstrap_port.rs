@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::hint::black_box;
 use std::io;
 use std::sync::Arc;
-use std::thread::{self, JoinHandle};
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 use admin::protocol::protection::PING_AS_CLIENT;
@@ -25,6 +25,7 @@ use servers::lifecycle::bootstrap::Offer;
 use servers::net::listen::Claimed;
 use servers::net::socket::Encryption;
 use servers::os::log;
+use servers::os::threads::{named, spawn_when_possible};
 use servers::storage::application::Application;
 use tokio::runtime;
 use tokio::sync::watch;
@@ -211,12 +212,12 @@ impl BootstrapPort {
         let (replies, shown) = watch::channel(Replies::new(&application, offer, why));
         let runtime =
             runtime::Builder::new_current_thread().enable_all().build().map_err(failed)?;
-        let thread = thread::Builder::new().name("lobby".to_owned()).spawn(move || {
+        let answer = move || {
             if let Err(error) = runtime.block_on(serve(claimed, encryption, access, shown)) {
                 log::error!("cannot reply to the other members: {error}");
             }
-        });
-        let _thread = Joined(Some(thread.map_err(failed)?));
+        };
+        let _thread = Joined(Some(spawn_when_possible(|| named("lobby"), answer)));
         Ok(BootstrapPort { offer: offer.clone(), application, replies, _thread })
     }
 

@@ -11,7 +11,7 @@ use messages::Operation;
 use servers::group::api::{Batch, Outcome};
 use servers::group::requests::pending::Placement;
 use servers::group::status::Leadership;
-use servers::machine::typed::large_stack;
+use servers::machine::typed::large_thread;
 use servers::monitoring::warnings::health::SET_ASIDE;
 use servers::node::mailbox::Mailbox;
 use servers::os::clock::now;
@@ -20,7 +20,7 @@ use servers::os::panics::catch;
 use servers::os::threads::{Threads, poll_outside};
 use servers::storage::WalError;
 use tokio::runtime::{self, Handle};
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::JoinSet;
 
 use crate::boxed_machine::Factory;
@@ -239,9 +239,7 @@ impl RunningState {
         factory: Factory,
         published: Published,
     ) -> std::io::Result<RunningState> {
-        let mut runtime = runtime::Builder::new_current_thread();
-        runtime.thread_stack_size(large_stack()); // a recovery replays the log there
-        let runtime = runtime.thread_name("lifecycle").enable_all().build()?;
+        let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
         let executor = Arc::new(runtime.handle().clone());
         let (ended, result) = watch::channel(None);
         let shared = RunningState {
@@ -255,10 +253,11 @@ impl RunningState {
             stopped: Once::new(),
             executor: Arc::downgrade(&executor),
         };
-        let stop = Arc::clone(&shared.stop);
+        let (stop, context) = (Arc::clone(&shared.stop), runtime.handle().clone());
         let drive = move || {
+            let _entered = context.enter();
             let life = embedded.run(factory, &published, stop.notified());
-            let result = catch(|| poll_outside(life, |wait| Handle::current().block_on(wait)))
+            let result = catch(|| poll_outside(life, |wait| context.block_on(wait)))
                 .unwrap_or_else(|panic| Err(Error::new(WalError::from(panic))));
             published.publish_stopped();
             if let Err(error) = &result
@@ -268,11 +267,17 @@ impl RunningState {
             }
             result
         };
+        let (sender, driven) = oneshot::channel();
         shared.end.thread.spawn("runtime", move || {
-            let result = runtime.block_on(runtime.spawn_blocking(drive));
+            let result = runtime.block_on(driven);
             drop((runtime, executor));
             ended.send_replace(result.ok());
         })?;
+        // A recovery replays the log on this thread.
+        shared
+            .end
+            .thread
+            .spawn_as(large_thread("lifecycle"), move || drop(sender.send(drive())))?;
         Ok(shared)
     }
 

@@ -450,7 +450,7 @@ impl RedisServer {
     /// stops.
     pub(crate) async fn secure(&self, stream: TcpStream) -> Option<Socket> {
         let Some(encryption) = &self.settings.access.encryption else { return Some(stream.into()) };
-        let from = stream.peer_addr().ok()?.ip();
+        let from = stream.peer_addr().ok()?.ip().to_canonical();
         let accepted = tokio::select! {
             accepted = encryption.accept(stream) => accepted,
             () = self.stopped() => return None,

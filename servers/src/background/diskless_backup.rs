@@ -16,7 +16,7 @@ use crate::machine::headroom::Ceiling;
 use crate::os::clock::now;
 use crate::os::log::warn;
 use crate::os::panics::catch;
-use crate::os::threads::Threads;
+use crate::os::threads::{Threads, refusal};
 use crate::storage::WalError;
 use crate::storage::format::snapshot::Encoder;
 
@@ -104,7 +104,7 @@ pub fn start(
             .unwrap_or_else(report)
     };
     if let Err(error) = threads.spawn("backup", run) {
-        report(error.to_string());
+        report(refusal(&error));
     }
 }
 

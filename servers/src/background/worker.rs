@@ -4,12 +4,12 @@
 //! [pace](super::snapshot_pacing).
 
 use std::collections::VecDeque;
+use std::mem;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
-use std::{io, mem};
 
 use messages::SnapshotMeta;
 use states::{Micros, Time};
@@ -27,7 +27,7 @@ use crate::machine::typed::thread_for;
 use crate::os::clock::now;
 use crate::os::log::warn;
 use crate::os::panics::{catch, lock, try_catch};
-use crate::os::threads::{Interrupt, Threads, try_start};
+use crate::os::threads::{Interrupt, Threads, spawn_when_possible, try_start};
 use crate::storage::retention::{DiskUsage, Outlook};
 use crate::storage::snapshot_files::{SnapshotFiles, Whole};
 use crate::storage::{Disk, WalError};
@@ -84,10 +84,7 @@ struct Results<M> {
 
 impl<M: StateMachine + 'static> Worker<M> {
     /// Starts the thread. It calls `wake` when [`Worker::take`] has something new.
-    ///
-    /// # Errors
-    /// If the system refuses a thread.
-    pub fn start<D, W>(snapshot_files: SnapshotFiles<D>, wake: W) -> io::Result<Worker<M>>
+    pub fn start<D, W>(snapshot_files: SnapshotFiles<D>, wake: W) -> Worker<M>
     where
         D: Disk + 'static,
         W: Fn() + Send + Sync + 'static,
@@ -109,9 +106,9 @@ impl<M: StateMachine + 'static> Worker<M> {
             checkers: Threads::default(),
             interrupt: interrupt.clone(),
         };
-        let thread = thread_for::<M>("background").spawn(move || worker.run())?;
+        let thread = spawn_when_possible(|| thread_for::<M>("background"), move || worker.run());
         let (assignments, thread) = (Some(assignments), Some(thread));
-        Ok(Worker { assignments, results, demand, copies, is_guest: false, interrupt, thread })
+        Worker { assignments, results, demand, copies, is_guest: false, interrupt, thread }
     }
 
     /// Returns what decides the thread's pace.

@@ -1,5 +1,5 @@
 //! Looking up host names, on threads of their own, since a silent name server can block for long.
-//! Must never wait longer than the caller allows.
+//! Must never wait longer than the caller allows, unless the system refuses a thread.
 
 use std::convert::Infallible;
 use std::io;
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use crate::os::threads::{refusal, try_start};
+use crate::os::threads::{named, refusal, try_start};
 
 /// Maximum time to wait for a lookup whose result is needed. By default, the system's resolver waits
 /// 5 s for each name server that is down, tries up to three of them, and does all that twice.
@@ -28,7 +28,11 @@ pub fn is_address(address: &str) -> bool {
 
 /// Looks up the addresses of `host:port` without blocking.
 pub fn ask(address: &str) -> oneshot::Receiver<Found> {
-    Lookup::start(address).into_answer()
+    let (sender, answer) = oneshot::channel();
+    if let Err((tell, error)) = look_up(address, |found| drop(sender.send(found))) {
+        tell(Err(io::Error::other(refusal(&error))));
+    }
+    answer
 }
 
 /// Looks up the addresses of `host:port`, and blocks for at most `timeout`.
@@ -44,13 +48,15 @@ pub struct Lookup {
 }
 
 impl Lookup {
-    /// Begins to look up the addresses of `host:port`.
+    /// Begins to look up the addresses of `host:port`. If the system refuses a thread, this one does
+    /// the whole lookup.
     pub fn start(address: &str) -> Lookup {
         let ((sender, answer), (running, end)) = (oneshot::channel(), mpsc::channel());
-        look_up(address, move |found| {
+        let tell = move |found| {
             drop(sender.send(found)); // the receiver may be gone
             drop(running);
-        });
+        };
+        look_up(address, tell).unwrap_or_else(|(tell, _)| tell(resolve(address)));
         Lookup { answer, end }
     }
 
@@ -72,16 +78,18 @@ pub fn silent() -> io::Error {
 }
 
 /// Looks up an address on a new thread. A numeric address needs neither a thread nor a name server.
-fn look_up(address: &str, tell: impl FnOnce(Found) + Send + 'static) {
+/// Gives `tell` back if the system refuses the thread.
+fn look_up<F: FnOnce(Found) + Send + 'static>(
+    address: &str,
+    tell: F,
+) -> Result<(), (F, io::Error)> {
     if let Ok(address) = address.parse() {
-        return tell(Ok(vec![address]));
+        tell(Ok(vec![address]));
+        return Ok(());
     }
     let address = address.to_owned();
-    let thread = std::thread::Builder::new().name("resolver".to_owned());
-    let started = try_start(tell, |tell| thread.spawn(move || tell.take()(resolve(&address))));
-    if let Err((tell, error)) = started {
-        tell(Err(io::Error::other(refusal(&error))));
-    }
+    try_start(tell, |tell| named("resolver").spawn(move || tell.take()(resolve(&address))))
+        .map(drop)
 }
 
 fn resolve(address: &str) -> Found {

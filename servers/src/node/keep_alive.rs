@@ -2,7 +2,6 @@
 //! Must never receive, never touch the rules, and never speak for longer than `max_busy` at a time:
 //! a node that hangs must be replaced.
 
-use std::io;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -18,6 +17,7 @@ use crate::group::apply::turn_deadline::Overtime;
 use crate::os::clock::now;
 use crate::os::log::warn;
 use crate::os::panics::{Panic, catch, lock};
+use crate::os::threads::{named, spawn_when_possible};
 use crate::transport::{Lane, Transport};
 
 /// Lets the keep-alive thread see whether the node's event loop is idle, making progress, or stuck
@@ -78,16 +78,13 @@ pub struct KeepAlive {
 impl KeepAlive {
     /// Starts the thread, which looks at the pulse once in a heartbeat interval, or less often
     /// while it finds the node asleep. Must be called within the transport's runtime.
-    ///
-    /// # Errors
-    /// If the system refuses a thread.
     pub fn start(
         transport: SharedTransport,
         pulse: EventLoopActivity,
         &Config { heartbeat, election, .. }: &Config,
         (max_busy, client_timeout): (Micros, Micros),
         overtime: Overtime,
-    ) -> io::Result<KeepAlive> {
+    ) -> KeepAlive {
         // Signs of life prevent elections and extend the clients' timeouts, so they must precede both.
         let (heartbeat, patience) =
             (heartbeat.0.min(client_timeout.0 / 6), election.min(client_timeout).0);
@@ -131,9 +128,8 @@ impl KeepAlive {
                 }
             }
         };
-        let thread =
-            std::thread::Builder::new().name("keep-alive".into()).spawn(|| catch(watch))?;
-        Ok(KeepAlive { frames, pulse, thread: Some((end, thread)) })
+        let thread = spawn_when_possible(|| named("keep-alive"), || catch(watch));
+        KeepAlive { frames, pulse, thread: Some((end, thread)) }
     }
 
     /// Sets what the thread sends while the node is busy.

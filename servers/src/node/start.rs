@@ -29,7 +29,9 @@ use crate::node::shutdown::LAST_REPLIES_LIMIT;
 use crate::os::clock::{now, wall};
 use crate::os::log::{error, info, warn};
 use crate::os::panics::{catch, catch_async};
-use crate::os::threads::{Interrupt, poll_outside};
+use crate::os::threads::{
+    Interrupt, poll_outside, spawn_scoped_when_possible, spawn_when_possible,
+};
 use crate::peers::addresses::Configured;
 use crate::storage::format::snapshot;
 use crate::storage::retention::Policy;
@@ -104,7 +106,7 @@ pub enum StartError {
         /// The member's name.
         member: String,
     },
-    /// The system refused a thread or a runtime, the state machine has panicked, or a setting cannot
+    /// The system refused a runtime, the state machine has panicked, or a setting cannot
     /// work ([`io::ErrorKind::InvalidInput`]).
     System(io::Error),
 }
@@ -140,7 +142,7 @@ impl RunningNode {
     /// resolves.
     ///
     /// # Errors
-    /// If the directory, the transport or the thread is not available. Then nothing runs.
+    /// If the directory or the transport is not available. Then nothing runs.
     pub fn start<M, D, F>(
         settings: NodeSettings,
         machine: M,
@@ -152,29 +154,28 @@ impl RunningNode {
         F: Future<Output = ()> + 'static,
     {
         let (started, start) = mpsc::channel();
-        let thread = thread_for::<M>("node")
-            .spawn(move || {
-                let mut running = None;
-                let on_started = |node: Started| {
-                    running = Some(node.0.clone());
-                    drop(started.send(Ok(node)));
-                };
-                let result = match catch(|| open_and_run(settings, machine, serve, on_started)) {
-                    Ok(Err(error)) => return drop(started.send(Err(error))),
-                    Ok(Ok(result)) => result,
-                    Err(panic) => Err(WalError::from(panic)),
-                };
-                if let Some(mailbox) = running {
-                    if let Err(error) = &result {
-                        // The panic may have come from the logger.
-                        drop(catch(|| error!("this node has stopped: {error}")));
-                    }
-                    mailbox.end(result);
-                } else if let Err(panic) = result {
-                    drop(started.send(Err(StartError::System(io::Error::other(panic.error)))));
+        let run = move || {
+            let mut running = None;
+            let on_started = |node: Started| {
+                running = Some(node.0.clone());
+                drop(started.send(Ok(node)));
+            };
+            let result = match catch(|| open_and_run(settings, machine, serve, on_started)) {
+                Ok(Err(error)) => return drop(started.send(Err(error))),
+                Ok(Ok(result)) => result,
+                Err(panic) => Err(WalError::from(panic)),
+            };
+            if let Some(mailbox) = running {
+                if let Err(error) = &result {
+                    // The panic may have come from the logger.
+                    drop(catch(|| error!("this node has stopped: {error}")));
                 }
-            })
-            .map_err(StartError::System)?;
+                mailbox.end(result);
+            } else if let Err(panic) = result {
+                drop(started.send(Err(StartError::System(io::Error::other(panic.error)))));
+            }
+        };
+        let thread = spawn_when_possible(|| thread_for::<M>("node"), run);
         let lost = || StartError::System(io::Error::other("the node's thread has panicked"));
         let (mailbox, identity, incarnation) = start.recv().unwrap_or_else(|_| Err(lost()))?;
         Ok(RunningNode { mailbox, identity, incarnation, thread: Some(thread) })
@@ -298,8 +299,7 @@ fn open<M: StateMachine>(
         return Ok((open().map_err(StartError::Storage)?, (machine, None)));
     };
     std::thread::scope(|scope| {
-        let thread = std::thread::Builder::new().name("recovery".to_owned());
-        let opening = thread.spawn_scoped(scope, open).map_err(StartError::System)?;
+        let opening = spawn_scoped_when_possible(scope, "recovery", open);
         let empty = (machine, Sessions::new(settings.server.sessions));
         let (machine, preloaded) = Preloaded::restore(&files, (expected.cluster, position), empty);
         let opened = opening.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
@@ -354,8 +354,7 @@ where
     let mailbox = Mailbox::new(server.status(), server.self_check(), server.leadership());
     let (waker, other_waker) = (mailbox.clone(), mailbox.clone());
     mailbox.feed().limit(log_bytes);
-    let mut background_worker = Worker::start(wal.snapshot_files(), move || other_waker.wake())
-        .map_err(StartError::System)?;
+    let mut background_worker = Worker::start(wal.snapshot_files(), move || other_waker.wake());
     background_worker.is_guest = settings.is_guest;
     let (transport, config) = (SharedTransport::new(transport), &server.replica().config);
     let keep_alive_thread = KeepAlive::start(
@@ -364,8 +363,7 @@ where
         config,
         (max_busy, client_timeout),
         server.overtime(),
-    )
-    .map_err(StartError::System)?;
+    );
     let driver = Driver::new(DriverParts {
         server,
         transport,

@@ -6,7 +6,7 @@ use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
-use std::thread::{self, JoinHandle};
+use std::thread::{self, JoinHandle, Scope, ScopedJoinHandle};
 use std::time::Duration;
 
 use tokio::sync::Notify;
@@ -24,7 +24,7 @@ pub struct Threads(Arc<Mutex<Vec<JoinHandle<()>>>>);
 impl Threads {
     /// Starts a thread, unless the system refuses one.
     pub fn spawn(&self, name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
-        self.spawn_as(thread::Builder::new().name(name.to_owned()), work)
+        self.spawn_as(named(name), work)
     }
 
     /// Runs work on a new thread, or on the caller's if the system refuses one.
@@ -33,7 +33,8 @@ impl Threads {
             .unwrap_or_else(|(work, _)| work());
     }
 
-    fn spawn_as(
+    /// Like [`spawn`](Self::spawn), for a thread with further settings.
+    pub fn spawn_as(
         &self,
         thread: thread::Builder,
         work: impl FnOnce() + Send + 'static,
@@ -49,6 +50,20 @@ impl Threads {
         let take = || lock(&self.0).pop();
         std::iter::from_fn(take).for_each(|thread| drop(thread.join())); // a panic was printed
     }
+}
+
+/// Returns a builder for a thread with this name.
+pub fn named(name: &str) -> thread::Builder {
+    thread::Builder::new().name(name.to_owned())
+}
+
+/// Starts a thread without which the node cannot go on, and blocks until the system grants it. A
+/// running process needs these again whenever it restarts its node, as after a resync.
+pub fn spawn_when_possible<T: Send + 'static>(
+    thread: impl Fn() -> thread::Builder,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> JoinHandle<T> {
+    start_when_possible(work, |work| thread().spawn(move || work.take()()))
 }
 
 /// Work on its way to a new thread. The standard library drops the closure of a thread that the
@@ -72,9 +87,16 @@ pub(crate) fn try_start<F, H>(
     started.map_err(|error| (lock(&slot).take().expect("no thread has taken it"), error))
 }
 
-/// Like [`try_start`], but blocks until the system grants the thread. This is for work that cannot
-/// run on the caller's thread, and whose failure would end the node.
-pub(crate) fn start_when_possible<F, H>(
+/// Like [`spawn_when_possible`], for a scoped thread.
+pub(crate) fn spawn_scoped_when_possible<'scope, T: Send + 'scope>(
+    scope: &'scope Scope<'scope, '_>,
+    name: &str,
+    work: impl FnOnce() -> T + Send + 'scope,
+) -> ScopedJoinHandle<'scope, T> {
+    start_when_possible(work, |work| named(name).spawn_scoped(scope, move || work.take()()))
+}
+
+fn start_when_possible<F, H>(
     mut work: F,
     mut start: impl FnMut(Handover<F>) -> io::Result<H>,
 ) -> H {
@@ -93,7 +115,7 @@ pub(crate) fn start_when_possible<F, H>(
 }
 
 /// Describes the error with which the system has refused a thread.
-pub(crate) fn refusal(error: &io::Error) -> String {
+pub fn refusal(error: &io::Error) -> String {
     format!("cannot start a thread: {error}; check ulimit -u, and the limits on tasks and memory")
 }
 

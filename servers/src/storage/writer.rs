@@ -18,6 +18,7 @@ pub use self::group_commit::GroupCommit;
 use crate::histogram::Histogram;
 use crate::os::clock::now;
 use crate::os::panics::try_catch;
+use crate::os::threads::{named, spawn_when_possible};
 use crate::storage::snapshot_files::{InstalledSnapshot, Whole};
 use crate::storage::{Disk, KnownIncarnations, Wal, WalError};
 use crate::transport::Lane;
@@ -134,9 +135,6 @@ impl SharedWriterState {
 impl Writer {
     /// Spawns the log writer thread. The thread calls `wake_event_loop` when [`Writer::take_results`] has new results,
     /// at most once between two calls of that method, and also when it exits.
-    ///
-    /// # Panics
-    /// If the OS cannot spawn a thread.
     pub fn start<D, W>(wal: Wal<D>, wake_event_loop: W) -> Writer
     where
         D: Disk + 'static,
@@ -145,10 +143,7 @@ impl Writer {
         let shared = Arc::new(SharedWriterState::default());
         let group_commit = GroupCommit::new(wal);
         let side = WriterThread { shared: Arc::clone(&shared), wake_event_loop };
-        let thread = std::thread::Builder::new()
-            .name("writer".to_owned())
-            .spawn(move || side.run(group_commit))
-            .expect("a thread for the writer");
+        let thread = spawn_when_possible(|| named("writer"), move || side.run(group_commit));
         Writer { shared, thread: Some(thread) }
     }
 

@@ -511,7 +511,7 @@ fn the_clock_is_read_after_what_waits_was_gathered() {
     let frame = Gate::new(cluster, peer).seal(Boot(1), own, Lane::Control, &envelopes);
     let answered = Arc::new(Mutex::new(None));
     let (waker, keeping_waker) = (mailbox.clone(), mailbox.clone());
-    let worker = Worker::start(opened.wal.snapshot_files(), move || keeping_waker.wake()).unwrap();
+    let worker = Worker::start(opened.wal.snapshot_files(), move || keeping_waker.wake());
     let transport = SharedTransport::new(Box::new(Asking {
         frame: Some(frame.into()),
         read: WallTime(0),
@@ -526,8 +526,7 @@ fn the_clock_is_read_after_what_waits_was_gathered() {
             config,
             (Micros(0), Micros(2_500_000)),
             overtime,
-        )
-        .unwrap();
+        );
         let driver = Driver::new(DriverParts {
             server,
             transport,

@@ -64,12 +64,12 @@ pub(crate) fn choose(
     let owner = members.iter().find(|(member, _)| Some(&*member.name) == owner).copied();
     match (&names(Location::Here)[..], owner) {
         (_, Some((owner, Location::Here))) => Ok(owner.name.clone()),
+        (_, Some((owner, Location::Unresolved))) => {
+            Err(Unidentified::OwnerIsUnresolved(owner.clone()))
+        }
         ([only], _) => Ok(only.clone()),
         (_, Some((owner, Location::Elsewhere))) => {
             Err(Unidentified::OwnerIsElsewhere(owner.clone()))
-        }
-        (_, Some((owner, Location::Unresolved))) => {
-            Err(Unidentified::OwnerIsUnresolved(owner.clone()))
         }
         ([], None) => Err(Unidentified::Unlisted { unresolved: names(Location::Unresolved) }),
         (several, None) => Err(Unidentified::Several(several.to_vec())),

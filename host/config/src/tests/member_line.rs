@@ -83,6 +83,7 @@ fn the_data_directory_only_decides_between_members_on_this_host() {
         ([Elsewhere, Here, Elsewhere], Some("a"), Ok(name("b"))),
         ([Elsewhere, Here, Here], Some("a"), Err(OwnerIsElsewhere(a()))),
         ([Elsewhere; 3], Some("a"), Err(OwnerIsElsewhere(a()))),
+        ([Unresolved, Here, Elsewhere], Some("a"), Err(OwnerIsUnresolved(a()))),
         ([Unresolved; 3], Some("a"), Err(OwnerIsUnresolved(a()))),
         (
             [Elsewhere, Elsewhere, Unresolved],

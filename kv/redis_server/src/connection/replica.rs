@@ -6,11 +6,12 @@ use std::convert::Infallible;
 use std::future::poll_fn;
 use std::rc::Rc;
 use std::time::Duration;
-use std::{io, iter, thread};
+use std::{io, iter};
 
 use messages::Operation;
 use servers::group::api::{Batch, Outcome};
 use servers::machine::headroom::Ceiling;
+use servers::os::threads::{named, refusal};
 use store::arguments::Arguments;
 use store::categories::ADMIN;
 use store::export::{self, CloseReason, Parts, Target, Terms};
@@ -147,8 +148,7 @@ impl<B: Backend> Connection<B> {
         if !is_permitted(&server, &self.client_session.client) {
             return Err("its user may no longer replicate".into());
         }
-        let copy =
-            write_aside(copies).map_err(|error| format!("no thread can write it: {error}"))?;
+        let copy = write_aside(copies).map_err(|error| refusal(&error))?;
         Ok((replica, copy))
     }
 
@@ -186,7 +186,7 @@ fn reason(closed: &CloseReason, replica: &Replica) -> String {
 /// ends when the receiver is dropped.
 fn write_aside([counted, sent]: [Parts; 2]) -> io::Result<mpsc::Receiver<Vec<u8>>> {
     let (sender, receiver) = mpsc::channel(AHEAD);
-    thread::Builder::new().name("copy".into()).spawn(move || {
+    named("copy").spawn(move || {
         let size: usize = counted.take_while(|_| !sender.is_closed()).map(|it| it.len()).sum();
         let mut parts = iter::once(format!("${size}\r\n").into()).chain(sent);
         parts.try_for_each(|part| sender.blocking_send(part))

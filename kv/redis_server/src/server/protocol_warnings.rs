@@ -32,7 +32,9 @@ impl Strangers {
         if self.met.get() > LOGGED {
             return;
         }
-        let from = from.map_or("a client".to_owned(), |address| address.to_string());
+        let from = from.map_or("a client".to_owned(), |address| {
+            SocketAddr::new(address.ip().to_canonical(), address.port()).to_string()
+        });
         let request = request.trim_ascii_end().escape_ascii();
         log::warn!(
             "closed the connection from {from}, which sent {protocol} instead of the Redis \

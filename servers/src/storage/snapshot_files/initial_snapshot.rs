@@ -7,7 +7,7 @@ use messages::{ClusterId, SnapshotMeta};
 
 use super::Draft;
 use crate::machine::Chunks;
-use crate::os::threads::start_when_possible;
+use crate::os::threads::spawn_scoped_when_possible;
 use crate::storage::format::snapshot::{self, Encoder};
 use crate::storage::{Disk, WalError};
 
@@ -30,11 +30,8 @@ pub(crate) fn put<D: Disk>(
     let drafts = thread::scope(|scope| {
         let begin = |disk| {
             let (sender, parts) = mpsc::sync_channel(PARTS);
-            let writer = start_when_possible(
-                move || write_restored(disk, meta, parts),
-                |work| thread::Builder::new().spawn_scoped(scope, move || work.take()()),
-            );
-            (sender, writer)
+            let write = move || write_restored(disk, meta, parts);
+            (sender, spawn_scoped_when_possible(scope, "snapshot", write))
         };
         let (senders, writers): (Vec<_>, Vec<_>) = disks.iter_mut().map(begin).unzip();
         let mut encoder = Encoder::default();

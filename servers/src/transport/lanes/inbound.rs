@@ -300,7 +300,7 @@ impl<P: Protocol> Inbound<P> {
     /// Logs the first refusal for each reason as a warning. Anybody could cause any number of
     /// further ones.
     fn warn(&mut self, why: &str, from: Option<SocketAddr>) {
-        let from = from.map_or("a peer".to_owned(), |from| from.ip().to_string());
+        let from = from.map_or("a peer".to_owned(), |from| from.ip().to_canonical().to_string());
         match self.told.len() < MOST_TOLD && self.told.insert(why.to_owned()) {
             true => warn!(
                 "refused a connection from {from}: {why}; similar refusals are counted \

@@ -3,10 +3,10 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::mpsc::{self, Receiver};
-use std::thread;
 use std::time::Duration;
 
 use console::exit::{self, Failure};
+use servers::os::threads::named;
 
 use crate::client::dialer::{Dialer, SET_UP, STATUS_TIMEOUT, TIMEOUT};
 use crate::protocol::resp::Reply;
@@ -136,7 +136,7 @@ impl Dialer {
         let (dialer, address, (sender, receiver)) =
             (self.clone(), address.to_owned(), mpsc::channel());
         let ask = move || drop(sender.send(dialer.ask_within(&address, STATUS_TIMEOUT)));
-        self.threads.spawn_or_run(thread::Builder::new().name("call".to_owned()), ask);
+        self.threads.spawn_or_run(named("call"), ask);
         receiver
     }
 

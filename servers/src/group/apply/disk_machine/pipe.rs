@@ -8,7 +8,7 @@ use std::thread::JoinHandle;
 use super::engine::Source;
 use crate::machine::Chunks;
 use crate::machine::typed::large_thread;
-use crate::os::threads::start_when_possible;
+use crate::os::threads::spawn_when_possible;
 
 /// Size of each chunk but the last, in bytes. Digests depend on it.
 pub const CHUNK: usize = 256 << 10;
@@ -42,9 +42,7 @@ fn start(source: Source) -> Running {
         source(&mut inlet)?;
         inlet.send()
     };
-    let thread =
-        start_when_possible(work, |work| large_thread("view").spawn(move || work.take()()));
-    Running { chunks, thread }
+    Running { chunks, thread: spawn_when_possible(|| large_thread("view"), work) }
 }
 
 impl Chunks for Pipe {
