@@ -1,5 +1,7 @@
 """The script raft-backup, with a folder and with a real S3 server."""
 
+import ctypes
+import itertools
 import json
 import os
 import signal
@@ -84,3 +86,27 @@ class Backups(Site):
         for variable, value in ("BACKUP_TO", "here"), ("BACKUP_TO", "s3://b"), ("BACKUP_KEEP", "0"):
             refused = attempt(ROOT / "deploy/raft-backup", env=self.env | {"BACKUP_TO": "/proc/x", variable: value})
             self.assertEqual((refused.returncode, refused.stderr.split()[1]), (2, variable))
+
+
+class EnvFiles(Site):
+    """Compares the units' check of their env files with systemd's own parser."""
+
+    PIECES = (b"", b"a", b" ", b"'", b'"', b"\\", b"\n", b"\r\n", b"#", b"\0", "ü".encode(), b"\xfc", b"\xef\xbb\xbf")
+
+    def setUp(self):
+        super().setUp()
+        self.systemd = ctypes.CDLL(str(next(Path("/usr/lib").glob("*/systemd/libsystemd-shared-*.so"))))
+
+    def names_loaded_from(self, file):
+        entries = ctypes.POINTER(ctypes.c_char_p)()
+        self.systemd.load_env_file(None, bytes(file), ctypes.byref(entries))
+        return {entry.partition(b"=")[0] for entry in itertools.takewhile(bool, entries if entries else ())}
+
+    def test_the_check_fails_if_systemd_loses_a_setting(self):
+        file, lossy = self.folder / "backup.env", 0
+        for pieces in itertools.product(self.PIECES, repeat=3):
+            file.write_bytes(b"BACKUP_TO=%s\nBACKUP_KEEP=2\n" % b"".join(pieces))
+            if not {b"BACKUP_TO", b"BACKUP_KEEP"} <= self.names_loaded_from(file):
+                lossy += 1
+                self.assertEqual(attempt(RAFT, "check-config", "--systemd", file).returncode, 64, pieces)
+        self.assertGreater(lossy, 100)
