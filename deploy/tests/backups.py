@@ -96,6 +96,7 @@ class EnvFiles(Site):
     def setUp(self):
         super().setUp()
         self.systemd = ctypes.CDLL(str(next(Path("/usr/lib").glob("*/systemd/libsystemd-shared-*.so"))))
+        self.systemd.log_set_max_level(0)
 
     def names_loaded_from(self, file):
         entries = ctypes.POINTER(ctypes.c_char_p)()
@@ -103,10 +104,10 @@ class EnvFiles(Site):
         return {entry.partition(b"=")[0] for entry in itertools.takewhile(bool, entries if entries else ())}
 
     def test_the_check_fails_if_systemd_loses_a_setting(self):
-        file, lossy = self.folder / "backup.env", 0
+        file, codes = self.folder / "backup.env", {}
         for pieces in itertools.product(self.PIECES, repeat=3):
             file.write_bytes(b"BACKUP_TO=%s\nBACKUP_KEEP=2\n" % b"".join(pieces))
             if not {b"BACKUP_TO", b"BACKUP_KEEP"} <= self.names_loaded_from(file):
-                lossy += 1
-                self.assertEqual(attempt(RAFT, "check-config", "--systemd", file).returncode, 64, pieces)
-        self.assertGreater(lossy, 100)
+                codes[pieces] = attempt(RAFT, "check-config", "--systemd", file).returncode
+        self.assertGreater(len(codes), 100)
+        self.assertEqual([pieces for pieces, code in codes.items() if code != 64], [])

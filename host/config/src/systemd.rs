@@ -92,7 +92,9 @@ pub(crate) fn parse(file: impl Display, text: &str) -> Result<Vec<Assignment<'_>
         let is_comment = start.trim_start_matches('\u{feff}').starts_with(COMMENTS);
         if is_comment {
             // Before systemd 254, a backslash also continues a comment.
-            scanner.bare_value();
+            if scanner.bare_value().contains('\0') {
+                return Err(lost(line, Some("the rest of the file"), "this line has a zero byte"));
+            }
         } else if first_line.trim_start_matches('\u{feff}').is_empty() {
             scanner.next();
         } else {

@@ -164,21 +164,3 @@ pub fn poll_outside<T>(
         }));
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn work_waits_until_the_system_grants_a_thread() {
-        let mut refusals = 0..2;
-        let thread = start_when_possible(
-            || 7,
-            |work| match refusals.next() {
-                Some(_) => Err(io::ErrorKind::WouldBlock.into()),
-                None => thread::Builder::new().spawn(move || work.take()()),
-            },
-        );
-        assert_eq!(thread.join().ok(), Some(7));
-    }
-}

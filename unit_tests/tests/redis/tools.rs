@@ -204,6 +204,7 @@ fn parameters_take_the_units_of_configuration_files() {
         ("slowlog-log-slower-than", "2.5ms", "2500"),
         ("latency-monitor-threshold", "1m30s", "90000"),
         ("tcp-keepalive", "1m", "60"),
+        ("tcp-keepalive", "5m", "60"),
         ("tcp-keepalive", "300", "60"),
         ("stream-node-max-bytes", "4KiB", "4096"),
     ] {

@@ -36,6 +36,7 @@ mod notices;
 mod own_snapshots;
 mod pace;
 mod polling;
+mod pool;
 mod priorities;
 mod read_times;
 mod removed_nodes;

@@ -65,6 +65,7 @@ fn a_service_does_not_start_with_a_value_that_is_misread() {
     for (text, cause) in [
         (&b"BACKUP_TO=s3:b\nPLACE=hush Z\xfcrich"[..], ":2: PLACE: the value is not UTF-8"),
         (b"BACKUP_TO='hush\0'", "ignore the whole file"),
+        (b"# \0\nBACKUP_TO=hush", ":1: systemd would ignore the rest of the file"),
         (b"BACKUP_TO=hush\xef\xbf\xbe", "ignore the whole file"),
         (b"A=1\n\xef\xbb\xbfBACKUP_TO=hush", ":2: systemd would ignore BACKUP_TO"),
         (b"BACKUP_TO=hush:  # off site", "BACKUP_TO: a comment"),

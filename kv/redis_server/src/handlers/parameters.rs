@@ -206,7 +206,7 @@ fn changes(settings: &Settings, mut words: Arguments) -> Result<Changes, String>
                 false => units::size_in_redis(given),
             };
             // Tools set Redis's default, and probing sooner serves the same purpose.
-            if (is_it("tcp-keepalive") && number == Some(300))
+            if (is_it("tcp-keepalive") && (given == b"300" || number == Some(300)))
                 || given.eq_ignore_ascii_case(value.as_bytes())
                 || number.is_some_and(|number| number.to_string() == *value)
             {
