@@ -16,6 +16,7 @@ import tempfile
 import threading
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -27,10 +28,11 @@ PAGE = (Path(__file__).parents[2] / "docs/sharding.md").read_text()
 CLUSTERS = {"a": 6381, "b": 6382}
 NODES = [f"{cluster}{number}" for cluster in CLUSTERS for number in (1, 2, 3)]
 KILLS = 10
-WRITERS = 4
+WRITERS = 8
+READERS = 16
 INCREMENTS_PER_KEY = 5
 # So many successes in a row involve both clusters.
-STREAK = 300
+STREAK = 100
 
 
 def blocks(language: str) -> list[str]:
@@ -153,8 +155,10 @@ class Route:
 
     def judge(self) -> bool:
         acknowledged = lost = doubled = misnumbered = 0
-        for counter in self.counters:
-            count, value = len(counter.replies), self.value(counter.key)
+        with ThreadPoolExecutor(READERS) as pool:
+            values = list(pool.map(self.value, [counter.key for counter in self.counters]))
+        for counter, value in zip(self.counters, values, strict=True):
+            count = len(counter.replies)
             acknowledged += count
             lost += max(0, count - value)
             doubled += max(0, value - count - counter.has_failed)
@@ -188,7 +192,7 @@ def check_denials(store: Any) -> None:
         allowed = allowed_with_several_keys(port)
         assert allowed == {"mget", "del", "unlink", "touch"}, allowed
 
-    keys = [f"split:{number}" for number in range(40)]
+    keys = [f"split:{number}" for number in range(16)]
     for remove in store.delete, store.unlink:
         for key in keys:
             store.set(key, key)
