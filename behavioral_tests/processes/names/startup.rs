@@ -1,13 +1,12 @@
-//! What a node concludes from its surroundings when it starts: its name, and where it listens.
+//! How a node without `RAFT_NAME` finds out which member it is.
 
-use std::net::TcpStream;
 use std::path::Path;
 
 use super::*;
 use crate::common::cluster::CALM;
 use crate::program::encryption::fails;
 
-/// Returns the command for a node without a name. Each test has a network of its own, so the ports
+/// Returns the command for a node without a name. The test has a network of its own, so the ports
 /// are free.
 fn serve(directory: &Path, members: &str, data: &str) -> Command {
     let mut command = raft();
@@ -16,30 +15,6 @@ fn serve(directory: &Path, members: &str, data: &str) -> Command {
         ("RAFT_CLUSTER_SECRET", "the secret of all these nodes"),
     ]);
     command
-}
-
-#[test]
-#[ignore = "needs the right to make namespaces"]
-fn a_node_listens_on_ipv6_unless_all_names_are_known_to_have_none() {
-    if !namespace::is_inside(&["--net"]) {
-        return;
-    }
-    let names = Names::new("");
-    fs::write("/proc/sys/net/ipv6/bindv6only", "1").expect("a setting of this network");
-    for (hosts, has_ipv6) in [
-        ("127.0.1.1 x.test\n192.0.2.2 y.test\n", false),
-        ("127.0.1.1 x.test\n", true),
-        ("192.0.2.1 x.test\n192.0.2.2 y.test\n2001:db8::2 y.test\n", true),
-        ("", true),
-    ] {
-        names.tell(hosts);
-        let directory = tempfile::tempdir().expect("a directory");
-        let mut node =
-            Process::start(serve(directory.path(), "x.test,y.test", "x").env("RAFT_NAME", "x"));
-        node.log_where(|line| line.contains("this node waits"));
-        await_some("it listens on IPv4", || TcpStream::connect("127.0.0.1:7001").ok());
-        assert_eq!(TcpStream::connect("[::1]:7001").is_ok(), has_ipv6, "{hosts}");
-    }
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! First attempts on a host: with the package's settings, and with names that have only IPv6 addresses.
+//! First attempts on a host: with the package's settings, and with names that have IPv6 addresses.
 
 use std::fs;
 use std::net::TcpStream;
@@ -73,15 +73,17 @@ fn subcommands_find_the_settings_of_the_package() {
 
 #[test]
 #[ignore = "needs the right to mount"]
-fn a_node_listens_on_ipv6_if_the_names_have_nothing_else() {
+fn a_node_listens_on_ipv6_unless_all_names_are_known_to_have_none() {
     if !is_on_own_host("2001:db8::1 six both\n192.0.2.1 four both\n127.0.1.1 debian\n") {
         return;
     }
+    fs::write("/proc/sys/net/ipv6/bindv6only", "1").expect("a setting of this network");
     for (own, other, is_ipv6) in [
         ("six", "four", true),
         ("debian", "six", true),
-        ("unknown", "six", true),
-        ("both", "six", false),
+        ("unknown", "four", true),
+        ("four", "unknown", true),
+        ("four", "both", true),
         ("debian", "four", false),
     ] {
         let (data, members) = (tempfile::tempdir().expect("a folder"), format!("{own},{other}"));
