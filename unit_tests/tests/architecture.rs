@@ -290,3 +290,14 @@ fn no_optimized_package_has_inline_tests() {
     }
     assert!(optimized > 5, "the check would see nothing");
 }
+
+/// Tokio's pool panics if it has no thread and the system refuses one, which ends the node.
+#[test]
+fn a_node_runs_blocking_work_in_its_own_pool() {
+    let of_nodes = ["servers", "host", "kv", "languages", "raft"].map(|layer| root().join(layer));
+    for (path, text) in sources() {
+        let uses_tokio = ["spawn_blocking(", "tokio::fs"].iter().any(|name| text.contains(name));
+        let is_of_node = of_nodes.iter().any(|layer| path.starts_with(layer));
+        assert!(!(uses_tokio && is_of_node), "{path:?}: use `servers::os::pool`");
+    }
+}
