@@ -1,8 +1,8 @@
-"""Compares the package with PySyncObj, each on three processes of this host.
+"""Compares the package with PySyncObj, each on three processes of this host, and with Redis.
 
     PYTHONSAFEPATH=1 python benchmark.py DIRECTORY
 
-Both packages must be installed, and the variable keeps Python from importing the source beside
+It needs the packages pysyncobj and redis, and the program redis-server. The variable keeps Python from importing the source beside
 this file instead. The nodes' data goes into DIRECTORY, which should be on a real disk. The
 systems take turns, and each figure is the median of its rounds.
 """
@@ -12,25 +12,48 @@ import asyncio
 import collections
 import contextlib
 import json
+import pickle
+import random
+import socket
 import statistics
 import subprocess
 import sys
 import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
 from typing import Any
 
 import pysyncobj
+import redis.asyncio
 
 import raft_library as raft
 from raft_library._cluster import reserve_port
 
 IN_FLIGHT = 10_000
 SECONDS = 1.0
+TRANSACTION_TASKS = 50
+TRANSACTION_SECONDS = 3.0
+ROWS = 1_000_000
 ROUNDS = 3
 KILLS = 5
 SYSTEMS = ["raft-library", "PySyncObj", "PySyncObj without batching"]
+
+
+@raft.register
+@dataclass
+class Row:
+    """An element of a large state."""
+
+    number: int
+    name: str
+
+
+def rows(first: int, count: int) -> dict[int, Row]:
+    """Return a part of a large state."""
+    return {number: Row(number, f"row {number}") for number in range(first, first + count)}
 
 
 class Counter(raft.Replicated):
@@ -38,7 +61,7 @@ class Counter(raft.Replicated):
 
     def __init__(self) -> None:
         self.count = 0
-        self.table: dict[str, int] = {}
+        self.table: dict[int, Row] = {}
 
     @raft.command
     def add(self, amount: int) -> int:
@@ -47,9 +70,9 @@ class Counter(raft.Replicated):
         return self.count
 
     @raft.command
-    def fill(self, keys: int) -> None:
-        """Make the state large."""
-        self.table = {f"key:{number}": number for number in range(keys)}
+    def fill(self, first: int, count: int) -> None:
+        """Make the state larger."""
+        self.table.update(rows(first, count))
 
 
 class SyncCounter(pysyncobj.SyncObj):  # type: ignore[misc]
@@ -73,6 +96,43 @@ def rate(call: Callable[[], object]) -> float:
         call()
         calls += 1
     return calls / elapsed
+
+
+def task_rate(tasks: int, step: Callable[[int], Awaitable[object]], seconds: float) -> float:
+    """Return how often `step` completes in a second, in tasks that pass it their numbers."""
+
+    async def task(number: int) -> int:
+        steps = 0
+        while time.monotonic() - start < seconds:
+            await step(number)
+            steps += 1
+        return steps
+
+    async def run() -> int:
+        return sum(await asyncio.gather(*map(task, range(tasks))))
+
+    start = time.monotonic()
+    return asyncio.run(run()) / (time.monotonic() - start)
+
+
+def increment(transaction: raft.Transaction, key: str) -> None:
+    """Read and write one key."""
+    counts = transaction.dict("counts")
+    counts[key] = counts.get(key, 0) + 1
+
+
+def redis_transactions(port: int) -> float:
+    """Return the rate of the same increments with `WATCH`."""
+    client = redis.asyncio.Redis(port=port)
+
+    async def step(number: int) -> None:
+        async with client.pipeline() as pipeline:
+            await pipeline.watch(key := f"key {number}")
+            count = int(await pipeline.get(key) or 0)
+            pipeline.multi()  # type: ignore[no-untyped-call]
+            await pipeline.set(key, count + 1).execute()
+
+    return task_rate(TRANSACTION_TASKS, step, TRANSACTION_SECONDS)
 
 
 class Worker:
@@ -136,23 +196,68 @@ class OurWorker(Worker):
 
     def tasks(self) -> float:
         """Return the calls per second of `IN_FLIGHT` asyncio tasks."""
+        return task_rate(IN_FLIGHT, lambda _: self.node.call.add.aio(1), SECONDS)
 
-        async def task() -> int:
-            calls = 0
-            while time.monotonic() - start < SECONDS:
-                await self.node.call.add.aio(1)
-                calls += 1
-            return calls
+    def transactions(self) -> float:
+        """Return the transactions per second of tasks with separate keys."""
+        run = self.node.transact.aio
+        return task_rate(
+            TRANSACTION_TASKS, lambda n: run(increment, f"key {n}"), TRANSACTION_SECONDS
+        )
 
-        async def run() -> int:
-            return sum(await asyncio.gather(*(task() for _ in range(IN_FLIGHT))))
+    def transfers(self, tasks: int) -> dict[int, int]:
+        """Return how many transfers between ten accounts took each number of runs, or 0 if in vain."""
+        counts = collections.Counter[int]()
 
-        start = time.monotonic()
-        return asyncio.run(run()) / (time.monotonic() - start)
+        def transfer(transaction: raft.Transaction, keys: list[str], runs: list[None]) -> None:
+            runs.append(None)
+            accounts = transaction.dict("accounts")
+            for key, amount in zip(keys, (-1, 1), strict=True):
+                accounts[key] = accounts.get(key, 0) + amount
+
+        async def step(_: int) -> None:
+            runs: list[None] = []
+            try:
+                await self.node.transact.aio(transfer, random.sample("0123456789", 2), runs)
+            except raft.Conflict:
+                runs.clear()
+            counts[len(runs)] += 1
+
+        task_rate(tasks, step, 10)
+        return counts
+
+    def call_times(self, keys: int) -> dict[str, float]:
+        """Return the milliseconds that each call takes, beside a dictionary with so many keys."""
+        node, items = self.node, self.node.dict(f"{keys} keys")
+        for first in range(0, keys, 5000):
+            items.update({str(n): row for n, row in rows(first, min(keys, 5000)).items()})
+        jobs, lock, row = node.queue("jobs"), node.lock("lock", lease=60), Row(1, "row")
+        calls: dict[str, Callable[[], object]] = {
+            "get": lambda: items["1"],
+            "in": lambda: "1" in items,
+            "len": lambda: len(items),
+            "set": lambda: items.set("1", row),
+            "compare_and_set": lambda: items.compare_and_set("1", row, row),
+            "popitem and set": lambda: items.set(*items.popitem()),
+            "put and get": lambda: (jobs.put(row), jobs.get()),
+            "put, take, acknowledge": lambda: (jobs.put(row), jobs.take(lease=60).acknowledge()),
+            "acquire and release": lambda: lock.release(lock.acquire()),
+            "keys": items.keys,
+            "items": items.items,
+        }
+        return {name: 1000 / rate(call) for name, call in calls.items()}
+
+    def fill(self) -> float:
+        """Store `ROWS` dataclasses, and return the longest call meanwhile, in milliseconds."""
+        longest = 0.0
+        for first in range(0, ROWS, 1000):
+            start = time.monotonic()
+            self.node.call.fill(first, 1000)
+            longest = max(longest, time.monotonic() - start)
+        return longest * 1000
 
     def snapshot_pause(self) -> float:
-        """Return the longest call during a snapshot of a million keys, in milliseconds."""
-        self.node.call.fill(1_000_000)
+        """Return the longest call during a snapshot, in milliseconds."""
         snapshot = threading.Thread(target=self.node.snapshot)
         longest, last = 0.0, self.call()
         snapshot.start()
@@ -160,6 +265,10 @@ class OurWorker(Worker):
             now = self.call()
             longest, last = max(longest, now - last), now
         return longest * 1000
+
+    def term(self) -> int:
+        """Return the number of the present election term."""
+        return status.term if (status := self.node.status()) else 0
 
 
 class TheirWorker(Worker):
@@ -203,7 +312,8 @@ def serve(system: str, address: str, members: list[str], directory: str) -> None
     else:
         worker = TheirWorker(address, members, batches=system == "PySyncObj")
     for line in sys.stdin:
-        print(float(getattr(worker, line.strip())()), flush=True)
+        method, *arguments = json.loads(line)
+        print(json.dumps(getattr(worker, method)(*arguments)), flush=True)
 
 
 class Cluster:
@@ -218,12 +328,12 @@ class Cluster:
         command = [sys.executable, __file__, "--serve", json.dumps(self.arguments[number])]
         return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
 
-    def ask(self, number: int, method: str) -> float:
+    def ask(self, number: int, method: str, *arguments: object) -> Any:
         """Call a method of a node's `Worker`."""
         node = self.nodes[number % 3]
         assert node.stdin and node.stdout
-        print(method, file=node.stdin, flush=True)
-        return float(node.stdout.readline())
+        print(json.dumps([method, *arguments]), file=node.stdin, flush=True)
+        return json.loads(node.stdout.readline())
 
     def leader(self) -> int:
         """Wait until all nodes serve, and return the leader's number."""
@@ -240,7 +350,7 @@ class Cluster:
         time.sleep(0.5)
         start = time.monotonic()
         self.kill(leader)
-        took = self.ask(leader + 1, "call") - start
+        took: float = self.ask(leader + 1, "call") - start
         self.nodes[leader] = self.spawn(leader)
         return took * 1000
 
@@ -263,8 +373,71 @@ def cluster(system: str, parent: str) -> Iterator[Cluster]:
         yield nodes
 
 
+@contextlib.contextmanager
+def synced_redis(parent: str) -> Iterator[int]:
+    """Run a Redis that syncs each write, and return its port."""
+    with reserve_port() as port, tempfile.TemporaryDirectory(dir=parent) as directory:
+        options = f"--port {port} --bind 127.0.0.1 --appendonly yes --appendfsync always".split()
+        command = ["redis-server", *options, "--save", "", "--dir", directory]
+        with subprocess.Popen(command, stdout=subprocess.DEVNULL) as server:
+            try:
+                while server.poll() is None:
+                    with socket.socket() as probe:
+                        if probe.connect_ex(("127.0.0.1", port)) == 0:
+                            break
+                yield port
+            finally:
+                server.kill()
+
+
+def report(title: str, system: str, values: Sequence[float]) -> None:
+    """Print the median and the range of a figure."""
+    spread = f"({min(values):,.0f} to {max(values):,.0f})"
+    print(f"{title:36}{system:28}{statistics.median(values):8,.0f}", spread, flush=True)
+
+
+def measure_transactions(directory: str) -> None:
+    """Compare transactions with those of Redis, and count the runs of those that conflict."""
+    with cluster(SYSTEMS[0], directory) as nodes, synced_redis(directory) as port:
+        measures = {
+            "at the leader": lambda: nodes.ask(nodes.leader(), "transactions"),
+            "at a follower": lambda: nodes.ask(nodes.leader() + 1, "transactions"),
+            "Redis with WATCH": lambda: redis_transactions(port),
+        }
+        rounds = [[measure() for measure in measures.values()] for _ in range(ROUNDS)]  # type: ignore[no-untyped-call]
+        for system, values in zip(measures, zip(*rounds, strict=True), strict=True):
+            report(f"{TRANSACTION_TASKS} tasks, transactions/s", system, values)
+        with ThreadPoolExecutor(3) as pool:
+            parts = pool.map(nodes.ask, range(3), ["transfers"] * 3, [7, 7, 6])
+            runs = [int(n) for part in parts for n in collections.Counter(part).elements()]
+        print(
+            f"20 tasks, ten accounts, 10 s: {len(runs)} transfers, {statistics.mean(runs):.1f} runs "
+            f"on average, {max(runs)} at most, {runs.count(0)} in vain"
+        )
+
+
+def measure_sizes(directory: str) -> None:
+    """Time the calls beside small and large data, and the pause for a snapshot."""
+    with cluster(SYSTEMS[0], directory) as nodes:
+        small, large = (nodes.ask(nodes.leader(), "call_times", keys) for keys in (10, 200_000))
+        for name in small:
+            print(f"{name:36}{small[name]:8.2f} ms with 10 keys, {large[name]:8.2f} with 200,000")
+    with cluster(SYSTEMS[0], directory) as nodes:
+        leader = nodes.leader()
+        term, state, pauses, pickling = nodes.ask(leader, "term"), rows(0, ROWS), [], []
+        report("longest call while filling, ms", SYSTEMS[0], [nodes.ask(leader, "fill")])
+        for _ in range(ROUNDS):
+            pauses.append(nodes.ask(leader, "snapshot_pause"))
+            start = time.monotonic()
+            pickle.dumps(state)
+            pickling.append((time.monotonic() - start) * 1000)
+        report("pause for a million dataclasses, ms", "snapshot", pauses)
+        report("", "pickle.dumps", pickling)
+        print("elections meanwhile:", nodes.ask(leader, "term") - term)
+
+
 def compare(directory: str) -> None:
-    """Measure all systems, and print the figures."""
+    """Compare the calls of a class with those of PySyncObj."""
     with contextlib.ExitStack() as stack:
         clusters = {system: stack.enter_context(cluster(system, directory)) for system in SYSTEMS}
 
@@ -276,8 +449,7 @@ def compare(directory: str) -> None:
         ) -> None:
             rows = [[measure(clusters[system]) for system in systems] for _ in range(rounds)]
             for system, values in zip(systems, zip(*rows, strict=True), strict=True):
-                spread = f"({min(values):,.0f} to {max(values):,.0f})"
-                print(f"{title:36}{system:28}{statistics.median(values):8,.0f}", spread, flush=True)
+                report(title, system, values)
 
         def at_leader(method: str) -> Callable[[Cluster], float]:
             return lambda nodes: nodes.ask(nodes.leader(), method)
@@ -289,12 +461,17 @@ def compare(directory: str) -> None:
         show("beside a busy thread", [ours, batching], at_leader("beside_busy_thread"))
         show("as asyncio tasks", [ours], at_leader("tasks"))
         show("failover, ms", [ours, unbatched], Cluster.failover, KILLS)
-        show("snapshot of a million keys, ms", [ours], at_leader("snapshot_pause"))
 
 
 if __name__ == "__main__":
+    parts = {"calls": compare, "transactions": measure_transactions, "sizes": measure_sizes}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("directory", nargs="?", default=".")
+    parser.add_argument("--only", choices=parts)
     parser.add_argument("--serve", type=json.loads, help=argparse.SUPPRESS)
     options: Any = parser.parse_args()
-    serve(*options.serve) if options.serve else compare(options.directory)
+    if options.serve:
+        serve(*options.serve)
+    else:
+        for part in [options.only] if options.only else parts:
+            parts[part](options.directory)

@@ -64,6 +64,10 @@ impl StateMachine for BoxedMachine {
         self.0.on_wall_time(at, wall);
     }
 
+    fn restore_wall_offset(&mut self, ahead: i64) {
+        self.0.restore_wall_offset(ahead);
+    }
+
     fn next_due(&self) -> Option<LogTime> {
         self.0.next_due()
     }
@@ -86,6 +90,10 @@ impl StateMachine for BoxedMachine {
 
     fn snapshot(&mut self) -> Box<dyn Chunks> {
         self.0.snapshot()
+    }
+
+    fn is_blocked_by_snapshots(&self) -> bool {
+        self.0.is_blocked_by_snapshots()
     }
 
     fn restore(&mut self, chunk: &[u8]) -> Result<(), Unreadable> {

@@ -5,6 +5,8 @@
 //! client from its handle, and look up objects by name:
 //! `Batteries::new(&node).counter("visits").add(1).await?`.
 //!
+//! [`Batteries::transact`] changes several keys together.
+//!
 //! Writes take effect exactly once, even across leader changes, and reads are linearizable. Every
 //! call can fail with an [`Error`], which says whether the call had an effect. `docs/batteries.md`
 //! has an example of each kind of object.
@@ -21,8 +23,10 @@ mod queue;
 mod set;
 #[cfg(test)]
 mod tests;
+mod transaction;
 mod undo;
 mod value;
+mod watch;
 mod wire;
 
 pub use client::Batteries;
@@ -34,6 +38,8 @@ pub use machine::Objects;
 pub use map::Map;
 pub use queue::Queue;
 pub use set::Set;
+pub use transaction::{MAX_ATTEMPTS, Transaction};
 pub(crate) use undo::Undos;
 pub use value::{EncodesAs, Value};
+pub use watch::{Change, Watch};
 pub use wire::{Kind, MAX_NAME, MAX_VALUE, Receipt};

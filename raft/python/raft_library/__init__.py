@@ -1,35 +1,37 @@
-"""Replicates a Python class across several processes or hosts, with the Raft consensus algorithm.
+"""Replicates Python data across several processes or hosts, with the Raft consensus algorithm.
 
 Example::
 
     import raft_library as raft
 
-    class Seats(raft.Replicated, name="seats"):
-        def __init__(self) -> None:
-            self.owners: dict[str, str] = {}
+    def book(transaction: raft.Transaction, seat: str, guest: str) -> bool:
+        return transaction.dict("seats").setdefault(seat, guest) == guest
 
-        @raft.command
-        def book(self, seat: str, guest: str) -> bool:
-            return self.owners.setdefault(seat, guest) == guest
-
-    with raft.start(Seats, address="127.0.0.1:7001", data="data") as node:
-        print(node.call.book("12A", "Ada"))
+    with raft.start(address="127.0.0.1:7001", data="data") as node:
+        print(node.transact(book, "12A", "Ada"))
 
 The manual is `docs/python.md` in the project's repository.
 """
 
 from ._calls import Call, Method
-from ._errors import Error, LeaseExpired, OutcomeUnknown, ResultLost, Stopped, Unavailable
-from ._node import Member, Node, Status, start
-from ._objects import Counter, Dict, Lock, Queue
+from ._errors import Conflict, Error, LeaseExpired, OutcomeUnknown, ResultLost, Stopped, Unavailable
+from ._locks import Hold, Lock
+from ._node import Member, Node, Status, start, start_async
+from ._objects import Counter, Delivery, Dict, Queue
 from ._replicated import Replicated, command, now, on_upgrade, query, version_in_force
+from ._transactions import Transaction
 from ._values import register
+from ._watches import Change, Watch
 
 __all__ = [
     "Call",
+    "Change",
+    "Conflict",
     "Counter",
+    "Delivery",
     "Dict",
     "Error",
+    "Hold",
     "LeaseExpired",
     "Lock",
     "Member",
@@ -41,12 +43,15 @@ __all__ = [
     "ResultLost",
     "Status",
     "Stopped",
+    "Transaction",
     "Unavailable",
+    "Watch",
     "command",
     "now",
     "on_upgrade",
     "query",
     "register",
     "start",
+    "start_async",
     "version_in_force",
 ]

@@ -23,6 +23,7 @@ class _Context(threading.local):
     # The cluster's time while this thread runs a replicated method, and otherwise None.
     time: float | None = None
     version = 1  # the one in force during that method
+    is_in_transaction = False
 
 
 context = _Context()
@@ -34,10 +35,27 @@ def refuse_inside_method() -> None:
         raise RuntimeError("a replicated method must not use a node; call self.method() instead")
 
 
+def refuse_nested_call() -> None:
+    """Also refuse a call in a transaction, which would not be part of it, and might be repeated."""
+    if context.time is not None or context.is_in_transaction:
+        refuse_inside_method()
+        raise RuntimeError(
+            "a transaction must not use a node; use the dictionaries of its argument"
+        )
+
+
+def checked(name: str, value: R, *types: type) -> R:
+    """Return an argument if it has exactly one of these types."""
+    if type(value) not in types:
+        raise TypeError(f"the {name} must be {types[0].__name__}, not {type(value).__name__}")
+    return value
+
+
 class Call(Generic[R]):
     """A call that is under way. Get its result with `result`, or await it.
 
-    A timeout or a cancellation only ends the wait. The call goes on, and you can wait again.
+    A timeout or a cancellation only ends the wait. The call goes on, and you can wait again. If it
+    fails and nobody asks for its result, that is logged.
     """
 
     __slots__ = ("_convert", "_pending")
@@ -128,10 +146,11 @@ class Taking(Call[R]):
 class Method(Generic[P, R]):
     """A method of a replicated object. Calling it blocks until the result is there."""
 
-    __slots__ = ("_submit",)
+    __slots__ = ("_only_reads", "_submit")
 
-    def __init__(self, submit: Callable[P, Call[R]]) -> None:
+    def __init__(self, submit: Callable[P, Call[R]], *, only_reads: bool) -> None:
         self._submit = submit
+        self._only_reads = only_reads
 
     def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
         """Make the call, and wait for its result."""
@@ -151,7 +170,7 @@ class Method(Generic[P, R]):
 
     def submit(self, /, *args: P.args, **kwargs: P.kwargs) -> Call[R]:
         """Start the call, and return at once."""
-        refuse_inside_method()
+        refuse_nested_call()
         return self._submit(*args, **kwargs)
 
 

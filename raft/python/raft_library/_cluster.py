@@ -23,9 +23,12 @@ TIMEOUT = 60.0
 
 def program() -> str:
     """Return the path of the `raft` program that was installed with this package."""
-    for file in importlib.metadata.files("raft-library") or []:
-        if file.name == "raft":
-            return os.path.normpath(file.locate())
+    files = importlib.metadata.files("raft-library") or []
+    recorded = [Path(os.path.normpath(file.locate())) for file in files if file.name == "raft"]
+    # `pip install --target` puts it beside the package, and records another path.
+    for path in Path(__file__).parent.with_name("bin") / "raft", *recorded:
+        if path.is_file():
+            return str(path)
     raise Error("the raft program is missing; reinstall raft-library")
 
 

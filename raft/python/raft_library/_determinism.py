@@ -1,6 +1,7 @@
 """Replays commands in other processes, to find those that would make replicas diverge."""
 
 import contextlib
+import datetime
 import functools
 import hashlib
 import importlib
@@ -24,6 +25,10 @@ Effects = dict[str, bytes]
 
 # The hash seed of each replay, and whether it simulates a restart before every command.
 REPLAYS = [(1, False), (2, True), (3, False), (4, True)]
+# The time zones that the replays alternate between. They are 26 hours apart, so never have one date.
+ZONES = ["<+14>-14", "<-12>12"]
+CLOCKS = ("time", "monotonic", "perf_counter", "process_time", "thread_time", "clock_gettime")
+DATE_CLOCKS = ("today", "now", "utcnow")
 
 
 @contextlib.contextmanager
@@ -31,25 +36,30 @@ def check_determinism(cls: type[T]) -> Iterator[T]:
     """Provide a local instance for a test, and check afterwards that replicas would agree with it.
 
     Call its commands and queries as on `node.call`. When the block ends, the commands are replayed
-    in processes with other hash seeds, some of which restart from a snapshot before each one. That
-    exposes clocks, random numbers, the order of sets, and state outside the instance. The class
-    must be defined at the top level of an importable module.
+    in processes with other hash seeds and time zones, some of which restart from a snapshot before
+    each one. That exposes random numbers, the order of sets, and state outside the instance. The
+    class must be defined at the top level of an importable module.
 
     Raises:
-        AssertionError: A replay differs, or a query has changed the state.
+        AssertionError: A replay differs, a command has read a clock, or a query has written.
         TypeError: The state has a value that snapshots do not support.
     """
     if cls.__module__ == "__main__" or "<locals>" in cls.__qualname__:
         raise TypeError(f"other processes cannot import {cls.__name__}; move it into a module")
     runner = Runner(cls)
-    state = runner.create()
+    runner.has_level_14 = True
+    # The number of each step that has read a clock, and that clock.
+    clocks: list[tuple[int, str]] = []
+    with _noting_clocks(clocks, 0):
+        state = runner.create()
     commands: list[Command] = []
     expected = [_effects(runner, state, b"")]
 
     def send(name: str, method: Declared[..., Any], arguments: bytes) -> Call[Any]:
         now = (time.time(), cls._raft_version)
         if method.writes:
-            result = runner.apply(state, name, arguments, now)
+            with _noting_clocks(clocks, len(commands) + 1):
+                result = runner.apply(state, name, arguments, now)
             commands.append((name, arguments, now))
             expected.append(_effects(runner, state, result))
         else:
@@ -68,6 +78,29 @@ def check_determinism(cls: type[T]) -> Iterator[T]:
             if differing := [key for key in ours | theirs if ours.get(key) != theirs.get(key)]:
                 how = "after a restart" if restores else "in another process"
                 raise AssertionError(f"{step} is not deterministic: {differing[0]} differs {how}")
+    for number, clock in clocks:
+        raise AssertionError(f"{steps[number]} reads the clock with {clock}(); use raft.now()")
+
+
+@contextlib.contextmanager
+def _noting_clocks(clocks: list[tuple[int, str]], step: int) -> Iterator[None]:
+    """Note each call of a clock. A replay could miss it, as in a comparison with a deadline."""
+
+    def on_event(frame: Any, event: str, function: Any) -> None:
+        if event != "c_call" or frame.f_globals.get("__name__") == "logging":
+            return
+        owner, name = getattr(function, "__self__", None), function.__name__
+        if owner is time and name.removesuffix("_ns") in CLOCKS:
+            clocks.append((step, f"time.{name}"))
+        elif name in DATE_CLOCKS and isinstance(owner, type) and issubclass(owner, datetime.date):
+            clocks.append((step, f"{owner.__name__}.{name}"))
+
+    earlier = sys.getprofile()
+    sys.setprofile(on_event)
+    try:
+        yield
+    finally:
+        sys.setprofile(earlier)
 
 
 class _Completed:
@@ -100,7 +133,7 @@ def _replay_elsewhere(
     replay = subprocess.run(
         [sys.executable, "-P", "-c", f"import {__name__} as module; module.replay()"],
         input=_native.encode(task, "task"),
-        env=os.environ | {"PYTHONHASHSEED": str(seed)},
+        env=os.environ | {"PYTHONHASHSEED": str(seed), "TZ": ZONES[seed % 2]},
         capture_output=True,
         check=False,
     )
@@ -116,6 +149,7 @@ def replay() -> None:
     sys.path[:], module, name, commands, restores = _native.decode(sys.stdin.buffer.read())
     cls: Any = functools.reduce(getattr, name.split("."), importlib.import_module(module))
     runner = Runner(cls)
+    runner.has_level_14 = True
     state = runner.create()
     effects = [_effects(runner, state, b"")]
     snapshot = runner.snapshot(state)

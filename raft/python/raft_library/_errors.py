@@ -35,8 +35,12 @@ class ResultLost(Error):
     """The command was applied once, but this node has not learned its result."""
 
 
+class Conflict(Error):
+    """Other writes have kept changing what a transaction had read. It has had no effect."""
+
+
 class LeaseExpired(Error):
-    """A lock's `with` block has run, but its lease ended, or may have: another holder may overlap."""
+    """A `with` block has run, but its lease ended, or may have: another holder may overlap."""
 
 
 def recreate(module: str, name: str, message: str) -> Exception:

@@ -1,25 +1,40 @@
 """Starts and stops nodes, also when the interpreter exits or forks."""
 
 import _thread
+import asyncio
 import atexit
 import builtins
 import contextlib
 import ctypes
+import functools
 import inspect
 import logging
 import os
 import threading
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Generator, Iterable, Mapping
 from dataclasses import dataclass
-from typing import Any, Generic, Self, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Self, TypeVar, cast
 
 from . import _fork, _native
-from ._calls import SIGNAL_INTERVAL, Call, refuse_inside_method
+from ._calls import SIGNAL_INTERVAL, Call, Method, refuse_inside_method
 from ._errors import Error
-from ._objects import Counter, Dict, Lock, Queue
+from ._locks import Lock, RunExclusively
+from ._objects import Counter, Dict, Queue, operation
 from ._replicated import Declared, Proxy, Replicated, Runner
+from ._transactions import Transact
+from ._values import running_nodes
+from ._waiting import Wait, blocking, procedure
+from ._watches import QueryWatch, Watch
 
-T = TypeVar("T", bound=Replicated)
+if TYPE_CHECKING:
+    import typing_extensions
+
+    # The default is the type of a node without a class. `typing` has defaults from Python 3.13 on.
+    T = typing_extensions.TypeVar("T", bound=Replicated, default=Replicated)
+else:
+    T = TypeVar("T", bound=Replicated)
+P = ParamSpec("P")
+R = TypeVar("R")
 StrPath = str | os.PathLike[str]
 
 logger = logging.getLogger("raft_library")
@@ -27,9 +42,7 @@ logger = logging.getLogger("raft_library")
 # How often `stop` interrupts a method that does not return, before it leaves the node behind.
 MAX_INTERRUPTS = 20
 
-# The nodes of this process that were not stopped yet.
-_nodes: set["Node[Any]"] = set()
-# In a forked child, those of the parent.
+# In a forked child, the nodes of the parent.
 _inherited: list["Node[Any]"] = []
 
 
@@ -69,6 +82,8 @@ class Node(Generic[T]):
     Attributes:
         call: The commands and queries of the replicated class. Call one as `node.call.book(...)`,
             `await node.call.book.aio(...)` or `node.call.book.submit(...)`.
+        transact: Runs a function as a transaction over the dictionaries.
+        run_exclusively: Runs a task on one node at a time.
     """
 
     def __init__(self, cls: type[T], options: Mapping[str, object]) -> None:
@@ -83,7 +98,9 @@ class Node(Generic[T]):
         self._resources: _fork.Resources | None = None
         self._log_thread = threading.Thread(target=self._forward_logs, name="raft-log", daemon=True)
         self.call = cast(T, Proxy(self._runner, self._send))
-        _nodes.add(self)
+        self.transact = Transact(self._native)
+        self.run_exclusively = RunExclusively(self._native)
+        running_nodes.add(self)
         try:
             self._log_thread.start()
             Call(self._native.starting).result()
@@ -91,15 +108,15 @@ class Node(Generic[T]):
             self.stop()
             raise
 
-    def ready(self, timeout: float | None = None) -> None:
+    @operation
+    def ready(self, timeout: float | None = None) -> Call[None]:
         """Wait until the node is a member of a cluster with a leader, and has caught up.
 
         Raises:
             Unavailable: It is not ready after `timeout` seconds. The message says why.
             Error: This program cannot reproduce the recorded results, and no node can provide them.
         """
-        refuse_inside_method()
-        _wait(self._native.ready(timeout))
+        return Call(self._native.ready(timeout))
 
     def counter(self, name: str) -> Counter:
         """Return the counter with this name."""
@@ -116,6 +133,16 @@ class Node(Generic[T]):
     def lock(self, name: str, *, lease: float) -> Lock:
         """Return the lock with this name, which each acquisition holds for `lease` seconds."""
         return Lock(self._native, name, lease)
+
+    def watch(self, query: Method[P, R], /, *args: P.args, **kwargs: P.kwargs) -> Watch[R]:
+        """Return the results of a query: the present one, and each later one that differs.
+
+        Pass a query of the class, or a method that only reads, such as `node.counter("c").get`. It
+        is repeated after every write to the cluster, and results in between may be skipped.
+        """
+        if not (isinstance(query, Method) and query._only_reads):
+            raise TypeError("expected a method that only reads, as in node.watch(node.call.get)")
+        return QueryWatch(self._native, functools.partial(query.submit, *args, **kwargs))
 
     def status(self) -> Status | None:
         """Return the node's status, or `None` if it has no cluster yet or has stopped."""
@@ -160,13 +187,20 @@ class Node(Generic[T]):
         """
         Call(self._native.running).result()
 
-    def stop(self) -> None:
+    @procedure
+    async def stop(self, wait: Wait) -> None:
         """Transfer the leadership, take a snapshot, and release the ports and the directory.
 
         Calls that were not sent yet raise `Stopped`. Stopping twice does nothing.
         """
         refuse_inside_method()
-        if self not in _nodes:
+        if wait is blocking:
+            self._stop()
+        else:
+            await asyncio.to_thread(self._stop)
+
+    def _stop(self) -> None:
+        if self not in running_nodes:
             return
         self._native.stop()
         interrupts = 0
@@ -186,13 +220,19 @@ class Node(Generic[T]):
         self._native.close()
         if self._log_thread.is_alive() and self._log_thread is not threading.current_thread():
             self._log_thread.join()
-        _nodes.discard(self)
+        running_nodes.discard(self)
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
         self.stop()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.stop.aio()
 
     def _send(self, name: str, method: Declared[..., Any], arguments: bytes) -> Call[Any]:
         if method.writes:
@@ -298,6 +338,40 @@ def start(
         raise Error(_in_python_terms(str(error))) from None
 
 
+class Starting(Generic[T]):
+    """A node that `start_async` is to start. Await it, or use it with `async with`."""
+
+    def __init__(self, start: Callable[[], Node[T]]) -> None:
+        self._start = start
+
+    def __await__(self) -> Generator[Any, None, Node[T]]:
+        return self.__aenter__().__await__()
+
+    async def __aenter__(self) -> Node[T]:
+        starting = asyncio.ensure_future(asyncio.to_thread(self._start))
+        try:
+            self._node = await asyncio.shield(starting)
+        except asyncio.CancelledError:
+            with contextlib.suppress(Exception):  # a node that has not started needs no stop
+                await (await starting).stop.aio()
+            raise
+        return self._node
+
+    async def __aexit__(self, *_: object) -> None:
+        await self._node.stop.aio()
+
+
+def _for_asyncio(start: Callable[P, Node[T]]) -> Callable[P, Starting[T]]:
+    def start_async(*args: P.args, **kwargs: P.kwargs) -> Starting[T]:
+        """Like `start`, without blocking the event loop. Await it, or use it with `async with`."""
+        return Starting(functools.partial(start, *args, **kwargs))
+
+    return start_async
+
+
+start_async = _for_asyncio(start)
+
+
 def _setting(value: object) -> str:
     return str(value).lower() if isinstance(value, bool) else str(value)
 
@@ -320,25 +394,25 @@ def _in_python_terms(message: str) -> str:
 @atexit.register
 def _stop_all() -> None:
     """Stop the nodes while the interpreter can still run their methods."""
-    for node in list(_nodes):
+    for node in list(running_nodes):
         node.stop()
 
 
 def _before_fork() -> None:
     # The child cannot ask a node, since one of the missing threads may hold its locks.
-    for node in list(_nodes):
+    for node in list(running_nodes):
         with contextlib.suppress(Error):  # it is still starting
             node._resources = node._find_resources()
 
 
 def _after_fork_in_child() -> None:
-    for node in _nodes:
+    for node in running_nodes:
         # Freeing the node would wait for its threads, so it is never freed.
         ctypes.pythonapi.Py_IncRef(ctypes.py_object(node._native))
         if node._resources:
             node._resources.release()
-    _inherited.extend(_nodes)
-    _nodes.clear()
+    _inherited.extend(running_nodes)
+    running_nodes.clear()
 
 
 os.register_at_fork(before=_before_fork, after_in_child=_after_fork_in_child)

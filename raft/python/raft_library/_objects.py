@@ -1,49 +1,80 @@
-"""A counter, a dictionary, a queue and a lock, which the Rust library implements."""
+"""A counter, a dictionary and a queue, which the Rust library implements."""
 
 import contextlib
-import contextvars
 import functools
 import queue
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping, MutableMapping
 from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
 
 from . import _native
-from ._calls import Call, Method, Taking
+from ._calls import Call, Method, Taking, checked, refuse_nested_call
 from ._errors import LeaseExpired, OutcomeUnknown, Stopped, Unavailable
+from ._transactions import transact
+from ._waiting import Wait, awaiting, blocking, complete, finish, procedure
+from ._watches import Change, DictWatch, Watch
 
 P = ParamSpec("P")
 R = TypeVar("R")
 
+_NO_DEFAULT: Any = object()
 
-class _operation(Generic[P, R]):
+
+class operation(Generic[P, R]):
     """Turns a function that starts a call into a `Method`."""
+
+    only_reads = False
 
     def __init__(self, submit: Callable[Concatenate[Any, P], Call[R]]) -> None:
         self._submit: Any = submit
         self.__doc__ = submit.__doc__
 
     def __get__(self, instance: object, owner: type | None = None) -> Method[P, R]:
-        return self if instance is None else Method(self._submit.__get__(instance))  # type: ignore[return-value]
+        if instance is None:
+            return self  # type: ignore[return-value]
+        return Method(self._submit.__get__(instance), only_reads=self.only_reads)
 
 
-def _checked(name: str, value: R, *types: type) -> R:
-    if type(value) not in types:
-        raise TypeError(f"the {name} must be {types[0].__name__}, not {type(value).__name__}")
-    return value
+class _reading(operation[P, R]):
+    only_reads = True
 
 
 def _key(key: str) -> str:
-    return _checked("key", key, str)
+    return checked("key", key, str)
 
 
-def _timeout(seconds: float | None) -> float | None:
-    return None if seconds is None else _checked("timeout", seconds, float, int)
+def timeout_of(seconds: float | None) -> float | None:
+    """Check a timeout."""
+    return None if seconds is None else checked("timeout", seconds, float, int)
 
 
-class _Object:
+def lease_of(seconds: float) -> float:
+    """Check a lease."""
+    if not checked("lease", seconds, float, int) > 0:
+        raise ValueError(f"the lease must be a positive number of seconds, not {seconds}")
+    return seconds
+
+
+async def end_lease(
+    wait: Wait, end: Callable[[], Call[bool]], lease: str, raised: type[BaseException] | None
+) -> None:
+    """End the lease of a `with` block. Unless the block has raised, say if it was over already."""
+    try:
+        was_held = await wait(end())
+    except (Unavailable, OutcomeUnknown, Stopped) as error:
+        # These would say "no effect", which invites repeating the block.
+        if raised is None:
+            raise LeaseExpired(f"the block has run, but {lease} may have run out") from error
+    else:
+        if not was_held and raised is None:
+            raise LeaseExpired(f"{lease} has run out")
+
+
+class Object:
+    """A named object of the cluster."""
+
     def __init__(self, node: _native.Node, name: str) -> None:
         self._node = node
-        self._name = _checked("name", name, str)
+        self._name = checked("name", name, str)
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self._name!r}>"
@@ -53,35 +84,40 @@ class _Object:
     ) -> Call[Any]:
         return Call(self._start(operation, *arguments), convert)
 
+    def _encode(self, value: object, name: str) -> bytes:
+        # With its defaults marked, an older release can read a class that has gained a field.
+        return _native.encode(value, name, self._node.has_level_14())
+
     def _start(self, operation: str, *arguments: object) -> _native.Pending:
         encoded = _native.encode({operation: list(arguments)}, "an argument at ")
         return self._node.operate(self._name, encoded)
 
 
-class Counter(_Object):
+class Counter(Object):
     """A signed 64-bit integer that starts at zero. Get one from `Node.counter`."""
 
-    @_operation
+    @operation
     def add(self, amount: int = 1) -> Call[int]:
         """Add an amount, which may be negative, and return the new value."""
-        if not -(2**63) <= _checked("amount", amount, int) < 2**63:
+        if not -(2**63) <= checked("amount", amount, int) < 2**63:
             raise OverflowError("the amount does not fit into 64 bits")
         return self._call("CounterAdd", amount)
 
-    @_operation
+    @_reading
     def get(self) -> Call[int]:
         """Return the value."""
         return self._call("CounterGet")
 
 
-class Dict(_Object):
+class Dict(Object, MutableMapping[str, Any]):
     """A dictionary with `str` keys. Get one from `Node.dict`.
 
-    It also supports `d[key]`, `del`, `in`, `len` and iteration, which block. Values are copies, so
-    `d[key].append(item)` changes nothing.
+    It is a mapping, and each method is atomic unless it says otherwise. `d[key]`, `del`, `in`, `len`
+    and iteration block. Values are copies, so `d[key].append(item)` changes nothing; use a
+    transaction for that.
     """
 
-    @_operation
+    @_reading
     def get(self, key: str, default: Any = None) -> Call[Any]:
         """Return the value of a key, or `default` if it has none."""
 
@@ -90,23 +126,23 @@ class Dict(_Object):
 
         return self._call("DictGet", _key(key), convert=convert)
 
-    @_operation
+    @operation
     def set(self, key: str, value: Any) -> Call[None]:
         """Set the value of a key."""
-        return self._call("DictSet", _key(key), _native.encode(value, "value"))
+        return self._call("DictSet", _key(key), self._encode(value, "value"))
 
-    @_operation
+    @operation
     def set_if_absent(self, key: str, value: Any) -> Call[bool]:
         """Set the value of a key that has none, and return whether it did."""
-        return self._call("DictSetIfAbsent", _key(key), _native.encode(value, "value"))
+        return self._call("DictSetIfAbsent", _key(key), self._encode(value, "value"))
 
-    @_operation
+    @operation
     def delete(self, key: str) -> Call[bool]:
         """Remove a key, and return whether it was there."""
         return self._call("DictDelete", _key(key))
 
-    @_operation
-    def items(self) -> Call[list[tuple[str, Any]]]:
+    @_reading
+    def items(self) -> Call[list[tuple[str, Any]]]:  # type: ignore[override]
         """Return all keys and values, sorted by key. Beyond 1,000 keys or 1 MiB, not atomically."""
 
         def convert(pairs: list[tuple[str, bytes]]) -> list[tuple[str, Any]]:
@@ -114,10 +150,79 @@ class Dict(_Object):
 
         return self._call("DictItems", convert=convert)
 
-    @_operation
+    @_reading
+    def keys(self) -> Call[list[str]]:  # type: ignore[override]
+        """Return the keys of `items`."""
+        return self._call("DictKeys")
+
+    @_reading
+    def values(self) -> Call[list[Any]]:  # type: ignore[override]
+        """Return the values of `items`."""
+        return self._call("DictItems", convert=lambda pairs: [_native.decode(v) for _, v in pairs])
+
+    @_reading
     def size(self) -> Call[int]:
         """Return the number of keys."""
         return self._call("DictSize")
+
+    @_reading
+    def contains(self, key: str) -> Call[bool]:
+        """Return whether a key has a value."""
+        return self._call("DictContains", _key(key))
+
+    @operation
+    def clear(self) -> Call[None]:
+        """Remove all keys."""
+        return self._call("DictClear")
+
+    @procedure
+    async def compare_and_set(self, wait: Wait, key: str, expected: Any, value: Any) -> bool:
+        """Set a key if it has a value that equals `expected`, and return whether it did."""
+
+        def replace(items: MutableMapping[str, Any]) -> bool:
+            if is_expected := bool(_key(key) in items and items[key] == expected):
+                items[key] = value
+            return is_expected
+
+        return await self._atomically(wait, replace)
+
+    @procedure
+    async def pop(self, wait: Wait, key: str, default: Any = _NO_DEFAULT) -> Any:
+        """Remove a key, and return its value, or else `default`. Without one, raise `KeyError`."""
+        defaults = () if default is _NO_DEFAULT else (default,)
+        return await self._atomically(wait, lambda items: items.pop(key, *defaults))
+
+    @procedure
+    async def popitem(self, wait: Wait) -> tuple[str, Any]:
+        """Remove some key, and return it with its value. Raise `KeyError` if there is none."""
+        refuse_nested_call()
+        while key := await finish(wait, self._call("DictAnyKey")):
+            with contextlib.suppress(KeyError):
+                return key[0], await self._atomically(wait, lambda items: items.pop(key[0]))
+        raise KeyError("the dictionary is empty")
+
+    @procedure
+    async def setdefault(self, wait: Wait, key: str, default: Any = None) -> Any:
+        """Return the value of a key, after setting it to `default` if it has none."""
+        return await self._atomically(wait, lambda items: items.setdefault(key, default))
+
+    @procedure
+    async def update(  # type: ignore[override]
+        self, wait: Wait, new: Mapping[str, Any] | Iterable[tuple[str, Any]] = (), /, **more: Any
+    ) -> None:
+        """Set several keys, within the limits of a transaction."""
+        values = dict(new, **more)
+        await self._atomically(wait, lambda items: items.update(values))
+
+    def watch(self) -> Watch[Change]:
+        """Return the changes from now on, by any node, in their order.
+
+        The first is a reset. Another follows `clear`, or if the watch has missed changes.
+        """
+        return DictWatch(self._node, self._name)
+
+    async def _atomically(self, wait: Wait, change: Callable[[MutableMapping[str, Any]], R]) -> R:
+        return await transact(self._node, wait, lambda it: change(it.dict(self._name)))
 
     def __getitem__(self, key: str) -> Any:
         missing = object()
@@ -132,30 +237,25 @@ class Dict(_Object):
         if not self.delete(key):
             raise KeyError(key)
 
-    def __contains__(self, key: str) -> bool:
-        missing = object()
-        return self.get(key, missing) is not missing
+    def __contains__(self, key: object) -> bool:
+        return type(key) is str and self.contains(key)
 
     def __len__(self) -> int:
         return self.size()
 
     def __iter__(self) -> Iterator[str]:
-        return (key for key, _ in self.items())
-
-    def keys(self) -> list[str]:
-        """Return the keys. Without this method, `dict(self)` would take each key for a pair."""
-        return list(self)
+        return iter(self.keys())
 
 
-class Queue(_Object):
+class Queue(Object):
     """A first-in, first-out queue. Get one from `Node.queue`."""
 
-    @_operation
+    @operation
     def put(self, item: Any) -> Call[None]:
         """Append an item."""
-        return self._call("QueuePut", _native.encode(item, "item"))
+        return self._call("QueuePut", self._encode(item, "item"))
 
-    @_operation
+    @operation
     def get(self, timeout: float | None = None) -> Call[Any]:
         """Wait for an item, and remove it. A cancelled call leaves it in the queue.
 
@@ -177,98 +277,62 @@ class Queue(_Object):
                 raise
 
         give_back = functools.partial(self._node.put_back, self._name)
-        return Taking(self._start("QueueGet", _timeout(timeout)), convert, give_back)
+        return Taking(self._start("QueueGet", timeout_of(timeout)), convert, give_back)
 
-    @_operation
+    @operation
+    def take(self, *, lease: float, timeout: float | None = None) -> Call["Delivery"]:
+        """Wait for an item, and borrow it. It returns to the front of the queue unless it is
+        acknowledged within `lease` seconds, so it survives its consumer.
+
+        Raises:
+            queue.Empty: There was no item for `timeout` seconds.
+        """
+
+        def convert(taken: tuple[bytes, bytes] | None) -> Delivery:
+            if taken is None:
+                raise queue.Empty
+            return Delivery(self, _native.decode(taken[0]), taken[1])
+
+        return self._call("QueueTake", lease_of(lease), timeout_of(timeout), convert=convert)
+
+    @_reading
     def size(self) -> Call[int]:
-        """Return the number of items."""
+        """Return the number of items, without the borrowed ones."""
         return self._call("QueueSize")
 
 
-# The tokens of the `with` blocks that this thread or task is in, so that these can share a `Lock`.
-_held: contextvars.ContextVar[tuple[tuple["Lock", int], ...]]
-_held = contextvars.ContextVar("held", default=())
+class Delivery:
+    """An item from `Queue.take`.
 
+    `with delivery as item` and `async with` acknowledge it unless the block raises an exception.
+    They raise `LeaseExpired` if that came too late.
 
-class Lock(_Object):
-    """A lock that is held until it is released or its lease ends. Get one from `Node.lock`.
-
-    Each acquisition returns a fencing token that is greater than all earlier ones. A paused holder
-    can lose the lock without noticing, so the protected resource should refuse older tokens.
-
-    `with lock as token` and `async with` acquire and release it. They raise `LeaseExpired` at the
-    end if the lease ran out, or if the release fails. The lock is not reentrant.
+    Attributes:
+        item: The item.
     """
 
-    def __init__(self, node: _native.Node, name: str, lease: float) -> None:
-        if not _checked("lease", lease, float, int) > 0:
-            raise ValueError(f"the lease must be a positive number of seconds, not {lease}")
-        super().__init__(node, name)
-        self._lease = lease
+    def __init__(self, source: Queue, item: Any, receipt: bytes) -> None:
+        self.item = item
+        self._queue, self._receipt = source, receipt
 
-    @_operation
-    def acquire(self, timeout: float | None = None) -> Call[int]:
-        """Wait until the lock is free, acquire it, and return the fencing token.
+    @operation
+    def acknowledge(self) -> Call[bool]:
+        """Remove the item for good. Return `False` if its lease has ended."""
+        return self._queue._call("QueueAcknowledge", self._receipt)
 
-        Raises:
-            TimeoutError: The lock was still held after `timeout` seconds.
-        """
-
-        def convert(token: int | None) -> int:
-            if token is None:
-                raise TimeoutError(f"the lock {self._name!r} is held")
-            return token
-
-        pending = self._start("LockAcquire", self._lease, _timeout(timeout))
-        return Taking(pending, convert, functools.partial(self._node.release, self._name))
-
-    @_operation
-    def renew(self, token: int) -> Call[bool]:
-        """Start the lease again. Return `False` if the token no longer holds the lock."""
-        return self._call("LockRenew", _checked("token", token, int), self._lease)
-
-    @_operation
-    def release(self, token: int) -> Call[bool]:
-        """Release the lock. Return `False` if the token no longer holds it."""
-        return self._call("LockRelease", _checked("token", token, int))
-
-    def __enter__(self) -> int:
-        return self._remember(self.acquire())
+    def __enter__(self) -> Any:
+        return self.item
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        token = self._forget()
-        with self._releasing(kind):
-            self._check(self.release(token), kind)
+        complete(self._exit(blocking, kind))
 
-    async def __aenter__(self) -> int:
-        return self._remember(await self.acquire.aio())
+    async def __aenter__(self) -> Any:
+        return self.item
 
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        token = self._forget()
-        with self._releasing(kind):
-            self._check(await self.release.submit(token), kind)
+        await self._exit(awaiting, kind)
 
-    def _remember(self, token: int) -> int:
-        _held.set((*_held.get(), (self, token)))
-        return token
-
-    def _forget(self) -> int:
-        own = [token for lock, token in _held.get() if lock is self]
-        if not own:
-            raise RuntimeError("another thread or task has entered this lock's block")
-        _held.set(tuple(pair for pair in _held.get() if pair != (self, own[-1])))
-        return own[-1]
-
-    @contextlib.contextmanager
-    def _releasing(self, raised: type[BaseException] | None) -> Iterator[None]:
-        """Keep a failed release from saying "no effect", which invites repeating the block."""
-        try:
-            yield
-        except (Unavailable, OutcomeUnknown, Stopped) as error:
-            if raised is None:
-                why = f"the block has run, but the lease on {self._name!r} may have run out"
-                raise LeaseExpired(why) from error
-
-    def _check(self, was_held: bool, raised: type[BaseException] | None) -> None:
-        if not was_held and raised is None:
-            raise LeaseExpired(f"the lease of {self._lease} s on {self._name!r} has run out")
+    async def _exit(self, wait: Wait, raised: type[BaseException] | None) -> None:
+        if raised is None:
+            lease = f"the lease on an item of {self._queue._name!r}"
+            await end_lease(wait, self.acknowledge.submit, lease, None)

@@ -5,6 +5,7 @@ import dataclasses
 import difflib
 import inspect
 import itertools
+import sys
 import threading
 import traceback
 from collections.abc import Callable, MutableMapping, MutableSequence, MutableSet, Sequence
@@ -13,6 +14,8 @@ from typing import Any, ClassVar, Concatenate, Generic, ParamSpec, Protocol, Typ
 
 from . import _native, _snapshots
 from ._calls import Call, Method, context
+from ._records import is_model
+from ._values import prefer_classes_of
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -24,6 +27,16 @@ _MUTABLE = (MutableSequence, MutableMapping, MutableSet, SimpleNamespace, iterto
 _REMEMBERED_SHAPES = 64
 # Number of characters of an exception's message that go to a caller whose replica did not raise it.
 _MAX_MESSAGE = 200
+
+
+def _signature(function: Callable[..., object]) -> inspect.Signature:
+    if sys.version_info >= (3, 14):
+        import annotationlib
+
+        # By default it evaluates the annotations, whose types may exist only for type checkers.
+        text = annotationlib.Format.STRING
+        return inspect.signature(function, follow_wrapped=False, annotation_format=text)
+    return inspect.signature(function, follow_wrapped=False)
 
 
 class Declared(Generic[P, R]):
@@ -52,7 +65,7 @@ class Declared(Generic[P, R]):
         if shape in self._accepted:
             return
         try:
-            inspect.signature(self.function, follow_wrapped=False).bind(None, *args, **kwargs)
+            _signature(self.function).bind(None, *args, **kwargs)
         except TypeError as error:
             raise TypeError(f"{self.function.__name__}(): {error}") from None
         if len(self._accepted) < _REMEMBERED_SHAPES:
@@ -99,9 +112,10 @@ def query(method: Any = None, /, *, stale: bool = False) -> Any:
 
 
 def now() -> float:
-    """Return the cluster's time, in seconds since about the Unix epoch.
+    """Return the cluster's time, in seconds since the Unix epoch.
 
-    Within a command it is the same on all nodes, and never less than in an earlier command.
+    It follows the median of the voters' clocks. Within a command it is the same on all nodes, and
+    never less than in an earlier command.
 
     Raises:
         RuntimeError: No command or query is running.
@@ -218,7 +232,7 @@ def _is_mutable(value: Any) -> bool:
     if hasattr(cls, "__dataclass_params__"):
         fields = (getattr(value, field.name, None) for field in dataclasses.fields(value))
         return not cls.__dataclass_params__.frozen or any(map(_is_mutable, fields))
-    return isinstance(value, _MUTABLE)
+    return isinstance(value, _MUTABLE) or (is_model(cls) and not cls.model_config.get("frozen"))
 
 
 def _is_fatal(error: Exception) -> bool:
@@ -247,11 +261,12 @@ class Runner:
     """
 
     def __init__(self, cls: type[Replicated]) -> None:
+        prefer_classes_of(cls.__module__)
         self.cls = cls
         self.thread = 0  # the last one that has run a method
         self.is_interrupted = False
-        # Set by the extension once all nodes can read the marks, which is at level 14.
-        self.marks_defaults = False
+        # Set by the extension. From then on, all nodes read marked defaults and the newer types.
+        self.has_level_14 = False
         self._initial = vars(cls())
 
     def create(self) -> Replicated:
@@ -272,7 +287,10 @@ class Runner:
     def apply(self, state: Replicated, name: str, arguments: bytes, at: Moment) -> object:
         function, args, kwargs = self.read(name, arguments)
         try:
-            return self._encode(name, self._run(function, (state, *args), kwargs, at))
+            result = self._encode(name, self._run(function, (state, *args), kwargs, at))
+            if not self.has_level_14 and _native.has_new_types(result):
+                raise TypeError(f"{name}() has run, but its result needs `raft upgrade`")
+            return result
         except Exception as error:
             if _is_fatal(error):
                 raise
@@ -307,7 +325,7 @@ class Runner:
 
     def _encode(self, name: str, result: object) -> bytes:
         try:
-            return _native.encode(result, "result", self.marks_defaults)
+            return _native.encode(result, "result", self.has_level_14)
         except TypeError as error:
             raise TypeError(f"{name}() has run, but {error}") from None
 
@@ -319,10 +337,13 @@ class Runner:
         return f"{type(error).__module__}\n{type(error).__name__}\n{message}"
 
     def encode(self, state: Replicated) -> bytes:
-        return _snapshots.encode(vars(state), self.marks_defaults)
+        return _snapshots.encode(vars(state), self.has_level_14)
 
     def snapshot(self, state: Replicated) -> bytes:
-        return _snapshots.encode_verified(vars(state), self.marks_defaults)
+        """Encode a state, and check that it can be read back."""
+        encoded = self.encode(state)
+        _native.verify_state(encoded, self.has_level_14)
+        return encoded
 
     def declare(self, state: Replicated) -> bytes:
         return _snapshots.declare(vars(state), self._initial)
@@ -349,15 +370,17 @@ def _detach(error: Exception) -> Exception:
 
 
 def encode_arguments(
-    name: str, args: tuple[Any, ...], kwargs: dict[str, Any], marks_defaults: bool
+    name: str, args: tuple[Any, ...], kwargs: dict[str, Any], marks_defaults: bool, writes: bool
 ) -> bytes:
     """Encode the arguments of a call, or raise a `TypeError` that names the unsupported one."""
     try:
-        encoded = _native.encode([args, kwargs], f"the arguments of {name}() at ", marks_defaults)
+        encoded = _native.encode(
+            [args, kwargs], f"the arguments of {name}() at ", marks_defaults, writes
+        )
     except TypeError:
         for key, value in [*enumerate(args, 1), *kwargs.items()]:
             try:
-                _native.encode(value, f"{name}() argument {key}")
+                _native.encode(value, f"{name}() argument {key}", refuses_sets=writes)
             except TypeError as precise:
                 raise precise from None
         raise
@@ -387,6 +410,7 @@ class Proxy:
 def _bind(runner: Runner, name: str, declared: Declared[..., Any], send: Send) -> Method[..., Any]:
     def submit(*args: Any, **kwargs: Any) -> Call[Any]:
         declared.check_arguments(args, kwargs)
-        return send(name, declared, encode_arguments(name, args, kwargs, runner.marks_defaults))
+        arguments = encode_arguments(name, args, kwargs, runner.has_level_14, declared.writes)
+        return send(name, declared, arguments)
 
-    return Method(submit)
+    return Method(submit, only_reads=not declared.writes)

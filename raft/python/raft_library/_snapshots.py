@@ -3,7 +3,7 @@
 from typing import Any
 
 from . import _native
-from ._values import ADVICE_ON_LOSS, is_empty, is_same
+from ._records import ADVICE_ON_LOSS, is_empty
 
 
 def encode(attributes: dict[str, Any], marks_defaults: bool) -> bytes:
@@ -12,17 +12,13 @@ def encode(attributes: dict[str, Any], marks_defaults: bool) -> bytes:
     return _native.encode_state(dict(sorted(attributes.items())), marks_defaults)
 
 
-def encode_verified(attributes: dict[str, Any], marks_defaults: bool) -> bytes:
-    """Encode a state, and check that it can be read back, since it will replace the log."""
-    encoded = encode(attributes, marks_defaults)
-    if _native.encode_state(_native.decode(encoded), marks_defaults) != encoded:
-        raise TypeError("cannot replicate the state: it changes when it is read back")
-    return encoded
+def _is_same(value: object, first: object) -> bool:
+    return type(value) is type(first) and bool(value == first)
 
 
 def declare(attributes: dict[str, Any], initial: dict[str, Any]) -> bytes:
     """Encode the attributes that `__init__` makes, each with whether it still has its first value."""
-    declared = {name: is_same(attributes.get(name), first) for name, first in initial.items()}
+    declared = {name: _is_same(attributes.get(name), first) for name, first in initial.items()}
     return _native.encode(declared, "the attributes")
 
 

@@ -1,139 +1,134 @@
-"""The dataclasses that can be replicated. The extension's codec calls the last three functions."""
+"""The types that can be replicated. The extension's codec uses the three tables, and the last two
+functions.
+"""
 
 import dataclasses
 import enum
+import functools
+import operator
+import os
+import sys
 from collections.abc import Callable
 from typing import Any, TypeVar
 
+from . import _native, _records, _scalars
+
 T = TypeVar("T")
 
-_by_name: dict[str, Any] = {}
-_field_names: dict[type, tuple[str, ...]] = {}
-
-# The constant defaults of each class that are not empty.
-_constants: dict[type, dict[str, Any]] = {}
-
-ADVICE_ON_LOSS = "Move or empty it in an on_upgrade method, and delete it one release later"
-
-_MAY_BE_EMPTY = (int, float, str, bytes, list, tuple, dict)
-_ADVICE = {
-    "set": "its order differs between processes; use a dict with the items as keys",
-    "frozenset": "its order differs between processes; use a sorted tuple",
-    "Decimal": "use str(value), or an int of the smallest unit",
-    "UUID": "use str(value)",
-    "date": "use value.isoformat()",
-    "datetime": "use value.isoformat() or value.timestamp()",
-    "timedelta": "use value.total_seconds()",
+# How each type is written: by its layout, or as an extension with the text that a function returns.
+encoders: dict[type, _native.Layout | tuple[int, Callable[[Any, bool], str]]] = {
+    cls: (codec.extension, codec.write) for cls, codec in _scalars.CODECS.items()
 }
+# How the text of each extension is read.
+parsers = {codec.extension: codec.read for codec in _scalars.CODECS.values()}
+# How the dataclass, named tuple or model with each name is read.
+layouts: dict[str, _native.Layout] = {}
+
+# The class that each stored name stands for.
+_classes: dict[str, Any] = {}
+_fields: dict[type, dict[str, _records.Default]] = {}
+# The nodes of this process that were not stopped yet. Their states hold instances of the classes.
+running_nodes: set[Any] = set()
 
 
 def register(cls: type[T]) -> type[T]:
-    """Allow instances of a dataclass in arguments, results and the replicated state.
+    """Allow the instances of a dataclass, an enum, a named tuple or a pydantic model as values.
 
-    Instances are stored by the names of the class and its fields, so keep these. A field that is
-    added later needs a default that is a constant or an empty collection. Decoding calls neither
-    `__init__` nor `__post_init__`.
+    They are stored by the names of the class and of its fields or members, so keep these. A field
+    that is added later needs a default that is a constant or an empty collection. Decoding runs
+    neither `__init__` nor any validator.
+
+    If a module is loaded again while a node runs, this returns the class from the first time.
     """
-    if "__dataclass_fields__" not in vars(cls):
-        raise TypeError(f"{cls.__name__} is not a dataclass; put @register above @dataclass")
-    try:
-        object.__new__(cls)
-    except TypeError as error:
-        raise TypeError(
-            f"{cls.__name__} cannot be replicated, because it is abstract or derives from a "
-            "built-in type such as Exception or dict"
-        ) from error
-    known = _by_name.get(cls.__name__, cls)
-    if (known.__module__, known.__qualname__) != (cls.__module__, cls.__qualname__):
+    known = _classes.get(cls.__name__, cls)
+    if known.__qualname__ != cls.__qualname__ or not _is_same_module(known, cls):
         raise TypeError(f"{known.__module__} has already registered a class named {cls.__name__}")
-    _by_name[cls.__name__] = cls
-    defaults = {it.name: _default(it)[0] for it in dataclasses.fields(_by_name[cls.__name__])}
-    _field_names[cls] = tuple(defaults)
-    _constants[cls] = {
-        name: it for name, it in defaults.items() if not (it is dataclasses.MISSING or is_empty(it))
-    }
-    return cls
+    if issubclass(cls, enum.Enum):
+        encoders[cls] = (_scalars.ENUM_EXTENSION, _write_member)
+    else:
+        _fields[cls] = _records.fields_of(cls)
+        encoders[cls] = _records.layout_of(cls, _fields[cls])
+    if known is cls or not running_nodes:
+        _decode_as(cls)
+        return cls
+    # The instances of two classes are never equal, so a key in the state would not be found again.
+    if _shape(known) != _shape(cls):
+        raise TypeError(f"cannot change {cls.__name__} while a node runs; stop the node first")
+    names = getattr(sys.modules.get(cls.__module__), "__dict__", {})
+    if names.get(cls.__name__) is cls:  # `register` was not used as a decorator
+        names[cls.__name__] = known
+    first: type[T] = known
+    return first
 
 
-def is_empty(value: object) -> bool:
-    """Return whether a value is None, zero or false, or has no elements."""
-    return value is None or (isinstance(value, _MAY_BE_EMPTY) and not value)
+def prefer_classes_of(module: str) -> None:
+    """Decode as the classes that this module sees, if their own module was loaded twice."""
+    if not running_nodes:
+        for value in list(getattr(sys.modules.get(module), "__dict__", {}).values()):
+            if isinstance(value, type) and value in encoders and value not in _scalars.CODECS:
+                _decode_as(value)
 
 
-def is_same(value: object, constant: object) -> bool:
-    """Return whether a value equals a constant, and has its type."""
-    return type(value) is type(constant) and bool(value == constant)
+def _decode_as(cls: type) -> None:
+    _classes[cls.__name__] = cls
+    if isinstance(layout := encoders[cls], _native.Layout):
+        layouts[cls.__name__] = layout
 
 
-def _default(field: dataclasses.Field[Any]) -> tuple[Any, Callable[[], Any] | None]:
-    """Return a field's constant default, which may be `MISSING`, and its factory."""
-    # `pydantic.Field` takes the place of the default, and has the same two attributes.
-    if hasattr(field.default, "is_required") and hasattr(field.default, "default_factory"):
-        described: Any = field.default
-        has_constant = not (described.is_required() or described.default_factory)
-        return described.default if has_constant else dataclasses.MISSING, described.default_factory
-    factory = field.default_factory
-    return field.default, None if factory is dataclasses.MISSING else factory
+def _is_same_module(one: type, other: type) -> bool:
+    """A script is the module `__main__`, and can also be imported by its own name."""
+    files = [getattr(sys.modules.get(it.__module__), "__file__", None) for it in (one, other)]
+    paths = [os.path.realpath(file) for file in files if file]
+    return one.__module__ == other.__module__ or (len(paths) == 2 and paths[0] == paths[1])
 
 
-def describe(value: Any, marks_defaults: bool) -> tuple[str, dict[str, Any], list[str], bool] | str:
-    """Describe a dataclass, or say why it is refused.
-
-    Returns:
-        Its name, its fields, those that hold their defaults, and whether a copy would differ.
-    """
-    cls: Any = type(value)
-    names = _field_names.get(cls)
-    if names is None:
-        if dataclasses.is_dataclass(type(value)):
-            return f"the dataclass {cls.__name__} needs the decorator @register"
-        if isinstance(value, enum.Enum):
-            return f"{cls.__name__} is not supported: use the member's name or value"
-        advice = "use None, bool, int, float, str, bytes, list, tuple, dict or a dataclass"
-        return f"{cls.__name__} is not supported: {_ADVICE.get(cls.__name__, advice)}"
-    for name in getattr(value, "__dict__", ()):
-        if name not in names:
-            return f"its attribute {name} is not a field of {cls.__name__}"
-    fields = {name: getattr(value, name) for name in names}
-    has_identity = not cls.__dataclass_params__.frozen or cls.__eq__ is object.__eq__
-    constants = _constants[cls].items() if marks_defaults else ()
-    defaults = [name for name, constant in constants if is_same(fields[name], constant)]
-    return cls.__name__, fields, defaults, has_identity
+def _shape(cls: type) -> list[str]:
+    return list(cls.__members__ if issubclass(cls, enum.Enum) else _fields[cls])
 
 
-def blank(name: str) -> Any:
-    """Create an instance without fields, so that its fields can refer back to it."""
-    if name not in _by_name:
-        raise TypeError(f"this program has not registered the dataclass {name}")
-    return object.__new__(_by_name[name])
+def _write_member(member: enum.Enum, _is_in_state: bool) -> str:
+    """Return the names of the class and the member, since `auto()` can renumber the values."""
+    cls = type(member)
+    if not isinstance(member, enum.Flag) or member._name_ in cls.__members__:
+        return f"{cls.__name__}\n{member._name_}"
+    text = "\n".join([cls.__name__, *(str(flag._name_) for flag in member)])
+    if sum(flag._value_ for flag in member) != member._value_:
+        raise TypeError(f"{member!r} has bits without a name")
+    return text
 
 
-def fill(instance: Any, values: dict[str, Any], defaults: list[str], is_lenient: bool) -> None:
-    """Set the fields of a blank instance. `defaults` names the values that were their defaults."""
-    cls, invented = type(instance), False
-    for field in dataclasses.fields(cls):
-        if field.name in values:
-            value = values.pop(field.name)
-        else:
-            value = _missing_value(cls, field, is_lenient)
-            invented = invented or not is_empty(value)
-        object.__setattr__(instance, field.name, value)
-    for name, value in values.items():
-        # A field that is dropped while another is invented may have been renamed.
-        if not is_lenient and (invented or not (name in defaults or is_empty(value))):
-            raise TypeError(f"this program's {cls.__name__} has no field {name}. {ADVICE_ON_LOSS}")
-
-
-def _missing_value(cls: type, field: dataclasses.Field[Any], is_lenient: bool) -> Any:
-    constant, factory = _default(field)
-    if constant is not dataclasses.MISSING:
-        return constant
-    if factory is not None:
-        value = factory()
-        # Anything else, such as a new id, could differ at each start and on each node.
-        if is_lenient or (isinstance(value, list | tuple | dict) and not value):
-            return value
-    raise TypeError(
-        f"a stored {cls.__name__} lacks {field.name}; give that a default that is a constant or "
-        "an empty collection"
+def _read_member(text: str) -> enum.Enum:
+    name, *names = text.split("\n")
+    cls = _classes.get(name)
+    if cls is None or not issubclass(cls, enum.Enum):
+        raise TypeError(f"this program has not registered the enum {name}")
+    if missing := [each for each in names if each not in cls.__members__]:
+        raise TypeError(f"this program's {name} has no member {missing[0]}; keep it as an alias")
+    member: enum.Enum = (
+        functools.reduce(operator.or_, map(cls.__getitem__, names)) if names else cls(0)
     )
+    return member
+
+
+parsers[_scalars.ENUM_EXTENSION] = _read_member
+
+
+def explain_refusal(value: object) -> str:
+    """Say why a value's type is not supported."""
+    cls = type(value)
+    if (
+        dataclasses.is_dataclass(cls)
+        or issubclass(cls, enum.Enum)
+        or _records.is_named_tuple(cls)
+        or _records.is_model(cls)
+    ):
+        return f"the class {cls.__name__} needs the decorator @register"
+    supported = (*_scalars.CODECS, int, float, str, bytes, list, tuple, dict, set, frozenset)
+    if base := next((each.__name__ for each in cls.__mro__ if each in supported), None):
+        return f"{cls.__name__} is not supported, since it would come back as a plain {base}"
+    return f"{cls.__name__} is not supported: use a built-in type, or a class with @register"
+
+
+def fill(cls: type, blank: Any, stored: dict[str, Any], marks: list[str], is_lenient: bool) -> Any:
+    """Return an instance of a registered class with the stored fields."""
+    return _records.build(cls, _fields[cls], blank, stored, marks, is_lenient)

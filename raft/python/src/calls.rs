@@ -13,13 +13,15 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use raft::{Consistency, Handle, ProposeError, TypedSession, Untyped};
+use raft::batteries::{self, Batteries};
+use raft::{Consistency, Handle, Level, ProposeError, TypedSession, Untyped};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 
 use crate::machine::Shared;
 use crate::pending::{Failure, Outcome, Promise};
 use crate::results::{self, Computed, Reply};
+use crate::values::NEW_TYPES;
 use crate::{lock, pack};
 
 /// The first byte of a batch. MessagePack never uses it, so no request of the batteries has it.
@@ -37,7 +39,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Call {
-    pub method: String,
+    pub method: Arc<str>,
     pub arguments: Bytes,
 }
 
@@ -64,6 +66,8 @@ pub struct Request {
     pub call: Call,
     /// The version of the application that has introduced the method.
     pub since: u32,
+    /// The arguments have a type of level 14, and the cluster is not known to have reached that.
+    pub needs_level: bool,
     /// When the caller is told of a failure; `None` once it was told that the outcome is late.
     pub deadline: Option<Instant>,
     pub promise: Promise,
@@ -117,7 +121,7 @@ impl InFlight {
 
 /// The time that a call of each method has lately taken on this node.
 #[derive(Clone, Default)]
-pub struct CallTimes(Arc<Mutex<HashMap<String, Duration>>>);
+pub struct CallTimes(Arc<Mutex<HashMap<Arc<str>, Duration>>>);
 
 impl CallTimes {
     /// Learns from a batch. Its calls share the time in proportion to their estimates.
@@ -189,9 +193,13 @@ impl Sender {
                 self.queue.push_back(request);
             }
             self.receive();
-            if let Err(cause) = self.refuse_new_methods().await {
+            let queued = self.queue.len();
+            if let Err(cause) = self.refuse_what_some_members_lack().await {
                 self.back_off(&cause).await;
                 continue;
+            }
+            if self.queue.len() < queued {
+                continue; // calls that were not checked have moved up
             }
             let Some(batch) = self.next_batch() else { continue };
             let sent = match self.kind {
@@ -206,6 +214,22 @@ impl Sender {
                 self.back_off(&cause).await;
             }
         }
+    }
+
+    async fn refuse_what_some_members_lack(&mut self) -> Result<(), ProposeError> {
+        self.refuse_new_methods().await?;
+        if self.queue.iter().take(MAX_BATCH.0).any(|request| request.needs_level) {
+            self.node.read_barrier().await?;
+            let batteries = Batteries::new(&self.node);
+            if let Err(error) = batteries.require_level(Level::FOURTEENTH, NEW_TYPES).await {
+                let why = match error {
+                    batteries::Error::Unavailable(why) => why,
+                    other => other.to_string(),
+                };
+                self.refuse(&ProposeError::NotApplied(why), |request| request.needs_level).await;
+            }
+        }
+        Ok(())
     }
 
     /// Fails the queued calls of methods that not all members have yet.

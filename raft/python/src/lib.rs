@@ -5,6 +5,7 @@
 //! until a Python thread fetches them, so a busy interpreter does not delay replication.
 
 mod calls;
+mod clock;
 mod logs;
 mod machine;
 mod node;
@@ -12,8 +13,10 @@ mod objects;
 mod pending;
 mod results;
 mod snapshot;
+mod transactions;
 mod values;
 mod watchdog;
+mod watches;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -23,7 +26,9 @@ mod _native {
     use crate::{
         node::{Node, check_deploy},
         pending::{Inbox, Pending},
-        values::{decode, encode, encode_state},
+        transactions::Transaction,
+        values::{decode, encode, encode_state, has_new_types, layout::Layout, verify_state},
+        watches::Subscription,
     };
 }
 

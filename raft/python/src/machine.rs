@@ -1,8 +1,9 @@
 //! The state machine of a Python node: an instance of the user's class, and the library's batteries.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
-use std::sync::{Arc, OnceLock};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Instant;
 use std::{iter, mem, panic};
 
@@ -15,9 +16,10 @@ use raft::{At, Chunks, DigestSteps, Level, LogIndex, LogTime, StateMachine, Unre
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::calls::{Batch, Call, CallTimes, InFlight};
+use crate::clock::Clock;
 use crate::pack;
 use crate::results::{self, Computed};
-use crate::snapshot::{DECLARATION, END_OF_STATE, OBJECTS, PART_OF_STATE, Snapshot};
+use crate::snapshot::{CLOCK, DECLARATION, END_OF_STATE, OBJECTS, PART_OF_STATE, Snapshot};
 use crate::values::hashes;
 use crate::watchdog::Watchdog;
 
@@ -34,6 +36,8 @@ pub struct Shared {
     pub runner: Py<PyAny>,
     /// The version of that class.
     pub version: u32,
+    /// Whether the cluster is known to have reached level 14.
+    pub has_level_14: AtomicBool,
     pub in_flight: InFlight,
     pub call_times: CallTimes,
     pub watchdog: Watchdog,
@@ -42,8 +46,8 @@ pub struct Shared {
 impl Shared {
     pub fn new(py: Python<'_>, runner: Py<PyAny>) -> PyResult<Arc<Shared>> {
         let version = runner.bind(py).getattr("cls")?.getattr("_raft_version")?.extract()?;
-        let (in_flight, call_times, watchdog) = Default::default();
-        Ok(Arc::new(Shared { runner, version, in_flight, call_times, watchdog }))
+        let (has_level_14, in_flight, call_times, watchdog) = Default::default();
+        Ok(Arc::new(Shared { runner, version, has_level_14, in_flight, call_times, watchdog }))
     }
 }
 
@@ -55,6 +59,9 @@ pub struct Machine {
     defaults: Arc<FieldHashes>,
     /// Its hashes since its last method, so that the batteries' commands need no GIL.
     hashes: Cell<Arc<OnceLock<FieldHashes>>>,
+    /// Its bytes since its last method, while a digest holds them. A snapshot comes with a digest.
+    encoded: RefCell<Weak<Vec<u8>>>,
+    clock: Clock,
     /// The last entry.
     at: At,
     level: Level,
@@ -77,14 +84,15 @@ impl Machine {
             objects: Objects::default(),
             defaults: Arc::default(),
             hashes: Cell::default(),
+            encoded: RefCell::default(),
+            clock: Clock::default(),
             at: At { index: LogIndex(0), place: 0, time: LogTime::default() },
             level: Level::FIRST,
             accepts_losses: false,
             restored: Default::default(),
             why_unreadable: None,
         };
-        machine.defaults =
-            hashes::of_state(&machine.encode_state("encode").unwrap_or_default()).into();
+        machine.defaults = hashes::of_state(&machine.encode_state().unwrap_or_default()).into();
         machine
     }
 
@@ -97,13 +105,14 @@ impl Machine {
         time: LogTime,
     ) -> Result<Vec<Computed>, String> {
         let Shared { runner, watchdog, .. } = &*self.shared;
-        let moment = moment(time, self.version_in_force.min(self.shared.version));
-        self.hashes.take(); // a query may change the state too, by mistake
+        let moment = self.moment(time, self.version_in_force.min(self.shared.version));
+        self.forget_encoding(); // a query may change the state too, by mistake
         let results = Python::attach(|py| {
             let begun = Instant::now();
             let run = runner.getattr(py, if entry.is_some() { "apply" } else { "query" });
             let run = run.map_err(|error| Stop::Fatal(error.to_string()))?;
             let results = batch.calls.iter().map(|Call { method, arguments }| {
+                let method = &**method;
                 if method == REFUSED {
                     return Ok(Computed::Refused(arguments.clone()));
                 }
@@ -130,8 +139,26 @@ impl Machine {
         })
     }
 
-    /// Encodes the state with this method of the runner.
-    fn encode_state(&self, method: &str) -> Result<Vec<u8>, String> {
+    /// Returns the time in seconds and the version in force, as the runner takes them.
+    fn moment(&self, time: LogTime, version: u32) -> (f64, u32) {
+        (self.clock.read(time) as f64 / 1e6, version)
+    }
+
+    /// Notes that the instance may change.
+    fn forget_encoding(&self) {
+        self.hashes.take();
+        self.encoded.take();
+    }
+
+    fn encode_state(&self) -> Result<Arc<Vec<u8>>, String> {
+        let known = self.encoded.borrow().upgrade();
+        let state = known.map_or_else(|| self.bytes_from("encode").map(Arc::new), Ok)?;
+        self.encoded.replace(Arc::downgrade(&state));
+        Ok(state)
+    }
+
+    /// Passes the instance to this method of the runner.
+    fn bytes_from(&self, method: &str) -> Result<Vec<u8>, String> {
         Python::attach(|py| {
             let state = self.shared.runner.call_method1(py, method, (&self.instance,));
             let state = state.and_then(|state| Ok(state.extract::<&[u8]>(py)?.to_vec()));
@@ -141,7 +168,7 @@ impl Machine {
 
     /// A failure here only causes the warning `digest-failed`.
     fn state_digest(&self) -> u64 {
-        let state = self.encode_state("encode").unwrap_or_else(|why| fail(why));
+        let state = self.encode_state().unwrap_or_else(|why| fail(why));
         // From level 14 on, only what `field_hashes` would confirm may count as a difference.
         if self.level >= Level::FOURTEENTH {
             hashes::of_state(&state).total()
@@ -189,12 +216,12 @@ impl StateMachine for Machine {
         let mut is_changed = false;
         Python::attach(|py| {
             for call in &mut batch.calls {
-                let read = runner.call_method1(py, "read", (&call.method, &call.arguments[..]));
+                let read = runner.call_method1(py, "read", (&*call.method, &call.arguments[..]));
                 if let Some(why) = read.err().and_then(|error| unreadable(py, &error)) {
                     let why =
                         format!("the leader runs version {version}, and cannot read it: {why}");
                     (*call, is_changed) =
-                        (Call { method: REFUSED.to_owned(), arguments: why.into() }, true);
+                        (Call { method: REFUSED.into(), arguments: why.into() }, true);
                 }
             }
         });
@@ -203,7 +230,8 @@ impl StateMachine for Machine {
 
     fn name_command(&self, command: &[u8]) -> Option<String> {
         let calls = Batch::decode(command)?.ok()?.calls.into_iter();
-        let methods = BTreeSet::from_iter(calls.map(|call| call.method).filter(|it| it != REFUSED));
+        let methods =
+            BTreeSet::from_iter(calls.map(|call| call.method).filter(|it| **it != *REFUSED));
         Some(Vec::from_iter(methods).join(", "))
     }
 
@@ -213,7 +241,7 @@ impl StateMachine for Machine {
 
     fn on_upgrade(&mut self, upgrade: Upgrade) {
         let Shared { runner, watchdog, .. } = &*self.shared;
-        self.hashes.take();
+        self.forget_encoding();
         let upgraded = Python::attach(|py| {
             let activity = watchdog.watch(Some(self.at.index.0), "on_upgrade");
             let run = || {
@@ -222,7 +250,7 @@ impl StateMachine for Machine {
                     runner.call_method1(
                         py,
                         "upgrade",
-                        (&self.instance, moment(self.at.time, version)),
+                        (&self.instance, self.moment(self.at.time, version)),
                     )?;
                 }
                 Ok(())
@@ -254,13 +282,26 @@ impl StateMachine for Machine {
 
     fn advance(&mut self, at: At) {
         self.at = at;
+        if self.level >= Level::FOURTEENTH {
+            self.clock.follow_wall_clocks(at.time);
+        }
         self.objects.advance(at);
+    }
+
+    fn on_wall_time(&mut self, at: At, wall: u64) {
+        self.clock.correct(at.time, wall);
+    }
+
+    fn restore_wall_offset(&mut self, ahead: i64) {
+        self.clock.ahead = ahead;
     }
 
     fn raise_level(&mut self, level: Level) {
         if mem::replace(&mut self.level, level) < Level::FOURTEENTH && level >= Level::FOURTEENTH {
-            let set = Python::attach(|py| self.shared.runner.setattr(py, "marks_defaults", true));
+            let set = Python::attach(|py| self.shared.runner.setattr(py, "has_level_14", true));
             set.unwrap_or_else(|error| fail(error.to_string()));
+            self.shared.has_level_14.store(true, Ordering::Relaxed);
+            self.forget_encoding();
         }
         self.objects.raise_level(level);
     }
@@ -287,12 +328,22 @@ impl StateMachine for Machine {
     }
 
     fn snapshot(&mut self) -> Box<dyn Chunks> {
-        let declaration = (self.level >= Level::FOURTEENTH).then(|| self.encode_state("declare"));
-        let (declaration, state) = match declaration.transpose() {
-            Ok(declaration) => (declaration, self.encode_state("snapshot").map(Bytes::from)),
-            Err(why) => (None, Err(why)),
-        };
-        Box::new(Snapshot { objects: self.objects.snapshot(), declaration, state })
+        let (mut small_chunks, mut state) = (Vec::new(), self.encode_state());
+        if let Some(corrected) = self.clock.corrected {
+            small_chunks.push([pack(&corrected), vec![CLOCK]].concat());
+        }
+        if self.level >= Level::FOURTEENTH {
+            match self.bytes_from("declare") {
+                Ok(declaration) => small_chunks.push([declaration, vec![DECLARATION]].concat()),
+                Err(why) => state = Err(why),
+            }
+        }
+        let (level, objects) = (self.level, self.objects.snapshot());
+        Box::new(Snapshot { level, objects, small_chunks, state, written: None })
+    }
+
+    fn is_blocked_by_snapshots(&self) -> bool {
+        true
     }
 
     fn restore(&mut self, chunk: &[u8]) -> Result<(), Unreadable> {
@@ -300,11 +351,14 @@ impl StateMachine for Machine {
         match chunk {
             [objects @ .., OBJECTS] => return self.objects.restore(objects),
             [declaration @ .., DECLARATION] => self.restored.1 = Some(declaration.to_vec()),
+            [clock @ .., CLOCK] => {
+                self.clock.corrected = Some(rmp_serde::from_slice(clock).map_err(|_| UNREADABLE)?);
+            }
             [part @ .., PART_OF_STATE] => self.restored.0.extend_from_slice(part),
             [part @ .., END_OF_STATE] => {
                 self.restored.0.extend_from_slice(part);
                 let (state, declaration) = mem::take(&mut self.restored);
-                self.hashes.take();
+                self.forget_encoding();
                 self.why_unreadable = Python::attach(|py| {
                     let arguments =
                         (&self.instance, &state[..], declaration.as_deref(), self.accepts_losses);
@@ -333,7 +387,7 @@ impl StateMachine for Machine {
     fn field_hashes(&mut self) -> FieldHashSteps {
         let (known, defaults) = (Arc::clone(self.hashes.get_mut()), Arc::clone(&self.defaults));
         // A state that cannot be encoded has no hashes.
-        let state = known.get().is_none().then(|| self.encode_state("encode").unwrap_or_default());
+        let state = known.get().is_none().then(|| self.encode_state().unwrap_or_default());
         let objects = self.objects.deep_digest();
         Box::new(iter::once_with(move || {
             let mut hashes =
@@ -346,11 +400,6 @@ impl StateMachine for Machine {
             hashes
         }))
     }
-}
-
-/// Returns the time in seconds and the version in force, as the runner takes them.
-fn moment(time: LogTime, version: u32) -> (f64, u32) {
-    (time.0 as f64 / 1e6, version)
 }
 
 /// Returns why the runner cannot read a command, if that is what the exception says.

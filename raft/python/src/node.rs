@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -10,15 +10,16 @@ use bytes::Bytes;
 use pyo3::exceptions::{PyAssertionError, PyValueError};
 use pyo3::prelude::*;
 use raft::batteries::{Batteries, Token};
-use raft::{Builder, Handle, Role, Untyped};
+use raft::{Builder, Handle, Level, Role, Untyped};
 use tokio::runtime::Runtime;
 use tokio::sync::Notify;
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::calls::{self, Call, Kind, MAX_CALL, Request, Sender};
 use crate::machine::{Machine, Shared};
-use crate::objects::{Operation, duration};
+use crate::objects::{Operation, duration, outcome};
 use crate::pending::{Failure, Outcome, Owner, Pending, Promise, Stopped};
+use crate::values::{NEW_TYPES, has_new_types};
 use crate::{lock, logs};
 
 /// Keeps deadlines within the range of `Instant`.
@@ -158,6 +159,7 @@ impl Node {
             stop: Notify::new(),
         });
         let ((started, starting), (ended, running)) = (Promise::new(), Promise::new());
+        running.abandon(); // the node logs its own failure
         let (builder, own) = (options.configure(builder(py, &state.shared)?), Arc::clone(&state));
         runtime.spawn(async move { ended.fulfill(own.run(builder, started).await) });
         runtime.spawn(state.shared.watchdog.clone().run());
@@ -171,11 +173,11 @@ impl Node {
         })
     }
 
-    fn command(&self, method: String, arguments: &[u8], since: u32) -> PyResult<Pending> {
+    fn command(&self, method: &str, arguments: &[u8], since: u32) -> PyResult<Pending> {
         self.send(Kind::Command, method, arguments, since)
     }
 
-    fn query(&self, method: String, arguments: &[u8], stale: bool) -> PyResult<Pending> {
+    fn query(&self, method: &str, arguments: &[u8], stale: bool) -> PyResult<Pending> {
         self.send(if stale { Kind::StaleQuery } else { Kind::Query }, method, arguments, 1)
     }
 
@@ -183,37 +185,34 @@ impl Node {
     fn operate(&self, name: String, operation: &[u8]) -> PyResult<Pending> {
         let operation: Operation = rmp_serde::from_slice(operation)
             .map_err(|error| PyValueError::new_err(format!("invalid argument: {error}")))?;
-        let Started { handle, batteries, .. } = self.started()?;
-        let (handle, batteries) = (handle.clone(), batteries.clone());
-        Ok(self.spawn(operation.writes(), async move {
-            match operation.run(&batteries, &name).await {
-                // The batteries do not tell a stopped node from an unavailable cluster.
-                Outcome::Failed(Failure::Unavailable, _)
-                    if let Ok(ended) =
-                        tokio::time::timeout(Duration::ZERO, handle.ended()).await =>
-                {
-                    Outcome::Failed(Failure::Stopped, calls::stop_cause(ended))
-                }
-                outcome => outcome,
+        let batteries = self.batteries()?.clone();
+        let needs_level = operation.value().is_some_and(|value| self.needs_level(value));
+        self.operate_with(operation.writes(), async move {
+            if needs_level
+                && let refused @ Err(_) =
+                    batteries.require_level(Level::FOURTEENTH, NEW_TYPES).await
+            {
+                return outcome(refused);
             }
-        }))
+            operation.run(&batteries, &name).await
+        })
     }
 
     /// Starts to return an item to the front of a queue.
     fn put_back(&self, name: &str, item: &[u8]) -> PyResult<()> {
-        let queue = self.started()?.batteries.queue::<Bytes>(name);
+        let queue = self.batteries()?.queue::<Bytes>(name);
         let started = queue.put_back(&Bytes::copy_from_slice(item));
         started.map_err(|error| PyValueError::new_err(error.to_string()))
     }
 
     /// Starts to release a lock.
     fn release(&self, name: &str, token: u64) -> PyResult<()> {
-        self.started()?.batteries.lock(name).release_in_background(Token(token));
+        self.batteries()?.lock(name).release_in_background(Token(token));
         Ok(())
     }
 
     fn ready(&self, timeout: Option<f64>) -> PyResult<Pending> {
-        let handle = self.started()?.handle.clone();
+        let handle = self.handle()?.clone();
         Ok(self.spawn(false, async move {
             let timeout = timeout.map_or(Duration::MAX, duration);
             match tokio::time::timeout(timeout, handle.ready()).await {
@@ -248,7 +247,7 @@ impl Node {
     }
 
     fn status(&self) -> PyResult<Option<Status>> {
-        let handle = &self.started()?.handle;
+        let handle = self.handle()?;
         Ok(handle.status().zip(handle.version()).map(|(status, version)| {
             let members = handle.members().into_iter();
             let members = members.map(|it| (it.name, it.address, it.is_voter, it.is_leader));
@@ -258,9 +257,14 @@ impl Node {
         }))
     }
 
+    /// Returns whether the cluster is known to have reached level 14.
+    fn has_level_14(&self) -> bool {
+        self.state.shared.has_level_14.load(Ordering::Relaxed)
+    }
+
     /// Returns the data directory and the ports at which the node listens.
     fn resources(&self) -> PyResult<(PathBuf, Vec<u16>)> {
-        let handle = &self.started()?.handle;
+        let handle = self.handle()?;
         Ok((handle.data_directory().to_owned(), handle.ports()))
     }
 
@@ -290,20 +294,64 @@ impl Node {
 }
 
 impl Node {
+    pub fn handle(&self) -> PyResult<&Handle<Untyped>> {
+        Ok(&self.started()?.handle)
+    }
+
+    pub fn batteries(&self) -> PyResult<&Batteries> {
+        Ok(&self.started()?.batteries)
+    }
+
+    /// Returns the runtime in which a Python thread can wait for the library.
+    pub fn executor(&self) -> PyResult<tokio::runtime::Handle> {
+        self.owner.check()?;
+        let executor = lock(&self.runtime).as_ref().map(|runtime| runtime.handle().clone());
+        executor.ok_or_else(|| Stopped::new_err("the node has stopped"))
+    }
+
+    /// Starts an operation of the batteries.
+    pub fn operate_with(
+        &self,
+        writes: bool,
+        operation: impl Future<Output = Outcome> + Send + 'static,
+    ) -> PyResult<Pending> {
+        let handle = self.handle()?.clone();
+        Ok(self.spawn(writes, async move {
+            match operation.await {
+                // The batteries do not tell a stopped node from an unavailable cluster.
+                Outcome::Failed(Failure::Unavailable, _)
+                    if let Ok(ended) =
+                        tokio::time::timeout(Duration::ZERO, handle.ended()).await =>
+                {
+                    Outcome::Failed(Failure::Stopped, calls::stop_cause(ended))
+                }
+                outcome => outcome,
+            }
+        }))
+    }
+
+    /// Returns whether an encoded value must wait until the cluster's level is known.
+    fn needs_level(&self, value: &[u8]) -> bool {
+        !self.has_level_14() && has_new_types(value)
+    }
+
     fn started(&self) -> PyResult<&Started> {
         self.owner.check()?;
         self.state.started.get().ok_or_else(|| Stopped::new_err("the node has not started"))
     }
 
-    fn send(&self, kind: Kind, method: String, arguments: &[u8], since: u32) -> PyResult<Pending> {
+    fn send(&self, kind: Kind, method: &str, arguments: &[u8], since: u32) -> PyResult<Pending> {
         let size = method.len() + arguments.len();
         if size > MAX_CALL {
             let why = format!("the arguments of {method}() take {size} bytes; {MAX_CALL} at most");
             return Err(PyValueError::new_err(why));
         }
+        let method = Arc::<str>::from(method);
+        let (promise, pending) = Promise::of_method(Some(Arc::clone(&method)));
         let call = Call { method, arguments: Bytes::copy_from_slice(arguments) };
-        let (deadline, (promise, pending)) = (Instant::now() + self.state.timeout, Promise::new());
-        let request = Request { call, since, deadline: Some(deadline), promise };
+        let deadline = Some(Instant::now() + self.state.timeout);
+        let needs_level = kind == Kind::Command && self.needs_level(arguments);
+        let request = Request { call, since, needs_level, deadline, promise };
         // After `close`, this drops the promise, which fails the call.
         drop(self.started()?.senders[kind as usize].send(request));
         Ok(pending)
@@ -316,7 +364,7 @@ impl Node {
     where
         F: Future<Output = Result<T, raft::Error>> + Send + 'static,
     {
-        let result = operation(self.started()?.handle.clone());
+        let result = operation(self.handle()?.clone());
         Ok(self.spawn(false, async move {
             match result.await {
                 Ok(value) => Outcome::of(&value),

@@ -4,9 +4,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft::batteries::{Batteries, Error, Lock, Map, Queue, Token};
+use raft::batteries::{Batteries, Error, Lock, Map, Queue, Receipt, Token};
 use serde::{Deserialize, Serialize};
 
+use crate::pack;
 use crate::pending::{Failure, Outcome};
 
 /// An operation as `_objects.py` encodes it: a dict from its name to the list of its arguments.
@@ -19,21 +20,50 @@ pub enum Operation {
     DictSet(String, Bytes),
     DictSetIfAbsent(String, Bytes),
     DictDelete([String; 1]),
+    DictContains([String; 1]),
+    DictClear([(); 0]),
     DictItems([(); 0]),
+    DictKeys([(); 0]),
+    /// Returns a list of one key, or of none.
+    DictAnyKey([(); 0]),
     DictSize([(); 0]),
     QueuePut([Bytes; 1]),
     QueueGet([Option<f64>; 1]),
+    /// The lease and the timeout.
+    QueueTake(f64, Option<f64>),
+    /// The receipt, as [`QueueTake`](Operation::QueueTake) has encoded it.
+    QueueAcknowledge([Bytes; 1]),
     QueueSize([(); 0]),
     /// The lease and the timeout.
     LockAcquire(f64, Option<f64>),
     LockRenew(Token, f64),
+    LockRenewUntilLost(Token, f64),
     LockRelease([Token; 1]),
 }
 
 impl Operation {
     pub fn writes(&self) -> bool {
         use Operation::*;
-        !matches!(self, CounterGet(_) | DictGet(_) | DictItems(_) | DictSize(_) | QueueSize(_))
+        !matches!(
+            self,
+            CounterGet(_)
+                | DictGet(_)
+                | DictContains(_)
+                | DictItems(_)
+                | DictKeys(_)
+                | DictAnyKey(_)
+                | DictSize(_)
+                | QueueSize(_)
+        )
+    }
+
+    /// Returns the encoded value that it stores, if there is one.
+    pub fn value(&self) -> Option<&Bytes> {
+        use Operation::*;
+        match self {
+            DictSet(_, value) | DictSetIfAbsent(_, value) | QueuePut([value]) => Some(value),
+            _ => None,
+        }
     }
 
     pub async fn run(self, batteries: &Batteries, name: &str) -> Outcome {
@@ -47,18 +77,42 @@ impl Operation {
             DictSet(key, value) => outcome(map().insert(&key, &value).await.map(drop)),
             DictSetIfAbsent(key, value) => outcome(map().insert_if_absent(&key, &value).await),
             DictDelete([key]) => outcome(map().remove(&key).await),
-            DictItems([]) => outcome(items(&map()).await),
+            DictContains([key]) => outcome(map().contains_key(&key).await),
+            DictClear([]) => outcome(map().clear().await),
+            DictItems([]) => outcome(items(&map(), |item| item).await),
+            DictKeys([]) => outcome(items(&map(), |(key, _)| key).await),
+            DictAnyKey([]) => {
+                let page = map().page(None).await;
+                outcome(
+                    page.map(|page| Vec::from_iter(page.into_iter().map(|(key, _)| key).take(1))),
+                )
+            }
             DictSize([]) => outcome(map().len().await),
             QueuePut([item]) => outcome(queue().push(&item).await.map(drop)),
             QueueGet([timeout]) => {
                 outcome(queue().pop_within(timeout.map_or(Duration::MAX, duration)).await)
             }
+            QueueTake(lease, timeout) => {
+                let taken =
+                    queue().take(duration(lease), timeout.map_or(Duration::MAX, duration)).await;
+                outcome(
+                    taken.map(|it| it.map(|(item, receipt)| (item, Bytes::from(pack(&receipt))))),
+                )
+            }
+            QueueAcknowledge([receipt]) => match rmp_serde::from_slice::<Receipt>(&receipt) {
+                Ok(receipt) => outcome(queue().acknowledge(receipt).await),
+                Err(error) => Outcome::Failed(Failure::Value, error.to_string()),
+            },
             QueueSize([]) => outcome(queue().len().await),
             LockAcquire(lease, timeout) => {
                 outcome(acquire(&batteries.lock(name), duration(lease), timeout).await)
             }
             LockRenew(token, lease) => {
                 outcome(batteries.lock(name).renew(token, duration(lease)).await)
+            }
+            LockRenewUntilLost(token, lease) => {
+                batteries.lock(name).renew_until_lost(token, duration(lease)).await;
+                Outcome::of(&())
             }
             LockRelease([token]) => outcome(batteries.lock(name).release(token).await),
         }
@@ -70,15 +124,20 @@ pub fn duration(seconds: f64) -> Duration {
     Duration::try_from_secs_f64(seconds.max(0.0)).unwrap_or(Duration::MAX)
 }
 
-async fn items(map: &Map<String, Bytes>) -> Result<Vec<(String, Bytes)>, Error> {
-    let mut items: Vec<(String, Bytes)> = Vec::new();
+/// Returns a part of each entry, in order.
+async fn items<T: Ord>(
+    map: &Map<String, Bytes>,
+    part: fn((String, Bytes)) -> T,
+) -> Result<Vec<T>, Error> {
+    let (mut items, mut last) = (Vec::new(), None);
     loop {
-        let page = map.page(items.last().map(|(key, _)| key)).await?;
-        if page.is_empty() {
+        let page = map.page(last.as_ref()).await?;
+        let Some((key, _)) = page.last() else {
             items.sort_unstable(); // the map orders encoded keys, so shorter ones come first
             return Ok(items);
-        }
-        items.extend(page);
+        };
+        last = Some(key.clone());
+        items.extend(page.into_iter().map(part));
     }
 }
 
@@ -93,21 +152,27 @@ async fn acquire(
     }
 }
 
-fn outcome(result: Result<impl Serialize, Error>) -> Outcome {
-    let error = match result {
-        Ok(value) => return Outcome::of(&value),
-        Err(error) => error,
-    };
+pub fn outcome(result: Result<impl Serialize, Error>) -> Outcome {
+    match result.map_err(failure) {
+        Ok(value) => Outcome::of(&value),
+        Err((failure, why)) => Outcome::Failed(failure, why),
+    }
+}
+
+pub fn failure(error: Error) -> (Failure, String) {
     let failure = match error {
         Error::Unresolved { .. } => {
             let why = "the call may or may not take effect: no answer in time";
-            return Outcome::Failed(Failure::Unknown, why.to_owned());
+            return (Failure::Unknown, why.to_owned());
         }
         Error::Unavailable(_) | Error::Witness => Failure::Unavailable,
         Error::WrongKind { .. } => Failure::Type,
-        Error::NameTooLong(_) | Error::TooLarge(_) => Failure::Value,
+        Error::NameTooLong(_) | Error::TooLarge(_) | Error::TransactionTooLarge(_) => {
+            Failure::Value
+        }
         Error::Overflow => Failure::Overflow,
+        Error::Conflict => Failure::Conflict,
         _ => Failure::Other,
     };
-    Outcome::Failed(failure, error.to_string())
+    (failure, error.to_string())
 }

@@ -4,6 +4,7 @@
 use std::io::{Read, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 use std::{mem, process};
@@ -22,8 +23,8 @@ pyo3::import_exception!(raft_library._errors, Stopped);
 pub enum Outcome {
     /// An encoded value.
     Value(Bytes),
-    /// The exception of a replicated method.
-    Raised(Py<PyAny>),
+    /// The exception of a replicated method, and the lines that describe it.
+    Raised(Py<PyAny>, String),
     Failed(Failure, String),
     /// The timeout has passed without an outcome. The node keeps asking, and sets this slot.
     Late(Arc<Slot>),
@@ -42,6 +43,31 @@ pub enum Failure {
     Type,
     Value,
     Overflow,
+    Conflict,
+}
+
+impl Failure {
+    fn name(self) -> &'static str {
+        match self {
+            Failure::Other => "Error",
+            Failure::Unavailable => "Unavailable",
+            Failure::Stopped => "Stopped",
+            Failure::Unknown => "OutcomeUnknown",
+            Failure::ResultLost => "ResultLost",
+            Failure::RaisedAtLeader => "RaisedAtLeader",
+            Failure::Type => "TypeError",
+            Failure::Value => "ValueError",
+            Failure::Overflow => "OverflowError",
+            Failure::Conflict => "Conflict",
+        }
+    }
+
+    pub fn into_error(self, py: Python<'_>, why: String) -> PyErr {
+        let errors = py.import("raft_library._errors");
+        let error =
+            errors.and_then(|it| it.getattr("BY_NAME")?.get_item(self.name())?.call1((why,)));
+        error.map_or_else(|failed| failed, PyErr::from_value)
+    }
 }
 
 impl Outcome {
@@ -54,15 +80,41 @@ impl Outcome {
     }
 }
 
-#[derive(Default)]
 pub struct Slot {
+    /// The name of the replicated method, if one is called.
+    method: Option<Arc<str>>,
     outcome: OnceLock<Outcome>,
     /// The event loops that wait, each with the number by which it knows this slot.
     subscribers: Mutex<Vec<(Py<Inbox>, u64)>>,
     is_set: Condvar,
+    /// The caller has got the outcome, or has given up the call.
+    is_read: AtomicBool,
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        let (class, message) = match self.outcome.get() {
+            _ if *self.is_read.get_mut() => return,
+            Some(Outcome::Raised(_, text) | Outcome::Failed(Failure::RaisedAtLeader, text)) => {
+                let mut lines = text.splitn(3, '\n').skip(1);
+                (lines.next().unwrap_or_default(), lines.next().unwrap_or_default())
+            }
+            Some(Outcome::Failed(failure, why)) => (failure.name(), why.as_str()),
+            Some(Outcome::Value(_) | Outcome::Late(_)) | None => return,
+        };
+        let call = self.method.as_ref().map_or("call".to_owned(), |method| format!("{method}()"));
+        log::error!(
+            "nobody has read the result of a submitted {call}, which is {class}: {message:?}"
+        );
+    }
 }
 
 impl Slot {
+    fn new(method: Option<Arc<str>>) -> Arc<Slot> {
+        let (outcome, subscribers, is_set, is_read) = Default::default();
+        Arc::new(Slot { method, outcome, subscribers, is_set, is_read })
+    }
+
     fn set(&self, outcome: Outcome) {
         if self.outcome.set(outcome).is_ok() {
             let subscribers = mem::take(&mut *lock(&self.subscribers));
@@ -81,7 +133,11 @@ pub struct Promise {
 
 impl Promise {
     pub fn new() -> (Promise, Pending) {
-        let slot = Arc::<Slot>::default();
+        Promise::of_method(None)
+    }
+
+    pub fn of_method(method: Option<Arc<str>>) -> (Promise, Pending) {
+        let slot = Slot::new(method);
         (Promise { slot: Arc::clone(&slot), may_have_effect: false }, Pending::new(slot))
     }
 
@@ -91,7 +147,8 @@ impl Promise {
 
     /// Tells the caller that the outcome is not known yet, and where it will appear.
     pub fn postpone(&mut self) {
-        let current = mem::take(&mut self.slot);
+        let later = Slot::new(self.slot.method.clone());
+        let current = mem::replace(&mut self.slot, later);
         current.set(Outcome::Late(Arc::clone(&self.slot)));
     }
 }
@@ -143,7 +200,7 @@ impl Pending {
 impl Pending {
     /// Waits without the GIL, and returns whether there is an outcome.
     fn wait(&self, py: Python<'_>, seconds: f64) -> PyResult<bool> {
-        let Slot { outcome, subscribers, is_set } = &*self.slot;
+        let Slot { outcome, subscribers, is_set, .. } = &*self.slot;
         if outcome.get().is_none() && seconds > 0.0 {
             self.owner.check()?;
             let timeout = Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX);
@@ -170,32 +227,22 @@ impl Pending {
     /// Returns the kind of the outcome and its content, or `None` if there is none yet.
     fn outcome(&self, py: Python<'_>) -> PyResult<Option<(&'static str, Py<PyAny>)>> {
         let Some(outcome) = self.slot.outcome.get() else { return Ok(None) };
+        self.slot.is_read.store(true, Ordering::Relaxed);
         Ok(Some(match outcome {
             Outcome::Value(bytes) => ("value", PyBytes::new(py, bytes).into_py_any(py)?),
-            Outcome::Raised(exception) => ("raised", exception.clone_ref(py)),
+            Outcome::Raised(exception, _) => ("raised", exception.clone_ref(py)),
             Outcome::Late(slot) => {
+                slot.is_read.store(true, Ordering::Relaxed);
                 let later = Pending { slot: Arc::clone(slot), owner: self.owner, task: None };
                 ("late", later.into_py_any(py)?)
             }
-            Outcome::Failed(failure, why) => {
-                let kind = match failure {
-                    Failure::Other => "Error",
-                    Failure::Unavailable => "Unavailable",
-                    Failure::Stopped => "Stopped",
-                    Failure::Unknown => "OutcomeUnknown",
-                    Failure::ResultLost => "ResultLost",
-                    Failure::RaisedAtLeader => "RaisedAtLeader",
-                    Failure::Type => "TypeError",
-                    Failure::Value => "ValueError",
-                    Failure::Overflow => "OverflowError",
-                };
-                (kind, why.into_py_any(py)?)
-            }
+            Outcome::Failed(failure, why) => (failure.name(), why.into_py_any(py)?),
         }))
     }
 
     /// Ends an operation that waits, as for a lock. What it has sent may still take effect.
-    fn abandon(&self) {
+    pub fn abandon(&self) {
+        self.slot.is_read.store(true, Ordering::Relaxed);
         self.task.iter().filter(|_| self.owner.check().is_ok()).for_each(AbortHandle::abort);
     }
 }

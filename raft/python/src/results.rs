@@ -40,7 +40,7 @@ impl Computed {
     pub fn into_outcome(self) -> Outcome {
         match self {
             Computed::Value(bytes) => Outcome::Value(bytes),
-            Computed::Raised(exception, _) => Outcome::Raised(exception),
+            Computed::Raised(exception, text) => Outcome::Raised(exception, text),
             Computed::Refused(why) => refusal(&why),
         }
     }
@@ -89,7 +89,7 @@ pub fn choose(leaders: Option<Bytes>, own: Option<Computed>, prefers_own: bool) 
         (Some(theirs), Some(Computed::Raised(own, text)))
             if class_of(&theirs) == class_of(&text) =>
         {
-            Outcome::Raised(own)
+            Outcome::Raised(own, text)
         }
         (Some(theirs), _) => Outcome::Failed(Failure::RaisedAtLeader, theirs.into_owned()),
         _ if let Some(why) = leaders.strip_prefix(REFUSED) => refusal(why),

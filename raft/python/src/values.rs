@@ -1,15 +1,23 @@
 //! Python values as MessagePack. Logs and snapshots store this format, so it must stay readable.
 //!
-//! Only exact built-in types and registered dataclasses are accepted, because a subclass would come
+//! Only exact built-in types and registered classes are accepted, because a subclass would come
 //! back as its base class. Decoding never imports anything.
 
 pub mod hashes;
+pub mod layout;
 mod read;
+mod registry;
 mod write;
 
+use std::time::Duration;
+
+use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
-use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyBytes, PyDict};
+use rmp::Marker;
+use rmp::decode::{read_bin_len, read_ext_meta, read_str_len};
+
+use self::write::Options;
 
 /// Extension type that is the first element of a tuple's array. It has no data.
 const TUPLE: i8 = 1;
@@ -21,6 +29,17 @@ const DATACLASS: i8 = 2;
 const REFERENCE: i8 = 3;
 /// Extension type with an integer beyond 64 bits, in hexadecimal digits.
 const BIG_INTEGER: i8 = 4;
+/// Extension type like [`DATACLASS`], for a named tuple or a pydantic model. It and all higher types
+/// are used from level 14 on.
+const RECORD: i8 = 5;
+/// Extension types like [`TUPLE`]. The elements are ordered by their encoded bytes.
+const SET: i8 = 6;
+const FROZENSET: i8 = 7;
+/// The extension types from this one on hold text, which `_scalars.py` writes and reads.
+const FIRST_TEXT: i8 = 8;
+
+/// What [`has_new_types`] looks for.
+pub const NEW_TYPES: &str = "dates, times, decimals, UUIDs, enums, sets, named tuples and models";
 
 /// Maximum nesting of an argument or a result.
 const MAX_DEPTH: usize = 100;
@@ -29,13 +48,15 @@ const MAX_STATE_DEPTH: usize = 500;
 
 /// Encodes an argument or a result. An error calls it `name`.
 #[pyfunction]
-#[pyo3(signature = (value, name, marks_defaults = false))]
+#[pyo3(signature = (value, name, marks_defaults = false, refuses_sets = false))]
 pub fn encode<'py>(
     value: &Bound<'py, PyAny>,
     name: &str,
     marks_defaults: bool,
+    refuses_sets: bool,
 ) -> PyResult<Bound<'py, PyBytes>> {
-    Ok(PyBytes::new(value.py(), &write::value(value, name, marks_defaults)?))
+    let options = Options { marks_defaults, refuses_sets, pace: Pace::default() };
+    Ok(PyBytes::new(value.py(), &write::value(value, name, options)?))
 }
 
 /// Encodes the attributes of a replica. An object that they reference twice is decoded as one.
@@ -45,25 +66,76 @@ pub fn encode_state<'py>(
     attributes: &Bound<'py, PyDict>,
     marks_defaults: bool,
 ) -> PyResult<Bound<'py, PyBytes>> {
-    Ok(PyBytes::new(attributes.py(), &write::state(attributes, marks_defaults)?))
+    Ok(PyBytes::new(attributes.py(), &write::state(attributes, marks_defaults, Pace::default())?))
+}
+
+/// Fails unless an encoded state is decoded to one with the same bytes. Other threads run meanwhile.
+#[pyfunction]
+pub fn verify_state(py: Python<'_>, bytes: &[u8], marks_defaults: bool) -> PyResult<()> {
+    let copy = read::value(py, bytes, false, Pace::SHARED)?;
+    if write::state(copy.cast()?, marks_defaults, Pace::SHARED)? != bytes {
+        let why = "cannot replicate the state: it changes when it is read back";
+        return Err(PyTypeError::new_err(why));
+    }
+    Ok(())
 }
 
 /// Decodes a value or a state. With `is_lenient`, a dataclass may lose fields, or get invented ones.
 #[pyfunction]
 #[pyo3(signature = (bytes, is_lenient = false))]
 pub fn decode<'py>(py: Python<'py>, bytes: &[u8], is_lenient: bool) -> PyResult<Bound<'py, PyAny>> {
-    read::value(py, bytes, is_lenient)
+    read::value(py, bytes, is_lenient, Pace::default())
+}
+
+/// Returns whether an encoded value has a type that nodes below level 14 cannot read.
+#[pyfunction]
+pub fn has_new_types(bytes: &[u8]) -> bool {
+    let mut rest = bytes;
+    std::iter::from_fn(|| skip_header(&mut rest)).any(|kind| kind >= RECORD)
+}
+
+/// Skips a scalar, or the header of a collection. Returns its extension type, or else zero.
+fn skip_header(rest: &mut &[u8]) -> Option<i8> {
+    use Marker::*;
+    let size = match Marker::from_u8(*rest.first()?) {
+        FixStr(_) | Str8 | Str16 | Str32 => read_str_len(rest).ok()?,
+        Bin8 | Bin16 | Bin32 => read_bin_len(rest).ok()?,
+        FixExt1 | FixExt2 | FixExt4 | FixExt8 | FixExt16 | Ext8 | Ext16 | Ext32 => {
+            return extension(rest).map(|(kind, _)| kind);
+        }
+        U8 | I8 => 2,
+        U16 | I16 | Array16 | Map16 => 3,
+        U32 | I32 | F32 | Array32 | Map32 => 5,
+        U64 | I64 | F64 => 9,
+        _ => 1,
+    };
+    rest.split_off(..size as usize).map(|_| 0)
+}
+
+/// Lets other threads have the GIL during long work, if no other thread can reach its objects.
+#[derive(Default)]
+struct Pace {
+    is_shared: bool,
+    values: u32,
+}
+
+impl Pace {
+    const SHARED: Pace = Pace { is_shared: true, values: 0 };
+    /// About a millisecond of work.
+    const VALUES_AT_ONCE: u32 = 8192;
+
+    /// Counts a value.
+    fn step(&mut self, py: Python<'_>) {
+        self.values = (self.values + 1) % Pace::VALUES_AT_ONCE;
+        if self.values == 0 && self.is_shared {
+            // Without a pause, this thread would have the GIL back before a waiting one has woken.
+            py.detach(|| std::thread::sleep(Duration::from_micros(50)));
+        }
+    }
 }
 
 /// Reads the type and the data of an extension.
 fn extension<'a>(rest: &mut &'a [u8]) -> Option<(i8, &'a [u8])> {
-    let header = rmp::decode::read_ext_meta(rest).ok()?;
+    let header = read_ext_meta(rest).ok()?;
     Some((header.typeid, rest.split_off(..header.size as usize)?))
-}
-
-/// Returns the module that knows the registered dataclasses.
-fn registry(py: Python<'_>) -> PyResult<&Bound<'_, PyModule>> {
-    static MODULE: PyOnceLock<Py<PyModule>> = PyOnceLock::new();
-    let import = || py.import("raft_library._values").map(Bound::unbind);
-    Ok(MODULE.get_or_try_init(py, import)?.bind(py))
 }

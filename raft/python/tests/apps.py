@@ -2,11 +2,15 @@
 
 import builtins
 import contextlib
+import datetime
+import enum
 import itertools
 import re
 import time
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, NamedTuple
+
+import pydantic
 
 import raft_library as raft
 
@@ -26,6 +30,42 @@ class Job:
 class Point:
     x: int
     y: int = 0
+
+
+@raft.register
+class Colour(enum.Enum):
+    RED = enum.auto()
+    GREEN = enum.auto()
+
+
+@raft.register
+class Access(enum.IntFlag):
+    READ = 1
+    WRITE = 2
+    RUN = 4
+
+
+@raft.register
+class Pair(NamedTuple):
+    first: Any
+    second: Any = None
+
+
+@raft.register
+class Guest(pydantic.BaseModel, extra="allow"):
+    name: str
+    notes: Any = "none"
+    _visits: int = 0
+
+
+@raft.register
+class Seat(pydantic.BaseModel, frozen=True):
+    row: int
+
+
+@raft.register
+class Names(pydantic.RootModel[list[str]]):
+    pass
 
 
 class SoldOut(Exception):
@@ -67,8 +107,24 @@ class Store(raft.Replicated, name="store"):
         raise getattr(builtins, name)("on purpose")
 
     @raft.command
-    def add_and_return_set(self) -> set[int]:
-        return {self.add()}
+    def add_and_return_range(self) -> range:
+        return range(self.add())
+
+    @raft.command
+    def letters(self, text: str) -> set[str]:
+        return set(text)
+
+    @raft.command
+    def is_early(self, deadline: float) -> bool:
+        return time.time() < deadline
+
+    @raft.command
+    def keep_today(self) -> None:
+        self.items.append(datetime.date.today())
+
+    @raft.command
+    def keep_local_date(self) -> None:
+        self.items.append(time.strftime("%F"))
 
     @raft.command
     def read_file(self, path: str) -> None:
@@ -141,6 +197,10 @@ class Store(raft.Replicated, name="store"):
     @raft.query
     def get_time(self) -> float:
         return raft.now()
+
+    @raft.query
+    def count_among(self, items: set[Any]) -> int:
+        return sum(item in items for item in self.items)
 
     @raft.query
     def lookup(self, name: str) -> Any:

@@ -1,4 +1,4 @@
-"""Kills nodes while their threads and tasks increment counters and compete for a lock.
+"""Kills and pauses nodes while their threads and tasks count, take a lock and transfer money.
 
     python tests/soak.py --seconds 300
     python tests/soak.py --kills 100 --victim leader
@@ -19,6 +19,7 @@ import signal
 import tempfile
 import threading
 import time
+import uuid
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -29,6 +30,22 @@ import raft_library as raft
 
 # Seconds between the calls of one client, so that the run leaves CPU time to others.
 PAUSE = 0.005
+ACCOUNTS = [f"account {number}" for number in range(10)]
+OPENING_BALANCE = 100
+
+
+def transfer(transaction: raft.Transaction, name: str, source: str, target: str) -> int:
+    """Move a random amount, and note that. A second application would show in the note's length."""
+    accounts, transfers = transaction.dict("accounts"), transaction.dict("transfers")
+    amount = random.randint(0, accounts.setdefault(source, OPENING_BALANCE))
+    accounts[source] -= amount
+    accounts[target] = accounts.get(target, OPENING_BALANCE) + amount
+    transfers.setdefault(name, []).append((source, target, amount))
+    return amount
+
+
+def audit(transaction: raft.Transaction) -> int:
+    return sum(transaction.dict("accounts").get(it, OPENING_BALANCE) for it in ACCOUNTS)
 
 
 class Ledger(raft.Replicated):
@@ -64,10 +81,15 @@ class Clients:
             self.note("counting")
             self.note("counted", self.counter.add(1))
             start = time.monotonic()
-            with contextlib.suppress(TimeoutError):
+            with contextlib.suppress(TimeoutError, raft.Unavailable):
                 token = self.lock.acquire(timeout=PAUSE)
                 self.note("locked", token, start, time.monotonic())
                 self.lock.release(token)
+            name = uuid.uuid4().hex
+            self.note(
+                "moved", name, self.node.transact(transfer, name, *random.sample(ACCOUNTS, 2))
+            )
+            self.note("audited", self.node.transact(audit))
             time.sleep(PAUSE)
 
     async def in_task(self, client: str) -> None:
@@ -76,10 +98,12 @@ class Clients:
             self.note("counting")
             self.note("counted", await self.counter.add.aio(1))
             start = time.monotonic()
-            with contextlib.suppress(TimeoutError):
+            with contextlib.suppress(TimeoutError, raft.Unavailable):
                 token = await self.lock.acquire.aio(timeout=PAUSE)
                 self.note("locked", token, start, time.monotonic())
                 await self.lock.release.aio(token)
+            name, pair = uuid.uuid4().hex, random.sample(ACCOUNTS, 2)
+            self.note("moved", name, await self.node.transact.aio(transfer, name, *pair))
             await asyncio.sleep(PAUSE)
 
     async def run(self) -> None:
@@ -108,8 +132,10 @@ def serve(options: str) -> None:
 @dataclass
 class Summary:
     kills: int
+    pauses: int
     increments: int
     tokens: int
+    transfers: int
 
 
 def run(
@@ -134,7 +160,7 @@ def run(
             assert "Traceback" not in output and "differ" not in output, output
 
         nodes = [spawn(number) for number in range(3)]
-        end, killed = time.monotonic() + seconds, 0
+        end, killed, paused = time.monotonic() + seconds, 0, 0
         while True:
             for node in nodes:
                 node.expect("ready\n")
@@ -143,6 +169,14 @@ def run(
                 break
             some = random.sample(range(3), random.choice([1, 1, 1, 2, 3]))
             victims = until(leaders) if victim == "leader" else some
+            if victim == "any" and random.random() < 0.4:
+                for number in victims:
+                    nodes[number].popen.send_signal(signal.SIGSTOP)
+                time.sleep(random.uniform(0, 2))
+                for number in victims:
+                    nodes[number].popen.send_signal(signal.SIGCONT)
+                paused += len(victims)
+                continue
             for number in victims:
                 kill(number)
             killed += len(victims)
@@ -153,16 +187,31 @@ def run(
             kill(number)
         final = site.cluster(Ledger, timeout=TIMEOUT)[0]
         counts, counted = final.call.get_counts(), final.counter("counter").get()
-    return Summary(killed, *check(directory / "journal", counts, counted))
-
-
-def check(journal: Path, counts: dict[str, int], counted: int) -> tuple[int, int]:
-    """Return the numbers of acknowledged increments and of tokens."""
+        balances, transfers = (dict(final.dict(it).items()) for it in ("accounts", "transfers"))
     records: dict[str, list[Any]] = collections.defaultdict(list)
-    for line in journal.read_text().splitlines():
+    for line in (directory / "journal").read_text().splitlines():
         kind, *fields = json.loads(line)
         records[kind].append(fields)
+    check_bank(records, balances, transfers)
+    return Summary(killed, paused, *check(records, counts, counted), len(records["moved"]))
 
+
+def check_bank(
+    records: dict[str, list[Any]], balances: dict[str, int], transfers: dict[str, list[Any]]
+) -> None:
+    totals = {total for (total,) in records["audited"]}
+    assert totals == {len(ACCOUNTS) * OPENING_BALANCE}, f"audits have seen the totals {totals}"
+    for name, amount in records["moved"]:
+        assert [it[2] for it in transfers.get(name, [])] == [amount], f"{name} was lost or doubled"
+    expected = dict.fromkeys(balances, OPENING_BALANCE)
+    for [(source, target, amount)] in transfers.values():
+        expected[source] -= amount
+        expected[target] += amount
+    assert balances == expected and min(balances.values()) >= 0
+
+
+def check(records: dict[str, list[Any]], counts: dict[str, int], counted: int) -> tuple[int, int]:
+    """Return the numbers of acknowledged increments and of tokens."""
     acknowledged: collections.Counter[str] = collections.Counter()
     for client, count, _ in records["added"]:
         acknowledged[client] += 1

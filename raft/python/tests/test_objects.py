@@ -63,15 +63,58 @@ def test_a_queue_gives_each_item_to_one_caller(site: Site) -> None:
 
 def test_an_item_that_cannot_be_decoded_stays_in_the_queue(node: raft.Node[Store]) -> None:
     jobs = node.queue("jobs")
-    newer: Any = raft.register(make_dataclass("Upgraded", ["id", "priority"]))
-    jobs.put(newer(1, 5))
-    raft.register(make_dataclass("Upgraded", ["id"]))
+    known: Any = raft.register(make_dataclass("Upgraded", ["id"]))
+    newer = b"\x92\xd7\x02Upgraded\x82\xa2id\x01\xa8priority\x05"
+    jobs._call("QueuePut", newer).result(TIMEOUT)
     call = jobs.get.submit()
     for _ in range(2):
-        with pytest.raises(TypeError, match="has no field priority"):
+        with pytest.raises(TypeError, match=f"{known.__name__} has no field priority"):
             call.result(TIMEOUT)
-    raft.register(newer)
-    assert (jobs.size(), jobs.get()) == (1, newer(1, 5))
+    assert (jobs.size(), jobs._call("QueueGet", 0).result(TIMEOUT)) == (1, newer)
+
+
+def test_a_dictionary_is_a_mapping_with_atomic_methods(node: raft.Node[Store]) -> None:
+    stock = node.dict("stock")
+    stock.update({"figs": 1}, pears=[2])
+    assert stock == {"figs": 1, "pears": [2]} and stock.values() == [1, [2]] and 1 not in stock  # type: ignore[comparison-overlap]
+    assert [stock.compare_and_set(key, 1.0, 3) for key in ("figs", "figs", "no")] == [
+        True,
+        False,
+        False,
+    ]
+    assert (stock.setdefault("figs", 9), stock.setdefault("kiwis", 9)) == (3, 9)
+    assert (stock.pop("figs"), asyncio.run(stock.pop.aio("figs", None))) == (3, None)
+    assert sorted([stock.popitem(), stock.popitem()]) == [("kiwis", 9), ("pears", [2])]
+    for fails in stock.popitem, lambda: stock.pop("figs"):
+        with pytest.raises(KeyError):
+            fails()
+    stock.update((str(number), number) for number in range(40))
+    with ThreadPoolExecutor(4) as pool:
+        assert sorted(pool.map(lambda _: stock.popitem()[1], range(30))) == sorted(
+            set(range(40)) - set(stock.values())
+        )
+    stock.clear()
+    assert not stock
+
+
+def test_a_taken_item_returns_unless_it_is_acknowledged(node: raft.Node[Store]) -> None:
+    jobs = node.queue("jobs")
+    jobs.put(Job("job"))
+    with pytest.raises(ZeroDivisionError), jobs.take(lease=0.05):
+        raise ZeroDivisionError
+    with pytest.raises(raft.LeaseExpired), jobs.take(lease=0.05):
+        until(jobs.size)
+
+    async def work() -> Any:
+        async with await jobs.take.aio(lease=TIMEOUT) as job:
+            return job
+
+    assert asyncio.run(work()) == Job("job")
+    jobs.put("next")
+    delivery = jobs.take(lease=float("inf"))
+    assert (delivery.item, delivery.acknowledge(), delivery.acknowledge()) == ("next", True, False)
+    with pytest.raises(queue.Empty):
+        jobs.take(lease=1, timeout=0)
 
 
 def test_a_cancelled_task_stops_waiting_for_an_item(node: raft.Node[Store]) -> None:

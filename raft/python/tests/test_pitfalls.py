@@ -37,8 +37,8 @@ def test_an_ordinary_exception_never_stops_a_node(node: raft.Node[Store]) -> Non
             node.call.add_and_raise(kind.__name__)
     with pytest.raises(TypeError, match="unexpected keyword"):
         node.call.add(amont=1)  # type: ignore[call-arg]
-    with pytest.raises(TypeError, match="has run, but cannot replicate result: set"):
-        node.call.add_and_return_set()
+    with pytest.raises(TypeError, match="has run, but cannot replicate result: range"):
+        node.call.add_and_return_range()
     with pytest.raises(KeyError):
         node.call.lookup("nothing")
     with pytest.raises(PermissionError, match="ada"):
@@ -124,7 +124,7 @@ def test_an_unsupported_state_is_named_and_the_log_is_kept(
     site: Site, node: raft.Node[Store]
 ) -> None:
     node.call.keep_set(True)
-    with pytest.raises(raft.Error, match=r"self\.by_name\['seen'\]: set"):
+    with pytest.raises(raft.Error, match=r"self\.by_name\['seen'\]: a set's order"):
         node.snapshot()
     assert "self.by_name['seen']" in until(lambda: status(node).warnings.get("snapshot-failed"))
     node.stop()
@@ -182,6 +182,30 @@ def test_check_determinism_names_the_call_and_the_attribute() -> None:
         with check_determinism(Tickets) as tickets:
             tickets.draw()
             tickets.draw()
+
+
+def test_check_determinism_finds_clocks_whose_readings_hardly_change() -> None:
+    with pytest.raises(
+        AssertionError, match=r"call 1, is_early\(\), reads the clock with time.time"
+    ):
+        with check_determinism(Store) as store:
+            store.is_early(time.time() + 3600)
+    for name in "keep_today", "keep_local_date":
+        with pytest.raises(AssertionError, match=name), check_determinism(Store) as store:
+            getattr(store, name)()
+
+
+def test_a_failure_is_logged_only_if_nobody_reads_it(
+    node: raft.Node[Store], caplog: pytest.LogCaptureFixture
+) -> None:
+    with pytest.raises(KeyError):
+        node.call.add_and_raise.submit("KeyError").result(TIMEOUT)
+    node.call.add_and_raise.submit("IndexError")
+    node.counter("counter").add()
+    node.queue("counter").put.submit(1)
+    until(lambda: "submitted add_and_raise(), which is IndexError" in caplog.text)
+    until(lambda: "submitted call, which is TypeError" in caplog.text)
+    assert "KeyError" not in caplog.text
 
 
 def test_a_thread_that_keeps_the_gil_causes_no_election(site: Site) -> None:

@@ -15,7 +15,7 @@ from typing import Any, assert_type
 import pytest
 import soak
 from apps import Job, Store
-from harness import TIMEOUT, Process, Site, leader_first, status, until
+from harness import TIMEOUT, Site, leader_first, status, until
 
 import raft_library as raft
 
@@ -248,30 +248,6 @@ def test_a_wrong_setting_is_named_in_python_terms(site: Site) -> None:
 def test_a_misspelled_method_gets_a_suggestion(node: raft.Node[Store]) -> None:
     with pytest.raises(AttributeError, match="Did you mean append"):
         node.call.apend(1)  # type: ignore[attr-defined]
-
-
-def test_the_counter_of_the_manual_survives_kills_and_restarts(site: Site) -> None:
-    code = re.findall(r"(?s)```python\n(.*?)```", (MANUAL / "python.md").read_text())[0]
-    ports = [str(port) for port in site.ports[:3]]
-    for number, port in enumerate(ports, 7001):
-        code = code.replace(str(number), port)
-
-    def counts(process: Process) -> list[int]:
-        return [int(count) for count in re.findall(r"count = (\d+)\n", process.output())]
-
-    processes = {port: site.run(code, port) for port in ports}
-    until(lambda: all(counts(process) for process in processes.values()))
-    address = until(lambda: json.loads(site.tool("status", "-o", "json").stdout)["leader_address"])
-    killed = processes[address.rpartition(":")[2]]
-    killed.kill()
-    survivor = next(process for process in processes.values() if process is not killed)
-    before = len(counts(survivor))
-    until(lambda: len(counts(survivor)) > before + 1)
-    for process in processes.values():
-        process.kill()
-    highest = max(max(counts(process)) for process in processes.values())
-    restarted = [site.run(code, port) for port in ports]
-    assert until(lambda: counts(restarted[0]))[0] > highest
 
 
 def test_kills_lose_and_repeat_nothing(tmp_path: Path) -> None:

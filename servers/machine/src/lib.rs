@@ -109,8 +109,12 @@ pub trait StateMachine: Send {
     /// `advance`, and only when the offset between the two clocks has changed; between two calls,
     /// they advance together. Log time alone does not give the time of day, because it advances
     /// steadily however the wall clocks are set. If the machine stores the mapping, it must include
-    /// it in its snapshots.
+    /// it in its snapshots, or implement [`restore_wall_offset`](Self::restore_wall_offset).
     fn on_wall_time(&mut self, _at: Applied, _wall: u64) {}
+
+    /// Called before a snapshot is restored, with the number of microseconds by which the wall clocks
+    /// were ahead of log time there, as [`on_wall_time`](Self::on_wall_time) has last told it.
+    fn restore_wall_offset(&mut self, _ahead: i64) {}
 
     /// Returns the earliest log time at which `advance` has work to do, such as expiring a key, or
     /// `None` if nothing is scheduled. If no entry is appended by then, the leader appends a no-op
@@ -148,6 +152,12 @@ pub trait StateMachine: Send {
     /// further commands are applied. The copy must not reflect those later changes. This call
     /// blocks commands, so its duration must not grow much with the size of the state.
     fn snapshot(&mut self) -> Box<dyn Chunks>;
+
+    /// Returns whether [`snapshot`](Self::snapshot) cannot avoid taking longer as the state grows. The
+    /// nodes then take turns, and each spends at most a tenth of its time on automatic snapshots.
+    fn is_blocked_by_snapshots(&self) -> bool {
+        false
+    }
 
     /// Restores the next chunk of a snapshot that this or an earlier version of the program wrote.
     /// The chunks arrive in the order in which [`Chunks`] returned them, starting on a

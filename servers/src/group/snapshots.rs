@@ -10,13 +10,14 @@ mod idle_detection;
 mod obsolete;
 mod receiving;
 pub mod sending;
+mod turns;
 mod witness_snapshots;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use messages::{LogIndex, LogPosition, NodeId, Operation, SnapshotMeta};
-use states::{Log, Micros, Replica, Time};
+use states::{Log, Micros, Replica, Time, WallTime};
 
 use crate::group::api::SnapshotError;
 use crate::group::apply::applier::Applier;
@@ -38,6 +39,7 @@ use self::idle_detection::Lull;
 use self::obsolete::Obsolete;
 use self::receiving::Receiving;
 use self::sending::Sending;
+use self::turns::{Seat, Turns};
 use self::witness_snapshots::Passed;
 
 /// Initial delay before a failed snapshot is retried.
@@ -148,6 +150,8 @@ pub(crate) struct LocalSnapshots {
     idle_detector: Lull,
     /// Rate limit for the writes that are admitted while the log is full and snapshots fail.
     overdue_write_rate_limit: Repairs,
+    /// Staggers the snapshots of a state machine that they block.
+    turns: Turns,
 }
 
 /// Progress of a snapshot that this node is taking and has not installed yet.
@@ -354,8 +358,8 @@ impl LocalSnapshots {
     /// failed or is damaged.
     pub fn take_if_due(
         &mut self,
-        now: Time,
-        log: &Log,
+        (now, wall): (Time, WallTime),
+        replica: &Replica,
         applier: &mut Applier<impl StateMachine>,
     ) -> Option<BackgroundTask> {
         let (newest, is_damaged) =
@@ -369,7 +373,12 @@ impl LocalSnapshots {
         let grown = applier.logged().max(worked * LOG_BYTES_PER_APPLY_MICROSECOND);
         let is_lull = self.idle_detector.note(now, grown, self.configured_threshold);
         let due_after = if is_lull { self.idle_threshold_bytes() } else { self.threshold_bytes() };
-        let is_due = grown >= due_after
+        let has_turn = || {
+            !applier.machine.is_blocked_by_snapshots()
+                || applier.logged() > self.log_bytes_allowed_after_snapshot()
+                || self.turns.may_begin(now, wall, Seat::of(replica))
+        };
+        let is_due = (grown >= due_after && has_turn())
             || self.requested_index > newest.index
             || is_damaged
             || self.machine_failure.is_some()
@@ -388,7 +397,7 @@ impl LocalSnapshots {
         if self.pending.is_some() || Some(now) < retry || !is_due {
             return None;
         }
-        let meta = meta_at_applied_index(log, applier)?;
+        let meta = meta_at_applied_index(replica.log(), applier)?;
         let position = meta.position;
         if newest > position || (newest == position && !is_damaged) {
             return None;
@@ -405,6 +414,7 @@ impl LocalSnapshots {
         };
         self.pending = Some(PendingSnapshot::Writing);
         self.log_bytes_from_newest_to_attempt += logged;
+        self.turns.on_begun(now);
         Some(task)
     }
 
@@ -427,6 +437,7 @@ impl LocalSnapshots {
     /// Handles the end of the task that wrote a snapshot file. On success, returns the log writer
     /// job that installs it, which thus runs after the queued writes of the entries that it covers.
     pub fn on_write_finished(&mut self, taken: Taken, now: Time) -> Option<Job> {
+        self.turns.on_ended(now);
         self.unreported_error = Some(match taken {
             Taken::NoSpace { why } => {
                 warn!("no space left for a snapshot: {why}");

@@ -144,6 +144,7 @@ fn work_makes_a_snapshot_due_as_bytes_do() {
     node.server().note_work(Micros(300_000));
     node.turn();
     assert!(node.taken().is_some());
+    node.server().note_work(Micros(5_000_000)); // the snapshot itself
     node.write_out();
     node.turn();
     node.apply(1);

@@ -2,20 +2,20 @@
 //! is proposed again only when it is certain that the earlier attempt will never be applied.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use messages::Operation;
+use messages::{Level, Operation};
 use servers::group::requests::pending::Placement;
 use servers::node::mailbox::Mailbox;
 use tokio::sync::Semaphore;
 
 use super::{Error, Undos};
-use crate::blocking::run_blocking;
 use crate::route::Route;
 use crate::session::{Outcome, Session};
-use crate::{Handle, ProposeError, Untyped};
+use crate::{Events, Handle, MAX_COMMAND, ProposeError, Untyped};
 
 /// Maximum number of writes under way. Each takes a session, and too many would end others.
 const MAX_WRITES: usize = 64;
@@ -24,6 +24,8 @@ const MAX_WRITES: usize = 64;
 const MAX_IDLE: Duration = Duration::from_secs(600);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(50);
+/// Time that even a call with a shorter timeout leaves for an election.
+const LEAST_WAIT_FOR_LEADER: Duration = Duration::from_millis(500);
 
 /// A client for the cluster's ready-made replicated objects (counters, maps, sets, lists, queues
 /// and locks), which sends its requests through one node.
@@ -43,9 +45,19 @@ pub(super) struct Unanswered {
     number: u64,
 }
 
+impl From<Unanswered> for Error {
+    fn from(Unanswered { session, number }: Unanswered) -> Error {
+        Error::Unresolved { session, number }
+    }
+}
+
 #[derive(Debug)]
 struct ClientState {
     route: Route,
+    /// The route to this node's own replica.
+    local: Route,
+    /// A level that the cluster is known to have reached.
+    level: AtomicU64,
     undos: Undos,
     writes: Semaphore,
     /// Sessions and the times of their last use, oldest first.
@@ -60,6 +72,8 @@ impl Batteries {
     pub fn new(node: &Handle<Untyped>) -> Batteries {
         let shared = ClientState {
             route: node.route(Placement::Anywhere),
+            local: node.route(Placement::Here),
+            level: AtomicU64::new(0),
             undos: node.undos.clone(),
             writes: Semaphore::new(MAX_WRITES),
             idle: Mutex::default(),
@@ -77,12 +91,96 @@ impl Batteries {
         Batteries { timeout, ..self }
     }
 
+    /// Succeeds if the cluster has reached a [`Level`], so that all members understand what that has
+    /// introduced. The error names `feature`, a plural noun.
+    ///
+    /// # Errors
+    /// [`Error::Unavailable`] if the level is lower, or if the cluster is unavailable.
+    pub async fn require_level(&self, level: Level, feature: &str) -> Result<(), Error> {
+        let (known, needed) = (&self.shared.level, level.0);
+        if known.load(Ordering::Relaxed) < needed {
+            self.catch_up().await?;
+            let reached = self.node().await?.published().status().level;
+            known.fetch_max(reached.0, Ordering::Relaxed);
+            if reached < level {
+                return Err(Error::Unavailable(format!(
+                    "{feature} need level {needed}, and the cluster is at level {}; upgrade all \
+                     nodes, and run `raft upgrade`",
+                    reached.0
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn patience(&self) -> Duration {
+        self.timeout
+    }
+
+    pub(super) fn events(&self) -> Events<Untyped> {
+        Handle::<Untyped>::new(self.shared.route.running.clone()).events()
+    }
+
     pub(super) async fn query(&self, query: Bytes) -> Result<Bytes, Error> {
-        let begun = Instant::now();
+        let submit = || self.shared.route.submit(Operation::Query(query.clone()), false);
+        Ok(self.retry(Instant::now(), submit).await?.0)
+    }
+
+    /// Reads this node's replica, however old that is.
+    pub(super) async fn query_locally(&self, query: Bytes) -> Result<Bytes, Error> {
+        let submit = || self.shared.local.submit(Operation::Query(query.clone()), true);
+        Ok(self.retry(Instant::now(), submit).await?.0)
+    }
+
+    /// Waits until this node's replica has every write that has returned on any node.
+    pub(super) async fn catch_up(&self) -> Result<(), Error> {
+        self.retry(Instant::now(), || self.shared.local.barrier()).await
+    }
+
+    async fn retry<T, F>(&self, begun: Instant, request: impl Fn() -> F) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, ProposeError>>,
+    {
         loop {
-            match self.shared.route.submit(Operation::Query(query.clone()), false).await {
-                Ok((reply, _)) => return Ok(reply),
+            match request().await {
+                Ok(reply) => return Ok(reply),
                 Err(cause) => self.pause_or_give_up(begun, cause).await?,
+            }
+        }
+    }
+
+    /// Waits for this long, or until the node has stopped.
+    pub(super) async fn sleep(&self, duration: Duration) {
+        self.shared.route.running.sleep(duration).await;
+    }
+
+    /// Returns `None` if the future is not ready within the retry timeout.
+    pub(super) async fn within_patience<T>(&self, future: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            output = future => Some(output),
+            () = self.sleep(self.timeout) => None,
+        }
+    }
+
+    /// Runs a call, and drops it once `timeout` has passed and this node knows no leader. With a leader,
+    /// the call goes on, so that a short timeout does not fail on a healthy cluster.
+    pub(super) async fn unless_leaderless<T>(
+        &self,
+        timeout: Duration,
+        call: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
+        let is_leaderless = async {
+            self.sleep(timeout.max(LEAST_WAIT_FOR_LEADER)).await;
+            let mut leadership = self.shared.route.running.leadership();
+            drop(leadership.wait_for(|it| it.leader.is_none()).await);
+        };
+        tokio::select! {
+            biased;
+            result = call => result,
+            () = is_leaderless => {
+                let why = self.shared.route.running.why_not_ready();
+                Err(Error::Unavailable(why.unwrap_or_else(|| "there is no leader".to_owned())))
             }
         }
     }
@@ -175,12 +273,7 @@ impl Batteries {
         if let Some((session, _)) = newest.filter(|(_, used)| used.elapsed() < MAX_IDLE) {
             return Ok(session);
         }
-        loop {
-            match Session::open(self.shared.route.clone()).await {
-                Ok(session) => return Ok(session),
-                Err(cause) => self.pause_or_give_up(begun, cause).await?,
-            }
-        }
+        self.retry(begun, || Session::open(self.shared.route.clone())).await
     }
 
     /// Like [`outcome`](Self::outcome), in an open session and for a call that started at `begun`.
@@ -210,6 +303,11 @@ impl Batteries {
     }
 
     async fn pause_or_give_up(&self, begun: Instant, cause: ProposeError) -> Result<(), Error> {
+        if let ProposeError::Refused(size) = cause {
+            // The limits of keys and values keep all other requests smaller.
+            let why = format!("it takes {size} bytes; {MAX_COMMAND} at most");
+            return Err(Error::TransactionTooLarge(why));
+        }
         let is_permanent = matches!(
             cause,
             ProposeError::Stopped
@@ -220,17 +318,11 @@ impl Batteries {
         if is_permanent || begun.elapsed() >= self.timeout {
             return Err(Error::unavailable(cause));
         }
-        pause().await
+        self.sleep(PAUSE).await;
+        Ok(())
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<(Session, Instant)>> {
         self.shared.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-/// Waits between two attempts; on a thread, since the caller's runtime may have no timer.
-async fn pause() -> Result<(), Error> {
-    run_blocking(|| std::thread::sleep(PAUSE))
-        .await
-        .map_err(|error| Error::Unavailable(error.to_string()))
 }

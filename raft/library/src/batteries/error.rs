@@ -4,7 +4,7 @@ use std::fmt;
 
 use admin::protocol::witness::HAS_NO_DATA;
 
-use super::{Kind, MAX_NAME, MAX_VALUE};
+use super::{Kind, MAX_ATTEMPTS, MAX_NAME, MAX_VALUE};
 use crate::ProposeError;
 
 /// An error from an operation on a replicated object. The operation had no effect, unless the
@@ -35,6 +35,10 @@ pub enum Error {
     NameTooLong(usize),
     /// An encoded key or value is larger than [`MAX_VALUE`]. Contains its size in bytes.
     TooLarge(usize),
+    /// A transaction has exceeded a limit. Contains which one.
+    TransactionTooLarge(String),
+    /// A transaction has run [`MAX_ATTEMPTS`] times, and what it had read has changed each time.
+    Conflict,
     /// A key or value could not be serialized, or would deserialize to a different value. Contains
     /// the reason.
     Unencodable(String),
@@ -98,6 +102,11 @@ impl fmt::Display for Error {
             Error::TooLarge(size) => {
                 write!(f, "a key or value of {size} bytes exceeds the maximum of {MAX_VALUE}")
             }
+            Error::TransactionTooLarge(why) => write!(f, "the transaction is too large: {why}"),
+            Error::Conflict => write!(
+                f,
+                "no effect: other writes have changed what the transaction read, {MAX_ATTEMPTS} times"
+            ),
             Error::Unencodable(reason) => write!(f, "cannot encode a key or value: {reason}"),
             Error::Undecodable { reason, .. } => {
                 write!(f, "cannot decode what is stored: {reason}")

@@ -45,11 +45,35 @@ impl Drop for Taking<'_> {
 
 impl Handle {
     pub fn new(batteries: &Batteries, kind: Kind, name: &str) -> Handle {
-        Handle { batteries: batteries.clone(), kind, name: name.to_owned().into() }
+        Handle::with_name(batteries, kind, name.to_owned().into())
+    }
+
+    pub fn with_name(batteries: &Batteries, kind: Kind, name: Bytes) -> Handle {
+        Handle { batteries: batteries.clone(), kind, name }
+    }
+
+    pub fn batteries(&self) -> &Batteries {
+        &self.batteries
+    }
+
+    pub fn name(&self) -> &Bytes {
+        &self.name
     }
 
     pub async fn write<R: Value>(&self, write: Write) -> Result<R, Error> {
         self.result(&self.batteries.propose(self.request(write)?, &mut None).await?)
+    }
+
+    /// Like [`write`](Self::write), but gives up after `timeout` if there is no leader.
+    pub async fn write_within<R: Value>(
+        &self,
+        write: Write,
+        timeout: Duration,
+    ) -> Result<R, Error> {
+        let mut unanswered = None;
+        let proposal = self.batteries.propose(self.request(write)?, &mut unanswered);
+        let reply = self.batteries.unless_leaderless(timeout, proposal).await;
+        self.result(&reply.map_err(|error| unanswered.map_or(error, Error::from))?)
     }
 
     /// Like [`write`](Self::write), for one that takes an item or a lock. If the call is cancelled or
@@ -137,6 +161,17 @@ impl Handle {
     where
         F: Future<Output = Result<Option<T>, Error>>,
     {
+        self.batteries.unless_leaderless(timeout, self.repeat(timeout, attempt)).await
+    }
+
+    async fn repeat<T, F>(
+        &self,
+        timeout: Duration,
+        attempt: impl Fn() -> F,
+    ) -> Result<Option<T>, Error>
+    where
+        F: Future<Output = Result<Option<T>, Error>>,
+    {
         let (mailbox, line) = (self.batteries.node().await?, self.batteries.line(&self.name));
         let end = Time(now().0.saturating_add(micros(timeout)));
         let _first = tokio::select! {
@@ -156,14 +191,14 @@ impl Handle {
         }
     }
 
-    fn request(&self, action: impl Serialize) -> Result<Bytes, Error> {
+    pub fn request(&self, action: impl Serialize) -> Result<Bytes, Error> {
         if self.name.len() > MAX_NAME {
             return Err(Error::NameTooLong(self.name.len()));
         }
         Ok(wire::encode(&(self.kind, &self.name, action)).into())
     }
 
-    fn result<R: Value>(&self, reply: &[u8]) -> Result<R, Error> {
+    pub fn result<R: Value>(&self, reply: &[u8]) -> Result<R, Error> {
         let result: Result<R, Refusal> = wire::decode(reply).ok_or(Error::NotUnderstood)?;
         result.map_err(|refusal| match refusal {
             Refusal::NotUnderstood => Error::NotUnderstood,

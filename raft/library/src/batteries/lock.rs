@@ -1,6 +1,6 @@
 //! The client API of a replicated lock.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 
@@ -50,7 +50,7 @@ impl Lock {
     }
 
     /// Like [`acquire`](Self::acquire), but returns `None` if the lock is still held after
-    /// `timeout`.
+    /// `timeout`. Without a leader, it then fails.
     pub async fn acquire_within(
         &self,
         lease: Duration,
@@ -63,9 +63,36 @@ impl Lock {
     }
 
     /// Renews the lease, so that it expires `lease` from now. Returns `false` if `token` no longer
-    /// holds the lock.
+    /// holds the lock. Without a leader, it fails after `lease` at the latest.
     pub async fn renew(&self, token: Token, lease: Duration) -> Result<bool, Error> {
-        self.0.write(Write::Renew(token.0, micros(lease))).await
+        self.0.write_within(Write::Renew(token.0, micros(lease)), lease).await
+    }
+
+    /// Keeps renewing a lease that has just begun, and returns when the lock is lost or may be. If no
+    /// renewal gets through, that is shortly before another node can acquire it. Run it in a `select!`
+    /// with the work that the lock protects.
+    pub async fn renew_until_lost(&self, token: Token, lease: Duration) {
+        let (batteries, mut renewed) = (self.0.batteries(), Instant::now());
+        loop {
+            let left = |share: u32| (lease / 10 * share).saturating_sub(renewed.elapsed());
+            let renewal = async {
+                batteries.sleep(left(3)).await;
+                loop {
+                    let asked = Instant::now();
+                    match self.renew(token, lease).await {
+                        Ok(is_held) => return is_held.then_some(asked),
+                        Err(_) => batteries.sleep(lease / 20).await,
+                    }
+                }
+            };
+            let asked = tokio::select! {
+                biased;
+                () = batteries.sleep(left(9)) => None,
+                asked = renewal => asked,
+            };
+            let Some(asked) = asked else { return };
+            renewed = asked;
+        }
     }
 
     /// Releases the lock. Returns `false` if the token no longer holds it.

@@ -2,6 +2,7 @@
 //! expire. An object that is in its initial state, such as an empty map, is not stored.
 
 mod blocks;
+mod commits;
 mod object;
 mod snapshot;
 
@@ -15,7 +16,7 @@ use siphasher::sip::SipHasher13;
 use self::blocks::Blocks;
 use self::object::Object;
 use self::snapshot::Records;
-use super::wire::{self, MAX_NAME, MAX_VALUE, Read, Refusal, Request, Write};
+use super::wire::{self, Kind, MAX_NAME, MAX_VALUE, Read, Refusal, Request, Write};
 use crate::{At, Chunks, DigestSteps, Level, LogTime, StateMachine, Unreadable};
 
 /// Maximum number of leases that one entry ends. Further locks count as absent meanwhile.
@@ -38,11 +39,27 @@ impl Objects {
     fn write(&mut self, at: At, command: &[u8]) -> Result<Vec<u8>, Refusal> {
         let (kind, name, write): Request<Write> =
             wire::decode(command).ok_or(Refusal::NotUnderstood)?;
-        let is_early =
-            self.level < Level::TENTH && matches!(write, Write::Lend(_) | Write::Acknowledge(_));
+        let is_early = match write {
+            Write::Lend(_) | Write::Acknowledge(_) => self.level < Level::TENTH,
+            Write::Commit(_) => self.level < Level::FOURTEENTH,
+            _ => false,
+        };
         if is_early || name.len() > MAX_NAME || write.largest_stored() > MAX_VALUE {
             return Err(Refusal::NotUnderstood);
         }
+        match write {
+            Write::Commit(commit) => self.commit(at, *commit).map(wire::answer),
+            _ => self.write_object(at, kind, name, write),
+        }
+    }
+
+    fn write_object(
+        &mut self,
+        at: At,
+        kind: Kind,
+        name: Bytes,
+        write: Write,
+    ) -> Result<Vec<u8>, Refusal> {
         let found = self.remove(&name).filter(|object| !object.is_blank(self.now));
         let mut object = found.unwrap_or_else(|| Arc::new(Object::blank(kind)));
         let reply = object.require(kind).and_then(|()| Arc::make_mut(&mut object).write(at, write));
@@ -53,12 +70,21 @@ impl Objects {
     }
 
     fn read(&self, query: &[u8]) -> Result<Vec<u8>, Refusal> {
-        let (kind, name, read): Request<Read> =
-            wire::decode(query).ok_or(Refusal::NotUnderstood)?;
-        match self.by_name.value(&name).filter(|object| !object.is_blank(self.now)) {
+        match wire::decode::<Request<Read>>(query).ok_or(Refusal::NotUnderstood)? {
+            (_, _, Read::Holds(conditions)) => Ok(wire::answer(self.holds(&conditions))),
+            (kind, name, read) => self.read_object(kind, &name, read),
+        }
+    }
+
+    fn read_object(&self, kind: Kind, name: &Bytes, read: Read) -> Result<Vec<u8>, Refusal> {
+        match self.live(name) {
             Some(object) => object.require(kind).and_then(|()| object.read(read)),
             None => Object::blank(kind).read(read),
         }
+    }
+
+    fn live(&self, name: &Bytes) -> Option<&Arc<Object>> {
+        self.by_name.value(name).filter(|object| !object.is_blank(self.now))
     }
 
     fn insert(&mut self, name: Bytes, object: Arc<Object>) {

@@ -11,7 +11,7 @@ use super::{Batteries, EncodesAs, Error, Kind, Value};
 
 /// A replicated map. Keys are compared by their encoded bytes.
 #[derive(Debug)]
-pub struct Map<K, V>(Handle, PhantomData<fn() -> (K, V)>);
+pub struct Map<K, V>(pub(super) Handle, PhantomData<fn() -> (K, V)>);
 
 impl<K, V> Clone for Map<K, V> {
     fn clone(&self) -> Self {

@@ -5,5 +5,6 @@ mod cluster;
 mod encoding;
 mod examples;
 mod machine;
+mod transactions;
 
 type Tested = Result<(), Box<dyn std::error::Error>>;

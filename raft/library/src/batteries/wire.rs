@@ -2,11 +2,15 @@
 //! persisted in logs and replies in sessions, so the size limits and each variant's name, fields
 //! and meaning must never change.
 
+pub mod commit;
+
 use std::fmt;
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+
+use self::commit::{Commit, Condition};
 
 /// Maximum size of an object's name, in bytes.
 pub const MAX_NAME: usize = 1 << 10;
@@ -79,6 +83,8 @@ pub enum Write {
     Lend(u64),
     /// Removes a lent item for good.
     Acknowledge(Receipt),
+    /// A transaction, which names its maps itself. From level 14 on.
+    Commit(Box<Commit>),
 }
 
 impl Write {
@@ -107,6 +113,8 @@ pub enum Read {
     ItemsFrom(u64),
     Holder,
     Lent(Receipt),
+    /// Whether the reads of a transaction would still get the same replies.
+    Holds(Vec<Condition>),
 }
 
 /// Identifies one lease of a queue item. Returned by [`Queue::take`](super::Queue::take), and

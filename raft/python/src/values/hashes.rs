@@ -4,7 +4,9 @@
 use raft::untyped::{FieldHashes, FieldPath, hash_bytes, hash_float, hash_integer};
 use rmp::{Marker, decode};
 
-use super::{DATACLASS, MAX_STATE_DEPTH, REFERENCE, TUPLE, extension};
+use super::{
+    DATACLASS, FIRST_TEXT, FROZENSET, MAX_STATE_DEPTH, RECORD, REFERENCE, SET, TUPLE, extension,
+};
 
 /// The name in a path that stands for all elements of a collection.
 const ELEMENTS: u64 = 1;
@@ -26,6 +28,7 @@ enum Token {
     Element,
     Reference,
     Raised,
+    Set,
 }
 
 /// Returns the hashes of a state, which have no fields unless the bytes are one.
@@ -90,6 +93,10 @@ impl<'a, 'h> Walker<'a, 'h> {
             FixMap(_) | Map16 | Map32 => return self.container(whole, |it| it.dict(place, depth)),
             _ => match extension(rest)? {
                 (REFERENCE, number) => return self.reference(place, depth, number),
+                // What follows a tab depends on the host, as the names of its time zones do.
+                (FIRST_TEXT.., text) => {
+                    (hash_bytes(text.split(|it| *it == b'\t').next()?), Token::Zero)
+                }
                 (_, digits) => (hash_bytes(digits), Token::Zero),
             },
         };
@@ -132,7 +139,8 @@ impl<'a, 'h> Walker<'a, 'h> {
         let items = self.rest;
         match extension(&mut self.rest).filter(|_| length > 0) {
             Some((TUPLE, _)) => self.items(place, depth, length - 1, Token::Tuple),
-            Some((DATACLASS, name)) => self.container(whole, |walker| {
+            Some((SET | FROZENSET, _)) => self.items(place, depth, length - 1, Token::Set),
+            Some((DATACLASS | RECORD, name)) => self.container(whole, |walker| {
                 walker.objects += 1;
                 walker.hashes.add(place, hash_bytes(name));
                 let defaults = if length == 3 { walker.marks()? } else { Vec::new() };
@@ -146,7 +154,10 @@ impl<'a, 'h> Walker<'a, 'h> {
     }
 
     fn items(&mut self, place: FieldPath, depth: usize, length: u32, kind: Token) -> Option<()> {
-        let is_ordered = self.orders_lists || matches!(kind, Token::Tuple);
+        let is_ordered = match kind {
+            Token::List => self.orders_lists,
+            _ => matches!(kind, Token::Tuple),
+        };
         self.leaf(place, 0, kind);
         (1..=u64::from(length)).try_for_each(|position| {
             self.element(place.at(if is_ordered { position } else { 0 }), depth)
@@ -178,6 +189,12 @@ impl<'a, 'h> Walker<'a, 'h> {
     fn fields(&mut self, place: FieldPath, depth: usize, defaults: &[&[u8]]) -> Option<()> {
         (0..decode::read_map_len(&mut self.rest).ok()?).try_for_each(|_| {
             let name = text(&mut self.rest)?;
+            if name.is_empty() {
+                // The names of a model's unset fields, which differ between its versions.
+                let mut ignored = FieldHashes::default();
+                let mut walker = Walker::new(self.rest, &mut ignored, false);
+                return walker.value(place, depth).map(|()| self.rest = walker.rest);
+            }
             let place = place.field(hash_bytes(name));
             self.value(
                 if defaults.contains(&name) { place.holding_default() } else { place },

@@ -1,15 +1,26 @@
 //! Decodes values. Any bytes give a value or an exception.
 
 use pyo3::IntoPyObjectExt;
-use pyo3::exceptions::PyValueError;
+use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
-use pyo3::types::{PyBytes, PyDict, PyInt, PyList, PyTuple};
+use pyo3::types::{IntoPyDict, PyBytes, PyDict, PyFrozenSet, PyInt, PyList, PySet, PyTuple};
 use rmp::{Marker, decode};
 
-use super::{BIG_INTEGER, DATACLASS, MAX_STATE_DEPTH, REFERENCE, TUPLE, extension, registry};
+use super::layout::Layout;
+use super::registry::registry;
+use super::{
+    BIG_INTEGER, DATACLASS, FROZENSET, MAX_STATE_DEPTH, Pace, RECORD, REFERENCE, SET, TUPLE,
+    extension,
+};
 
-pub fn value<'py>(py: Python<'py>, bytes: &[u8], is_lenient: bool) -> PyResult<Bound<'py, PyAny>> {
-    let mut reader = Reader { py, rest: bytes, containers: Vec::new(), is_lenient };
+pub(super) fn value<'py>(
+    py: Python<'py>,
+    bytes: &[u8],
+    is_lenient: bool,
+    pace: Pace,
+) -> PyResult<Bound<'py, PyAny>> {
+    let mut reader =
+        Reader { py, rest: bytes, containers: Vec::new(), is_lenient, pace, last_layout: None };
     // The map of attributes and the innermost scalar are not counted when a state is written.
     let value = reader.value(MAX_STATE_DEPTH + 2)?;
     if reader.rest.is_empty() { Ok(value) } else { Err(invalid(())) }
@@ -18,14 +29,18 @@ pub fn value<'py>(py: Python<'py>, bytes: &[u8], is_lenient: bool) -> PyResult<B
 struct Reader<'py, 'a> {
     py: Python<'py>,
     rest: &'a [u8],
-    /// The lists, dicts and dataclasses so far, for references.
+    /// The lists, dicts and records so far, for references.
     containers: Vec<Bound<'py, PyAny>>,
     is_lenient: bool,
+    pace: Pace,
+    /// The layout of the last record, which the next one probably has too.
+    last_layout: Option<Bound<'py, Layout>>,
 }
 
 impl<'py, 'a> Reader<'py, 'a> {
     fn value(&mut self, depth: usize) -> PyResult<Bound<'py, PyAny>> {
         use Marker::*;
+        self.pace.step(self.py);
         let (py, rest) = (self.py, &mut self.rest);
         let depth = depth.checked_sub(1).ok_or(()).map_err(invalid)?;
         match Marker::from_u8(*rest.first().ok_or(()).map_err(invalid)?) {
@@ -36,10 +51,7 @@ impl<'py, 'a> Reader<'py, 'a> {
                 decode::read_int::<i64, _>(rest).map_err(invalid)?.into_bound_py_any(py)
             }
             F64 => decode::read_f64(rest).map_err(invalid)?.into_bound_py_any(py),
-            FixStr(_) | Str8 | Str16 | Str32 => {
-                let length = decode::read_str_len(rest).map_err(invalid)?;
-                text(self.take(length)?)?.into_bound_py_any(py)
-            }
+            FixStr(_) | Str8 | Str16 | Str32 => self.text()?.into_bound_py_any(py),
             Bin8 | Bin16 | Bin32 => {
                 let length = decode::read_bin_len(rest).map_err(invalid)?;
                 Ok(PyBytes::new(py, self.take(length)?).into_any())
@@ -48,13 +60,21 @@ impl<'py, 'a> Reader<'py, 'a> {
             FixMap(_) | Map16 | Map32 => {
                 let dict = PyDict::new(py);
                 self.containers.push(dict.clone().into_any());
-                self.fill(&dict, depth).map(|()| dict.into_any())
+                for _ in 0..decode::read_map_len(&mut self.rest).map_err(invalid)? {
+                    dict.set_item(self.value(depth)?, self.value(depth)?)?;
+                }
+                Ok(dict.into_any())
             }
             _ => match extension(&mut self.rest) {
                 Some((BIG_INTEGER, digits)) => py.get_type::<PyInt>().call1((text(digits)?, 16)),
                 Some((REFERENCE, number)) => {
                     let number = u32::from_be_bytes(number.try_into().map_err(invalid)?);
                     self.containers.get(number as usize).cloned().ok_or(()).map_err(invalid)
+                }
+                Some((kind, data))
+                    if let Some(parse) = registry(py)?.parsers.bind(py).get_item(kind)? =>
+                {
+                    parse.call1((text(data)?,))
                 }
                 _ => Err(invalid(())),
             },
@@ -65,21 +85,16 @@ impl<'py, 'a> Reader<'py, 'a> {
         let length = decode::read_array_len(&mut self.rest).map_err(invalid)?;
         let items = self.rest;
         match extension(&mut self.rest) {
-            Some((TUPLE, _)) if length > 0 => {
+            Some((kind @ (TUPLE | SET | FROZENSET), _)) if length > 0 => {
                 let items = (1..length).map(|_| self.value(depth)).collect::<PyResult<Vec<_>>>()?;
-                Ok(PyTuple::new(self.py, items)?.into_any())
+                match kind {
+                    TUPLE => PyTuple::new(self.py, items).map(Bound::into_any),
+                    SET => PySet::new(self.py, items).map(Bound::into_any),
+                    _ => PyFrozenSet::new(self.py, items).map(Bound::into_any),
+                }
             }
-            Some((DATACLASS, name)) if matches!(length, 2 | 3) => {
-                let (registry, fields) = (registry(self.py)?, PyDict::new(self.py));
-                let instance = registry.call_method1("blank", (text(name)?,))?;
-                self.containers.push(instance.clone());
-                let marks =
-                    if length == 3 { decode::read_array_len(&mut self.rest) } else { Ok(0) };
-                let defaults = (0..marks.map_err(invalid)?).map(|_| self.value(1));
-                let defaults = defaults.collect::<PyResult<Vec<_>>>()?;
-                self.fill(&fields, depth)?;
-                let arguments = (&instance, fields, defaults, self.is_lenient);
-                registry.call_method1("fill", arguments).map(|_| instance)
+            Some((DATACLASS | RECORD, name)) if matches!(length, 2 | 3) => {
+                self.record(text(name)?, length == 3, depth)
             }
             _ => {
                 self.rest = items;
@@ -91,9 +106,47 @@ impl<'py, 'a> Reader<'py, 'a> {
         }
     }
 
-    fn fill(&mut self, dict: &Bound<'py, PyDict>, depth: usize) -> PyResult<()> {
-        let length = decode::read_map_len(&mut self.rest).map_err(invalid)?;
-        (0..length).try_for_each(|_| dict.set_item(self.value(depth)?, self.value(depth)?))
+    fn record(&mut self, name: &str, has_marks: bool, depth: usize) -> PyResult<Bound<'py, PyAny>> {
+        let (py, registry, layout) = (self.py, registry(self.py)?, self.layout(name)?);
+        let Layout { cls, fields, is_dataclass, has_identity, .. } = layout.get();
+        // Its fields can refer back to an instance that has an identity.
+        let blank = match *is_dataclass || *has_identity {
+            true => registry.new.bind(py).call1((cls,))?,
+            false => py.None().into_bound(py),
+        };
+        self.containers.push(blank.clone());
+        let marks = if has_marks { decode::read_array_len(&mut self.rest) } else { Ok(0) };
+        let marks =
+            (0..marks.map_err(invalid)?).map(|_| self.text()).collect::<PyResult<Vec<_>>>()?;
+        let stored = (0..decode::read_map_len(&mut self.rest).map_err(invalid)?)
+            .map(|_| Ok((self.text()?, self.value(depth)?)))
+            .collect::<PyResult<Vec<_>>>()?;
+        if *is_dataclass
+            && stored.iter().map(|(name, _)| *name).eq(fields.iter().map(|it| &it.name))
+        {
+            for (field, (_, value)) in fields.iter().zip(stored) {
+                registry.set_attribute.call1(py, (&blank, &field.attribute, value))?;
+            }
+            return Ok(blank);
+        }
+        let arguments = (cls, blank, stored.into_py_dict(py)?, marks, self.is_lenient);
+        registry.module.bind(py).call_method1("fill", arguments)
+    }
+
+    fn layout(&mut self, name: &str) -> PyResult<Bound<'py, Layout>> {
+        if let Some(last) = self.last_layout.as_ref().filter(|last| last.get().name == name) {
+            return Ok(last.clone());
+        }
+        let unknown =
+            || PyTypeError::new_err(format!("this program has not registered the class {name}"));
+        let layout =
+            registry(self.py)?.layouts.bind(self.py).get_item(name)?.ok_or_else(unknown)?;
+        Ok(self.last_layout.insert(layout.cast_into()?).clone())
+    }
+
+    fn text(&mut self) -> PyResult<&'a str> {
+        let length = decode::read_str_len(&mut self.rest).map_err(invalid)?;
+        text(self.take(length)?)
     }
 
     fn take(&mut self, length: u32) -> PyResult<&'a [u8]> {

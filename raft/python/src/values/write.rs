@@ -1,15 +1,23 @@
 //! Encodes values, and says where in a value an unsupported part is.
 
 use std::collections::hash_map::Entry;
-use std::collections::{HashMap, HashSet};
 use std::mem;
 
-use pyo3::exceptions::PyTypeError;
+use pyo3::exceptions::{PyAttributeError, PyTypeError};
+use pyo3::intern;
 use pyo3::prelude::*;
-use pyo3::types::{PyBool, PyBytes, PyDict, PyFloat, PyInt, PyList, PyString, PyTuple};
+use pyo3::types::{
+    PyBool, PyBytes, PyDict, PyFloat, PyFrozenSet, PyInt, PyList, PySet, PyString, PyTuple,
+};
 use rmp::encode::{self, ByteBuf};
+use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::{BIG_INTEGER, DATACLASS, MAX_DEPTH, MAX_STATE_DEPTH, REFERENCE, TUPLE, registry};
+use super::layout::Layout;
+use super::registry::registry;
+use super::{
+    BIG_INTEGER, DATACLASS, FROZENSET, MAX_DEPTH, MAX_STATE_DEPTH, Pace, RECORD, REFERENCE, SET,
+    TUPLE,
+};
 
 /// Number of steps that an error shows of the path to a value.
 const SHOWN_STEPS: usize = 8;
@@ -20,21 +28,34 @@ const UNWATCHED_CONTAINERS: usize = 1_000;
 const FREE_COPIES: usize = 100_000;
 const COPIES_PER_VALUE: usize = 16;
 
-pub fn value(value: &Bound<'_, PyAny>, name: &str, marks_defaults: bool) -> PyResult<Vec<u8>> {
-    let mut writer = Writer { marks_defaults, ..Writer::default() };
+#[derive(Default)]
+pub(super) struct Options {
+    pub marks_defaults: bool,
+    /// The value can reach a command, which could iterate over a set.
+    pub refuses_sets: bool,
+    pub pace: Pace,
+}
+
+pub(super) fn value(value: &Bound<'_, PyAny>, name: &str, options: Options) -> PyResult<Vec<u8>> {
+    let mut writer = Writer { options, ..Writer::default() };
     writer.value(value, MAX_DEPTH).map_err(|refusal| refusal.into_error(name))?;
     Ok(writer.out.into_vec())
 }
 
-pub fn state(attributes: &Bound<'_, PyDict>, marks_defaults: bool) -> PyResult<Vec<u8>> {
+pub(super) fn state(
+    attributes: &Bound<'_, PyDict>,
+    marks_defaults: bool,
+    pace: Pace,
+) -> PyResult<Vec<u8>> {
     // The decoder reads the attributes as a dict, which is its first container.
     let mut writer = Writer {
         containers: 1,
-        numbers: Some(HashMap::new()),
-        marks_defaults,
+        numbers: Some(FxHashMap::default()),
+        options: Options { marks_defaults, refuses_sets: true, pace },
         ..Writer::default()
     };
-    writer.fields(attributes, MAX_STATE_DEPTH).map_err(|refusal| refusal.into_error("self"))?;
+    let written = writer.map(attributes, MAX_STATE_DEPTH, |name| format!(".{name}"));
+    written.map_err(|refusal| refusal.into_error("self"))?;
     Ok(writer.out.into_vec())
 }
 
@@ -80,13 +101,13 @@ type Written = Result<(), Refusal>;
 #[derive(Default)]
 struct Writer {
     out: ByteBuf,
-    /// Number of lists, dicts and dataclasses so far.
+    /// Number of lists, dicts and records so far.
     containers: u32,
     /// For a state, the numbers of the containers that must not be copied, by their addresses.
-    numbers: Option<HashMap<usize, u32>>,
-    /// The present value is part of a dict's key.
+    numbers: Option<FxHashMap<usize, u32>>,
+    /// The present value is part of a dict's key, or of a set's element.
     is_in_key: bool,
-    marks_defaults: bool,
+    options: Options,
     sharing: Sharing,
 }
 
@@ -94,7 +115,7 @@ struct Writer {
 #[derive(Default)]
 struct Sharing {
     containers: usize,
-    addresses: HashSet<usize>,
+    addresses: FxHashSet<usize>,
     copies: usize,
     /// Number of values that are not within a copy.
     values: usize,
@@ -120,6 +141,7 @@ impl Sharing {
 
 impl Writer {
     fn value(&mut self, value: &Bound<'_, PyAny>, depth: usize) -> Written {
+        self.options.pace.step(value.py());
         self.sharing.values += usize::from(!self.sharing.is_in_copy);
         if let Ok(text) = value.cast_exact::<PyString>() {
             let text = text.to_str().map_err(|_| Refusal::new("the str has a lone surrogate"))?;
@@ -141,76 +163,165 @@ impl Writer {
         } else if let Ok(bytes) = value.cast_exact::<PyBytes>() {
             let _ = encode::write_bin_len(&mut self.out, length(bytes.as_bytes().len())?);
             self.out.as_mut_vec().extend_from_slice(bytes.as_bytes());
+        } else if let Ok(tuple) = value.cast_exact::<PyTuple>() {
+            self.nested(value, depth, |writer, depth| {
+                let _ = encode::write_array_len(&mut writer.out, length(tuple.len() + 1)?);
+                writer.extension(TUPLE, &[])?;
+                writer.items(tuple.iter(), depth)
+            })?;
+        } else if let Ok(list) = value.cast_exact::<PyList>() {
+            self.container(value, depth, true, |writer, depth| {
+                let _ = encode::write_array_len(&mut writer.out, length(list.len())?);
+                writer.items(list.iter(), depth)
+            })?;
+        } else if let Ok(dict) = value.cast_exact::<PyDict>() {
+            self.container(value, depth, true, |writer, depth| {
+                writer.map(dict, depth, |key| format!("[{key:?}]"))
+            })?;
+        } else if value.is_exact_instance_of::<PySet>() {
+            self.nested(value, depth, |writer, depth| writer.set(value, SET, depth))?;
+        } else if value.is_exact_instance_of::<PyFrozenSet>() {
+            self.nested(value, depth, |writer, depth| writer.set(value, FROZENSET, depth))?;
         } else {
-            let too_deep = || Refusal::new("it is nested too deeply, or contains itself");
-            let is_copy = self.sharing.is_copy(value)?;
-            let was_in_copy = mem::replace(&mut self.sharing.is_in_copy, is_copy);
-            self.container(value, depth.checked_sub(1).ok_or_else(too_deep)?)?;
-            self.sharing.is_in_copy = was_in_copy;
+            self.registered(value, depth)?;
         }
         Ok(())
     }
 
-    fn container(&mut self, value: &Bound<'_, PyAny>, depth: usize) -> Written {
-        if let Ok(tuple) = value.cast_exact::<PyTuple>() {
-            let _ = encode::write_array_len(&mut self.out, length(tuple.len() + 1)?);
-            self.extension(TUPLE, &[])?;
-            self.items(tuple.iter(), depth)
-        } else if let Ok(list) = value.cast_exact::<PyList>() {
-            self.once(value, true, |writer| {
-                let _ = encode::write_array_len(&mut writer.out, length(list.len())?);
-                writer.items(list.iter(), depth)
-            })
-        } else if let Ok(dict) = value.cast_exact::<PyDict>() {
-            self.once(value, true, |writer| writer.map(dict, depth, |key| format!("[{key:?}]")))
-        } else {
-            let described =
-                registry(value.py())?.call_method1("describe", (value, self.marks_defaults))?;
-            if let Ok(why) = described.cast::<PyString>() {
-                return Err(Refusal::new(why.to_string()));
+    fn registered(&mut self, value: &Bound<'_, PyAny>, depth: usize) -> Written {
+        let (py, registry) = (value.py(), registry(value.py())?);
+        let Some(encoder) = registry.encoders.bind(py).get_item(value.get_type())? else {
+            let why = registry.module.bind(py).call_method1("explain_refusal", (value,))?;
+            return Err(Refusal::new(why.to_string()));
+        };
+        if let Ok(layout) = encoder.cast::<Layout>() {
+            let layout = layout.get();
+            return self.container(value, depth, layout.has_identity, |writer, depth| {
+                writer.record(value, layout, depth)
+            });
+        }
+        let (kind, to_text): (i8, Bound<PyAny>) = encoder.extract()?;
+        match to_text.call1((value, self.numbers.is_some())) {
+            Ok(text) => self.extension(kind, text.extract::<&str>()?.as_bytes()),
+            Err(error) if error.is_instance_of::<PyTypeError>(py) => {
+                Err(Refusal::new(error.value(py).to_string()))
             }
-            let (name, fields, defaults, has_identity): (String, Bound<PyDict>, Vec<String>, bool) =
-                described.extract()?;
-            self.once(value, has_identity, |writer| {
-                let _ =
-                    encode::write_array_len(&mut writer.out, 2 + u32::from(!defaults.is_empty()));
-                writer.extension(DATACLASS, name.as_bytes())?;
-                if !defaults.is_empty() {
-                    let _ = encode::write_array_len(&mut writer.out, length(defaults.len())?);
-                    for name in &defaults {
-                        let _ = encode::write_str(&mut writer.out, name);
-                    }
-                }
-                writer.fields(&fields, depth)
-            })
+            Err(error) => Err(error.into()),
         }
     }
 
+    fn set(&mut self, set: &Bound<'_, PyAny>, kind: i8, depth: usize) -> Written {
+        if self.options.refuses_sets {
+            return Err(Refusal::new(
+                "a set's order differs between processes, so a command that iterates over it would \
+                 differ between nodes; use a dict with the items as keys, or a sorted tuple",
+            ));
+        }
+        let (mut elements, was_in_key) = (Vec::new(), mem::replace(&mut self.is_in_key, true));
+        for element in set.try_iter()? {
+            let begin = self.out.as_slice().len();
+            self.value(&element?, depth).map_err(|refusal| refusal.inside("{...}".to_owned()))?;
+            elements.push(self.out.as_mut_vec().split_off(begin));
+        }
+        self.is_in_key = was_in_key;
+        elements.sort_unstable();
+        let _ = encode::write_array_len(&mut self.out, length(elements.len() + 1)?);
+        self.extension(kind, &[])?;
+        self.out.as_mut_vec().extend(elements.into_iter().flatten());
+        Ok(())
+    }
+
+    fn record(&mut self, record: &Bound<'_, PyAny>, layout: &Layout, depth: usize) -> Written {
+        let (py, Layout { name, fields, .. }) = (record.py(), layout);
+        if layout.has_dict {
+            require_only_fields(record, layout)?;
+        }
+        let (mut values, mut defaults) = (Vec::with_capacity(fields.len()), Vec::new());
+        for field in fields {
+            let value = record.getattr(&field.attribute).map_err(|error| match error
+                .is_instance_of::<PyAttributeError>(
+                py,
+            ) {
+                true => Refusal::new(format!("its field {} is not set", field.name)),
+                false => error.into(),
+            })?;
+            if let Some(constant) = field.constant.as_ref().filter(|_| self.options.marks_defaults)
+                && value.get_type().is(constant.bind(py).get_type())
+                && value.eq(constant)?
+            {
+                defaults.push(&field.name);
+            }
+            values.push(value);
+        }
+        let further: Vec<(String, Bound<PyAny>)> = match &layout.further_fields {
+            Some(further) => further.bind(py).call1((record,))?.extract()?,
+            None => Vec::new(),
+        };
+        let _ = encode::write_array_len(&mut self.out, 2 + u32::from(!defaults.is_empty()));
+        self.extension(if layout.is_dataclass { DATACLASS } else { RECORD }, name.as_bytes())?;
+        if !defaults.is_empty() {
+            let _ = encode::write_array_len(&mut self.out, length(defaults.len())?);
+            for name in defaults {
+                let _ = encode::write_str(&mut self.out, name);
+            }
+        }
+        let _ = encode::write_map_len(&mut self.out, length(values.len() + further.len())?);
+        let own = fields.iter().map(|field| &field.name).zip(&values);
+        own.chain(further.iter().map(|(name, value)| (name, value))).try_for_each(
+            |(name, value)| {
+                let _ = encode::write_str(&mut self.out, name);
+                self.value(value, depth).map_err(|refusal| refusal.inside(format!(".{name}")))
+            },
+        )
+    }
+
+    /// Writes a value that contains others.
+    fn nested(
+        &mut self,
+        value: &Bound<'_, PyAny>,
+        depth: usize,
+        write: impl FnOnce(&mut Writer, usize) -> Written,
+    ) -> Written {
+        let is_copy = self.sharing.is_copy(value)?;
+        let was_in_copy = mem::replace(&mut self.sharing.is_in_copy, is_copy);
+        write(self, one_deeper(depth)?)?;
+        self.sharing.is_in_copy = was_in_copy;
+        Ok(())
+    }
+
     /// Writes a container, or a reference if the state has it already.
-    fn once(
+    fn container(
         &mut self,
         container: &Bound<'_, PyAny>,
+        depth: usize,
         has_identity: bool,
-        write: impl FnOnce(&mut Writer) -> Written,
+        write: impl FnOnce(&mut Writer, usize) -> Written,
     ) -> Written {
         // A key is hashed as soon as it is decoded, when a shared object may still be incomplete.
         if has_identity && self.is_in_key {
             return Err(Refusal::new(
-                "a key must be immutable: use scalars, tuples, and dataclasses with frozen=True \
-                 and eq=True",
+                "a key must be immutable: use scalars, tuples, and classes with frozen=True and \
+                 eq=True",
             ));
         }
-        if let Some(numbers) = self.numbers.as_mut().filter(|_| has_identity) {
-            match numbers.entry(container.as_ptr().addr()) {
-                Entry::Occupied(earlier) => {
-                    let number = earlier.get().to_be_bytes();
-                    return self.extension(REFERENCE, &number);
-                }
-                Entry::Vacant(new) => new.insert(self.containers),
-            };
+        let Some(numbers) = self.numbers.as_mut().filter(|_| has_identity) else {
+            self.containers += 1;
+            return self.nested(container, depth, write);
+        };
+        match numbers.entry(container.as_ptr().addr()) {
+            Entry::Occupied(earlier) => {
+                let number = earlier.get().to_be_bytes();
+                self.extension(REFERENCE, &number)
+            }
+            Entry::Vacant(new) => {
+                new.insert(self.containers);
+                self.containers += 1;
+                let was_in_copy = mem::take(&mut self.sharing.is_in_copy);
+                write(self, one_deeper(depth)?)?;
+                self.sharing.is_in_copy = was_in_copy;
+                Ok(())
+            }
         }
-        self.containers += 1;
-        write(self)
     }
 
     fn items<'py>(
@@ -221,10 +332,6 @@ impl Writer {
         items.enumerate().try_for_each(|(index, item)| {
             self.value(&item, depth).map_err(|refusal| refusal.inside(format!("[{index}]")))
         })
-    }
-
-    fn fields(&mut self, fields: &Bound<'_, PyDict>, depth: usize) -> Written {
-        self.map(fields, depth, |name| format!(".{name}"))
     }
 
     fn map(
@@ -247,6 +354,28 @@ impl Writer {
         self.out.as_mut_vec().extend_from_slice(data);
         Ok(())
     }
+}
+
+/// Refuses a dataclass with an attribute that would not be stored.
+fn require_only_fields(record: &Bound<'_, PyAny>, Layout { name, fields, .. }: &Layout) -> Written {
+    let attributes = record.getattr(intern!(record.py(), "__dict__"))?;
+    for (place, (attribute, _)) in
+        attributes.cast::<PyDict>().map_err(PyErr::from)?.iter().enumerate()
+    {
+        if !fields.get(place).is_some_and(|field| attribute.is(&field.attribute)) {
+            let attribute = attribute.to_string();
+            if !fields.iter().any(|field| field.name == attribute) {
+                return Err(Refusal::new(format!(
+                    "its attribute {attribute} is not a field of {name}"
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn one_deeper(depth: usize) -> Result<usize, Refusal> {
+    depth.checked_sub(1).ok_or_else(|| Refusal::new("it is nested too deeply, or contains itself"))
 }
 
 fn length(length: usize) -> Result<u32, Refusal> {

@@ -70,6 +70,8 @@ pub struct Applier<M> {
     /// The time that the entries applied since the last snapshot have taken, as far as the driver
     /// has told it.
     worked: Micros,
+    /// A snapshot was taken in this turn, whose time must not count towards the next one.
+    has_taken_snapshot: bool,
     /// What each kind of command has taken; `None` if entries are not timed.
     pub(in crate::group) costs: Option<Costs>,
     overtime: Overtime,
@@ -126,6 +128,7 @@ impl<M: StateMachine> Applier<M> {
             loaded: VecDeque::new(),
             logged: 0,
             worked: Micros(0),
+            has_taken_snapshot: false,
             costs: None,
             overtime: Overtime::default(),
             progress: None,
@@ -203,7 +206,9 @@ impl<M: StateMachine> Applier<M> {
 
     /// Adds to the time that the entries applied since the last snapshot have taken.
     pub fn note_work(&mut self, took: Micros) {
-        self.worked.0 += took.0;
+        if !self.has_taken_snapshot {
+            self.worked.0 += took.0;
+        }
     }
 
     /// Returns the flag that ends a turn.
@@ -214,7 +219,7 @@ impl<M: StateMachine> Applier<M> {
     /// Resets the turn's budgets of time and of replies.
     pub fn begin_turn(&mut self) {
         self.overtime.lower();
-        self.replies.taken = 0;
+        (self.replies.taken, self.has_taken_snapshot) = (0, false);
     }
 
     /// Returns whether this turn has taken its time, or has made its replies.
@@ -228,7 +233,7 @@ impl<M: StateMachine> Applier<M> {
         if !self.is_between_entries() || !self.check_before_snapshot() {
             return None;
         }
-        (self.logged, self.worked) = (0, Micros(0));
+        (self.logged, self.worked, self.has_taken_snapshot) = (0, Micros(0), true);
         Some(Box::new(Marked::of(&mut self.machine, &self.sessions)))
     }
 

@@ -61,7 +61,7 @@ impl<M: StateMachine> Server<M> {
     pub(super) fn take_snapshot_if_due(&mut self) {
         let (own, replica) = (&mut self.snapshots.local, &mut self.raft.replica);
         self.outbox.tasks.extend(match &mut self.snapshots.witness_compaction_candidates {
-            None => own.take_if_due(self.now, replica.log(), &mut self.applier),
+            None => own.take_if_due((self.now, self.wall_time), replica, &mut self.applier),
             Some(passed) => {
                 passed.advance(replica, &mut self.applier);
                 replica.set_witness_bytes_used(passed.unreleased(replica, &self.applier));

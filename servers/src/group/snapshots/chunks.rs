@@ -178,6 +178,7 @@ pub fn restore_by<M: StateMachine, D: Source>(
     mut give: impl FnMut(&mut M, &[u8]) -> Result<(), Unreadable>,
 ) -> Result<(), OpenError> {
     machine.raise_level(reader.meta().level);
+    machine.restore_wall_offset(reader.meta().wall_ahead());
     while let Some(chunk) = reader.next_to_restore()? {
         let taken = match chunk.split_first() {
             Some((&MACHINE, chunk)) => {

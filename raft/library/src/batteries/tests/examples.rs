@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::Tested;
 use crate as raft;
+use crate::batteries::{Change, Error};
 
 #[tokio::test]
 async fn the_examples_run() -> Tested {
@@ -23,6 +24,21 @@ async fn the_examples_run() -> Tested {
     assert_eq!(stock.get("pears").await?, Some(9));
     assert_eq!(stock.page(None).await?, [("pears".to_owned(), 9)]);
     assert!(stock.remove("pears").await?);
+
+    let accounts = batteries.map::<String, i64>("accounts");
+    let left = batteries.transact(async |tx| {
+        let ada = tx.get(&accounts, "ada").await?.unwrap_or(100);
+        let bob = tx.get(&accounts, "bob").await?.unwrap_or(100);
+        tx.insert(&accounts, "ada", &(ada - 30))?;
+        tx.insert(&accounts, "bob", &(bob + 30))?;
+        Ok::<_, Error>(ada - 30)
+    });
+    assert_eq!(left.await?, 70);
+
+    let mut changes = stock.watch();
+    assert_eq!(changes.next().await, Some(Ok(Change::Reset))); // read the map now
+    stock.insert("figs", &3).await?;
+    while changes.next().await != Some(Ok(Change::Inserted("figs".to_owned(), 3))) {}
 
     let paid = batteries.set::<u64>("paid orders");
     assert!(paid.insert(&17).await?);
@@ -66,7 +82,7 @@ fn the_page_shows_these_examples_in_ten_lines_each() {
     let page = include_str!("../../../../../docs/batteries.md");
     let examples: Vec<_> =
         page.split("```").filter_map(|part| part.strip_prefix("rust\n")).collect();
-    assert_eq!(examples.len(), 7);
+    assert_eq!(examples.len(), 9);
     for example in examples {
         assert!(tested.contains(example) && example.lines().count() <= 10, "{example}");
     }

@@ -1,0 +1,72 @@
+//! The wire format of transactions, from level 14 on. Logs store it, so nothing here may change.
+
+use std::hash::Hasher as _;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use siphasher::{sip, sip128};
+
+use super::{Kind, Read};
+
+/// Maximum number of reads in a transaction. Each page of a scan is one.
+pub const MAX_READS: usize = 10_000;
+/// Maximum size of the replies to those reads, in bytes. Every node repeats them at the commit.
+pub const MAX_BYTES_READ: usize = 16 << 20;
+/// Maximum number of keys that a transaction writes.
+pub const MAX_WRITES: usize = 10_000;
+/// Maximum number of reservations of one transaction.
+pub const MAX_RESERVATIONS: usize = 64;
+/// Maximum lease of a reservation, in microseconds.
+pub const MAX_RESERVATION_LEASE: u64 = 5_000_000;
+
+/// The name of a map, a read of it, and the [`fingerprint`] of its reply.
+pub type Condition = (Bytes, Read, (u64, u64));
+
+/// Writes to maps that take effect together, and only if all conditions hold.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Commit {
+    pub conditions: Vec<Condition>,
+    /// The name of a map, a key, and its new value or none to remove it.
+    pub writes: Vec<(Bytes, Bytes, Option<Bytes>)>,
+    /// Present if an earlier attempt has failed.
+    pub priority: Option<Priority>,
+}
+
+/// What a transaction does to get through after a conflict.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Priority {
+    /// The revision of its first failed commit, if it has sent one. The lowest is the oldest.
+    pub age: Option<u64>,
+    /// The reservations that its previous attempt has asked for.
+    pub release: Vec<Bytes>,
+    /// Those that it takes if this attempt fails too.
+    pub reserve: Vec<Bytes>,
+    /// Their lease in microseconds.
+    pub lease: u64,
+}
+
+/// The reply to a [`Commit`].
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Verdict {
+    Committed,
+    /// Nothing was written. A `blocker` is the age of an older transaction, and its reservation.
+    Conflict {
+        age: u64,
+        blocker: Option<(u64, Bytes)>,
+    },
+    /// Nothing was written, because the object with this name is no map.
+    WrongKind(Bytes, Kind),
+}
+
+pub fn fingerprint(reply: &[u8]) -> (u64, u64) {
+    sip128::SipHasher13::new().hash(reply).as_u64()
+}
+
+/// Returns the name of the lock that reserves a key, or a whole map. No user's name is such a name,
+/// since it is not UTF-8. If two keys share one, a transaction merely waits for another.
+pub fn reservation(map: &[u8], key: Option<&Bytes>) -> Bytes {
+    let mut hasher = sip::SipHasher13::new_with_keys(map.len() as u64, key.is_some().into());
+    hasher.write(map);
+    hasher.write(key.map_or(&[], |key| key));
+    [&[0xff], &hasher.finish().to_be_bytes()[..]].concat().into()
+}

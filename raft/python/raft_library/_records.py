@@ -1,0 +1,181 @@
+"""Dataclasses, named tuples and pydantic models, which are stored by the names of their fields.
+
+Decoding runs no code of the class, so a stricter validator cannot change or refuse a stored value.
+"""
+
+import copy
+import dataclasses
+import sys
+from collections.abc import Callable
+from typing import Any, NamedTuple
+
+from . import _native
+
+ADVICE_ON_LOSS = "Move or empty it in an on_upgrade method, and delete it one release later"
+
+_COLLECTIONS = (list, tuple, dict, set, frozenset)
+_MAY_BE_EMPTY = (int, float, str, bytes, *_COLLECTIONS)
+# The stored names of what a model has besides its fields. Nodes do not compare the first one.
+_UNSET, _EXTRA, _PRIVATE = "", "__extra__", "__private__"
+
+
+class Default(NamedTuple):
+    """The default of a field: a constant, a factory, or neither."""
+
+    constant: Any = dataclasses.MISSING
+    factory: Callable[[], Any] | None = None
+
+
+def is_empty(value: object) -> bool:
+    """Return whether a value is None, zero or false, or has no elements."""
+    return value is None or (isinstance(value, _MAY_BE_EMPTY) and not value)
+
+
+def is_model(cls: type) -> bool:
+    """Return whether a class is a pydantic model, without importing pydantic."""
+    main = sys.modules.get("pydantic.main")
+    return main is not None and issubclass(cls, main.BaseModel)
+
+
+def is_named_tuple(cls: type) -> bool:
+    """Return whether a class comes from `typing.NamedTuple` or `collections.namedtuple`."""
+    return issubclass(cls, tuple) and hasattr(cls, "_fields")
+
+
+def fields_of(cls: Any) -> dict[str, Default]:
+    """Return the fields of a class, or raise a `TypeError` if it cannot be replicated."""
+    if is_model(cls):
+        if not hasattr(cls, "model_fields"):
+            raise TypeError(f"{cls.__name__} is a model of pydantic 1; use pydantic 2")
+        return {name: _pydantic_default(field) for name, field in cls.model_fields.items()}
+    if is_named_tuple(cls):
+        defaults = cls._field_defaults
+        return {name: Default(defaults.get(name, dataclasses.MISSING)) for name in cls._fields}
+    if "__dataclass_fields__" not in vars(cls):
+        raise TypeError(
+            f"{cls.__name__} is not a dataclass, an enum, a named tuple or a pydantic model; put "
+            "@register above @dataclass"
+        )
+    try:
+        object.__new__(cls)
+    except TypeError as error:
+        raise TypeError(
+            f"{cls.__name__} cannot be replicated, because it is abstract or derives from a "
+            "built-in type such as Exception or dict"
+        ) from error
+    return {field.name: _dataclass_default(field) for field in dataclasses.fields(cls)}
+
+
+def _pydantic_default(field: Any) -> Default:
+    if field.is_required() or field.default_factory:
+        return Default(factory=field.default_factory)
+    return Default(field.default)
+
+
+def _dataclass_default(field: dataclasses.Field[Any]) -> Default:
+    # `pydantic.Field` takes the place of the default.
+    if hasattr(field.default, "is_required") and hasattr(field.default, "default_factory"):
+        return _pydantic_default(field.default)
+    factory = field.default_factory
+    return Default(field.default, None if factory is dataclasses.MISSING else factory)
+
+
+def layout_of(cls: Any, fields: dict[str, Default]) -> _native.Layout:
+    """Describe a class for the extension's codec."""
+    model = is_model(cls)
+    is_dataclass = not (model or is_named_tuple(cls))
+    if model:
+        has_identity = not cls.model_config.get("frozen")
+    else:
+        has_identity = is_dataclass and (
+            not cls.__dataclass_params__.frozen or cls.__eq__ is object.__eq__
+        )
+    constants = [
+        (name, None if it.constant is dataclasses.MISSING or is_empty(it.constant) else it.constant)
+        for name, it in fields.items()
+    ]
+    return _native.Layout(
+        cls,
+        constants,
+        is_dataclass=is_dataclass,
+        has_identity=has_identity,
+        # A model also keeps its cached properties there.
+        has_dict=not model and cls.__dictoffset__ != 0,
+        further_fields=_model_parts(tuple(fields)) if model else None,
+    )
+
+
+def _model_parts(names: tuple[str, ...]) -> Callable[[Any], list[tuple[str, Any]]]:
+    def parts(model: Any) -> list[tuple[str, Any]]:
+        given = model.__pydantic_fields_set__
+        unset = tuple([name for name in names if name not in given])
+        extra, private = model.__pydantic_extra__, model.__pydantic_private__
+        return [it for it in ((_UNSET, unset), (_EXTRA, extra), (_PRIVATE, private)) if it[1]]
+
+    return parts
+
+
+def build(
+    cls: Any,
+    fields: dict[str, Default],
+    blank: Any,
+    stored: dict[str, Any],
+    defaults: list[str],
+    is_lenient: bool,
+) -> Any:
+    """Return an instance with the stored values. `defaults` names those that were their defaults.
+
+    `blank` is an instance without fields, to which the values may refer, or else `None`.
+    """
+    model = is_model(cls)
+    if model:
+        unset = stored.pop(_UNSET, ())
+        extra, private = stored.pop(_EXTRA, {}), stored.pop(_PRIVATE, {})
+        given = {*stored.keys() & fields.keys(), *extra}.difference(unset)
+    values, invented = {}, False
+    for name, default in fields.items():
+        if name in stored:
+            values[name] = stored.pop(name)
+        else:
+            value = _missing_value(cls, name, default, is_lenient)
+            values[name] = copy.deepcopy(value) if model else value  # as pydantic does
+            invented = invented or not is_empty(value)
+    for name, value in stored.items():
+        # A field that is dropped while another is invented may have been renamed.
+        if name and not is_lenient and (invented or not (name in defaults or is_empty(value))):
+            raise TypeError(f"this program's {cls.__name__} has no field {name}. {ADVICE_ON_LOSS}")
+    if issubclass(cls, tuple):
+        return tuple.__new__(cls, values.values())
+    instance = object.__new__(cls) if blank is None else blank
+    if model:
+        values = {"__dict__": values, "__pydantic_fields_set__": given}
+        if not cls.__pydantic_root_model__:
+            allows_extra = cls.model_config.get("extra") == "allow"
+            values["__pydantic_extra__"] = extra if extra or allows_extra else None
+            values["__pydantic_private__"] = _private_attributes(cls, private)
+    for name, value in values.items():
+        object.__setattr__(instance, name, value)
+    return instance
+
+
+def _private_attributes(cls: Any, stored: dict[str, Any]) -> dict[str, Any] | None:
+    """Add the constant defaults of those that a later version has gained."""
+    for name, attribute in cls.__private_attributes__.items():
+        has_constant = attribute.default is not sys.modules["pydantic_core"].PydanticUndefined
+        if name not in stored and has_constant:
+            stored[name] = copy.deepcopy(attribute.default)
+    return stored if stored or cls.__private_attributes__ else None
+
+
+def _missing_value(cls: type, name: str, default: Default, is_lenient: bool) -> Any:
+    if default.constant is not dataclasses.MISSING:
+        return default.constant
+    if default.factory is not None:
+        value = default.factory()
+        # Anything else, such as a new id, could differ at each start and on each node.
+        if is_lenient or (isinstance(value, _COLLECTIONS) and not value):
+            return value
+    raise TypeError(
+        f"a stored {cls.__name__} lacks {name}; give that a default that is a constant or "
+        "an empty collection"
+    )
