@@ -130,7 +130,8 @@ def redis_transactions(port: int) -> float:
             await pipeline.watch(key := f"key {number}")
             count = int(await pipeline.get(key) or 0)
             pipeline.multi()  # type: ignore[no-untyped-call]
-            await pipeline.set(key, count + 1).execute()
+            pipeline.set(key, count + 1)
+            await pipeline.execute()
 
     return task_rate(TRANSACTION_TASKS, step, TRANSACTION_SECONDS)
 

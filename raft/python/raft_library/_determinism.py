@@ -59,12 +59,13 @@ def check_determinism(cls: type[T]) -> Iterator[T]:
         now = (time.time(), cls._raft_version)
         if method.writes:
             with _noting_clocks(clocks, len(commands) + 1):
-                result = runner.apply(state, name, arguments, now)
+                result = _apply(runner, state, name, arguments, now)
             commands.append((name, arguments, now))
             expected.append(_effects(runner, state, result))
         else:
             before = runner.snapshot(state)
-            result = runner.query(state, name, arguments, now)
+            with runner.batch(now):
+                result = runner.query(state, name, arguments)
             if runner.snapshot(state) != before:
                 raise AssertionError(f"the query {name}() has changed the state")
         return Call(cast(_native.Pending, _Completed(result)))
@@ -157,10 +158,15 @@ def replay() -> None:
         if restores:
             effect, snapshot = _apply_after_restart(runner, snapshot, command)
         else:
-            effect = _effects(runner, state, runner.apply(state, *command))
+            effect = _effects(runner, state, _apply(runner, state, *command))
         effects.append(effect)
     with output:
         output.write(_native.encode(effects, "effects"))
+
+
+def _apply(runner: Runner, state: Replicated, name: str, arguments: bytes, at: Moment) -> object:
+    with runner.batch(at):
+        return runner.apply(state, name, arguments)
 
 
 def _apply_after_restart(
@@ -171,7 +177,7 @@ def _apply_after_restart(
     if (child := os.fork()) == 0:
         state = runner.create()
         runner.restore(state, snapshot, None, False)
-        effects = _effects(runner, state, runner.apply(state, *command))
+        effects = _effects(runner, state, _apply(runner, state, *command))
         with open(writer, "wb") as pipe:
             pipe.write(_native.encode((effects, runner.snapshot(state)), "effects"))
         os._exit(0)

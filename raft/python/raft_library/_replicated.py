@@ -8,7 +8,14 @@ import itertools
 import sys
 import threading
 import traceback
-from collections.abc import Callable, MutableMapping, MutableSequence, MutableSet, Sequence
+from collections.abc import (
+    Callable,
+    Iterator,
+    MutableMapping,
+    MutableSequence,
+    MutableSet,
+    Sequence,
+)
 from types import SimpleNamespace
 from typing import Any, ClassVar, Concatenate, Generic, ParamSpec, Protocol, TypeVar, overload
 
@@ -58,6 +65,8 @@ class Declared(Generic[P, R]):
         self.writes, self.since, self.stale = writes, since, stale
         self.__doc__ = function.__doc__
         self._accepted: set[tuple[object, ...]] = set()
+        # A number of positional arguments that is known to fit, for which callers skip the check.
+        self.usual_count = -1
 
     def check_arguments(self, args: Sequence[Any], kwargs: dict[str, Any]) -> None:
         """Raise a `TypeError` unless the method's parameters accept these arguments."""
@@ -68,6 +77,8 @@ class Declared(Generic[P, R]):
             _signature(self.function).bind(None, *args, **kwargs)
         except TypeError as error:
             raise TypeError(f"{self.function.__name__}(): {error}") from None
+        if not kwargs:
+            self.usual_count = len(args)
         if len(self._accepted) < _REMEMBERED_SHAPES:
             self._accepted.add(shape)
 
@@ -279,15 +290,32 @@ class Runner:
             raise Unreadable(f"{self.cls.__name__} has no command {name}")
         try:
             args, kwargs = _native.decode(arguments)
-            method.check_arguments(args, kwargs)
+            if kwargs or len(args) != method.usual_count:
+                method.check_arguments(args, kwargs)
         except TypeError as error:
             raise Unreadable(str(error)) from None
         return method.function, args, kwargs
 
-    def apply(self, state: Replicated, name: str, arguments: bytes, at: Moment) -> object:
+    def enter(self, at: Moment) -> None:
+        """Begin a batch of methods, which this thread runs at one moment."""
+        self.thread, (context.time, context.version) = threading.get_ident(), at
+
+    def leave(self) -> None:
+        """End the batch."""
+        context.time = None
+
+    @contextlib.contextmanager
+    def batch(self, at: Moment) -> Iterator[None]:
+        self.enter(at)
+        try:
+            yield
+        finally:
+            self.leave()
+
+    def apply(self, state: Replicated, name: str, arguments: bytes) -> object:
         function, args, kwargs = self.read(name, arguments)
         try:
-            result = self._encode(name, self._run(function, (state, *args), kwargs, at))
+            result = self._run(name, function, state, args, kwargs)
             if not self.has_level_14 and _native.has_new_types(result):
                 raise TypeError(f"{name}() has run, but its result needs `raft upgrade`")
             return result
@@ -296,11 +324,10 @@ class Runner:
                 raise
             return _detach(error)
 
-    def query(self, state: Replicated, name: str, arguments: bytes, at: Moment) -> object:
+    def query(self, state: Replicated, name: str, arguments: bytes) -> object:
         try:
-            args, kwargs = _native.decode(arguments)
             function = self.cls._raft_methods[name].function
-            return self._encode(name, self._run(function, (state, *args), kwargs, at))
+            return self._run(name, function, state, *_native.decode(arguments))
         except Exception as error:  # noqa: BLE001 - a query changes nothing, so none is fatal
             return _detach(error)
 
@@ -309,21 +336,20 @@ class Runner:
 
     def upgrade(self, state: Replicated, at: Moment) -> None:
         """Run the hooks of the version that comes into force."""
-        for hook in self.cls._raft_hooks:
-            if hook.version == at[1]:
-                self._run(hook.function, (state,), {}, at)
+        with self.batch(at):
+            for hook in self.cls._raft_hooks:
+                if hook.version == at[1]:
+                    hook.function(state)
+                    if self.is_interrupted:
+                        raise SystemExit
 
-    def _run(self, function: Any, args: tuple[Any, ...], kwargs: dict[str, Any], at: Moment) -> Any:
-        self.thread, (context.time, context.version) = threading.get_ident(), at
+    def _run(self, name: str, function: Any, state: object, args: Any, kwargs: Any) -> bytes:
         try:
-            return function(*args, **kwargs)
+            result = function(state, *args, **kwargs)
         finally:
-            context.time = None
             if self.is_interrupted:
                 # The method may have caught the interruption, and skipped a part of its work.
                 raise SystemExit
-
-    def _encode(self, name: str, result: object) -> bytes:
         try:
             return _native.encode(result, "result", self.has_level_14)
         except TypeError as error:
@@ -409,7 +435,8 @@ class Proxy:
 
 def _bind(runner: Runner, name: str, declared: Declared[..., Any], send: Send) -> Method[..., Any]:
     def submit(*args: Any, **kwargs: Any) -> Call[Any]:
-        declared.check_arguments(args, kwargs)
+        if kwargs or len(args) != declared.usual_count:
+            declared.check_arguments(args, kwargs)
         arguments = encode_arguments(name, args, kwargs, runner.has_level_14, declared.writes)
         return send(name, declared, arguments)
 

@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Instant;
 use std::{iter, mem, panic};
 
@@ -17,11 +17,11 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::calls::{Batch, Call, CallTimes, InFlight};
 use crate::clock::Clock;
-use crate::pack;
 use crate::results::{self, Computed};
 use crate::snapshot::{CLOCK, DECLARATION, END_OF_STATE, OBJECTS, PART_OF_STATE, Snapshot};
 use crate::values::hashes;
 use crate::watchdog::Watchdog;
+use crate::{lock, pack};
 
 mod exceptions {
     pyo3::import_exception!(raft_library._replicated, Unreadable);
@@ -41,19 +41,36 @@ pub struct Shared {
     pub in_flight: InFlight,
     pub call_times: CallTimes,
     pub watchdog: Watchdog,
+    /// The batteries of the machine that applies the log.
+    objects: Mutex<Weak<Mutex<Objects>>>,
 }
 
 impl Shared {
     pub fn new(py: Python<'_>, runner: Py<PyAny>) -> PyResult<Arc<Shared>> {
         let version = runner.bind(py).getattr("cls")?.getattr("_raft_version")?.extract()?;
-        let (has_level_14, in_flight, call_times, watchdog) = Default::default();
-        Ok(Arc::new(Shared { runner, version, has_level_14, in_flight, call_times, watchdog }))
+        let (has_level_14, in_flight, call_times, watchdog, objects) = Default::default();
+        Ok(Arc::new(Shared {
+            runner,
+            version,
+            has_level_14,
+            in_flight,
+            call_times,
+            watchdog,
+            objects,
+        }))
+    }
+
+    /// Answers a query of the batteries on the caller's thread, once a machine has applied an entry.
+    pub fn query_objects(&self, query: &[u8]) -> Option<Vec<u8>> {
+        let (objects, mut reply) = (lock(&self.objects).upgrade()?, Vec::new());
+        lock(&objects).query(query, &mut reply);
+        Some(reply)
     }
 }
 
 pub struct Machine {
     shared: Arc<Shared>,
-    objects: Objects,
+    objects: Arc<Mutex<Objects>>,
     instance: Py<PyAny>,
     /// The hashes of the instance as `__init__` has made it, which tell the defaults of its attributes.
     defaults: Arc<FieldHashes>,
@@ -81,7 +98,7 @@ impl Machine {
             instance: instance.unwrap_or_else(|why| fail(why)),
             version_in_force: shared.version,
             shared,
-            objects: Objects::default(),
+            objects: Arc::default(),
             defaults: Arc::default(),
             hashes: Cell::default(),
             encoded: RefCell::default(),
@@ -110,14 +127,16 @@ impl Machine {
         let results = Python::attach(|py| {
             let begun = Instant::now();
             let run = runner.getattr(py, if entry.is_some() { "apply" } else { "query" });
-            let run = run.map_err(|error| Stop::Fatal(error.to_string()))?;
+            let fatal = |error: PyErr| Stop::Fatal(error.to_string());
+            let run = run.map_err(fatal)?;
+            runner.call_method1(py, "enter", (moment,)).map_err(fatal)?;
             let results = batch.calls.iter().map(|Call { method, arguments }| {
                 let method = &**method;
                 if method == REFUSED {
                     return Ok(Computed::Refused(arguments.clone()));
                 }
                 let activity = watchdog.watch(entry, method);
-                let result = run.call1(py, (&self.instance, method, &arguments[..], moment));
+                let result = run.call1(py, (&self.instance, method, &arguments[..]));
                 let result = result.and_then(|result| match result.cast_bound::<PyBytes>(py) {
                     Ok(bytes) => Ok(Computed::Value(Bytes::copy_from_slice(bytes.as_bytes()))),
                     Err(_) => {
@@ -131,6 +150,8 @@ impl Machine {
                 })
             });
             let results = results.collect::<Result<Vec<_>, _>>();
+            let left = runner.call_method0(py, "leave").map_err(fatal);
+            let results = results.and_then(|results| left.map(|_| results));
             results.inspect(|_| self.shared.call_times.record(&batch.calls, begun.elapsed()))
         });
         results.map_err(|stop| match stop {
@@ -142,6 +163,11 @@ impl Machine {
     /// Returns the time in seconds and the version in force, as the runner takes them.
     fn moment(&self, time: LogTime, version: u32) -> (f64, u32) {
         (self.clock.read(time) as f64 / 1e6, version)
+    }
+
+    /// Lets transactions read this machine, instead of one that it has replaced.
+    fn publish_objects(&self) {
+        *lock(&self.shared.objects) = Arc::downgrade(&self.objects);
     }
 
     /// Notes that the instance may change.
@@ -199,7 +225,7 @@ impl StateMachine for Machine {
         outcome: &mut FieldHashes,
     ) -> Result<(), String> {
         let Some(batch) = Batch::decode(command) else {
-            return self.objects.apply_and_hash(at, command, reply, outcome);
+            return lock(&self.objects).apply_and_hash(at, command, reply, outcome);
         };
         let batch = batch.map_err(|error| error.to_string())?;
         let results = self.run(&batch, Some(at.index.0), at.time)?;
@@ -276,7 +302,7 @@ impl StateMachine for Machine {
                 in_flight.complete(batch.id, answers.into_iter().map(Computed::into_outcome));
             }
             Some(_) => {}
-            None => self.objects.query_at(query, now, reply),
+            None => lock(&self.objects).query_at(query, now, reply),
         }
     }
 
@@ -285,7 +311,8 @@ impl StateMachine for Machine {
         if self.level >= Level::FOURTEENTH {
             self.clock.follow_wall_clocks(at.time);
         }
-        self.objects.advance(at);
+        lock(&self.objects).advance(at);
+        self.publish_objects();
     }
 
     fn on_wall_time(&mut self, at: At, wall: u64) {
@@ -303,15 +330,15 @@ impl StateMachine for Machine {
             self.shared.has_level_14.store(true, Ordering::Relaxed);
             self.forget_encoding();
         }
-        self.objects.raise_level(level);
+        lock(&self.objects).raise_level(level);
     }
 
     fn next_due(&self) -> Option<LogTime> {
-        self.objects.next_due()
+        lock(&self.objects).next_due()
     }
 
     fn is_due(&self, query: &[u8], now: LogTime) -> bool {
-        self.objects.is_due(query, now)
+        lock(&self.objects).is_due(query, now)
     }
 
     /// A query of the user's class can compare `now()` with anything.
@@ -324,6 +351,7 @@ impl StateMachine for Machine {
     }
 
     fn on_installed(&self) {
+        self.publish_objects();
         self.shared.in_flight.on_replica_replaced();
     }
 
@@ -338,7 +366,7 @@ impl StateMachine for Machine {
                 Err(why) => state = Err(why),
             }
         }
-        let (level, objects) = (self.level, self.objects.snapshot());
+        let (level, objects) = (self.level, lock(&self.objects).snapshot());
         Box::new(Snapshot { level, objects, small_chunks, state, written: None })
     }
 
@@ -349,7 +377,7 @@ impl StateMachine for Machine {
     fn restore(&mut self, chunk: &[u8]) -> Result<(), Unreadable> {
         const UNREADABLE: Unreadable = Unreadable("the state of this Python class");
         match chunk {
-            [objects @ .., OBJECTS] => return self.objects.restore(objects),
+            [objects @ .., OBJECTS] => return lock(&self.objects).restore(objects),
             [declaration @ .., DECLARATION] => self.restored.1 = Some(declaration.to_vec()),
             [clock @ .., CLOCK] => {
                 self.clock.corrected = Some(rmp_serde::from_slice(clock).map_err(|_| UNREADABLE)?);
@@ -377,18 +405,18 @@ impl StateMachine for Machine {
     }
 
     fn digest(&self) -> u64 {
-        self.objects.digest().wrapping_add(self.state_digest())
+        self.state_digest().wrapping_add(lock(&self.objects).digest())
     }
 
     fn deep_digest(&mut self) -> DigestSteps {
-        Box::new(iter::once(self.state_digest()).chain(self.objects.deep_digest()))
+        Box::new(iter::once(self.state_digest()).chain(lock(&self.objects).deep_digest()))
     }
 
     fn field_hashes(&mut self) -> FieldHashSteps {
         let (known, defaults) = (Arc::clone(self.hashes.get_mut()), Arc::clone(&self.defaults));
         // A state that cannot be encoded has no hashes.
         let state = known.get().is_none().then(|| self.encode_state().unwrap_or_default());
-        let objects = self.objects.deep_digest();
+        let objects = lock(&self.objects).deep_digest();
         Box::new(iter::once_with(move || {
             let mut hashes =
                 known.get_or_init(|| hashes::of_state(&state.unwrap_or_default())).clone();

@@ -107,8 +107,12 @@ impl State {
                 return Outcome::of(&());
             }
         };
+        // A transaction's function cannot await, so a wait for the node would stall its event loop.
+        let shared = Arc::clone(&self.shared);
+        let batteries =
+            Batteries::new(&handle).with_direct_reads(move |query| shared.query_objects(query));
         self.started.get_or_init(|| Started {
-            batteries: Batteries::new(&handle).with_patience(self.timeout),
+            batteries: batteries.with_patience(self.timeout),
             senders: [Kind::Command, Kind::Query, Kind::StaleQuery]
                 .map(|kind| Sender::spawn(kind, handle.clone(), &self.shared)),
             handle: handle.clone(),

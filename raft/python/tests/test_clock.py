@@ -7,7 +7,8 @@ import pytest
 from harness import Site
 
 PROGRAM = """
-    import harness, pathlib
+    import harness, pathlib, select
+    time.sleep = lambda seconds: select.select([], [], [], seconds)  # libfaketime breaks the original
     def set_clock(offset):
         pathlib.Path("next").write_text(offset)
         os.replace("next", "offset")

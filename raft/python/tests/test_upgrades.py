@@ -43,7 +43,7 @@ def test_newer_types_and_transactions_wait_for_the_level(site: Site) -> None:
         node.snapshot()
     before = node.call.keep_cluster_time()
 
-    until(lambda: site.tool("upgrade", "--yes").returncode == 0)
+    until(lambda: site.tool("upgrade").returncode == 0)
     assert [call() for call in calls] == [[DAY, before, [DAY]], None, None, 3]
     assert node.call.keep_cluster_time() >= before
     node.snapshot()

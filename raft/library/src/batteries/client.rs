@@ -2,6 +2,7 @@
 //! is proposed again only when it is certain that the earlier attempt will never be applied.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
@@ -36,6 +37,18 @@ const LEAST_WAIT_FOR_LEADER: Duration = Duration::from_millis(500);
 pub struct Batteries {
     shared: Arc<ClientState>,
     timeout: Duration,
+    direct_reads: Option<DirectReads>,
+}
+
+#[derive(Clone)]
+struct DirectReads(Arc<Query>);
+
+type Query = dyn Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync;
+
+impl fmt::Debug for DirectReads {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("DirectReads")
+    }
 }
 
 /// Identifies a command that may have been sent, and whose outcome is not known.
@@ -79,7 +92,7 @@ impl Batteries {
             idle: Mutex::default(),
             lines: Mutex::default(),
         };
-        Batteries { shared: Arc::new(shared), timeout: DEFAULT_TIMEOUT }
+        Batteries { shared: Arc::new(shared), timeout: DEFAULT_TIMEOUT, direct_reads: None }
     }
 
     /// Sets the retry timeout: how long a call keeps retrying while the cluster is unavailable.
@@ -89,6 +102,17 @@ impl Batteries {
     #[doc(alias = "with_timeout")]
     pub fn with_patience(self, timeout: Duration) -> Batteries {
         Batteries { timeout, ..self }
+    }
+
+    /// Lets transactions read without waiting for the node's thread, if your state machine keeps its
+    /// [`Objects`](super::Objects) behind a lock. `query` returns their reply, or `None` to ask the
+    /// node. Commits check every read, so an outdated reply only causes a conflict.
+    #[must_use]
+    pub fn with_direct_reads(
+        self,
+        query: impl Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync + 'static,
+    ) -> Batteries {
+        Batteries { direct_reads: Some(DirectReads(Arc::new(query))), ..self }
     }
 
     /// Succeeds if the cluster has reached a [`Level`], so that all members understand what that has
@@ -128,6 +152,9 @@ impl Batteries {
 
     /// Reads this node's replica, however old that is.
     pub(super) async fn query_locally(&self, query: Bytes) -> Result<Bytes, Error> {
+        if let Some(reply) = self.direct_reads.as_ref().and_then(|direct| direct.0(&query)) {
+            return Ok(reply.into());
+        }
         let submit = || self.shared.local.submit(Operation::Query(query.clone()), true);
         Ok(self.retry(Instant::now(), submit).await?.0)
     }
