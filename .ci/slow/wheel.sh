@@ -6,7 +6,8 @@ work=$PWD/target/python
 
 step "lints of the Python package"
 lint_python raft/python
-pypi linters -c raft/python/pinned.txt pytest
+test_packages=(-c raft/python/pinned.txt fastapi pytest uvicorn)
+pypi linters "${test_packages[@]}" redis
 env -C "$package" "$tools/mypy" --strict --cache-dir "$work/mypy"
 env -C "$package" cargo fmt --check
 conda tools/licences cargo-deny=0.19.0
@@ -15,14 +16,21 @@ target/tools/licences/bin/cargo-deny --locked --manifest-path "$package/Cargo.to
 
 step "the wheel, without optimization"
 rm -rf "$work/dist" "$work/venv"
-pypi python/venv -c raft/python/pinned.txt pytest
+pypi python/venv "${test_packages[@]}"
 "$work/venv/bin/pip" wheel --no-deps --wheel-dir "$work/dist" \
     -C profile=dev -C "maturin.build-args=--target-dir '$work/build'" "$package"
 "$work/venv/bin/pip" install --no-index "$work"/dist/*.whl
 
 step "tests of the installed wheel"
+debian faketime
 # From another directory, so that nothing imports the package's source.
 env -C "$work" PYTHONDONTWRITEBYTECODE=1 venv/bin/pytest -q -p no:cacheprovider "$package/tests"
+
+step "tests of values and modules on the newest Python"
+conda python/newest python=3.15.1 pip
+"$work/newest/bin/python" -m pip install -q "${test_packages[@]}"
+"$work/newest/bin/python" -m pip install -q --no-index --force-reinstall "$work"/dist/*.whl
+env -C "$work" PYTHONDONTWRITEBYTECODE=1 newest/bin/pytest -q -p no:cacheprovider "$package"/tests/test_{values,modules}.py
 
 step "the directed deploys of an application"
 behavioral_tests/deploys/run.py --python "$work/venv/bin/python" --directed
