@@ -235,6 +235,11 @@ class RunExclusively:
                 why = "its lock was lost"
             except (Unavailable, OutcomeUnknown, LeaseExpired) as error:
                 why = str(error)
+            except Exception as error:
+                # The caller is usually a background task, whose result nobody reads.
+                if not isinstance(error, Stopped):
+                    logger.exception("the task %r has failed, and ends on this node", lock._name)
+                raise
             finally:
                 with contextlib.suppress(LeaseExpired):
                     await hold._exit(wait, None)

@@ -10,6 +10,7 @@ from . import _native
 from ._calls import Call, Method, Taking, checked, refuse_nested_call
 from ._errors import LeaseExpired, OutcomeUnknown, Stopped, Unavailable
 from ._transactions import transact
+from ._values import encode_readable
 from ._waiting import Wait, awaiting, blocking, complete, finish, procedure
 from ._watches import Change, DictWatch, Watch
 
@@ -86,7 +87,7 @@ class Object:
 
     def _encode(self, value: object, name: str) -> bytes:
         # With its defaults marked, an older release can read a class that has gained a field.
-        return _native.encode(value, name, self._node.has_level_14())
+        return encode_readable(value, name, self._node.has_level_14())
 
     def _start(self, operation: str, *arguments: object) -> _native.Pending:
         encoded = _native.encode({operation: list(arguments)}, "an argument at ")

@@ -22,7 +22,7 @@ from typing import Any, ClassVar, Concatenate, Generic, ParamSpec, Protocol, Typ
 from . import _native, _snapshots
 from ._calls import Call, Method, context
 from ._records import is_model
-from ._values import prefer_classes_of
+from ._values import encode_readable, prefer_classes_of
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -400,7 +400,7 @@ def encode_arguments(
 ) -> bytes:
     """Encode the arguments of a call, or raise a `TypeError` that names the unsupported one."""
     try:
-        encoded = _native.encode(
+        return encode_readable(
             [args, kwargs], f"the arguments of {name}() at ", marks_defaults, writes
         )
     except TypeError:
@@ -410,8 +410,6 @@ def encode_arguments(
             except TypeError as precise:
                 raise precise from None
         raise
-    _native.decode(encoded)  # once it is committed, no node could apply an unreadable command
-    return encoded
 
 
 Send = Callable[[str, Declared[..., Any], bytes], Call[Any]]

@@ -6,6 +6,7 @@ from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from . import _native
 from ._calls import Call, checked, context, refuse_nested_call
+from ._values import encode_readable
 from ._waiting import Wait, awaiting, blocking, complete, finish
 
 P = ParamSpec("P")
@@ -118,7 +119,7 @@ class _View(MutableMapping[str, Any]):
 
 
 def _encode(key: str, value: object) -> bytes:
-    return _native.encode(value, f"the value of {key!r}", marks_defaults=True)
+    return encode_readable(value, f"the value of {key!r}", marks_defaults=True)
 
 
 async def transact(

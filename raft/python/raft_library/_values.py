@@ -105,12 +105,21 @@ def _read_member(text: str) -> enum.Enum:
     if missing := [each for each in names if each not in cls.__members__]:
         raise TypeError(f"this program's {name} has no member {missing[0]}; keep it as an alias")
     member: enum.Enum = (
-        functools.reduce(operator.or_, map(cls.__getitem__, names)) if names else cls(0)
+        functools.reduce(operator.or_, (cls[each] for each in names)) if names else cls(0)
     )
     return member
 
 
 parsers[_scalars.ENUM_EXTENSION] = _read_member
+
+
+def encode_readable(
+    value: object, name: str, marks_defaults: bool, refuses_sets: bool = False
+) -> bytes:
+    """Encode a value that is about to be stored, and fail now if no node could read it back."""
+    encoded = _native.encode(value, name, marks_defaults, refuses_sets)
+    _native.decode(encoded)
+    return encoded
 
 
 def explain_refusal(value: object) -> str:

@@ -107,7 +107,9 @@ def test_an_exclusive_task_moves_when_its_node_stops(site: Site) -> None:
     list(threads)
 
 
-def test_an_exclusive_coroutine_is_cancelled_and_started_again(node: raft.Node[Store]) -> None:
+def test_an_exclusive_coroutine_is_cancelled_and_started_again(
+    node: raft.Node[Store], caplog: pytest.LogCaptureFixture
+) -> None:
     events: list[str] = []
 
     async def task(hold: raft.Hold) -> int:
@@ -125,6 +127,7 @@ def test_an_exclusive_coroutine_is_cancelled_and_started_again(node: raft.Node[S
     assert events == ["started", "cancelled", "started"]
     with pytest.raises(ZeroDivisionError):
         node.run_exclusively("task", lambda _: 1 / 0, lease=TIMEOUT)
+    assert "the task 'task' has failed" in caplog.text and "ZeroDivisionError" in caplog.text
     assert node.lock("task", lease=1).acquire(timeout=0)
 
 

@@ -42,6 +42,14 @@ SCALARS += [float("inf"), float("nan"), "", "é€😀" * 20, b"", b"\xc1" * 300
 BERLIN = ZoneInfo("Europe/Berlin")
 ZONES = [None, UTC, BERLIN, timezone(timedelta(hours=-9, seconds=1)), timezone(timedelta(0), "Z\t")]
 
+# Enums whose members are also values of another type, whose methods their classes inherit.
+MIXED: list[Any] = [
+    raft.register(enum.Enum(f"Mixed{type(value).__name__}", {"ONE": value}, type=type(value)))[
+        "ONE"
+    ]  # type: ignore[arg-type]
+    for value in ("one", b"one", 1, 1.5, Decimal(1), (1, 2))
+]
+
 
 def new_scalar(rng: random.Random) -> Any:
     """Return a value of a type that needs level 14."""
@@ -52,7 +60,7 @@ def new_scalar(rng: random.Random) -> Any:
         [moment, moment.date(), moment.timetz(), rng.uniform(-1, 1) * timedelta.max / 2]
         + [Decimal(rng.randrange(10**40)).scaleb(rng.randrange(-50, 50)), Decimal("-0.10")]
         + [Decimal("-Infinity"), UUID(int=rng.getrandbits(128)), Access(rng.randrange(8))]
-        + [Colour.GREEN, Seat(row=rng.randrange(9)), Pair(1), frozenset({7})]
+        + [Colour.GREEN, rng.choice(MIXED), Seat(row=rng.randrange(9)), Pair(1), frozenset({7})]
     )
 
 
