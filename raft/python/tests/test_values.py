@@ -43,10 +43,9 @@ BERLIN = ZoneInfo("Europe/Berlin")
 ZONES = [None, UTC, BERLIN, timezone(timedelta(hours=-9, seconds=1)), timezone(timedelta(0), "Z\t")]
 
 # Enums whose members are also values of another type, whose methods their classes inherit.
-MIXED: list[Any] = [
-    raft.register(enum.Enum(f"Mixed{type(value).__name__}", {"ONE": value}, type=type(value)))[
-        "ONE"
-    ]  # type: ignore[arg-type]
+new_enum: Any = enum.Enum
+MIXED = [
+    raft.register(new_enum(f"Mixed{type(value).__name__}", {"ONE": value}, type=type(value))).ONE
     for value in ("one", b"one", 1, 1.5, Decimal(1), (1, 2))
 ]
 
