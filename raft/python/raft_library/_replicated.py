@@ -5,14 +5,24 @@ import dataclasses
 import difflib
 import inspect
 import itertools
+import sys
 import threading
 import traceback
-from collections.abc import Callable, MutableMapping, MutableSequence, MutableSet, Sequence
+from collections.abc import (
+    Callable,
+    Iterator,
+    MutableMapping,
+    MutableSequence,
+    MutableSet,
+    Sequence,
+)
 from types import SimpleNamespace
 from typing import Any, ClassVar, Concatenate, Generic, ParamSpec, Protocol, TypeVar, overload
 
 from . import _native, _snapshots
 from ._calls import Call, Method, context
+from ._records import is_model
+from ._values import encode_readable, prefer_classes_of
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -24,6 +34,16 @@ _MUTABLE = (MutableSequence, MutableMapping, MutableSet, SimpleNamespace, iterto
 _REMEMBERED_SHAPES = 64
 # Number of characters of an exception's message that go to a caller whose replica did not raise it.
 _MAX_MESSAGE = 200
+
+
+def _signature(function: Callable[..., object]) -> inspect.Signature:
+    if sys.version_info >= (3, 14):
+        import annotationlib
+
+        # By default it evaluates the annotations, whose types may exist only for type checkers.
+        text = annotationlib.Format.STRING
+        return inspect.signature(function, follow_wrapped=False, annotation_format=text)
+    return inspect.signature(function, follow_wrapped=False)
 
 
 class Declared(Generic[P, R]):
@@ -45,6 +65,8 @@ class Declared(Generic[P, R]):
         self.writes, self.since, self.stale = writes, since, stale
         self.__doc__ = function.__doc__
         self._accepted: set[tuple[object, ...]] = set()
+        # A number of positional arguments that is known to fit, for which callers skip the check.
+        self.usual_count = -1
 
     def check_arguments(self, args: Sequence[Any], kwargs: dict[str, Any]) -> None:
         """Raise a `TypeError` unless the method's parameters accept these arguments."""
@@ -52,9 +74,11 @@ class Declared(Generic[P, R]):
         if shape in self._accepted:
             return
         try:
-            inspect.signature(self.function, follow_wrapped=False).bind(None, *args, **kwargs)
+            _signature(self.function).bind(None, *args, **kwargs)
         except TypeError as error:
             raise TypeError(f"{self.function.__name__}(): {error}") from None
+        if not kwargs:
+            self.usual_count = len(args)
         if len(self._accepted) < _REMEMBERED_SHAPES:
             self._accepted.add(shape)
 
@@ -99,9 +123,10 @@ def query(method: Any = None, /, *, stale: bool = False) -> Any:
 
 
 def now() -> float:
-    """Return the cluster's time, in seconds since about the Unix epoch.
+    """Return the cluster's time, in seconds since the Unix epoch.
 
-    Within a command it is the same on all nodes, and never less than in an earlier command.
+    It follows the median of the voters' clocks. Within a command it is the same on all nodes, and
+    never less than in an earlier command.
 
     Raises:
         RuntimeError: No command or query is running.
@@ -218,7 +243,7 @@ def _is_mutable(value: Any) -> bool:
     if hasattr(cls, "__dataclass_params__"):
         fields = (getattr(value, field.name, None) for field in dataclasses.fields(value))
         return not cls.__dataclass_params__.frozen or any(map(_is_mutable, fields))
-    return isinstance(value, _MUTABLE)
+    return isinstance(value, _MUTABLE) or (is_model(cls) and not cls.model_config.get("frozen"))
 
 
 def _is_fatal(error: Exception) -> bool:
@@ -247,11 +272,12 @@ class Runner:
     """
 
     def __init__(self, cls: type[Replicated]) -> None:
+        prefer_classes_of(cls.__module__)
         self.cls = cls
         self.thread = 0  # the last one that has run a method
         self.is_interrupted = False
-        # Set by the extension once all nodes can read the marks, which is at level 14.
-        self.marks_defaults = False
+        # Set by the extension. From then on, all nodes read marked defaults and the newer types.
+        self.has_level_14 = False
         self._initial = vars(cls())
 
     def create(self) -> Replicated:
@@ -264,25 +290,44 @@ class Runner:
             raise Unreadable(f"{self.cls.__name__} has no command {name}")
         try:
             args, kwargs = _native.decode(arguments)
-            method.check_arguments(args, kwargs)
+            if kwargs or len(args) != method.usual_count:
+                method.check_arguments(args, kwargs)
         except TypeError as error:
             raise Unreadable(str(error)) from None
         return method.function, args, kwargs
 
-    def apply(self, state: Replicated, name: str, arguments: bytes, at: Moment) -> object:
+    def enter(self, at: Moment) -> None:
+        """Begin a batch of methods, which this thread runs at one moment."""
+        self.thread, (context.time, context.version) = threading.get_ident(), at
+
+    def leave(self) -> None:
+        """End the batch."""
+        context.time = None
+
+    @contextlib.contextmanager
+    def batch(self, at: Moment) -> Iterator[None]:
+        self.enter(at)
+        try:
+            yield
+        finally:
+            self.leave()
+
+    def apply(self, state: Replicated, name: str, arguments: bytes) -> object:
         function, args, kwargs = self.read(name, arguments)
         try:
-            return self._encode(name, self._run(function, (state, *args), kwargs, at))
+            result = self._run(name, function, state, args, kwargs)
+            if not self.has_level_14 and _native.has_new_types(result):
+                raise TypeError(f"{name}() has run, but its result needs `raft upgrade`")
+            return result
         except Exception as error:
             if _is_fatal(error):
                 raise
             return _detach(error)
 
-    def query(self, state: Replicated, name: str, arguments: bytes, at: Moment) -> object:
+    def query(self, state: Replicated, name: str, arguments: bytes) -> object:
         try:
-            args, kwargs = _native.decode(arguments)
             function = self.cls._raft_methods[name].function
-            return self._encode(name, self._run(function, (state, *args), kwargs, at))
+            return self._run(name, function, state, *_native.decode(arguments))
         except Exception as error:  # noqa: BLE001 - a query changes nothing, so none is fatal
             return _detach(error)
 
@@ -291,23 +336,22 @@ class Runner:
 
     def upgrade(self, state: Replicated, at: Moment) -> None:
         """Run the hooks of the version that comes into force."""
-        for hook in self.cls._raft_hooks:
-            if hook.version == at[1]:
-                self._run(hook.function, (state,), {}, at)
+        with self.batch(at):
+            for hook in self.cls._raft_hooks:
+                if hook.version == at[1]:
+                    hook.function(state)
+                    if self.is_interrupted:
+                        raise SystemExit
 
-    def _run(self, function: Any, args: tuple[Any, ...], kwargs: dict[str, Any], at: Moment) -> Any:
-        self.thread, (context.time, context.version) = threading.get_ident(), at
+    def _run(self, name: str, function: Any, state: object, args: Any, kwargs: Any) -> bytes:
         try:
-            return function(*args, **kwargs)
+            result = function(state, *args, **kwargs)
         finally:
-            context.time = None
             if self.is_interrupted:
                 # The method may have caught the interruption, and skipped a part of its work.
                 raise SystemExit
-
-    def _encode(self, name: str, result: object) -> bytes:
         try:
-            return _native.encode(result, "result", self.marks_defaults)
+            return _native.encode(result, "result", self.has_level_14)
         except TypeError as error:
             raise TypeError(f"{name}() has run, but {error}") from None
 
@@ -319,10 +363,13 @@ class Runner:
         return f"{type(error).__module__}\n{type(error).__name__}\n{message}"
 
     def encode(self, state: Replicated) -> bytes:
-        return _snapshots.encode(vars(state), self.marks_defaults)
+        return _snapshots.encode(vars(state), self.has_level_14)
 
     def snapshot(self, state: Replicated) -> bytes:
-        return _snapshots.encode_verified(vars(state), self.marks_defaults)
+        """Encode a state, and check that it can be read back."""
+        encoded = self.encode(state)
+        _native.verify_state(encoded, self.has_level_14)
+        return encoded
 
     def declare(self, state: Replicated) -> bytes:
         return _snapshots.declare(vars(state), self._initial)
@@ -349,20 +396,20 @@ def _detach(error: Exception) -> Exception:
 
 
 def encode_arguments(
-    name: str, args: tuple[Any, ...], kwargs: dict[str, Any], marks_defaults: bool
+    name: str, args: tuple[Any, ...], kwargs: dict[str, Any], marks_defaults: bool, writes: bool
 ) -> bytes:
     """Encode the arguments of a call, or raise a `TypeError` that names the unsupported one."""
     try:
-        encoded = _native.encode([args, kwargs], f"the arguments of {name}() at ", marks_defaults)
+        return encode_readable(
+            [args, kwargs], f"the arguments of {name}() at ", marks_defaults, writes
+        )
     except TypeError:
         for key, value in [*enumerate(args, 1), *kwargs.items()]:
             try:
-                _native.encode(value, f"{name}() argument {key}")
+                _native.encode(value, f"{name}() argument {key}", refuses_sets=writes)
             except TypeError as precise:
                 raise precise from None
         raise
-    _native.decode(encoded)  # once it is committed, no node could apply an unreadable command
-    return encoded
 
 
 Send = Callable[[str, Declared[..., Any], bytes], Call[Any]]
@@ -386,7 +433,9 @@ class Proxy:
 
 def _bind(runner: Runner, name: str, declared: Declared[..., Any], send: Send) -> Method[..., Any]:
     def submit(*args: Any, **kwargs: Any) -> Call[Any]:
-        declared.check_arguments(args, kwargs)
-        return send(name, declared, encode_arguments(name, args, kwargs, runner.marks_defaults))
+        if kwargs or len(args) != declared.usual_count:
+            declared.check_arguments(args, kwargs)
+        arguments = encode_arguments(name, args, kwargs, runner.has_level_14, declared.writes)
+        return send(name, declared, arguments)
 
-    return Method(submit)
+    return Method(submit, only_reads=not declared.writes)
