@@ -25,7 +25,7 @@ class Cargo(Site):
     def install(self, *source):
         env = os.environ | {"CARGO_HOME": str(self.folder / "home"), "CARGO_PROFILE_DEV_DEBUG": "false"}
         flags = ["--locked", "--debug", "--root", self.folder]
-        run("cargo", "install", *flags, *source, "raft", cwd=self.folder, env=env, timeout=1800)
+        run("cargo", "install", *flags, *source, cwd=self.folder, env=env, timeout=1800)
         demo = run(self.folder / "bin/raft", "demo", "-e", "incr hits", "-e", "kill leader", "-e", "incr hits")
         self.assertIn("2", demo.split())
 
@@ -34,7 +34,7 @@ class Cargo(Site):
             run("tar", "-C", self.registry, "-xf", crate)
             checksums = {"files": {}, "package": run("sha256sum", crate).split()[0]}
             (self.registry / crate.stem / ".cargo-checksum.json").write_text(json.dumps(checksums))
-        self.install("--version", VERSION)
+        self.install("--version", VERSION, "raft-kv")
 
     def test_from_a_git_url(self):
-        self.install("--git", ROOT.as_uri())
+        self.install("--git", ROOT.as_uri(), "raft")

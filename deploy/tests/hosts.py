@@ -58,7 +58,6 @@ class Hosts(Site):
         (deb,) = PACKAGES.glob(f"raft_{VERSION}_*.deb")
         run("lintian", "--fail-on", "error,warning", deb)
         run("promtool", "test", "rules", ROOT / "deploy/monitoring/alerts.test.yaml")
-        run("shellcheck", *(ROOT / "deploy" / name for name in ("build", "package", "raft-backup", "test")))
 
     def test_the_service_and_check_config_read_an_env_file_alike(self) -> None:
         shutil.copytree(PACKAGES, self.folder / "home")

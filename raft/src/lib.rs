@@ -10,7 +10,7 @@
 //! tokio = { version = "1", features = ["macros", "rt", "signal", "time"] }
 //! ```
 //!
-#![doc = include_str!("../library/src/overview.md")]
+#![doc = include_str!("overview.md")]
 
 pub mod store;
 

@@ -1,0 +1,43 @@
+# paths: deploy/release deploy/package deploy/common.sh deploy/notices deploy/tools.txt behavioral_tests/platforms/*
+
+folder=$PWD/target/platforms
+
+step "tools for the packages and for ARM64"
+debian debhelper lintian jq buildah busybox-static ca-certificates python3-venv qemu-user binutils-aarch64-linux-gnu
+conda platforms/helm kubernetes-helm=4.2.0
+# Each has glibc 2.17, the oldest that the packages claim.
+conda platforms/glibc --no-deps sysroot_linux-64=2.17 sysroot_linux-aarch64=2.17
+
+# conda-forge has no standard library of 1.95 for ARM64. So that processor gets the compiler 1.94, with the features that
+# 1.95 has stabilized, and it tells Cargo that it is 1.95.
+conda platforms/rust --no-deps rust=1.94.0 rust-std-{x86_64,aarch64}-unknown-linux-gnu=1.94.0
+cat >"$folder/rustc" <<'END'
+#!/usr/bin/env bash
+[ "${ARCH:-}" = aarch64 ] || exec rustc "$@"
+rustc=${0%/*}/rust/bin/rustc
+[ "$*" != -vV ] || { "$rustc" -vV | sed 's/^release: 1.94/release: 1.95/' && exit; }
+case ${CARGO_PKG_NAME:-} in
+raft*) features=if_let_guard,cfg_select,cold_path,atomic_try_update,push_mut ;;
+rustyline) features=if_let_guard,cfg_select ;;
+*) exec "$rustc" "$@" ;;
+esac
+RUSTC_BOOTSTRAP=1 exec "$rustc" "$@" "-Zcrate-attr=feature($features)"
+END
+chmod +x "$folder/rustc"
+
+step "the dry run of a release, without optimization"
+rm -rf "$folder/packages"
+as_root env "PATH=$PATH:$folder/helm/bin" "RUSTC=$folder/rustc" CARGO_CACHE_RUSTC_INFO=0 CARGO_INCREMENTAL=0 PROFILE=dev \
+    "CARGO_TARGET_DIR=$folder/build" "PACKAGES=$folder/packages" REPOSITORY_URL=https://raft.example/raft \
+    "QEMU_LD_PREFIX=$folder/glibc/aarch64-conda-linux-gnu/sysroot" deploy/release
+
+step "a cluster of x86-64 and emulated ARM64 nodes, all on glibc 2.17"
+lint_python behavioral_tests/platforms
+target/linters/bin/mypy --strict --cache-dir target/mypy behavioral_tests/platforms/run.py
+for arch in x86_64 aarch64; do
+    tar -xOf "$folder"/packages/raft-*-linux-$arch.tar.gz ./bin/raft | install /dev/stdin "$folder/raft-$arch"
+done
+libraries=$folder/glibc/x86_64-conda-linux-gnu/sysroot/lib64
+behavioral_tests/platforms/run.py \
+    "$libraries/ld-linux-x86-64.so.2 --library-path $libraries $folder/raft-x86_64" \
+    "qemu-aarch64 -L $folder/glibc/aarch64-conda-linux-gnu/sysroot $folder/raft-aarch64"
