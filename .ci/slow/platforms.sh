@@ -26,14 +26,14 @@ END
 chmod +x "$folder/rustc"
 
 step "the dry run of a release, without optimization"
-rm -rf "$folder/packages"
+as_root rm -rf "$folder/packages"
 as_root env "PATH=$PATH:$folder/helm/bin" "RUSTC=$folder/rustc" CARGO_CACHE_RUSTC_INFO=0 CARGO_INCREMENTAL=0 PROFILE=dev \
     "CARGO_TARGET_DIR=$folder/build" "PACKAGES=$folder/packages" REPOSITORY_URL=https://raft.example/raft \
     "QEMU_LD_PREFIX=$folder/glibc/aarch64-conda-linux-gnu/sysroot" deploy/release
 
 step "a cluster of x86-64 and emulated ARM64 nodes, all on glibc 2.17"
 lint_python behavioral_tests/platforms
-target/linters/bin/mypy --strict --cache-dir target/mypy behavioral_tests/platforms/run.py
+target/linters/bin/mypy --strict --cache-dir target/mypy behavioral_tests/platforms/run.py deploy/notices
 for arch in x86_64 aarch64; do
     tar -xOf "$folder"/packages/raft-*-linux-$arch.tar.gz ./bin/raft | install /dev/stdin "$folder/raft-$arch"
 done

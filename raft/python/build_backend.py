@@ -86,7 +86,9 @@ def maturin_project() -> Iterator[None]:
 def build_program(profile: str) -> str:
     """Build the `raft` program, and return its path."""
     command = ["cargo", "build", "--locked", "--bin", "raft", "--profile", profile]
-    output = subprocess.check_output([*command, "--message-format=json-render-diagnostics"], cwd=ROOT)
+    output = subprocess.check_output(
+        [*command, "--message-format=json-render-diagnostics"], cwd=ROOT
+    )
     artifacts = map(json.loads, output.splitlines())
     return str(next(each["executable"] for each in artifacts if each.get("executable")))
 
