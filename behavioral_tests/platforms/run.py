@@ -27,6 +27,9 @@ ENVIRONMENT |= {"RAFT_ELECTION": "10s", "RAFT_CLIENT_TIMEOUT": f"{DEADLINE}s"}
 
 Command = Sequence[object]
 
+# The examples whose replies depend on the time, or on the position in the log.
+UNREPEATABLE = r"rand|spop|freq|idle|raft|xinfo.(stream|consumers)|xadd x \*|expire . N|px N"
+
 # Its cost depended on the sign of 0/0, so only one processor reached the limit of a script's work.
 NAN_LOOKUPS = """
 local numbers = {}
@@ -67,6 +70,12 @@ local results = {c:upper(), c:lower(), ('%q'):format(c), cjson.encode(c), tostri
 for class in ('acdlpsuwx'):gmatch('.') do results[#results + 1] = c:find('%' .. class) or 0 end
 redis.call('rpush', 'results', unpack(results))
 return {results, struct.unpack('b', c)}
+"""
+RANDOM_PICKS = """
+for i = 1, 200 do redis.call('sadd', 'members', i, 'm' .. i) end
+for i = 1, 100 do
+  redis.call('rpush', 'picks', redis.call('spop', 'members'), redis.call('zrandmember', 'places'))
+end
 """
 
 
@@ -170,7 +179,7 @@ class Cluster:
             assert not re.search(r"different data|data differs", Path(f"{node}.log").read_text())
 
 
-def examples(client: Client) -> Iterator[Command]:
+def examples() -> Iterator[Command]:
     """Yields the example of each command in the store's table, as the comparison with Redis does."""
     tests = (ROOT / "unit_tests/tests/redis/examples.rs").read_text()
     data, questions = (
@@ -182,10 +191,8 @@ def examples(client: Client) -> Iterator[Command]:
     assert len(rows) > 200, "the format of the table has changed"
     placeholders = {"K": "a", "N": "2", "T": "4000000000", "M": "4000000000000"}
     for name, alternatives in rows:
-        # The replies of the rest depend on the time, or on the position in the log.
-        is_random = "'+nondeterministic_output'" in repr(client.call("command", "info", name))
         for example in alternatives.split(" | "):
-            if not is_random and not re.search("pexpire|px|raft", f"{name} {example}"):
+            if not re.search(UNREPEATABLE, f"{name} {example}"):
                 arguments = [placeholders.get(word, word) for word in example.split()]
                 yield from [*data, [*name.split("|"), *arguments], *questions]
 
@@ -213,6 +220,8 @@ def computations() -> Iterator[Command]:
         yield ["pfcount", "visitors"]
         yield ["geoadd", "places", generator.uniform(-180, 180), generator.uniform(-85, 85), index]
         yield ["geodist", "places", index, index // 2]
+    # Only the comparison of the data sees which members these pick.
+    yield ["eval", RANDOM_PICKS, 0]
     for weight in edges:
         yield ["zunionstore", "union", 2, "scores:0", "scores:1", "weights", weight, number()]
         yield ["zrange", "union", 0, -1, "withscores"]
@@ -227,14 +236,15 @@ def count_values(reply: Any) -> int:
 
 
 def compare_replies(cluster: Cluster) -> None:
-    commands = [*examples(Client(cluster.ports[1])), *computations()]
+    commands = [*examples(), *computations()]
+    scripts = {ARITHMETIC, CHARACTERS, RANDOM_PICKS}
     replies = []
     for node in 1, 2:
         client = cluster.lead(node)
         replies.append(client.pipeline(commands))
         # A script that fails on both processors would compare nothing.
         for command, reply in zip(commands, replies[-1], strict=True):
-            assert command[1:2] not in ([ARITHMETIC], [CHARACTERS]) or reply[0] != "-", reply
+            assert not (scripts.intersection(command) and reply[0] == "-"), reply
         cluster.verify()
     different = [each for each in zip(commands, *replies, strict=True) if each[1] != each[2]]
     assert not different, f"{len(different)} replies differ, first: {different[:5]}"
