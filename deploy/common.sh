@@ -13,6 +13,7 @@ profile=${PROFILE:-release}
 arch=${ARCH:-$(uname -m)}
 target=$arch-unknown-linux-gnu
 target_dir=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+source=$target_dir/package-source
 tools=$PWD/target/package-tools
 
 fail() {
@@ -71,7 +72,6 @@ check_portable() {
 # Copies the tracked files to $source, with what only registries need: the program's name there, and $REPOSITORY_URL.
 # The path and the timestamps are always the same, so that Cargo can reuse its builds.
 export_source() {
-    source=$target_dir/package-source
     rm -rf "$source"
     mkdir -p "$source"
     git -c "safe.directory=$PWD" ls-files -z | tar --null --files-from - --ignore-failed-read -c | tar -x --no-same-owner -C "$source"
