@@ -28,7 +28,7 @@ chmod +x "$folder/rustc"
 step "the dry run of a release, without optimization"
 as_root rm -rf "$folder/packages"
 as_root env "PATH=$PATH:$folder/helm/bin" "RUSTC=$folder/rustc" CARGO_CACHE_RUSTC_INFO=0 CARGO_INCREMENTAL=0 PROFILE=dev \
-    "CARGO_TARGET_DIR=$folder/build" "PACKAGES=$folder/packages" REPOSITORY_URL=https://raft.example/raft \
+    DPKG_DEB_COMPRESSOR_LEVEL=0 "CARGO_TARGET_DIR=$folder/build" "PACKAGES=$folder/packages" REPOSITORY_URL=https://raft.example/raft \
     "QEMU_LD_PREFIX=$folder/glibc/aarch64-conda-linux-gnu/sysroot" deploy/release
 
 step "a cluster of x86-64 and emulated ARM64 nodes, all on glibc 2.17"

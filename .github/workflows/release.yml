@@ -57,6 +57,9 @@ jobs:
 
       - run: deploy/release ${{ matrix.step }}
 
+      - if: matrix.step == 'binaries'
+        run: deploy/release pytest
+
       - uses: actions/upload-artifact@v6
         with:
           name: ${{ matrix.name }}
