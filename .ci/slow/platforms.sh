@@ -1,6 +1,7 @@
 # paths: deploy/release deploy/package deploy/common.sh deploy/notices deploy/tools.txt behavioral_tests/platforms/*
 
 folder=$PWD/target/platforms
+arm_root=$folder/glibc/aarch64-conda-linux-gnu/sysroot
 
 step "tools for the packages and for ARM64"
 debian debhelper lintian jq buildah busybox-static ca-certificates python3-venv qemu-user binutils-aarch64-linux-gnu
@@ -13,7 +14,6 @@ conda platforms/glibc --no-deps sysroot_linux-64=2.17 sysroot_linux-aarch64=2.17
 conda platforms/rust --no-deps rust=1.94.0 rust-std-{x86_64,aarch64}-unknown-linux-gnu=1.94.0
 cat >"$folder/rustc" <<'END'
 #!/usr/bin/env bash
-[ "${ARCH:-}" = aarch64 ] || exec rustc "$@"
 rustc=${0%/*}/rust/bin/rustc
 [ "$*" != -vV ] || { "$rustc" -vV | sed 's/^release: 1.94/release: 1.95/' && exit; }
 case ${CARGO_PKG_NAME:-} in
@@ -27,9 +27,12 @@ chmod +x "$folder/rustc"
 
 step "the dry run of a release, without optimization"
 as_root rm -rf "$folder/packages"
-as_root env "PATH=$PATH:$folder/helm/bin" "RUSTC=$folder/rustc" CARGO_CACHE_RUSTC_INFO=0 CARGO_INCREMENTAL=0 PROFILE=dev \
-    DPKG_DEB_COMPRESSOR_LEVEL=0 "CARGO_TARGET_DIR=$folder/build" "PACKAGES=$folder/packages" REPOSITORY_URL=https://raft.example/raft \
-    "QEMU_LD_PREFIX=$folder/glibc/aarch64-conda-linux-gnu/sysroot" deploy/release
+release() {
+    as_root env "PATH=$PATH:$folder/helm/bin" PROFILE=dev CARGO_INCREMENTAL=0 DPKG_DEB_COMPRESSOR_LEVEL=0 \
+        "CARGO_TARGET_DIR=$folder/build" "PACKAGES=$folder/packages" REPOSITORY_URL=https://raft.example/raft "$@"
+}
+release ARCH=aarch64 "RUSTC=$folder/rustc" "CARGO_TARGET_DIR=$folder/build-arm" "QEMU_LD_PREFIX=$arm_root" deploy/release binaries
+for each in binaries sources rehearse; do release deploy/release $each; done
 
 step "a cluster of x86-64 and emulated ARM64 nodes, all on glibc 2.17"
 lint_python behavioral_tests/platforms
@@ -40,4 +43,4 @@ done
 libraries=$folder/glibc/x86_64-conda-linux-gnu/sysroot/lib64
 behavioral_tests/platforms/run.py \
     "$libraries/ld-linux-x86-64.so.2 --library-path $libraries $folder/raft-x86_64" \
-    "qemu-aarch64 -L $folder/glibc/aarch64-conda-linux-gnu/sysroot $folder/raft-aarch64"
+    "qemu-aarch64 -L $arm_root $folder/raft-aarch64"
