@@ -186,7 +186,7 @@ class Driver(Project):
 
     def test_old_fingerprints_fail_nothing_and_never_start_the_longest_checks(self) -> None:
         self.write(".ci/passed", "".join(f"{check} old\n" for check in [*SLOW, "removed"]))
-        self.assertEqual(self.ran(), GATE | SLOW - {"defects", "shapes"})
+        self.assertEqual(self.ran(), GATE | SLOW - {"defects", "shapes", "platforms"})
 
     def test_checks_build_with_the_developers_settings(self) -> None:
         self.enterContext(mock.patch.dict(os.environ)).pop("CARGO_INCREMENTAL", None)
