@@ -190,6 +190,11 @@ impl Context {
             let is_wanted = all || !own.heirs.is_empty() || own.standbys.contains(&member.node);
             if is_wanted && !own.has_heard(member.node, SILENCE) {
                 self.ask(member.client.clone());
+                // A move in the successor is not in this cluster's log, but may be in the list.
+                let listed = self.settings.others.iter().find(|host| host.name == member.name);
+                if let Some(host) = listed {
+                    self.ask(host.address.clone());
+                }
             }
         }
     }

@@ -55,6 +55,19 @@ fn only_a_successor_with_the_secret_stops_a_node() {
 }
 
 #[test]
+fn a_successor_that_has_moved_is_found_at_its_listed_address() {
+    let mut scene = two_sites(true);
+    let standby = scene.own.members.iter_mut().find(|member| member.node == B).unwrap();
+    standby.client = "before the move".into();
+    scene.answers.insert("before the move", HostAnswer::Down);
+    scene.answers.insert("b", successor(CLUSTER));
+    scene.finds_intact();
+    scene.pass(10);
+    assert_eq!(stop(&scene).and_then(|stop| stop.successor), Some(SUCCESSOR));
+    assert!(!has_served(&scene));
+}
+
+#[test]
 fn a_proof_stops_a_node_with_outdated_credentials_unless_the_successor_is_abandoned() {
     let cases = [
         (HostAnswer::Successor(SUCCESSOR), false, true),
