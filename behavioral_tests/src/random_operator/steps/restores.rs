@@ -228,6 +228,12 @@ impl Deployment<'_> {
             *source = named.ok_or_else(|| outcome.error("omits an archive"))?.to_owned();
             outcome = self.persist(host, &format!("restore {source}{options}"))?;
         }
+        // A backup of the last release has no addresses, and an emptied host knows none.
+        if outcome.text.contains("Name them with --old-members") {
+            let old = Vec::from_iter(self.members().iter().map(|it| self.address(*it)));
+            let line = format!("restore {source}{options} --old-members {}", old.join(","));
+            outcome = self.persist(host, &line)?;
+        }
         if let Some(until) = outcome.word_after("pass --until ") {
             *source = format!("{} --until {until}", source.split(' ').next().unwrap_or_default());
         }
