@@ -135,7 +135,9 @@ impl<'a> View<'a> {
             let mut voters = leader.with_role(Role::Voter);
             let witnesses = self.all().filter(|host| host.kind == NodeKind::Witness);
             voters.extend(witnesses.map(|host| host.name().to_owned()));
-            let left = voters.iter().filter(|name| self.is_included(name) && !self.is_empty(name));
+            // The leader may have readmitted an emptied node, which cannot catch up without a majority.
+            let is_lost = |name: &str| self.all().any(|it| it.name() == name && !it.has_log());
+            let left = voters.iter().filter(|name| self.is_included(name) && !is_lost(name));
             2 * left.count() > voters.len()
         };
         if let Some(leader) = running.clone().find(|host| host.serves && keeps_majority(host)) {

@@ -127,18 +127,21 @@ fn requests_and_marks_are_read_as_they_were_written_and_cut_ones_do_no_harm() {
 #[test]
 fn a_recovery_waits_for_a_leader_that_has_just_lost_its_majority() {
     let members = ["a", "b", "c"].map(|name| (name.to_owned(), Role::Voter));
-    let host = |(contact, is_empty): (&Contact, bool)| Host {
+    // Each is whether the directory is empty, and the end of its log.
+    let [intact, empty, readmitted] =
+        [(false, LAST), (true, Default::default()), (false, Default::default())];
+    let host = |(contact, (is_empty, last)): (&Contact, _)| Host {
         contact: contact.clone(),
         is_empty,
         cluster: CLUSTER,
-        last: LAST,
+        last,
         members: members.clone().into(),
         leader: Some("a".to_owned()),
         serves: contact.name == "a",
         ..Host::default()
     };
-    for (is_empty, waits) in [([false, true, true], true), ([false, false, true], false)] {
-        let hosts = Vec::from_iter(report(A).members.iter().zip(is_empty).map(host));
+    for (second, waits) in [(empty, true), (readmitted, true), (intact, false)] {
+        let hosts = Vec::from_iter(report(A).members.iter().zip([intact, second, empty]).map(host));
         let step = Command::new(Goal::Recover, BTreeSet::new(), &hosts).unwrap().next(&hosts);
         match step {
             Step::Wait(_) => assert!(waits),
