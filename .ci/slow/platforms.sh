@@ -19,6 +19,7 @@ rustc=${0%/*}/rust/bin/rustc
 case ${CARGO_PKG_NAME:-} in
 raft*) features=if_let_guard,cfg_select,cold_path,atomic_try_update,push_mut ;;
 rustyline) features=if_let_guard,cfg_select ;;
+branches) features=cold_path ;;
 *) exec "$rustc" "$@" ;;
 esac
 RUSTC_BOOTSTRAP=1 exec "$rustc" "$@" "-Zcrate-attr=feature($features)"

@@ -173,7 +173,15 @@ class Cluster:
         return client
 
     def verify(self) -> None:
-        self.run(1, "verify")
+        def compare() -> bool:
+            command = [*self.programs[1], "verify", "--at", self.address(1)]
+            done = subprocess.run(command, env=ENVIRONMENT, capture_output=True, check=False)
+            output = done.stdout + done.stderr
+            # The emulated node may still be far behind.
+            assert done.returncode == 0 or b"not all members have answered" in output, output
+            return done.returncode == 0
+
+        until("all nodes have compared their data", compare)
         # A node that has differed is repaired, after which `raft verify` would pass.
         for node in self.programs:
             assert not re.search(r"different data|data differs", Path(f"{node}.log").read_text())
