@@ -10,7 +10,7 @@ mod idle_detection;
 mod obsolete;
 mod receiving;
 pub mod sending;
-mod turns;
+pub mod turns;
 mod witness_snapshots;
 
 use std::collections::BTreeMap;

@@ -50,6 +50,7 @@ mod sites;
 mod slow_disks;
 mod snapshot_leader;
 mod snapshot_sending;
+mod snapshot_turns;
 mod verdict_trials;
 mod verdicts;
 mod vitals;

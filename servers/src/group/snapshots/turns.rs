@@ -13,14 +13,16 @@ const SHORTEST_SLOT_MICROS: u64 = 1 << 20;
 const FEWEST_SLOTS: u64 = 5;
 
 /// A node's place among the members.
-#[derive(Clone, Copy)]
-pub(super) struct Seat {
+#[derive(Clone, Copy, Debug)]
+pub struct Seat {
     /// Number of members with a lower id.
-    rank: u64,
-    members: u64,
+    pub rank: u64,
+    /// Number of all members.
+    pub members: u64,
 }
 
 impl Seat {
+    /// Returns the seat of this replica's node.
     pub fn of(replica: &Replica) -> Seat {
         let all = || replica.membership().all();
         let rank = all().filter(|node| *node < replica.id).count() as u64;
@@ -29,17 +31,19 @@ impl Seat {
 }
 
 /// Times this node's snapshots, and says when the next one may begin.
-#[derive(Default)]
-pub(super) struct Turns {
+#[derive(Debug, Default)]
+pub struct Turns {
     begun: Option<Time>,
     last_duration: Micros,
 }
 
 impl Turns {
+    /// Notes that a snapshot begins.
     pub fn on_begun(&mut self, now: Time) {
         self.begun = Some(now);
     }
 
+    /// Notes that it was written, or has failed.
     pub fn on_ended(&mut self, now: Time) {
         self.last_duration = self.begun.map_or(Micros(0), |begun| now - begun);
     }
@@ -50,40 +54,5 @@ impl Turns {
         let slots = members.max(FEWEST_SLOTS);
         let has_rested = self.begun.is_none_or(|begun| (now - begun).0 >= (slots - 1) * slot);
         has_rested && wall.0 / slot % slots == rank % slots && wall.0 % slot < slot / 2
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Returns when a node that always has a snapshot due takes one, in the first hour.
-    fn snapshots(seat: Seat, duration: u64) -> Vec<std::ops::Range<u64>> {
-        let (mut turns, mut taken, mut now) = (Turns::default(), Vec::new(), 0);
-        while now < 3_600_000_000 {
-            if turns.may_begin(Time(now), WallTime(now + 1_800_000_000_000_000), seat) {
-                turns.on_begun(Time(now));
-                taken.push(now..now + duration);
-                now += duration;
-                turns.on_ended(Time(now));
-            }
-            now += 50_000;
-        }
-        taken
-    }
-
-    #[test]
-    fn timed_snapshots_do_not_overlap_and_take_a_tenth_of_the_time_at_most() {
-        for (members, duration) in [(1, 10_000), (3, 400_000), (3, 2_000_000), (7, 5_000_000)] {
-            let mut all = Vec::new();
-            for rank in 0..members {
-                let taken = snapshots(Seat { rank, members }, duration);
-                let spent = taken.len() as u64 * duration;
-                assert!(taken.len() >= 30 && spent <= 360_000_000, "{members} {duration}");
-                all.extend(taken.into_iter().skip(1));
-            }
-            all.sort_by_key(|range| range.start);
-            assert!(all.is_sorted_by(|one, next| one.end <= next.start), "{members} {duration}");
-        }
     }
 }
