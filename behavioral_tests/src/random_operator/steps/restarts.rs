@@ -132,6 +132,9 @@ impl Deployment<'_> {
 
     /// "Rotate the password".
     pub(super) fn rotate_password(&mut self) -> Result<()> {
+        if self.has_old_level {
+            self.raise_level()?;
+        }
         let new = self.credentials.generate();
         self.insist_anywhere(&format!("cli acl setuser default >{new}"))?;
         let old = self.credentials.password.replace(new.clone()).context("no password")?;
