@@ -1,7 +1,10 @@
-# paths: behavioral_tests/models/* learn/* tools/rules/*
+# paths: behavioral_tests/benches/growth/* behavioral_tests/benches/tests/* behavioral_tests/models/* learn/* tools/rules/*
 # paths: messages/src/* states/src/* servers/src/*
 
+build
+
 step "tests of the packages that a plain \`cargo test\` leaves out"
+debian redis-server
 # With --workspace, the dependencies have the features that the gate has already built.
 mapfile -t tests < <(.ci/other_tests.py)
 [ ${#tests[@]} -gt 0 ] || fail "found no tests outside the default members"

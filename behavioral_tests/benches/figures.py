@@ -34,6 +34,11 @@ def script(name: str, *words: str) -> str:
     return subprocess.check_output([HERE / name, *words], text=True)
 
 
+def growth(options: Options, *words: str) -> str:
+    cargo = ["cargo", "run", "--quiet", "--profile", "counts", "--package", "benches", "--bin", "growth", "--"]
+    return subprocess.check_output([*cargo, *words, "--raft", options.raft], cwd=HERE, text=True)
+
+
 def small(options: Options) -> Iterator[str]:
     with Bed(options.raft) as bed:
         baselines = [bed.redis(f"Redis `{fsync}`", fsync=fsync) for fsync in ("always", "everysec")]
@@ -61,7 +66,7 @@ def failover(options: Options) -> Iterator[str]:
 
 
 def markdown(head: str, report: str) -> str:
-    """Converts the table in a report of `raft bench growth`, whose columns are at least two spaces apart."""
+    """Converts the table in a report of `growth series`, whose columns are at least two spaces apart."""
     _, *rows = (re.sub(" {2,}", " | ", line) for line in report.splitlines() if "  " in line)
     assert {row.count("|") for row in rows} == {head.count("|")}, report
     return f"| {head} |\n|---|{'---:|' * head.count('|')}\n" + "".join(f"| {row} |\n" for row in rows)
@@ -69,12 +74,12 @@ def markdown(head: str, report: str) -> str:
 
 def large(options: Options) -> Iterator[str]:
     for series, head in SERIES.items():
-        table = markdown(head, script(options.raft, "bench", "growth", "--only", series))
+        table = markdown(head, growth(options, "series", "--only", series))
         yield "".join(row for row in table.splitlines(keepends=True) if not row.startswith(BRIEF))
 
 
 def restart(options: Options) -> Iterator[str]:
-    table = markdown(SERIES["gigabyte"], script(options.raft, "bench", "growth", "--only", "gigabyte-brief"))
+    table = markdown(SERIES["gigabyte"], growth(options, "series", "--only", "gigabyte-brief"))
     yield "".join(row for row in table.splitlines(keepends=True) if row.startswith(("| work |", "|---", *BRIEF)))
 
 

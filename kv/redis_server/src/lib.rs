@@ -46,6 +46,7 @@ use store::commands::Keys;
 pub use crate::background::memory_limit::keep_memory_limit;
 pub use backend::{Backend, Batching};
 pub use catalog::missing_commands::absent_commands;
+pub use commands::runnable as runnable_commands;
 use commands::{Kind, SessionCommand};
 pub use handlers::parameters;
 pub use listener::on_memory_sample;

@@ -12,7 +12,6 @@ use serde::Serialize;
 
 use crate::directory::BenchDirectory;
 use crate::fill;
-use crate::growth::{Case, PLAIN, drawn};
 use crate::machine::Processes;
 use crate::options::{Compare, Load};
 use crate::redis::Redis;
@@ -20,7 +19,7 @@ use crate::report::{percent, rounded, table, took};
 use crate::requests::Operation::{self, Get, Set};
 use crate::rounds::{self, Round, Verdict};
 use crate::samples::{self, Sample};
-use crate::series::{Point, Series};
+use crate::series::{Point, Series, drawn};
 use crate::test_servers::{self, Hosted, Server};
 
 /// Operation, number of clients, and requests in flight on each.
@@ -241,7 +240,7 @@ fn draw(options: &Compare, place: &BenchDirectory, directory: &Path) -> anyhow::
             drawn("SET, p99 in ms", &[("p99", "")], 1e-3),
         ];
         let path = directory.join(file);
-        series.draw(&Case { cause, panels, ..PLAIN }, &path)?;
+        series.draw(cause, &[], panels, &path)?;
         let noisy = match series.points.iter().filter(|point| point.is_noisy()).count() {
             0 => String::new(),
             noisy => format!(" ({noisy} of {} points left out: noisy)", series.points.len()),

@@ -5,6 +5,7 @@ use std::fmt;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use anyhow::Context;
 use console::exit::{self, Failure};
 use rustix::fs::statfs;
 
@@ -33,7 +34,10 @@ const KNOWN: [(u32, &str); 10] = [
 /// this, it is removed on drop.
 #[derive(Debug)]
 pub struct BenchDirectory {
+    /// Its path.
     pub directory: PathBuf,
+    /// The program that the nodes run, unless that is the current one.
+    pub(crate) program: Option<PathBuf>,
     file_system: String,
     made: bool,
 }
@@ -52,6 +56,18 @@ impl BenchDirectory {
             }
             place => place,
         }
+    }
+
+    /// Lets the nodes that are started here run another program than the current one.
+    pub fn for_program(mut self, program: PathBuf) -> BenchDirectory {
+        self.program = Some(program);
+        self
+    }
+
+    /// Returns the program `raft`.
+    pub fn program(&self) -> anyhow::Result<PathBuf> {
+        let current = || std::env::current_exe().context("cannot find the running program");
+        self.program.clone().map_or_else(current, Ok)
     }
 
     fn at(directory: &Path) -> Result<BenchDirectory, Failure> {
@@ -76,7 +92,7 @@ impl BenchDirectory {
         fs::create_dir_all(directory).map_err(|error| {
             Failure::new(exit::CANNOT_CREATE, format!("cannot create --data {shown}: {error}"))
         })?;
-        Ok(BenchDirectory { directory: directory.to_owned(), file_system, made })
+        Ok(BenchDirectory { directory: directory.to_owned(), program: None, file_system, made })
     }
 }
 

@@ -10,30 +10,29 @@
 //!   [`rounds`]: several servers measured in turn;
 //! - `test_servers` and `redis`: servers that are started for a measurement, in a `directory` on a
 //!   disk;
-//! - `compare`, `failover`, `growth`: the subcommands; `report`, `series`, `plots`:
+//! - `compare`, `failover`: the subcommands; `report`, `series`, `plots`:
 //!   their output.
 
 mod compare;
 pub mod connection;
-mod directory;
+pub mod directory;
 mod failover;
 pub mod fill;
 pub mod findings;
 pub mod generator;
-mod growth;
 pub mod machine;
-mod open_files;
-mod options;
+pub mod open_files;
+pub mod options;
 mod os;
 mod plots;
-mod redis;
+pub mod redis;
 pub mod replies;
-mod report;
+pub mod report;
 pub mod requests;
 pub mod rounds;
-mod samples;
-mod series;
-mod test_servers;
+pub mod samples;
+pub mod series;
+pub mod test_servers;
 
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
@@ -44,7 +43,6 @@ use console::exit::{self, Failure};
 use console::signals;
 use servers::net::dns;
 
-pub use self::growth::loads::idle_connections;
 pub use self::options::{Bench, Load};
 pub use self::samples::Sample;
 
@@ -72,7 +70,6 @@ fn dispatch(mut options: Bench) -> anyhow::Result<()> {
     match options.kind.take() {
         Some(Kind::Compare(options)) => return compare::compare(options),
         Some(Kind::Failover(options)) => return failover::failover(options),
-        Some(Kind::Growth(options)) => return growth::growth(options),
         None => requests::check_window(&options.load)?,
     }
     match options.cluster {

@@ -169,12 +169,12 @@ pub fn available() -> Option<u64> {
 }
 
 /// Returns the most resident memory that a process has had, in bytes.
-pub(crate) fn peak(id: u32) -> Option<u64> {
+pub fn peak(id: u32) -> Option<u64> {
     size_in(&format!("/proc/{id}/status"), "VmHWM:")
 }
 
 /// Lets [`peak`] begin anew (proc_pid_clear_refs(5)).
-pub(crate) fn forget_peak(id: u32) -> std::io::Result<()> {
+pub fn forget_peak(id: u32) -> std::io::Result<()> {
     if is_linux() { fs::write(format!("/proc/{id}/clear_refs"), "5") } else { Ok(()) }
 }
 

@@ -13,7 +13,6 @@ use serde::Serialize;
 use structopt::StructOpt;
 use structopt::clap::AppSettings;
 
-use crate::growth;
 use crate::machine::Processes;
 use crate::requests::{MOST_KEYS, Operation};
 
@@ -55,16 +54,15 @@ impl Bench {
 
 // Subcommands. A doc comment here would replace the help of `raft bench`.
 #[derive(Debug, StructOpt)]
-pub enum Kind {
+pub(crate) enum Kind {
     Compare(Compare),
     Failover(Failover),
-    Growth(Growth),
 }
 
 /// Compares a cluster with a redis-server that syncs every write
 #[derive(Debug, StructOpt)]
 #[structopt(after_help = "EXAMPLE:\n    raft bench compare --quick")]
-pub struct Compare {
+pub(crate) struct Compare {
     /// Measures three short rounds, in less than three minutes
     #[structopt(long)]
     pub quick: bool,
@@ -95,7 +93,7 @@ pub struct Compare {
 /// Measures how long writes are unavailable after the leader dies or hangs
 #[derive(Debug, StructOpt)]
 #[structopt(after_help = "EXAMPLE:\n    raft bench failover --times 50 --fault pause")]
-pub struct Failover {
+pub(crate) struct Failover {
     /// Number of failures
     #[structopt(long, value_name = "N", default_value = "10", parse(try_from_str = count))]
     pub times: usize,
@@ -115,31 +113,9 @@ pub struct Failover {
     pub output: Output,
 }
 
-/// Measures how performance scales with value size, log length, and the number of keys, nodes,
-/// connections and sessions
-#[derive(Debug, StructOpt)]
-#[structopt(after_help = "EXAMPLE:\n    raft bench growth --only size,idle --plots plots")]
-pub struct Growth {
-    /// Measures only these series: size, keys, nodes, where, idle, once, sessions, restart,
-    /// snapshot, catchup; and the long ones: time, gigabyte, gigabyte-brief, gigabytes [default:
-    /// all but the long ones]
-    #[structopt(long, value_name = "NAME,...", use_delimiter = true, hide_possible_values = true, possible_values = &growth::NAMES)]
-    pub only: Vec<String>,
-    /// Measures for a shorter time, and leaves out the largest sizes
-    #[structopt(long)]
-    pub quick: bool,
-    /// Draws each series as an SVG file in DIR
-    #[structopt(long, value_name = "DIR", parse(from_os_str))]
-    pub plots: Option<PathBuf>,
-    #[structopt(flatten)]
-    pub hosting: Hosting,
-    #[structopt(flatten)]
-    pub output: Output,
-}
-
 /// How a leader is made to fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fault {
+pub(crate) enum Fault {
     /// Killed with SIGKILL.
     Kill,
     /// Paused with SIGSTOP.
@@ -161,6 +137,7 @@ impl fmt::Display for Fault {
 // Doc comments on flattened structs would replace the help of the subcommand.
 
 #[derive(Clone, Debug, StructOpt)]
+#[allow(missing_docs, reason = "they would replace the help")]
 pub struct Output {
     /// Output format
     #[structopt(short = "o", long = "output", value_name = "FORMAT", default_value = "table", possible_values = &["table", "json"], case_insensitive = true, parse(from_str = argument_parsers::in_lower_case))]
@@ -169,6 +146,7 @@ pub struct Output {
 
 // Options for clusters that are created for a measurement.
 #[derive(Clone, Debug, StructOpt)]
+#[allow(missing_docs, reason = "they would replace the help")]
 pub struct Hosting {
     /// Directory for the nodes' data, on a real disk [default: the system's directory for temporary
     /// files]

@@ -5,8 +5,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
+use std::thread;
 use std::time::{Duration, Instant};
-use std::{env, thread};
 
 use anyhow::{Context, bail};
 use client::{Client, Reply};
@@ -20,6 +20,7 @@ use crate::test_servers::{Server, TIMEOUT};
 #[derive(Debug)]
 pub struct Redis {
     process: Child,
+    /// Its address for clients.
     pub address: SocketAddr,
     _port: Ports,
     /// Ends the process if this program cannot, and removes its directory.
@@ -30,8 +31,7 @@ impl Redis {
     /// Starts a server on a free port. Returns `None` if redis-server is not installed.
     pub fn start(place: &BenchDirectory) -> anyhow::Result<Option<Redis>> {
         let port = Ports::claim(1).context("no port is free")?;
-        let program = env::current_exe().context("cannot find the running program")?;
-        let mut guard = Guard::start(&program, Some(&place.directory))?;
+        let mut guard = Guard::start(&place.program()?, Some(&place.directory))?;
         let process = match spawn(guard.folder(), port.first()) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             process => process.context("cannot start redis-server")?,
@@ -44,10 +44,12 @@ impl Redis {
         Ok(Some(redis))
     }
 
+    /// Returns the id of its process.
     pub fn id(&self) -> u32 {
         self.process.id()
     }
 
+    /// Kills the process, and keeps its data.
     pub fn kill(&mut self) {
         // An error means that it has already ended.
         let _ = self.process.kill();

@@ -5,7 +5,6 @@ use std::path::Path;
 
 use serde::Serialize;
 
-use crate::growth::Case;
 use crate::plots::{self, Panel};
 use crate::report::{bytes, percent, rounded, table, took};
 use crate::samples::Sample;
@@ -19,7 +18,9 @@ pub type Column = (&'static str, &'static str, Unit);
 pub enum Unit {
     /// A number without a unit, or a number per second.
     Number,
+    /// A size.
     Bytes,
+    /// A time.
     Micros,
     /// A ratio of two figures.
     Share,
@@ -35,6 +36,15 @@ pub struct Drawn {
     pub figures: &'static [(&'static str, &'static str)],
     /// Factor that converts the figures to the unit of the panel.
     pub scale: f64,
+}
+
+/// Describes a panel.
+pub const fn drawn(
+    caption: &'static str,
+    figures: &'static [(&'static str, &'static str)],
+    scale: f64,
+) -> Drawn {
+    Drawn { caption, figures, scale }
 }
 
 /// Figures that were measured together.
@@ -57,6 +67,7 @@ pub struct Point {
 pub struct Series {
     /// Name of the series.
     pub series: &'static str,
+    /// The points, in the order in which they were measured.
     pub points: Vec<Point>,
     /// Why the series stopped before all its points were measured; `None` if it is complete.
     pub ended: Option<String>,
@@ -78,10 +89,10 @@ impl Point {
         }
     }
 
-    fn cells(&self, case: &Case) -> Vec<String> {
+    fn cells(&self, columns: &[Column]) -> Vec<String> {
         let mut cells = vec![self.at.clone()];
         cells.extend(self.load.clone());
-        for (name, _, unit) in case.columns {
+        for (name, _, unit) in columns {
             cells.push(self.figure(name).map_or("-".to_owned(), |figure| unit.text(figure)));
         }
         if let Some(sample) = &self.sample {
@@ -104,37 +115,42 @@ impl Unit {
 }
 
 impl Series {
-    /// Returns the series as a table with a heading.
-    pub fn text(&self, case: &Case) -> String {
+    /// Returns the series as a table. `cause` is the title of its first column, and `note` its heading.
+    pub fn text(&self, cause: &str, columns: &[Column], note: &str) -> String {
         let has_load = self.points.iter().any(|point| point.load.is_some());
-        let mut header = vec![case.cause];
+        let mut header = vec![cause];
         header.extend(has_load.then_some("load"));
-        header.extend(case.columns.iter().map(|(_, title, _)| title));
+        header.extend(columns.iter().map(|(_, title, _)| title));
         if has_load {
             header.extend(["foreign", "stolen", ""]);
         }
-        let rows = self.points.iter().map(|point| point.cells(case));
-        let mut lines = vec![format!("{}: {}", self.series, case.note)];
+        let rows = self.points.iter().map(|point| point.cells(columns));
+        let mut lines = vec![format!("{}: {note}", self.series)];
         lines.extend(table(&header, rows, if has_load { 2 } else { 1 }));
         lines.extend(self.ended.as_ref().map(|why| format!("ended early: {why}")));
         lines.join("\n")
     }
 
-    /// Draws the series into an SVG file.
-    pub fn draw(&self, case: &Case, path: &Path) -> anyhow::Result<()> {
+    /// Draws the series into an SVG file. `axis` is the name of the cause.
+    pub fn draw(
+        &self,
+        axis: &str,
+        columns: &[Column],
+        panels: [Drawn; 2],
+        path: &Path,
+    ) -> anyhow::Result<()> {
         let mut causes: Vec<&str> = self.points.iter().map(|point| &*point.at).collect();
         let mut seen = std::collections::BTreeSet::new();
         causes.retain(|cause| seen.insert(*cause));
-        let panels = case.panels.map(|drawn| self.panel(case, &drawn, &causes));
-        plots::draw(path, case.cause, &causes, &panels)
+        let panels = panels.map(|drawn| self.panel(columns, &drawn, &causes));
+        plots::draw(path, axis, &causes, &panels)
     }
 
     /// Returns a panel with a curve for each load and figure. Noisy points are left out, except for
     /// figures in bytes, which do not depend on other work.
-    fn panel(&self, case: &Case, drawn: &Drawn, causes: &[&str]) -> Panel {
-        let is_of_bytes = |figure| {
-            case.columns.iter().any(|(name, _, unit)| *name == figure && *unit == Unit::Bytes)
-        };
+    fn panel(&self, columns: &[Column], drawn: &Drawn, causes: &[&str]) -> Panel {
+        let is_of_bytes =
+            |figure| columns.iter().any(|(name, _, unit)| *name == figure && *unit == Unit::Bytes);
         let mut panel = Panel { caption: drawn.caption, curves: Vec::new() };
         for point in &self.points {
             let place = causes.iter().position(|cause| *cause == point.at).unwrap_or_default();
@@ -155,18 +171,13 @@ impl Series {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::growth::PLAIN;
 
-    const CASE: Case = Case {
-        cause: "nodes",
-        columns: &[("rate", "operations/s", Unit::Number), ("memory", "memory", Unit::Bytes)],
-        panels: [
-            Drawn { caption: "KiB", figures: &[("memory", "")], scale: 1.0 / 1_024.0 },
-            Drawn { caption: "p99 in ms", figures: &[("p99", "p99")], scale: 1e-3 },
-        ],
-        note: "how it is done",
-        ..PLAIN
-    };
+    const COLUMNS: &[Column] =
+        &[("rate", "operations/s", Unit::Number), ("memory", "memory", Unit::Bytes)];
+    const PANELS: [Drawn; 2] = [
+        drawn("KiB", &[("memory", "")], 1.0 / 1_024.0),
+        drawn("p99 in ms", &[("p99", "p99")], 1e-3),
+    ];
 
     fn series() -> Series {
         let point = |at: &str, load: &str, noisy| Point {
@@ -187,7 +198,7 @@ mod tests {
 
     #[test]
     fn a_table_tells_what_is_noisy_and_why_it_ends() {
-        let text = series().text(&CASE);
+        let text = series().text("nodes", COLUMNS, "how it is done");
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(lines.len(), 7, "{text}");
         assert_eq!(lines[0], "nodes: how it is done");
@@ -199,7 +210,7 @@ mod tests {
 
     #[test]
     fn each_load_has_a_curve_without_its_noisy_points_but_for_bytes() {
-        let [memory, times] = CASE.panels.map(|drawn| series().panel(&CASE, &drawn, &["3", "5"]));
+        let [memory, times] = PANELS.map(|drawn| series().panel(COLUMNS, &drawn, &["3", "5"]));
         let both = vec![(0, 2.0), (1, 2.0)];
         let curve = |name: &str, points: &[_]| (name.to_owned(), points.to_vec());
         assert_eq!(memory.curves, [curve("SET 1", &both), curve("SET 2", &both)]);

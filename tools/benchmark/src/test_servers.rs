@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use config::Transport;
 use console::exit::{self, Failure};
-use testbed::builder::{Pace, Setup};
+use testbed::builder::{Builder, Pace, Setup};
 use testbed::cluster::Cluster;
 use testbed::node::Node;
 use testbed::view::View;
@@ -39,6 +39,7 @@ pub trait Server {
 /// A cluster of our nodes, which are connected directly instead of through the test bed's links.
 #[derive(Debug)]
 pub struct Hosted {
+    /// The nodes.
     pub cluster: Cluster,
     /// Whether the load is sent to all nodes, not only to the leader.
     spread: bool,
@@ -58,7 +59,11 @@ pub fn usual(nodes: u16, transport: Option<Transport>) -> Setup {
 impl Hosted {
     /// Creates and starts a cluster.
     pub fn start(place: &BenchDirectory, setup: Setup, spread: bool) -> anyhow::Result<Hosted> {
-        let cluster = Cluster::start(setup, Some(&place.directory))?;
+        let mut builder = Builder::from(setup).within(&place.directory);
+        if let Some(program) = &place.program {
+            builder = builder.program(program);
+        }
+        let cluster = builder.start()?;
         let Setup { nodes, transport, .. } = setup;
         let plural = if nodes == 1 { "node" } else { "nodes" };
         let has_secret = setup.settings.iter().any(|(name, _)| *name == SECRET);

@@ -13,7 +13,7 @@ use config::Address;
 use config::create::PEER_PORT_OFFSET;
 use console::signals::Interrupt;
 
-use super::builder::{self, Builder, Pace, Setup};
+use super::builder::{self, Builder, Pace};
 use super::configuration;
 use super::guard::Guard;
 use super::node::Node;
@@ -52,13 +52,6 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Creates and starts a cluster, as [`Builder::start`] does. `within` is the directory for the
-    /// temporary directory, if not the system's.
-    pub fn start(setup: Setup, within: Option<&Path>) -> anyhow::Result<Cluster> {
-        let builder = Builder::from(setup);
-        within.map_or(builder.clone(), |within| builder.within(within)).start()
-    }
-
     pub(crate) fn create(builder: &Builder) -> anyhow::Result<Cluster> {
         let program = match &builder.program {
             Some(program) => program.clone(),

@@ -124,21 +124,22 @@ fn a_recovery_keeps_the_writes_that_only_the_witness_has() {
     site.awaits(0, &["cli", "set", "kept", "yes"], |_| true);
     drop(a);
     site.empty(0);
-    // With its usual timeout, it would borrow the witness's entries, and heal the cluster by itself.
+    // With its usual timeout, it would win an election, and heal the cluster by itself.
     let b = site.start(1, &[("RAFT_WITNESS", "false"), ("RAFT_ELECTION", "60s")]);
     let mut a = start(0);
     logs(&mut a, "is empty, and this node waits");
     let recovered = site.ok(0, "recover --yes");
-    assert!(recovered.contains("the log of the witness in node c extends"), "{recovered}");
-    assert!(
-        recovered.ends_with(
-            "done: a, b, c vote
-"
-        ),
-        "{recovered}"
-    );
     drop(b);
     site.await_key(0);
+    // Node b borrows the entries as soon as the witness has connected to it, which may be first.
+    let last_entry = |node: &str| {
+        let line =
+            recovered.lines().find(|line| line.starts_with(&format!("node {node} has the writes")));
+        line.and_then(|line| line.split_once("(entry ")).expect("a last entry").1
+    };
+    let is_extended = recovered.contains("the log of the witness in node c extends");
+    assert_eq!(is_extended, last_entry("b") != last_entry("c"), "{recovered}");
+    assert!(recovered.ends_with("done: a, b, c vote\n"), "{recovered}");
 }
 
 #[test]

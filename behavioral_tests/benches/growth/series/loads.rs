@@ -13,12 +13,12 @@ use console::units;
 use servers::group::apply::sessions::WINDOW;
 
 use super::{Bed, DEPTH, startup_time};
-use crate::options::Load;
-use crate::report::{bytes, grouped};
-use crate::requests::Operation;
-use crate::rounds::{self, Round};
-use crate::test_servers::Server;
-use crate::{fill, machine, open_files, samples};
+use benchmark::options::Load;
+use benchmark::report::{bytes, grouped};
+use benchmark::requests::Operation;
+use benchmark::rounds::{self, Round};
+use benchmark::test_servers::Server;
+use benchmark::{fill, machine, open_files, samples};
 
 /// Number of bytes in a megabyte.
 const MEGA: f64 = 1e6;
@@ -99,7 +99,7 @@ pub fn idle(bed: &mut Bed<'_>, count: u64) -> anyhow::Result<()> {
 
 /// Opens `count` connections that the server has answered once, and makes sure that this process
 /// can open `others` more.
-pub fn idle_connections(
+fn idle_connections(
     address: SocketAddr,
     count: usize,
     others: usize,

@@ -4,9 +4,9 @@ use config::Transport;
 use testbed::builder::{Settings, Setup};
 
 use super::{Bed, large_data, loads, snapshots};
-use crate::series::Unit::{Bytes, Micros, Number, Share};
-use crate::series::{Column, Drawn};
-use crate::test_servers::usual;
+use benchmark::series::Unit::{Bytes, Micros, Number, Share};
+use benchmark::series::{Column, Drawn, drawn};
+use benchmark::test_servers::usual;
 
 /// Description of a series.
 pub struct Case {
@@ -42,17 +42,9 @@ const ROOM: Settings = &[("RAFT_CLIENT_MAX_CLIENTS", "11000")];
 /// Prevents snapshots, which would replace a part of the log.
 const WHOLE_LOG: Settings = &[("RAFT_STORAGE_SNAPSHOT", "1024GiB")];
 
-pub const fn drawn(
-    caption: &'static str,
-    figures: &'static [(&'static str, &'static str)],
-    scale: f64,
-) -> Drawn {
-    Drawn { caption, figures, scale }
-}
-
 /// Defaults for a series: one measurement on a cluster of three nodes with the default
 /// configuration.
-pub const PLAIN: Case = Case {
+const PLAIN: Case = Case {
     name: "",
     causes: &[0],
     quick: u64::MAX,

@@ -1,32 +1,49 @@
-//! `raft bench growth`: measures how the cost of our server grows with each of several causes, such
+//! `growth series`: measures how the cost of our server grows with each of several causes, such
 //! as the number of keys. Each value of a cause has a new cluster, so that nothing of earlier
 //! measurements is in its log and memory.
 
 mod cases;
 mod large_data;
-pub mod loads;
+mod loads;
 mod snapshots;
 mod startup_time;
 
 use std::fs;
+use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::Context;
 use console::exit::{self, Failure};
-use console::{print, signals};
+use console::print;
+use structopt::StructOpt;
 
-pub use self::cases::{Case, NAMES, PLAIN, drawn};
-
-use self::cases::CASES;
-use crate::directory::BenchDirectory;
-use crate::machine;
-use crate::options::{Growth, Load};
-use crate::samples::{self, Sample};
-use crate::series::{Point, Series};
-use crate::test_servers::{Hosted, Server};
+use self::cases::{CASES, Case, NAMES};
+use crate::Common;
+use benchmark::directory::BenchDirectory;
+use benchmark::machine;
+use benchmark::options::Load;
+use benchmark::samples::{self, Sample};
+use benchmark::series::{Point, Series};
+use benchmark::test_servers::{Hosted, Server};
 
 /// Number of requests in flight on each client, in loads with more than one.
 const DEPTH: usize = 16;
+
+/// Measures how performance scales with value size, log length, and the number of keys, nodes,
+/// connections and sessions
+#[derive(Debug, StructOpt)]
+#[structopt(after_help = "EXAMPLE:\n    growth series --only size,idle --plots plots")]
+pub struct Options {
+    /// Measures only these series: size, keys, nodes, where, idle, once, sessions, restart,
+    /// snapshot, catchup; and the long ones: time, gigabyte, gigabyte-brief, gigabytes [default:
+    /// all but the long ones]
+    #[structopt(long, value_name = "NAME,...", use_delimiter = true, hide_possible_values = true, possible_values = &NAMES)]
+    only: Vec<String>,
+    /// Draws each series as an SVG file in DIR
+    #[structopt(long, value_name = "DIR", parse(from_os_str))]
+    plots: Option<PathBuf>,
+    #[structopt(flatten)]
+    common: Common,
+}
 
 /// The cluster for one value of a cause, and the series that is measured.
 pub struct Bed<'a> {
@@ -40,15 +57,14 @@ pub struct Bed<'a> {
 
 /// Runs the subcommand. If a series fails, the next ones are still measured, as other clusters may
 /// fare better. Only a failure before the very first point ends the subcommand.
-pub fn growth(options: Growth) -> anyhow::Result<()> {
-    signals::end_at_first().context("cannot wait for signals")?;
+pub fn run(options: &Options) -> anyhow::Result<()> {
     if let Some(directory) = &options.plots {
         fs::create_dir_all(directory).map_err(|error| {
             let text = format!("cannot create --plots {}: {error}", directory.display());
             Failure::new(exit::CANNOT_CREATE, text)
         })?;
     }
-    let place = BenchDirectory::new(options.hosting.data.as_deref())?;
+    let place = options.common.directory()?;
     let is_wanted = |case: &&Case| match &options.only[..] {
         [] => !case.is_long,
         named => named.iter().any(|name| name == case.name),
@@ -57,27 +73,27 @@ pub fn growth(options: Growth) -> anyhow::Result<()> {
     let mut ended = Ok(());
     for case in CASES.iter().filter(is_wanted) {
         let mut series = Series { series: case.name, points: Vec::new(), ended: None };
-        if let Err(error) = measure(&options, &place, case, &mut series) {
+        if let Err(error) = measure(options, &place, case, &mut series) {
             if series.points.is_empty() && all.is_empty() {
                 return Err(error);
             }
             series.ended = Some(error.to_string());
             ended = ended.and(Err(error));
         }
-        if options.output.is_table() {
-            print::line(series.text(case) + "\n")?;
+        if options.common.output.is_table() {
+            print::line(series.text(case.cause, case.columns, case.note) + "\n")?;
         }
         all.push((series, case));
     }
-    if !options.output.is_table() {
+    if !options.common.output.is_table() {
         let all: Vec<&Series> = all.iter().map(|(series, _)| series).collect();
         print::line(serde_json::to_string(&all)?)?;
     }
     for (series, case) in all.iter().filter(|(series, _)| !series.points.is_empty()) {
         let Some(directory) = &options.plots else { break };
         let path = directory.join(format!("growth-{}.svg", series.series));
-        series.draw(case, &path)?;
-        if options.output.is_table() {
+        series.draw(case.cause, case.columns, case.panels, &path)?;
+        if options.common.output.is_table() {
             print::line(path.display())?;
         }
     }
@@ -87,7 +103,7 @@ pub fn growth(options: Growth) -> anyhow::Result<()> {
 /// Measures a series, for one value of its cause after another. After an error, `series` contains
 /// the points so far.
 fn measure(
-    options: &Growth,
+    Options { common: options, .. }: &Options,
     place: &BenchDirectory,
     case: &Case,
     series: &mut Series,

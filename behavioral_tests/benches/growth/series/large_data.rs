@@ -18,10 +18,10 @@ use states::random::SplitMix64;
 
 use self::of_redis::Pair;
 use super::{Bed, loads};
-use crate::machine::{self, Processes};
-use crate::options::Load;
-use crate::report::{grouped, in_micros};
-use crate::{fill, requests, samples};
+use benchmark::machine::{self, Processes};
+use benchmark::options::Load;
+use benchmark::report::{grouped, in_micros};
+use benchmark::{fill, requests, samples};
 
 /// Size of a value, in bytes.
 const SIZE: usize = 1 << 10;

@@ -13,10 +13,10 @@ use client::{Client, Reply};
 use testbed::cluster::Cluster;
 use testbed::view::View;
 
-use crate::report::in_micros;
-use crate::requests;
-use crate::rounds::Spread;
-use crate::test_servers::{Hosted, TIMEOUT};
+use benchmark::report::in_micros;
+use benchmark::requests;
+use benchmark::rounds::Spread;
+use benchmark::test_servers::{Hosted, TIMEOUT};
 
 /// Times that one node took to start, in microseconds.
 #[derive(Clone, Copy, Debug)]

@@ -10,9 +10,9 @@ use anyhow::{Context, ensure};
 use client::info::Info;
 
 use super::{POLL_INTERVAL, Subject, TIMEOUT, Work, ask, run, write};
-use crate::directory::BenchDirectory;
-use crate::machine;
-use crate::redis::Redis;
+use benchmark::directory::BenchDirectory;
+use benchmark::machine;
+use benchmark::redis::Redis;
 
 /// A master, and a server that becomes its replica.
 pub struct Pair {

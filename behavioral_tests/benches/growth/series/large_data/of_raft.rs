@@ -3,13 +3,13 @@
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
-use std::{env, fs, thread};
+use std::{fs, thread};
 
 use anyhow::Context;
 
 use super::{POLL_INTERVAL, Subject, Work, ask, run, write};
-use crate::growth::{Bed, startup_time};
-use crate::machine;
+use crate::series::{Bed, startup_time};
+use benchmark::machine;
 
 /// Number of writes that an old node misses: more than a leader keeps behind a snapshot.
 const MISSED: u64 = 8_000;
@@ -58,7 +58,7 @@ impl Subject for Bed<'_> {
             Work::Snapshot => self.snapshot(self.leader).map(|()| machine::peak(id)),
             Work::Backup => {
                 let at = format!("--at={address}");
-                run(Command::new(env::current_exe()?).args(["backup", &at]).arg(file))
+                run(Command::new(self.place.program()?).args(["backup", &at]).arg(file))
             }
             Work::Restart | Work::EmptyNode | Work::OldNode => {
                 self.hosted.cluster.start_node(self.follower)?;

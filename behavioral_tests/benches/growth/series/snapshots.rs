@@ -14,11 +14,11 @@ use testbed::view::View;
 
 use super::startup_time::{self, Starts};
 use super::{Bed, DEPTH};
-use crate::options::Load;
-use crate::report::{grouped, in_micros};
-use crate::samples;
-use crate::test_servers::{Hosted, Server, TIMEOUT};
-use crate::{fill, generator};
+use benchmark::options::Load;
+use benchmark::report::{grouped, in_micros};
+use benchmark::samples;
+use benchmark::test_servers::{Hosted, Server, TIMEOUT};
+use benchmark::{fill, generator};
 
 /// Pause between two queries of the nodes' status, which cost them something.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);

@@ -1,0 +1,164 @@
+//! A server that is being measured, with the data of one section.
+
+use std::fmt;
+use std::fs;
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::time::Duration;
+
+use anyhow::{Context, anyhow, bail, ensure};
+use benchmark::open_files;
+use benchmark::replies::{Outcome, Replies};
+use benchmark::test_servers::TIMEOUT;
+use client::{Client, Reply};
+
+use super::cases::{Case, Preparation, Section};
+use super::template::{Interface, Pipeline, Values};
+
+/// Number of commands in one pipeline while data is written.
+const FILL_DEPTH: usize = 10_000;
+
+/// The first error among the replies to a pipeline.
+#[derive(Debug)]
+pub struct Refused(pub String);
+
+impl Refused {
+    pub fn is_unknown_command(&self) -> bool {
+        self.0.to_lowercase().contains("unknown")
+    }
+}
+
+impl fmt::Display for Refused {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for Refused {}
+
+pub struct Subject {
+    process: u32,
+    stream: TcpStream,
+    buffer: Vec<u8>,
+    values: Values,
+    /// Further connections, which only stay open.
+    clients: Vec<TcpStream>,
+}
+
+impl Subject {
+    /// Replaces the server's data by that of a section.
+    pub fn prepare(
+        (address, process): (SocketAddr, u32),
+        section: &Section,
+        size: usize,
+    ) -> anyhow::Result<Subject> {
+        let stream = TcpStream::connect(address)?;
+        stream.set_nodelay(true)?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        let (buffer, values) = (vec![0; 1 << 18], Values::new(size));
+        let mut subject = Subject { process, stream, buffer, values, clients: Vec::new() };
+        subject.send_all([["flushall", "sync"].as_slice(), &["function", "flush"]])?;
+        for preparation in &section.preparations {
+            subject.apply(preparation, address, size)?;
+        }
+        Ok(subject)
+    }
+
+    fn apply(
+        &mut self,
+        step: &Preparation,
+        address: SocketAddr,
+        size: usize,
+    ) -> anyhow::Result<()> {
+        match step {
+            Preparation::Once(command) => self.send_all([self.values.fill(command, 1)])?,
+            Preparation::Each(command) => {
+                for first in (1..=size).step_by(FILL_DEPTH) {
+                    let indexes = (first..=size).take(FILL_DEPTH);
+                    self.send_all(Vec::from_iter(indexes.map(|at| self.values.fill(command, at))))?;
+                }
+            }
+            Preparation::Clients(command) => {
+                // Both servers have such clients at the same time.
+                open_files::allow(2 * (self.clients.len() + size), || "a section".into())?;
+                for index in 1..=size {
+                    let (mut client, mut request) =
+                        (TcpStream::connect(address)?, Pipeline::default());
+                    request.push(&self.values.fill(command, index));
+                    client.write_all(&request.bytes)?;
+                    self.clients.push(client);
+                    self.send_all([["ping"]])?; // or the server's backlog would overflow
+                }
+            }
+            Preparation::Let(name, command) => {
+                let mut client = Client::connect(&address.to_string(), TIMEOUT)?;
+                match client.call(&self.values.fill(command, 1))? {
+                    Reply::Bulk(value) => self.values.words.insert(name.clone(), value),
+                    other => bail!("{name} is no string: {other:?}"),
+                };
+            }
+        }
+        Ok(())
+    }
+
+    fn send_all<W: AsRef<[u8]>>(
+        &mut self,
+        commands: impl IntoIterator<Item = impl AsRef<[W]>>,
+    ) -> anyhow::Result<()> {
+        let mut pipeline = Pipeline::default();
+        commands.into_iter().for_each(|words| pipeline.push(words.as_ref()));
+        Ok(self.exchange(&pipeline)??)
+    }
+
+    pub fn pipeline(&self, case: &Case, interface: Interface, depth: usize) -> Pipeline {
+        self.values.pipeline(case, interface, depth)
+    }
+
+    /// Sends a pipeline `passes` times, and returns the server's CPU time for that.
+    pub fn time(
+        &mut self,
+        pipeline: &Pipeline,
+        passes: usize,
+    ) -> anyhow::Result<Result<Duration, Refused>> {
+        let before = self.cpu_time()?;
+        for _ in 0..passes {
+            if let Err(refused) = self.exchange(pipeline)? {
+                return Ok(Err(refused));
+            }
+        }
+        Ok(Ok(self.cpu_time()?.saturating_sub(before)))
+    }
+
+    fn exchange(&mut self, pipeline: &Pipeline) -> anyhow::Result<Result<(), Refused>> {
+        self.stream.write_all(&pipeline.bytes)?;
+        let (mut replies, mut received, mut result) = (Replies::default(), 0, Ok(()));
+        while received < pipeline.requests {
+            let count = self.stream.read(&mut self.buffer)?;
+            ensure!(count > 0, "the server has closed the connection");
+            let fed = replies.feed(&self.buffer[..count], |outcome| {
+                received += 1;
+                if let (Outcome::Refused(text), Ok(())) = (outcome, &result) {
+                    result = Err(Refused(String::from_utf8_lossy(text).into_owned()));
+                }
+            });
+            fed.map_err(|_| anyhow!("the server's reply is not RESP2"))?;
+        }
+        Ok(result)
+    }
+
+    /// Returns the time that the server's threads have run, once they all sleep. Until then, the
+    /// kernel has not counted the current time slice, and the server may still be freeing memory.
+    fn cpu_time(&self) -> anyhow::Result<Duration> {
+        let tasks = fs::read_dir(format!("/proc/{}/task", self.process))?;
+        let tasks = Vec::from_iter(tasks.flatten().map(|task| task.path()));
+        let read = |file: &str| {
+            Vec::from_iter(tasks.iter().flat_map(|task| fs::read_to_string(task.join(file))))
+        };
+        while read("stat").iter().any(|stat| stat.contains(") R ")) {
+            std::thread::sleep(Duration::from_micros(100));
+        }
+        let nanos = |line: &String| line.split(' ').next()?.parse::<u64>().ok();
+        let total = read("schedstat").iter().map(nanos).sum::<Option<u64>>();
+        total.map(Duration::from_nanos).context("cannot read the server's CPU time")
+    }
+}
