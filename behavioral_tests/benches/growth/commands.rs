@@ -45,7 +45,7 @@ const ROUNDS: usize = 3;
 const ROUND: Duration = Duration::from_millis(8);
 
 /// Maximum number of times that one pipeline repeats a case, and its maximum size in bytes.
-const MAX_DEPTH: usize = 500;
+const MAX_DEPTH: usize = 1_000;
 const MAX_PIPELINE_BYTES: usize = 4 << 20;
 
 /// Maximum number of times that a round sends its pipeline.
@@ -161,8 +161,8 @@ impl Rounds {
         let mut pipeline = subject.pipeline(case, interface, 1);
         let max_depth = (MAX_PIPELINE_BYTES / pipeline.bytes.len()).clamp(1, MAX_DEPTH);
         let (mut depth, mut passes) = (1, 1);
-        // The time of a lone request is mostly that of waking up and syncing, so this takes two steps.
-        for _ in 0..2 {
+        // The time of a lone request is mostly that of waking up and syncing, so this takes steps.
+        for _ in 0..3 {
             let time = match subject.time(&pipeline, 1)? {
                 Ok(time) if time < ROUND / 2 => time.max(ROUND / MAX_DEPTH as u32),
                 Ok(_) => break,

@@ -18,6 +18,7 @@ mod much_data;
 mod order;
 mod overload;
 mod permissions;
+mod pipelined_waits;
 mod queues;
 mod restarts;
 mod sentinel;

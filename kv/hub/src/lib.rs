@@ -228,6 +228,11 @@ impl Hub {
         !self.waiters.is_empty()
     }
 
+    /// Returns the number of clients that have a subscription.
+    pub fn subscribed_clients(&self) -> usize {
+        self.subscribers.subscribed
+    }
+
     /// Returns the number of clients that sleep.
     pub fn sleeping(&self) -> usize {
         self.waiters.sleeping()

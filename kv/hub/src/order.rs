@@ -55,6 +55,11 @@ impl Hub {
         self.waiters.is_contested(key, before)
     }
 
+    /// Returns whether a blocking command on this key must line up behind other clients.
+    pub fn is_awaited(&self, key: &Key) -> bool {
+        self.waiters.is_awaited(key)
+    }
+
     /// Places a client's batch.
     pub fn barrier(&mut self, conflicts: Conflicts, client: u64, arrived: Time) -> Barrier {
         // A follower may have acknowledged a push that it has not applied, which only a look shows.

@@ -66,6 +66,8 @@ pub struct Subscribers {
     /// Whether this node has applied the beginning of the epoch.
     is_established: bool,
     all: BTreeMap<u64, Subscriber>,
+    /// Number of those that have a subscription.
+    pub subscribed: usize,
     by_name: [BTreeMap<Name, BTreeMap<u64, Rc<Inbox>>>; 3],
     /// By a ticket that rises.
     changes: BTreeMap<u64, Change>,
@@ -113,6 +115,7 @@ impl Subscribers {
             epoch,
             is_established: false,
             all: BTreeMap::new(),
+            subscribed: 0,
             by_name: Default::default(),
             changes: BTreeMap::new(),
             last_ticket: 0,
@@ -190,7 +193,7 @@ impl Subscribers {
 
     pub fn leave(&mut self, client: u64) {
         let Some(Subscriber { inbox, mut names }) = self.all.remove(&client) else { return };
-        inbox.counts.set([0; 3]);
+        self.subscribed -= usize::from(inbox.counts.take() != [0; 3]);
         inbox.named.set(0);
         inbox.clear();
         for (audience, names) in Audience::ALL.into_iter().zip(&names) {
@@ -374,7 +377,8 @@ impl Subscribers {
                 &mut bytes,
                 if audience == Audience::Shard { shards } else { channels + patterns },
             );
-            subscriber.inbox.counts.set(counts);
+            self.subscribed += usize::from(counts != [0; 3]);
+            self.subscribed -= usize::from(subscriber.inbox.counts.replace(counts) != [0; 3]);
             subscriber.inbox.push(Push::new(bytes, &self.waiting));
         }
         self.all.insert(client, subscriber);

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use messages::NodeId;
 use states::Micros;
 use store::blocking_queries::size_in_look;
-use store::events::Line;
+use store::events::{Key, Line, Want};
 
 /// Maximum number of lines with a hint, and size of each in bytes.
 const MOST_LINES: usize = 4096;
@@ -49,6 +49,13 @@ impl Turns {
 
     pub fn has(&self, line: &Line, node: NodeId) -> bool {
         self.lines.get(line).is_some_and(|nodes| nodes.contains(&node))
+    }
+
+    pub fn exist_for(&self, key: &Key) -> bool {
+        self.lines
+            .range((key.clone(), Want::Element)..)
+            .next()
+            .is_some_and(|(line, _)| line.0 == *key)
     }
 
     /// Returns the nodes that go before this one.

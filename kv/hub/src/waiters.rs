@@ -56,6 +56,8 @@ pub struct Waiters {
     all: BTreeMap<u64, Waiter>,
     by_client: BTreeMap<u64, u64>,
     last: u64,
+    /// Number of waiters whose inbox says that they sleep.
+    sleeping: usize,
     lines: BTreeMap<Line, Queue>,
     /// The lines that need a look, and those of the look that is under way.
     doubted: BTreeSet<Line>,
@@ -82,6 +84,7 @@ impl Waiters {
             all: BTreeMap::new(),
             by_client: BTreeMap::new(),
             last: 0,
+            sleeping: 0,
             lines: BTreeMap::new(),
             doubted: BTreeSet::new(),
             looked_at: BTreeSet::new(),
@@ -102,7 +105,7 @@ impl Waiters {
     }
 
     pub fn sleeping(&self) -> usize {
-        self.all.values().filter(|waiter| waiter.inbox.is_asleep()).count()
+        self.sleeping
     }
 
     /// Returns whether the node needs the store's events about keys and attempts.
@@ -215,7 +218,7 @@ impl Waiters {
     /// Removes a waiter that makes no attempt.
     fn remove(&mut self, number: u64) -> Option<Waiter> {
         let waiter = self.all.remove(&number)?;
-        waiter.inbox.is_asleep.set(false);
+        self.sleeping -= usize::from(waiter.inbox.is_asleep.take());
         self.events.remove_reader(number);
         self.by_client.remove(&waiter.inbox.client);
         waiter.deadline.inspect(|deadline| _ = self.deadlines.remove(&(*deadline, number)));
@@ -380,7 +383,7 @@ impl Waiters {
             let deferral = reply.and_then(|reply| Deferral::of(reply, false));
             if is_nil || deferral == Some(Deferral::BatchSpent) {
                 waiter.has_found_nothing |= is_nil;
-                waiter.inbox.is_asleep.set(true);
+                self.sleeping += usize::from(!waiter.inbox.is_asleep.replace(true));
                 for line in &waiter.wait.lines {
                     let Some(queue) = self.lines.get_mut(line) else { continue };
                     (queue.available, queue.has_missed) = (0, true);
@@ -461,7 +464,7 @@ impl Waiters {
             self.all
                 .get(&number)
                 .filter(|waiter| waiter.stage == WaiterStage::Asleep)
-                .inspect(|it| it.inbox.is_asleep.set(true));
+                .inspect(|it| self.sleeping += usize::from(!it.inbox.is_asleep.replace(true)));
             self.settle(number);
         }
     }

@@ -34,6 +34,7 @@ mod submission;
 mod timing;
 mod tracking;
 mod transactions;
+mod waits_in_batch;
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -110,6 +111,13 @@ impl Drop for CounterGuard<'_> {
     }
 }
 
+impl<B> Drop for Connection<B> {
+    fn drop(&mut self) {
+        let watches = self.client_session.client.holding.get().watched_keys > 0;
+        self.permit.server.watching.update(|count| count - usize::from(watches));
+    }
+}
+
 impl<B: Backend> Connection<B> {
     pub(crate) fn new(
         stream: Socket,
@@ -123,6 +131,7 @@ impl<B: Backend> Connection<B> {
             client_session: ConnectionState::new(client),
             requests: Pipeline::new(
                 SizeLimit::of_node(&permit.server),
+                permit.server.settings.node,
                 backend.status().level,
                 login,
                 Rc::clone(&permit.server.memory.pressure),
@@ -170,6 +179,9 @@ impl<B: Backend> Connection<B> {
             if server.pause.get().is_some() {
                 Box::pin(self.sit_out_pause()).await?;
             }
+            if self.requests.has_waits() {
+                self.limit_waits_in_batch();
+            }
             if let Some(barrier) = self.find_barrier() {
                 Box::pin(self.wait_at(barrier)).await?;
             }
@@ -183,6 +195,11 @@ impl<B: Backend> Connection<B> {
                 Box::pin(self.retry(deferral, batching, &mut outcome)).await?;
             }
 
+            if matches!(outcome, Some(Outcome::Uncertain { .. })) && self.requests.tries_pop() {
+                // As in the hub: workers end at an error that they do not know.
+                return Err(io::ErrorKind::ConnectionAborted.into());
+            }
+
             self.update_session_after_batch(outcome.as_ref());
             if self.requests.are_for_the_store() {
                 self.compose(outcome.as_ref(), &NOTHING_FETCHED);
@@ -191,6 +208,9 @@ impl<B: Backend> Connection<B> {
             }
             let is_served = matches!(outcome, None | Some(Outcome::Done { .. }));
             let is_broken = self.end_batch_and_report_protocol_error();
+            if outcome.is_none() && !is_broken && self.may_hold_replies_back() {
+                continue;
+            }
             drop(outcome);
 
             let has_waited = self.write().await?;
@@ -281,7 +301,7 @@ impl<B: Backend> Connection<B> {
             client.active.set(arrived);
             client.command.update(|before| slot.name().unwrap_or(before));
         }
-        client.holding.set(Holding {
+        let before = client.holding.replace(Holding {
             database: self.requests.transactions.scope.database,
             is_resp3: self.client_session.protocol == Protocol::Resp3,
             reads_stale: self.client_session.reads_stale.is_some(),
@@ -294,6 +314,10 @@ impl<B: Backend> Connection<B> {
             kept_bytes: self.listening.memory_bytes
                 + buffer_pool::retained(&self.requests, &self.output.buffer),
         });
+        let [did_watch, watches] = [before, client.holding.get()].map(|it| it.watched_keys > 0);
+        if watches != did_watch {
+            self.permit.server.watching.update(|count| if watches { count + 1 } else { count - 1 });
+        }
         client.inbox.set_resp3(self.client_session.protocol == Protocol::Resp3);
         if !self.permit.hold(client.holding.get().bytes(), || client.login.is_stranger()) {
             self.permit.server.disconnect(client.id);

@@ -109,6 +109,9 @@ pub struct RedisServer {
     pub(crate) reserve: reserved_connections::Reserve,
     pub(crate) waiting: Cell<usize>,
     pub(crate) unsent: Cell<usize>,
+    /// Number of connections that a pause or `WAIT` holds up, and of those that watch keys.
+    pub(crate) held_up: Cell<usize>,
+    pub(crate) watching: Cell<usize>,
     /// The bytes that all connections are charged for, and the part of clients without a login.
     pub(crate) held: Cell<usize>,
     pub(crate) held_by_strangers: Cell<usize>,
@@ -180,6 +183,8 @@ impl RedisServer {
             reserve: reserved_connections::Reserve::default(),
             waiting: Cell::new(0),
             unsent: Cell::new(0),
+            held_up: Cell::new(0),
+            watching: Cell::new(0),
             held: Cell::new(0),
             held_by_strangers: Cell::new(0),
             memory: Memory::default(),
@@ -261,8 +266,7 @@ impl RedisServer {
 
     /// Returns the number of clients that wait for an element, or are held up.
     pub(crate) fn blocked(&self) -> usize {
-        let held_up = self.roster.all().iter().filter(|client| client.is_held_up()).count();
-        held_up + self.listeners.as_ref().map_or(0, |listeners| listeners.hub.borrow().sleeping())
+        self.held_up.get() + self.listeners.as_ref().map_or(0, |it| it.hub.borrow().sleeping())
     }
 
     /// Closes a client as soon as its user may no longer run the command by which it listens.

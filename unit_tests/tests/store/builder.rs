@@ -21,7 +21,7 @@ proptest! {
             let element = Element { member: member.as_bytes(), value };
             if kind == Kind::List || !plain.contains(element.member) {
                 prop_assert!(builder.put(element) && plain.put(element));
-                prop_assert_eq!(builder.large.is_some(), plain.is_large());
+                prop_assert_eq!(builder.totals_if_large(), plain.is_large().then(|| (plain.len(), plain.size())));
             } else if padding % 4 == 0 {
                 prop_assert!(!builder.put(element));
                 return Ok(());

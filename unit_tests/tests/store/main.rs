@@ -10,6 +10,7 @@ mod digests;
 mod dump;
 mod effects;
 mod expiry;
+mod fast_paths;
 mod feed;
 mod fields;
 mod floats;

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use anyhow::bail;
+use rand::RngExt;
+use states::random::SplitMix64;
 use store::categories::{ADMIN, BLOCKING, SCRIPTING};
 
 use super::cases::{Case, Command, Work};
@@ -77,7 +79,9 @@ pub struct Values {
 
 impl Values {
     pub fn new(size: usize) -> Values {
-        let text = b"lorem ipsum 42, ".iter().copied().cycle().take(size).collect();
+        // Random, since Redis would compress a text that repeats.
+        let (letters, mut random) = (b"abcdefghijklmnopqrstuvwxyz0123  ", SplitMix64::new(1));
+        let text = (0..size).map(|_| letters[random.random_range(0..letters.len())]).collect();
         Values { size, words: BTreeMap::from([("{text}".to_owned(), text)]) }
     }
 

@@ -27,6 +27,11 @@ impl Waiters {
             && trying.any(|it| it.since <= before && it.lines_of(key).next().is_some())
     }
 
+    /// Returns whether a client of this node waits for a key, or one of another node is known to.
+    pub fn is_awaited(&self, key: &Key) -> bool {
+        self.lines_of(key).next().is_some() || self.turns.exist_for(key)
+    }
+
     /// Returns whether a reader would take an entry that is added now for an old one.
     pub fn lacks_last_id(&self, key: &Key, before: Time) -> bool {
         self.new_readers(key, before).any(|reader| reader.after(key).any(|id| id.is_none()))

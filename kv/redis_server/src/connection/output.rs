@@ -100,6 +100,17 @@ impl<B: Backend> Connection<B> {
         Ok(has_waited)
     }
 
+    /// Returns whether the replies can leave together with the next ones, since these are few and the
+    /// next request has arrived and needs nothing from the node. That saves a system call for each
+    /// request in a pipeline of commands that end a batch.
+    pub(super) fn may_hold_replies_back(&mut self) -> bool {
+        let is_free = !self.client_session.ends && self.permit.server.pause.get().is_none();
+        is_free && self.output.buffer.len() < KEPT / 2 && {
+            self.input.parse(&mut self.requests);
+            self.requests.is_answered_at_once()
+        }
+    }
+
     /// Like [`Output::poll_write`], and reads ahead while the socket takes nothing.
     fn poll_write(&mut self, cx: &mut Context) -> Poll<io::Result<usize>> {
         let wrote = self.output.poll_write(cx, &mut self.stream);

@@ -13,7 +13,7 @@ use states::Micros;
 use store::arguments::Arguments;
 
 use super::transactions::Transaction;
-use super::{Connection, MAX_READ_AHEAD_WHILE_STALLED};
+use super::{Connection, CounterGuard, MAX_READ_AHEAD_WHILE_STALLED};
 use crate::backend::Backend;
 use crate::fetch::backup::acknowledged;
 use crate::handlers::durability::Wanted;
@@ -24,10 +24,19 @@ use crate::server::client_list::{HeldUp, Pause};
 const FIRST_NAP: Micros = Micros(500);
 const LONGEST_NAP: Micros = Micros(50_000);
 
+/// Returns what a request waits for, if it is a valid `WAIT` or `WAITAOF`.
+pub(super) fn wanted_by((slot, request): (Slot, &[u8])) -> Option<Wanted> {
+    let Slot::Own(command) = slot else { return None };
+    command
+        .awaits_holders()
+        .then(|| Wanted::parse(command.arguments(Arguments::again(request))).ok())?
+}
+
 impl<B: Backend> Connection<B> {
     /// Waits until no pause holds the batch up.
     pub(super) async fn sit_out_pause(&mut self) -> io::Result<()> {
         let server = Rc::clone(&self.permit.server);
+        let _counted = CounterGuard::new(&server.held_up, 1);
         while let Some(pause) = server.pause.get().filter(|pause| self.is_paused_by(*pause)) {
             let now = (server.settings.clock)();
             if now >= pause.until || server.stopping.get() {
@@ -54,19 +63,23 @@ impl<B: Backend> Connection<B> {
         self.requests.slots().any(is_paused) || self.requests.executed().any(Transaction::writes)
     }
 
+    /// Returns the number of data nodes that hold every acknowledged write.
+    pub(super) fn guaranteed_copies(&self) -> usize {
+        let (server, backend) = (&self.permit.server, &self.backend);
+        match server.has_data(|| backend.status()) {
+            true => server.members(&backend.status()).guaranteed_copies(),
+            false => 1,
+        }
+    }
+
     /// Returns the number of data nodes that hold the connection's last write, when they are as many as
     /// the batch's `WAIT` asks for, or its time is over. One in a transaction does not wait.
     pub(super) async fn await_holders(&mut self) -> io::Result<Result<usize, Outcome>> {
         let (server, backend) = (Rc::clone(&self.permit.server), Rc::clone(&self.backend));
         let (client, clock) = (Rc::clone(&self.client_session.client), server.settings.clock);
         let begin = clock();
-        let asked = self.requests.last_own().filter(|(command, _)| command.awaits_holders());
-        let parse = |(_, request)| {
-            let mut arguments = Arguments::again(request);
-            arguments.next();
-            Wanted::parse(arguments).ok()
-        };
-        let wanted = asked.and_then(parse).unwrap_or(Wanted { holders: 0, timeout: Micros(0) });
+        let wanted = self.requests.slots().filter_map(wanted_by).max_by_key(|it| it.holders);
+        let wanted = wanted.unwrap_or(Wanted { holders: 0, timeout: Micros(0) });
         // A follower is not told where its client's write is, but it is among those answered so far.
         let index = match self.client_session.written {
             Some(index) => index,
@@ -75,10 +88,7 @@ impl<B: Backend> Connection<B> {
                 Err(outcome) => return Ok(Err(outcome)),
             },
         };
-        let guaranteed = match server.has_data(|| backend.status()) {
-            true => server.members(&backend.status()).guaranteed_copies(),
-            false => 1,
-        };
+        let (guaranteed, mut counted) = (self.guaranteed_copies(), None);
         let (mut nap, end) =
             (FIRST_NAP, (wanted.timeout > Micros(0)).then(|| begin + wanted.timeout));
         loop {
@@ -89,6 +99,7 @@ impl<B: Backend> Connection<B> {
                 return Ok(Ok(holders));
             }
             client.held_up.set(HeldUp::ByWait);
+            counted.get_or_insert_with(|| CounterGuard::new(&server.held_up, 1));
             self.nap(end.map_or(nap, |end| nap.min(end - now))).await?;
             nap = Micros(2 * nap.0).min(LONGEST_NAP);
         }

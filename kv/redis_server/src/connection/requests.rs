@@ -3,18 +3,19 @@
 
 mod deferred;
 mod order;
+mod waits;
 
 use std::rc::Rc;
 
-use bytes::Bytes;
-use messages::{Level, Operation};
+use bytes::{Buf, Bytes};
+use messages::{Level, NodeId, Operation};
 use servers::group::api::Batch;
 use states::{Micros, Time};
 use store::arguments::Arguments;
-use store::blocking_queries::Wait;
 use store::categories::{DANGEROUS, SCRIPTING};
 use store::scope::Scope;
 
+pub use self::deferred::Postponed;
 use super::admission::{Admission, Told};
 use super::request_kinds::{Holds, Kind};
 use super::size_limit::SizeLimit;
@@ -56,6 +57,8 @@ struct Held {
     at: Time,
     /// Whether the batch ends here, because later requests depend on this one.
     ends_batch: bool,
+    /// Whether the request may have to wait, and is tried within its batch first.
+    may_wait: bool,
 }
 
 /// The memory of an empty [`Pipeline`].
@@ -75,6 +78,8 @@ pub struct Pipeline {
     /// Contents of the batch.
     holds: Holds,
     full: bool,
+    /// Whether a request that may have to wait has joined the batch.
+    has_waits: bool,
     /// Violation of the protocol after the last request.
     pub broken: Option<ProtocolError>,
     /// Transactions and watched keys, as they are after all requests that are held.
@@ -83,12 +88,15 @@ pub struct Pipeline {
     /// The question for which a request after those that are held waits, and when that arrived.
     /// Without a question, it waits only for their replies.
     parked: Option<(Option<Ask>, Time)>,
+    /// The node that tries the blocking writes.
+    node: NodeId,
 }
 
 impl Pipeline {
     /// Creates an empty collection. The log has reached at least `level`.
     pub fn new(
         limit: SizeLimit,
+        node: NodeId,
         level: Level,
         login: Rc<Login>,
         pressure: Rc<Pressure>,
@@ -102,6 +110,7 @@ impl Pipeline {
             batch: 0,
             holds: Holds::Nothing,
             full: false,
+            has_waits: false,
             broken: None,
             admission: Admission {
                 login,
@@ -112,6 +121,7 @@ impl Pipeline {
                 is_reserved: false,
             },
             parked: None,
+            node,
         }
     }
 
@@ -205,6 +215,7 @@ impl Pipeline {
             kind,
             at,
             ends_batch: false,
+            may_wait: false,
         });
         self.take_in();
     }
@@ -212,6 +223,10 @@ impl Pipeline {
     /// Handles the complete request after those that are held.
     pub fn on_request(&mut self, at: Time, told: Told) {
         let (begin, executed) = self.held_sizes();
+        if self.has_waits && !waits::may_follow_a_wait(&self.bytes[begin..]) {
+            self.parked = Some((None, at));
+            return;
+        }
         let request = (&mut self.bytes, begin);
         let slot = match self.admission.admit(&mut self.transactions, request, at, told) {
             Ok(slot) => slot,
@@ -224,18 +239,18 @@ impl Pipeline {
         let transaction = self.transactions.last().filter(|_| matches!(slot, Slot::Exec));
         let executed = executed + transaction.map_or(0, Transaction::size);
         let scope = self.transactions.scope_of(slot);
-        let is_alone = match slot {
+        let (is_alone, may_wait) = match slot {
             Slot::Own(command) => {
-                command.awaits_holders() || matches!(command.kind, commands::Kind::Listen(..))
+                (matches!(command.kind, commands::Kind::Listen(..)), command.awaits_holders())
             }
             Slot::Store(command) if command.may_wait() => {
-                Wait::within(0, Scope::default(), Arguments::again(&self.bytes[begin..])).is_some()
+                waits::classify_blocking(&self.bytes[begin..])
             }
-            _ => false,
+            _ => (false, false),
         };
         let kind = if is_alone { Some(Kind::Alone) } else { Kind::of(slot, transaction) };
         let ends_batch = match slot {
-            _ if is_alone => true,
+            _ if is_alone || may_wait => is_alone,
             Slot::Own(command) => command.ends_batch(),
             Slot::Exec => transaction.is_some_and(|transaction| transaction.ends_batch),
             Slot::Watch => true, // `EXEC` must name the versions, so they must arrive first
@@ -245,7 +260,7 @@ impl Pipeline {
         };
         let part = Part::of(slot, &self.bytes[begin..], scope);
         let part = part.map_or((0, false), |part| (part.size(), part.is_command));
-        self.held.push(Held { slot, scope, part, end, executed, kind, at, ends_batch });
+        self.held.push(Held { slot, scope, part, end, executed, kind, at, ends_batch, may_wait });
         self.take_in();
     }
 
@@ -259,6 +274,7 @@ impl Pipeline {
         match holds.filter(|_| !begins_next) {
             Some(holds) => {
                 self.holds = holds;
+                self.has_waits |= held.may_wait;
                 self.batch += 1;
                 self.full = held.fills() || self.batch == MAX_REQUESTS;
             }
@@ -301,7 +317,7 @@ impl Pipeline {
     /// stop right before a `FLUSHALL`.
     #[inline]
     pub fn is_one_plain_command(&self) -> bool {
-        matches!(self.held[..self.batch], [Held { slot: Slot::Store(command), ends_batch: false, .. }]
+        matches!(self.held[..self.batch], [Held { slot: Slot::Store(command), ends_batch: false, may_wait: false, .. }]
             if !command.stated.meets(SCRIPTING.and(DANGEROUS)))
     }
 
@@ -360,7 +376,9 @@ impl Pipeline {
 
     /// Returns whether the memory of `bytes` holds hardly more than one write, as the log needs it.
     fn is_one_long_write(&self) -> bool {
-        let [Held { slot: Slot::Store(command), scope: None, end, .. }] = self.held[..] else {
+        let [Held { slot: Slot::Store(command), scope: None, end, may_wait: false, .. }] =
+            self.held[..]
+        else {
             return false;
         };
         let is_all = end == self.bytes.len() && self.bytes.capacity() <= end + end / 8;
@@ -373,8 +391,14 @@ impl Pipeline {
         let (mut commands, mut queries) = (self.encode(true), self.encode(false));
         let mut operations = Vec::with_capacity(self.batch);
         let mut executed = self.executed();
-        for &Held { slot, part: (size, _), .. } in &self.held[..self.batch] {
+        for (held @ &Held { part: (size, _), .. }, (slot, request)) in
+            self.held.iter().zip(self.slots())
+        {
             match slot {
+                Slot::Store(_) if held.tries_pop() => {
+                    commands.advance(size);
+                    operations.push(self.attempt(held, request));
+                }
                 Slot::Store(command) if command.is_write() => {
                     operations.push(Operation::Command(commands.split_to(size)));
                 }
@@ -428,7 +452,7 @@ impl Pipeline {
             held.end -= end;
             held.executed -= executed;
         }
-        (self.batch, self.holds, self.full) = (0, Holds::Nothing, false);
+        (self.batch, self.holds, self.full, self.has_waits) = (0, Holds::Nothing, false, false);
         while !self.full && self.batch < self.held.len() {
             self.take_in();
         }

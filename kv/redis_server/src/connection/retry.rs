@@ -2,7 +2,7 @@
 //!
 //! That happens to a request that was merged with others which used up the limits of the batch, and
 //! to a write after a single request has added more than 17 MiB to a full cache. The client is slowed
-//! down by ordinary backpressure meanwhile.
+//! down by ordinary backpressure meanwhile. A blocking command that has found nothing goes to the hub.
 
 use std::io;
 use std::rc::Rc;
@@ -13,6 +13,7 @@ use states::Micros;
 use store::Deferral;
 
 use super::Connection;
+use super::requests::Postponed;
 use super::submission::Submission;
 use crate::backend::{Backend, Batching};
 use crate::background::memory_limit;
@@ -31,7 +32,7 @@ impl<B: Backend> Connection<B> {
     /// Returns why the whole batch must be submitted again. If only its later requests were
     /// deferred, leaves them to the next batch.
     #[inline]
-    pub(super) fn take_deferral(&mut self, outcome: Option<&Outcome>) -> Option<Deferral> {
+    pub(super) fn take_deferral(&mut self, outcome: Option<&Outcome>) -> Option<Postponed> {
         let Some(Outcome::Done { replies, .. }) = outcome else { return None };
         self.requests.cut_at_deferral(replies)
     }
@@ -39,7 +40,7 @@ impl<B: Backend> Connection<B> {
     /// Submits a deferred batch until it has another outcome, or another attempt cannot help.
     pub(super) async fn retry(
         &mut self,
-        mut deferral: Deferral,
+        mut deferral: Postponed,
         mut batching: Batching,
         outcome: &mut Option<Outcome>,
     ) -> io::Result<()> {
@@ -47,9 +48,10 @@ impl<B: Backend> Connection<B> {
         let (mut turn, mut estimate) = (None, self.requests.size());
         loop {
             match deferral {
-                Deferral::BatchSpent if batching == Batching::MayMerge => {}
-                Deferral::BatchSpent => return Ok(()),
-                Deferral::EvictionBehind => {
+                Postponed::MustWait => drop(turn.take()),
+                Postponed::Deferred(Deferral::BatchSpent) if batching == Batching::MayMerge => {}
+                Postponed::Deferred(Deferral::BatchSpent) => return Ok(()),
+                Postponed::Deferred(Deferral::EvictionBehind) => {
                     // This node's connections take turns, so that they do not compete for the room.
                     if turn.is_none() {
                         self.expect_change(None);

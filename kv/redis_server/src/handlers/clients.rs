@@ -126,19 +126,19 @@ pub fn list(state: &mut ConnectionState, call: Call) {
 }
 
 fn listed(server: &RedisServer, mut arguments: Arguments) -> Result<Vec<Rc<Client>>, String> {
-    let mut clients = server.roster.all();
     match (arguments.next().map(<[u8]>::to_ascii_lowercase).as_deref(), arguments.len()) {
-        (None, _) => {}
-        (Some(b"type"), 1) => clients
-            .retain(of_type(arguments.shift()).map(|is| move |client: &Rc<Client>| is(client))?),
+        (None, _) => Ok(server.roster.all()),
+        (Some(b"type"), 1) => {
+            let is_of_type = of_type(arguments.shift())?;
+            Ok(server.roster.all().into_iter().filter(|client| is_of_type(client)).collect())
+        }
         (Some(b"id"), 1..) => {
             let ids: Option<BTreeSet<i64>> = arguments.map(parse_decimal).collect();
             let ids = ids.ok_or("ERR Invalid client ID")?;
-            clients.retain(|client| ids.contains(&(client.id as i64)));
+            Ok(ids.into_iter().filter_map(|id| server.roster.get(id as u64)).collect())
         }
-        _ => return Err(SYNTAX_ERROR.into()),
+        _ => Err(SYNTAX_ERROR.into()),
     }
-    Ok(clients)
 }
 
 /// Parses a type of client. Other nodes are no clients.
@@ -164,9 +164,9 @@ pub fn unblock(_: &mut ConnectionState, mut call: Call) {
     };
     let Some(id) = id else { return reply::error(call.out, reply::NOT_AN_INTEGER) };
     let server = call.node.server;
-    let is_it =
-        |client: &Rc<Client>| client.id == id as u64 && client.held_up.get() == HeldUp::ByWait;
-    if let Some(client) = server.roster.all().into_iter().find(is_it) {
+    if let Some(client) =
+        server.roster.get(id as u64).filter(|it| it.held_up.get() == HeldUp::ByWait)
+    {
         client.held_up.set(HeldUp::Unblocked { with_error });
         server.release.notify_waiters();
         return reply::boolean(call.out, true);
@@ -241,7 +241,10 @@ pub fn kill(state: &mut ConnectionState, call: Call) {
         Ok(filter) => filter,
         Err(text) => return reply::error(call.out, &text),
     };
-    let mut clients = server.roster.all();
+    let mut clients = match filter.id {
+        Some(id) => Vec::from_iter(server.roster.get(id)),
+        None => server.roster.all(),
+    };
     clients.retain(|client| filter.matches(client, &state.client, (server.settings.clock)()));
     for client in &clients {
         if client.id == state.client.id {

@@ -17,7 +17,6 @@ use super::role;
 use crate::connection_state::{Call, ConnectionState, NodeAccess};
 use crate::protocol::REDIS_VERSION;
 use crate::server::acl_log::REASONS;
-use crate::server::client_list::Client;
 use crate::server::statistics::Calls;
 use crate::server::topology::TopologyMember;
 
@@ -82,12 +81,11 @@ fn server(node: &NodeAccess, _: &Status, text: &mut String) -> std::fmt::Result 
 fn clients(node: &NodeAccess, _: &Status, text: &mut String) -> std::fmt::Result {
     write!(text, "connected_clients:{}\r\n", node.server.connected())?;
     write!(text, "blocked_clients:{}\r\n", node.server.blocked())?;
-    let all = node.server.roster.all();
-    let count = |is_one: fn(&Client) -> bool| all.iter().filter(|client| is_one(client)).count();
     let listeners = node.server.listeners.as_ref();
     write!(text, "tracking_clients:{}\r\n", listeners.map_or(0, |it| it.hub.borrow().tracking()))?;
-    write!(text, "pubsub_clients:{}\r\n", count(|it| it.inbox.is_subscribed()))?;
-    write!(text, "watching_clients:{}\r\n", count(|it| it.holding.get().watched_keys > 0))?;
+    let subscribed = listeners.map_or(0, |it| it.hub.borrow().subscribed_clients());
+    write!(text, "pubsub_clients:{subscribed}\r\n")?;
+    write!(text, "watching_clients:{}\r\n", node.server.watching.get())?;
     write!(text, "maxclients:{}\r\n", node.server.settings.max_clients)
 }
 

@@ -133,7 +133,10 @@ fn bitcount(view: View, call: &mut Call) -> Result {
     let string = string.unwrap_or_default();
     let (before, bytes, behind) = split(string, bits);
     pay_for_reading(view, bytes.len())?;
-    let in_bytes: usize = bytes.iter().map(|byte| byte.count_ones() as usize).sum();
+    let (words, rest) = bytes.as_chunks();
+    let words = words.iter().map(|word| u64::from_ne_bytes(*word));
+    let words = words.chain(rest.iter().map(|byte| u64::from(*byte)));
+    let in_bytes = words.map(|word| u64::from(word.count_ones())).sum::<u64>() as usize;
     reply::count(call.reply, in_bytes + before.chain(behind).filter(|at| bit(string, *at)).count());
     Ok(())
 }
@@ -166,10 +169,20 @@ fn find(view: View, string: &[u8], wanted: bool, range: &mut Arguments) -> Resul
         return Ok(Some(early));
     }
     let other = if wanted { 0 } else { u8::MAX };
-    let skipped = bytes.iter().take_while(|byte| **byte == other).count();
+    let skipped = count_leading(bytes, other);
     pay_for_reading(view, skipped)?;
     let rest = before.end + 8 * skipped as u64..end;
     Ok({ rest }.find(|at| bit(string, *at) == wanted))
+}
+
+/// Counts the bytes at the front that have this value.
+fn count_leading(bytes: &[u8], value: u8) -> usize {
+    const BLOCK: usize = 64;
+    // Without a branch for each byte, the compiler vectorizes this.
+    let is_uniform =
+        |block: &&[u8; BLOCK]| block.iter().fold(0, |all, byte| all | (byte ^ value)) == 0;
+    let in_blocks = BLOCK * bytes.as_chunks().0.iter().take_while(is_uniform).count();
+    in_blocks + bytes[in_blocks..].iter().take_while(|byte| **byte == value).count()
 }
 
 fn price_of_bitop(bill: Bill) -> usize {

@@ -71,12 +71,12 @@ fn move_key(store: &mut Store, call: &mut Call) -> Result {
     }
     let is_taken = store.view().of_database(target).contains(key);
     let moved = if is_taken { None } else { store.remove_as(key, KeyEvent::default()) };
-    if let Some(pair) = &moved {
+    reply::boolean(call.reply, moved.is_some());
+    if let Some(pair) = moved {
         store.in_database(target, |store| store.put(key, pair.renamed(key)));
         store.notify("move_from", key);
         store.in_database(target, |store| store.notify("move_to", key));
     }
-    reply::boolean(call.reply, moved.is_some());
     Ok(())
 }
 

@@ -2,14 +2,15 @@
 //! that Redis uses, so the strings can move between the two.
 
 pub mod registers;
+mod union;
 
-use std::f64::consts::LOG2_E;
-
-use registers::{INDEX_BITS, REGISTERS, Register, merged};
+use registers::{INDEX_BITS, REGISTERS, Register};
+use union::{COUNTED_BITS, Union};
 
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, NINTH, Row, row};
 use crate::keyspace::store::{Lifetime, Store};
+use crate::keyspace::typed::WRONG_TYPE;
 use crate::keyspace::view::View;
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::{FAST, HYPERLOGLOG};
@@ -17,6 +18,7 @@ use crate::protocol::error::Result;
 use crate::protocol::key_uses::{INSERTS, READS, Use, key, keys, unlike};
 use crate::protocol::keys::Keys::All;
 use crate::protocol::reply;
+use crate::types::value::Value;
 
 /// The HyperLogLog commands.
 #[rustfmt::skip]
@@ -31,9 +33,6 @@ pub const ROWS: &[Row] = &[
 
 /// What `PFMERGE` does with its first key.
 const MERGES: Use = &["RW", "access", "insert"];
-
-/// Bits of a hash in which zeros are counted.
-const COUNTED_BITS: usize = 64 - INDEX_BITS as usize;
 
 /// Number of registers whose merging is one unit of work.
 const A_UNIT: usize = 16;
@@ -54,41 +53,32 @@ fn register(member: &[u8]) -> Register {
     (hash as usize % REGISTERS, 1 + (hash >> INDEX_BITS | 1 << COUNTED_BITS).trailing_zeros() as u8)
 }
 
-fn union(view: View, mut keys: Arguments) -> Result<Vec<Register>> {
+/// Pays for merging a string into a union with `used` registers that are not zero.
+fn pay_for_merging(view: View, string: &[u8], used: impl FnOnce() -> usize) -> Result {
     if !view.pays_per_visit() {
-        view.afford(keys.len() * REGISTERS / A_UNIT)?;
+        return Ok(());
     }
-    keys.try_fold(Vec::new(), |all, key| match view.string(key)? {
-        Some(string) => {
-            if view.pays_per_visit() {
-                // A byte holds at most four registers.
-                view.afford((all.len() + 4 * string.len()).min(REGISTERS) / A_UNIT + 1)?;
-            }
-            Ok(merged(&all, &registers::decode(string)?))
-        }
-        None => Ok(all),
-    })
+    // A byte holds at most four registers.
+    let own = 4 * string.len();
+    let visited = if own < REGISTERS { own + used() } else { own };
+    view.afford(visited.min(REGISTERS) / A_UNIT + 1)
 }
 
-/// The improved raw estimator of Otmar Ertl, "New cardinality estimation algorithms for HyperLogLog
-/// sketches" (2017), with its series σ and τ. Their terms vanish long before the 64th.
-fn estimate(registers: &[Register]) -> i64 {
-    if registers.is_empty() {
-        return 0;
+/// Below level 11, each key has the full price, whatever it holds.
+fn pay_for_keys(view: View, count: usize) -> Result {
+    if view.pays_per_visit() { Ok(()) } else { view.afford(count * REGISTERS / A_UNIT) }
+}
+
+fn union(view: View, keys: Arguments) -> Result<Union> {
+    pay_for_keys(view, keys.len())?;
+    let mut union = Union::new();
+    for key in keys {
+        if let Some(string) = view.string(key)? {
+            pay_for_merging(view, string, || union.count_used())?;
+            union.add(string)?;
+        }
     }
-    let (all, mut counts) = (REGISTERS as f64, [0.0; 64]);
-    registers.iter().for_each(|(_, value)| counts[usize::from(*value)] += 1.0);
-    let mut power = 1.0 - registers.len() as f64 / all;
-    let mut root = 1.0 - counts[COUNTED_BITS + 1] / all;
-    let (mut sigma, mut tau) = (power, 1.0 - root);
-    for weight in (0..64).map(|term| (1_u64 << term) as f64) {
-        (power, root) = (power * power, f64::sqrt(root));
-        sigma += power * weight;
-        tau -= (1.0 - root) * (1.0 - root) / (2.0 * weight);
-    }
-    let sum =
-        counts[1..=COUNTED_BITS].iter().rfold(all * (tau / 3.0), |sum, count| (sum + count) / 2.0);
-    (LOG2_E / 2.0 * all * all / (sum + all * sigma)).round() as i64
+    Ok(union)
 }
 
 fn pfadd(store: &mut Store, call: &mut Call) -> Result {
@@ -122,13 +112,31 @@ fn pfadd(store: &mut Store, call: &mut Call) -> Result {
 
 fn pfmerge(store: &mut Store, call: &mut Call) -> Result {
     let all = union(store.view(), call.arguments.clone())?;
-    store.set(call.shift(), &registers::encode(&all), Lifetime::AsBefore);
+    store.set(call.shift(), &all.encode(), Lifetime::AsBefore);
     reply::ok(call.reply);
     Ok(())
 }
 
 fn pfcount(view: View, call: &mut Call) -> Result {
-    union(view, call.arguments.clone()).map(|all| reply::integer(call.reply, estimate(&all)))
+    let count = match call.arguments.len() {
+        1 => count_one(view, call.shift())?,
+        _ => union(view, call.arguments.clone())?.estimate(),
+    };
+    reply::integer(call.reply, count);
+    Ok(())
+}
+
+/// Redis keeps the count in the string's header. A read must not change replicated state, so here
+/// a long string keeps it beside its bytes. The price is the same whether it is known or not.
+fn count_one(view: View, key: &[u8]) -> Result<i64> {
+    pay_for_keys(view, 1)?;
+    let Some(pair) = view.pair(key) else { return Ok(0) };
+    let string = pair.as_string().ok_or(WRONG_TYPE)?;
+    pay_for_merging(view, string, || 0)?;
+    match pair.held() {
+        Some(Value::String(long)) => long.cached_count(|| union::estimate_one(string)),
+        _ => union::estimate_one(string),
+    }
 }
 
 /// Returns the registers of a string that are not zero, if it is a HyperLogLog.

@@ -49,6 +49,7 @@ fn lcs(view: View, call: &mut Call) -> Result {
         let text = "ERR strings too long for LCS: the product of their lengths exceeds 16777216";
         return Err(Error::over_limit(text));
     }
+    // The limit is replicated state, so it stays that of a table with a number in each cell.
     view.check_scratch((one.len() + 1) * (other.len() + 1) * size_of::<u16>())?;
     let common = common_places(one, other);
     if wants_runs {
@@ -62,24 +63,48 @@ fn lcs(view: View, call: &mut Call) -> Result {
     Ok(())
 }
 
-/// Returns where each byte of the subsequence is in both strings, the last byte first.
-fn common_places(one: &[u8], other: &[u8]) -> Vec<[usize; 2]> {
-    // For each pair of prefixes, the length of their subsequence.
-    let cell = |row: usize, column: usize| row * (other.len() + 1) + column;
-    let mut lengths = vec![0_u16; cell(one.len() + 1, 0)];
-    for (row, left) in one.iter().enumerate() {
-        for (column, right) in other.iter().enumerate() {
-            let with_both = lengths[cell(row, column)] + u16::from(left == right);
-            let with_one = lengths[cell(row, column + 1)].max(lengths[cell(row + 1, column)]);
-            lengths[cell(row + 1, column + 1)] = with_both.max(with_one);
+/// Returns a row of bits for each byte of `one`, with a bit for each byte of `other`. A bit is zero
+/// where that byte of `other` makes the subsequence of the two prefixes longer. This is the
+/// bit-parallel algorithm of Crochemore, Iliopoulos, Pinzon and Reid (2001).
+fn rows_of_bits(one: &[u8], other: &[u8], words: usize) -> Vec<u64> {
+    // For each different byte of `one`, the bits of the places where `other` has it.
+    let (mut starts, mut matches) = ([None; 256], Vec::new());
+    for byte in one {
+        starts[usize::from(*byte)].get_or_insert_with(|| {
+            matches.resize(matches.len() + words, 0_u64);
+            matches.len() - words
+        });
+    }
+    for (column, byte) in other.iter().enumerate() {
+        if let Some(start) = starts[usize::from(*byte)] {
+            matches[start + column / 64] |= 1 << (column % 64);
         }
     }
+    let (mut rows, mut row) = (Vec::with_capacity(one.len() * words), vec![u64::MAX; words]);
+    for start in one.iter().filter_map(|byte| starts[usize::from(*byte)]) {
+        let mut carry = false;
+        for (word, matching) in row.iter_mut().zip(&matches[start..]) {
+            let sum;
+            (sum, carry) = word.carrying_add(*word & matching, carry);
+            *word = sum | (*word & !matching);
+        }
+        rows.extend_from_slice(&row);
+    }
+    rows
+}
+
+/// Returns where each byte of the subsequence is in both strings, the last byte first.
+fn common_places(one: &[u8], other: &[u8]) -> Vec<[usize; 2]> {
+    let words = other.len().div_ceil(64);
+    let rows = rows_of_bits(one, other, words);
+    let lengthens =
+        |row: usize, column: usize| rows[row * words + column / 64] >> (column % 64) & 1 == 0;
     let (mut row, mut column, mut places) = (one.len(), other.len(), Vec::new());
     while row > 0 && column > 0 {
         if one[row - 1] == other[column - 1] {
             (row, column) = (row - 1, column - 1);
             places.push([row, column]);
-        } else if lengths[cell(row - 1, column)] > lengths[cell(row, column - 1)] {
+        } else if lengthens(row - 1, column - 1) {
             row -= 1;
         } else {
             column -= 1;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::keyspace::view::View;
 use crate::keyspace::work_costs;
+use crate::memory::collection::index::Lookup;
 use crate::memory::collection::{Collection, cursor};
 use crate::memory::element::Kind;
 use crate::protocol::error::Result;
@@ -70,7 +71,7 @@ impl<'a> Operands<'a> {
 
     fn count_first_common(mut self, limit: usize) -> Result<usize> {
         self.weighted.sort_by_key(|(collection, _)| collection.len());
-        let (first, others, mut count) = (self.weighted[0], &self.weighted[1..], 0);
+        let (first, others, mut count) = (self.weighted[0], self.others(limit), 0);
         for (member, _) in scored(first) {
             let found = others.iter().take_while(|(other, _)| other.contains(member)).count();
             self.view.afford((1 + member.len() / work_costs::BYTES) * (1 + found))?;
@@ -87,7 +88,7 @@ impl<'a> Operands<'a> {
             // Redis adds scores in this order, too, which decides how they are rounded.
             self.weighted.sort_by_key(|(collection, _)| collection.len());
         }
-        let (first, others) = (self.weighted[0], &self.weighted[1..]);
+        let first = self.weighted[0];
         let of_all = self
             .weighted
             .iter()
@@ -108,21 +109,24 @@ impl<'a> Operands<'a> {
                 self.unite()?
             }
             Operator::Intersection => {
+                let others = self.others(self.limit);
                 let in_all = |(member, score)| {
                     let mut score = if self.ignores_scores { first.1 } else { score };
-                    for (other, weight) in others {
+                    for (other, weight) in &others {
                         score = (self.aggregate)(score, self.weigh(other.score(member)?, *weight));
                     }
                     Some((member, score))
                 };
                 scored(first).filter_map(in_all).take(self.limit).collect()
             }
-            Operator::Difference if of_lookups <= of_all => scored(first)
-                .filter(|(member, _)| !others.iter().any(|(other, _)| other.contains(member)))
-                .collect(),
+            Operator::Difference if of_lookups <= of_all => {
+                let others = self.others(usize::MAX);
+                let is_elsewhere = |member| others.iter().any(|(other, _)| other.contains(member));
+                scored(first).filter(|(member, _)| !is_elsewhere(member)).collect()
+            }
             Operator::Difference => {
                 let mut left: BTreeMap<_, _> = scored(first).collect();
-                others
+                self.weighted[1..]
                     .iter()
                     .copied()
                     .flat_map(scored)
@@ -130,6 +134,18 @@ impl<'a> Operands<'a> {
                 left.into_iter().collect()
             }
         })
+    }
+
+    /// Prepares the operands after the first for looking up `limit` of its members.
+    fn others(&self, limit: usize) -> Vec<(Lookup<'a>, f64)> {
+        /// An index takes memory, which the request does not pay for.
+        const MAX_INDEXED: usize = 1024;
+        let lookups =
+            |place| if place < MAX_INDEXED { limit.min(self.weighted[0].0.len()) } else { 0 };
+        let others = self.weighted[1..].iter().enumerate();
+        others
+            .map(|(place, (other, weight))| (Lookup::new(other, lookups(place)), *weight))
+            .collect()
     }
 
     fn weigh(&self, score: f64, weight: f64) -> f64 {

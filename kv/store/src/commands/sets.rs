@@ -9,6 +9,7 @@ use crate::commands::{random_elements, scan};
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
 use crate::memory::collection::Collection;
+use crate::memory::collection::index::Lookup;
 use crate::memory::element::Kind::Set;
 use crate::memory::element::{Element, set_order};
 use crate::protocol::categories::{FAST, SET};
@@ -59,9 +60,7 @@ pub const ROWS: &[Row] = &[
 ];
 
 fn sadd(store: &mut Store, call: &mut Call) -> Result {
-    let added = store.edit(call.shift(), Set, |set| {
-        call.arguments.by_ref().filter(|member| set.put(Element::bare(member))).count()
-    });
+    let added = store.edit(call.shift(), Set, |set| set.add_members(&mut call.arguments));
     added.map(|added| reply::count(call.reply, added))
 }
 
@@ -101,7 +100,7 @@ fn spop(store: &mut Store, call: &mut Call) -> Result {
 }
 
 fn smismember(view: View, call: &mut Call) -> Result {
-    let set = view.collection(call.shift(), Set)?;
+    let set = Lookup::new(view.collection(call.shift(), Set)?, call.arguments.len());
     reply::array(call.reply, call.arguments.len());
     let found = call.arguments.by_ref().map(|member| set.contains(member));
     collection_helpers::put_each(view, call.reply, found, reply::boolean)
@@ -123,8 +122,8 @@ fn combine_into(store: &mut Store, call: &mut Call, operator: Operator) -> Resul
     let target = call.shift();
     let members = Operands::of(store.view(), &mut call.arguments, &[Set])?.combine(operator)?;
     store.check_building(Set, members.iter().map(|(member, _)| member.len()))?;
-    let mut set = Collection::new(Set, target);
-    set.extend(members.into_iter().map(|(member, _)| Element::bare(member)));
+    let set =
+        Collection::of(Set, target, members.into_iter().map(|(member, _)| Element::bare(member)));
     reply::count(call.reply, store.set_collection(target, set));
     Ok(())
 }

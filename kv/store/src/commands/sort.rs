@@ -192,8 +192,7 @@ fn sort(store: &mut Store, call: &mut Call) -> Result {
     let outputs = sorting.run(store.view())?;
     let outputs = outputs.iter().map(|output| Element::bare(output.unwrap_or_default()));
     store.check_building(Kind::List, outputs.clone().map(Element::size))?;
-    let mut list = Collection::new(Kind::List, target);
-    list.extend(outputs);
+    let list = Collection::of(Kind::List, target, outputs);
     reply::count(call.reply, store.set_collection(target, list));
     Ok(())
 }

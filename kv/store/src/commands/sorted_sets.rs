@@ -11,6 +11,8 @@ use crate::commands::{random_elements, scan};
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
 use crate::memory::collection::Collection;
+use crate::memory::collection::builder::Builder;
+use crate::memory::element::Element;
 use crate::memory::element::End::{self, Back, Front};
 use crate::memory::element::Kind::SortedSet;
 use crate::protocol::arguments::Arguments;
@@ -61,9 +63,11 @@ const fn zrevrank(arity: i32) -> Row {
 
 /// Makes a sorted set for a key.
 pub fn collect<'a>(key: &[u8], members: impl IntoIterator<Item = Scored<'a>>) -> Collection {
-    let mut set = Collection::new(SortedSet, key);
-    members.into_iter().for_each(|(member, score)| _ = set.put_scored(member, score));
-    set
+    let mut set = Builder::new(SortedSet, key);
+    for (member, score) in members {
+        set.put(Element { member, value: &(score + 0.0).to_le_bytes() }); // -0 becomes 0
+    }
+    set.finish()
 }
 
 /// The options of `ZADD` and `GEOADD`.

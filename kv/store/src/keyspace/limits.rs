@@ -113,6 +113,7 @@ impl View<'_> {
             true => format!("have replies of more than {} MiB", limits.reply >> 20),
             false if took_long => "took too long".to_owned(),
             false if request.awaits_eviction && request.is_applying => "await eviction".to_owned(),
+            false if request.is_blocked && request.is_applying => "are blocked".to_owned(),
             false => return Ok(()),
         };
         let [beginning, end] = BATCH_IS_SPENT;

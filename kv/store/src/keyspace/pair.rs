@@ -92,19 +92,23 @@ impl Pair {
         Pair { body: short.map_or_else(|| Body::of(value, deadline), Body::Short), version: 0 }
     }
 
-    /// Returns a copy of value and deadline for another key.
-    pub fn renamed(&self, key: &[u8]) -> Pair {
-        let body = match self.body.form() {
-            Form::Short(short) => Body::new(key, short.string(), self.deadline()),
-            Form::Value(value) => return Pair::holding(value.renamed(key), self.deadline()),
-        };
-        Pair { body, version: 0 }
+    /// Returns value and deadline under another key.
+    pub fn renamed(self, key: &[u8]) -> Pair {
+        match self.body {
+            Body::Short(_) => self.copied(key),
+            Body::Lasting(value) => Pair::holding(value.renamed(key), None),
+            Body::Expiring(both) => Pair::holding(both.0.renamed(key), Some(both.1)),
+        }
     }
 
-    /// Like [`renamed`](Pair::renamed), but shares no memory.
+    /// Returns a copy of value and deadline for another key. It shares no memory.
     pub fn copied(&self, key: &[u8]) -> Pair {
-        let copied = |value: &Value| Pair::holding(value.copied(key), self.deadline());
-        self.held().map_or_else(|| self.renamed(key), copied)
+        match self.body.form() {
+            Form::Short(short) => {
+                Pair { body: Body::new(key, short.string(), self.deadline()), version: 0 }
+            }
+            Form::Value(value) => Pair::holding(value.copied(key), self.deadline()),
+        }
     }
 
     /// The bytes that count towards the memory limit. They depend on the content alone.

@@ -80,6 +80,8 @@ pub struct Request {
     pub evicted_in_common: usize,
     /// Whether one of them was refused until more are evicted. The later ones must not overtake it.
     pub awaits_eviction: bool,
+    /// Whether one of them must wait for data. The later ones must not overtake it either.
+    pub is_blocked: bool,
     /// Number of deadlines that it has set.
     pub deadlines_set: usize,
     pub journal: Journal,

@@ -4,6 +4,7 @@
 //! digests hold; no result may depend on the present form.
 
 pub mod builder;
+pub mod index;
 mod large;
 mod leaf;
 mod packed;
@@ -13,6 +14,7 @@ pub mod tree;
 use std::ops::Range;
 use std::sync::Arc;
 
+use builder::Builder;
 use large::Large;
 pub use large::{DUPLICATED, cursor};
 use machine::defrag::{Defragment, Pass};
@@ -42,6 +44,18 @@ impl Collection {
     /// A small collection of `len` encoded elements, which are in order.
     pub fn small(kind: Kind, key: &[u8], len: u8, encoded: &[u8]) -> Collection {
         Collection(Form::Packed(Packed::new(kind, false, key, len, encoded)))
+    }
+
+    /// Creates a collection for `key`, as if its elements were [put](Self::put) one by one. Of
+    /// those with the same member, a set has one; a hash or a sorted set must not get any.
+    pub fn of<'a>(
+        kind: Kind,
+        key: &[u8],
+        elements: impl IntoIterator<Item = Element<'a>>,
+    ) -> Collection {
+        let mut builder = Builder::new(kind, key);
+        elements.into_iter().for_each(|element| _ = builder.put(element));
+        builder.finish()
     }
 
     /// Returns a copy of the collection under another key.
@@ -210,6 +224,19 @@ impl Collection {
             self.pack_if_shrunk();
         }
         is_new
+    }
+
+    /// Adds members to a set, and returns the number of new ones.
+    pub fn add_members<'a>(&mut self, members: impl ExactSizeIterator<Item = &'a [u8]>) -> usize {
+        let before = self.len();
+        if self.is_large() || members.len() < index::WORTH_INDEXING {
+            self.extend(members.map(Element::bare));
+        } else {
+            // Each `put` would search and copy the whole set.
+            let all = self.iter().chain(members.map(|member| Element::bare(member)));
+            *self = Collection::of(Kind::Set, self.key(), all);
+        }
+        self.len() - before
     }
 
     /// Like [`put`](Self::put), for a sorted set. The score must be a number; -0 becomes 0.

@@ -127,6 +127,12 @@ impl Stream {
         self.blocks_at(places.start.saturating_sub(1)..places.end)
     }
 
+    /// Returns the block that may hold an id.
+    fn block_of(&self, id: Id) -> Option<Block<'_>> {
+        let end = self.map.place(&[&[BLOCKS][..], &id.0.to_be_bytes(), &[0]].concat());
+        self.blocks_at(end.checked_sub(1)?..end).next()
+    }
+
     /// Iterates over the entries of each block.
     pub fn in_blocks(&self) -> impl Iterator<Item = Vec<Entry<'_>>> {
         self.blocks_at(self.blocks()).map(|block| block.entries().collect())
@@ -149,11 +155,15 @@ impl Stream {
     }
 
     pub fn entry(&self, id: Id) -> Option<Entry<'_>> {
-        self.blocks_of(&(id..=id)).next_back()?.entries().find(|entry| entry.id == id)
+        self.block_of(id)?.entries().find(|entry| entry.id >= id).filter(|entry| entry.id == id)
     }
 
     pub fn outermost(&self, end: End) -> Option<Entry<'_>> {
-        self.entries(Id::ZERO..=Id::MAX, end).next()
+        let mut blocks = self.blocks_at(self.blocks());
+        match end {
+            End::Front => blocks.find_map(|block| block.entries().next()),
+            End::Back => blocks.rev().find_map(|block| block.entries().last()),
+        }
     }
 
     /// The id of the first or the last entry, or else zero.
@@ -198,7 +208,7 @@ impl Stream {
 
     /// Removes an entry, and returns whether it was there.
     pub fn delete(&mut self, id: Id) -> bool {
-        let Some(block) = self.blocks_of(&(id..=id)).next_back() else { return false };
+        let Some(block) = self.block_of(id) else { return false };
         let is_there = block.entries().any(|entry| entry.id == id);
         if is_there {
             let (base, rest) = (block.base, block.without(|entry| entry.id == id));

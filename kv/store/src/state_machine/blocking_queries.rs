@@ -27,6 +27,10 @@ use crate::state_machine::subscriber_counts::encode;
 pub(super) const LOOK: &[u8] = b"raft.look";
 pub(super) const TRY: &[u8] = b"raft.try";
 
+/// The second number of an attempt's mark, from level 14 on, if the client's later requests follow in
+/// the same entry. Otherwise that number says whether the client has slept.
+const IN_PIPELINE: u64 = 2;
+
 /// Number of a group's new entries up to which a look counts.
 const MOST_COUNTED: usize = 1024;
 
@@ -145,7 +149,8 @@ impl Wait {
         Reading::parse(request, true, Level::NEWEST).ok()?.group.map(|[_, consumer]| consumer)
     }
 
-    fn is_for_feed(&self) -> bool {
+    /// Returns whether the request is `RAFT.CHANGES`.
+    pub fn is_for_feed(&self) -> bool {
         self.lines.first().is_some_and(|(key, _)| key.database == OF_FEED)
     }
 
@@ -167,7 +172,16 @@ impl Wait {
     }
 }
 
-fn is_nil(reply: &[u8]) -> bool {
+/// Returns the command that tries a blocking write among the other requests of its client. If it
+/// finds nothing, the store defers the entry's later requests. Needs level 14.
+pub fn attempt_in_pipeline(node: NodeId, scope: Scope, request: Arguments) -> Vec<u8> {
+    let mark = of_numbers(&[node.0, IN_PIPELINE]);
+    let words = Vec::from_iter([TRY, &mark].into_iter().chain(request.map(|word| word as &[u8])));
+    Scope { level: Level::TENTH, ..scope }.around(&arguments::encode(words))
+}
+
+/// Returns whether a reply says that there was nothing to take or to read.
+pub fn is_nil(reply: &[u8]) -> bool {
     reply == reply::NULL || reply == b"*-1\r\n"
 }
 
@@ -176,11 +190,13 @@ pub(super) fn attempt(
     mut request: Arguments,
     reply: &mut Vec<u8>,
 ) -> Option<()> {
-    let ([node, has_slept], begin) = (numbers(request.next()?), reply.len());
+    let ([node, kind], begin) = (numbers(request.next()?), reply.len());
+    let is_in_pipeline = kind == IN_PIPELINE && store.state.level >= Level::FOURTEENTH;
     let (row, arguments) = table::resolve(request.clone(), store.state.level).ok()?;
-    store.request.has_slept = has_slept > 0;
+    store.request.has_slept = kind > 0 && !is_in_pipeline;
     profiling::apply(store, Call { row, arguments, reply, find: table::find }, &request);
     store.request.has_slept = false;
+    store.request.is_blocked |= is_in_pipeline && is_nil(&reply[begin..]);
     store.tell_waiters(|| {
         let Wait { lines, .. } = Wait::of(store.request.scope, request.clone())?;
         Some(Event::Tried { node: NodeId(node), lines, is_served: !is_nil(&reply[begin..]) })

@@ -23,6 +23,14 @@ pub fn overcounted(all: &Collection) -> usize {
     }
 }
 
+/// Returns the memory of a large collection, whose key and encoded elements take `packed` bytes.
+#[inline]
+fn memory_of_large(kind: Kind, len: usize, packed: usize) -> usize {
+    const OF_ELEMENT_IN_TREE: usize = 24;
+    let trees = if kind == Kind::SortedSet { 2 } else { 1 };
+    trees * (packed + len * OF_ELEMENT_IN_TREE)
+}
+
 impl Type for Collection {
     fn key(&self) -> &[u8] {
         self.key()
@@ -53,14 +61,8 @@ impl Type for Collection {
     }
 
     fn memory(&self) -> usize {
-        const OF_ELEMENT_IN_TREE: usize = 24;
         let packed = self.key().len() + self.size();
-        let in_tree = packed + self.len() * OF_ELEMENT_IN_TREE;
-        match (self.kind(), self.is_large()) {
-            (_, false) => packed,
-            (Kind::Hash | Kind::List | Kind::Set, true) => in_tree,
-            (Kind::SortedSet, true) => 2 * in_tree,
-        }
+        if self.is_large() { memory_of_large(self.kind(), self.len(), packed) } else { packed }
     }
 
     fn element_count(&self) -> Option<usize> {
@@ -127,8 +129,8 @@ impl Type for Collection {
 }
 
 impl Made for Collection {
-    fn renamed(&self, key: &[u8]) -> Collection {
-        self.renamed(key)
+    fn renamed(self, key: &[u8]) -> Collection {
+        Collection::renamed(&self, key)
     }
 
     fn copied(&self, key: &[u8]) -> Collection {

@@ -11,6 +11,7 @@ use messages::Level;
 use crate::memory::deadline::Clock;
 use crate::protocol::arguments::put_number;
 use crate::protocol::limits::MAX_VALUE;
+use crate::protocol::reply;
 use crate::types::rdb::{
     CHECKSUM, COMPRESSED, INTEGER_8, INTEGER_16, INTEGER_32, LENGTH_14, LENGTH_32, LENGTH_64,
     OF_VALKEY, WITH_TEMPLATES,
@@ -251,7 +252,7 @@ impl<'a> Decoder<'a> {
 
     /// Takes a string. In a file, one that is too long is skipped, and [noted](Self::take_lack).
     pub fn string(&mut self) -> Decoded<Vec<u8>> {
-        let digits = |number: i32| number.to_string().into_bytes();
+        let digits = |number: i32| reply::decimal(number.into(), &mut [0; reply::DECIMAL]).to_vec();
         let string = match self.take()? {
             [INTEGER_8] => digits(i8::from_le_bytes(self.take()?).into()),
             [INTEGER_16] => digits(i16::from_le_bytes(self.take()?).into()),

@@ -103,8 +103,12 @@ impl Type for Arc<ExpiringHash> {
 }
 
 impl Made for Arc<ExpiringHash> {
-    fn renamed(&self, key: &[u8]) -> Self {
-        Arc::new(ExpiringHash { fields: self.fields.renamed(key), map: self.map.clone(), ..**self })
+    fn renamed(self, key: &[u8]) -> Self {
+        Arc::new(ExpiringHash {
+            fields: Collection::renamed(&self.fields, key),
+            map: self.map.clone(),
+            ..*self
+        })
     }
 
     fn copied(&self, key: &[u8]) -> Self {

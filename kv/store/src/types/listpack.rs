@@ -42,7 +42,9 @@ impl Listpack {
         let last = trailer_size(size) - 1;
         let seven =
             |at: usize| (size >> (7 * (last - at))) as u8 & 0x7f | if at > 0 { 0x80 } else { 0 };
-        self.bytes.extend(head.iter().chain(body).copied().chain((0..=last).map(seven)));
+        self.bytes.extend_from_slice(head);
+        self.bytes.extend_from_slice(body);
+        (0..last + 1).for_each(|at| self.bytes.push(seven(at)));
         self.len += 1;
     }
 

@@ -137,8 +137,8 @@ impl Type for Arc<Stream> {
 }
 
 impl Made for Arc<Stream> {
-    fn renamed(&self, key: &[u8]) -> Self {
-        Arc::new(Stream { key: key.into(), ..Stream::clone(self) })
+    fn renamed(self, key: &[u8]) -> Self {
+        Arc::new(Stream { key: key.into(), ..Stream::clone(&self) })
     }
 
     fn copied(&self, key: &[u8]) -> Self {

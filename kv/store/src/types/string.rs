@@ -1,6 +1,8 @@
 //! Strings. In memory one is [`Short`] or [`Long`], and no reply may depend on which.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicI64;
+use std::sync::atomic::Ordering::Relaxed;
 
 use machine::defrag::{Defragment, Pass};
 
@@ -20,20 +22,44 @@ const EMBEDDED: usize = 44;
 
 /// A string that does not lie together with its key. Clones share both.
 #[derive(Clone, Debug)]
-pub struct Long(Arc<(Box<[u8]>, Vec<u8>)>);
+pub struct Long(Arc<Parts>);
+
+#[derive(Debug, Default)]
+struct Parts {
+    key: Box<[u8]>,
+    string: Vec<u8>,
+    /// The last count of the string as a HyperLogLog; 0 if that is unknown. Not replicated.
+    count: AtomicI64,
+}
+
+impl Clone for Parts {
+    fn clone(&self) -> Parts {
+        Parts { key: self.key.clone(), string: self.string.clone(), ..Parts::default() }
+    }
+}
 
 impl Long {
     pub fn new(key: &[u8], string: Vec<u8>) -> Long {
-        Long(Arc::new((key.into(), string)))
+        Long(Arc::new(Parts { key: key.into(), string, ..Parts::default() }))
     }
 
     pub fn string(&self) -> &[u8] {
-        &self.0.1
+        &self.0.string
     }
 
     /// Copies the string before, if it is shared.
     pub fn string_mut(&mut self) -> &mut Vec<u8> {
-        &mut Arc::make_mut(&mut self.0).1
+        let parts = Arc::make_mut(&mut self.0);
+        *parts.count.get_mut() = 0;
+        &mut parts.string
+    }
+
+    /// Returns the result of `count`, which runs only if the string has changed since the last call.
+    pub fn cached_count<E>(&self, count: impl FnOnce() -> Result<i64, E>) -> Result<i64, E> {
+        match self.0.count.load(Relaxed) {
+            0 => count().inspect(|count| self.0.count.store(*count, Relaxed)),
+            known => Ok(known),
+        }
     }
 
     pub fn is_shared(&self) -> bool {
@@ -64,7 +90,7 @@ impl Form for Short {
 
 impl Form for Long {
     fn key_and_string(&self) -> [&[u8]; 2] {
-        [&self.0.0, &self.0.1]
+        [&self.0.key, &self.0.string]
     }
 
     fn allocations(&self) -> [&[u8]; 2] {
@@ -136,12 +162,13 @@ impl<T: Form> Type for T {
 }
 
 impl Made for Long {
-    fn renamed(&self, key: &[u8]) -> Long {
-        Long::new(key, self.string().to_vec())
+    fn renamed(mut self, key: &[u8]) -> Long {
+        Arc::make_mut(&mut self.0).key = key.into();
+        self
     }
 
     fn copied(&self, key: &[u8]) -> Long {
-        self.renamed(key)
+        Long::new(key, self.string().to_vec())
     }
 
     fn of_rdb(key: &[u8], form: u8, decoder: &mut Decoder) -> Option<Decoded<Self>> {
@@ -160,7 +187,7 @@ impl Made for Long {
 
 impl Defragment for Long {
     fn defragment(&mut self, pass: &mut Pass) {
-        if let Some((key, string)) = pass.relocate_arc(&mut self.0, std::mem::take) {
+        if let Some(Parts { key, string, .. }) = pass.relocate_arc(&mut self.0, std::mem::take) {
             key.defragment(pass);
             pass.relocate_vec(string);
         }

@@ -52,7 +52,7 @@ pub trait Type {
 /// The ways in which a value of a type comes about, other than by its commands.
 pub trait Made: Sized {
     /// Returns the value for another key, which may share memory with this one.
-    fn renamed(&self, key: &[u8]) -> Self;
+    fn renamed(self, key: &[u8]) -> Self;
 
     /// Returns a copy for another key that shares no memory, since a restart would not share it.
     fn copied(&self, key: &[u8]) -> Self;

@@ -36,7 +36,7 @@ macro_rules! types {
                 }
             }
 
-            pub fn renamed(&self, key: &[u8]) -> Value {
+            pub fn renamed(self, key: &[u8]) -> Value {
                 match self {
                     $(Value::$name(value) => Value::$name(value.renamed(key)),)*
                 }

@@ -1,12 +1,20 @@
 //! Finds the requests of a batch that the node or the store has left for later.
 
 use bytes::Bytes;
-use store::Deferral;
 use store::categories::SCRIPTING;
+use store::{Deferral, blocking_queries};
 
 use super::{Held, Pipeline};
 use crate::connection::request_kinds::Kind;
 use crate::route_target::Slot;
+
+/// Why a request of a batch has had no effect, and must be submitted again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Postponed {
+    Deferred(Deferral),
+    /// It is a blocking command that has found nothing.
+    MustWait,
+}
 
 impl Pipeline {
     /// Returns whether the batch has more than one request, and each is a query of the store.
@@ -15,35 +23,40 @@ impl Pipeline {
         self.batch > 1 && !self.writes() && self.are_for_the_store()
     }
 
-    /// Ends the batch before the first request that was deferred or has got no reply, so that the
-    /// next batch begins with it. If that would leave nothing to answer, keeps the batch, and
-    /// returns why it must be submitted again.
+    /// Ends the batch before the first request that was deferred, must wait, or has got no reply, so
+    /// that the next batch begins with it. If that would leave nothing to answer, returns why the
+    /// batch must be submitted again.
     #[inline]
-    pub fn cut_at_deferral(&mut self, replies: &[Bytes]) -> Option<Deferral> {
+    pub fn cut_at_deferral(&mut self, replies: &[Bytes]) -> Option<Postponed> {
         if replies.len() < self.batch && self.are_several_reads() {
             self.batch = replies.len();
         }
-        if !replies.iter().any(|reply| reply.starts_with(b"-")) {
+        if !replies.iter().any(|reply| reply.starts_with(b"-")) && !self.has_waits() {
             return None;
         }
-        let (place, deferral) = self.first_deferred(replies)?;
-        if place == 0 {
-            return Some(deferral);
+        let (place, reason) = self.first_postponed(replies)?;
+        if reason == Postponed::MustWait {
+            // Trying the others again after each wait could send them a thousand times.
+            self.held[place..].iter_mut().for_each(Held::isolate_wait);
         }
-        self.batch = place;
-        None
+        match (place, reason) {
+            (0, Postponed::MustWait) => self.isolate_first_wait(),
+            (0, Postponed::Deferred(_)) => {}
+            _ => self.batch = place,
+        }
+        (place == 0).then_some(reason)
     }
 
-    /// Returns the place of the first deferred request, unless a later write has been applied.
-    fn first_deferred(&self, replies: &[Bytes]) -> Option<(usize, Deferral)> {
+    /// Returns the place of the first postponed request, unless a later write has been applied.
+    fn first_postponed(&self, replies: &[Bytes]) -> Option<(usize, Postponed)> {
         let asked = self.held[..self.batch].iter().enumerate().filter(|(_, it)| it.kind.is_some());
         let mut results =
-            asked.zip(replies).map(|((place, held), reply)| (place, held, held.deferral(reply)));
-        let (place, first, deferral) = results.find(|(.., deferral)| deferral.is_some())?;
+            asked.zip(replies).map(|((place, held), reply)| (place, held, held.postponed(reply)));
+        let (place, first, reason) = results.find(|(.., reason)| reason.is_some())?;
         // Once the store has deferred a write, it defers all later ones.
         let is_overtaken = !first.writes()
             && results.find(|(_, held, _)| held.writes()).is_some_and(|(.., it)| it.is_none());
-        deferral.filter(|_| !is_overtaken).map(|deferral| (place, deferral))
+        reason.filter(|_| !is_overtaken).map(|reason| (place, reason))
     }
 }
 
@@ -54,10 +67,13 @@ impl Held {
 
     /// A session remembers a deferral as the command's outcome, and the hub repeats its own
     /// requests, so for those every reply is final.
-    fn deferral(&self, reply: &[u8]) -> Option<Deferral> {
+    fn postponed(&self, reply: &[u8]) -> Option<Postponed> {
         self.kind.filter(|kind| matches!(kind, Kind::Plain | Kind::Read))?;
+        if self.may_wait && blocking_queries::is_nil(reply) {
+            return Some(Postponed::MustWait);
+        }
         // In a transaction, what a script returns is an element of the reply.
         let is_script = matches!(self.slot, Slot::Store(row) if row.stated.meets(SCRIPTING));
-        Deferral::of(reply, is_script)
+        Deferral::of(reply, is_script).map(Postponed::Deferred)
     }
 }

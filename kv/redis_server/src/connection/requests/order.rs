@@ -6,7 +6,7 @@ use store::arguments::Arguments;
 use store::events::Key;
 use store::rows::{self, Row};
 
-use super::{MAX_BYTES, MAX_REQUESTS, Pipeline, Told};
+use super::{Held, MAX_BYTES, MAX_REQUESTS, Pipeline, Told};
 use crate::exactly_once::Once;
 use crate::parser::Progress;
 use crate::route_target::{Slot, classify};
@@ -48,6 +48,12 @@ impl Pipeline {
                 Some(Stored { place, row, database, request })
             })
         })
+    }
+
+    /// Returns whether there is a batch whose replies need nothing from the node or the hub.
+    pub fn is_answered_at_once(&self) -> bool {
+        let is_own = |held: &Held| matches!(held.slot, Slot::Own(_)) && held.kind.is_none();
+        self.batch > 0 && self.held[..self.batch].iter().all(is_own) && self.needs().is_empty()
     }
 
     /// Leaves the requests from this place on to the next batch.

@@ -1,5 +1,9 @@
 //! Commands that find the places in an area.
 
+use std::ops::Range;
+
+use messages::Level;
+
 use crate::commands::geo::sphere::{Area, Point};
 use crate::commands::geo::{metres_in, point_of, put_distance, put_point, take_point};
 use crate::commands::row::Price::PerArgument;
@@ -8,7 +12,7 @@ use crate::commands::{collection_helpers, sorted_sets};
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
 use crate::keyspace::work_costs;
-use crate::memory::collection::Collection;
+use crate::memory::collection::{Collection, Elements};
 use crate::memory::element::{Element, End, Kind};
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::GEO;
@@ -200,22 +204,34 @@ impl<'a> Search<'a> {
             return Ok(Vec::new());
         };
         let place = |score: u64| set.count_below(score as f64, false);
-        let places = || area.cover(centre).map(|scores| place(scores.start)..place(scores.end));
+        let places = || {
+            let all = area.cover(centre).map(|scores| place(scores.start)..place(scores.end));
+            all.filter(|places| !places.is_empty())
+        };
         if self.vertices() > 0 {
             let count: usize = places().map(|places| places.len()).sum();
             view.afford(count.saturating_mul(self.vertices()) / EDGES_A_UNIT)?;
         }
-        let near = places().flat_map(|places| set.elements(places, End::Front));
+        let near = if self.takes_any && view.store.state.level >= Level::FOURTEENTH {
+            outwards(set, place(centre.score() as u64), places().collect())
+        } else {
+            Box::new(places().flat_map(|places| set.elements(places, End::Front)))
+        };
         let within = near.filter_map(|element| {
             view.spend(1 + element.size() / work_costs::BYTES);
             let point = Point::of_score(element.score());
-            area.contains(centre, point).then(|| (element, centre.distance(point)))
+            area.distance_within(centre, point).map(|distance| (element, distance))
         });
         let count = self.count.unwrap_or(usize::MAX);
         let mut found = Vec::new();
         for place in within.take(if self.takes_any { count } else { usize::MAX }) {
             view.check_gathered(found.len())?;
             found.push(place);
+        }
+        if self.takes_any {
+            found.sort_by(|(one, _), (other, _)| {
+                one.score().total_cmp(&other.score()).then_with(|| one.member.cmp(other.member))
+            });
         }
         match self.order {
             None if self.takes_any || self.count.is_none() => {}
@@ -245,6 +261,21 @@ impl<'a> Search<'a> {
             }
         })
     }
+}
+
+/// Iterates over the elements at some rising ranges of places, from `middle` to both sides in turns.
+/// Places with similar scores are mostly close, so a search for any few of them ends early.
+fn outwards(set: &Collection, middle: usize, ranges: Vec<Range<usize>>) -> Elements<'_> {
+    let below = ranges.clone().into_iter().rev().filter(move |range| range.start < middle);
+    let above = ranges.into_iter().filter(move |range| range.end > middle);
+    let mut sides: [Elements; 2] = [
+        Box::new(below.flat_map(move |it| set.elements(it.start..it.end.min(middle), End::Back))),
+        Box::new(above.flat_map(move |it| set.elements(it.start.max(middle)..it.end, End::Front))),
+    ];
+    Box::new(std::iter::from_fn(move || {
+        sides.swap(0, 1);
+        sides[0].next().or_else(|| sides[1].next())
+    }))
 }
 
 fn list(view: View, call: &mut Call, syntax: Syntax) -> Result {

@@ -30,9 +30,28 @@ impl Axis {
     }
 }
 
+/// For each step of [`spread`], the bits that it leaves, from the last step to the first.
+const MASKS: [u64; 6] = [
+    0x5555_5555_5555_5555,
+    0x3333_3333_3333_3333,
+    0x0f0f_0f0f_0f0f_0f0f,
+    0x00ff_00ff_00ff_00ff,
+    0x0000_ffff_0000_ffff,
+    0x0000_0000_ffff_ffff,
+];
+
+/// Moves the lower 32 bits to the even places.
+fn spread(bits: u64) -> u64 {
+    (0..5).rfold(bits & MASKS[5], |bits, step| (bits | bits << (1 << step)) & MASKS[step])
+}
+
+/// The inverse of [`spread`].
+fn gather(bits: u64) -> u64 {
+    (0..5).fold(bits & MASKS[0], |bits, step| (bits | bits >> (1 << step)) & MASKS[step + 1])
+}
+
 fn interleave(column: i64, row: i64) -> u64 {
-    let spread = |cell: i64| (0..32).map(|bit| (cell as u64 >> bit & 1) << (2 * bit)).sum::<u64>();
-    spread(column) << 1 | spread(row)
+    spread(column as u64) << 1 | spread(row as u64)
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -47,7 +66,6 @@ impl Point {
     }
 
     pub fn of_score(score: f64) -> Point {
-        let gather = |hash: u64| (0..32).map(|bit| (hash >> (2 * bit) & 1) << bit).sum();
         let hash = score as u64;
         Point {
             longitude: LONGITUDES.middle(gather(hash >> 1)),
@@ -109,18 +127,22 @@ pub enum Area {
 }
 
 impl Area {
-    pub fn contains(&self, centre: Point, point: Point) -> bool {
-        match *self {
+    /// Returns a point's distance from the centre, if it lies in the area.
+    pub fn distance_within(&self, centre: Point, point: Point) -> Option<f64> {
+        let is_within = match *self {
             Area::Polygon(ref vertices) => {
                 let edges = vertices.iter().cycle().skip(1).zip(vertices);
                 edges.filter(|(from, to)| point.is_west_of(**from, **to)).count() % 2 == 1
             }
-            Area::Circle { radius } => centre.distance(point) <= radius,
+            Area::Circle { radius } => {
+                return Some(centre.distance(point)).filter(|distance| *distance <= radius);
+            }
             Area::Box { width, height } => {
                 let corner = Point { latitude: point.latitude, ..centre };
                 corner.distance(centre) <= height / 2.0 && point.distance(corner) <= width / 2.0
             }
-        }
+        };
+        is_within.then(|| centre.distance(point))
     }
 
     /// Returns a few rising ranges of scores, which hold all points of the area and some around it.

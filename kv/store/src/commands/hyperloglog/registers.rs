@@ -16,6 +16,8 @@ const HEADER: usize = 16;
 pub const DENSE_SIZE: usize = HEADER + REGISTERS * 6 / 8;
 const MAX_SPARSE_SIZE: usize = 3000;
 const MAX_SPARSE_VALUE: u8 = 32;
+/// With more registers that are not zero, no string is sparse: a byte holds at most four.
+pub const MAX_SPARSE_REGISTERS: usize = 4 * MAX_SPARSE_SIZE;
 
 /// Number of registers beyond which one rewrite is faster than a splice for each.
 pub const MAX_SPLICES: usize = 4;
@@ -69,10 +71,38 @@ pub fn decode(string: &[u8]) -> Result<Vec<Register>> {
     decode_runs(&string[HEADER..], 0..REGISTERS)
 }
 
-/// Decodes runs that must cover exactly `indexes`.
+/// Raises each of `values` to the register of a dense string.
+pub fn merge_dense(dense: &[u8], values: &mut [u8; REGISTERS]) {
+    let mut own = [0; 64];
+    for (bytes, values) in
+        dense[HEADER..].as_chunks::<48>().0.iter().zip(values.as_chunks_mut::<64>().0)
+    {
+        // Spreads eight registers at a time over the bytes of a word.
+        for (&[a, b, c, d, e, f], own) in bytes.as_chunks().0.iter().zip(own.as_chunks_mut().0) {
+            let bits = u64::from_le_bytes([a, b, c, 0, d, e, f, 0]);
+            let bits = (bits & 0x0000_0fff_0000_0fff) | (bits << 4 & 0x0fff_0000_0fff_0000);
+            *own = ((bits & 0x003f_003f_003f_003f) | (bits << 2 & 0x3f00_3f00_3f00_3f00))
+                .to_le_bytes();
+        }
+        values.iter_mut().zip(own).for_each(|(value, own)| *value = own.max(*value));
+    }
+}
+
+/// Visits the registers of a sparse string in order. If it is damaged, the last indexes may lie
+/// beyond the end.
+pub fn visit_sparse(string: &[u8], visit: impl FnMut(Register)) -> Result {
+    visit_runs(&string[HEADER..], 0..REGISTERS, visit)
+}
+
 fn decode_runs(runs: &[u8], indexes: Range<usize>) -> Result<Vec<Register>> {
+    let mut registers = Vec::new();
+    visit_runs(runs, indexes, |register| registers.push(register)).map(|()| registers)
+}
+
+/// Decodes runs that must cover exactly `indexes`.
+fn visit_runs(runs: &[u8], indexes: Range<usize>, mut visit: impl FnMut(Register)) -> Result {
     const DAMAGED: &str = "INVALIDOBJ Corrupted HLL object detected";
-    let (mut runs, mut registers, mut index) = (runs.iter().copied(), Vec::new(), indexes.start);
+    let (mut runs, mut index) = (runs.iter().copied(), indexes.start);
     while index < indexes.end {
         index += match runs.next().ok_or(DAMAGED)? {
             short @ ..LONG_ZEROS => 1 + usize::from(short),
@@ -84,26 +114,34 @@ fn decode_runs(runs: &[u8], indexes: Range<usize>) -> Result<Vec<Register>> {
             }
             run => {
                 let (value, length) = (1 + (run - VALUES) / 4, 1 + usize::from(run % 4));
-                registers.extend((index..index + length).map(|index| (index, value)));
+                (index..index + length).for_each(|index| visit((index, value)));
                 length
             }
         };
     }
-    if index == indexes.end && runs.len() == 0 { Ok(registers) } else { Err(DAMAGED.into()) }
+    if index == indexes.end && runs.len() == 0 { Ok(()) } else { Err(DAMAGED.into()) }
 }
 
 /// Encodes registers that are in order.
 pub fn encode(registers: &[Register]) -> Vec<u8> {
     sparse(&[], registers, 0..REGISTERS, &[]).unwrap_or_else(|| {
-        let mut dense = header(0);
-        dense.resize(DENSE_SIZE, 0);
-        for register in registers {
-            for (offset, bytes) in raised(&dense, *register) {
-                dense[offset..offset + bytes.len()].copy_from_slice(&bytes);
-            }
-        }
-        dense
+        let mut values = [0; REGISTERS];
+        registers.iter().for_each(|&(index, value)| values[index] = value);
+        encode_dense(&values)
     })
+}
+
+/// Encodes the values of all registers.
+pub fn encode_dense(values: &[u8; REGISTERS]) -> Vec<u8> {
+    let mut dense = header(0);
+    dense.resize(DENSE_SIZE, 0);
+    for (bytes, four) in dense[HEADER..].as_chunks_mut().0.iter_mut().zip(values.as_chunks::<4>().0)
+    {
+        let bits = four.iter().rfold(0, |bits, value| bits << 6 | u32::from(*value));
+        let [group @ .., _] = bits.to_le_bytes();
+        *bytes = group;
+    }
+    dense
 }
 
 /// Returns a header for `encoding`, with the cached cardinality marked as outdated.
@@ -140,7 +178,7 @@ fn sparse(
 }
 
 /// Keeps the highest value of each register, in order.
-pub fn merged(one: &[Register], other: &[Register]) -> Vec<Register> {
+fn merged(one: &[Register], other: &[Register]) -> Vec<Register> {
     let mut both = [one, other].concat();
     both.sort_by_key(|(index, value)| (*index, Reverse(*value)));
     both.dedup_by_key(|(index, _)| *index);

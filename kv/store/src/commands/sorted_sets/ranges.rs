@@ -182,8 +182,7 @@ fn zrangestore(store: &mut Store, call: &mut Call) -> Result {
     let target = call.shift();
     let Selection { set, places, .. } = select(store.view(), &mut call.arguments, None, true)?;
     store.check_building(SortedSet, set.elements(places.clone(), Front).map(Element::size))?;
-    let mut copy = Collection::new(SortedSet, target);
-    copy.extend(set.elements(places, Front));
+    let copy = Collection::of(SortedSet, target, set.elements(places, Front));
     store.view().spend(work_costs::of(&copy));
     reply::count(call.reply, store.set_collection(target, copy));
     Ok(())

@@ -98,10 +98,10 @@ fn xpending(view: View, call: &mut Call) -> Result {
 }
 
 fn summary(view: View, reply: &mut Vec<u8>, (stream, group): (&Stream, Group)) -> Result {
-    let all = || stream.pending_among(group, None, Id::ZERO..=Id::MAX).map(|(id, _)| id);
+    let span = stream.pending_span(group);
     reply::array(reply, 4);
-    reply::count(reply, stream.count_pending(group, None));
-    let (Some(first), Some(last)) = (all().next(), all().next_back()) else {
+    reply::count(reply, span.map_or(0, |(count, _)| count));
+    let Some((_, [first, last])) = span else {
         [reply::null, reply::null, reply::null_array].into_iter().for_each(|put| put(reply));
         return Ok(());
     };

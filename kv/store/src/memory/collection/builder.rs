@@ -1,30 +1,52 @@
 //! Makes a collection of elements that come one after the other. The result is that of
 //! [`Collection::put`], which would copy a small collection for each element.
 
-use super::Collection;
+use std::sync::Arc;
+
+use super::index::Index;
+use super::large::Large;
 use super::packed::{BYTES, MOST};
+use super::tree::Appender;
+use super::{Collection, Form};
 use crate::memory::element::{Element, Kind, set_order};
-use crate::memory::hasher::hash_key;
 use crate::protocol::scores;
 
 /// A collection that is being made.
 pub struct Builder<'a> {
     /// The kind of collection that is being built.
     pub kind: Kind,
-    key: &'a [u8],
-    /// The elements so far, and their number, until they are too many for the small form.
+    /// The key of the collection.
+    pub key: &'a [u8],
+    /// The elements so far, until they are too many for the small form.
     encoded: Vec<u8>,
+    index: Index,
+    /// Number of elements, and their size when they are encoded.
     len: usize,
-    /// Has a bit for each of their members, by its hash.
-    seen: [u64; 32],
-    /// The collection so far, once it has outgrown the packed form.
-    pub large: Option<Collection>,
+    size: usize,
+    /// The elements so far, once they have outgrown the small form.
+    large: Option<Outgrown>,
+}
+
+enum Outgrown {
+    List(Box<Appender>),
+    Keyed(Large),
+}
+
+impl Outgrown {
+    fn put(&mut self, element: Element) -> bool {
+        match self {
+            Outgrown::List(list) => list.push(element),
+            Outgrown::Keyed(large) => return large.put(element),
+        }
+        true
+    }
 }
 
 impl<'a> Builder<'a> {
     /// Starts an empty collection for `key`.
     pub fn new(kind: Kind, key: &'a [u8]) -> Builder<'a> {
-        Builder { kind, key, encoded: Vec::with_capacity(512), len: 0, seen: [0; 32], large: None }
+        let (encoded, index) = (Vec::with_capacity(512), Index::new());
+        Builder { kind, key, encoded, index, len: 0, size: 0, large: None }
     }
 
     fn elements(&self) -> impl Iterator<Item = Element<'_>> {
@@ -32,37 +54,56 @@ impl<'a> Builder<'a> {
         std::iter::from_fn(move || Element::take(&mut rest))
     }
 
+    /// Returns the number of elements and their encoded size, if the collection is large.
+    pub fn totals_if_large(&self) -> Option<(usize, usize)> {
+        self.large.is_some().then_some((self.len, self.size))
+    }
+
     /// Adds an element. Returns false if its member is there already, unless this is a list.
     pub fn put(&mut self, new: Element) -> bool {
-        if let Some(large) = &mut self.large {
-            return large.put(new);
+        let is_new = match &mut self.large {
+            Some(large) => large.put(new),
+            None => self.put_small(new),
+        };
+        if is_new {
+            (self.len, self.size) = (self.len + 1, self.size + new.encoded_size());
         }
-        if self.len == MOST || self.encoded.len() + new.encoded_size() > BYTES {
-            let mut large = Collection::new(self.kind, self.key);
-            large.unpack();
-            large.extend(self.elements());
+        is_new
+    }
+
+    fn put_small(&mut self, new: Element) -> bool {
+        let found = (self.kind != Kind::List).then(|| self.index.find(&self.encoded, new.member));
+        let vacant = match found {
+            Some(Ok(_)) => return false,
+            Some(Err(vacant)) => Some(vacant),
+            None => None,
+        };
+        if self.len == MOST || self.size + new.encoded_size() > BYTES {
+            let mut large = match self.kind {
+                Kind::List => Outgrown::List(Box::default()),
+                kind => Outgrown::Keyed(Large::new(kind, self.key)),
+            };
+            self.elements().for_each(|element| _ = large.put(element));
             return self.large.insert(large).put(new);
         }
-        if self.kind != Kind::List {
-            let hash = hash_key(new.member) as usize;
-            let (word, bit) = (hash / 64 % self.seen.len(), 1 << (hash % 64));
-            if self.seen[word] & bit != 0 && self.elements().any(|it| it.member == new.member) {
-                return false;
-            }
-            self.seen[word] |= bit;
+        if let Some(vacant) = vacant {
+            self.index.insert(vacant, self.size);
         }
         new.encode(&mut self.encoded);
-        self.len += 1;
         true
     }
 
     /// Returns the collection with all added elements.
-    pub fn finish(self) -> Collection {
+    pub fn finish(mut self) -> Collection {
+        if let Some(large) = self.large.take() {
+            return Collection(Form::Large(Arc::new(match large {
+                Outgrown::List(list) => Large::list(self.key, list.finish(), self.size),
+                Outgrown::Keyed(large) => large,
+            })));
+        }
         let small =
             |encoded: &[u8]| Collection::small(self.kind, self.key, self.len as u8, encoded);
-        if let Some(large) = self.large {
-            return large;
-        } else if matches!(self.kind, Kind::Hash | Kind::List) {
+        if matches!(self.kind, Kind::Hash | Kind::List) {
             return small(&self.encoded);
         }
         let mut elements = Vec::with_capacity(self.len);

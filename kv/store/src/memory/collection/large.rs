@@ -55,6 +55,11 @@ impl Large {
         Large { kind, key: key.into(), size: 0, by_cursor: empty.clone(), in_order: empty }
     }
 
+    /// Creates a list of elements that have this size when they are encoded.
+    pub fn list(key: &[u8], in_order: Tree, size: usize) -> Large {
+        Large { kind: Kind::List, key: key.into(), size, by_cursor: Tree::default(), in_order }
+    }
+
     /// Returns a copy for another key that shares no node.
     pub fn copied(&self, key: &[u8]) -> Large {
         let (by_cursor, in_order) = (self.by_cursor.copied(), self.in_order.copied());
@@ -88,7 +93,7 @@ impl Large {
         self.by_cursor.put(cursor(new.member), item.clone(), see_old);
         self.size = self.size + new.encoded_size() - old.map_or(0, |(size, _)| size);
         if self.kind == Kind::SortedSet {
-            if let Some((_, tag)) = old {
+            if let Some((_, tag)) = old.filter(|(_, tag)| *tag != score_tag(new.score())) {
                 self.in_order.delete(tag, new.member);
             }
             self.in_order.put(score_tag(new.score()), item, |_| ());

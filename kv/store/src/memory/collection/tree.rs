@@ -352,6 +352,34 @@ impl Tree {
     }
 }
 
+/// Makes a tree of elements without tags, in their order, and walks down no branches for that.
+#[derive(Default)]
+pub struct Appender {
+    full: Vec<Tree>,
+    last: Leaf,
+}
+
+impl Appender {
+    /// Adds an element at the end.
+    pub fn push(&mut self, element: Element) {
+        for next in self.last.insert(self.last.len(), 0, &element.into()) {
+            self.full.push(Tree::of_leaf(std::mem::replace(&mut self.last, next)));
+        }
+    }
+
+    /// Returns the tree of all elements.
+    pub fn finish(self) -> Tree {
+        let mut level = self.full;
+        level.push(Tree::of_leaf(self.last));
+        while level.len() > 1 {
+            let width = level.len().div_ceil(level.len().div_ceil(WIDTH));
+            level =
+                level.chunks(width).map(|children| Tree::of_children(children.into())).collect();
+        }
+        level.pop().unwrap_or_default()
+    }
+}
+
 fn total(trees: &[Tree]) -> usize {
     trees.iter().map(Tree::len).sum()
 }

@@ -44,7 +44,12 @@ impl<'a> Entry<'a> {
     }
 }
 
+#[inline]
 fn take_number(rest: &mut &[u8]) -> Option<u64> {
+    if let [byte @ ..0x80, others @ ..] = *rest {
+        *rest = others;
+        return Some((*byte).into());
+    }
     let length = rest.iter().take(10).position(|byte| *byte < 0x80)? + 1;
     Some(rest.split_off(..length)?.iter().rfold(0, |all, byte| all << 7 | u64::from(byte & 0x7f)))
 }

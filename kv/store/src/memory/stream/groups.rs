@@ -279,6 +279,14 @@ impl Stream {
         self.map.places(&group.pending(consumer)).len()
     }
 
+    /// Returns the number of a group's pending entries with the first and the last id, if it has any.
+    pub fn pending_span(&self, group: Group) -> Option<(usize, [Id; 2])> {
+        let places = self.map.places(&group.pending(None));
+        let mut ids = self.map.elements(places.clone()).map(|each| Id::of_key(each.member));
+        let first = ids.next()?;
+        Some((places.len(), [first, ids.next_back().unwrap_or(first)]))
+    }
+
     /// Iterates over the pending entries of a group, or of one of its consumers.
     pub fn pending_among(
         &self,
@@ -297,9 +305,11 @@ impl Stream {
     pub fn deliver(&mut self, group: Group, id: Id, pending: Pending) {
         let Pending { consumer, delivered, deliveries } = pending;
         let value = of_numbers(&[consumer, delivered as u64, deliveries]);
-        if let Some(before) = self.map.replace(&group.key_of(id, None), &value, Pending::decode) {
-            self.remove_references(group, id, before);
+        let before = self.map.replace(&group.key_of(id, None), &value, Pending::decode);
+        if !group.has_index && before.is_some_and(|before| before.consumer == consumer) {
+            return;
         }
+        before.into_iter().for_each(|before| self.remove_references(group, id, before));
         self.map.put(&group.key_of(id, Some(consumer)), &[]);
         if group.has_index {
             self.map.put(&group.key_by_time(delivered, id), &[]);

@@ -3,6 +3,7 @@
 
 use std::rc::Rc;
 
+use super::memory_of_large;
 use crate::memory::collection::Collection;
 use crate::memory::collection::builder::Builder;
 use crate::memory::element::{Element, Kind};
@@ -11,7 +12,6 @@ use crate::protocol::scores;
 use crate::types::decoder::{Decoded, Decoder, Flaw};
 use crate::types::packed::{self, PackedEntries, Packing, Word};
 use crate::types::rdb::{put_length, put_string};
-use crate::types::traits::Type;
 
 const LIST: u8 = 1;
 const SET: u8 = 2;
@@ -210,6 +210,8 @@ fn add_scored(all: &mut Builder, member: &[u8], score: f64, decoder: &mut Decode
 
 fn add(all: &mut Builder, element: Element, decoder: &mut Decoder) -> Decoded<()> {
     decoder.check(all.put(element).then_some(()), "it has a member twice")?;
-    let (size, memory) = all.large.as_ref().map_or((0, 0), |all| (all.size(), all.memory()));
+    let (size, memory) = all
+        .totals_if_large()
+        .map_or((0, 0), |(len, size)| (size, memory_of_large(all.kind, len, all.key.len() + size)));
     decoder.grown(size, memory)
 }

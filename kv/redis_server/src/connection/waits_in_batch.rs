@@ -1,0 +1,41 @@
+//! Decides which blocking commands and `WAIT`s of a pipeline are tried within their batch. Most of
+//! them need not wait, and each would otherwise take a round of replication of its own.
+
+use messages::Level;
+
+use super::{Connection, monitors, pauses};
+use crate::backend::Backend;
+
+impl<B: Backend> Connection<B> {
+    /// Ends the batch before the first request that must not be tried in it. If that is the first
+    /// one, it becomes the batch, and waits as it would without a pipeline.
+    pub(super) fn limit_waits_in_batch(&mut self) {
+        let requests = &self.requests;
+        // A look finds an empty key without a write to the log.
+        let is_alone = requests.slots().nth(1).is_none();
+        let first = if is_alone { Some(0) } else { self.first_untried_command() };
+        let guaranteed = self.guaranteed_copies();
+        let waits_longer =
+            |request| pauses::wanted_by(request).is_some_and(|it| it.holders > guaranteed);
+        let first = first.into_iter().chain(requests.slots().position(waits_longer)).min();
+        self.requests.limit_waits(first);
+    }
+
+    /// Returns the place of the first blocking command that only the hub may try.
+    fn first_untried_command(&self) -> Option<usize> {
+        let server = &self.permit.server;
+        // Monitors would be shown the requests after an empty attempt twice, and the
+        // invalidations for a client that tracks keys would be held back for the whole wait.
+        let may_try = self.backend.status().level >= Level::FOURTEENTH
+            && !monitors::exist(server)
+            && !self.is_tracking()
+            && !self.input.is_closed();
+        let hub = server.listeners.as_ref().filter(|_| may_try).map(|it| it.hub.borrow());
+        let mut commands = self.requests.stored().filter(|it| self.requests.may_wait_at(it.place));
+        let untried = commands.find(|command| {
+            let Some(hub) = &hub else { return true };
+            command.row.is_write() && command.keys().any(|key| hub.is_awaited(&key))
+        });
+        untried.map(|command| command.place)
+    }
+}
