@@ -11,17 +11,11 @@ from statistics import median
 
 from connection import Connection
 from page.servers import Bed, Server
-from repeat import TEN, VALUE, call, encode
+from repeat import encode
 
 MILLION = 1_000_000
-ROUNDS = 7
 JOBS = Path(__file__).resolve().parents[1] / "jobs"
 JOB_ROUNDS = 3
-# The standard functions that the scripts of job queues call most.
-LOOPS = """local numbers, sum = {}, 0
-for i = 1, 100 do numbers[i] = math.floor(tonumber(ARGV[1]) * i / 7) end
-for i, number in ipairs(numbers) do sum = sum + number + #string.sub(KEYS[1], 1, i) end
-return sum"""
 
 
 def cpu(server: Server, requests: list[bytes]) -> float:
@@ -63,30 +57,9 @@ def rows(server: Server) -> Iterator[tuple[str, float, str]]:
     yield "`SET` of 100,000 new values of 10 kB", cpu(calm(server), long), "s"
 
 
-def short_requests() -> Iterator[tuple[str, list[bytes]]]:
-    """The requests of one round. Each load takes Redis a few tenths of a second, since CPU time is counted in hundredths."""
-    yield "an empty script", [call("return 1", ["k"], "a")] * 100_000
-    yield "a script of ten `SET`", [call(TEN, [f"key:{number}" for number in range(10)], VALUE)] * 20_000
-    yield "a script that loops over standard functions", [call(LOOPS, ["key"], "42")] * 4_000
-    keys = [f"visitors:{number}" for number in range(100)]
-    visits = [encode("pfadd", keys[number % len(keys)], f"visitor:{number}") for number in range(100_000)]
-    yield "`PFADD`, until a key has seen 1,000 members", [encode("del", *keys), *visits]
-
-
 def ratio(rounds: list[tuple[float, float]]) -> str:
     ratios = [own / peer for own, peer in rounds]
     return f"{median(ratios):.2f} ({min(ratios):.2f}–{max(ratios):.2f})"
-
-
-def repeated(ours: Server, theirs: Server) -> Iterator[str]:
-    """The servers take turns, because a shared machine changes its speed within seconds."""
-    yield "| one call of | Raft | Redis | ratio |\n|---|---:|---:|---|"
-    for server in ours, theirs:
-        cpu(server, [encode("script", "load", script) for script in (TEN, LOOPS, "return 1")])
-    for name, requests in short_requests():
-        rounds = [(cpu(calm(ours), requests), cpu(theirs, requests)) for _ in range(ROUNDS)]
-        one, other = (median(times) * MILLION / len(requests) for times in zip(*rounds))
-        yield f"| {name} | {one:.3g} µs | {other:.3g} µs | {ratio(rounds)} |"
 
 
 def table(raft: str) -> Iterator[str]:
@@ -97,9 +70,6 @@ def table(raft: str) -> Iterator[str]:
     yield "| work | Raft | Redis | ratio |\n|---|---:|---:|---:|"
     for (name, one, unit), (_, other, _) in zip(ours, theirs):
         yield f"| {name} | {one:.3g} {unit} | {other:.3g} {unit} | {one / other:.2f} |"
-    yield ""
-    with Bed(raft) as bed:
-        yield from repeated(bed.ours("Raft", nodes=1), bed.redis("Redis"))
 
 
 def jobs(raft: str) -> Iterator[str]:
