@@ -6,7 +6,7 @@ use crate::keyspace::view::View;
 use crate::keyspace::work_costs;
 use crate::memory::collection::index::Lookup;
 use crate::memory::collection::{Collection, cursor};
-use crate::memory::element::Kind;
+use crate::memory::element::{Element, Kind};
 use crate::protocol::error::Result;
 use crate::protocol::numbers::at_least;
 
@@ -117,7 +117,9 @@ impl<'a> Operands<'a> {
                     }
                     Some((member, score))
                 };
-                scored(first).filter_map(in_all).take(self.limit).collect()
+                // In the order of cursors, each lookup finds its leaf in the cache.
+                let members = first.0.scan(0).map(|(_, each)| weighed(each, first.1));
+                members.filter_map(in_all).take(self.limit).collect()
             }
             Operator::Difference if of_lookups <= of_all => {
                 let others = self.others(usize::MAX);
@@ -180,5 +182,9 @@ impl<'a> Operands<'a> {
 }
 
 fn scored((collection, weight): (&Collection, f64)) -> impl Iterator<Item = Scored<'_>> {
-    collection.iter().map(move |element| (element.member, or_zero(element.score() * weight)))
+    collection.iter().map(move |element| weighed(element, weight))
+}
+
+fn weighed(element: Element<'_>, weight: f64) -> Scored<'_> {
+    (element.member, or_zero(element.score() * weight))
 }
