@@ -1,5 +1,6 @@
 //! No script can make nodes differ, crash or hang.
 
+mod corpus;
 mod metered;
 mod shortcuts;
 mod strict;

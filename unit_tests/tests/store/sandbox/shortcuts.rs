@@ -8,7 +8,7 @@ pub fn eleventh() -> Budget {
 }
 
 /// `show` prints any values, with the lengths of tables and the order of their keys.
-const SHOW: &str = "local function show(...)
+pub const SHOW: &str = "local function show(...)
         local parts = {}
         for at = 1, select('#', ...) do
             local value = select(at, ...)
