@@ -9,6 +9,7 @@ use store::{Store, arguments, transactions};
 
 const AT: At = At { index: LogIndex(1), place: 0, time: LogTime(0) };
 
+const EMPTY: &str = "return 1";
 const TEN: &str = "for i = 1, 10 do redis.call('set', KEYS[i], ARGV[1]) end return 1";
 const RELEASE: &str =
     "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) end return 0";
@@ -40,6 +41,20 @@ fn lock_and_release(bencher: Bencher) {
     repeat(bencher, &[lock, call(RELEASE, &["lock"], "me")], b"+OK\r\n:1\r\n");
 }
 
+#[divan::bench(sample_size = 2_000)]
+fn empty_script(bencher: Bencher) {
+    repeat(bencher, &[call(EMPTY, &[], "")], b":1\r\n");
+}
+
+/// Should cost about as much as [`empty_script`], at any size of the library.
+#[divan::bench(sample_size = 2_000, args = [1, 100, 5_000])]
+fn empty_function(bencher: Bencher, functions: usize) {
+    let register = |at| format!("redis.register_function('f{at}', function() {EMPTY} end)\n");
+    let library = format!("#!lua name=all\n{}", String::from_iter((0..functions).map(register)));
+    let load = encode(&["function", "load", &library]);
+    repeat_after(bencher, &[load], &[encode(&["fcall", "f0", "0", ""])], b":1\r\n");
+}
+
 /// The least that [`ten_by_script`] can cost more than [`ten_in_multi`].
 #[divan::bench(sample_size = 2_000)]
 fn ten_in_bare_lua(bencher: Bencher) {
@@ -67,11 +82,14 @@ fn call(script: &str, keys: &[&str], argument: &str) -> Vec<u8> {
 
 /// Applies the requests as one entry, again and again. Their replies must begin with `expected`.
 fn repeat(bencher: Bencher, requests: &[Vec<u8>], expected: &[u8]) {
+    let loads = [EMPTY, TEN, RELEASE].map(|script| encode(&["script", "load", script]));
+    repeat_after(bencher, &loads, requests, expected);
+}
+
+fn repeat_after(bencher: Bencher, setup: &[Vec<u8>], requests: &[Vec<u8>], expected: &[u8]) {
     let (mut store, mut reply) = (Store::new(), Vec::new());
     store.raise_level(Level::NEWEST);
-    for script in [TEN, RELEASE] {
-        store.apply(AT, &encode(&["script", "load", script]), &mut reply);
-    }
+    setup.iter().for_each(|request| store.apply(AT, request, &mut reply));
     bencher.bench_local(|| {
         reply.clear();
         store.advance(AT);

@@ -36,7 +36,11 @@ impl ScriptHost for Starter {
 }
 
 fn run(level: Level, source: &str, steps: u32) -> Cost {
-    let rules = if level > Level::ELEVENTH { Budget::strict } else { Budget::with_shortcuts };
+    let rules = match level {
+        Level::ELEVENTH => Budget::with_shortcuts,
+        Level::TWELFTH | Level::THIRTEENTH => Budget::strict,
+        _ => Budget::with_shortest_doubles,
+    };
     let (budget, mut starter) = (rules(u32::MAX, MEMORY), Starter { steps, started: None });
     let program = Program { sha: sha(source.as_bytes()), source: &source.as_bytes().into() };
     let run = Run { program, function: None, keys: &[], arguments: &[], seed: 1 };

@@ -10,12 +10,14 @@ use anyhow::{Context, Result, ensure};
 
 use patches::{CHANGES, Change};
 
+const OWN_FILES: [&str; 5] = ["direct.c", "kept.c", "meter.c", "shortcuts.c", "values.c"];
+
 fn main() -> Result<()> {
     println!("cargo::rerun-if-changed=build");
     let out = PathBuf::from(env::var("OUT_DIR")?);
     let copy = out.join("source");
     fs::create_dir_all(&copy)?;
-    let mut files = vec![PathBuf::from("build/meter.c"), PathBuf::from("build/shortcuts.c")];
+    let mut files = Vec::from(OWN_FILES.map(|name| Path::new("build").join(name)));
     for file in fs::read_dir(original(&out.join("probe"))?)? {
         let file = file?;
         let target = copy.join(file.file_name());

@@ -1,4 +1,4 @@
-/* The functions of meter.h, and those that src/lib.rs calls. */
+/* The functions of meter.h, and those that src/meter.rs calls. */
 
 #include <string.h>
 
@@ -15,33 +15,15 @@ void raft_meter_reset(_Bool is_on, size_t most_bytes) {
 enum {
   /* The size below which an allocation is counted afterwards. */
   SMALL = 64 << 10,
-  /* About what a core's own caches hold, and the shared one. Each has the price of a miss. */
-  NEAR_CACHE = 4 << 20, NEAR_MISS = 4,
-  FAR_CACHE = 16 << 20, FAR_MISS = 12,
   /* The price of multiplying or dividing with a subnormal number, for which processors trap. */
   SUBNORMAL = 8,
 };
 
-void raft_meter_make_strict(size_t bytes) {
-  raft_meter.is_strict = 1;
-  raft_meter.bytes = bytes;
-}
-
-void raft_meter_hash_nans_alike(void) { raft_meter.hashes_nans_alike = 1; }
+raft_Meter *raft_meter_of_thread(void) { return &raft_meter; }
 
 void raft_meter_set_in_host(_Bool is_in_host) {
   raft_meter.is_in_host = is_in_host;
   raft_meter.reserved = 0;
-}
-
-size_t raft_meter_bytes(void) { return raft_meter.reserved + (raft_meter.bytes > 0 ? raft_meter.bytes : 0); }
-
-size_t raft_meter_take_steps(void) {
-  if (raft_meter.is_strict && raft_meter.bytes > NEAR_CACHE)
-    raft_meter.miss = raft_meter.bytes > FAR_CACHE ? FAR_MISS : NEAR_MISS;
-  size_t steps = raft_meter.steps;
-  raft_meter.steps = 0;
-  return steps;
 }
 
 int raft_refuses(int is_metered, size_t length) {
@@ -99,6 +81,17 @@ unsigned long raft_unsigned(double number) {
 
 double raft_printed(double number) {
   return raft_meter.is_on && isnan(number) ? copysign(number, -1) : number;
+}
+
+int raft_print_whole(char *text, double number) {
+  if (!(fabs(number) < 1e14) || (long)number != number) return 0;
+  char digits[16], *first = digits + sizeof digits;
+  long rest = fabs(number);
+  *--first = 0;
+  do *--first = '0' + rest % 10; while (rest /= 10);
+  if (signbit(number)) *--first = '-';
+  strcpy(text, first);
+  return 1;
 }
 
 static int is_subnormal(double number) { return fabs(number) < 0x1p-1022 && number != 0; }

@@ -4,6 +4,7 @@
 #include <math.h>
 #include <stddef.h>
 
+/* src/meter.rs has the same fields. */
 typedef struct {
   /* Whether the rules of level 10 hold. */
   int is_on;
@@ -23,8 +24,10 @@ typedef struct {
   size_t joined;
   /* The price of reaching a value, which rises once the run's memory exceeds the caches. */
   size_t miss;
-  /* From level 14 on, all NaNs have one hash. Processors differ in their signs and payloads. */
-  int hashes_nans_alike;
+  /* Whether the rules of level 14 hold. */
+  int is_direct;
+  /* Whether the tables and upvalues that are made now are kept for later runs. See kept.c. */
+  int keeps;
 } raft_Meter;
 
 extern _Thread_local raft_Meter raft_meter;
@@ -97,6 +100,9 @@ unsigned long raft_unsigned(double number);
 /* Gives a NaN the sign that 0/0 has on x86-64. */
 double raft_printed(double number);
 
+/* Prints what `%.14g` would, much faster, if the number is whole and needs no exponent. */
+int raft_print_whole(char *text, double number);
+
 /* Counts a product or a quotient of these numbers, and returns it. */
 double raft_counted(double result, double one, double other);
 
@@ -106,6 +112,36 @@ double raft_modulo(double dividend, double divisor);
 /* Returns whether the shortcut of the function at this offset of the stack has answered its call. */
 struct lua_State;
 int raft_take_shortcut(struct lua_State *L, ptrdiff_t function, int wanted);
+
+/* See direct.c. The first returns what luaD_precall does, or -1 if the Lua function must run. */
+struct lua_TValue;
+int raft_call_directly(struct lua_State *L, ptrdiff_t function, int wanted);
+void raft_count_comparison(struct lua_State *L);
+int raft_guard(struct lua_State *L, const char *name, const struct lua_TValue *one, const struct lua_TValue *other);
+struct lua_Debug;
+_Bool raft_is_protected_call(struct lua_State *L, const struct lua_Debug *frame);
+
+/* This is in src/power.rs. */
+double raft_power(double base, double exponent);
+#define RAFT_POWER 24
+
+#define raft_has_address(value) (ttype(value) > LUA_TSTRING && ttype(value) != LUA_TUSERDATA)
+
+/* How a function is called directly. An attempt pushes the results and returns their number. */
+struct raft_Direct;
+typedef int raft_Attempt(struct lua_State *L, struct lua_TValue *given, int count, const struct raft_Direct *);
+typedef long raft_Price(const struct lua_TValue *given, int count, int number);
+struct raft_Direct { raft_Attempt *attempt; raft_Price *price; union Closure *target; int number; };
+
+/* See kept.c. */
+struct Table;
+struct UpVal;
+void raft_save_table(struct lua_State *L, struct Table *table);
+void raft_save_upvalue(struct lua_State *L, struct UpVal *upvalue);
+void raft_restore(struct lua_State *L);
+extern const struct Node *const raft_no_nodes;
+
+#define raft_before_change(L, table) if ((table)->is_kept && !raft_meter.keeps) raft_save_table(L, table)
 
 #undef lua_number2integer
 #define lua_number2integer(integer, number) ((integer) = raft_long(number))

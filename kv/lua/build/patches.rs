@@ -13,7 +13,9 @@ pub const CHANGES: &[Change] = &[
     ("lstate.c", "g = &((LG *)L)->g;", "@ g->hashes_all = raft_meter.is_on;"),
     ("lstring.c", "(l>>5)+1", "G(L)->hashes_all ? 1 : @"),
 
-    // That hash decides the order of `pairs`. Another one, which no script can see, finds the string.
+    // That hash decides the order of `pairs`. Another one, which no script can see, finds the string,
+    // so only a new string needs the first.
+    ("lstring.c", "for (l1=l; l1>=step; l1-=step)", "if (0)"),
     ("lobject.h", "lu_byte reserved;", "@ unsigned int bucket;"),
     ("lstring.c", "gco2ts(p)->hash;", "gco2ts(p)->bucket;"),
     ("lstring.c", "h = lmod(h, tb->size);", "ts->tsv.bucket = bucket; h = lmod(bucket, tb->size);"),
@@ -32,6 +34,7 @@ pub const CHANGES: &[Change] = &[
     ("lstring.c", "ts->tsv.reserved = 0;", "@ ts->tsv.run = 0;"),
     ("lstring.c", "changewhite(o);", "@ raft_count_string(L, ts);"),
     ("lstring.c", "return newlstr(L, str, l, h);", "{ TString *made; \
+        for (l1 = l; l1 >= step; l1 -= step) h ^= (h << 5) + (h >> 2) + (unsigned char)str[l1 - 1]; \
         raft_uncounted(L, made = newlstr(L, str, l, h, bucket)); \
         raft_count_string(L, made); return made; }"),
     ("lstring.c", "u = cast(Udata *, luaM_malloc(L, s + sizeof(Udata)))", "raft_uncounted(L, @)"),
@@ -46,7 +49,7 @@ pub const CHANGES: &[Change] = &[
     // The work of an instruction, where it depends on the operands.
     ("lvm.c", "if (ttisnumber(obj)) return obj;",
         "@ if (ttisstring(obj)) raft_meter.steps += RAFT_NUMBER + tsvalue(obj)->len;"),
-    ("lvm.c", "lua_number2str(s, n);", "n = raft_printed(n); @ raft_meter.steps += 4 * RAFT_NUMBER;"),
+    ("lvm.c", "lua_number2str(s, n);", "n = raft_printed(n); if (!raft_print_whole(s, n)) @ raft_meter.steps += 4 * RAFT_NUMBER;"),
     ("lvm.c", "size_t lr = rs->tsv.len;", "@ raft_meter.steps += (ll < lr ? ll : lr) / 8;"),
     ("lvm.c", "l += len;", "raft_meter.steps += 4; @"),
     ("ldo.c", "/* move results to correct place */", "raft_meter.steps += (L->top - firstResult) / 8; @"),
@@ -87,12 +90,52 @@ pub const CHANGES: &[Change] = &[
     // Shortcuts. The new field lies in padding, since the size of a function is replicated state.
     ("lobject.h", "lu_byte nupvalues;", "@ signed char shortcut;"),
     ("lfunc.c", "c->l.isC = 0;", "@ c->l.shortcut = 0;"),
-    ("ldo.c", "Proto *p = cl->p;", "@ if (cl->shortcut && raft_take_shortcut(L, funcr, nresults)) return PCRC;"),
+    ("ldo.c", "Proto *p = cl->p;", "@ if (cl->shortcut && raft_take_shortcut(L, funcr, nresults)) return PCRC; \
+        if (cl->direct) { int called = raft_call_directly(L, funcr, nresults); if (called >= 0) return called; }"),
+
+    // Direct calls. The fields of functions and tables lie in padding, too.
+    ("lobject.h", "signed char shortcut;", "@ lu_byte direct;"),
+    ("lfunc.c", "c->l.shortcut = 0;", "@ c->l.direct = 0;"),
+    ("lobject.h", "lu_byte lsizenode;", "@ lu_byte proxy; lu_byte is_kept;"),
+    ("ltable.c", "t->metatable = NULL;", "@ t->proxy = 0; t->is_kept = raft_meter.keeps;"),
+    ("lstate.h", "UpVal uvhead;", "struct raft_Direct directs[UCHAR_MAX + 1]; lu_byte direct_count; \
+        Table *contents[UCHAR_MAX + 1]; lu_byte proxy_count; \
+        struct raft_Saved *saved; @"),
+    ("lstate.c", "g->mainthread = L;", "@ g->direct_count = g->proxy_count = 0; g->saved = NULL;"),
+    ("lvm.c", "const TValue *res = luaH_get(h, key);", "if (h->proxy) h = G(L)->contents[h->proxy]; @"),
+    ("ltablib.c", "return lua_lessthan(L, a, b);", "return raft_count_comparison(L), lua_lessthan(L, a, b);"),
+    ("lvm.c", "Protect(luaV_settable(L, ra, RKB(i), RKC(i)));", "\
+        if (raft_has_address(RKB(i)) && raft_meter.is_direct) { \
+          Protect(raft_guard(L, \"(key)\", RKB(i), RKB(i))); ra = RA(i); \
+        } @"),
+    ("lvm.c", "arith_op(luai_numpow, TM_POW);", "if (raft_meter.is_direct) { \
+          TValue *rb = RKB(i), *rc = RKC(i); int is_done = ttisnumber(rb) && ttisnumber(rc); \
+          if (is_done) { raft_meter.steps += RAFT_POWER; setnvalue(ra, raft_power(nvalue(rb), nvalue(rc))); continue; } \
+          Protect(is_done = raft_guard(L, \"(power)\", rb, rc)); \
+          if (is_done) { setobjs2s(L, RA(i), L->top); continue; } \
+        } @"),
+    // A direct `pcall` stands for a function of the sandbox when `error` asks for its place.
+    ("lauxlib.c", "lua_getinfo(L, \"Sl\", &ar);", "\
+        if (raft_is_protected_call(L, &ar)) { lua_pushliteral(L, \"sandbox:0: \"); return; } @"),
+
+    // What a library keeps is saved before it changes.
+    ("lobject.h", "TValue *v;  /* points", "lu_byte is_kept; @"),
+    ("lfunc.c", "uv->v = level;", "@ uv->is_kept = raft_meter.keeps;"),
+    ("lfunc.c", "setnilvalue(uv->v);", "@ uv->is_kept = 0;"),
+    ("lvm.c", "setobj(L, uv->v, ra);", "if (uv->is_kept && !raft_meter.keeps) raft_save_upvalue(L, uv); @"),
+    ("ltable.c", "TValue *luaH_set (lua_State *L, Table *t, const TValue *key) {", "@ raft_before_change(L, t);"),
+    ("ltable.c", "TValue *luaH_setnum (lua_State *L, Table *t, int key) {", "@ raft_before_change(L, t);"),
+    ("lapi.c", "hvalue(obj)->metatable = mt;", "raft_before_change(L, hvalue(obj)); @"),
+    ("ltable.c", "static Node *hashnum (", "const Node *const raft_no_nodes = dummynode; @"),
+    // Nothing else may change it: the keys of removed fields decide where new ones go, and the
+    // search for a missing metamethod is counted.
+    ("lgc.c", "removeentry(n);  /* remove empty entries */", "{ if (h->is_kept) { markvalue(g, gkey(n)); } else removeentry(n); }"),
+    ("ltm.c", "events->flags |=", "if (!events->is_kept) @"),
 
     // Results in which processors and C libraries differ.
     ("lcode.c", "case OP_POW: r =", "case OP_POW: if (raft_meter.is_on) return 0; r ="),
-    // No key is a NaN, but the search for one is counted.
-    ("ltable.c", "if (luai_numeq(n, 0))", "if (luai_numeq(n, 0) || (isnan(n) && raft_meter.hashes_nans_alike))"),
+    // No key is a NaN, but the search for one is counted, and processors differ in its bits.
+    ("ltable.c", "if (luai_numeq(n, 0))", "if (luai_numeq(n, 0) || (isnan(n) && raft_meter.is_direct))"),
     ("lstrlib.c", "(int)luaL_checknumber(L, arg)", "raft_int(luaL_checknumber(L, arg))"),
     ("lstrlib.c", "(LUA_INTFRM_T)luaL_checknumber(L, arg)", "raft_long(luaL_checknumber(L, arg))"),
     ("lstrlib.c", "(unsigned LUA_INTFRM_T)luaL_checknumber(L, arg)", "raft_unsigned(luaL_checknumber(L, arg))"),

@@ -8,6 +8,7 @@
 
 #include "lua.h"
 
+#include "calls.h"
 #include "lauxlib.h"
 #include "ldo.h"
 #include "lfunc.h"
@@ -18,13 +19,9 @@
 #include "lvm.h"
 
 enum {
-  DECLINED = -1,
   /* The free slots that a shortcut finds on the stack. src/stack.rs has the same number. */
   ROOM = 40,
-  /* The price of a call, in steps. */
-  CALL = 4,
-  /* The bounds of sandbox/base.lua. */
-  MAX_INDEX = 1 << 29,
+  /* The bound of sandbox/base.lua. */
   MAX_UNPACKED = 8000,
   /* The stack with which every run begins. */
   FIRST_SLOTS = 256,
@@ -33,23 +30,6 @@ enum {
 
 /* Pushes the results and returns their number, or declines. `count` is at least 1. */
 typedef int Shortcut(lua_State *L, const TValue *given, int count);
-
-static int push(lua_State *L, const TValue *value) {
-  setobj2s(L, L->top, value);
-  L->top++;
-  return 1;
-}
-
-static int push_number(lua_State *L, double number) {
-  setnvalue(L->top, number);
-  L->top++;
-  return 1;
-}
-
-/* Read-only tables have a metatable. */
-static int is_plain(const TValue *value) { return ttistable(value) && !hvalue(value)->metatable; }
-
-static int is_index(const TValue *value) { return ttisnumber(value) && fabs(nvalue(value)) < MAX_INDEX; }
 
 /* Counts a negative index from the end of a string. */
 static long position(const TValue *index, long length) {
@@ -89,7 +69,7 @@ static int unpack(lua_State *L, const TValue *given, int count) {
 
 static int next_pair(lua_State *L, const TValue *given, int count) {
   const TValue *key = count > 1 ? given + 1 : luaO_nilobject;
-  if (!is_plain(given) || (!ttisnil(key) && ttisnil(luaH_get(hvalue(given), key)))) return DECLINED;
+  if (!is_writable(given) || (!ttisnil(key) && ttisnil(luaH_get(hvalue(given), key)))) return DECLINED;
   setobj2s(L, L->top, key);
   if (!luaH_next(L, hvalue(given), L->top)) return push(L, luaO_nilobject);
   L->top += 2;
@@ -104,7 +84,7 @@ static int next_element(lua_State *L, const TValue *given, int count) {
 }
 
 static int append(lua_State *L, const TValue *given, int count) {
-  if (count != 2 || !is_plain(given)) return DECLINED;
+  if (count != 2 || !is_writable(given)) return DECLINED;
   Table *list = hvalue(given);
   int length = luaH_getn(list);
   if (length >= MAX_INDEX) return DECLINED;
@@ -178,18 +158,7 @@ int raft_take_shortcut(lua_State *L, ptrdiff_t function, int wanted) {
     raft_meter_set_in_host(0);
     L->base = base;
   }
-  StkId target = restorestack(L, function);
-  if (results == DECLINED) {
-    L->top = target + 1 + count;
-    return 0;
-  }
-  const TValue *first = L->top - results;
-  if (wanted == LUA_MULTRET) wanted = results;
-  L->top = target;
-  for (int at = 0; at < wanted; at++) push(L, at < results ? first + at : luaO_nilobject);
-  raft_meter.steps += CALL + wanted + raft_meter.miss;
-  if (raft_meter.steps > RAFT_MAX_UNPAID) L->hookcount = 1;
-  return 1;
+  return finish(L, function, count, results, wanted);
 }
 
 /* For Lua: takes a function, and the name of a shortcut here or the number of one in Rust. */
@@ -207,6 +176,7 @@ int raft_attach(lua_State *L) {
    so its size must depend neither on earlier runs nor on the collector, which shrinks it. */
 void raft_rewind(lua_State *L) {
   luaF_close(L, L->stack);
+  raft_restore(L);
   L->ci = L->base_ci;
   L->top = L->base = L->ci->base;
   L->ci->top = L->top + ROOM;
@@ -221,7 +191,7 @@ void raft_rewind(lua_State *L) {
    unless that has got a metatable or a hash part. */
 void raft_push_recycled(lua_State *L, int key, int length) {
   const TValue *old = luaH_getnum(hvalue(registry(L)), key);
-  Table *list = is_plain(old) ? hvalue(old) : NULL;
+  Table *list = ttistable(old) && !hvalue(old)->metatable ? hvalue(old) : NULL;
   if (list && list->lastfree == list->node && ttisnil(gkey(list->node))) {
     for (int at = 0; at < list->sizearray; at++) setnilvalue(list->array + at);
     if (list->sizearray != length) luaH_resizearray(L, list, length);
@@ -240,14 +210,4 @@ _Bool raft_run(lua_State *L, InRust *shortcuts) {
   int status = lua_resume(L, lua_gettop(L) - 1);
   L->is_metered = 0;
   return status == 0;
-}
-
-/* Returns the number of elements before the first nil; -1 unless the value is a table of which a
-   glance tells that no key is a string. */
-int raft_list_length(lua_State *L, int index) {
-  const TValue *value = L->base + index - 1;
-  if (!ttistable(value) || hvalue(value)->lsizenode || ttisstring(gkey(hvalue(value)->node))) return -1;
-  int length = 0;
-  while (!ttisnil(luaH_getnum(hvalue(value), length + 1))) length++;
-  return length;
 }

@@ -1,16 +1,15 @@
-//! Values on Lua's stack, without the reference that mlua makes for each.
+//! Lua's stack, as shortcuts and the start of a run use it.
 
 use std::ffi::c_int;
 use std::marker::PhantomData;
 
-use mlua::{Lua, RegistryKey, Value, ffi, lua_State};
+use mlua::{Lua, RegistryKey, ffi, lua_State};
 
 /// The free slots that `build/shortcuts.c` provides.
 const ROOM: c_int = 40;
 
 unsafe extern "C" {
     fn raft_push_recycled(state: *mut lua_State, key: c_int, length: c_int);
-    fn raft_list_length(state: *mut lua_State, index: c_int) -> c_int;
 }
 
 /// A value that has no identity.
@@ -146,60 +145,5 @@ impl<'a> Stack<'a> {
             // SAFETY: the table and the value are there, and the key is valid.
             unsafe { ffi::lua_rawset(self.state, -3) }
         })
-    }
-}
-
-/// The result of a run, or a part of it. It owns a slot of the coroutine, and all above that.
-#[derive(Debug)]
-pub struct Returned<'a> {
-    pub(crate) lua: &'a Lua,
-    pub(crate) state: *mut lua_State,
-    pub(crate) index: c_int,
-}
-
-impl Returned<'_> {
-    /// Returns the value if it is a scalar.
-    #[inline]
-    pub fn scalar(&self) -> Option<Scalar<'_>> {
-        // SAFETY: this owns the slot.
-        unsafe { scalar(self.state, self.index) }
-    }
-
-    /// Returns the number of elements before the first nil; `None` if the value is no table, may
-    /// have strings as keys, or is nested too deeply for [`element`](Returned::element).
-    pub fn list_length(&self) -> Option<usize> {
-        // SAFETY: this owns the slot.
-        let length = || unsafe { raft_list_length(self.state, self.index) };
-        self.has_elements().then(length)?.try_into().ok()
-    }
-
-    fn has_elements(&self) -> bool {
-        // SAFETY: this owns the slot.
-        self.index + 2 < ROOM && unsafe { ffi::lua_type(self.state, self.index) } == ffi::LUA_TTABLE
-    }
-
-    /// Returns an element of a list, counted from 1.
-    pub fn element(&mut self, index: usize) -> Option<Returned<'_>> {
-        let index = c_int::try_from(index).ok().filter(|_| self.has_elements())?;
-        // SAFETY: the value is a table, and nothing borrows the slots above it.
-        unsafe {
-            ffi::lua_settop(self.state, self.index);
-            ffi::lua_rawgeti_(self.state, self.index, index);
-        }
-        Some(Returned { index: self.index + 1, ..*self })
-    }
-
-    /// Converts the value for mlua.
-    ///
-    /// # Errors
-    /// If mlua holds too many values.
-    pub fn value(&self) -> mlua::Result<Value> {
-        // SAFETY: the coroutine belongs to `lua`, and `element` leaves a slot for the copy.
-        unsafe {
-            self.lua.exec_raw((), |main| {
-                ffi::lua_pushvalue(self.state, self.index);
-                ffi::lua_xmove(self.state, main, 1);
-            })
-        }
     }
 }

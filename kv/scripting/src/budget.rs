@@ -40,6 +40,7 @@ pub struct Budget {
     of_reply: Cell<usize>,
     lacks_memory: Cell<bool>,
     rules: Cell<Rules>,
+    meter: lua::Meter,
 }
 
 /// A run has asked for more than it had.
@@ -78,12 +79,14 @@ impl Budget {
     }
 
     /// Returns the memory that is left, in bytes. Only during a run.
+    #[inline]
     pub fn bytes_left(&self) -> usize {
         self.bytes().map_or(usize::MAX, |most| most.saturating_sub(self.used()))
     }
 
+    #[inline]
     fn used(&self) -> usize {
-        lua::bytes() + self.of_reply.get()
+        self.meter.bytes() + self.of_reply.get()
     }
 
     /// Number of steps that are left.
@@ -95,8 +98,9 @@ impl Budget {
     ///
     /// # Errors
     /// If too few are left or the run has too much memory, and ever after.
+    #[inline]
     pub fn spend(&self, steps: usize) -> Result<(), Exhausted> {
-        let counted = self.bytes().map_or(0, |_| lua::take_steps());
+        let counted = self.bytes().map_or(0, |_| self.meter.take_steps());
         self.steps
             .update(|left| left.saturating_sub_unsigned(steps.saturating_add(counted) as u64));
         self.hold(0)
@@ -112,6 +116,7 @@ impl Budget {
     }
 
     /// Checks that there is memory for a buffer outside of Lua, and for a copy of it.
+    #[inline]
     pub(crate) fn hold(&self, buffer: usize) -> Result<(), Exhausted> {
         if self.bytes().is_some_and(|most| buffer > most / 2 || self.used() + 2 * buffer > most) {
             self.lacks_memory.set(true);
@@ -120,6 +125,7 @@ impl Budget {
     }
 
     /// Checks that there is memory for so many more bytes, from level 12 on.
+    #[inline]
     pub(crate) fn reserve(&self, bytes: usize) -> Result<(), Exhausted> {
         if self.is_strict() && bytes > self.bytes_left() { self.end() } else { Ok(()) }
     }
@@ -136,14 +142,15 @@ impl Budget {
         if of_arguments > self.bytes() {
             self.end()?;
         }
-        let hashes_nans_alike = self.rules() >= Rules::Fourteenth;
-        Ok(self.bytes().map(|most| lua::Memory { most, of_arguments, hashes_nans_alike }))
+        let is_direct = self.is_direct();
+        Ok(self.bytes().map(|most| lua::Memory { most, of_arguments, is_direct, is_kept: false }))
     }
 
     /// Pays for the bytes of a string that is made, copied or searched.
     ///
     /// # Errors
     /// As [`spend`](Budget::spend).
+    #[inline]
     pub fn spend_bytes(&self, bytes: usize) -> Result<(), Exhausted> {
         self.spend(VALUE + bytes / BYTES_A_STEP)
     }
@@ -154,6 +161,7 @@ impl Budget {
     }
 
     /// Appends bytes to a buffer outside of Lua.
+    #[inline]
     pub(crate) fn append(&self, out: &mut Vec<u8>, bytes: &[u8]) -> Result<(), Exhausted> {
         self.spend_bytes(bytes.len())?;
         self.hold(out.len() + bytes.len())?;
@@ -169,10 +177,16 @@ impl Budget {
         self.rules() >= Rules::Twelfth
     }
 
+    /// Returns whether Lua calls native functions directly, as it does from level 14 on.
+    pub(crate) fn is_direct(&self) -> bool {
+        self.rules() >= Rules::Fourteenth
+    }
+
     pub(crate) fn lacks_memory(&self) -> bool {
         self.lacks_memory.get()
     }
 
+    #[inline]
     pub(crate) fn is_exhausted(&self) -> bool {
         self.steps.get() < 0 || self.lacks_memory()
     }

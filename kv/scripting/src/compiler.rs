@@ -1,5 +1,6 @@
 //! Makes a function of a client's source. Must never load a client's bytecode, which Lua trusts.
 
+use lua::Value;
 use mlua::chunk::ChunkMode;
 use mlua::{Error, Function, Lua};
 
@@ -47,19 +48,22 @@ pub fn compile(lua: &Lua, source: &[u8], name: &str, budget: &Budget) -> Result<
         Error::SyntaxError { message, .. } => message,
         _ => too_complex(),
     })?;
-    let guarded = guards::insert(&plain.dump(false), budget.bytes().is_some());
-    guarded.and_then(|code| load(&code, ChunkMode::Binary).ok()).ok_or_else(too_complex)
+    let dump = plain.dump(false);
+    match guards::insert(&dump, budget.rules()).ok_or_else(too_complex)? {
+        guarded if guarded == dump => Ok(plain),
+        guarded => load(&guarded, ChunkMode::Binary).map_err(|_| too_complex()),
+    }
 }
 
 /// `loadstring`, but for the function's environment.
 pub fn loadstring(call: &mut Call) -> Outcome {
     let source = call.bytes(0)?;
     // Dearer than for a library, which is compiled only once.
-    call.budget.spend(4 * price(&source))?;
-    let name = call.bytes(usize::from(!call.value(1)?.is_nil()))?;
+    call.budget.spend(4 * price(source))?;
+    let name = call.bytes(usize::from(!call.value(1).is_nil()))?;
     let name = String::from_utf8_lossy(&name[..name.len().min(QUOTED)]).replace('\0', " ");
-    match compile(call.lua, &source, &name, call.budget) {
-        Ok(function) => call.push(function),
-        Err(message) => call.push(mlua::Nil).and_then(|()| call.push(message)),
+    match compile(call.lua, source, &name, call.budget) {
+        Ok(function) => call.push(call.state.adopt(call.lua, &mlua::Value::Function(function))),
+        Err(message) => call.push(Value::Nil).and_then(|()| call.push_message(&message)),
     }
 }

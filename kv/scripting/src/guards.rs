@@ -4,6 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use super::budget::Rules;
+
 const MOVE: u32 = 0;
 const LOADK: u32 = 1;
 const LOADNIL: u32 = 3;
@@ -43,11 +45,12 @@ const SCRATCH: u8 = 3;
 /// Number of registers that one step may fill.
 const FREE_REGISTERS: u32 = 8;
 
-/// Returns a dump with guards; `None` if it would exceed what bytecode can express. If Lua
-/// `is_metered`, it counts most work and all memory by itself.
-pub fn insert(mut dump: &[u8], is_metered: bool) -> Option<Vec<u8>> {
+/// Returns a dump with guards; `None` if it would exceed what bytecode can express. From level 10 on,
+/// Lua counts most work and all memory by itself, and from level 14 on it calls the guards of keys and
+/// powers when they are needed.
+pub fn insert(mut dump: &[u8], rules: Rules) -> Option<Vec<u8>> {
     let mut out = dump.split_off(..HEADER)?.to_vec();
-    function(&mut dump, is_metered, &mut out)?;
+    function(&mut dump, rules, &mut out)?;
     Some(out)
 }
 
@@ -78,23 +81,25 @@ fn copy_string(rest: &mut &[u8], out: &mut Vec<u8>) -> Option<()> {
 }
 
 /// Rewrites a function with those in it, and returns the number of its upvalues.
-fn function(rest: &mut &[u8], is_metered: bool, out: &mut Vec<u8>) -> Option<u8> {
+fn function(rest: &mut &[u8], rules: Rules, out: &mut Vec<u8>) -> Option<u8> {
     copy_string(rest, out)?;
     let first_and_last_line: [u8; 8] = take(rest)?;
     let [upvalues, parameters, variadic, registers] = take(rest)?;
     out.extend(first_and_last_line);
-    out.extend([upvalues, parameters, variadic, registers.checked_add(SCRATCH)?]);
+    out.extend([upvalues, parameters, variadic]);
 
     let old = take_words(rest)?;
-    let mut code = Code { scratch: registers.into(), is_metered, ..Code::default() };
+    let mut code = Code { scratch: registers.into(), rules, ..Code::default() };
     for _ in 0..take_word(rest)? {
         code.copy_constant(rest)?;
     }
     let mut inner = Vec::new();
     for _ in 0..copy_word(rest, &mut inner)? {
-        code.upvalues.push(function(rest, is_metered, &mut inner)?);
+        code.upvalues.push(function(rest, rules, &mut inner)?);
     }
     let places = code.rewrite(&old)?;
+    let needs_scratch = rules < Rules::Fourteenth || code.words.len() > old.len();
+    out.push(registers.checked_add(if needs_scratch { SCRATCH } else { 0 })?);
     put_words(&code.words, out);
     out.extend((code.types.len() as u32).to_ne_bytes());
     out.extend(code.constants);
@@ -153,10 +158,14 @@ struct Code {
     upvalues: Vec<u8>,
     /// The first register that the function does not use.
     scratch: u32,
-    is_metered: bool,
+    rules: Rules,
 }
 
 impl Code {
+    fn is_metered(&self) -> bool {
+        self.rules >= Rules::Tenth
+    }
+
     fn copy_constant(&mut self, rest: &mut &[u8]) -> Option<()> {
         let [kind] = take(rest)?;
         self.types.push(kind);
@@ -172,7 +181,7 @@ impl Code {
 
     /// Returns where the guards of each old instruction begin, and then where the code ends.
     fn rewrite(&mut self, old: &[u32]) -> Option<Vec<u32>> {
-        if !self.is_metered || self.scratch > 4 * FREE_REGISTERS {
+        if !self.is_metered() || self.scratch > 4 * FREE_REGISTERS {
             self.charge(self.scratch);
         }
         let (mut places, mut jumps, mut is_data) = (Vec::new(), Vec::new(), false);
@@ -205,9 +214,10 @@ impl Code {
         let [operation, a, b, c] = fields(word);
         match operation {
             SETGLOBAL => self.call("(refuse)", &[], 0),
-            NEWTABLE | CLOSURE | ADD..=UNM | CONCAT | LT | LE | FORPREP if self.is_metered => {}
-            SETTABLE if self.is_metered && b >= CONSTANT => {}
-            TFORLOOP if self.is_metered && c <= FREE_REGISTERS => {}
+            NEWTABLE | CLOSURE | ADD..=UNM | CONCAT | LT | LE | FORPREP if self.is_metered() => {}
+            SETTABLE if self.rules >= Rules::Fourteenth => {}
+            SETTABLE if self.is_metered() && b >= CONSTANT => {}
+            TFORLOOP if self.is_metered() && c <= FREE_REGISTERS => {}
             SETTABLE => self.call("(key)", &[b], 0),
             NEWTABLE => self.charge(8 + 2 * table_size(b) + 5 * table_size(c)),
             CLOSURE => self.charge(8 + 6 * u32::from(*self.upvalues.get(wide(word) as usize)?)),
@@ -234,11 +244,11 @@ impl Code {
             // The libraries are Lua functions here: a tail call would lose the line of an error.
             [TAILCALL, a, b, _] => self.words.push(instruction(CALL, a, b, 0)),
             // C libraries round differently.
-            [POW, a, b, c] => {
+            [POW, a, b, c] if self.rules < Rules::Fourteenth => {
                 self.call("(power)", &[b, c], 1);
                 self.words.push(instruction(MOVE, a, self.scratch, 0));
             }
-            [CONCAT, a, ..] if !self.is_metered => {
+            [CONCAT, a, ..] if !self.is_metered() => {
                 self.words.push(word);
                 self.call("(made)", &[a], 0);
             }

@@ -1,23 +1,24 @@
 //! The Lua state, and the programs that it has compiled. The collector must never work during a run
 //! or a compilation: weak tables, the order of `pairs` and the depth of the stack would show it.
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use lua::{Callee, Runner, Scalar};
+use lua::{Callee, Memory, Runner, Scalar, State, Value};
 use mlua::{
     Error, Function, HookTriggers, IntoLuaMulti, Lua, LuaOptions, RegistryKey, StdLib, Table,
-    Value, VmState,
+    VmState,
 };
 
 use super::budget::{BYTES_A_STEP, Budget, Rules};
-use super::native::{Call, Context, FEW, Failure, Library, Outcome, RunSettings};
-use super::shortcuts::Calls;
-use super::{
-    Definitions, Ended, Program, Run, ScriptHost, Sha, compiler, json, msgpack, numbers, redis,
-    registration, replies, strings, structs,
-};
+use super::calls::{self, Calls, Direct, LIBRARIES};
+use super::errors::{self, Report};
+use super::libraries::{self, Kept};
+use super::native::{Context, FEW, Failure, Outcome, RunSettings};
+use super::redis::{Commands, NoHost};
+use super::{Definitions, Ended, Program, Run, ScriptHost, Sha, compiler, replies};
 use crate::shebang;
 use crate::string_collisions::LONG;
 
@@ -31,40 +32,7 @@ const SANDBOX: &str = concat!(
 const METERED: &str = include_str!("sandbox/metered.lua");
 const SHORTCUTS: &str = include_str!("sandbox/shortcuts.lua");
 const VALKEY: &str = include_str!("sandbox/valkey.lua");
-
-/// Parts of the errors for what Redis allows more of. A script that ends with one counts as ended
-/// by a limit.
-const OWN_LIMITS: [&str; 6] = [
-    "stack overflow",
-    "excessive nesting",
-    "too many nested data",
-    "Too many nested tables",
-    "pattern too complex",
-    "cannot be the key of a table",
-];
-
-const LIBRARIES: &[(&str, Library)] = &[
-    ("string", strings::STRING),
-    ("table", &[("concat", strings::concat)]),
-    ("math", numbers::MATH),
-    ("bit", numbers::BIT),
-    ("redis", redis::REDIS),
-    ("cjson", json::CJSON),
-    ("cmsgpack", msgpack::CMSGPACK),
-    ("struct", structs::STRUCT),
-    ("sandbox", HIDDEN),
-];
-
-/// The functions that only the sandbox calls.
-const HIDDEN: Library = &[
-    ("metamethod", has_metamethod),
-    ("made", made),
-    ("loadstring", compiler::loadstring),
-    ("register_function", registration::register),
-    ("gmatch", strings::gmatch),
-    ("gsub", strings::gsub),
-    ("cut", strings::cut),
-];
+const DIRECT: &str = include_str!("sandbox/direct.lua");
 
 /// Number of instructions that are paid for at a time.
 const HOOK_PERIOD: u32 = 500;
@@ -76,14 +44,16 @@ const GARBAGE: usize = 512 << 10;
 /// compiled anew.
 const MAX_KEPT: usize = 16 << 20;
 
-/// Maximum number of frames that the sandbox puts above a script's own.
-const OWN_FRAMES: usize = 24;
-
 /// Maximum size of an error that `locate` copies from level 12 on, in bytes.
 const MAX_REWORDED: usize = 64 << 10;
 
-/// A source, and its function.
-type Compiled = (Arc<[u8]>, Rc<RegistryKey>);
+/// The function of a source.
+#[derive(Debug)]
+struct Compiled {
+    chunk: RegistryKey,
+    /// For a library from level 14 on, once it has been called; `None` if it cannot be kept.
+    kept: OnceCell<Option<Kept>>,
+}
 
 /// A Lua state with the sandbox in it.
 #[derive(Debug)]
@@ -94,10 +64,11 @@ pub struct Interpreter {
     runner: Option<Runner>,
     /// Programs by their SHA and whether they are libraries. With the source, since SHAs can
     /// collide.
-    compiled: BTreeMap<(Sha, bool), Compiled>,
-    /// Size of all these sources, in bytes.
+    compiled: BTreeMap<(Sha, bool), (Arc<[u8]>, Rc<Compiled>)>,
+    /// Size of all these sources, and of the definitions that are kept, in bytes.
     sources: usize,
     context: Rc<Context>,
+    directs: Vec<Direct>,
     /// Bytes in use after the last collection.
     kept: usize,
     pub rules: Rules,
@@ -114,21 +85,38 @@ impl Interpreter {
         for (name, library) in LIBRARIES {
             natives.raw_set(*name, context.export(&lua, library)?)?;
         }
-        natives.raw_get::<Table>("cjson")?.raw_set("null", Value::NULL)?;
+        natives.raw_get::<Table>("cjson")?.raw_set("null", mlua::Value::NULL)?;
         let payer = Rc::clone(&context);
         let pay = lua
             .create_function(move |_, steps: f64| Ok(payer.budget.spend(steps as usize).is_ok()))?;
         let (sandbox, long) = match rules {
             Rules::Ninth => (SANDBOX.to_owned(), LONG as f64),
             Rules::Tenth => ([SANDBOX, METERED].concat(), f64::INFINITY),
-            Rules::Eleventh | Rules::Twelfth | Rules::Fourteenth => {
+            Rules::Eleventh | Rules::Twelfth => {
                 ([SANDBOX, METERED, SHORTCUTS, VALKEY].concat(), f64::INFINITY)
+            }
+            Rules::Fourteenth => {
+                ([SANDBOX, METERED, SHORTCUTS, VALKEY, DIRECT].concat(), f64::INFINITY)
             }
         };
         let longest = if rules >= Rules::Twelfth { MAX_REWORDED } else { usize::MAX };
-        let locate = lua.create_function(move |lua, problem| locate(lua, problem, longest))?;
-        let attach = lua::attacher(&lua)?;
-        let given = (natives, pay, locate, BYTES_A_STEP, FEW, HOOK_PERIOD, long, attach);
+        let locate =
+            lua.create_function(move |lua, problem| Ok(errors::locate(lua, problem, longest)))?;
+        let [attach, direct, mark] = lua::attachers(&lua)?;
+        let (directs, numbers) = calls::number_directs(&lua)?;
+        let given = (
+            natives,
+            pay,
+            locate,
+            BYTES_A_STEP,
+            FEW,
+            HOOK_PERIOD,
+            long,
+            attach,
+            direct,
+            mark,
+            numbers,
+        );
         let entry = lua.load(sandbox + "return run").set_name("=sandbox").call(given)?;
         let payer = Rc::clone(&context);
         lua.set_global_hook(
@@ -139,11 +127,14 @@ impl Interpreter {
             },
         )?;
         Ok(Interpreter {
-            runner: (rules >= Rules::Eleventh).then(|| Runner::new(&lua, &entry)).transpose()?,
+            runner: (rules >= Rules::Eleventh)
+                .then(|| Runner::new(&lua, &entry, rules >= Rules::Fourteenth))
+                .transpose()?,
             entry,
             compiled: BTreeMap::new(),
             sources: 0,
             context,
+            directs,
             kept: lua.used_memory(),
             rules,
             lua,
@@ -174,7 +165,7 @@ impl Interpreter {
         self.compile(script, false).map(drop)
     }
 
-    fn compile(&mut self, program: Program, is_library: bool) -> Result<Rc<RegistryKey>, String> {
+    fn compile(&mut self, program: Program, is_library: bool) -> Result<Rc<Compiled>, String> {
         if let Some((source, key)) = self.compiled.get_mut(&(program.sha, is_library)) {
             if !Arc::ptr_eq(source, program.source) && source == program.source {
                 *source = Arc::clone(program.source); // saves comparing the texts next time
@@ -193,7 +184,7 @@ impl Interpreter {
             |function| self.lua.create_registry_value(function).or(Err("stack overflow".into()));
         let key = compiler::compile(&self.lua, code, name, self.budget())
             .and_then(register)
-            .map(Rc::new)
+            .map(|chunk| Rc::new(Compiled { chunk, kept: OnceCell::new() }))
             .map_err(|message| format!("ERR Error compiling {kind}: {message}"))?;
         self.compiled
             .insert((program.sha, is_library), (Arc::clone(program.source), Rc::clone(&key)));
@@ -203,7 +194,7 @@ impl Interpreter {
 
     /// Returns whether the program succeeded, and its result or the report of its error. A new
     /// coroutine has the same stack and the same count of instructions on every node.
-    fn enter(&self, arguments: impl IntoLuaMulti) -> Outcome<(bool, Value)> {
+    fn enter(&self, arguments: impl IntoLuaMulti) -> Outcome<(bool, mlua::Value)> {
         self.budget().memory_for(&[])?.into_iter().for_each(lua::begin_run);
         self.budget().spend(HOOK_PERIOD as usize)?;
         let ended = self.lua.create_thread(self.entry.clone())?.resume(arguments)?;
@@ -211,17 +202,96 @@ impl Interpreter {
         Ok(ended)
     }
 
+    /// Like [`enter`](Interpreter::enter), from level 11 on. Passes the outcome to `finish`.
+    fn enter_runner<T>(
+        &mut self,
+        chunk: &RegistryKey,
+        (run, is_library): (Run, bool),
+        host: &mut dyn ScriptHost,
+        is_kept: bool,
+        finish: impl for<'a> FnOnce(&Context, State<'a>, bool, Value<'a>) -> Outcome<T>,
+    ) -> Outcome<T> {
+        let context @ Context { budget, .. } = &*self.context;
+        let lists = [run.keys, run.arguments];
+        let (runner, memory) =
+            self.runner.as_mut().zip(budget.memory_for(&lists)?).expect("level 11 or higher");
+        lua::switch(true); // compiling must not count
+        budget.spend(HOOK_PERIOD as usize)?;
+        let scalars = [
+            Scalar::Number(run.program.source.len() as f64),
+            Scalar::Boolean(is_library),
+            run.function.map_or(Scalar::Nil, |name| Scalar::String(name.as_bytes())),
+        ];
+        let commands = Commands::new(host);
+        let mut calls = Calls { lua: &self.lua, context, directs: &self.directs, commands };
+        let memory = Memory { is_kept, ..memory };
+        let ended =
+            runner.run(memory, &mut calls, chunk, &scalars, lists, |state, succeeded, result| {
+                budget.spend(0)?;
+                finish(context, state, succeeded, result)
+            });
+        ended.unwrap_or_else(|| {
+            budget.spend(0)?;
+            Err("stack overflow".into())
+        })
+    }
+
+    /// Runs the top level of a library. From level 14 on, returns a table of its functions.
+    fn load(
+        &mut self,
+        library: Program,
+        chunk: &RegistryKey,
+        is_kept: bool,
+    ) -> Outcome<Result<mlua::Value, Report>> {
+        *self.context.settings() = RunSettings::default();
+        let lua = self.lua.clone();
+        if self.rules < Rules::Fourteenth {
+            let (succeeded, result) = self.enter((chunk, library.source.len(), true))?;
+            let report = || lua::with_state(&lua, |state| Report::read(state.adopt(&lua, &result)));
+            return Ok(if succeeded { Ok(result) } else { Err(report()) });
+        }
+        let run = Run { program: library, function: None, keys: &[], arguments: &[], seed: 0 };
+        self.enter_runner(
+            chunk,
+            (run, true),
+            &mut NoHost,
+            is_kept,
+            |_, state, succeeded, result| {
+                Ok(if succeeded {
+                    Ok(state.export(&lua, result))
+                } else {
+                    Err(Report::read(result))
+                })
+            },
+        )
+    }
+
     pub fn define(&mut self, library: Program) -> Result<Definitions, String> {
         let paid = self.budget().spend(compiler::price(library.source));
         paid.or(Err("ERR Error compiling function: the source is too large"))?;
-        let chunk = self.compile(library, true)?;
-        *self.context.settings() = RunSettings::default();
-        let text = match self.enter((&*chunk, library.source.len(), true)) {
-            Ok((true, _)) => return Ok(std::mem::take(&mut self.context.settings().definitions)),
-            Ok((false, report)) => String::from_utf8_lossy(&read_report(&report).0).into_owned(),
+        let compiled = self.compile(library, true)?;
+        let text = match self.load(library, &compiled.chunk, false) {
+            Ok(Ok(_)) => return Ok(std::mem::take(&mut self.context.settings().definitions)),
+            Ok(Err(report)) => String::from_utf8_lossy(&report.text).into_owned(),
             Err(_) => "ERR FUNCTION LOAD timeout".to_owned(),
         };
         Err(format!("ERR Error registering functions: {text}"))
+    }
+
+    /// Runs the top level of a library for all later calls, and leaves the budget as it is.
+    fn keep(&mut self, library: Program, chunk: &RegistryKey) -> Option<Kept> {
+        let of_call = Budget::default();
+        of_call.adopt(self.budget());
+        self.budget().adopt(&libraries::budget());
+        let loaded = self.load(library, chunk, true);
+        let price = libraries::price(self.budget());
+        self.budget().adopt(&of_call);
+        lua::switch(true);
+        let functions = self.lua.create_registry_value(loaded.ok()?.ok()?).expect("there is stack");
+        let RunSettings { definitions, defined, .. } =
+            std::mem::take(&mut *self.context.settings());
+        self.sources += defined;
+        Some(Kept { functions, definitions, price })
     }
 
     /// Appends the reply, or else a part of it and returns why the rest is missing.
@@ -231,8 +301,8 @@ impl Interpreter {
         host: &mut dyn ScriptHost,
         reply: &mut Vec<u8>,
     ) -> Result<(), Ended> {
-        let chunk = self.compile(run.program, run.function.is_some()).map_err(Ended::Invalid)?;
-        self.answer(&chunk, run, host, reply).map_err(|failure| match failure {
+        let compiled = self.compile(run.program, run.function.is_some()).map_err(Ended::Invalid)?;
+        self.answer(&compiled, run, host, reply).map_err(|failure| match failure {
             _ if self.budget().lacks_memory() => Ended::Memory,
             _ if self.budget().is_exhausted() => Ended::Steps,
             Failure::Reply(text) => Ended::Nesting(String::from_utf8_lossy(&text).into_owned()),
@@ -242,123 +312,92 @@ impl Interpreter {
 
     fn answer(
         &mut self,
-        chunk: &RegistryKey,
+        compiled: &Compiled,
         run: Run,
         host: &mut dyn ScriptHost,
         reply: &mut Vec<u8>,
     ) -> Outcome {
-        *self.context.settings() = RunSettings { random: run.seed, ..RunSettings::default() };
-        let context @ Context { budget, .. } = &*self.context;
-        let mut calls = Calls { context, commands: redis::Commands::new(host) };
-        let (size, name) = (run.program.source.len(), run.function);
-        let lists = [run.keys, run.arguments];
-        let report = if let Some((runner, memory)) =
-            self.runner.as_mut().zip(budget.memory_for(&lists)?)
-        {
-            lua::switch(true); // compiling must not count
-            budget.spend(HOOK_PERIOD as usize)?;
-            let scalars = [
-                Scalar::Number(size as f64),
-                Scalar::Boolean(name.is_some()),
-                name.map_or(Scalar::Nil, |name| Scalar::String(name.as_bytes())),
-            ];
-            let ended = runner.run(memory, &mut calls, chunk, &scalars, lists);
-            budget.spend(0)?;
-            let (succeeded, result) = ended.ok_or("stack overflow")?;
-            if succeeded {
-                return replies::write_returned(result, context.settings().is_resp3, budget, reply);
-            }
-            result.value()?
-        } else {
-            let (keys, arguments) = (self.list(run.keys)?, self.list(run.arguments)?);
-            let (succeeded, result) = self.lua.scope(|scope| {
-                let host = scope.create_function_mut(|lua, request| calls.request(lua, request))?;
-                Ok(self.enter((chunk, size, name.is_some(), name, keys, arguments, host)))
-            })??;
-            if succeeded {
-                return replies::write(&result, context.settings().is_resp3, budget, reply);
-            }
-            result
+        let kept = match run.function.is_some() && self.rules >= Rules::Fourteenth {
+            true => compiled.kept.get_or_init(|| self.keep(run.program, &compiled.chunk)).as_ref(),
+            false => None,
         };
-        self.write_error(&report, run, reply)
-    }
-
-    fn write_error(&self, report: &Value, run: Run, reply: &mut Vec<u8>) -> Outcome {
-        let settings = self.context.settings();
-        let (mut text, place) = read_report(report);
-        if let Some(place) = place {
-            let function = run.function.and_then(|name| settings.definitions.get(name));
-            let name = function.map_or(&run.program.sha[..], |function| function.name.as_bytes());
-            text.extend([b" script: ", name, b", on ", &place, b"."].concat());
+        if let Some(kept) = kept {
+            lua::switch(true); // compiling must not count
+            self.budget().spend(kept.price)?;
         }
-        self.budget().spend_bytes(text.len())?;
-        self.budget().reserve(2 * text.len())?;
-        let names = |limit: &&str| text.windows(limit.len()).any(|part| part == limit.as_bytes());
-        if self.rules != Rules::Ninth && OWN_LIMITS.iter().any(names) {
-            return Err(Failure::Reply(text));
+        let is_library = run.function.is_some() && kept.is_none();
+        let chunk = kept.map_or(&compiled.chunk, |kept| &kept.functions);
+        *self.context.settings() = RunSettings { random: run.seed, ..RunSettings::default() };
+        if self.runner.is_some() {
+            return self.enter_runner(
+                chunk,
+                (run, is_library),
+                host,
+                false,
+                |context, state, succeeded, result| {
+                    write(
+                        context,
+                        run,
+                        kept,
+                        state,
+                        succeeded.then_some(result).ok_or(result),
+                        reply,
+                    )
+                },
+            );
         }
-        replies::put_line(b'-', &text, reply);
-        Ok(())
+        let (lua, context) = (&self.lua, &*self.context);
+        let mut calls = Calls { lua, context, directs: &[], commands: Commands::new(host) };
+        let (keys, arguments) = (self.list(run.keys)?, self.list(run.arguments)?);
+        let (succeeded, result) = lua.scope(|scope| {
+            let host = scope.create_function_mut(|lua, request| calls.request(lua, request))?;
+            let size = run.program.source.len();
+            Ok(self.enter((chunk, size, is_library, run.function, keys, arguments, host)))
+        })??;
+        lua::with_state(lua, |state| {
+            let result = state.adopt(lua, &result);
+            write(context, run, None, state, succeeded.then_some(result).ok_or(result), reply)
+        })
     }
 
     fn list(&self, strings: &[&[u8]]) -> Outcome<Table> {
-        let settings = self.context.settings();
-        let list = self.lua.create_table_with_capacity(strings.len(), 0)?;
+        let (settings, lua) = (self.context.settings(), &self.lua);
+        let list = lua.create_table_with_capacity(strings.len(), 0)?;
         for (index, string) in (1..).zip(strings) {
-            list.raw_seti(index, settings.intern(&self.lua, self.budget(), string)?)?;
+            let string = lua::with_state(lua, |state| {
+                settings.intern(state, self.budget(), string).map(|it| state.export(lua, it))
+            });
+            list.raw_seti(index, string?)?;
         }
         Ok(list)
     }
 }
 
-/// Returns the text and the place of an error.
-fn read_report(report: &Value) -> (Vec<u8>, Option<Vec<u8>>) {
-    let part = |index: u8| {
-        let part: Value = report.as_table()?.raw_get(index).ok()?;
-        Some(replies::until_zero(&part.as_string()?.as_bytes()).to_vec())
+/// Appends the reply for the result of a run, or for the report of its error.
+fn write<'a>(
+    context: &Context,
+    run: Run,
+    kept: Option<&Kept>,
+    state: State<'a>,
+    outcome: Result<Value<'a>, Value<'a>>,
+    reply: &mut Vec<u8>,
+) -> Outcome {
+    let (settings, budget) = (context.settings(), &context.budget);
+    let Report { mut text, place } = match outcome {
+        Ok(result) => return replies::write(state, result, settings.is_resp3, budget, reply),
+        Err(report) => Report::read(report),
     };
-    (part(1).unwrap_or_else(|| b"ERR error in error handling".to_vec()), part(2))
-}
-
-/// Pays for a long string that Lua has made itself.
-fn made(call: &mut Call) -> Outcome {
-    let string = call.bytes(0)?;
-    Ok(call.budget.spend(call.settings.collisions.get_mut().price(&string))?)
-}
-
-fn has_metamethod(call: &mut Call) -> Outcome {
-    let Some(metatable) = call.value(0)?.as_table().and_then(Table::metatable) else {
-        return Ok(());
-    };
-    call.push(!metatable.raw_get::<Value>(call.value(1)?)?.is_nil())
-}
-
-/// Returns an error as if the sandbox's functions were written in C, and its place in the script.
-fn locate(lua: &Lua, problem: Value, longest: usize) -> mlua::Result<(Value, Option<String>)> {
-    let frames = (1..OWN_FRAMES).map_while(|level| {
-        lua.inspect_stack(level, |frame| {
-            let source = frame.source();
-            let [long, short, name] = [source.source, source.short_src, frame.names().name]
-                .map(|text| text.map_or_else(|| "?".to_owned(), String::from));
-            (long, short, name, frame.current_line())
-        })
-    });
-    let (mut callee, mut prefix, mut place) = ("?".to_owned(), String::new(), None);
-    for (source, short, name, line) in frames {
-        match line {
-            None if name == "xpcall" => break,
-            Some(line) if source != "=sandbox" => {
-                (prefix, place) = (format!("{short}:{line}: "), Some(format!("{source}:{line}")));
-                break;
-            }
-            _ => callee = name,
-        }
+    if let Some(place) = place {
+        let definitions = kept.map_or(&settings.definitions, |kept| &kept.definitions);
+        let function = run.function.and_then(|name| definitions.get(name));
+        let name = function.map_or(&run.program.sha[..], |function| function.name.as_bytes());
+        text.extend([b" script: ", name, b", on ", &place, b"."].concat());
     }
-    let text = problem.as_string().map(|text| text.as_bytes()).filter(|text| text.len() <= longest);
-    let own = text.as_deref().and_then(|text| text.strip_prefix(b"sandbox:"));
-    let own = own.and_then(|rest| rest.splitn(2, |byte| *byte == b' ').nth(1));
-    let Some(message) = own else { return Ok((problem, place)) };
-    let message =
-        String::from_utf8_lossy(message).replacen("'original'", &format!("'{callee}'"), 1);
-    Ok((Value::String(lua.create_string(prefix + &message)?), place))
+    budget.spend_bytes(text.len())?;
+    budget.reserve(2 * text.len())?;
+    if budget.rules() != Rules::Ninth && errors::names_own_limit(&text) {
+        return Err(Failure::Reply(text));
+    }
+    replies::put_line(b'-', &text, reply);
+    Ok(())
 }

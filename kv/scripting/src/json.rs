@@ -6,7 +6,7 @@ mod encode;
 
 use std::ops::RangeInclusive;
 
-use mlua::Value;
+use lua::Value;
 
 use super::native::{Call, Failure, Library, MAX_DEPTH, Outcome};
 
@@ -84,15 +84,15 @@ fn count(
         return Err(Failure::Argument(at, text));
     }
     *option(&mut call.settings.json) = new as usize;
-    call.push(new)
+    call.push_number(new as f64)
 }
 
 fn switch(call: &mut Call, option: fn(&mut Options) -> &mut Switch) -> Outcome {
-    let new = match call.value(0)? {
+    let new = match call.value(0) {
         Value::Nil => *option(&mut call.settings.json),
         Value::Boolean(true) => Switch::On,
         Value::Boolean(false) => Switch::Off,
-        _ => match &call.bytes(0)?[..] {
+        _ => match call.bytes(0)? {
             b"on" => Switch::On,
             b"off" => Switch::Off,
             b"null" => Switch::Null,
@@ -100,7 +100,11 @@ fn switch(call: &mut Call, option: fn(&mut Options) -> &mut Switch) -> Outcome {
         },
     };
     *option(&mut call.settings.json) = new;
-    if new == Switch::Null { call.push("null") } else { call.push(new == Switch::On) }
+    if new == Switch::Null {
+        call.push_message("null")
+    } else {
+        call.push(Value::Boolean(new == Switch::On))
+    }
 }
 
 fn expect_one_argument(call: &Call) -> Outcome {

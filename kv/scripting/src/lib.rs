@@ -10,17 +10,21 @@
 //! - `interpreter`: the Lua state; `sandbox/*.lua`: all that scripts see of it;
 //! - `native`: functions in Rust that scripts call, namely those of `redis`, `registration`,
 //!   `strings` with `patterns`, `numbers`, `json`, `msgpack` and `structs`;
-//! - `shortcuts`: the commonest calls without mlua, from level 11 on;
+//! - `calls`: the ways to them; `errors`: the texts and places of errors;
+//! - `libraries`: what is kept of a library's top level;
 //! - `replies`: RESP to Lua and back; `command_arguments`: a command for the host; `float_format`: the numbers
 //!   in it.
 
 mod budget;
+mod calls;
 mod command_arguments;
 mod compiler;
+mod errors;
 mod float_format;
 mod guards;
 mod interpreter;
 mod json;
+mod libraries;
 mod msgpack;
 mod native;
 mod numbers;
@@ -29,7 +33,6 @@ mod redis;
 mod registration;
 mod replies;
 mod shebang;
-mod shortcuts;
 mod string_collisions;
 mod strings;
 mod structs;

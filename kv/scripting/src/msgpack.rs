@@ -1,12 +1,11 @@
 //! The library `cmsgpack`: MessagePack without its binary and extension types.
 
-use lua::{Scalar, Stack};
-use mlua::{Table, Value};
+use lua::{Scalar, Stack, Table, Value, canonical};
 
 use super::budget::{Budget, VALUE};
-use super::native::{Call, Library, MAX_DEPTH, Outcome, fields, number_of, shape};
-use super::numbers::{canonical, truncate};
-use super::shortcuts;
+use super::calls;
+use super::native::{Call, Library, MAX_DEPTH, Outcome, buffer, fields, shape};
+use super::numbers::truncate;
 
 pub const CMSGPACK: Library = &[
     ("pack", pack),
@@ -39,29 +38,27 @@ fn pack(call: &mut Call) -> Outcome {
     if call.count == 0 {
         return Err("bad argument #0 to 'pack' (MessagePack pack needs input.)".into());
     }
-    let mut out = Vec::new();
-    (0..call.count).try_for_each(|at| put(call, &call.value(at)?, 0, &mut out))?;
+    let mut out = buffer();
+    (0..call.count).try_for_each(|at| put(call, call.value(at), 0, &mut out))?;
     call.push_bytes(&out)
 }
 
-fn put(call: &Call, value: &Value, depth: usize, out: &mut Vec<u8>) -> Outcome {
+fn put<'a>(call: &Call<'_, 'a>, value: Value<'a>, depth: usize, out: &mut Vec<u8>) -> Outcome {
     call.budget.spend(VALUE)?;
     call.budget.hold(out.len())?;
     match value {
-        Value::Boolean(yes) => out.push(if *yes { TRUE } else { FALSE }),
+        Value::Boolean(yes) => out.push(if yes { TRUE } else { FALSE }),
         Value::String(string) => {
-            let bytes = string.as_bytes();
+            let bytes = string.bytes();
             match bytes.len() {
                 length @ 0..32 => out.push(SHORT_STRING + length as u8),
                 length => put_narrowest(STRING_8, 1, length as i64, out),
             }
-            call.append(out, &bytes)?;
+            call.append(out, bytes)?;
         }
         Value::Table(table) if depth < PACKED_DEPTH => put_table(call, table, depth + 1, out)?,
-        other => match number_of(other) {
-            Some(number) => put_number(number, out),
-            None => out.push(NIL),
-        },
+        Value::Number(number) => put_number(number, out),
+        _ => out.push(NIL),
     }
     Ok(())
 }
@@ -87,8 +84,13 @@ fn put_number(number: f64, out: &mut Vec<u8>) {
     }
 }
 
-fn put_table(call: &Call, table: &Table, depth: usize, out: &mut Vec<u8>) -> Outcome {
-    let (count, highest) = shape(table, call.budget)?;
+fn put_table<'a>(
+    call: &Call<'_, 'a>,
+    table: Table<'a>,
+    depth: usize,
+    out: &mut Vec<u8>,
+) -> Outcome {
+    let (count, highest) = shape(call.state, table, call.budget)?;
     let is_array = highest == Some(count);
     let (short, long) = if is_array { (SHORT_ARRAY, ARRAY_16) } else { (SHORT_MAP, MAP_16) };
     match count {
@@ -96,12 +98,13 @@ fn put_table(call: &Call, table: &Table, depth: usize, out: &mut Vec<u8>) -> Out
         _ => put_narrowest(long, 2, count as i64, out),
     }
     if is_array {
-        return (1..=count).try_for_each(|index| put(call, &table.raw_get(index)?, depth, out));
+        return (1..=count)
+            .try_for_each(|index| put(call, table.element(index as i64), depth, out));
     }
-    fields(table, call.budget).try_for_each(|field| {
+    fields(call.state, table, call.budget).try_for_each(|field| {
         let (key, value) = field?;
-        put(call, &key, depth, out)?;
-        put(call, &value, depth, out)
+        put(call, key, depth, out)?;
+        put(call, value, depth, out)
     })
 }
 
@@ -119,12 +122,12 @@ fn unpack(call: &mut Call, limit: i64, offset: i64) -> Outcome {
     let (takes_all, values, mut count) = (limit == 0 && offset == 0, call.new_table()?, 0);
     while !rest.is_empty() && (takes_all || count < limit as usize) {
         count += 1;
-        values.raw_seti(count, take_value(call, &mut rest, 0)?)?;
+        call.state.set_element(values, count, take_value(call, &mut rest, 0)?);
     }
     if !takes_all {
-        call.push(if rest.is_empty() { -1 } else { (bytes.len() - rest.len()) as i64 })?;
+        call.push_number(if rest.is_empty() { -1.0 } else { (bytes.len() - rest.len()) as f64 })?;
     }
-    (1..=count).try_for_each(|index| call.push(values.raw_get::<Value>(index)?))
+    (1..=count).try_for_each(|index| call.push(values.element(index as i64)))
 }
 
 fn take<'a>(rest: &mut &'a [u8], size: u64) -> Outcome<&'a [u8]> {
@@ -186,11 +189,11 @@ pub fn shortcut(stack: &mut Stack, budget: &Budget) -> Option<()> {
 
 fn push_value(stack: &mut Stack, budget: &Budget, rest: &mut &[u8]) -> Option<()> {
     let (kind, length) = match take_head(rest).ok()? {
-        Head::Scalar(scalar) => return shortcuts::push(stack, budget, scalar),
+        Head::Scalar(scalar) => return calls::push(stack, budget, scalar),
         Head::Table(kind, length) => (kind, length),
     };
     // Reserving memory would change the length of a list with nils, and the order of `pairs`.
-    shortcuts::push_table(stack, budget, 0, 0)?;
+    calls::push_table(stack, budget, 0, 0)?;
     (1..=length as usize).try_for_each(|index| {
         push_value(stack, budget, rest)?;
         match kind {
@@ -200,7 +203,7 @@ fn push_value(stack: &mut Stack, budget: &Budget, rest: &mut &[u8]) -> Option<()
     })
 }
 
-fn take_value(call: &Call, rest: &mut &[u8], depth: usize) -> Outcome<Value> {
+fn take_value<'a>(call: &Call<'_, 'a>, rest: &mut &[u8], depth: usize) -> Outcome<Value<'a>> {
     call.budget.spend(VALUE)?;
     let (kind, length) = match take_head(rest)? {
         Head::Scalar(Scalar::Nil) => return Ok(Value::Nil),
@@ -216,8 +219,8 @@ fn take_value(call: &Call, rest: &mut &[u8], depth: usize) -> Outcome<Value> {
     for index in 1..=length as usize {
         let first = take_value(call, rest, depth + 1)?;
         match kind {
-            SHORT_ARRAY => table.raw_seti(index, first)?,
-            _ => call.set(&table, first, take_value(call, rest, depth + 1)?)?,
+            SHORT_ARRAY => call.state.set_element(table, index, first),
+            _ => call.set(table, first, take_value(call, rest, depth + 1)?)?,
         }
     }
     Ok(Value::Table(table))

@@ -1,22 +1,26 @@
-//! How scripts call functions in Rust, by way of `wrap` in `sandbox/guards.lua`.
+//! How scripts call functions in Rust. A function works on Lua's own values, and must never run Lua
+//! code, so it uses no metamethods. Lua code raises its errors, once it has returned.
 //!
-//! A function gets the number of its arguments, and then these, or one table if they are many: mlua
-//! can hold only some thousand values at a time. It returns `true` and its results, or their number
-//! and a table, or `false` and an error for Lua to raise: mlua's own errors are no strings. It must
-//! never run Lua code, so it uses no metamethods.
+//! From level 14 on, Lua calls it directly. Before, calls go through `wrap` in `sandbox/guards.lua`
+//! and mlua, whose work counts. `wrap` passes the number of arguments, and then these, or one table
+//! if they are many. It gets `true` and the results, or their number and a table, or `false` and an
+//! error.
 
-use std::borrow::Cow;
 use std::cell::{RefCell, RefMut};
 use std::rc::Rc;
 
-use mlua::{BorrowedBytes, IntoLua, Lua, MultiValue, Table, Value};
+use lua::{Frame, State, Table, Value};
+use mlua::{Lua, MultiValue};
 
 use super::budget::{Budget, Exhausted, FRACTION, VALUE};
 use super::{Definitions, json, replies};
 use crate::string_collisions::{Collisions, LONG};
 
-/// Maximum number of arguments or results that are passed without a table.
+/// Maximum number of arguments or results that `wrap` passes without a table.
 pub const FEW: usize = 40;
+
+/// Maximum number of results, which is what Lua lets `wrap` unpack.
+const MAX_RESULTS: usize = 7997;
 
 /// Maximum depth of a recursion in Rust: of nested tables, and of patterns.
 pub const MAX_DEPTH: usize = 200;
@@ -24,8 +28,10 @@ pub const MAX_DEPTH: usize = 200;
 /// The price of a call.
 pub const CALL: usize = 30;
 
+pub type Native = fn(&mut Call) -> Outcome;
+
 /// Functions by their names.
-pub type Library = &'static [(&'static str, fn(&mut Call) -> Outcome)];
+pub type Library = &'static [(&'static str, Native)];
 
 pub type Outcome<T = ()> = Result<T, Failure>;
 
@@ -86,12 +92,18 @@ pub struct RunSettings {
 
 impl RunSettings {
     /// Makes a string, and pays for Lua's search for an equal one.
-    pub fn intern(&self, lua: &Lua, budget: &Budget, bytes: &[u8]) -> Outcome<Value> {
-        let string = lua.create_string(bytes)?;
-        if bytes.len() >= LONG && budget.bytes().is_none() {
-            budget.spend(self.collisions.borrow_mut().price(&string.as_bytes()))?;
+    #[inline]
+    pub fn intern<'a>(
+        &self,
+        state: State<'a>,
+        budget: &Budget,
+        bytes: &[u8],
+    ) -> Outcome<Value<'a>> {
+        let string = state.string(bytes);
+        if let (LONG.., None, Value::String(text)) = (bytes.len(), budget.bytes(), string) {
+            budget.spend(self.collisions.borrow_mut().price(text.bytes()))?;
         }
-        Ok(Value::String(string))
+        Ok(string)
     }
 }
 
@@ -107,200 +119,280 @@ impl Context {
         self.settings.borrow_mut()
     }
 
-    /// Returns a table of the library's functions.
-    pub fn export(self: &Rc<Context>, lua: &Lua, library: Library) -> mlua::Result<Table> {
+    /// Returns a table of the library's functions, for `wrap`.
+    pub fn export(self: &Rc<Context>, lua: &Lua, library: Library) -> mlua::Result<mlua::Table> {
         let table = lua.create_table()?;
         for &(name, native) in library {
             let context = Rc::clone(self);
             let function = lua.create_function(move |lua, (count, values)| {
-                context.call(lua, name, count, values, native)
+                Ok(context.call_wrapped(lua, name, count, &values, native))
             })?;
             table.raw_set(name, function)?;
         }
         Ok(table)
     }
 
-    pub fn call(
+    /// Answers a call of `wrap`.
+    pub fn call_wrapped(
         &self,
         lua: &Lua,
         name: &str,
         count: usize,
-        arguments: MultiValue,
+        arguments: &MultiValue,
         native: impl FnOnce(&mut Call) -> Outcome,
-    ) -> mlua::Result<MultiValue> {
-        let (budget, settings) = (&self.budget, &mut *self.settings());
-        let mut call = Call {
-            lua,
-            budget,
-            settings,
-            count,
-            arguments,
-            results: MultiValue::new(),
-            many: None,
-        };
-        let paid = budget.spend(CALL + count).map_err(Failure::from);
-        let problem = match (paid.and_then(|()| lua::as_host(|| native(&mut call))), call.many) {
-            (Ok(()), Some((count, table))) => return lua.pack_multi((count, table)),
-            (Ok(()), None) => {
-                call.results.push_front(Value::Boolean(true));
-                return Ok(call.results);
+    ) -> MultiValue {
+        let (status, mut results) = Frame::through_mlua(lua, arguments, |frame| {
+            let settings = &mut *self.settings();
+            let mut call = Call::new(lua, &self.budget, settings, frame, FEW);
+            if let (true, Value::Table(all)) = (count > FEW, call.frame.argument(0)) {
+                (call.count, call.packed) = (count, Some(all));
             }
-            (Err(Failure::Message(text)), _) => text.into_lua(lua)?,
-            (Err(Failure::Argument(at, text)), _) => {
-                format!("bad argument #{} to '{name}' ({text})", at + 1).into_lua(lua)?
+            let succeeded = call.run(name, native);
+            match call.many {
+                Some((count, table)) if succeeded => {
+                    call.frame.push(Value::Table(table));
+                    mlua::Value::Number(count as f64)
+                }
+                _ => mlua::Value::Boolean(succeeded),
             }
-            (Err(Failure::Reply(text)), _) => {
-                replies::tagged(lua, "err", lua.create_string(text)?)?
-            }
-        };
-        lua.pack_multi((false, problem))
+        });
+        results.push_front(status);
+        results
+    }
+
+    /// Answers a direct call, and returns whether it succeeded. If not, the result is the error.
+    #[inline]
+    pub fn call(
+        &self,
+        lua: &Lua,
+        name: &str,
+        frame: Frame,
+        native: impl FnOnce(&mut Call) -> Outcome,
+    ) -> bool {
+        let settings = &mut *self.settings();
+        Call::new(lua, &self.budget, settings, frame, MAX_RESULTS).run(name, |call| {
+            native(call)?;
+            call.many.map_or(Ok(()), |_| Err("too many results to unpack".into()))
+        })
     }
 }
 
-/// One call of a function.
-pub struct Call<'a> {
-    pub lua: &'a Lua,
-    pub budget: &'a Budget,
-    pub settings: &'a mut RunSettings,
+/// One call of a function. Its values live for `'a`.
+pub struct Call<'c, 'a> {
+    pub lua: &'c Lua,
+    pub state: State<'a>,
+    pub budget: &'c Budget,
+    pub settings: &'c mut RunSettings,
     /// Number of arguments.
     pub count: usize,
-    arguments: MultiValue,
-    results: MultiValue,
-    /// The number of results and their table, once they are many.
-    many: Option<(usize, Table)>,
+    frame: Frame<'a>,
+    /// The arguments, if `wrap` has put them in a table.
+    packed: Option<Table<'a>>,
+    /// Maximum number of results in the frame.
+    room: usize,
+    /// The number of results and their table, once they are more.
+    many: Option<(usize, Table<'a>)>,
 }
 
-impl Call<'_> {
-    /// Returns an argument, counted from 0; nil if there is none.
-    pub fn value(&self, at: usize) -> Outcome<Value> {
-        self.lend(at).map(Cow::into_owned)
-    }
-
-    /// Like [`value`](Call::value), without a copy where that is possible.
+impl<'c, 'a> Call<'c, 'a> {
     #[inline]
-    pub fn lend(&self, at: usize) -> Outcome<Cow<'_, Value>> {
-        match self.arguments.front() {
-            Some(Value::Table(all)) if self.count > FEW => Ok(Cow::Owned(all.raw_get(at + 1)?)),
-            _ => Ok(self.arguments.get(at).map_or(Cow::Owned(Value::Nil), Cow::Borrowed)),
-        }
+    fn new(
+        lua: &'c Lua,
+        budget: &'c Budget,
+        settings: &'c mut RunSettings,
+        frame: Frame<'a>,
+        room: usize,
+    ) -> Call<'c, 'a> {
+        let (state, count) = (frame.state, frame.count());
+        Call { lua, state, budget, settings, count, frame, packed: None, room, many: None }
     }
 
-    /// Lets the results have the memory of the arguments. There must be no result yet.
-    pub fn drop_arguments(&mut self) {
-        self.arguments.clear();
-        std::mem::swap(&mut self.arguments, &mut self.results);
+    #[inline]
+    fn run(&mut self, name: &str, native: impl FnOnce(&mut Call) -> Outcome) -> bool {
+        let paid = self.budget.spend(CALL + self.count).map_err(Failure::from);
+        paid.and_then(|()| native(self)).map_err(|failure| self.fail(name, failure)).is_ok()
+    }
+
+    /// Replaces the results by an error.
+    #[cold]
+    fn fail(&mut self, name: &str, failure: Failure) {
+        let state = self.state;
+        let problem = match failure {
+            Failure::Message(text) => state.string(text.as_bytes()),
+            Failure::Argument(at, text) => {
+                state.string(format!("bad argument #{} to '{name}' ({text})", at + 1).as_bytes())
+            }
+            Failure::Reply(text) => replies::tagged(state, "err", state.string(&text)),
+        };
+        drop(self.frame.drain());
+        self.frame.push(problem);
+    }
+
+    /// Returns an argument, counted from 0; nil if there is none.
+    #[inline]
+    pub fn value(&self, at: usize) -> Value<'a> {
+        match self.packed {
+            None => self.frame.argument(at),
+            Some(all) => all.element(at as i64 + 1),
+        }
     }
 
     /// Returns the error for an argument of another type than `kind`.
+    #[cold]
     pub fn expected(&self, at: usize, kind: &str) -> Failure {
-        let given = self.value(at).ok().filter(|_| at < self.count);
-        Failure::Argument(
-            at,
-            format!("{kind} expected, got {}", given.as_ref().map_or("no value", type_name)),
-        )
+        let given = if at < self.count { self.value(at).type_name() } else { "no value" };
+        Failure::Argument(at, format!("{kind} expected, got {given}"))
     }
 
     /// Returns a string, or a number as Lua prints it.
-    pub fn text_of(&self, value: Value) -> Outcome<Option<BorrowedBytes>> {
-        if !value.is_string() {
-            self.budget.spend(FRACTION)?;
+    #[inline]
+    pub fn text_of(&self, value: Value<'a>) -> Result<Option<&'a [u8]>, Exhausted> {
+        if let Value::String(text) = value {
+            return Ok(Some(text.bytes()));
         }
-        Ok(self.lua.coerce_string(value)?.map(|string| string.as_bytes()))
+        self.budget.spend(FRACTION)?;
+        Ok(self.state.to_text(value).map(lua::Text::bytes))
     }
 
-    pub fn bytes(&self, at: usize) -> Outcome<BorrowedBytes> {
-        self.text_of(self.value(at)?)?.ok_or_else(|| self.expected(at, "string"))
+    #[inline]
+    pub fn bytes(&self, at: usize) -> Outcome<&'a [u8]> {
+        self.text_of(self.value(at))?.ok_or_else(|| self.expected(at, "string"))
     }
 
+    #[inline(always)]
     pub fn number(&self, at: usize) -> Outcome<f64> {
-        let value = self.value(at)?;
-        self.budget.spend(value.as_string().map_or(2, |text| VALUE + text.as_bytes().len()))?;
-        self.lua.coerce_number(value)?.ok_or_else(|| self.expected(at, "number"))
+        let Value::Number(number) = self.value(at) else { return self.converted_number(at) };
+        self.budget.spend(2)?;
+        Ok(number)
+    }
+
+    fn converted_number(&self, at: usize) -> Outcome<f64> {
+        let value = self.value(at);
+        let price = if let Value::String(text) = value { VALUE + text.bytes().len() } else { 2 };
+        self.budget.spend(price)?;
+        value.to_number().ok_or_else(|| self.expected(at, "number"))
     }
 
     /// Returns an argument within the range of 32 bits, so that no sum of such overflows.
+    #[inline]
     pub fn integer(&self, at: usize) -> Outcome<i64> {
         Ok((self.number(at)? as i32).into())
     }
 
+    #[inline]
     pub fn integer_or(&self, at: usize, default: i64) -> Outcome<i64> {
-        if self.value(at)?.is_nil() { Ok(default) } else { self.integer(at) }
+        if self.value(at).is_nil() { Ok(default) } else { self.integer(at) }
     }
 
-    pub fn new_string(&self, bytes: &[u8]) -> Outcome<Value> {
+    #[inline]
+    pub fn new_string(&self, bytes: &[u8]) -> Outcome<Value<'a>> {
         self.budget.spend_bytes(bytes.len())?;
         self.budget.reserve(bytes.len())?;
-        self.settings.intern(self.lua, self.budget, bytes)
+        self.settings.intern(self.state, self.budget, bytes)
     }
 
-    pub fn new_table(&self) -> Outcome<Table> {
+    pub fn new_table(&self) -> Outcome<Table<'a>> {
         self.budget.spend(2 * VALUE)?;
-        Ok(self.lua.create_table()?)
+        Ok(self.state.table(0, 0))
     }
 
     /// Sets a field whose key comes from outside.
-    pub fn set(&self, table: &Table, key: Value, value: Value) -> Outcome {
+    #[inline]
+    pub fn set(&self, table: Table<'a>, key: Value<'a>, value: Value<'a>) -> Outcome {
         self.budget.spend(2 * VALUE)?;
         match key {
-            Value::Nil => Err("table index is nil".into()),
-            Value::Number(number) if number.is_nan() => Err("table index is NaN".into()),
-            Value::Table(_) => Err("a table cannot be the key of a table".into()),
-            key => Ok(table.raw_set(key, value)?),
+            Value::Nil => return Err("table index is nil".into()),
+            Value::Number(number) if number.is_nan() => return Err("table index is NaN".into()),
+            Value::Table(_) => return Err("a table cannot be the key of a table".into()),
+            key => self.state.set(table, key, value),
         }
+        Ok(())
     }
 
     /// Adds a result.
-    #[inline]
-    pub fn push(&mut self, value: impl IntoLua) -> Outcome {
+    #[inline(always)]
+    pub fn push(&mut self, value: Value<'a>) -> Outcome {
         self.budget.spend(VALUE)?;
-        if self.results.len() == FEW {
-            self.many = Some((FEW, self.lua.create_sequence_from(self.results.drain(..))?));
-        }
-        match &mut self.many {
-            Some((count, table)) => {
-                *count += 1;
-                table.raw_seti(*count, value)?;
-            }
-            None => self.results.push_back(value.into_lua(self.lua)?),
-        }
+        self.add(value);
         Ok(())
+    }
+
+    #[inline(always)]
+    fn add(&mut self, value: Value<'a>) {
+        if self.many.is_none() && self.frame.pushed() < self.room {
+            self.frame.push(value);
+        } else {
+            self.add_to_many(value);
+        }
+    }
+
+    fn add_to_many(&mut self, value: Value<'a>) {
+        let state = self.state;
+        let (count, table) = self.many.get_or_insert_with(|| {
+            let table = state.table(self.room, 0);
+            (1..)
+                .zip(self.frame.drain())
+                .for_each(|(at, value)| state.set_element(table, at, value));
+            (self.room, table)
+        });
+        *count += 1;
+        state.set_element(*table, *count, value);
+    }
+
+    #[inline(always)]
+    pub fn push_number(&mut self, number: impl Into<f64>) -> Outcome {
+        self.push(Value::Number(number.into()))
     }
 
     pub fn push_bytes(&mut self, bytes: &[u8]) -> Outcome {
         self.push(self.new_string(bytes)?)
     }
 
+    /// Adds a short text of the function's own, whose bytes are not paid for.
+    pub fn push_message(&mut self, text: &str) -> Outcome {
+        self.budget.spend(VALUE)?;
+        self.add(self.state.string(text.as_bytes()));
+        Ok(())
+    }
+
     /// Appends bytes to a string that is being made.
+    #[inline]
     pub fn append(&self, out: &mut Vec<u8>, bytes: &[u8]) -> Outcome {
         Ok(self.budget.append(out, bytes)?)
     }
 }
 
-/// Returns the number that a value is. Lua 5.1 has no integers, but mlua makes some.
-pub fn number_of(value: &Value) -> Option<f64> {
-    value.as_number().or(value.as_integer().map(|integer| integer as f64))
-}
-
-pub fn type_name(value: &Value) -> &'static str {
-    match value {
-        Value::Integer(_) => "number",
-        Value::LightUserData(_) => "userdata",
-        other => other.type_name(),
-    }
-}
-
 /// Iterates over the fields of a table, and pays for each.
-pub fn fields(table: &Table, budget: &Budget) -> impl Iterator<Item = Outcome<(Value, Value)>> {
-    table.pairs().map(|field| {
-        budget.spend(VALUE)?;
-        Ok(field?)
-    })
+#[inline]
+pub fn fields<'a>(
+    state: State<'a>,
+    table: Table<'a>,
+    budget: &Budget,
+) -> impl Iterator<Item = Result<(Value<'a>, Value<'a>), Exhausted>> {
+    state.fields(table).map(|field| budget.spend(VALUE).map(|()| field))
 }
 
 /// Returns the number of a table's keys, and the highest if all are positive integers.
-pub fn shape(table: &Table, budget: &Budget) -> Outcome<(usize, Option<usize>)> {
-    fields(table, budget).try_fold((0, Some(0)), |(count, highest), field| {
-        let index = number_of(&field?.0).filter(|index| *index >= 1.0 && index.fract() == 0.0);
-        Ok((count + 1, highest.zip(index).map(|(highest, index)| (index as usize).max(highest))))
+pub fn shape<'a>(
+    state: State<'a>,
+    table: Table<'a>,
+    budget: &Budget,
+) -> Result<(usize, Option<usize>), Exhausted> {
+    fields(state, table, budget).try_fold((0, Some(0)), |(count, highest), field| {
+        let index = match field?.0 {
+            Value::Number(index) if index >= 1.0 && is_integer(index) => Some(index as usize),
+            _ => None,
+        };
+        Ok((count + 1, highest.zip(index).map(|(highest, index)| index.max(highest))))
     })
+}
+
+/// Like a fraction of zero, which would call the C library.
+fn is_integer(number: f64) -> bool {
+    number as i64 as f64 == number || (number.is_finite() && number.abs() >= i64::MAX as f64)
+}
+
+/// Returns memory for a string that is being made. Most need no more.
+pub fn buffer() -> Vec<u8> {
+    Vec::with_capacity(128)
 }

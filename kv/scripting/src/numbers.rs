@@ -1,5 +1,7 @@
 //! Numbers as text, the library `bit`, and the functions of `math` in which C libraries differ.
 
+use lua::canonical;
+
 use super::budget::{Budget, FRACTION, VALUE};
 use super::native::{Call, Failure, Library, Outcome};
 
@@ -20,15 +22,15 @@ pub const MATH: Library = &[
     ("tan", |call| unary(call, libm::tan)),
     ("tanh", |call| unary(call, libm::tanh)),
     ("atan2", |call| binary(call, libm::atan2)),
-    ("pow", |call| binary(call, libm::pow)),
+    ("pow", |call| binary(call, |base, exponent| lua::power(base, exponent))),
     ("random", random),
     ("randomseed", randomseed),
 ];
 
 pub const BIT: Library = &[
-    ("tobit", |call| call.push(bits(call, 0)?)),
-    ("bnot", |call| call.push(!bits(call, 0)?)),
-    ("bswap", |call| call.push(bits(call, 0)?.swap_bytes())),
+    ("tobit", |call| call.push_number(bits(call, 0)?)),
+    ("bnot", |call| call.push_number(!bits(call, 0)?)),
+    ("bswap", |call| call.push_number(bits(call, 0)?.swap_bytes())),
     ("band", |call| combine(call, |one, other| one & other)),
     ("bor", |call| combine(call, |one, other| one | other)),
     ("bxor", |call| combine(call, |one, other| one ^ other)),
@@ -103,17 +105,12 @@ pub fn truncate(number: f64) -> i64 {
     if number < i64::MAX as f64 { number as i64 } else { i64::MIN }
 }
 
-/// Gives every NaN the same bits, on which processors and compilers do not agree.
-pub fn canonical(number: f64) -> f64 {
-    if number.is_nan() { f64::from_bits(0xfff8 << 48) } else { number }
-}
-
 fn unary(call: &mut Call, function: fn(f64) -> f64) -> Outcome {
-    call.push(canonical(function(call.number(0)?)))
+    call.push_number(canonical(function(call.number(0)?)))
 }
 
 fn binary(call: &mut Call, function: fn(f64, f64) -> f64) -> Outcome {
-    call.push(canonical(function(call.number(0)?, call.number(1)?)))
+    call.push_number(canonical(function(call.number(0)?, call.number(1)?)))
 }
 
 /// Draws as `lrand48` of POSIX does, so that a seed gives the numbers that it gives in Redis.
@@ -122,7 +119,7 @@ fn random(call: &mut Call) -> Outcome {
     *state = state.wrapping_mul(0x5_deec_e66d).wrapping_add(11) % (1 << 48);
     let fraction = f64::from((*state >> 17) as i32 % i32::MAX) / f64::from(i32::MAX);
     let (lowest, highest) = match call.count {
-        0 => return call.push(fraction),
+        0 => return call.push_number(fraction),
         1 => (1, call.integer(0)?),
         2 => (call.integer(0)?, call.integer(1)?),
         _ => return Err("wrong number of arguments".into()),
@@ -130,7 +127,7 @@ fn random(call: &mut Call) -> Outcome {
     if lowest > highest {
         return Err(Failure::Argument(call.count - 1, "interval is empty".into()));
     }
-    call.push(lowest + (fraction * (highest - lowest + 1) as f64) as i64)
+    call.push_number((lowest + (fraction * (highest - lowest + 1) as f64) as i64) as f64)
 }
 
 fn randomseed(call: &mut Call) -> Outcome {
@@ -138,22 +135,28 @@ fn randomseed(call: &mut Call) -> Outcome {
     Ok(())
 }
 
+#[inline(always)]
 fn bits(call: &Call, at: usize) -> Outcome<i32> {
-    Ok(truncate(call.number(at)?.round_ties_even()) as i32)
+    let number = call.number(at)?;
+    // Rounding calls the C library.
+    let whole = if number as i64 as f64 == number { number } else { number.round_ties_even() };
+    Ok(truncate(whole) as i32)
 }
 
 fn combine(call: &mut Call, operation: fn(i32, i32) -> i32) -> Outcome {
     let all = (1..call.count)
         .try_fold(bits(call, 0)?, |all, at| bits(call, at).map(|next| operation(all, next)))?;
-    call.push(all)
+    call.push_number(all)
 }
 
 fn shift(call: &mut Call, operation: fn(i32, u32) -> i32) -> Outcome {
-    call.push(operation(bits(call, 0)?, bits(call, 1)? as u32))
+    call.push_number(operation(bits(call, 0)?, bits(call, 1)? as u32))
 }
 
 fn tohex(call: &mut Call) -> Outcome {
     let (number, width) = (bits(call, 0)?, if call.count > 1 { bits(call, 1)? } else { 8 });
-    let digits = if width < 0 { format!("{number:08X}") } else { format!("{number:08x}") };
-    call.push_bytes(&digits.as_bytes()[8 - width.unsigned_abs().min(8) as usize..])
+    let letters = if width < 0 { b"0123456789ABCDEF" } else { b"0123456789abcdef" };
+    let digits: [u8; 8] =
+        std::array::from_fn(|at| letters[(number >> (28 - 4 * at)) as usize & 15]);
+    call.push_bytes(&digits[8 - width.unsigned_abs().min(8) as usize..])
 }

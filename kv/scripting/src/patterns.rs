@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::budget::Budget;
+use super::budget::{BYTES_A_STEP, Budget, VALUE};
 use super::native::{MAX_DEPTH, Outcome};
 
 const MAX_CAPTURES: usize = 32;
@@ -16,18 +16,29 @@ pub enum Capture<'a> {
     Position(usize),
 }
 
+/// The search has run out of steps, or has met the matcher's `problem`.
+struct Stopped;
+
+type Paid<T> = Result<T, Stopped>;
+
 /// Searches one text for one pattern.
 pub struct Matcher<'a> {
     text: &'a [u8],
     pattern: &'a [u8],
     budget: &'a Budget,
+    /// The steps that the search has left. It takes them from the budget at its end.
+    left: i64,
+    /// What is wrong with the pattern.
+    problem: &'static str,
     pub is_anchored: bool,
-    /// The captures of the last match.
-    pub captures: Vec<Capture<'a>>,
+    captures: Vec<Capture<'a>>,
+    /// The last match itself.
+    whole: Capture<'a>,
 }
 
 impl<'a> Matcher<'a> {
     /// Unless it `may_anchor`, a leading `^` stands for itself.
+    #[inline]
     pub fn new(
         text: &'a [u8],
         pattern: &'a [u8],
@@ -39,34 +50,69 @@ impl<'a> Matcher<'a> {
             text,
             pattern: &pattern[usize::from(is_anchored)..],
             budget,
+            left: 0,
+            problem: "",
             is_anchored,
             captures: Vec::new(),
+            whole: Capture::Text(&[]),
         }
+    }
+
+    /// Returns the captures of the last match.
+    pub fn captures(&self) -> &[Capture<'a>] {
+        &self.captures
+    }
+
+    /// Likewise, but if the pattern has no captures, the whole match is one.
+    pub fn captures_or_whole(&self) -> &[Capture<'a>] {
+        if self.captures.is_empty() { std::slice::from_ref(&self.whole) } else { &self.captures }
     }
 
     /// Returns the first match that begins at `from` or later.
     pub fn find(&mut self, from: usize) -> Outcome<Option<Range<usize>>> {
         self.captures.clear();
-        for start in (from..=self.text.len()).take(if self.is_anchored { 1 } else { usize::MAX }) {
+        if from > self.text.len() {
+            return Ok(None);
+        }
+        // The first step is taken at once, since it finds out what Lua has counted meanwhile.
+        self.budget.spend(1)?;
+        let granted = i64::from(self.budget.left());
+        self.left = granted + 1;
+        let found = self.search(from);
+        self.budget.spend((granted - self.left) as usize)?;
+        found.map_err(|Stopped| self.problem.into())
+    }
+
+    fn search(&mut self, from: usize) -> Paid<Option<Range<usize>>> {
+        let last = if self.is_anchored { from } else { self.text.len() };
+        for start in from..last + 1 {
             if let Some(end) = self.matches(start, self.pattern, 0)? {
+                self.whole = Capture::Text(&self.text[start..end]);
                 return Ok(Some(start..end));
             }
         }
         Ok(None)
     }
 
+    #[inline(always)]
+    fn spend(&mut self, steps: usize) -> Paid<()> {
+        self.left -= steps as i64;
+        if self.left < 0 { Err(Stopped) } else { Ok(()) }
+    }
+
+    #[cold]
+    fn stop<T>(&mut self, problem: &'static str) -> Paid<T> {
+        self.problem = problem;
+        Err(Stopped)
+    }
+
     /// Returns the end of a match that begins at `at`. Without one, the captures stay as they were.
-    fn matches(
-        &mut self,
-        mut at: usize,
-        mut pattern: &[u8],
-        depth: usize,
-    ) -> Outcome<Option<usize>> {
+    fn matches(&mut self, mut at: usize, mut pattern: &[u8], depth: usize) -> Paid<Option<usize>> {
         if depth > MAX_DEPTH {
-            return Err("pattern too complex".into());
+            return self.stop("pattern too complex");
         }
         loop {
-            self.budget.spend(1)?;
+            self.spend(1)?;
             let (next, rest) = match pattern {
                 [] | [0, ..] => return Ok(Some(at)),
                 [b'$'] => return Ok((at == self.text.len()).then_some(at)),
@@ -76,13 +122,13 @@ impl<'a> Matcher<'a> {
                 [b'(', rest @ ..] => return self.open(Capture::Open(at), at, rest, depth),
                 [b')', rest @ ..] => return self.close(at, rest, depth),
                 [b'%', b'b', open, close, rest @ ..] => (self.balanced(at, *open, *close)?, rest),
-                [b'%', b'b', ..] => return Err("unbalanced pattern".into()),
+                [b'%', b'b', ..] => return self.stop("unbalanced pattern"),
                 [b'%', b'f', b'[', ..] => {
                     let (set, rest) = self.split_class(&pattern[2..])?;
                     let has = |at: usize| contains(set, self.text.get(at).copied().unwrap_or(0));
                     ((has(at) && !has(at.wrapping_sub(1))).then_some(at), rest)
                 }
-                [b'%', b'f', ..] => return Err("missing '[' after '%f' in pattern".into()),
+                [b'%', b'f', ..] => return self.stop("missing '[' after '%f' in pattern"),
                 [b'%', digit @ b'0'..=b'9', rest @ ..] => (self.again(at, *digit)?, rest),
                 _ => match self.split_class(pattern)? {
                     (class, [kind @ (b'?' | b'*' | b'+' | b'-'), rest @ ..]) => {
@@ -96,6 +142,7 @@ impl<'a> Matcher<'a> {
         }
     }
 
+    #[inline(always)]
     fn repeat(
         &mut self,
         at: usize,
@@ -103,7 +150,7 @@ impl<'a> Matcher<'a> {
         kind: u8,
         rest: &[u8],
         depth: usize,
-    ) -> Outcome<Option<usize>> {
+    ) -> Paid<Option<usize>> {
         let mut end = at;
         if kind == b'-' {
             loop {
@@ -131,9 +178,9 @@ impl<'a> Matcher<'a> {
         at: usize,
         rest: &[u8],
         depth: usize,
-    ) -> Outcome<Option<usize>> {
+    ) -> Paid<Option<usize>> {
         if self.captures.len() == MAX_CAPTURES {
-            return Err("too many captures".into());
+            return self.stop("too many captures");
         }
         self.captures.push(capture);
         let found = self.matches(at, rest, depth + 1)?;
@@ -141,7 +188,7 @@ impl<'a> Matcher<'a> {
         Ok(found)
     }
 
-    fn close(&mut self, at: usize, rest: &[u8], depth: usize) -> Outcome<Option<usize>> {
+    fn close(&mut self, at: usize, rest: &[u8], depth: usize) -> Paid<Option<usize>> {
         for index in (0..self.captures.len()).rev() {
             let Capture::Open(start) = self.captures[index] else { continue };
             self.captures[index] = Capture::Text(&self.text[start..at]);
@@ -151,57 +198,60 @@ impl<'a> Matcher<'a> {
             }
             return Ok(found);
         }
-        Err("invalid pattern capture".into())
+        self.stop("invalid pattern capture")
     }
 
     /// Matches the text of an earlier capture.
-    fn again(&self, at: usize, digit: u8) -> Outcome<Option<usize>> {
-        match self.captures.get(usize::from(digit.wrapping_sub(b'1'))) {
+    fn again(&mut self, at: usize, digit: u8) -> Paid<Option<usize>> {
+        match self.captures.get(usize::from(digit.wrapping_sub(b'1'))).copied() {
             Some(Capture::Text(text)) => {
-                self.budget.spend_bytes(text.len())?;
+                self.spend(VALUE + text.len() / BYTES_A_STEP)?;
                 Ok(self.text[at..].starts_with(text).then_some(at + text.len()))
             }
             Some(Capture::Position(_)) => Ok(None),
-            _ => Err("invalid capture index".into()),
+            _ => self.stop("invalid capture index"),
         }
     }
 
-    fn balanced(&self, at: usize, open: u8, close: u8) -> Outcome<Option<usize>> {
+    fn balanced(&mut self, at: usize, open: u8, close: u8) -> Paid<Option<usize>> {
         let Some(inside) = self.text[at..].strip_prefix(&[open]) else { return Ok(None) };
         let mut unclosed = 1;
         let length = inside.iter().position(|&byte| {
             unclosed += if byte == close { -1 } else { i64::from(byte == open) };
             unclosed == 0
         });
-        self.budget.spend(length.unwrap_or(inside.len()))?;
+        self.spend(length.unwrap_or(inside.len()))?;
         Ok(length.map(|length| at + length + 2))
     }
 
-    fn has(&self, at: usize, class: &[u8]) -> Outcome<bool> {
-        self.budget.spend(1 + class.len() / 4)?;
+    #[inline(always)]
+    fn has(&mut self, at: usize, class: &[u8]) -> Paid<bool> {
+        self.spend(1 + class.len() / 4)?;
         Ok(self.text.get(at).is_some_and(|byte| contains(class, *byte)))
     }
 
     /// Splits off the first item that matches one byte.
-    fn split_class<'p>(&self, pattern: &'p [u8]) -> Outcome<(&'p [u8], &'p [u8])> {
+    #[inline(always)]
+    fn split_class<'p>(&mut self, pattern: &'p [u8]) -> Paid<(&'p [u8], &'p [u8])> {
         let mut end = match pattern {
-            [b'%'] => return Err("malformed pattern (ends with '%')".into()),
+            [b'%'] => return self.stop("malformed pattern (ends with '%')"),
             [b'%', ..] => return Ok(pattern.split_at(2)),
             [b'[', b'^', ..] => 2,
             [b'[', ..] => 1,
             _ => return Ok(pattern.split_at(1)),
         };
         while let Some(member) = pattern.get(end) {
-            self.budget.spend(1)?;
+            self.spend(1)?;
             end += if *member == b'%' { 2 } else { 1 };
             if pattern.get(end) == Some(&b']') {
                 return Ok(pattern.split_at(end + 1));
             }
         }
-        Err("malformed pattern (missing ']')".into())
+        self.stop("malformed pattern (missing ']')")
     }
 }
 
+#[inline(always)]
 fn contains(class: &[u8], byte: u8) -> bool {
     match class {
         [b'.'] => true,
@@ -225,7 +275,23 @@ fn is_among(mut members: &[u8], byte: u8) -> bool {
     found
 }
 
+/// The bytes that each letter stands for after a `%`.
+static CLASSES: [[u64; 4]; 256] = {
+    let (mut classes, mut at) = ([[0; 4]; 256], 0);
+    while at < 1 << 16 {
+        let (letter, byte) = (at / 256, at % 256);
+        classes[letter][byte / 64] |= (names(letter as u8, byte as u8) as u64) << (byte % 64);
+        at += 1;
+    }
+    classes
+};
+
+#[inline(always)]
 fn is_of(letter: u8, byte: u8) -> bool {
+    CLASSES[usize::from(letter)][usize::from(byte / 64)] >> (byte % 64) & 1 == 1
+}
+
+const fn names(letter: u8, byte: u8) -> bool {
     let is_member = match letter.to_ascii_lowercase() {
         b'a' => byte.is_ascii_alphabetic(),
         b'c' => byte.is_ascii_control(),

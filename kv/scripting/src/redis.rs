@@ -1,10 +1,9 @@
 //! The library `redis`.
 
-use lua::{Scalar, Stack};
-use mlua::Value;
+use lua::{Scalar, Stack, Value};
 
-use super::native::{Call, Failure, Library, Outcome, number_of};
-use super::{Budget, CommandBuffer, ScriptHost, numbers, replies, sha};
+use super::native::{Call, Failure, Library, Outcome, buffer};
+use super::{Budget, CommandBuffer, Exhausted, ScriptHost, numbers, replies, sha};
 use crate::float_format;
 
 pub const REDIS: Library = &[
@@ -16,7 +15,8 @@ pub const REDIS: Library = &[
     ("log", log),
 ];
 
-// Requests to the host besides `call`, as `sandbox/run.lua` numbers them.
+/// The functions that ask the host, as `sandbox/run.lua` numbers them.
+pub const REQUESTS: [(&str, u8); 3] = [("call", 1), ("pcall", PCALL), ("acl_check_cmd", ACL_CHECK)];
 const PCALL: u8 = 2;
 const ACL_CHECK: u8 = 3;
 
@@ -28,6 +28,24 @@ const USUAL: usize = 256;
 
 /// Memory that a buffer keeps for the next command, in bytes.
 const KEPT: usize = 64 << 10;
+
+/// The host for the top level of a library, which has no function that asks one.
+pub struct NoHost;
+
+impl ScriptHost for NoHost {
+    fn call(
+        &mut self,
+        _: &CommandBuffer,
+        budget: &Budget,
+        _: &mut Vec<u8>,
+    ) -> Result<(), Exhausted> {
+        budget.end()
+    }
+
+    fn permits(&self, _: &CommandBuffer) -> Option<bool> {
+        None
+    }
+}
 
 /// The host of a run, and the memory of its last command and reply.
 pub struct Commands<'a> {
@@ -53,13 +71,13 @@ impl<'a> Commands<'a> {
         if request == ACL_CHECK {
             self.take_words(call)?;
             let unknown = || Failure::reply("Invalid command passed to redis.acl_check_cmd()");
-            return call.push(self.host.permits(&self.words).ok_or_else(unknown)?);
+            return call.push(Value::Boolean(self.host.permits(&self.words).ok_or_else(unknown)?));
         }
         let executed = self.execute(call);
         self.release_reply(call.budget);
         match executed {
             Err(Failure::Reply(text)) if request == PCALL => {
-                call.push(replies::tagged(call.lua, "err", call.new_string(&text)?)?)
+                call.push(replies::tagged(call.state, "err", call.new_string(&text)?))
             }
             result => call.push(result?),
         }
@@ -122,7 +140,7 @@ impl<'a> Commands<'a> {
         Ok(())
     }
 
-    fn execute(&mut self, call: &mut Call) -> Outcome<Value> {
+    fn execute<'v>(&mut self, call: &Call<'_, 'v>) -> Outcome<Value<'v>> {
         if !self.is_executed {
             call.budget.spend(COMMAND)?;
             self.take_words(call)?;
@@ -134,26 +152,21 @@ impl<'a> Commands<'a> {
         replies::read(call, &mut &self.reply[..])
     }
 
-    fn take_words(&mut self, call: &mut Call) -> Outcome {
+    fn take_words(&mut self, call: &Call) -> Outcome {
         let none = "Please specify at least one argument for this redis lib call";
         require(call.count > 0, none)?;
         self.words.clear();
         for at in 0..call.count {
-            let value = call.lend(at)?;
-            if let Some(number) = number_of(&value) {
-                self.append_number(number, call.budget)?;
-            } else {
-                let wrong = || {
-                    Failure::reply("Lua redis lib command arguments must be strings or integers")
-                };
-                call.append(
-                    &mut self.words.bytes,
-                    &value.as_string().ok_or_else(wrong)?.as_bytes(),
-                )?;
+            match call.value(at) {
+                Value::Number(number) => self.append_number(number, call.budget)?,
+                Value::String(word) => call.append(&mut self.words.bytes, word.bytes())?,
+                _ => {
+                    let wrong = "Lua redis lib command arguments must be strings or integers";
+                    return Err(Failure::reply(wrong));
+                }
             }
             self.words.cut();
         }
-        call.drop_arguments();
         Ok(())
     }
 }
@@ -166,14 +179,14 @@ fn error_text(given: &[u8]) -> Vec<u8> {
 }
 
 fn reply_table(call: &mut Call, tag: &str, text: fn(&[u8]) -> Vec<u8>) -> Outcome {
-    let (tag, text) = match call.value(0)? {
+    let (tag, text) = match call.value(0) {
         Value::String(given) if call.count == 1 => {
-            call.budget.spend(given.as_bytes().len())?;
-            (tag, text(&given.as_bytes()))
+            call.budget.spend(given.bytes().len())?;
+            (tag, text(given.bytes()))
         }
         _ => ("err", b"ERR wrong number or type of arguments".to_vec()),
     };
-    call.push(replies::tagged(call.lua, tag, call.new_string(&text)?)?)
+    call.push(replies::tagged(call.state, tag, call.new_string(&text)?))
 }
 
 fn require(holds: bool, otherwise: &str) -> Outcome {
@@ -182,8 +195,7 @@ fn require(holds: bool, otherwise: &str) -> Outcome {
 
 fn sha1hex(call: &mut Call) -> Outcome {
     require(call.count == 1, "wrong number of arguments")?;
-    let text = call.text_of(call.value(0)?)?;
-    let text = text.as_deref().unwrap_or_default();
+    let text = call.text_of(call.value(0))?.unwrap_or_default();
     call.budget.spend(32 + text.len() / 2)?;
     call.push_bytes(&sha(text))
 }
@@ -209,11 +221,11 @@ fn log(call: &mut Call) -> Outcome {
     let level = call.integer(0);
     require(level.is_ok(), "First argument must be a number (log level).")?;
     require(matches!(level?, 0..=3), "Invalid debug level.")?;
-    let mut line = Vec::new();
+    let mut line = buffer();
     for at in 1..call.count {
-        if let Some(text) = call.text_of(call.value(at)?)? {
+        if let Some(text) = call.text_of(call.value(at))? {
             line.push(b' ');
-            call.append(&mut line, &text)?;
+            call.append(&mut line, text)?;
         }
     }
     call.budget.spend(line.len())?;

@@ -1,23 +1,23 @@
 //! `redis.register_function`.
 
-use mlua::{Table, Value};
+use lua::{Table, Value};
 
 use super::native::{Call, Failure, Outcome, fields};
 use super::{Definition, Flags};
 use crate::shebang::{BAD_NAME, valid_name};
 
 #[derive(Default)]
-struct Given {
+struct Given<'a> {
     name: Option<Vec<u8>>,
-    callback: Option<Value>,
+    callback: Option<Value<'a>>,
     description: Option<Vec<u8>>,
     flags: Flags,
 }
 
 /// Notes the definition, and returns the name in lower case and the function.
 pub fn register(call: &mut Call) -> Outcome {
-    let Given { name, callback, description, flags } = match (call.count, call.value(0)?) {
-        (1, Value::Table(table)) => named(call, &table)?,
+    let Given { name, callback, description, flags } = match (call.count, call.value(0)) {
+        (1, Value::Table(table)) => named(call, table)?,
         (1, _) => {
             return Err(Failure::reply(
                 "calling redis.register_function with a single argument is only applicable to Lua \
@@ -26,7 +26,7 @@ pub fn register(call: &mut Call) -> Outcome {
         }
         (2, name) => Given {
             name: Some(string(call, name, "first argument")?),
-            callback: Some(function(call.value(1)?, "second argument")?),
+            callback: Some(function(call.value(1), "second argument")?),
             ..Given::default()
         },
         _ => return Err(Failure::reply("wrong number of arguments to redis.register_function")),
@@ -47,9 +47,9 @@ pub fn register(call: &mut Call) -> Outcome {
     }
 }
 
-fn named(call: &Call, table: &Table) -> Outcome<Given> {
+fn named<'a>(call: &Call<'_, 'a>, table: Table<'a>) -> Outcome<Given<'a>> {
     let mut given = Given::default();
-    for field in fields(table, call.budget) {
+    for field in fields(call.state, table, call.budget) {
         let (key, value) = field?;
         let wrong = || {
             Failure::reply("named argument key given to redis.register_function is not a string")
@@ -62,7 +62,7 @@ fn named(call: &Call, table: &Table) -> Outcome<Given> {
                 given.description = Some(string(call, value, "description argument given")?)
             }
             b"callback" => given.callback = Some(function(value, "callback argument given")?),
-            b"flags" => given.flags = flags(call, &value)?,
+            b"flags" => given.flags = flags(call, value)?,
             _ => return Err(Failure::reply("unknown argument given to redis.register_function")),
         }
     }
@@ -73,22 +73,22 @@ fn must_be(argument: &str, kind: &str) -> Failure {
     Failure::reply(&format!("{argument} to redis.register_function must be a {kind}"))
 }
 
-fn string(call: &Call, value: Value, argument: &str) -> Outcome<Vec<u8>> {
+fn string<'a>(call: &Call<'_, 'a>, value: Value<'a>, argument: &str) -> Outcome<Vec<u8>> {
     let text = call.text_of(value)?.ok_or_else(|| must_be(argument, "string"))?;
     call.budget.spend(text.len())?;
     Ok(text.to_vec())
 }
 
-fn function(value: Value, argument: &str) -> Outcome<Value> {
-    if value.is_function() { Ok(value) } else { Err(must_be(argument, "function")) }
+fn function<'a>(value: Value<'a>, argument: &str) -> Outcome<Value<'a>> {
+    if matches!(value, Value::Function(_)) { Ok(value) } else { Err(must_be(argument, "function")) }
 }
 
-fn flags(call: &Call, list: &Value) -> Outcome<Flags> {
-    let list = list
-        .as_table()
-        .ok_or_else(|| must_be("flags argument", "table representing function flags"))?;
-    list.sequence_values().try_fold(Flags::default(), |flags, name| {
-        let name = call.text_of(name?)?.map(|name| name.to_ascii_lowercase()).unwrap_or_default();
+fn flags<'a>(call: &Call<'_, 'a>, list: Value<'a>) -> Outcome<Flags> {
+    let Value::Table(list) = list else {
+        return Err(must_be("flags argument", "table representing function flags"));
+    };
+    list.elements().try_fold(Flags::default(), |flags, name| {
+        let name = call.text_of(name)?.unwrap_or_default().to_ascii_lowercase();
         call.budget.spend_bytes(name.len())?;
         flags.with(&name).ok_or_else(|| Failure::reply("unknown flag given"))
     })

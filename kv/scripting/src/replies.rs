@@ -2,18 +2,28 @@
 //! the two nils of RESP2, and `&` for an array of pairs; a script sees them in the protocol that it
 //! has chosen.
 
-use lua::{Returned, Scalar, Stack};
-use mlua::{IntoLua, Lua, Table, Value};
+use lua::{Scalar, Stack, State, Table, Value};
 
 use super::budget::{Budget, Rules, VALUE};
-use super::native::{Call, MAX_DEPTH, Outcome, fields, number_of, shape};
-use super::{float_format, numbers, shortcuts};
+use super::native::{Call, MAX_DEPTH, Outcome, fields, shape};
+use super::{calls, float_format, numbers};
 
 const UNREADABLE: &str = "the reply of the command is not RESP";
 
+/// The depth from which on plain lists in a result cost as much as other tables.
+const MAX_LIST_DEPTH: usize = 36;
+
 /// Returns a table with one field, as for a status or an error.
-pub fn tagged(lua: &Lua, tag: &str, value: impl IntoLua) -> mlua::Result<Value> {
-    lua.create_table_from([(tag, value)]).map(Value::Table)
+pub fn tagged<'a>(state: State<'a>, tag: &str, value: Value<'a>) -> Value<'a> {
+    record(state, &[(tag, value)])
+}
+
+fn record<'a>(state: State<'a>, fields: &[(&str, Value<'a>)]) -> Value<'a> {
+    let table = state.table(0, fields.len() as u8);
+    for (name, value) in fields {
+        state.set(table, state.string(name.as_bytes()), *value);
+    }
+    Value::Table(table)
 }
 
 /// Returns what C takes for the string.
@@ -36,11 +46,11 @@ pub fn put_line(kind: u8, text: &[u8], out: &mut Vec<u8>) {
 }
 
 /// Takes a reply of the host from the front of `rest`.
-pub fn read(call: &Call, rest: &mut &[u8]) -> Outcome<Value> {
+pub fn read<'a>(call: &Call<'_, 'a>, rest: &mut &[u8]) -> Outcome<Value<'a>> {
     call.budget.spend(VALUE)?;
     let (kind, text) = take_line(rest).ok_or(UNREADABLE)?;
     let number = || parse(text).ok_or(UNREADABLE);
-    let tag = |tag, value: Value| Ok(tagged(call.lua, tag, value)?);
+    let tag = |tag, value| Ok(tagged(call.state, tag, value));
     match (kind, call.settings.is_resp3) {
         (b'$' | b'*', true) if text == b"-1" => Ok(Value::Nil),
         (b'$' | b'*', false) if text == b"-1" => Ok(Value::Boolean(false)),
@@ -61,14 +71,14 @@ pub fn read(call: &Call, rest: &mut &[u8]) -> Outcome<Value> {
             }
             let parts =
                 [("string", call.new_string(string)?), ("format", call.new_string(&format[..3])?)];
-            tag("verbatim_string", Value::Table(call.lua.create_table_from(parts)?))
+            tag("verbatim_string", record(call.state, &parts))
         }
         (b'%' | b'~', true) => {
             let table = call.new_table()?;
             for _ in 0..number()? as usize {
                 let key = read(call, rest)?;
                 let value = if *kind == b'%' { read(call, rest)? } else { Value::Boolean(true) };
-                call.set(&table, key, value)?;
+                call.set(table, key, value)?;
             }
             tag(if *kind == b'%' { "map" } else { "set" }, Value::Table(table))
         }
@@ -76,7 +86,7 @@ pub fn read(call: &Call, rest: &mut &[u8]) -> Outcome<Value> {
             let table = call.new_table()?;
             for _ in 0..number()? as usize {
                 *rest = rest.strip_prefix(b"*2\r\n").ok_or(UNREADABLE)?;
-                call.set(&table, read(call, rest)?, read(call, rest)?)?;
+                call.set(table, read(call, rest)?, read(call, rest)?)?;
             }
             tag("map", Value::Table(table))
         }
@@ -84,16 +94,16 @@ pub fn read(call: &Call, rest: &mut &[u8]) -> Outcome<Value> {
             let table = call.new_table()?;
             for index in 1..=number()? as usize {
                 let pair = call.new_table()?;
-                pair.raw_seti(1, read(call, rest)?)?;
-                pair.raw_seti(2, read(call, rest)?)?;
-                table.raw_seti(index, pair)?;
+                call.state.set_element(pair, 1, read(call, rest)?);
+                call.state.set_element(pair, 2, read(call, rest)?);
+                call.state.set_element(table, index, Value::Table(pair));
             }
             Ok(Value::Table(table))
         }
         (b'*' | b'%' | b'~' | b'&' | b'^', _) => {
             let table = call.new_table()?;
             for index in 1..=flat_length(*kind, number()?) {
-                table.raw_seti(index, read(call, rest)?)?;
+                call.state.set_element(table, index, read(call, rest)?);
             }
             Ok(Value::Table(table))
         }
@@ -109,14 +119,14 @@ pub fn push(stack: &mut Stack, budget: &Budget, rest: &mut &[u8]) -> Option<()> 
         (b':', digits) => Scalar::Number(parse(digits)?),
         (b',', digits) => Scalar::String(digits),
         (b'+', status) => {
-            shortcuts::push_table(stack, budget, 0, 1)?;
+            calls::push_table(stack, budget, 0, 1)?;
             stack.push(Scalar::String(b"ok"))?;
-            shortcuts::push(stack, budget, Scalar::String(status))?;
+            calls::push(stack, budget, Scalar::String(status))?;
             return stack.set_field();
         }
         (kind @ (b'*' | b'%' | b'~' | b'&' | b'^'), count) => {
             let length = flat_length(*kind, parse(count)?);
-            shortcuts::push_table(stack, budget, length, 0)?;
+            calls::push_table(stack, budget, length, 0)?;
             return (1..=length).try_for_each(|index| {
                 push(stack, budget, rest)?;
                 stack.set_element(index)
@@ -124,7 +134,7 @@ pub fn push(stack: &mut Stack, budget: &Budget, rest: &mut &[u8]) -> Option<()> 
         }
         _ => return None,
     };
-    shortcuts::push(stack, budget, scalar)
+    calls::push(stack, budget, scalar)
 }
 
 /// Returns the number of elements that a collection has in RESP2.
@@ -148,63 +158,58 @@ fn take_body<'a>(rest: &mut &'a [u8], length: f64) -> Outcome<&'a [u8]> {
 }
 
 /// Appends the result of a script.
-pub fn write(value: &Value, is_resp3: bool, budget: &Budget, out: &mut Vec<u8>) -> Outcome {
-    Writer { is_resp3, budget, begin: out.len(), out }.value(value, 0)
-}
-
-/// Like [`write()`], for a result that is still on Lua's stack.
-pub fn write_returned(
-    value: Returned,
+pub fn write<'a>(
+    state: State<'a>,
+    value: Value<'a>,
     is_resp3: bool,
     budget: &Budget,
     out: &mut Vec<u8>,
 ) -> Outcome {
-    Writer { is_resp3, budget, begin: out.len(), out }.returned(value, 0)
+    let mut writer = Writer { state, is_resp3, budget, begin: out.len(), out };
+    if budget.rules() >= Rules::Eleventh { writer.list(value, 0) } else { writer.value(value, 0) }
 }
 
-struct Writer<'a> {
+struct Writer<'w, 'a> {
+    state: State<'a>,
     is_resp3: bool,
-    budget: &'a Budget,
-    out: &'a mut Vec<u8>,
+    budget: &'w Budget,
+    out: &'w mut Vec<u8>,
     /// Where the reply begins in `out`.
     begin: usize,
 }
 
-impl Writer<'_> {
-    fn returned(&mut self, mut value: Returned, depth: usize) -> Outcome {
-        match value.scalar() {
-            Some(Scalar::Nil) => self.value(&Value::Nil, depth),
-            Some(Scalar::Boolean(yes)) => self.value(&Value::Boolean(yes), depth),
-            Some(Scalar::Number(number)) => self.value(&Value::Number(number), depth),
-            Some(Scalar::String(string)) => self.bulk(b'$', b"", string),
-            None => {
-                let Some(count) = value.list_length() else {
-                    return self.value(&value.value()?, depth);
-                };
-                self.budget.spend(count)?;
-                self.header(b'*', count)?;
-                (1..=count).try_for_each(|index| {
-                    self.returned(value.element(index).ok_or("stack overflow")?, depth + 1)
-                })
-            }
-        }
+impl<'a> Writer<'_, 'a> {
+    /// Like [`value`](Writer::value), at a lower price for plain lists.
+    fn list(&mut self, value: Value<'a>, depth: usize) -> Outcome {
+        let table = match value {
+            Value::Table(table) if depth < MAX_LIST_DEPTH && table.lacks_names() => table,
+            other => return self.value(other, depth),
+        };
+        let count = table.elements().count();
+        self.budget.spend(count)?;
+        self.header(b'*', count)?;
+        (1..=count as i64).try_for_each(|index| self.list(table.element(index), depth + 1))
     }
 
-    fn value(&mut self, value: &Value, depth: usize) -> Outcome {
+    fn value(&mut self, value: Value<'a>, depth: usize) -> Outcome {
         match value {
-            Value::String(string) => self.bulk(b'$', b"", &string.as_bytes()),
-            Value::Boolean(yes) if self.is_resp3 => self.line(b'#', if *yes { b"t" } else { b"f" }),
+            Value::String(string) => self.bulk(b'$', b"", string.bytes()),
+            Value::Boolean(yes) if self.is_resp3 => self.line(b'#', if yes { b"t" } else { b"f" }),
             Value::Boolean(true) => self.line(b':', b"1"),
             Value::Table(_) if depth == MAX_DEPTH => {
                 self.line(b'-', b"ERR reached lua stack limit")
             }
             Value::Table(table) if self.tagged_scalar(table)? => Ok(()),
             Value::Table(table) => self.collection(table, depth + 1),
-            other => match number_of(other) {
-                Some(number) => self.line(b':', numbers::truncate(number).to_string().as_bytes()),
-                None => self.line(b'$', b"-1"),
-            },
+            Value::Number(number) => {
+                self.line(b':', numbers::truncate(number).to_string().as_bytes())
+            }
+            _ => self.line(b'$', b"-1"),
         }
+    }
+
+    fn field(&self, table: Table<'a>, name: &str) -> Value<'a> {
+        table.get(self.state.string(name.as_bytes()))
     }
 
     fn line(&mut self, kind: u8, text: &[u8]) -> Outcome {
@@ -244,48 +249,48 @@ impl Writer<'_> {
     }
 
     /// Appends the reply if the table stands for one without elements, and returns whether it did.
-    fn tagged_scalar(&mut self, table: &Table) -> Outcome<bool> {
+    fn tagged_scalar(&mut self, table: Table<'a>) -> Outcome<bool> {
         self.budget.spend(7 * VALUE)?;
-        if let Value::String(text) = table.raw_get("err")? {
-            self.budget.spend(text.as_bytes().len())?;
-            self.line(b'-', without_line_end(until_zero(&text.as_bytes())))?;
-        } else if let Value::String(text) = table.raw_get("ok")? {
-            self.line(b'+', until_zero(&text.as_bytes()))?;
-        } else if let Some(number) = number_of(&table.raw_get("double")?) {
+        if let Value::String(text) = self.field(table, "err") {
+            self.budget.spend(text.bytes().len())?;
+            self.line(b'-', without_line_end(until_zero(text.bytes())))?;
+        } else if let Value::String(text) = self.field(table, "ok") {
+            self.line(b'+', until_zero(text.bytes()))?;
+        } else if let Value::Number(number) = self.field(table, "double") {
             self.double(number)?;
-        } else if let Value::String(digits) = table.raw_get("big_number")? {
-            self.line(b'(', &digits.as_bytes())?;
-        } else if let Value::Table(verbatim) = table.raw_get("verbatim_string")?
-            && let Value::String(format) = verbatim.raw_get("format")?
-            && let Value::String(string) = verbatim.raw_get("string")?
+        } else if let Value::String(digits) = self.field(table, "big_number") {
+            self.line(b'(', digits.bytes())?;
+        } else if let Value::Table(verbatim) = self.field(table, "verbatim_string")
+            && let Value::String(format) = self.field(verbatim, "format")
+            && let Value::String(string) = self.field(verbatim, "string")
         {
             let mut prefix = *b"   :";
-            prefix[..3].iter_mut().zip(format.as_bytes().iter()).for_each(|(to, from)| *to = *from);
-            self.bulk(b'=', &prefix, &string.as_bytes())?;
+            prefix[..3].iter_mut().zip(format.bytes()).for_each(|(to, from)| *to = *from);
+            self.bulk(b'=', &prefix, string.bytes())?;
         } else {
             return Ok(false);
         }
         Ok(true)
     }
 
-    fn collection(&mut self, table: &Table, depth: usize) -> Outcome {
+    fn collection(&mut self, table: Table<'a>, depth: usize) -> Outcome {
         for (tag, kind) in [("map", b'%'), ("set", b'~')] {
-            let Value::Table(inner) = table.raw_get(tag)? else { continue };
-            self.header(kind, shape(&inner, self.budget)?.0)?;
-            for field in fields(&inner, self.budget) {
+            let Value::Table(inner) = self.field(table, tag) else { continue };
+            self.header(kind, shape(self.state, inner, self.budget)?.0)?;
+            for field in fields(self.state, inner, self.budget) {
                 let (key, value) = field?;
-                self.value(&key, depth)?;
+                self.value(key, depth)?;
                 if kind == b'%' {
-                    self.value(&value, depth)?;
+                    self.value(value, depth)?;
                 }
             }
             return Ok(());
         }
-        let count = table.sequence_values::<Value>().count();
+        let count = table.elements().count();
         self.budget.spend(count * VALUE)?;
         self.header(b'*', count)?;
         for index in 1..=count {
-            self.value(&table.raw_get(index)?, depth)?;
+            self.value(table.element(index as i64), depth)?;
         }
         Ok(())
     }

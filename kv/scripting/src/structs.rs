@@ -1,8 +1,10 @@
 //! The library `struct`, with the sizes and the byte order of x86-64 on every machine.
 
+use lua::canonical;
+
 use super::budget::VALUE;
-use super::native::{Call, Failure, Library, Outcome};
-use super::numbers::{canonical, truncate};
+use super::native::{Call, Failure, Library, Outcome, buffer};
+use super::numbers::truncate;
 
 pub const STRUCT: Library = &[("pack", pack), ("unpack", unpack), ("size", size)];
 
@@ -36,8 +38,10 @@ impl<'a> Format<'a> {
         if digits.is_empty() {
             return Ok(default);
         }
-        Ok(String::from_utf8_lossy(digits).parse::<i32>().or(Err("integral size overflow"))?
-            as usize)
+        let number = digits.iter().try_fold(0_i32, |number, digit| {
+            number.checked_mul(10)?.checked_add((digit - b'0').into())
+        });
+        Ok(number.ok_or("integral size overflow")? as usize)
     }
 
     /// Returns the next field, if those before it end at `end`.
@@ -95,7 +99,7 @@ impl<'a> Format<'a> {
 
 fn pack(call: &mut Call) -> Outcome {
     let text = call.bytes(0)?;
-    let (mut format, mut out, mut at) = (Format::new(call, &text)?, Vec::new(), 0);
+    let (mut format, mut out, mut at) = (Format::new(call, text)?, buffer(), 0);
     while let Some(Field { letter, offset, size }) = format.field(out.len())? {
         call.budget.hold(offset)?;
         out.resize(offset, 0);
@@ -145,7 +149,7 @@ fn number_of(letter: u8, little_endian: &[u8]) -> f64 {
 
 fn unpack(call: &mut Call) -> Outcome {
     let (text, data) = (call.bytes(0)?, call.bytes(1)?);
-    let mut format = Format::new(call, &text)?;
+    let mut format = Format::new(call, text)?;
     let mut end = usize::try_from(call.integer_or(2, 1)? - 1)
         .map_err(|_| Failure::Argument(2, "offset must be 1 or greater".into()))?;
     let too_short = || Failure::Argument(1, "data string too short".into());
@@ -167,22 +171,24 @@ fn unpack(call: &mut Call) -> Outcome {
         if letter == b'x' {
             continue;
         }
-        held.take().map_or(Ok(()), |number| call.push(number))?;
+        held.take().map_or(Ok(()), |number| call.push_number(number))?;
         if matches!(letter, b'c' | b's') {
             call.push_bytes(bytes)?;
         } else {
-            let mut bytes = bytes.to_vec();
-            format.order(&mut bytes);
-            held = Some(number_of(letter, &bytes));
+            let mut buffer = [0; MAX_INTEGER];
+            let ordered = &mut buffer[..size];
+            ordered.copy_from_slice(bytes);
+            format.order(ordered);
+            held = Some(number_of(letter, ordered));
         }
     }
-    held.map_or(Ok(()), |number| call.push(number))?;
-    call.push(end + 1)
+    held.map_or(Ok(()), |number| call.push_number(number))?;
+    call.push_number((end + 1) as f64)
 }
 
 fn size(call: &mut Call) -> Outcome {
     let text = call.bytes(0)?;
-    let (mut format, mut end) = (Format::new(call, &text)?, 0);
+    let (mut format, mut end) = (Format::new(call, text)?, 0);
     while let Some(Field { letter, offset, size }) = format.field(end)? {
         if matches!((letter, size), (b's' | b'c', 0)) {
             let option = if letter == b's' { "s" } else { "c0" };
@@ -190,5 +196,5 @@ fn size(call: &mut Call) -> Outcome {
         }
         end = offset + size;
     }
-    call.push(end)
+    call.push_number(end as f64)
 }

@@ -1,6 +1,8 @@
 //! No script can make nodes differ, crash or hang.
 
 mod corpus;
+mod direct;
+mod libraries;
 mod metered;
 mod shortcuts;
 mod strict;
@@ -75,6 +77,7 @@ fn check(lines: &str) {
     check_on(lines, || Budget::metered(MAX_STEPS, 64 << 20));
     check_on(lines, || Budget::with_shortcuts(MAX_STEPS, 64 << 20));
     check_on(lines, || Budget::strict(MAX_STEPS, 64 << 20));
+    check_on(lines, || Budget::with_shortest_doubles(MAX_STEPS, 64 << 20));
 }
 
 #[test]

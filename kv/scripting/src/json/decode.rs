@@ -1,11 +1,13 @@
 //! `cjson.decode`.
 
-use mlua::Value;
+use std::borrow::Cow;
+
+use lua::{Value, canonical};
 
 use super::{ESCAPED, LETTERS, Switch, expect_one_argument};
 use crate::budget::VALUE;
 use crate::native::{Call, Failure, MAX_DEPTH, Outcome};
-use crate::numbers::{canonical, price_of_parsing};
+use crate::numbers::price_of_parsing;
 
 pub fn decode(call: &mut Call) -> Outcome {
     expect_one_argument(call)?;
@@ -14,7 +16,7 @@ pub fn decode(call: &mut Call) -> Outcome {
     if matches!(text[..], [0, _, ..] | [_, 0, ..]) {
         return Err("JSON parser does not support UTF-16 or UTF-32".into());
     }
-    let mut parser = Parser { call, text: &text, at: 0, start: 0 };
+    let mut parser = Parser { call, text, at: 0, start: 0 };
     let first = parser.token()?;
     let value = parser.value(first, 1)?;
     match parser.token()? {
@@ -23,22 +25,22 @@ pub fn decode(call: &mut Call) -> Outcome {
     }
 }
 
-enum Token {
+enum Token<'a> {
     Mark(u8),
-    Scalar(Value),
+    Scalar(Value<'a>),
     End,
     Invalid(&'static str),
 }
 
-struct Parser<'a> {
-    call: &'a Call<'a>,
+struct Parser<'c, 'a> {
+    call: &'c Call<'c, 'a>,
     text: &'a [u8],
     at: usize,
     /// Offset of the last token, or of the fault in it.
     start: usize,
 }
 
-impl Parser<'_> {
+impl<'a> Parser<'_, 'a> {
     fn expected(&self, wanted: &str, found: &Token) -> Failure {
         let found = match found {
             Token::Mark(b'{') => "T_OBJ_BEGIN",
@@ -57,7 +59,7 @@ impl Parser<'_> {
         format!("Expected {wanted} but found {found} at character {}", self.start + 1).into()
     }
 
-    fn value(&mut self, first: Token, depth: usize) -> Outcome<Value> {
+    fn value(&mut self, first: Token<'a>, depth: usize) -> Outcome<Value<'a>> {
         let (end, separator) = match first {
             Token::Scalar(value) => return Ok(value),
             Token::Mark(b'[') => (b']', "comma or array end"),
@@ -78,16 +80,16 @@ impl Parser<'_> {
                 other => return Err(self.expected(separator, &other)),
             };
             if end == b']' {
-                table.raw_seti(index, self.value(token, depth + 1)?)?;
+                self.call.state.set_element(table, index, self.value(token, depth + 1)?);
             } else {
                 let (key, token) = (self.key(token)?, self.token()?);
-                self.call.set(&table, key, self.value(token, depth + 1)?)?;
+                self.call.set(table, key, self.value(token, depth + 1)?)?;
             }
         }
         Ok(Value::Table(table))
     }
 
-    fn key(&mut self, token: Token) -> Outcome<Value> {
+    fn key(&mut self, token: Token<'a>) -> Outcome<Value<'a>> {
         let Token::Scalar(key @ Value::String(_)) = token else {
             return Err(self.expected("object key string", &token));
         };
@@ -108,31 +110,30 @@ impl Parser<'_> {
         is_next
     }
 
-    /// Skips at most `limit` bytes among `wanted`, and returns their number.
-    fn skip_any(&mut self, wanted: &[u8], limit: usize) -> usize {
-        let count = self.text[self.at..]
-            .iter()
-            .take(limit)
-            .take_while(|byte| wanted.contains(byte))
-            .count();
+    /// Skips the bytes that are `wanted`, and returns their number.
+    fn skip_all(&mut self, wanted: impl Fn(&u8) -> bool) -> usize {
+        let count = self.text[self.at..].iter().take_while(|byte| wanted(byte)).count();
         self.at += count;
         count
     }
 
-    fn token(&mut self) -> Outcome<Token> {
+    fn token(&mut self) -> Outcome<Token<'a>> {
         self.call.budget.spend(VALUE / 2)?;
-        self.skip_any(b" \t\n\r", usize::MAX);
+        self.skip_all(|byte| matches!(byte, b' ' | b'\t' | b'\n' | b'\r'));
         self.start = self.at;
         Ok(match self.peek() {
             0 => Token::End,
-            mark if self.skip_any(b"{}[]:,", 1) == 1 => Token::Mark(mark),
+            mark @ (b'{' | b'}' | b'[' | b']' | b':' | b',') => {
+                self.at += 1;
+                Token::Mark(mark)
+            }
             _ if self.skip(b"\"") => match self.string() {
                 Ok(string) => Token::Scalar(self.call.new_string(&string)?),
                 Err(reason) => Token::Invalid(reason),
             },
             _ if self.skip(b"true") => Token::Scalar(Value::Boolean(true)),
             _ if self.skip(b"false") => Token::Scalar(Value::Boolean(false)),
-            _ if self.skip(b"null") => Token::Scalar(Value::NULL),
+            _ if self.skip(b"null") => Token::Scalar(Value::Null),
             first => match self.number().filter(|_| first != b'.') {
                 Some(number) => Token::Scalar(Value::Number(number)),
                 None if matches!(first, b'+' | b'-' | b'0'..=b'9') => {
@@ -144,8 +145,7 @@ impl Parser<'_> {
     }
 
     fn number(&mut self) -> Option<f64> {
-        const DIGITS: &[u8] = b"0123456789";
-        self.skip_any(b"+-", 1);
+        self.at += usize::from(matches!(self.peek(), b'+' | b'-'));
         let (sign, rest) = self.text[self.start..].split_at(self.at - self.start);
         let begins = |word: &&str| {
             rest.get(..word.len()).is_some_and(|own| own.eq_ignore_ascii_case(word.as_bytes()))
@@ -157,20 +157,20 @@ impl Parser<'_> {
         }
         self.at += word.map_or(0, str::len);
         if word == Some("0x") {
-            let count = self.skip_any(b"0123456789abcdefABCDEF", usize::MAX);
+            let count = self.skip_all(u8::is_ascii_hexdigit);
             let number =
                 u64::from_str_radix(str::from_utf8(&rest[2..2 + count]).ok()?, 16).ok()? as f64;
             return Some(if sign == b"-" { -number } else { number });
         }
         if word.is_none() {
-            self.skip_any(DIGITS, usize::MAX);
+            self.skip_all(u8::is_ascii_digit);
             self.skip(b".");
-            self.skip_any(DIGITS, usize::MAX);
+            self.skip_all(u8::is_ascii_digit);
             if let [b'e' | b'E', b'0'..=b'9', ..] | [b'e' | b'E', b'+' | b'-', b'0'..=b'9', ..] =
                 self.text[self.at..]
             {
                 self.at += 2;
-                self.skip_any(DIGITS, usize::MAX);
+                self.skip_all(u8::is_ascii_digit);
             }
         }
         let text = &self.text[self.start..self.at];
@@ -180,12 +180,20 @@ impl Parser<'_> {
         str::from_utf8(text).ok()?.parse().ok().map(canonical)
     }
 
-    fn string(&mut self) -> Result<Vec<u8>, &'static str> {
-        let (start, mut string) = (self.start, Vec::new());
+    /// Takes the bytes of a string up to the next one that does not stand for itself.
+    fn plain(&mut self) -> &'a [u8] {
+        let rest = &self.text[self.at..];
+        let length = memchr::memchr3(b'"', b'\\', 0, rest).unwrap_or(rest.len());
+        self.at += length;
+        &rest[..length]
+    }
+
+    fn string(&mut self) -> Result<Cow<'a, [u8]>, &'static str> {
+        let (start, mut string) = (self.start, Cow::Borrowed(self.plain()));
         while !self.skip(b"\"") {
+            let string = string.to_mut();
             self.start = self.at;
             match self.text[self.at..] {
-                [] | [0, ..] => return Err("unexpected end of string"),
                 [b'\\', b'u', ..] => {
                     let decoded =
                         char::decode_utf16(std::iter::from_fn(|| self.code_unit())).next();
@@ -198,11 +206,9 @@ impl Parser<'_> {
                     string.push(ESCAPED[known.ok_or("invalid escape code")?]);
                     self.at += 2;
                 }
-                [byte, ..] => {
-                    string.push(byte);
-                    self.at += 1;
-                }
+                _ => return Err("unexpected end of string"),
             }
+            string.extend_from_slice(self.plain());
         }
         self.start = start;
         Ok(string)

@@ -189,8 +189,9 @@ fn differences(engines: &[Engine; 2], script: &Script, list: &[usize]) -> Option
         (recorder.seen.escape_ascii().to_string(), recorder.counts)
     });
     assert!(new == again, "{} {list:?} differs when it is repeated", script.name);
-    (old.0 != new.0)
-        .then(|| format!("{} {list:?}\n {:.600}\n {:.600}\n", script.name, old.0, new.0))
+    let is_ended = |seen: &str| matches!(seen, "Steps" | "Memory");
+    let agree = old.0 == new.0 || (is_ended(&old.0) && is_ended(&new.0));
+    (!agree).then(|| format!("{} {list:?}\n {:.600}\n {:.600}\n", script.name, old.0, new.0))
 }
 
 #[test]

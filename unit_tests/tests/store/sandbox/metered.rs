@@ -14,6 +14,7 @@ fn check_metered(lines: &str) {
     check_on(lines, small);
     check_on(lines, shortcuts::eleventh);
     check_on(lines, strict::twelfth);
+    check_on(lines, direct::fourteenth);
 }
 
 #[test]
@@ -99,7 +100,9 @@ fn work_inside_lua_is_paid_for() {
         ),
     ] {
         let script = format!("{setup} while true do redis.call(':1\\r\\n') {work} end");
-        for level in [Budget::metered, Budget::with_shortcuts, Budget::strict] {
+        for level in
+            [Budget::metered, Budget::with_shortcuts, Budget::strict, Budget::with_shortest_doubles]
+        {
             let budget = level(1 << 25, MEMORY);
             let (ended, rounds, _) = run_on(&Engine::default(), &script, &[], &budget);
             assert!(ended == "Steps" && (1..10_000).contains(&rounds), "{work}: {ended}, {rounds}");
@@ -133,6 +136,10 @@ fn memory_and_steps_do_not_depend_on_earlier_runs() {
     assert_eq!(
         costs(Budget::strict),
         [(100, 513), (92_248, 76_176), (13_740, 32_034), (22_659, 2_908), (20_247, 28_795)]
+    );
+    assert_eq!(
+        costs(Budget::with_shortest_doubles),
+        [(100, 513), (92_317, 73_080), (3_180, 27_894), (22_659, 2_905), (12_981, 18_387)]
     );
 }
 

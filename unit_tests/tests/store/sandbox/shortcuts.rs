@@ -149,7 +149,7 @@ fn the_coroutine_keeps_nothing_of_earlier_runs() {
         "string.rep('x', 1e9)",
     ];
     let used = Engine::default();
-    let levels = [eleventh, strict::twelfth].into_iter();
+    let levels = [eleventh, strict::twelfth, direct::fourteenth].into_iter();
     for (level, script) in
         levels.flat_map(|level| QUEUES.iter().chain(&earlier).map(move |it| (level, it)))
     {
