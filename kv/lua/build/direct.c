@@ -76,6 +76,20 @@ static int call_rust(lua_State *L, StkId given, int count, const Direct *direct)
   return results.count;
 }
 
+/* An iterator, whose upvalues are the arguments. */
+static int call_rust_with_upvalues(lua_State *L, StkId given, int count, const Direct *direct) {
+  const LClosure *iterator = &clvalue(given - 1)->l;
+  L->top = given;
+  for (int at = 0; at < iterator->nupvalues; at++) push(L, iterator->upvals[at]->v);
+  return call_rust(L, given, iterator->nupvalues, direct);
+}
+
+/* Returns its argument, which from now on is called as the target is. */
+static int bind(lua_State *L, StkId given, int count, const Direct *direct) {
+  clvalue(given)->l.direct = direct->target->l.direct;
+  return 1;
+}
+
 /* Lua's own functions. Each of the following returns the price of a call beyond ORIGINAL, or
    declines the arguments for which the sandbox's function would do something else. */
 
@@ -194,7 +208,8 @@ static int direct_xpcall(lua_State *L) {
   lua_pushvalue(L, 1);
   lua_pushvalue(L, lua_upvalueindex(1));
   lua_replace(L, 1);
-  return call_protected(L, 3, 1);
+  /* The errors of the sandbox's functions would name a hidden frame. */
+  return call_protected(L, 3, clvalue(L->base + 2)->l.env != hvalue(gt(L)));
 }
 
 _Bool raft_is_protected_call(lua_State *L, const lua_Debug *frame) {
@@ -209,10 +224,8 @@ static int protect(lua_State *L, StkId given, int count, const Direct *direct) {
   return redirect(L, given, direct);
 }
 
-/* A function of the sandbox would have another name in its errors. */
 static int protect_with_handler(lua_State *L, StkId given, int count, const Direct *direct) {
-  int is_usual = count > 1 && isLfunction(given) && clvalue(given)->l.env != hvalue(gt(L));
-  return is_usual && ttisfunction(given + 1) ? protect(L, given, count, direct) : DECLINED;
+  return count > 1 && ttisfunction(given + 1) ? protect(L, given, count, direct) : DECLINED;
 }
 
 /* Returns the script's handler, which direct_xpcall has put above the sandbox's. */
@@ -271,7 +284,7 @@ static int pass_on(lua_State *L, StkId given, int count, const Direct *direct) {
 }
 
 static const struct { const char *name; raft_Attempt *attempt; raft_Price *price; lua_CFunction native; } KINDS[] = {
-  {"rust", call_rust},
+  {"rust", call_rust}, {"iterator", call_rust_with_upvalues}, {"binds", bind},
   {"scans", call_original, of_scanning}, {"slices", call_original, of_slicing},
   {"selects", call_original, of_selecting}, {"names", call_original, of_naming},
   {"accesses", call_original, of_accessing}, {"changes", call_original, of_changing},

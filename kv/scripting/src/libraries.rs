@@ -13,7 +13,7 @@ const MAX_STEPS: u32 = 1 << 23;
 const MAX_BYTES: usize = 8 << 20;
 
 /// Each call pays for one in so many steps of the top level, since a node may have to run that
-/// first. It pays for about the same share of compiling.
+/// first, as it may have to compile the source.
 const SHARE: u32 = 64;
 
 /// What the top level of a library has left.

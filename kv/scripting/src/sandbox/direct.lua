@@ -9,6 +9,7 @@ local function raise(problem) return results(false, problem) end
 
 -- These are only called directly, so they need no bodies.
 local function next_match() end
+local function as_iterator() end
 local function split() end
 local function join() end
 local function find_handler() end
@@ -97,9 +98,12 @@ function strings.gsub(text, pattern, replacement, limit)
   return join(text, matches, width), count
 end
 
+direct(next_match, "iterator", raise, numbers.sandbox.next_match)
+direct(as_iterator, "binds", next_match)
+
 function strings.gmatch(text, pattern)
   local cursor = { 0 }
-  return function() return next_match(text, pattern, cursor) end
+  return as_iterator(function() return text, pattern, cursor end)
 end
 strings.gfind = strings.gmatch
 
