@@ -33,6 +33,7 @@ const METERED: &str = include_str!("sandbox/metered.lua");
 const SHORTCUTS: &str = include_str!("sandbox/shortcuts.lua");
 const VALKEY: &str = include_str!("sandbox/valkey.lua");
 const DIRECT: &str = include_str!("sandbox/direct.lua");
+const KEPT: &str = include_str!("sandbox/kept.lua");
 
 /// Number of instructions that are paid for at a time.
 const HOOK_PERIOD: u32 = 500;
@@ -96,7 +97,7 @@ impl Interpreter {
                 ([SANDBOX, METERED, SHORTCUTS, VALKEY].concat(), f64::INFINITY)
             }
             Rules::Fourteenth => {
-                ([SANDBOX, METERED, SHORTCUTS, VALKEY, DIRECT].concat(), f64::INFINITY)
+                ([SANDBOX, METERED, SHORTCUTS, VALKEY, DIRECT, KEPT].concat(), f64::INFINITY)
             }
         };
         let longest = if rules >= Rules::Twelfth { MAX_REWORDED } else { usize::MAX };

@@ -19,7 +19,7 @@ for name, library in next, numbers do
   for field, number in next, library do direct(natives[name][field], "rust", raise, number) end
 end
 
--- Where the natives of Lua's own libraries serve.
+-- Lua's own C functions answer the usual calls of these.
 local function direct_all(wrappers, originals, kind, names, number)
   for name in string.gmatch(names, "%w+") do direct(wrappers[name], kind, originals[name], number) end
 end
@@ -54,6 +54,7 @@ pay(0)
 function pay() return false end
 direct(pay, "pays")
 
+-- Errors. The frames of these functions are those of base.lua, since messages depend on them.
 local locate_in_rust = locate
 function locate() end
 direct(locate, "locate", locate_in_rust)
@@ -106,37 +107,3 @@ function strings.gmatch(text, pattern)
   return as_iterator(function() return text, pattern, cursor end)
 end
 strings.gfind = strings.gmatch
-
--- The functions that the library has registered, if it is run without one to call.
-local callbacks
-
-local register = natives.sandbox.register_function
-
-function natives.sandbox.register_function(...)
-  local name, body = register(...)
-  if callbacks then callbacks[name] = body end
-  return name, body
-end
-
-local keys, arguments
-
-local function call_kept()
-  if callback then return (callback(keys, arguments)) end
-end
-
--- For a library without a name, returns its functions. For a name without a library, `chunk` is these.
-function run(chunk, size, is_library, name, ...)
-  if name and not is_library then
-    source_size, identities, environment, phase.__index = size, nil, of_libraries, globals
-    callback, keys, arguments = chunk[name], ...
-    local succeeded, result = xpcall(call_kept, report)
-    identities, callback, keys, arguments = nil
-    return succeeded, result
-  end
-  callbacks = is_library and not name and {}
-  if not callbacks then return unmetered(chunk, size, is_library, name, ...) end
-  local succeeded, problem = unmetered(chunk, size, true)
-  local registered = callbacks
-  callbacks = false
-  return succeeded, succeeded and registered or problem
-end
