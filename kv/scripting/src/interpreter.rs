@@ -56,6 +56,8 @@ struct Compiled {
     kept: OnceCell<Option<Kept>>,
 }
 
+type Cached = (Arc<[u8]>, Rc<Compiled>);
+
 /// A Lua state with the sandbox in it.
 #[derive(Debug)]
 pub struct Interpreter {
@@ -65,7 +67,7 @@ pub struct Interpreter {
     runner: Option<Runner>,
     /// Programs by their SHA and whether they are libraries. With the source, since SHAs can
     /// collide.
-    compiled: BTreeMap<(Sha, bool), (Arc<[u8]>, Rc<Compiled>)>,
+    compiled: BTreeMap<(Sha, bool), Cached>,
     /// Size of all these sources, and of the definitions that are kept, in bytes.
     sources: usize,
     context: Rc<Context>,

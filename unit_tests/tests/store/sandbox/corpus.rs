@@ -13,8 +13,8 @@ const RELEASED: [Level; 4] =
 const STEPS: u32 = 1 << 22;
 const MEMORY: usize = 4 << 20;
 
-/// For each function and script, a digest for each of [`RELEASED`], recorded with version 0.5.0's
-/// implementation. They are replicated state.
+/// For each function and script, a digest for each of [`RELEASED`], recorded on Linux before calls
+/// became direct. They are replicated state.
 const DIGESTS: &str = include_str!("corpus_digests.txt");
 
 const FUNCTIONS: &str = "assert collectgarbage error getmetatable ipairs (ipairs({})) load \
@@ -150,7 +150,6 @@ fn assert_recorded(lines: impl Iterator<Item = String>) {
 
 #[test]
 #[ignore = "slow"]
-#[cfg(target_os = "linux")] // other C libraries print NaN without its sign
 fn functions_keep_their_results_and_counts_at_released_levels() {
     let engines: [Engine; 4] = Default::default();
     assert_recorded(callers().map(|script| {
@@ -164,7 +163,6 @@ fn functions_keep_their_results_and_counts_at_released_levels() {
 
 #[test]
 #[ignore = "slow"]
-#[cfg(target_os = "linux")]
 fn scripts_keep_their_results_and_counts_at_released_levels() {
     let engines: [Engine; 4] = Default::default();
     let limits = || {
