@@ -120,7 +120,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     ensure!(!results.is_empty(), "no case matches");
     hosted.cluster.end()?;
     let json = serde_json::to_value(&results)?;
-    Ok(options.common.output.print(|| report::text(&results), &json)?)
+    options.common.output.print(|| report::text(&results), &json)
 }
 
 /// Returns the CPU time of one repetition of a case in microseconds, for our server and for Redis.
