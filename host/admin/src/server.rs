@@ -2,6 +2,7 @@
 //! the other modules implement its commands, metrics and probes.
 
 mod archives;
+pub mod audit;
 pub mod backup;
 pub mod commands;
 mod embedded;

@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// The beginnings of the keys that only `raft serve` uses. Files and variables may have them.
-const OF_THE_PROGRAM: [&str; 10] = [
+pub(crate) const OF_THE_PROGRAM: [&str; 10] = [
     "client.max_clients",
     "client.max_request",
     "client.mode",

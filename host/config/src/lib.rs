@@ -5,6 +5,7 @@
 #![cfg_attr(docsrs, doc(hidden))] // an internal of `raft-library`
 
 mod address;
+pub mod agreement;
 mod config;
 #[cfg(feature = "files")]
 pub mod create;

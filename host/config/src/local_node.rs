@@ -9,7 +9,9 @@ use crate::environment::variable;
 use crate::loading::Sources;
 use crate::resolution::Reading;
 use crate::tls::{Mode, Tls};
-use crate::{Address, ConfigError, Member, Password, members, password, secret, unquoted};
+use crate::{
+    Address, ConfigError, LogFormat, Member, Password, members, password, secret, unquoted,
+};
 
 /// The variable that names the node's configuration file.
 pub const CONFIG_VARIABLE: &str = "RAFT_CONFIG";
@@ -178,6 +180,11 @@ impl LocalNode {
         let mut reading = self.read(|name| secret::SECOND.contains(&name))?;
         reading.complete_secrets()?;
         Ok(reading.config.second_secret)
+    }
+
+    /// Returns `log.format`.
+    pub fn log_format(&self) -> Result<LogFormat, ConfigError> {
+        Ok(self.read(|name| name == "log.format")?.config.log_format)
     }
 
     /// Returns the settings of TLS.

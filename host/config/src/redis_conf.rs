@@ -145,13 +145,16 @@ pub fn translate(path: &Path) -> Result<String, String> {
                     }
                 }
             }
-            Some(Meaning::Command(usual, _) | Meaning::Differs(usual, _))
+            Some(Meaning::Command(usual) | Meaning::Differs(usual, _))
                 if usual.is_some_and(|usual| words.join(" ").eq_ignore_ascii_case(usual)) =>
             {
                 needless.entry("already the behavior here").or_default().push(&name[..]);
             }
-            Some(Meaning::Command(_, reach)) => {
-                commands.push(format!("config set {name} {}  # {reach}", quoted(first.as_bytes())));
+            Some(Meaning::Command(_)) => {
+                commands.push(format!(
+                    "config set {name} {}  # once, for the cluster",
+                    quoted(first.as_bytes())
+                ));
             }
             Some(Meaning::Differs(_, how)) => differs(how),
             Some(Meaning::Needless(why)) => needless.entry(*why).or_default().push(name),

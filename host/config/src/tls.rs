@@ -7,6 +7,12 @@ use crate::Config;
 /// Variables with the files by which subcommands connect over TLS: authority, certificate and key.
 pub const VARIABLES: [&str; 3] = ["RAFT_CACERT", "RAFT_CERT", "RAFT_KEY"];
 
+/// The request by which a subcommand finds out what a node requires, and its bytes. A node does not
+/// report its sender as a client without TLS.
+pub const PROBE: [&str; 2] = ["PING", "raft-probe"];
+/// See [`PROBE`].
+pub const ENCODED_PROBE: &[u8] = b"*2\r\n$4\r\nPING\r\n$10\r\nraft-probe\r\n";
+
 /// Which connections of a node are encrypted, and with which files.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tls {

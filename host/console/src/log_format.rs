@@ -2,6 +2,9 @@
 
 use std::fmt;
 
+/// The log target of the audit trail.
+pub const AUDIT_TARGET: &str = "raft::audit";
+
 /// The form of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogFormat {

@@ -27,6 +27,11 @@ pub fn plain(text: &str) -> String {
     text.chars().flat_map(escape_control).collect()
 }
 
+/// Returns whether a character may control a terminal, or end a line.
+pub(crate) fn is_unsafe(c: char) -> bool {
+    c.is_control() || matches!(c, '\u{2028}' | '\u{2029}')
+}
+
 fn escape_control(c: char) -> Vec<char> {
-    if c.is_control() { c.escape_default().collect() } else { vec![c] }
+    if is_unsafe(c) { c.escape_default().collect() } else { vec![c] }
 }

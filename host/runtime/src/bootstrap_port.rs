@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use admin::protocol::protection::PING_AS_CLIENT;
 use admin::protocol::{report, takeover};
+use admin::server::audit;
 use admin::server::resp_server::{self, Connection};
 use admin::server::takeover::{Requests, call_driver};
 use admin::{Dialer, Reply, Unanswered};
@@ -265,7 +266,9 @@ async fn answer(
                     Some(refusal) => Reply::Error(refusal.to_owned()),
                     None => {
                         connection.admit(access.max_request);
-                        call_driver(&access.requests, arguments, |_, _| None).await
+                        let step = call_driver(&access.requests, arguments, |_, _| None);
+                        audit::admin_request(connection.actor(), "raft.takeover", arguments, step)
+                            .await
                     }
                 }
             }

@@ -106,6 +106,7 @@ pub fn admin_settings(
         kind: config.kind(),
         takeover,
         locks: admin::protocol::protection::of(config),
+        agreed: config::agreement::values(config, application.name().is_some()),
         certificates: Box::new(move || certificates()),
         dialer: security.dialer.clone(),
         pool: security.pool.clone(),

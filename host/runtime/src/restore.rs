@@ -152,6 +152,7 @@ pub(crate) fn of_backup(
         let error = (!is_same).then(|| io::Error::other("it has changed since the node started"));
         let chunks = &mut Copying { reader, error };
         creation::create_restored_application(disk, identity, &offered, chunks)
+            .inspect(|()| admin::server::audit::restored(offered.position.index))
     };
     Ok((cluster, meta, Box::new(restore)))
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
-use config::tls::Mode;
+use config::tls::{ENCODED_PROBE, Mode};
 use rustls::client::verify_server_name;
 use rustls::server::{Acceptor, ClientHello, ParsedCertificate};
 use rustls::{ClientConfig, ServerConfig};
@@ -81,8 +81,11 @@ impl Port {
                 }
                 (_, None) => return Ok(socket),
                 (_, Some(lack)) => {
+                    // A subcommand comes back with TLS, or reports the refusal itself.
+                    let is_probe = !self.refusal.is_empty() && socket.begins_with(ENCODED_PROBE);
                     close(socket, self.refusal).await;
-                    return Err(refusal(lack));
+                    let ended = io::ErrorKind::UnexpectedEof.into();
+                    return Err(if is_probe { ended } else { refusal(lack) });
                 }
             }
             let mut task = JoinSet::new(); // ends its task when it is dropped
@@ -239,6 +242,10 @@ impl Encrypted for Session {
 
     fn knows_secret(&self) -> bool {
         self.1 == Layer::Secret
+    }
+
+    fn has_certificates(&self) -> bool {
+        self.1 == Layer::Certificates || self.0.get_ref().0.has_certificates()
     }
 
     fn explain(&self, error: io::Error) -> io::Error {

@@ -281,7 +281,7 @@ impl Client {
             let mut client = dial(connector)?;
             // A certificate is refused with the first reply, which must not be that to a write.
             let probes = local.is_some() || client.stream.get_ref().is_encrypted();
-            let refusal = if probes { client.probe(&["PING"])? } else { None };
+            let refusal = if probes { client.probe(&config::tls::PROBE)? } else { None };
             io::Result::Ok((client, refusal))
         };
         let (mut client, mut refusal) = open(connector)?;

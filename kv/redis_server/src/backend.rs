@@ -43,6 +43,11 @@ pub trait Backend: 'static {
         self.submit(batch)
     }
 
+    /// Has the leader answer a batch of queries. This is all that a witness can submit.
+    fn ask_leader(&self, batch: Batch) -> impl Future<Output = Outcome> {
+        self.submit(batch)
+    }
+
     /// Returns the node's status at this moment.
     fn status(&self) -> Status;
 

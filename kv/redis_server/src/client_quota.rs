@@ -65,8 +65,7 @@ impl RedisServer {
 
     /// Returns a place for one more client, or `None` if there are too many.
     pub(crate) fn admit(self: &Rc<Self>) -> Option<ClientPermit> {
-        if self.connected.get() >= self.settings.max_clients.min(self.memory.pressure.max_clients())
-        {
+        if self.connected.get() >= self.max_clients().min(self.memory.pressure.max_clients()) {
             self.statistics.borrow_mut().rejected_connections += 1;
             return None;
         }

@@ -6,6 +6,7 @@
 
 pub mod acl_rules;
 mod admission;
+mod audit;
 mod blocking;
 pub mod buffer_pool;
 mod fetching;

@@ -3,6 +3,7 @@
 pub mod admin_adapter;
 pub mod backup;
 
+use std::fmt;
 use std::sync::LazyLock;
 
 use admin::Reply;
@@ -61,6 +62,26 @@ pub enum Fetch {
     Takeover,
 }
 
+/// Why `CONFIG SET` changes a parameter of the whole cluster at this node only.
+#[derive(Clone, Copy, Debug)]
+pub enum NotShared {
+    LevelTooLow,
+    NoLeader,
+    Witness,
+    InTransaction,
+}
+
+impl fmt::Display for NotShared {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            NotShared::LevelTooLow => "the cluster is below level 14; see `raft upgrade`",
+            NotShared::NoLeader => "this node has no leader",
+            NotShared::Witness => "it was set at a witness",
+            NotShared::InTransaction => "it was set inside MULTI",
+        })
+    }
+}
+
 /// Information that was fetched for a batch.
 #[derive(Clone, Debug, Default)]
 pub struct Fetched {
@@ -75,6 +96,7 @@ pub struct Fetched {
     /// The cluster's parameters, if a leader has confirmed them.
     pub gauge: Option<Gauge>,
     pub new_limit: Option<Outcome>,
+    pub not_shared: Option<NotShared>,
     pub backup: Option<Begun>,
     pub part: Option<Part>,
     /// The error says why the write could not be placed in the log.

@@ -48,13 +48,13 @@ pub use backend::{Backend, Batching};
 pub use catalog::missing_commands::absent_commands;
 pub use commands::runnable as runnable_commands;
 use commands::{Kind, SessionCommand};
-pub use handlers::parameters;
 pub use listener::on_memory_sample;
 pub use listener::serve;
 pub use server::RedisServer;
 pub use server::access::Access;
 pub use server::memory_pressure::Measured;
 pub use server::settings::{Member, Settings};
+pub use server::shared_parameters::Process;
 
 /// Returns the names of all commands that clients can use, in alphabetical order.
 pub fn commands() -> BTreeSet<&'static str> {

@@ -7,11 +7,12 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::backend::Backend;
-use crate::background::{hub_driver, maintenance, user_sync};
+use crate::background::{hub_driver, maintenance, parameter_sync, user_sync};
 use crate::client_quota::ClientPermit;
 use crate::connection::{Connection, buffer_pool};
 use crate::prefetch::Prefetching;
 use crate::server::client_list::Client;
+use crate::server::encryption::Tls;
 use crate::server::memory_pressure::Measured;
 use crate::server::{ACCEPT_PAUSE, RedisServer, reserved_connections};
 
@@ -32,6 +33,7 @@ pub async fn serve<B: Backend>(
         let chores = async {
             tokio::join!(
                 user_sync::keep_current(&task_server, &*task_backend),
+                parameter_sync::follow_as_witness(&task_server, &*task_backend),
                 maintenance::close_idle(&task_server),
                 maintenance::sample_rates(&task_server),
                 maintenance::save_in_background(&task_server, &*task_backend),
@@ -121,6 +123,7 @@ async fn serve_client<B: Backend>(
     backend: Rc<B>,
 ) {
     if let Some(socket) = permit.server.secure(stream).await {
+        client.tls.set(Tls::of(&socket));
         // A socket error affects only this client, whose connection is closed anyway.
         let _ = Connection::new(socket, permit, client, backend).serve().await;
     }

@@ -5,6 +5,7 @@ pub mod access;
 pub mod acl_log;
 mod bgsave;
 pub mod client_list;
+pub mod encryption;
 mod latency_spikes;
 mod link;
 pub mod login;
@@ -16,6 +17,7 @@ pub mod reserved_connections;
 pub mod runtime_config;
 pub mod settings;
 pub mod shared_hub;
+pub mod shared_parameters;
 pub mod slowlog;
 pub mod statistics;
 pub mod topology;
@@ -35,7 +37,6 @@ use hub::Hub;
 use messages::{Contact, Level, NodeId};
 use servers::group::api::{Batch, Outcome, PeerStatus, Status, Trouble};
 use servers::monitoring::failure_detector::Presence;
-use servers::net::socket::Socket;
 use states::{Micros, Time, WallTime};
 use store::arguments::Arguments;
 use store::capacity::VoterReport;
@@ -43,7 +44,6 @@ use store::categories::Categories;
 use store::events::Events;
 use store::rows::NO_KEYS;
 use store::users::Claim;
-use tokio::net::TcpStream;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
@@ -57,6 +57,7 @@ use replicas::Replicas;
 use runtime_config::{Adjustable, LATENCY_THRESHOLD};
 use settings::{Member, Settings};
 use shared_hub::Listeners;
+use shared_parameters::SharedParameters;
 use slowlog::SlowLog;
 use statistics::Statistics;
 use topology::Topology;
@@ -70,9 +71,6 @@ pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// How long questions for the leader are held back for an election. Most take some milliseconds, and
 /// a client that hears of no leader from any node fails its command, or rests for a second.
 const ELECTION_WAIT: Duration = Duration::from_millis(500);
-
-/// Minimum time between two warnings about refused handshakes.
-const WARNING_PAUSE: Micros = Micros(60_000_000);
 
 /// State that all connections share.
 pub struct RedisServer {
@@ -92,6 +90,7 @@ pub struct RedisServer {
     pub(crate) roster: Roster,
     pub(crate) replicas: Replicas,
     pub(crate) adjustable: Adjustable,
+    shared: SharedParameters,
     pub(crate) statistics: RefCell<Statistics>,
     slowlog: RefCell<SlowLog>,
     pub(crate) traffic: RefCell<traffic::Samples>,
@@ -122,8 +121,7 @@ pub struct RedisServer {
     pub(crate) last_id: Cell<u64>,
     refused: Cell<u64>,
     pub(crate) strangers: Strangers,
-    /// Time of the last warning about a refused handshake.
-    warned: Cell<Option<Time>>,
+    refused_hosts: encryption::RefusedHosts,
     /// Time since which no leader is known; `None` while one is known.
     leaderless: Cell<Option<Time>>,
     /// The last known leader was another node.
@@ -165,6 +163,7 @@ impl RedisServer {
             roster: Roster::default(),
             replicas: Replicas::default(),
             adjustable: Adjustable::default(),
+            shared: SharedParameters::new(settings.max_clients),
             statistics: RefCell::default(),
             slowlog: RefCell::default(),
             traffic: RefCell::default(),
@@ -193,7 +192,7 @@ impl RedisServer {
             last_id: Cell::new(0),
             refused: Cell::new(0),
             strangers: Strangers::default(),
-            warned: Cell::new(None),
+            refused_hosts: encryption::RefusedHosts::default(),
             leaderless: Cell::new(None),
             is_replica: Cell::new(false),
             had_data: Cell::new(false),
@@ -448,31 +447,6 @@ impl RedisServer {
         if !self.stopping.get() {
             notified.await;
         }
-    }
-
-    /// Sets up the encryption of a new connection. Returns `None` if that fails, or the server
-    /// stops.
-    pub(crate) async fn secure(&self, stream: TcpStream) -> Option<Socket> {
-        let Some(encryption) = &self.settings.access.encryption else { return Some(stream.into()) };
-        let from = stream.peer_addr().ok()?.ip().to_canonical();
-        let accepted = tokio::select! {
-            accepted = encryption.accept(stream) => accepted,
-            () = self.stopped() => return None,
-        };
-        if let Err(error) = &accepted
-            && error.kind() == std::io::ErrorKind::PermissionDenied
-        {
-            self.count_refused();
-            let now = (self.settings.clock)();
-            if self.warned.get().is_none_or(|last| now >= last + WARNING_PAUSE) {
-                self.warned.set(Some(now));
-                log::warn!(
-                    "refused a client at {from}: {error}; further refusals are counted but not \
-                     logged for one minute"
-                );
-            }
-        }
-        accepted.ok()
     }
 
     pub(crate) fn unix_seconds(&self) -> i64 {

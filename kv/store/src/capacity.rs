@@ -44,7 +44,7 @@ pub fn largest_request(memory: u64) -> usize {
 }
 
 /// Maximum number of nodes whose memory is recorded.
-const MAX_HOSTS: usize = 256;
+pub(crate) const MAX_HOSTS: usize = 256;
 
 /// The keys that an eviction may take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

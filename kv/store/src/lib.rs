@@ -7,8 +7,8 @@
 //! 1. `protocol`: requests, replies and errors as bytes;
 //! 2. `memory`: the hash table, the tree and the other structures that hold data;
 //! 3. `types`: what a key can hold, and the forms of each type in snapshots and in `DUMP`;
-//! 4. [`users`], `scripts`, `capacity`, `subscriptions`, `feed`, `link` and `staged_requests`: the
-//!    replicated state besides the keys; `events`: what the store tells its node;
+//! 4. [`users`], `scripts`, `capacity`, `parameters`, `subscriptions`, `feed`, `link` and
+//!    `staged_requests`: the replicated state besides the keys; `events`: what the store tells its node;
 //! 5. `keyspace`: the [`Store`], and the ways to read and change its keys;
 //! 6. [`commands`]: a row and a handler for each command;
 //! 7. `state_machine`: entries, queries and snapshots;
@@ -22,6 +22,7 @@ pub mod internals;
 mod keyspace;
 pub mod link;
 mod memory;
+pub mod parameters;
 mod protocol;
 mod scripts;
 mod staged_requests;
@@ -37,11 +38,11 @@ pub use protocol::deferral::Deferral;
 pub use protocol::limits::{MAX_REPLY, MAX_VALUE};
 pub use protocol::limits::{MAX_REQUEST, MAX_UNSTAGED};
 pub use protocol::{arguments, categories, glob, reply, scope};
+pub use state_machine::{REVISION, dump, transactions};
 pub use state_machine::{
-    blocking_queries, event_commands, export, memory_commands, password_reports, rdb_loading,
-    snapshot_scan, staging, subscriber_counts,
+    blocking_queries, event_commands, export, memory_commands, parameter_commands,
+    password_reports, rdb_loading, snapshot_scan, staging, subscriber_counts,
 };
-pub use state_machine::{dump, transactions};
 
 /// The numbered databases.
 pub mod databases {

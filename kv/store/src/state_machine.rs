@@ -7,6 +7,7 @@ pub mod dump;
 pub mod event_commands;
 pub mod export;
 pub mod memory_commands;
+pub mod parameter_commands;
 pub mod password_reports;
 mod prefetch;
 mod profiling;
@@ -38,6 +39,10 @@ use crate::protocol::scope::Scope;
 use crate::state_machine::snapshot::StoreChunks;
 use crate::state_machine::transactions::Transaction;
 use crate::users::{mirror, owner};
+
+/// The query whose reply is the revision of the last command, as an integer. At the end of a batch,
+/// it tells a follower which entry has the batch's writes.
+pub const REVISION: &[u8] = b"\x01\x0draft.revision";
 
 impl StateMachine for Store {
     fn apply(&mut self, at: Applied, command: &[u8], reply: &mut Vec<u8>) {
@@ -332,6 +337,8 @@ impl View<'_> {
             memory_commands::put_gauge(self.store, reply);
         } else if query == memory_commands::READS {
             memory_commands::put_reads(self.store, reply);
+        } else if query == REVISION {
+            reply::integer(reply, self.store.state.revision as i64);
         } else {
             view.execute(request, reply);
         }

@@ -14,6 +14,8 @@ use std::io::{self, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::process::{self, ExitCode};
 
+use config::LogFormat;
+use config::local_node::LocalNode;
 use console::{exit, logging, print};
 use structopt::StructOpt;
 use structopt::clap::ErrorKind;
@@ -36,6 +38,9 @@ pub fn run() -> ExitCode {
 }
 
 fn dispatch(options: Options) -> anyhow::Result<()> {
+    if options.is_service() {
+        logging::set_format(service_log_format());
+    }
     // These connect to no running cluster, or decide themselves how they log in.
     if !matches!(
         options,
@@ -77,6 +82,7 @@ fn dispatch(options: Options) -> anyhow::Result<()> {
         Options::Takeover(options) => commands::takeover::takeover(options),
         Options::Set(options) => commands::set::set(options),
         Options::Doctor(options) => commands::doctor::doctor(options),
+        Options::Clients(options) => commands::clients::clients(options),
         Options::WhyLeader(options) => commands::why::leader(options),
         Options::WhyNoLeader(options) => commands::why::no_leader(options),
         Options::Member(options) => commands::member::member(options),
@@ -93,6 +99,12 @@ fn dispatch(options: Options) -> anyhow::Result<()> {
         Options::Conformance(options) => commands::conformance::conformance(options),
         Options::Guard(options) => testbed::guard::guard(options.within),
     }
+}
+
+/// Returns the log format in this process's variables, or in the file that they name. A mistake in
+/// those is left to the subcommand, which may not need them.
+fn service_log_format() -> LogFormat {
+    LocalNode::open().and_then(|node| node.log_format()).unwrap_or(LogFormat::Text)
 }
 
 /// Parses the command line. Help and version go to stdout and end with exit code 0. Usage errors
@@ -151,7 +163,7 @@ fn usage_text(message: &str) -> String {
 
 /// Prints one line on stderr.
 fn complain(line: &str) {
-    logging::say(&format!("raft: {line}"));
+    logging::say_error(&format!("raft: {line}"));
 }
 
 /// Makes a panic in any thread end the whole process at once: half a node must not go on.

@@ -30,7 +30,7 @@ use structopt::clap::{AppSettings, Shell};
 
 pub use self::archive::Archive;
 pub use self::backup::Backup;
-pub use self::cluster::{Set, Snapshot, Transfer, Upgrade, Verify, Why};
+pub use self::cluster::{Clients, Set, Snapshot, Transfer, Upgrade, Verify, Why};
 pub use self::doctor::Doctor;
 pub use self::follow::Follow;
 pub use self::import::Import;
@@ -75,6 +75,7 @@ pub enum Options {
     /// Diagnoses a slow or unhealthy cluster, and suggests fixes
     #[structopt(after_help = "EXAMPLE:\n    raft doctor --at 127.0.0.1:7001 --last 5m")]
     Doctor(Doctor),
+    Clients(Clients),
     /// Explains why the current leader was elected
     #[structopt(after_help = "EXAMPLE:\n    raft why-leader --at 127.0.0.1:7001")]
     WhyLeader(Why),
@@ -88,6 +89,21 @@ pub enum Options {
     #[cfg(feature = "grpc")]
     Conformance(Conformance),
     Guard(Guard),
+}
+
+impl Options {
+    /// Returns whether one of the packaged services runs this, so that its output is a log.
+    pub fn is_service(&self) -> bool {
+        match self {
+            Options::Serve(_) => true,
+            Options::Archive(archive) => !archive.forget,
+            Options::Follow(follow) => !follow.plan,
+            Options::Backup(backup) => backup.to.is_some(),
+            Options::Restore(restore) => restore.drill,
+            Options::CheckConfig(check) => check.systemd,
+            _ => false,
+        }
+    }
 }
 
 /// Starts a local cluster with an interactive prompt

@@ -8,7 +8,7 @@ use std::pin::{Pin, pin};
 use std::task::{Context, Poll, Waker, ready};
 
 use bytes::BytesMut;
-use rustix::net::{Shutdown, shutdown};
+use rustix::net::{RecvFlags, Shutdown, recv, shutdown};
 use tokio::io::{
     AsyncBufRead, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, Interest, ReadBuf,
 };
@@ -48,6 +48,9 @@ pub trait Encrypted: Send + Sync {
     fn knows_secret(&self) -> bool {
         false
     }
+
+    /// Returns whether this layer, or one below it, is TLS with certificates.
+    fn has_certificates(&self) -> bool;
 
     /// Puts an error of the stream into words for people.
     fn explain(&self, error: io::Error) -> io::Error {
@@ -101,6 +104,19 @@ impl Socket {
     /// Like [`Encrypted::knows_secret`].
     pub fn knows_secret(&self) -> bool {
         matches!(&self.0, Kind::Encrypted(session, _) if session.knows_secret())
+    }
+
+    /// Like [`Encrypted::has_certificates`].
+    pub fn has_certificates(&self) -> bool {
+        matches!(&self.0, Kind::Encrypted(session, _) if session.has_certificates())
+    }
+
+    /// Returns whether these bytes have arrived in clear text, and leaves them to be read.
+    pub fn begins_with(&self, bytes: &[u8]) -> bool {
+        let Kind::Plain(stream) = &self.0 else { return false };
+        let mut first = vec![0; bytes.len()];
+        recv(stream, &mut first[..], RecvFlags::PEEK)
+            .is_ok_and(|(count, _)| first[..count] == *bytes)
     }
 
     /// Waits for the next byte, and leaves it to be read.

@@ -1,7 +1,7 @@
 //! The status of a node and its peers in JSON, which is the reply to `RAFT.STATUS`. Values that the
 //! node does not know are `null`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use config::limits::Limit;
@@ -161,6 +161,9 @@ pub struct ClusterStatus {
     /// The kinds of protection that the node requires.
     #[serde(default, skip_serializing_if = "Locks::is_empty")]
     pub protection: Locks,
+    /// The node's values of the settings that should be the same on all nodes.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub settings: BTreeMap<String, String>,
     /// The application of an embedded node; `None` for the store.
     #[serde(flatten)]
     pub embedded: Option<Embedded>,
@@ -296,6 +299,7 @@ pub fn cluster_status(status: &Status, names: &Names) -> ClusterStatus {
         archives: Vec::new(),
         standby_lag_ms: Lags::new(),
         protection: Locks::new(),
+        settings: BTreeMap::new(),
         embedded: None,
     }
 }

@@ -11,6 +11,7 @@ use servers::net::socket::Encryption;
 use crate::client::dialer::Dialer;
 use crate::protocol::protection;
 use crate::protocol::resp::Reply;
+use crate::server::audit::{self, Actor, User};
 use crate::server::backup::{self, Backup};
 use crate::server::commands::{self, MOST_ENTRIES, dispatch, dispatch_or_forward};
 use crate::server::forwarding::Caller;
@@ -66,9 +67,8 @@ impl Admin {
                 return connection.reply(&self.refusal()).await;
             };
             connection.admit(MAX_REQUEST);
-            let caller =
-                if connection.knows_secret() { Caller::KnowsSecret } else { Caller::DefaultUser };
-            let reply = self.execute(&lower_case(name), arguments, caller, &mut backup).await;
+            let actor = connection.actor();
+            let reply = self.execute(&lower_case(name), arguments, actor, &mut backup).await;
             connection.reply(&reply).await?;
         }
     }
@@ -77,7 +77,7 @@ impl Admin {
         &self,
         name: &str,
         arguments: &[Vec<u8>],
-        caller: Caller,
+        actor: Actor,
         backup: &mut Option<Backup>,
     ) -> Reply {
         match (name, arguments) {
@@ -86,10 +86,11 @@ impl Admin {
                 Reply::text(self.describe(self.present(self.files().await), 0, false))
             }
             ("raft.status", [whose]) if whose.eq_ignore_ascii_case(b"leader") => {
-                self.leader_status(caller).await
+                self.leader_status(caller(&actor)).await
             }
             ("raft.takeover", _) => {
-                self.take_over(&Vec::from_iter(arguments.iter().map(Vec::as_slice))).await
+                let arguments = Vec::from_iter(arguments.iter().map(Vec::as_slice));
+                audit::admin_request(actor, name, &arguments, self.take_over(&arguments)).await
             }
             ("raft.history", []) => Reply::text(self.history()),
             ("raft.record", [from]) => {
@@ -123,7 +124,7 @@ impl Admin {
             }
             ("raft.snapshot", []) => dispatch(self, name, []).await,
             ("raft.verify" | "raft.upgrade", []) | ("raft.transfer" | "raft.set", _) => {
-                self.execute_at_leader(name, arguments, caller).await
+                self.execute_at_leader(name, arguments, actor).await
             }
             ("raft.member", [subcommand, arguments @ ..]) => {
                 let name = format!("{name}|{}", lower_case(subcommand));
@@ -137,15 +138,18 @@ impl Admin {
                         return Reply::Error(format!("ERR {refusal}"));
                     }
                 }
-                self.execute_at_leader(&name, arguments, caller).await
+                self.execute_at_leader(&name, arguments, actor).await
             }
             _ => self.refusal(),
         }
     }
 
-    async fn execute_at_leader(&self, name: &str, arguments: &[Vec<u8>], caller: Caller) -> Reply {
+    async fn execute_at_leader(&self, name: &str, arguments: &[Vec<u8>], actor: Actor) -> Reply {
         let arguments = Vec::from_iter(arguments.iter().map(Vec::as_slice));
-        dispatch_or_forward(self, name, arguments, |words| self.forward(words, caller)).await
+        let caller = caller(&actor);
+        let forward = |words| self.forward(words, caller);
+        let execute = dispatch_or_forward(self, name, arguments.clone(), forward);
+        audit::admin_request(actor, name, &arguments, execute).await
     }
 
     fn refusal(&self) -> Reply {
@@ -155,6 +159,10 @@ impl Admin {
             self.settings.application.as_deref().unwrap_or_default()
         ))
     }
+}
+
+fn caller(actor: &Actor) -> Caller {
+    if matches!(actor.user, User::Secret) { Caller::KnowsSecret } else { Caller::DefaultUser }
 }
 
 fn lower_case(word: &[u8]) -> String {

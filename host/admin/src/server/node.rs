@@ -1,5 +1,6 @@
 //! What administration gets of a running node, whichever server receives its commands.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
@@ -64,6 +65,8 @@ pub struct AdminSettings {
     pub takeover: Option<crate::server::takeover::Requests>,
     /// The node's protection.
     pub locks: Locks,
+    /// Its values of the settings that should be the same on all nodes.
+    pub agreed: BTreeMap<String, String>,
     /// Describes the certificates that are in use now.
     pub certificates: Box<dyn Fn() -> Certificates + Send + Sync>,
     /// How the node calls the others.
@@ -190,6 +193,7 @@ impl Admin {
             disk: Some(self.mailbox.published().disk_usage().into()),
             archives: self.archives().all(),
             protection: locks,
+            settings: self.settings.agreed.clone(),
             embedded: self.embedded(),
             ..self.named(&status, limits)
         };

@@ -14,6 +14,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
 use crate::protocol::resp::{self, FULL, Reply};
+use crate::server::audit::{Actor, User};
 
 /// Maximum number of connections. One more closes the oldest that is not admitted.
 const MAX_CONNECTIONS: usize = 128;
@@ -84,6 +85,12 @@ impl Connection {
     /// Returns whether the other end has proved the cluster's secret.
     pub fn knows_secret(&self) -> bool {
         self.socket.knows_secret()
+    }
+
+    /// Returns the other end, for the audit trail.
+    pub fn actor(&self) -> Actor {
+        let user = if self.knows_secret() { User::Secret } else { User::Anonymous };
+        Actor { user, address: self.socket.tcp().peer_addr().ok() }
     }
 
     /// Returns whether the other end is on this host.

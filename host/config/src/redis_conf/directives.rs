@@ -12,8 +12,8 @@ type Translation = fn(&str, &Directives) -> Option<String>;
 /// nothing is to be done.
 pub(super) enum Meaning {
     Keys(&'static [(&'static str, Translation)]),
-    /// `CONFIG SET` takes it, and it then holds as far as this says.
-    Command(Option<&'static str>, &'static str),
+    /// `CONFIG SET` takes it, for the whole cluster.
+    Command(Option<&'static str>),
     Differs(Option<&'static str>, &'static str),
     Needless(&'static str),
 }
@@ -21,8 +21,6 @@ pub(super) enum Meaning {
 /// Each line of these counts, not only the last.
 pub(super) const ADD_UP: [&str; 5] =
     ["include", "sentinel", "loadmodule", "rename-command", "user"];
-
-const OF_NODE: &str = "on each node, after every restart";
 
 /// Names, of which one that ends in `*` stands for all that begin so. The first row that fits counts.
 #[rustfmt::skip]
@@ -43,11 +41,11 @@ pub(super) const ROWS: &[(&str, Meaning)] = &[
     ("maxmemory", Keys(&[("storage.maxmemory", size)])),
     ("maxmemory-policy", Keys(&[("storage.maxmemory_policy", same)])),
     ("loglevel", Keys(&[("log.level", log_level)])),
-    ("notify-keyspace-events", Command(Some(""), "once, for the cluster")),
-    ("timeout", Command(Some("0"), OF_NODE)),
-    ("slowlog-log-slower-than", Command(Some("10000"), OF_NODE)),
-    ("slowlog-max-len", Command(Some("128"), OF_NODE)),
-    ("latency-monitor-threshold", Command(Some("0"), OF_NODE)),
+    ("notify-keyspace-events", Command(Some(""))),
+    ("timeout", Command(Some("0"))),
+    ("slowlog-log-slower-than", Command(Some("10000"))),
+    ("slowlog-max-len", Command(Some("128"))),
+    ("latency-monitor-threshold", Command(Some("0"))),
     ("dir", Differs(None, "each node needs its own new data directory, set by node.data")),
     ("databases", Differs(Some("16"), "there are always 16 databases")),
     ("user aclfile", Differs(None, "users are kept in the cluster's log; ACL SETUSER takes the same rules")),
@@ -87,7 +85,7 @@ pub fn table() -> String {
     let row = |(names, meaning): &(&str, Meaning)| {
         let here = match meaning {
             Keys(keys) => Vec::from_iter(keys.iter().map(|(key, _)| format!("`{key}`"))).join(", "),
-            Command(_, reach) => format!("`CONFIG SET`, {reach}"),
+            Command(_) => "`CONFIG SET`, once, for the cluster".to_owned(),
             Differs(_, how) => (*how).to_owned(),
             Needless(why) => format!("not needed: {why}"),
         };

@@ -27,6 +27,7 @@ pub async fn close_idle(server: &RedisServer) {
                 || client.inbox.is_subscribed()
                 || client.is_monitor.get()
                 || client.is_replica()
+                || client.is_own_tool()
             {
                 client.idle_since.set(now + Micros::from(POLL_INTERVAL)); // it may be until the next look
             } else if now > client.idle_since.get() + Micros(1_000_000 * seconds.unsigned_abs()) {

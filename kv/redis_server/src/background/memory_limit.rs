@@ -1,5 +1,6 @@
 //! Keeps the cluster's memory limit up: tells the log this node's memory and what it has read,
-//! and changes the limit. Must never add to the log while nothing changes.
+//! and changes the limit. The cluster's other parameters are read and reported along with it. Must
+//! never add to the log while nothing changes.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -12,6 +13,7 @@ use servers::os::lazy_timer;
 use states::{Micros, Role};
 use store::capacity::{Capacity, Setting};
 use store::memory_commands::{self, Gauge};
+use store::parameter_commands;
 
 use crate::backend::Backend;
 use crate::server::RedisServer;
@@ -48,6 +50,7 @@ pub async fn ask(
 pub async fn look(server: &RedisServer, backend: &impl Backend) {
     let reply = ask(memory_commands::GAUGE, Some(ANY_STALENESS), server, backend).await;
     if let Some(gauge) = reply.and_then(|reply| Gauge::decode(&reply)) {
+        gauge.parameters.iter().for_each(|parameters| server.adopt(parameters));
         server.link.note(&gauge, (server.settings.clock)(), (server.settings.wall)());
         server.memory.note(gauge, (server.settings.clock)());
     }
@@ -56,7 +59,17 @@ pub async fn look(server: &RedisServer, backend: &impl Backend) {
 /// Reads the gauge linearizably. Returns `None` if no leader is known, or it does not answer.
 pub async fn current(server: &RedisServer, backend: &impl Backend) -> Option<Gauge> {
     backend.status().leader?;
-    Gauge::decode(&ask(memory_commands::GAUGE, None, server, backend).await?)
+    confirmed(server, backend).await.ok()
+}
+
+/// Like [`current`], but waits for a leader as any request does.
+pub async fn confirmed(server: &RedisServer, backend: &impl Backend) -> Result<Gauge, Outcome> {
+    let outcome =
+        submit(Operation::Query(memory_commands::GAUGE.into()), None, server, backend).await;
+    let Outcome::Done { replies, .. } = &outcome else { return Err(outcome) };
+    let gauge = replies.first().and_then(|reply| Gauge::decode(reply)).ok_or(Outcome::Busy)?;
+    gauge.parameters.iter().for_each(|parameters| server.adopt(parameters));
+    Ok(gauge)
 }
 
 /// Changes the limit, or other parameters of the whole cluster, in one entry.
@@ -79,7 +92,11 @@ pub async fn keep_memory_limit<B: Backend>(server: Rc<RedisServer>, backend: Rc<
                 None => own_memory(server, backend, &status).await,
                 news => news,
             };
-            let news = news.or_else(|| departure(&status, &capacity));
+            let mut news = news.or_else(|| departure(&status, &capacity));
+            let report = own_parameters(server, backend, &status, is_replacement, news.is_some());
+            if let Some(report) = report.await {
+                set([report].into_iter().chain(news.take()).collect(), server, backend).await;
+            }
             let mut commands = Vec::from_iter(
                 pressure(server, &status, &capacity).into_iter().chain(news).map(Bytes::from),
             );
@@ -152,6 +169,25 @@ async fn own_memory(
     let may_tell = status.membership.is_member(status.id);
     (may_tell && is_due(&server.memory.gauge()) && is_due(&current(server, backend).await?))
         .then(|| memory_commands::tell_memory(status.id, memory))
+}
+
+/// Returns the command that corrects what the log says of this member's configured parameters. A
+/// new member `has_news` of its memory before its store knows the level, and one entry takes both.
+async fn own_parameters(
+    server: &RedisServer,
+    backend: &impl Backend,
+    status: &Status,
+    is_replacement: bool,
+    has_news: bool,
+) -> Option<Vec<u8>> {
+    let (node, own) = (status.id, server.configured_parameters());
+    let is_due =
+        |gauge: Gauge| gauge.parameters.is_some_and(|it| it.configured.get(&node) != Some(&own));
+    let may_be_due =
+        status.membership.is_member(node) && (has_news || is_due(server.memory.gauge()));
+    (may_be_due && is_due(current(server, backend).await?)).then(|| {
+        parameter_commands::report(node, &own, is_replacement, &status.membership.all().collect())
+    })
 }
 
 /// Returns the command that corrects whether this voter is short of memory. A leader also ends the

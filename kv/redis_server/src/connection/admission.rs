@@ -10,9 +10,9 @@ use store::users::Refusal;
 use store::{MAX_UNSTAGED, OUT_OF_MEMORY, rows as stored};
 
 use super::acl_rules::{self, Prepared};
-use super::routing;
 use super::size_limit::SizeLimit;
 use super::transactions::{TOO_LONG, Transactions};
+use super::{audit, routing};
 use crate::commands::{Command, Kind};
 use crate::exactly_once::Once;
 use crate::fetch::Fetch;
@@ -46,6 +46,7 @@ pub struct Admission {
     pub only_listens: bool,
     /// Whether the connection is one of the [`reserved_connections`].
     pub is_reserved: bool,
+    pub audit: audit::Watch,
 }
 
 fn refusal_for_subscribers(slot: Slot) -> Option<Vec<u8>> {
@@ -68,7 +69,9 @@ impl Admission {
     ) -> Option<&'static stored::Row> {
         let (command, _) = stored::resolve(Arguments::again(request), Level::NEWEST).ok()?;
         let is_usual = transactions.passes_on(command)
-            && !(command.changes_users() || command.may_wait() || self.only_listens)
+            && !(command.stated.meets(audit::CANDIDATES)
+                || command.may_wait()
+                || self.only_listens)
             && !(self.is_reserved || self.pressure.refuses_growth())
             && self.login.is_unrestricted();
         is_usual.then_some(command)
@@ -147,6 +150,7 @@ impl Admission {
             }
         }
         transactions.scope.user = login.stated();
+        self.audit.note(slot);
         match routing::route(transactions, slot, &bytes[begin..]) {
             Slot::Said(TOO_LONG) => {
                 bytes.splice(begin.., self.limit.refusal("transaction"));

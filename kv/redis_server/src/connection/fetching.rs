@@ -2,16 +2,20 @@
 
 use std::io;
 
-use servers::group::api::Outcome;
+use admin::server::audit::admin_request;
+use messages::Operation;
+use servers::group::api::{Batch, Outcome};
 use store::arguments::Arguments;
 
 use super::Connection;
+use super::audit::Audit;
 use crate::backend::Backend;
 use crate::background::{memory_limit, user_sync};
 use crate::commands::Kind;
 use crate::fetch::admin_adapter::StoreNode;
-use crate::fetch::{Fetch, Fetched, backup};
-use crate::handlers::{parameters, raft_commands};
+use crate::fetch::{Fetch, Fetched, NotShared, backup};
+use crate::handlers::parameters::ForTheLog;
+use crate::handlers::raft_commands;
 
 impl<B: Backend> Connection<B> {
     /// Composes the replies to a batch that has more than requests for the store.
@@ -51,7 +55,10 @@ impl<B: Backend> Connection<B> {
         } else if command.name == "raft.status" && raft_commands::names_leader(arguments.clone()) {
             fetched.order = Some(backend.leader_status(login.caller()).await);
         } else if let Kind::Fetch(Fetch::Takeover) = command.kind {
-            fetched.order = Some(backend.take_over(&Vec::from_iter(arguments)).await);
+            let arguments = Vec::from_iter(arguments);
+            let step = backend.take_over(&arguments);
+            fetched.order =
+                Some(admin_request(login.actor(), command.name, &arguments, step).await);
         } else if let Kind::Fetch(Fetch::Backup) = command.kind {
             fetched.backup = Some(backup::begin(arguments, backend, server).await);
         } else if let Kind::Fetch(Fetch::StaleBackup) = command.kind {
@@ -64,13 +71,47 @@ impl<B: Backend> Connection<B> {
                 _ => backend.note_archive(arguments.last()).await,
             });
         } else if let Kind::Fetch(Fetch::NewLimit) = command.kind
-            && let Some(commands) = parameters::for_the_log(server, arguments)
+            && let Some(changes) = ForTheLog::of(server, arguments)
         {
-            fetched.new_limit = Some(memory_limit::set(commands, server, backend).await);
-            if let Some(Outcome::Done { position: None, .. }) = fetched.new_limit {
-                memory_limit::current(server, backend).await; // so that this node has applied it, too
-            }
+            (fetched.new_limit, fetched.not_shared) = self.set_for_cluster(changes).await;
         }
         Ok(fetched)
+    }
+
+    /// Returns the outcome of the entry, if there is one, and why it lacks the shared parameters.
+    async fn set_for_cluster(
+        &self,
+        mut changes: ForTheLog,
+    ) -> (Option<Outcome>, Option<NotShared>) {
+        let (server, backend) = (&*self.permit.server, &*self.backend);
+        let not_shared = if changes.shared.is_empty() {
+            None
+        } else if !server.kind().holds_data() {
+            Some(NotShared::Witness)
+        } else {
+            match memory_limit::confirmed(server, backend).await {
+                Ok(gauge) => gauge.parameters.is_none().then_some(NotShared::LevelTooLow),
+                Err(Outcome::NoLeader { .. } | Outcome::Refused(_)) if !changes.changes_store() => {
+                    Some(NotShared::NoLeader)
+                }
+                Err(_) if !changes.changes_store() && !server.is_led() => Some(NotShared::NoLeader),
+                Err(refusal) => return (Some(refusal), None),
+            }
+        };
+        if not_shared.is_some() {
+            changes.shared.clear();
+        }
+        let Some((commands, change)) = changes.begin(&self.client_session.login) else {
+            return (None, not_shared);
+        };
+        let operations = commands.into_iter().map(|it| Operation::Command(it.into())).collect();
+        let mut batch = Batch { arrived: (server.settings.clock)(), operations, stale: None };
+        let audit = Audit::of_last_command(change, &mut batch);
+        let mut outcome = backend.submit(batch).await;
+        audit.finish(&mut outcome, server);
+        if let Outcome::Done { .. } = outcome {
+            memory_limit::current(server, backend).await; // so that it is in effect at this node
+        }
+        (Some(outcome), not_shared)
     }
 }

@@ -119,6 +119,7 @@ impl Pipeline {
                 reads_locally: false,
                 only_listens: false,
                 is_reserved: false,
+                audit: Default::default(),
             },
             parked: None,
             node,

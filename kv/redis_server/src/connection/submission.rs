@@ -8,6 +8,7 @@ use std::rc::Rc;
 use messages::Operation;
 use servers::group::api::{Batch, Outcome};
 
+use super::audit::Audit;
 use super::{Connection, CounterGuard, large_requests, monitors};
 use crate::backend::{Backend, Batching};
 
@@ -90,7 +91,7 @@ impl<B: Backend> Connection<B> {
     pub(super) async fn submit_as(
         &mut self,
         mut batch: Batch,
-        batching: Batching,
+        mut batching: Batching,
     ) -> io::Result<Outcome> {
         batch.arrived = self.timing.start_of_timeout(batch.arrived);
         let backend = Rc::clone(&self.backend);
@@ -99,12 +100,16 @@ impl<B: Backend> Connection<B> {
         if self.client_session.client.no_touch.get() {
             server.memory.leave_untouched(&mut batch);
         }
+        let mut audit = None;
+        if writes && self.requests.admission.audit.has_candidate() {
+            (audit, batching) = (Audit::of(&self.requests, &mut batch), Batching::Fixed);
+        }
         let _counted = CounterGuard::new(&server.waiting, 1);
         let mut refusal = None;
         if let Some(mut check) = self.outage.fail_fast(&batch, &*backend, &server) {
             refusal = poll_fn(|cx| self.poll_while_reading_ahead(cx, check.as_mut())).await?;
         }
-        let outcome = match refusal {
+        let mut outcome = match refusal {
             Some(refusal) => refusal,
             None if let Some(large) = large_requests::find(&batch, &server) => {
                 Box::pin(self.submit_large(batch, large)).await?
@@ -115,6 +120,9 @@ impl<B: Backend> Connection<B> {
                 poll_fn(|cx| self.poll_while_reading_ahead(cx, outcome.as_mut())).await?
             }
         };
+        if let Some(audit) = audit {
+            audit.finish_for(&self.requests, &mut outcome, &server);
+        }
         if writes {
             // A client that has left sees no error, so its later writes must not overtake these.
             self.client_session.ends |= outcome == Outcome::Busy && self.input.is_closed();

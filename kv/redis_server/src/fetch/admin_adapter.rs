@@ -1,5 +1,6 @@
 //! Presents a [`Backend`] to the dispatcher of the `RAFT.*` commands, which embedded nodes share.
 
+use admin::server::audit;
 use admin::server::commands::{
     AdministeredNode, MembershipRestrictions, View, dispatch_or_forward,
 };
@@ -31,7 +32,9 @@ impl<B: Backend> StoreNode<'_, B> {
         arguments: impl IntoIterator<Item = &'a [u8]>,
         login: &Login,
     ) -> Reply {
-        dispatch_or_forward(self, name, arguments, |words| self.forward(words, login)).await
+        let (arguments, forward) = (Vec::from_iter(arguments), |words| self.forward(words, login));
+        let execute = dispatch_or_forward(self, name, arguments.clone(), forward);
+        audit::admin_request(login.actor(), name, &arguments, execute).await
     }
 
     /// The leader trusts this node, so the permission is checked again by the leader's present users.

@@ -86,12 +86,13 @@ fn clients(node: &NodeAccess, _: &Status, text: &mut String) -> std::fmt::Result
     let subscribed = listeners.map_or(0, |it| it.hub.borrow().subscribed_clients());
     write!(text, "pubsub_clients:{subscribed}\r\n")?;
     write!(text, "watching_clients:{}\r\n", node.server.watching.get())?;
-    write!(text, "maxclients:{}\r\n", node.server.settings.max_clients)
+    write!(text, "maxclients:{}\r\n", node.server.max_clients())
 }
 
 fn memory(node: &NodeAccess, status: &Status, text: &mut String) -> std::fmt::Result {
     let (resident, peak) = process::memory().unwrap_or_default();
-    let Gauge { used, capacity, .. } = node.server.memory.gauge();
+    let gauge = node.server.memory.gauge();
+    let (unevictable, Gauge { used, capacity, .. }) = (gauge.unevictable(), gauge);
     let sizes = [
         ("used_memory", used),
         ("used_memory_rss", resident),
@@ -111,6 +112,7 @@ fn memory(node: &NodeAccess, status: &Status, text: &mut String) -> std::fmt::Re
     write!(text, "mem_replication_backlog:{}\r\n", status.log_bytes)?;
     let smallest = capacity.smallest().map_or(0, |(_, host)| host.memory);
     write!(text, "raft_memory_of_smallest_voter:{smallest}\r\n")?;
+    write!(text, "raft_memory_unevictable:{unevictable}\r\n")?;
     write!(text, "raft_memory_pressure:{}\r\n", capacity.pressed.len())?;
     let untold = node.server.members(status).data_voters().filter(|voter| {
         status.membership.voters.contains(voter) && !capacity.hosts.contains_key(voter)

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use admin::server::audit::Change;
 use config::ClientMode;
 use console::units;
 use store::Deferral;
@@ -12,22 +13,24 @@ use store::capacity::{Policy, Setting};
 use store::event_commands::Telling;
 use store::events::keys::Classes;
 use store::memory_commands::Gauge;
-use store::{glob, memory_commands, reply};
+use store::parameters::Values;
+use store::{glob, memory_commands, parameter_commands, reply};
 
 use crate::connection_state::{Call, ConnectionState, quoted};
-use crate::fetch::Fetched;
+use crate::fetch::{Fetched, NotShared};
 use crate::protocol::{MAX_PATTERNS, PATTERNS_TOO_LONG};
 use crate::replies::{Asked, Replies};
 use crate::server::RedisServer;
+use crate::server::login::Login;
 use crate::server::runtime_config::Parameter;
 use crate::server::settings::Settings;
 
 pub(crate) const HELP: &[&str] = &[
     "CONFIG <subcommand> [<argument> ...]",
     "GET <pattern> ...: parameters under their names in Redis.",
-    "SET <name> <value> ...: changes maxmemory, maxmemory-policy, notify-keyspace-events and",
-    "    changes-max-bytes for the cluster, and timeout and those of SLOWLOG, LATENCY and",
-    "    replicas at this node until it stops.",
+    "SET <name> <value> ...: changes maxmemory, maxmemory-policy, notify-keyspace-events,",
+    "    changes-max-bytes, loglevel, maxclients, timeout and those of SLOWLOG and LATENCY for",
+    "    the cluster, and those of replicas at this node until it stops.",
     "RESETSTAT: sets this node's counts of requests, errors and connections to zero.",
 ];
 
@@ -52,7 +55,6 @@ const FIXED: &[(&str, &str)] = &[
 fn all(settings: &Settings) -> Vec<(&'static str, String)> {
     let fixed = FIXED.iter().map(|&(name, value)| (name, value.to_string()));
     let own = [
-        ("maxclients", settings.max_clients.to_string()),
         ("port", settings.port.to_string()),
         ("proto-max-bulk-len", settings.max_request.to_string()),
     ];
@@ -81,14 +83,8 @@ fn of_memory(setting: Setting) -> [(&'static str, String); 2] {
     [(LIMIT, setting.bytes.unwrap_or(0).to_string()), (POLICY, policy.to_owned())]
 }
 
-/// Returns the unchangeable parameters, and the defaults of `timeout` and of the cluster's, that
-/// match any of the names or patterns. One that is requested by name is returned with the name as
-/// it was written, as in Redis.
-pub fn get(settings: &Settings, asked: Arguments) -> BTreeMap<Vec<u8>, String> {
-    let of_cluster = [of_memory(Setting::default()), of_telling(Telling::default())].concat();
-    matching(&[all(settings), of_cluster, vec![("timeout", "0".to_owned())]].concat(), asked)
-}
-
+/// Returns the parameters that match any of the names or patterns. One that is requested by name is
+/// returned with the name as it was written, as in Redis.
 fn matching(all: &[(&str, String)], asked: Arguments) -> BTreeMap<Vec<u8>, String> {
     let mut found = BTreeMap::new();
     for asked in asked {
@@ -123,7 +119,7 @@ pub(crate) fn config_get(state: &mut ConnectionState, call: Call) {
         return reply::error(call.out, &server.not_caught_up());
     }
     let mut all = [all(&server.settings), of_cluster].concat();
-    all.extend(Parameter::all().map(|(name, each)| (name, server.adjustable.text(each))));
+    all.extend(Parameter::all().map(|(name, each)| (name, server.parameter_text(each))));
     if server.mode == ClientMode::Cluster {
         all.push(("cluster-enabled", "yes".to_owned())); // the last value of a name counts
     }
@@ -136,13 +132,14 @@ pub(crate) fn config_get(state: &mut ConnectionState, call: Call) {
 }
 
 /// Executes `CONFIG SET name value...`, wholly or not at all.
-pub(crate) fn config_set(_: &mut ConnectionState, call: Call) {
+pub(crate) fn config_set(state: &mut ConnectionState, call: Call) {
     let server = call.node.server;
-    let Changes { of_node, of_cluster, telling } = match changes(&server.settings, call.arguments) {
+    let Changes { of_server, of_cluster, telling } = match changes(&server.settings, call.arguments)
+    {
         Ok(changes) => changes,
         Err(text) => return reply::error(call.out, &text),
     };
-    let Fetched { gauge, new_limit, .. } = call.node.fetched;
+    let Fetched { gauge, new_limit, not_shared, .. } = call.node.fetched;
     let (in_force, told) =
         gauge.as_ref().map(|it| (it.capacity.setting, it.telling)).unwrap_or_default();
     let changed = [
@@ -167,23 +164,88 @@ pub(crate) fn config_set(_: &mut ConnectionState, call: Call) {
         let error = format!("ERR CONFIG SET failed - {what} cannot be changed inside MULTI");
         return reply::error(call.out, &error);
     }
-    drop(server.slowlog()); // earlier commands are judged by the old threshold
-    of_node.into_iter().for_each(|(each, value)| server.adjustable.set(each, value));
-    drop(server.slowlog()); // the store learns the new one
+    // Only inside `MULTI` has the connection neither submitted the change nor found a reason not to.
+    let not_shared = not_shared.or(new_limit.is_none().then_some(NotShared::InTransaction));
+    let mut of_node = of_server;
+    of_node.retain(|(parameter, _)| !parameter.is_shared() || not_shared.is_some());
+    set_at_node(server, &state.login, &of_node, not_shared);
     reply::ok(call.out);
 }
 
-/// Returns the commands by which a valid `CONFIG SET` changes the whole cluster.
-pub(crate) fn for_the_log(server: &RedisServer, words: Arguments) -> Option<Vec<Vec<u8>>> {
-    let Changes { of_cluster, telling, .. } = changes(&server.settings, words).ok()?;
-    let limit = (of_cluster != Setting::default()).then(|| memory_commands::set(of_cluster));
-    let telling = (telling != Telling::default()).then(|| telling.command());
-    Some(Vec::from_iter(telling.into_iter().chain(limit))).filter(|all| !all.is_empty())
+fn set_at_node(
+    server: &RedisServer,
+    login: &Login,
+    values: &[(Parameter, i64)],
+    not_shared: Option<NotShared>,
+) {
+    if values.is_empty() {
+        return;
+    }
+    let names = values.iter().map(|(parameter, _)| parameter.name().as_bytes());
+    Change::new(login.actor(), "config|set", names).done(None);
+    for &(parameter, value) in values {
+        // Of the old and the new log level, the more verbose one decides whether this is logged.
+        let was_logged = log::log_enabled!(log::Level::Warn);
+        let warn = || {
+            if let Some(why) = not_shared.filter(|_| parameter.is_shared()) {
+                let (name, value) = (parameter.name(), parameter.text(value));
+                log::warn!(
+                    "{name} is {value} on this node only, and until it restarts, because {why}"
+                );
+            }
+        };
+        was_logged.then(warn);
+        server.set_parameter(parameter, value);
+        (!was_logged).then(warn);
+    }
+}
+
+/// What a valid `CONFIG SET` changes for the whole cluster.
+pub(crate) struct ForTheLog {
+    /// The commands that set parameters of the store.
+    of_store: Vec<Vec<u8>>,
+    /// The names of those parameters.
+    names: Vec<&'static str>,
+    /// The parameters that the nodes' servers share from level 14 on.
+    pub shared: Values,
+}
+
+impl ForTheLog {
+    /// Returns `None` if the request is invalid.
+    pub fn of(server: &RedisServer, words: Arguments) -> Option<ForTheLog> {
+        let Changes { of_server, of_cluster, telling } = changes(&server.settings, words).ok()?;
+        let stated = [
+            (LIMIT, of_cluster.bytes.is_some()),
+            (POLICY, of_cluster.policy.is_some()),
+            (NOTIFIED, telling.notified.is_some()),
+            (FEED, telling.feed_bytes.is_some()),
+        ];
+        let limit = (of_cluster != Setting::default()).then(|| memory_commands::set(of_cluster));
+        let telling = (telling != Telling::default()).then(|| telling.command());
+        let shared = of_server.into_iter().filter(|(parameter, _)| parameter.is_shared());
+        Some(ForTheLog {
+            of_store: telling.into_iter().chain(limit).collect(),
+            names: stated.into_iter().filter_map(|(name, is_set)| is_set.then_some(name)).collect(),
+            shared: shared.map(|(it, value)| (it.name().to_owned(), it.text(value))).collect(),
+        })
+    }
+
+    pub fn changes_store(&self) -> bool {
+        !self.of_store.is_empty()
+    }
+
+    /// Returns the commands of the entry, and its record for the audit trail, unless there are none.
+    pub fn begin(self, login: &Login) -> Option<(Vec<Vec<u8>>, Change)> {
+        let ForTheLog { of_store: mut commands, names, shared } = self;
+        commands.extend((!shared.is_empty()).then(|| parameter_commands::set(&shared)));
+        let names = names.into_iter().chain(shared.keys().map(|name| &name[..])).map(str::as_bytes);
+        (!commands.is_empty()).then(|| (commands, Change::new(login.actor(), "config|set", names)))
+    }
 }
 
 #[derive(Default)]
 struct Changes {
-    of_node: Vec<(Parameter, i64)>,
+    of_server: Vec<(Parameter, i64)>,
     of_cluster: Setting,
     telling: Telling,
 }
@@ -252,11 +314,11 @@ fn changes(settings: &Settings, mut words: Arguments) -> Result<Changes, String>
                 "ERR Unknown option or number of arguments for CONFIG SET - {name}"
             ));
         };
-        if changes.of_node.iter().any(|(earlier, _)| *earlier == parameter) {
+        if changes.of_server.iter().any(|(earlier, _)| *earlier == parameter) {
             return Err(failed("duplicate parameter"));
         }
         changes
-            .of_node
+            .of_server
             .push((parameter, parameter.parse(words.shift()).map_err(|why| failed(&why))?));
     }
     Ok(changes)

@@ -8,6 +8,7 @@ use store::link::Phase;
 
 use crate::fetch::Fetched;
 use crate::server::RedisServer;
+use crate::server::encryption::Tls;
 use crate::server::statistics::Statistics;
 
 /// Returns the text of `/metrics`.
@@ -56,13 +57,21 @@ fn limits(page: &mut Page, server: &RedisServer, status: &Status) {
         .map(|row| Filled { used: row.used.unwrap_or(0), limit: row.limit.unwrap_or(0) });
     page.counter("raft_evicted_keys_total", "Keys that were evicted at the memory limit.")
         .is(server.memory.gauge().capacity.evicted);
+    page.gauge("raft_unevictable_bytes", "The part of the data that the policy cannot evict.")
+        .is(server.memory.gauge().unevictable());
     metrics::limits(page, status, &[("data", data), ("buffers_of_clients", clients)]);
 }
 
 fn clients(page: &mut Page, server: &RedisServer) {
     let statistics = server.statistics.borrow();
     page.gauge("raft_clients", "Open connections of clients.").is(server.connected());
-    page.gauge("raft_clients_limit", "The limit of raft_clients.").is(server.settings.max_clients);
+    page.gauge("raft_clients_limit", "The limit of raft_clients.").is(server.max_clients());
+    let all = server.roster.all();
+    let count = |tls: Tls| (tls.name(), all.iter().filter(|it| it.tls.get() == tls).count());
+    page.gauge("raft_clients_by_tls", "Open connections of clients, by their encryption.")
+        .by("tls", Tls::ALL.map(count));
+    page.counter("raft_plaintext_connections_total", "Connections that were accepted without TLS.")
+        .is(statistics.plaintext_connections);
     page.gauge("raft_clients_waiting", "Clients that wait for the cluster.").is(server.waiting());
     page.gauge("raft_clients_blocked", "Clients that wait for an element.").is(server.blocked());
     page.counter("raft_client_received_bytes_total", "Bytes from clients.")

@@ -9,11 +9,12 @@ use std::rc::{Rc, Weak};
 use admin::protocol::traffic::BusyClient;
 use hub::Inbox;
 use states::{Micros, Time};
-use store::users::DEFAULT_NAME;
+use store::users::{DEFAULT_NAME, UserId};
 use tokio::net::TcpStream;
 use tokio::task::AbortHandle;
 
 use super::access::Guard;
+use super::encryption::Tls;
 use super::login::Login;
 use super::replicas::Replica;
 use super::slowlog::Sender;
@@ -77,6 +78,7 @@ pub struct Client {
     pub local_ip: Option<IpAddr>,
     descriptor: RawFd,
     pub opened: Time,
+    pub tls: Cell<Tls>,
     /// Name that the client gave to the connection.
     pub name: RefCell<String>,
     /// Name and version of the client's library.
@@ -167,6 +169,7 @@ impl Client {
             local_ip: local.map(|at| at.ip()),
             descriptor: stream.as_raw_fd(),
             opened: now,
+            tls: Cell::default(),
             name: RefCell::default(),
             library: Default::default(),
             no_evict: Cell::new(false),
@@ -191,6 +194,14 @@ impl Client {
     /// Returns whether it is a replica or one of this program's tools, such as a backup.
     pub fn copies_data(&self) -> bool {
         self.is_replica() || self.command.get().strip_prefix("raft.").is_some_and(|it| it != "do")
+    }
+
+    /// Returns whether it is a node or a subcommand that may pause between its requests, as a backup
+    /// does while it stores a part.
+    pub fn is_own_tool(&self) -> bool {
+        let command = self.command.get();
+        self.login.stated() == UserId::OPERATOR
+            || ["raft.backup", "raft.link"].iter().any(|it| command.starts_with(it))
     }
 
     pub fn is_held_up(&self) -> bool {
@@ -246,7 +257,8 @@ impl Client {
              multi-mem={queued_bytes} rbs=0 rbp=0 \
              obl=0 oll={blocks} omem={reply_bytes} tot-mem={total} events={events} cmd={command} \
              user={user} redir={redirect} resp={version} lib-name={library} lib-ver={release} \
-             tot-net-in={received} tot-net-out={sent} tot-cmds={commands}\n",
+             tot-net-in={received} tot-net-out={sent} tot-cmds={commands} tls={tls}\n",
+            tls = self.tls.get().name(),
             watched = holding.watched_keys,
             library = self.library[0].borrow(),
             release = self.library[1].borrow(),

@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use admin::Caller;
+use admin::server::audit::{Actor, User};
 use states::Time;
 use store::users::rule::PasswordHash;
 use store::users::{Claim, DEFAULT_NAME, Refusal, UserId};
@@ -96,6 +97,16 @@ impl Login {
             Some(name) if name != DEFAULT_NAME => Caller::NamedUser,
             _ => Caller::DefaultUser,
         }
+    }
+
+    /// Returns who makes a change, for the audit trail.
+    pub fn actor(&self) -> Actor {
+        let user = match self.user() {
+            Some(UserId::OPERATOR) => User::Secret,
+            _ if self.is_anonymous() => User::Named(DEFAULT_NAME.to_vec()),
+            _ => User::Named(self.name().unwrap_or_default()),
+        };
+        Actor { user, address: self.client }
     }
 
     pub fn is_unconfirmed(&self) -> bool {

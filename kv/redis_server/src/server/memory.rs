@@ -92,10 +92,9 @@ impl Memory {
         }
         let was_tight = self.tight_since.borrow().is_some();
         let percent = if was_tight { CALM_BELOW } else { WARNS_FROM };
-        let is_tight = match gauge.capacity.policy().evicts() {
-            true => gauge.is_full(), // a cache is meant to be at its limit
-            false => gauge.capacity.limit().is_some_and(|limit| gauge.used > limit / 100 * percent),
-        };
+        // A cache is meant to be at its limit, so only what cannot be evicted counts.
+        let is_above = |limit| gauge.unevictable() > limit / 100 * percent;
+        let is_tight = gauge.is_full() || gauge.capacity.limit().is_some_and(is_above);
         self.pressure.is_logged.set(!gauge.capacity.pressed.is_empty());
         self.seen.replace(gauge);
         if is_tight != was_tight {
@@ -111,8 +110,16 @@ impl Memory {
     pub fn warning(&self, now: Time) -> Option<Trouble> {
         let (since, gauge) = ((*self.tight_since.borrow())?, self.seen.borrow());
         let limit = gauge.capacity.limit()?;
-        let state =
-            if gauge.is_full() { "writes are refused" } else { "at the limit, writes are refused" };
+        let (policy, kept) = (gauge.capacity.policy(), rounded_size(gauge.unevictable()));
+        let state = match (gauge.is_full(), policy.evicts()) {
+            (true, _) => "writes are refused".to_owned(),
+            (false, false) => "at the limit, writes are refused".to_owned(),
+            (false, true) => format!(
+                "{} cannot evict {kept} of it, so at the limit all other keys are evicted, and then \
+                 writes are refused",
+                policy.name()
+            ),
+        };
         let text = format!(
             "the data uses {} of {}; {state}: delete keys, or raise maxmemory",
             rounded_size(gauge.used),

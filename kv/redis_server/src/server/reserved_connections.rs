@@ -36,18 +36,14 @@ impl Drop for Reserved {
     }
 }
 
-/// Returns whether a reserved connection may send this command. While memory is short, an operator
-/// must be able to free some.
+/// Returns whether a reserved connection may send this command. An operator must be able to raise
+/// `maxclients` or to disconnect clients, and to free memory while that is short.
 pub fn allows(command: &str, is_short: bool) -> bool {
     match command.split('|').next().unwrap_or_default() {
-        "auth" | "raft.status" | "raft.history" | "raft.member" => true,
+        "auth" | "config" | "raft.status" | "raft.history" | "raft.member" => true,
         "raft.record" | "raft.traffic" | "raft.takeover" => true,
-        "info" | "config" | "select" | "scan" | "del" | "unlink" | "flushdb" | "flushall" => {
-            is_short
-        }
-        name => {
-            is_short
-                && (name.starts_with("raft.") || matches!(command, "client|list" | "client|kill"))
-        }
+        "client" => matches!(command, "client|list" | "client|kill"),
+        "info" | "select" | "scan" | "del" | "unlink" | "flushdb" | "flushall" => is_short,
+        name => is_short && name.starts_with("raft."),
     }
 }

@@ -1,11 +1,12 @@
-//! The parameters that `CONFIG SET` changes, at one node until it stops. None may have an effect on
-//! what an entry of the log does.
+//! The parameters of a node's server that `CONFIG SET` changes. None may have an effect on what an
+//! entry of the log does.
 
 use std::cell::Cell;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use console::units::{duration_in, size_in_redis};
+use log::LevelFilter;
 use store::export::Target;
 use store::reply::parse_decimal;
 
@@ -17,9 +18,29 @@ pub const SLOWLOG_THRESHOLD: Parameter = Parameter(0);
 pub const SLOWLOG_LENGTH: Parameter = Parameter(1);
 pub const LATENCY_THRESHOLD: Parameter = Parameter(2);
 pub const TIMEOUT: Parameter = Parameter(3);
+/// A place in [`LOG_LEVELS`].
+pub const LOG_LEVEL: Parameter = Parameter(4);
+pub const MAX_CLIENTS: Parameter = Parameter(5);
 /// A place in [`Target::ALL`].
-pub const REPLICA_TARGET: Parameter = Parameter(4);
-pub const REPLICA_DROPS: Parameter = Parameter(5);
+pub const REPLICA_TARGET: Parameter = Parameter(6);
+pub const REPLICA_DROPS: Parameter = Parameter(7);
+
+/// Number of parameters, from the first on, that are set for the whole cluster.
+const SHARED: usize = 6;
+
+/// The names in Redis, and then the others that `log.level` takes.
+pub const LOG_LEVELS: [(&str, LevelFilter); 10] = [
+    ("notice", LevelFilter::Info),
+    ("verbose", LevelFilter::Info),
+    ("debug", LevelFilter::Debug),
+    ("warning", LevelFilter::Warn),
+    ("nothing", LevelFilter::Off),
+    ("trace", LevelFilter::Trace),
+    ("info", LevelFilter::Info),
+    ("warn", LevelFilter::Warn),
+    ("error", LevelFilter::Error),
+    ("off", LevelFilter::Off),
+];
 
 enum Takes {
     Integer(RangeInclusive<i64>),
@@ -28,9 +49,10 @@ enum Takes {
     Size,
     Server,
     YesOrNo,
+    LogLevel,
 }
 
-use Takes::{Integer, Server, Size, Time, YesOrNo};
+use Takes::{Integer, LogLevel, Server, Size, Time, YesOrNo};
 
 const COUNT: Takes = Integer(0..=i64::MAX);
 const NO_AND_YES: [&str; 2] = ["no", "yes"];
@@ -42,6 +64,8 @@ const ROWS: &[(&[&str], i64, Takes)] = &[
     (&["slowlog-max-len"], 128, COUNT),
     (&["latency-monitor-threshold"], 0, Time(Duration::from_millis(1), 0..=i64::MAX)),
     (&["timeout"], 0, Time(Duration::from_secs(1), 0..=INT)),
+    (&["loglevel"], 0, LogLevel),
+    (&["maxclients"], 10_000, Integer(1..=1_000_000)),
     (&["replica-target"], Target::Redis70 as i64, Server),
     (&["replica-drop-unsupported"], 0, YesOrNo),
     // Redis chooses encodings by these. They are only remembered, for the tools that set them.
@@ -64,6 +88,33 @@ impl Parameter {
         rows.flat_map(|(at, (names, ..))| names.iter().map(move |name| (*name, Parameter(at))))
     }
 
+    /// Returns the parameters that are set for the whole cluster.
+    pub fn shared() -> impl Iterator<Item = Parameter> {
+        (0..SHARED).map(Parameter)
+    }
+
+    pub fn is_shared(self) -> bool {
+        self.0 < SHARED
+    }
+
+    pub fn name(self) -> &'static str {
+        ROWS[self.0].0[0]
+    }
+
+    pub fn default_value(self) -> i64 {
+        ROWS[self.0].1
+    }
+
+    /// Formats a value as `CONFIG GET` returns it.
+    pub fn text(self, value: i64) -> String {
+        match ROWS[self.0].2 {
+            Integer(_) | Time(..) | Size => value.to_string(),
+            Server => Target::ALL[value as usize].to_string(),
+            YesOrNo => NO_AND_YES[value as usize].to_owned(),
+            LogLevel => LOG_LEVELS[value as usize].0.to_owned(),
+        }
+    }
+
     /// Parses a value. The error is the reason, in the words of Redis.
     pub fn parse(self, text: &[u8]) -> Result<i64, String> {
         let (value, range) = match &ROWS[self.0].2 {
@@ -73,6 +124,13 @@ impl Parameter {
                 return size_in_redis(text).ok_or_else(|| "argument must be a memory value".into());
             }
             Server => return Ok(String::from_utf8_lossy(text).parse::<Target>()? as i64),
+            LogLevel => {
+                let names = LOG_LEVELS.map(|(name, _)| name);
+                let place = names.iter().position(|it| text.eq_ignore_ascii_case(it.as_bytes()));
+                let known =
+                    || format!("argument(s) must be one of the following: {}", names.join(", "));
+                return Ok(place.ok_or_else(known)? as i64);
+            }
             YesOrNo => {
                 let place =
                     NO_AND_YES.iter().position(|it| text.eq_ignore_ascii_case(it.as_bytes()));
@@ -98,16 +156,6 @@ impl Default for Adjustable {
 impl Adjustable {
     pub fn get(&self, Parameter(at): Parameter) -> i64 {
         self.0[at].get()
-    }
-
-    /// Returns a value as `CONFIG GET` tells it.
-    pub fn text(&self, parameter: Parameter) -> String {
-        let value = self.get(parameter);
-        match ROWS[parameter.0].2 {
-            Integer(_) | Time(..) | Size => value.to_string(),
-            Server => Target::ALL[value as usize].to_string(),
-            YesOrNo => NO_AND_YES[value as usize].to_owned(),
-        }
     }
 
     pub fn set(&self, Parameter(at): Parameter, value: i64) {

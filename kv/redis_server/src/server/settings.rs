@@ -31,7 +31,7 @@ pub struct Settings {
     pub port: u16,
     /// Maximum size of a request, in bytes.
     pub max_request: usize,
-    /// Maximum number of connections at the same time.
+    /// The configured maximum number of connections, which `CONFIG SET` can override.
     pub max_clients: usize,
     /// Time after which a client is disconnected if it reads none of its replies while the kernel's
     /// buffers are full.

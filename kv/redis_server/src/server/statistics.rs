@@ -15,6 +15,8 @@ const LONGEST_CODE: usize = 32;
 #[derive(Default)]
 pub struct Statistics {
     pub connections: u64,
+    /// Connections without encryption, at the ports for clients and for Sentinel clients.
+    pub plaintext_connections: u64,
     /// Connections beyond `max_clients`.
     pub rejected_connections: u64,
     pub received_bytes: u64,

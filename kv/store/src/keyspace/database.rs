@@ -123,6 +123,9 @@ pub struct Database {
     pub of_long_keys: usize,
     /// The sum of [`Pair::overcounted`]. It is kept at all levels, so an upgrade visits no key.
     pub overcounted: usize,
+    /// The bytes that the pairs with a deadline count for. It is only for monitoring, and no entry
+    /// depends on it.
+    pub of_expiring: usize,
     /// The wrapping sum of the pairs' [`outline`](Pair::outline).
     pub outline: u64,
     /// When pairs were read, as far as a policy of eviction has asked for that.
@@ -133,6 +136,12 @@ impl Database {
     /// The bytes that count towards the memory limit.
     pub fn memory(&self) -> usize {
         self.of_pairs + self.touches.len() * OF_TOUCH
+    }
+
+    /// Returns the part of [`memory`](Database::memory) that belongs to keys with a deadline. It
+    /// assumes that these are the ones with touches, as far as there are enough.
+    pub fn memory_of_expiring(&self) -> usize {
+        self.of_expiring + self.touches.len().min(self.deadlines.count()) * OF_TOUCH
     }
 
     /// Returns the price of hashing the long keys of a bucket. Nodes differ in their buckets, so this
@@ -163,6 +172,9 @@ impl Database {
         self.field_deadlines.change_both(key, pair.field_deadlines(), [None; 2]);
         self.deadlines.change(key, pair.deadline(), None);
         self.of_pairs -= pair.memory();
+        if pair.deadline().is_some() {
+            self.of_expiring -= pair.memory() - pair.overcounted();
+        }
         self.of_long_keys -= if_long(key);
         self.overcounted -= pair.overcounted();
         self.outline = self.outline.wrapping_sub(pair.outline(hash, pair.memory()));
@@ -188,6 +200,9 @@ impl Database {
                 let memory = pair.memory();
                 self.overcounted -= pair.overcounted();
                 let before = (pair.deadline(), memory, pair.outline(hash, memory));
+                if before.0.is_some() {
+                    self.of_expiring -= memory - pair.overcounted();
+                }
                 (pair, Some(before))
             }
             None => {
@@ -201,8 +216,11 @@ impl Database {
         change(pair, before.is_some());
         self.field_deadlines.change_both(key, of_fields, pair.field_deadlines());
         let (deadline, memory, outline) = before.unwrap_or_default();
-        self.deadlines.change(key, deadline, pair.deadline());
-        let now = pair.memory();
+        let (new_deadline, now) = (pair.deadline(), pair.memory());
+        self.deadlines.change(key, deadline, new_deadline);
+        if new_deadline.is_some() {
+            self.of_expiring += now - pair.overcounted();
+        }
         self.overcounted += pair.overcounted();
         self.of_pairs = self.of_pairs - memory + now;
         self.outline = self.outline.wrapping_sub(outline).wrapping_add(pair.outline(hash, now));

@@ -58,6 +58,16 @@ impl Store {
         self.state.capacity.policy().victims().is_some_and(has_any) && !self.state.link.is_open()
     }
 
+    /// Returns how many of the [used](Store::used) bytes the policy may evict.
+    pub(crate) fn evictable(&self) -> usize {
+        let databases = &self.state.databases;
+        match self.state.capacity.policy().victims() {
+            None => 0,
+            Some((Among::All, _)) => databases.memory(self.state.level),
+            Some((Among::Expiring, _)) => databases.iter().map(Database::memory_of_expiring).sum(),
+        }
+    }
+
     pub(crate) fn must_evict(&self) -> bool {
         self.used() > self.state.limits.data && self.can_evict()
     }

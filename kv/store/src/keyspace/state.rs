@@ -20,6 +20,7 @@ use crate::keyspace::replica_writer::Effects;
 use crate::link::Link;
 use crate::memory::deadline::Clock;
 use crate::memory::hasher::Hasher;
+use crate::parameters::Parameters;
 use crate::protocol::scope::Scope;
 use crate::scripts::Scripts;
 use crate::scripts::step_budget::Allowance;
@@ -53,6 +54,7 @@ pub struct Replicated {
     pub capacity: Capacity,
     /// What follows from `capacity`.
     pub limits: Limits,
+    pub parameters: Parameters,
     pub subscriptions: Subscriptions,
     /// The events of keys that subscribers get.
     pub notified: Classes,

@@ -100,7 +100,7 @@ impl Store {
         change: impl FnOnce(&mut Collection) -> usize,
     ) -> Result<(usize, bool)> {
         let Replicated { hasher, now, revision, .. } = self.state;
-        let Database { pairs, of_pairs, overcounted, outline, .. } = self.database();
+        let Database { pairs, of_pairs, of_expiring, overcounted, outline, .. } = self.database();
         let hash = hasher.hash(key);
         let found = pairs.find_mut(hash, |pair| pair.key() == key);
         let Some(pair) = found.filter(|pair| !pair.is_due(now)) else {
@@ -123,6 +123,9 @@ impl Store {
         let after = pair.memory();
         *of_pairs = *of_pairs - memory + after;
         *overcounted = *overcounted - excess + pair.overcounted();
+        if pair.deadline().is_some() {
+            *of_expiring = *of_expiring - (memory - excess) + (after - pair.overcounted());
+        }
         *outline = outline.wrapping_sub(before).wrapping_add(pair.outline(hash, after));
         self.note_write(key);
         if is_empty || count > 0 {

@@ -70,6 +70,7 @@ fn with_the_rest(store: &Store, databases: u64) -> u64 {
         removals,
         revision,
         capacity,
+        parameters,
         subscriptions,
         notified,
         feed,
@@ -82,7 +83,12 @@ fn with_the_rest(store: &Store, databases: u64) -> u64 {
     let seed = hasher.replicated_seed().unwrap_or(0);
     let pairs = databases.wrapping_add(seed).wrapping_add(users.digest());
     let all = fold(pairs.wrapping_add(removals.digest()), *revision);
-    let chunks = [capacity.chunk(), event_commands::chunk(*notified, feed), link.chunk()];
+    let chunks = [
+        capacity.chunk(),
+        event_commands::chunk(*notified, feed),
+        link.chunk(),
+        parameters.chunk(),
+    ];
     let of_chunks = chunks.iter().flatten().map(|chunk| hasher::hash_key(chunk));
     let all = of_chunks
         .chain([scripts.digest(), subscriptions.digest(), staged.digest()])

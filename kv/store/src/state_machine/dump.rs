@@ -12,6 +12,9 @@ use crate::protocol::scope::DATABASES;
 use crate::types::rdb;
 use crate::types::value::Value;
 
+/// Occurs in the temporary name under which an import builds a large value.
+pub const IMPORT_MARK: &str = ":raft-import-";
+
 /// Maximum size of a string in one request, in bytes. The rest of a longer one is appended.
 const CHUNK: usize = 512 << 10;
 

@@ -8,6 +8,7 @@ use crate::events::keys::Classes;
 use crate::keyspace::store::Store;
 use crate::link::Status;
 use crate::memory::sorted_map::{numbers, of_numbers};
+use crate::parameters::{self, Parameters};
 use crate::protocol::arguments::{self, Arguments};
 use crate::state_machine::event_commands::Telling;
 
@@ -17,8 +18,11 @@ const MEMORY: &[u8] = b"raft.memory";
 const PRESSURE: &[u8] = b"raft.pressure";
 const TOUCH: &[u8] = b"raft.touch";
 pub(super) const UNTOUCHING: &[u8] = b"raft.untouching";
-/// The last word of a gauge with [`Gauge::can_evict`]. Older programs ignore it.
+/// A word of a gauge with [`Gauge::can_evict`]. Older programs ignore it, and all that follow.
 const CAN_EVICT: &[u8] = b"evicts";
+/// Precede [`Gauge::evictable`] and [`Gauge::parameters`].
+const EVICTABLE: &[u8] = b"evictable";
+const PARAMETERS: &[u8] = b"shared";
 
 /// The query whose reply is a [`Gauge`].
 pub const GAUGE: &[u8] = b"\x01\x0araft.gauge";
@@ -105,9 +109,18 @@ pub struct Gauge {
     pub fed_at: Option<u64>,
     /// Whether the policy may evict a key that is there. Nodes before 0.5.0 do not say so.
     pub can_evict: bool,
+    /// The part of `used` that the policy may evict. Nodes before 0.6.0 do not report it.
+    pub evictable: u64,
+    /// The parameters of the nodes' servers, from level 14 on.
+    pub parameters: Option<Parameters>,
 }
 
 impl Gauge {
+    /// Returns the bytes that the policy never evicts.
+    pub fn unevictable(&self) -> u64 {
+        self.used.saturating_sub(self.evictable)
+    }
+
     /// Returns whether writes that add data are refused because of the limit.
     pub fn is_full(&self) -> bool {
         !self.can_evict && self.capacity.limit().is_some_and(|limit| self.used > limit)
@@ -122,7 +135,13 @@ impl Gauge {
         let mut rest = Arguments::decode(rest)?;
         let mut capacity = Arguments::decode(rest.next()?)?.behind_name(capacity::MARK)?;
         let (capacity, link) = (Capacity::take(&mut capacity)?, Status::take(&mut rest)?);
+        let after = |mark: &[u8]| rest.clone().skip_while(|word| *word != mark).nth(1);
+        let parameters = after(PARAMETERS).and_then(|word| {
+            Parameters::take(&mut Arguments::decode(word)?.behind_name(parameters::MARK)?)
+        });
         Some(Gauge {
+            evictable: after(EVICTABLE).and_then(capacity::number).unwrap_or(0),
+            parameters,
             used,
             capacity,
             telling,
@@ -140,7 +159,11 @@ pub(super) fn put_gauge(store: &Store, reply: &mut Vec<u8>) {
         store.state.feed.most,
     ]));
     let can_evict = store.can_evict().then(|| CAN_EVICT.to_vec());
-    let words = store.state.link.words().into_iter().chain(can_evict);
+    let mut words = Vec::from_iter(store.state.link.words().into_iter().chain(can_evict));
+    words.extend([EVICTABLE.to_vec(), capacity::word(store.evictable() as u64)]);
+    if store.state.level >= Level::FOURTEENTH {
+        words.extend([PARAMETERS.to_vec(), store.state.parameters.encode()]);
+    }
     reply.extend(encode(&store.state.capacity.encode(), words));
 }
 

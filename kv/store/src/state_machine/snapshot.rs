@@ -16,6 +16,7 @@ use crate::link::{self, Link};
 use crate::memory::deadline::{Deadline, Scale};
 use crate::memory::hasher::Hasher;
 use crate::memory::table::Frozen;
+use crate::parameters::{self, Parameters};
 use crate::protocol::arguments::{self, Arguments};
 use crate::protocol::scope::DATABASES;
 use crate::scripts::{cache, libraries};
@@ -74,6 +75,7 @@ impl StoreChunks {
             removals,
             revision,
             capacity,
+            parameters,
             subscriptions,
             notified,
             feed,
@@ -94,6 +96,7 @@ impl StoreChunks {
         first.extend(capacity.chunk());
         first.extend(event_commands::chunk(*notified, feed));
         first.extend(link.chunk());
+        first.extend(parameters.chunk());
         let first = first.into_iter().chain(subscriptions.chunks(CHUNK));
         let first = first.chain(staged.clone().into_chunks());
         let first = Box::new(first.chain(feed.freeze().map(|block| block.chunk())));
@@ -230,6 +233,7 @@ pub fn read(store: &mut Store, chunk: &[u8]) -> Option<()> {
         (capacity::MARK, _) => {
             Capacity::take(&mut parts).map(|read| store.change_capacity(|it| *it = read))
         }
+        (parameters::MARK, _) => Parameters::take(&mut parts).map(|it| store.state.parameters = it),
         (subscriptions::MARK, 1) => store.state.subscriptions.read(parts.shift()),
         (event_commands::MARK, 1) => event_commands::read(store, parts.shift()),
         (link::MARK, 8 | 9 | 11) => Link::read(parts).map(|link| store.state.link = link),

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use client::cluster::Cluster;
 use console::exit::{self, Failure};
-use console::{logging, print};
+use console::logging;
 use jiff::{SignedDuration, Timestamp};
 use messages::ClusterId;
 use states::WallTime;
@@ -138,8 +138,8 @@ pub fn store(path: &Path, cluster: &mut Cluster, settings: Settings) -> Result<(
         let json = serde_json::to_vec(&recorded).expect("numbers");
         place.join(&digest_name(&new.name())).write(&json)?;
     }
-    print::line(format_args!("stored and checked: {file}"))?;
-    caveats.iter().try_for_each(print::line)?;
+    logging::report(format_args!("stored and checked: {file}"))?;
+    caveats.iter().try_for_each(logging::report)?;
     if is_stale {
         return Ok(()); // earlier backups may have newer data
     }
@@ -190,7 +190,7 @@ fn remove(place: &Place, names: &[String]) -> Result<(), Failure> {
         return Ok(());
     }
     let mut backups = names.iter().filter(|name| !name.starts_with('.'));
-    backups.try_for_each(|name| print::line(format_args!("removed: {}", place.join(name))))
+    backups.try_for_each(|name| logging::report(format_args!("removed: {}", place.join(name))))
 }
 
 #[cfg(test)]

@@ -134,6 +134,7 @@ impl Pending {
                     detach(content, identity, false);
                     let (mut chunks, meta) = (content.chunks(), &content.meta);
                     creation::create_restored(disk, identity, meta, &mut *chunks, superseded)?;
+                    admin::server::audit::restored(meta.position.index);
                 }
                 None => {
                     let new = Creation {

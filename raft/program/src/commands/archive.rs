@@ -10,7 +10,6 @@ use backup::full::existing;
 use backup::ownership;
 use backup::storage::place::Place;
 use client::cluster::Cluster;
-use config::LogFormat;
 use console::logging;
 use console::signals::{self, Hangup};
 use tokio::runtime::{Builder, LocalOptions};
@@ -30,7 +29,7 @@ pub fn archive(options: options::Archive) -> anyhow::Result<()> {
     ownership::require_cluster(&cluster, "an archive")?;
     let root = root.absolute().outlasting_interrupts();
     existing::require_password(&root)?;
-    logging::start("", log::LevelFilter::Info, LogFormat::Text);
+    logging::start("", log::LevelFilter::Info, logging::format());
     let stop = signals::take_over_within(Hangup::Stop, STOP_LIMIT)?;
     let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
     let name = format!("process {} on {host} ({:08x})", process::id(), rand::random::<u32>());

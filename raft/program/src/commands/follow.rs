@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use console::print;
+use console::logging;
 use migration::follow::FollowRequest;
 
 use super::database;
@@ -30,7 +30,7 @@ pub fn follow(options: Follow) -> anyhow::Result<()> {
         return migration::plan::plan(request);
     }
     migration::follow::follow(request)?;
-    Ok(print::line(format_args!(
+    Ok(logging::report(format_args!(
         "The link was ended, so the cluster no longer replicates {server}. A new migration needs \
          --replace."
     ))?)

@@ -4,6 +4,7 @@ pub mod archive;
 pub mod backup;
 pub mod check_config;
 pub mod cli;
+pub mod clients;
 pub mod completions;
 #[cfg(feature = "grpc")]
 pub mod conformance;

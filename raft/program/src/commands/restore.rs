@@ -114,7 +114,7 @@ pub fn refuse_protection(command: &str, protection: &options::Protection) -> Res
 
 /// Runs `raft restore --drill`.
 pub fn drill(place: &Path, at: Option<&str>) -> anyhow::Result<()> {
-    drill::run(place, at)?.iter().try_for_each(print::line)?;
+    drill::run(place, at)?.iter().try_for_each(logging::report)?;
     Ok(())
 }
 

@@ -290,7 +290,7 @@ fn table(status: &ClusterStatus, versions: &Versions, health: Option<&Health>) -
 }
 
 /// Returns the lines of a table, with columns as narrow as is readable.
-fn lines(table: &mut Table) -> Vec<String> {
+pub fn lines(table: &mut Table) -> Vec<String> {
     for column in table.column_iter_mut() {
         column.set_padding((0, 2));
     }

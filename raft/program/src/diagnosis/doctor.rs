@@ -7,6 +7,7 @@ mod distance;
 mod evidence;
 mod latency;
 pub mod report;
+mod settings;
 #[cfg(test)]
 mod tests;
 

@@ -16,7 +16,7 @@ use servers::net::dns;
 /// Maximum time to wait for a member. A slower one counts as silent.
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// The kind of warning for a member that answers with an error.
-const ERROR: &str = "error";
+pub const ERROR: &str = "error";
 /// The kind of warning for a member whose name this host cannot resolve.
 const UNRESOLVED: &str = "unresolved";
 /// The kind of warning for a member that works, but that this host does not reach.

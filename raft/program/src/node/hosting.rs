@@ -87,6 +87,11 @@ pub fn start_store<M: StateMachine + 'static>(
     let http = listen::for_http(&config.http_listen)?;
     let (host, timeout, mode) = (host(config), config.client_timeout, config.mode);
     let listed = config.members.len();
+    let process = redis_server::Process {
+        log_level: config.log_level,
+        set_log_level: logging::set_level,
+        fit_clients: listen::reserve_descriptors,
+    };
     // If the directory cannot be read, the node fails to start below, and says why.
     let disk = DirectoryDisk::open_read_only(&config.data).ok();
     let superblock = disk.and_then(|disk| Superblock::read(&disk).ok());
@@ -100,7 +105,7 @@ pub fn start_store<M: StateMachine + 'static>(
         node_settings::admin_settings(config, identity, security, &Application::Store, takeover);
     let serve = move |mailbox: Mailbox| {
         let server = RedisServer::new(server).on_host(host).with_events(events, timeout);
-        let server = server.created_at(first_level);
+        let server = server.created_at(first_level).in_process(process);
         let server = server.with_listed(listed).lacking_address(lacks_address).with_unique_ids();
         let server = server.appearing(mode, mailbox.published().presence());
         let admin = admin::Admin::new(admin, mailbox, standing);
@@ -147,13 +152,12 @@ fn server_settings(
         |Name { id, name, client, peer }| (id, redis_server::Member { name, client, peer });
     let members =
         admin::client::members::known(identity, &config.members).into_iter().map(member).collect();
-    let max_clients = listen::reserve_descriptors(config.max_clients);
     redis_server::Settings {
         node: identity.node,
         members,
         port: ports::port(&config.client_listen),
         max_request: usize::try_from(config.max_request).unwrap_or(usize::MAX),
-        max_clients: usize::try_from(max_clients).unwrap_or(usize::MAX),
+        max_clients: usize::try_from(config.max_clients).unwrap_or(usize::MAX),
         write_stall: config.stall,
         access: Access {
             password: config.password.clone(),

@@ -14,6 +14,27 @@ pub struct Snapshot {
     pub at: Option<String>,
 }
 
+/// Lists the clients of all nodes, or disconnects a user everywhere
+#[derive(Debug, StructOpt)]
+#[structopt(after_help = "\
+Connections of one host to one node are listed together if their user, name and use
+of TLS are the same. The load is measured for about a second.
+
+EXAMPLES:
+    raft clients
+    raft clients --disconnect app")]
+pub struct Clients {
+    /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else the local node]
+    #[structopt(long, value_name = "HOST:PORT,...")]
+    pub at: Option<String>,
+    /// Closes all connections of this user; clients can log in again unless the user is off
+    #[structopt(long, value_name = "USER")]
+    pub disconnect: Option<String>,
+    /// Output format of the list
+    #[structopt(short = "o", long, value_name = "FORMAT", default_value = "table", possible_values = &["table", "json"], case_insensitive = true, parse(from_str = argument_parsers::in_lower_case))]
+    pub output: String,
+}
+
 /// Compares the data of all nodes and scrubs their files
 #[derive(Debug, StructOpt)]
 #[structopt(after_help = "EXAMPLES:\n    raft verify\n    raft verify --at 127.0.0.1:7002")]

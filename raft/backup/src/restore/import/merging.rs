@@ -213,7 +213,7 @@ impl Merger {
             self.kept += 1;
             return Ok(());
         }
-        let suffix = format!(":raft-import-{:016x}", rand::random::<u64>());
+        let suffix = format!("{}{:016x}", dump::IMPORT_MARK, rand::random::<u64>());
         let temporary = [key.name(), suffix.as_bytes()].concat();
         let renamed = self.build(key, &temporary).and_then(|()| {
             let lifetime = match key.deadline() {

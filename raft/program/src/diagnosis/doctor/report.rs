@@ -9,6 +9,7 @@ use super::advice;
 use super::causes::{self, Finding};
 use super::evidence::{Evidence, ExaminedNode, SECOND, StageHistogram, Stages, time};
 use super::latency::Latency;
+use super::settings;
 use crate::diagnosis::{summary, survey};
 
 pub struct Diagnosis {
@@ -87,6 +88,7 @@ pub fn of(evidence: &Evidence) -> Diagnosis {
     if let Some(health) = &evidence.health {
         findings.extend(of_verdict(health, &findings, &warnings, evidence));
     }
+    findings.extend(settings::differences(evidence));
     findings.sort_by_key(|it| it.period.is_over());
     let notes = harmless.iter().map(|it| format!("Note: {}", dated(it)));
     let notes = notes.chain(nodes.iter().filter_map(blind_spot)).collect();
@@ -146,8 +148,8 @@ fn full(node: &ExaminedNode) -> Option<Finding> {
         "node {} refuses new clients: all of its {limit} connections are in use.",
         node.name()
     );
-    let advice = "Use smaller connection pools, look for clients that leak connections, or raise \
-         client.max_clients and the open file limit.";
+    let advice = "Use smaller connection pools, look for leaks with `raft clients`, or raise the \
+         limit with CONFIG SET maxclients, and the open file limit with it.";
     Some(Finding::new("max-clients", cause, advice))
 }
 

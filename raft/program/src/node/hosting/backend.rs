@@ -40,7 +40,7 @@ impl Clients {
         let clients = limits::Clients {
             connected: Filled {
                 used: server.connected() as u64,
-                limit: settings.max_clients as u64,
+                limit: server.max_clients() as u64,
             },
             unsent: server.unsent() as u64,
             stall: settings.write_stall,
@@ -92,6 +92,10 @@ impl Backend for Clients {
             Box::pin(stored.save(answer, &self.admin.settings.pool)).await;
         }
         outcome
+    }
+
+    async fn ask_leader(&self, batch: Batch) -> Outcome {
+        self.admin.mailbox.submit_if_serving(&self.admin.standing, batch, Placement::Leader).await
     }
 
     fn why_not_ready(&self) -> Option<String> {

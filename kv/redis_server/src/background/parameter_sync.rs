@@ -1,0 +1,28 @@
+//! Lets a witness, which has no store, follow the cluster's parameters.
+
+use std::time::Duration;
+
+use messages::Operation;
+use servers::group::api::{Batch, Outcome};
+use servers::os::lazy_timer;
+use store::memory_commands::{GAUGE, Gauge};
+
+use crate::backend::Backend;
+use crate::server::RedisServer;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Returns at once on a node that holds data, and never on a witness.
+pub async fn follow_as_witness(server: &RedisServer, backend: &impl Backend) {
+    while !server.kind().holds_data() {
+        lazy_timer::sleep(POLL_INTERVAL).await;
+        let operations = vec![Operation::Query(GAUGE.into())];
+        let batch = Batch { arrived: (server.settings.clock)(), operations, stale: None };
+        if server.is_led()
+            && let Outcome::Done { replies, .. } = backend.ask_leader(batch).await
+            && let Some(parameters) = replies.first().and_then(|it| Gauge::decode(it)?.parameters)
+        {
+            server.adopt(&parameters);
+        }
+    }
+}

@@ -1,0 +1,235 @@
+//! Writes the [audit trail](admin::server::audit) for commands that enter the log. Ordinary requests
+//! must cost nothing: a batch is examined only after its admission has seen a candidate.
+
+use std::cell::Cell;
+
+use admin::server::audit::Change;
+use messages::Operation;
+use servers::group::api::{Batch, Outcome};
+use servers::machine::Applied;
+use store::arguments::Arguments;
+use store::categories::{ADMIN, Categories, DANGEROUS};
+use store::dump::IMPORT_MARK;
+use store::event_commands::Trace;
+use store::reply::parse_decimal;
+use store::rows::Row;
+use store::users::UserId;
+
+use super::request_kinds::Kind;
+use super::requests::Pipeline;
+use crate::exactly_once::Once;
+use crate::protocol::Protocol;
+use crate::replies::{self, Replies};
+use crate::route_target::Slot;
+use crate::server::RedisServer;
+
+/// Every audited command outside a transaction is in one of these categories.
+pub const CANDIDATES: Categories = ADMIN.and(DANGEROUS);
+
+/// What a connection remembers for the audit trail.
+#[derive(Default)]
+pub struct Watch {
+    /// Whether a request that is not answered yet may have to be logged.
+    has_candidate: Cell<bool>,
+    /// Whether an import was logged. Of its many commands, only the first is.
+    has_imported: Cell<bool>,
+}
+
+impl Watch {
+    /// Notes a request that is let in.
+    #[inline]
+    pub fn note(&self, slot: Slot) {
+        if let Slot::Store(row) | Slot::Once(Once::Do { command: row, .. }) = slot
+            && (row.stated.meets(CANDIDATES) || row.name.starts_with("rename"))
+        {
+            self.has_candidate.set(true);
+        }
+    }
+
+    #[inline]
+    pub fn has_candidate(&self) -> bool {
+        self.has_candidate.get()
+    }
+}
+
+/// Where the reply to an audited command is, within the reply to its operation.
+enum Part {
+    Whole,
+    /// At this place among the replies of a transaction.
+    OfTransaction(usize),
+    OfSession(Once, UserId),
+}
+
+/// The audited commands of a batch that is under way.
+pub struct Audit {
+    /// Each with the place of its operation.
+    changes: Vec<(Change, usize, Part)>,
+}
+
+impl Audit {
+    /// Begins the audit of a batch whose last command makes this change.
+    pub fn of_last_command(change: Change, batch: &mut Batch) -> Audit {
+        Audit::new(vec![(change, batch.operations.len() - 1, Part::Whole)], batch)
+    }
+
+    /// Begins the audit of a connection's batch, unless it needs none.
+    #[cold]
+    pub fn of(requests: &Pipeline, batch: &mut Batch) -> Option<Box<Audit>> {
+        let (login, watch) = (&requests.admission.login, &requests.admission.audit);
+        let (mut changes, mut executed) = (Vec::new(), requests.executed());
+        let places = batch.operations.iter().enumerate();
+        let mut writes = places.filter(|(_, it)| !matches!(it, Operation::Query(_)));
+        let mut is_importing = watch.has_imported.get();
+        for ((slot, request), database) in requests.slots().zip(requests.databases()) {
+            let transaction = matches!(slot, Slot::Exec).then(|| executed.next()).flatten();
+            if matches!(Kind::of(slot, transaction), None | Some(Kind::Read)) {
+                continue;
+            }
+            let Some((place, _)) = writes.next() else { break };
+            let mut examine = |row, request, database, part| {
+                if let Some((name, arguments)) = logged(row, request, database)
+                    && !(name == IMPORT && std::mem::replace(&mut is_importing, true))
+                {
+                    let change =
+                        Change::new(login.actor(), name, arguments.iter().map(Vec::as_slice));
+                    changes.push((change, place, part));
+                }
+            };
+            match (slot, transaction) {
+                (Slot::Store(row), _) => {
+                    examine(row, Arguments::again(request), database, Part::Whole)
+                }
+                (Slot::Once(once @ Once::Do { command, .. }), _) => {
+                    let part = Part::OfSession(once, login.stated());
+                    examine(command, once.command(request)?, database, part);
+                }
+                (_, Some(transaction)) => {
+                    let queued = transaction.queued().zip(transaction.databases());
+                    let stored = queued.filter_map(|((slot, request), database)| match slot {
+                        Slot::Store(row) => Some((row, Arguments::again(request), database)),
+                        _ => None,
+                    });
+                    for (at, (row, request, database)) in stored.enumerate() {
+                        examine(row, request, database, Part::OfTransaction(at));
+                    }
+                }
+                _ => {}
+            }
+        }
+        if !changes.is_empty() {
+            return Some(Box::new(Audit::new(changes, batch)));
+        }
+        let size: usize = requests.slots().map(|(_, request)| request.len()).sum();
+        watch.has_candidate.set(size < requests.size() || requests.transactions.is_open());
+        None
+    }
+
+    /// Adds a query to the batch, because the leader does not tell a follower the entry's index.
+    fn new(changes: Vec<(Change, usize, Part)>, batch: &mut Batch) -> Audit {
+        batch.operations.push(Operation::Query(store::REVISION.into()));
+        Audit { changes }
+    }
+
+    /// Logs the changes that were made or may have been, and removes the reply to the added query.
+    /// Returns whether one of them was an import.
+    pub fn finish(self, outcome: &mut Outcome, server: &RedisServer) -> bool {
+        let (replies, position) = match outcome {
+            Outcome::Done { replies, position } => (replies, *position),
+            Outcome::Uncertain { .. } => return false,
+            _ => {
+                self.changes.into_iter().for_each(|(change, ..)| change.failed());
+                return false;
+            }
+        };
+        let revision = replies
+            .pop()
+            .and_then(|reply| parse_decimal(reply.strip_prefix(b":")?.strip_suffix(b"\r\n")?));
+        let told = revision.map(|revision| Applied::index_of(revision as u64));
+        let (index, mut has_imported) = (position.map(|it| it.index).or(told), false);
+        for (change, place, part) in self.changes {
+            match replies.get(place).map(|reply| part.has_succeeded(reply, server)) {
+                Some(true) => {
+                    has_imported |= change.is(IMPORT);
+                    change.done(index);
+                }
+                Some(false) => change.failed(),
+                None => {}
+            }
+        }
+        has_imported
+    }
+
+    /// Like [`finish`](Audit::finish), for the batch of [`Audit::of`].
+    #[cold]
+    pub fn finish_for(self, requests: &Pipeline, outcome: &mut Outcome, server: &RedisServer) {
+        if self.finish(outcome, server) {
+            requests.admission.audit.has_imported.set(true);
+        }
+    }
+}
+
+impl Part {
+    fn has_succeeded(&self, reply: &bytes::Bytes, server: &RedisServer) -> bool {
+        let is_success = |reply: &[u8]| !reply.starts_with(b"-");
+        match *self {
+            Part::Whole => is_success(reply),
+            Part::OfTransaction(at) => {
+                let parts = replies::parts(Trace::split(reply).map_or(reply, |(_, rest)| rest));
+                parts.is_some_and(|parts| parts.get(at).is_some_and(|part| is_success(part)))
+            }
+            Part::OfSession(once, user) => {
+                let (outcome, mut answer) =
+                    (Outcome::Done { replies: vec![reply.clone()], position: None }, Vec::new());
+                once.answer(
+                    &mut Replies::of(Some(&outcome), server),
+                    user,
+                    Protocol::Resp2,
+                    &mut answer,
+                );
+                is_success(&answer)
+            }
+        }
+    }
+}
+
+/// Stands for all commands by which keys are imported beside other clients.
+const IMPORT: &str = "import";
+
+/// Returns the name and the arguments under which a request is logged, if it is.
+fn logged(
+    row: &'static Row,
+    request: Arguments,
+    database: u8,
+) -> Option<(&'static str, Vec<Vec<u8>>)> {
+    let mut arguments = request.skip(row.name.split('|').count());
+    let database = || vec![database.to_string().into_bytes()];
+    let shown = match row.name {
+        "flushdb" => database(),
+        "flushall" | "raft.link|again" | "raft.link|fence" => Vec::new(),
+        "swapdb" | "raft.link|end" => arguments.map(Vec::from).collect(),
+        // The source of a link is the name of a file or the address of a server.
+        "raft.link|begin" => arguments.map(Vec::from).collect(),
+        "raft.link|switch" => {
+            let is_final = |step: &&[u8]| {
+                [&b"fence"[..], b"end"].iter().any(|it| step.eq_ignore_ascii_case(it))
+            };
+            vec![arguments.nth(1).filter(is_final)?.to_vec()]
+        }
+        "acl|setuser" => arguments.take(1).map(user_name).collect(),
+        "acl|deluser" => arguments.map(user_name).collect(),
+        "restore" | "restore-asking" => return Some((IMPORT, database())),
+        "rename" | "renamenx" => {
+            let mark = IMPORT_MARK.as_bytes();
+            let is_import = arguments.next()?.windows(mark.len()).any(|part| part == mark);
+            return is_import.then(|| (IMPORT, database()));
+        }
+        _ => return None,
+    };
+    Some((row.name, shown))
+}
+
+/// Hides a password that stands where the name was forgotten.
+fn user_name(word: &[u8]) -> Vec<u8> {
+    let is_password = matches!(word, [b'>' | b'<' | b'#' | b'!', ..]);
+    if is_password { b"(redacted)".to_vec() } else { word.to_vec() }
+}
