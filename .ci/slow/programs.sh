@@ -2,7 +2,7 @@
 # paths: behavioral_tests/processes/*_disk.rs behavioral_tests/processes/moving/* behavioral_tests/processes/program/encryption.rs docs/tls.md
 
 step "tests that are long, or need client libraries, Prometheus, strace, faketime, or to mount file systems"
-debian redis-server rclone zstd xz-utils bzip2 lz4 strace faketime btrfs-progs iproute2 openssl prometheus prometheus-redis-exporter
+debian redis-server haproxy rclone zstd xz-utils bzip2 lz4 strace faketime btrfs-progs iproute2 openssl prometheus prometheus-redis-exporter
 command -v npm >/dev/null || debian npm
 pypi clients/venv redis==8.2.1
 node_redis=6.4.0

@@ -100,13 +100,20 @@ tests:
   - interval: 1m
     input_series:
       - { series: 'raft_troubles{instance="a",kind="memory"}', values: 0x9 1x20 }
+      - { series: 'raft_troubles{instance="a",kind="memory-pressure"}', values: 0x9 1x20 }
     alert_rule_test:
+      - { alertname: RaftMemoryFillingUp, eval_time: 9m }
+      - alertname: RaftMemoryFillingUp
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: { instance: "a", kind: "memory", severity: "warning" }
+            exp_annotations: { summary: "a is running out of memory for data that cannot be evicted. Delete keys, or raise maxmemory." }
       - { alertname: RaftWarning, eval_time: 9m }
       - alertname: RaftWarning
         eval_time: 25m
         exp_alerts:
-          - exp_labels: { instance: "a", kind: "memory", severity: "warning" }
-            exp_annotations: { summary: "a warns of memory. Run raft status." }
+          - exp_labels: { instance: "a", kind: "memory-pressure", severity: "warning" }
+            exp_annotations: { summary: "a warns of memory-pressure. Run raft status." }
   - interval: 1m
     input_series:
       - { series: 'raft_stage_duration_seconds_bucket{job="raft",instance="a",stage="sync",le="0.004096"}', values: 0+100x14 1500+90x20 }

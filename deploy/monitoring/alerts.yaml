@@ -58,6 +58,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The disk of {{ $labels.instance }} may have no room for the next snapshot. Free space, or enlarge the volume."
+      - alert: RaftMemoryFillingUp
+        expr: raft_troubles{kind="memory"} > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} is running out of memory for data that cannot be evicted. Delete keys, or raise maxmemory."
       - alert: RaftFrequentElections
         expr: increase(etcd_server_leader_changes_seen_total{job="raft"}[15m]) > 8
         for: 1m
@@ -100,7 +106,7 @@ groups:
           summary: "{{ $labels.instance }} reports that writes have one copy less, so another failure may lose them. Run raft status."
       - alert: RaftWarning
         expr: >-
-          raft_troubles{kind!~"other-cluster|diverged|suspect-data|disputed-data|wrong-data|disk-low|disk-full|witness-full|one-copy"} > 0
+          raft_troubles{kind!~"other-cluster|diverged|suspect-data|disputed-data|wrong-data|disk-low|disk-full|memory|witness-full|one-copy"} > 0
           unless (raft_troubles{kind="link"} and ignoring(kind) raft_link_silence_seconds)
         for: 5m
         labels: { severity: warning }

@@ -210,3 +210,35 @@ fn clients_without_a_login_get_little_memory_on_both_ports() {
         assert_eq!(cluster.ask(1, &["auth", "correct horse"]), ok());
     }
 }
+
+#[test]
+fn only_memory_that_cannot_be_evicted_is_warned_of() {
+    let cluster = Cluster::start_new(1, &[]);
+    let (mut client, value) = (cluster.client(1), "x".repeat(100_000));
+    let mut run = |line: &str| {
+        let words = line.split(' ').map(|word| if word == "VALUE" { &value } else { word });
+        assert!(!matches!(ask(&mut client, &Vec::from_iter(words)), Reply::Error(_)), "{line}");
+        let info = cluster.info(1);
+        let is_warned = cluster.status(1)["troubles"].to_string().contains("\"memory\"");
+        (info.number("raft_memory_unevictable"), info.number("used_memory"), is_warned)
+    };
+    let (empty, ..) = run("config set maxmemory 1mb maxmemory-policy volatile-random");
+    let (_, small, _) = run("rpush jobs first");
+    assert_eq!(run("expire jobs 1000").0, empty);
+    for _ in 0..9 {
+        let (unevictable, _, is_warned) = run("rpush jobs VALUE");
+        assert_eq!((unevictable, is_warned), (empty, false));
+    }
+    let (unevictable, used, is_warned) = run("persist jobs");
+    assert_eq!((unevictable, is_warned), (used, true));
+    assert!(cluster.status(1)["troubles"].to_string().contains("volatile-random cannot evict"));
+    assert_eq!(run("config set maxmemory-policy allkeys-random"), (empty, used, false));
+    assert_eq!(run("config set maxmemory-policy noeviction"), (used, used, true));
+    run("config set maxmemory-policy volatile-ttl");
+    for line in
+        ["expire jobs 1000", "rename jobs moved", "move moved 3", "set a VALUE ex 9", "del a"]
+    {
+        assert_eq!(run(line).0, empty, "{line}");
+    }
+    assert_eq!(run("rpush jobs first").0, small);
+}

@@ -11,6 +11,7 @@ use std::process::{Command, Output};
 use client::{Client, Reply};
 use messages::Level;
 
+use super::parameters::value;
 use crate::common::cluster::{Info, ask, await_some, bulk};
 use crate::common::{Ports, Process, TIMEOUT, raft};
 
@@ -258,4 +259,28 @@ fn the_level_rises_by_itself_unless_a_setting_or_an_older_archiver_holds_it_back
     ask(&mut client(address, &mut node), &["RAFT.BACKUP", "FORGET"]);
     await_some("the newest level", || (level(address) == Level::NEWEST.0).then_some(()));
     check_answers(&version, address);
+}
+
+#[test]
+fn parameters_are_shared_only_from_level_14_on() {
+    let version = versions().into_iter().find(|path| path.ends_with("09bffddc")).expect("0.5.0");
+    let (directory, ports) = (tempfile::tempdir().unwrap(), Ports::claim(1).unwrap());
+    let (file, address) = (restore(&version, directory.path(), &ports), ports.address(0));
+    let mut node = serve(&file, address);
+    let mut operator = client(address, &mut node);
+    ask(&mut operator, &["DBSIZE"]);
+    ask(&mut operator, &["CONFIG", "SET", "timeout", "300"]);
+    node.log_where(|line| {
+        line.contains("timeout is 300 on this node only") && line.contains("level 14")
+    });
+    assert_eq!(value(&mut operator, "timeout"), bulk("300"));
+    assert_eq!(ask(&mut operator, &["RAFT.UPGRADE"]), Reply::Integer(Level::NEWEST.0 as i64));
+    ask(&mut operator, &["CONFIG", "SET", "slowlog-max-len", "7"]);
+    node.kill();
+
+    let mut node = serve(&file, address);
+    let mut operator = client(address, &mut node);
+    ask(&mut operator, &["DBSIZE"]);
+    let values = ["timeout", "slowlog-max-len"].map(|name| value(&mut operator, name));
+    assert_eq!(values, ["0", "7"].map(bulk));
 }
