@@ -78,14 +78,39 @@ fn only_changes_are_logged_however_they_are_sent() {
         assert_eq!(command(&next(&mut cluster, 1)), logged);
     }
 
-    let Reply::Bulk(session) = ask(&mut client, &["RAFT.SESSION", "OPEN"]) else { panic!("none") };
-    let session = String::from_utf8(session).unwrap();
+    let Reply::Integer(session) = ask(&mut client, &["RAFT.SESSION", "OPEN"]) else {
+        panic!("none")
+    };
+    let session = session.to_string();
     ask(&mut client, &["RAFT.DO", &session, "1", "FLUSHDB", "nonsense"]);
     assert_eq!(ask(&mut client, &["RAFT.DO", &session, "2", "FLUSHALL"]), ok());
     assert_eq!(command(&next(&mut cluster, 1)), "flushall");
 
     ask(&mut client, &["ACL", "DELUSER", "a\"\n\u{1b}[2J"]);
     assert_eq!(command(&next(&mut cluster, 1)), r#"acl|deluser "a\"\n\x1b[2J""#);
+}
+
+#[test]
+fn the_flush_of_a_script_is_logged_once_unless_it_is_rolled_back() {
+    let mut cluster = Cluster::start_new(1, &[]);
+    cluster.ask(1, &["ACL", "SETUSER", "ann", "on", ">sesame", "~*", "+@all"]);
+    cluster.ask(1, &["CONFIG", "SET", "maxmemory", "1mb"]);
+    cluster.log_where(1, |line| line.contains("command=config|set"));
+    for database in ["3", "4"] {
+        let mut ann = cluster.client(1);
+        assert_eq!(ask(&mut ann, &["AUTH", "ann", "sesame"]), ok());
+        let too_large = "redis.call('flushall') redis.call('setrange', 'a', 60000000, 'x')";
+        assert!(matches!(ask(&mut ann, &["EVAL", too_large, "0"]), Reply::Error(_)));
+        let flush = "redis.call('select', ARGV[1]) return redis.call('flushdb')";
+        assert_eq!(ask(&mut ann, &["EVAL", flush, "0", database]), ok());
+        let index = cluster.caught_up();
+        let wanted = format!(
+            "user=\"ann\" client=- index={index} outcome=done command=script-flush \"{database}\""
+        );
+        assert_eq!(next(&mut cluster, 1), wanted);
+        cluster.kill(1);
+        cluster.start(1);
+    }
 }
 
 #[test]
@@ -97,6 +122,19 @@ fn a_change_whose_outcome_the_client_never_learns_is_logged() {
     client.write_all(b"FLUSHALL\r\n").unwrap();
     drop(client);
     assert!(next(&mut cluster, leader).ends_with("index=- outcome=unknown command=flushall"));
+}
+
+#[test]
+fn a_start_from_a_backup_is_logged() {
+    let (mut cluster, directory) = (Cluster::start_new(1, &[]), tempfile::tempdir().unwrap());
+    let (index, file) = (cluster.caught_up(), directory.path().join("backup.raft"));
+    succeeds(raft().arg("backup").arg(&file).args(["--at", &cluster.address(1)]));
+    cluster.kill(1);
+    let config = cluster.data(1).with_extension("toml");
+    succeeds(raft().arg("restore").arg(&file).arg("--config").arg(config));
+    cluster.start_node(1).unwrap();
+    let wanted = format!("user=local client=- index={index} outcome=done command=restore");
+    assert_eq!(next(&mut cluster, 1), wanted);
 }
 
 #[test]

@@ -36,6 +36,7 @@ pub async fn serve<B: Backend>(
                 parameter_sync::follow_as_witness(&task_server, &*task_backend),
                 maintenance::close_idle(&task_server),
                 maintenance::sample_rates(&task_server),
+                maintenance::log_script_flushes(&task_server, &*task_backend),
                 maintenance::save_in_background(&task_server, &*task_backend),
             )
         };

@@ -7,6 +7,7 @@ pub mod counts;
 pub mod hot_keys;
 pub mod keys;
 pub(crate) mod replica_output;
+pub mod script_flushes;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::Ordering::Relaxed;
@@ -20,6 +21,7 @@ pub use self::blocked_readers::Reader;
 use self::blocked_readers::Readers;
 use self::command_timer::Stopwatch;
 use self::replica_output::{CloseReason, Outlet, Terms};
+use self::script_flushes::ScriptFlushes;
 use crate::events::counts::Counts;
 use crate::events::hot_keys::HotKeys;
 pub use crate::events::keys::Key;
@@ -160,6 +162,7 @@ struct SharedEvents {
     counts: Counts,
     stopwatch: Stopwatch,
     hot_keys: HotKeys,
+    script_flushes: ScriptFlushes,
     queue: Mutex<Queue>,
 }
 
@@ -313,6 +316,11 @@ impl Events {
     #[inline]
     pub fn hot_keys(&self) -> &HotKeys {
         &self.0.hot_keys
+    }
+
+    /// Returns the flushes that scripts have made.
+    pub fn script_flushes(&self) -> &ScriptFlushes {
+        &self.0.script_flushes
     }
 
     /// Returns the revision of the last command that this node has applied.

@@ -25,6 +25,7 @@ use messages::{Level, LogTime};
 
 use crate::commands::link::replicated_commands;
 use crate::commands::{databases, table};
+use crate::events::script_flushes::ScriptFlush;
 use crate::keyspace::pair::Pair;
 use crate::keyspace::state::Draws;
 use crate::keyspace::store::{EXPIRED_AN_ENTRY, Store};
@@ -35,10 +36,10 @@ use crate::protocol::arguments::Arguments;
 use crate::protocol::deferral::Deferral;
 use crate::protocol::error::Error;
 use crate::protocol::reply;
-use crate::protocol::scope::Scope;
+use crate::protocol::scope::{DATABASES, Scope};
 use crate::state_machine::snapshot::StoreChunks;
 use crate::state_machine::transactions::Transaction;
-use crate::users::{mirror, owner};
+use crate::users::{UserId, mirror, owner};
 
 /// The query whose reply is the revision of the last command, as an integer. At the end of a batch,
 /// it tells a follower which entry has the batch's writes.
@@ -68,6 +69,9 @@ impl StateMachine for Store {
             }
             None => store.execute(request, reply),
         });
+        if self.request.flushed != 0 {
+            self.note_flushes(at, command);
+        }
         self.end_notes();
         self.end_effects();
         self.request.scope = Scope::default();
@@ -199,6 +203,17 @@ impl Store {
         let begin = reply.len();
         self.apply(at, command, reply);
         self.request.of_entry.end_request(self.request.tracer.end(reply, begin));
+    }
+
+    #[cold]
+    fn note_flushes(&mut self, at: Applied, command: &[u8]) {
+        let (flushed, id) = (std::mem::take(&mut self.request.flushed), self.request.scope.user);
+        if command_kinds::has_script(command) {
+            let user = self.state.users.get(id).filter(|_| id != UserId::OPERATOR);
+            let databases = (0..DATABASES).filter(|number| flushed >> number & 1 == 1).collect();
+            let user = user.map(|user| user.name.clone());
+            self.note_script_flush(ScriptFlush { index: at.index, user, databases });
+        }
     }
 
     /// Returns the request within a [signed](event_commands::signed) one, and adopts its author and scope.

@@ -20,8 +20,9 @@ fn tells(client: &mut Client<TcpStream>, request: &str, parts: &[&str]) {
 
 /// Sends the first batch of a server, which must name the key `hold`, and lets it take 300 ms.
 fn slowly(server: &Open, client: &mut Client<TcpStream>, lines: &str) {
+    let earlier = server.script.batches.lock().unwrap().len();
     client.send(&pipeline(lines));
-    server.await_batches(1);
+    server.await_batches(earlier + 1);
     std::thread::sleep(Duration::from_millis(300));
     server.script.hold.add_permits(1);
     lines.lines().for_each(|_| drop(client.reply()));
@@ -285,7 +286,7 @@ fn each_client_has_its_traffic() {
     let server = open(|_| {});
     let [mut client, mut admin] = [server.connect(), server.connect()];
     talk(&mut client, "set a 1 => +OK \n ping => +PONG");
-    tells(&mut admin, "client list id 1", &[" tot-net-in=41 tot-net-out=12 tot-cmds=2\n"]);
+    tells(&mut admin, "client list id 1", &[" tot-net-in=41 tot-net-out=12 tot-cmds=2 tls=no\n"]);
 }
 
 #[test]

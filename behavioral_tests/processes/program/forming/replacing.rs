@@ -27,7 +27,7 @@ impl Site {
 #[test]
 fn one_command_restores_a_cluster_that_serves() {
     let site = Site::new();
-    let (_nodes, cluster) = site.bootstrap();
+    let (mut nodes, cluster) = site.bootstrap();
     site.ok(0, "backup monday.raft");
     site.ok(0, "cli set kept wrong");
 
@@ -52,6 +52,7 @@ fn one_command_restores_a_cluster_that_serves() {
         assert!(site.data(node).join("aside-1/superblock").exists());
         assert_eq!(site.uploads(node), 0);
     }
+    logs(&mut nodes[0], "outcome=done command=raft.takeover \"PREPARE\"");
 }
 
 #[test]

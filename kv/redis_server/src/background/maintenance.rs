@@ -1,10 +1,12 @@
-//! What a node does beside its connections: it closes those that are idle, samples their rates, and takes
-//! the snapshots of `BGSAVE`.
+//! What a node does beside its connections: it closes those that are idle, samples their rates,
+//! logs the flushes of scripts, and takes the snapshots of `BGSAVE`.
 
 use std::time::Duration;
 
+use admin::server::audit::{Actor, Change, User};
 use servers::os::lazy_timer;
 use states::Micros;
+use store::events::script_flushes::ScriptFlush;
 use tokio::task::AbortHandle;
 
 use crate::backend::Backend;
@@ -44,6 +46,22 @@ pub async fn sample_rates(server: &RedisServer) {
         server.statistics.borrow_mut().sample(now);
         server.sample_traffic(now);
         lazy_timer::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Adds the flushes of scripts to the audit trail. The entries that the node had before it started
+/// are left out, since it only replays them. Never returns.
+pub async fn log_script_flushes(server: &RedisServer, backend: &impl Backend) {
+    let replayed = backend.status().last.index;
+    loop {
+        lazy_timer::sleep(POLL_INTERVAL).await;
+        let flushes = server.listeners.iter().flat_map(|it| it.events.script_flushes().take());
+        for ScriptFlush { index, user, databases } in flushes.filter(|it| it.index > replayed) {
+            let actor = Actor { user: user.map_or(User::Secret, User::Named), address: None };
+            let databases = Vec::from_iter(databases.iter().map(u8::to_string));
+            Change::new(actor, "script-flush", databases.iter().map(String::as_bytes))
+                .done(Some(index));
+        }
     }
 }
 

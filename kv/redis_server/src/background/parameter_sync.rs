@@ -14,7 +14,10 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns at once on a node that holds data, and never on a witness.
 pub async fn follow_as_witness(server: &RedisServer, backend: &impl Backend) {
-    while !server.kind().holds_data() {
+    if !server.settings.access.is_witness {
+        return;
+    }
+    loop {
         lazy_timer::sleep(POLL_INTERVAL).await;
         let operations = vec![Operation::Query(GAUGE.into())];
         let batch = Batch { arrived: (server.settings.clock)(), operations, stale: None };

@@ -86,7 +86,7 @@ impl<B: Backend> Connection<B> {
         let (server, backend) = (&*self.permit.server, &*self.backend);
         let not_shared = if changes.shared.is_empty() {
             None
-        } else if !server.kind().holds_data() {
+        } else if server.settings.access.is_witness {
             Some(NotShared::Witness)
         } else {
             match memory_limit::confirmed(server, backend).await {

@@ -10,6 +10,7 @@ use messages::Level;
 use crate::events::command_timer::Stopwatch;
 use crate::events::hot_keys::HotKeys;
 use crate::events::replica_output::CloseReason;
+use crate::events::script_flushes::ScriptFlush;
 use crate::events::{Event, Events};
 use crate::keyspace::state::Local;
 use crate::keyspace::store::Store;
@@ -39,6 +40,10 @@ impl Store {
         if self.local.events.has_waiters() && self.local.is_serving {
             self.local.events.tell_changed(self.request.scope.database, key);
         }
+    }
+
+    pub(crate) fn note_script_flush(&self, flush: ScriptFlush) {
+        self.local.events.script_flushes().push(flush);
     }
 
     pub(super) fn announce_all(&self) {

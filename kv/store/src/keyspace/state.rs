@@ -90,6 +90,8 @@ pub struct Request {
     /// Whether it is for a client that has waited with it.
     pub has_slept: bool,
     pub tracer: Tracer,
+    /// A bit for each database that it has flushed, for the audit trail.
+    pub flushed: u16,
 }
 
 impl Request {

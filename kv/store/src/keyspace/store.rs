@@ -306,6 +306,7 @@ impl Store {
     /// Removes all keys of the selected database.
     pub(crate) fn clear(&mut self) {
         self.announce_all();
+        self.request.flushed |= 1 << self.request.scope.database;
         let old = std::mem::take(self.database());
         // Below level 11, nodes differ in how many empty databases they clear.
         if !old.pairs.is_empty() {

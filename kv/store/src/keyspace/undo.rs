@@ -65,6 +65,7 @@ impl Store {
             self.in_database(database, |store| store.put_back(before));
         }
         self.state.feed.clear_pending();
+        self.request.flushed = 0;
         if let Some(position) = to.events {
             self.local.events.truncate(position);
         }

@@ -23,6 +23,11 @@ pub fn of(command: &[u8]) -> u64 {
     }
 }
 
+/// Returns whether an encoded request runs a script or a function.
+pub fn has_script(command: &[u8]) -> bool {
+    of(command) & SCRIPT != 0
+}
+
 fn unscoped(command: &[u8]) -> Arguments<'_> {
     let mut request = Arguments::again(command);
     Scope::take(&mut request);
