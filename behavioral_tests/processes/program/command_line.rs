@@ -128,6 +128,7 @@ fn every_help_has_an_example_and_goes_to_stdout() {
         "watch",
         "check-config",
         "status",
+        "clients",
         "backup",
         "archive",
         "restore",

@@ -41,7 +41,7 @@ impl Drop for Reserved {
 pub fn allows(command: &str, is_short: bool) -> bool {
     match command.split('|').next().unwrap_or_default() {
         "auth" | "config" | "raft.status" | "raft.history" | "raft.member" => true,
-        "raft.record" | "raft.traffic" | "raft.takeover" => true,
+        "raft.record" | "raft.traffic" | "raft.takeover" | "raft.transfer" => true,
         "client" => matches!(command, "client|list" | "client|kill"),
         "info" | "select" | "scan" | "del" | "unlink" | "flushdb" | "flushall" => is_short,
         name => is_short && name.starts_with("raft."),

@@ -14,7 +14,7 @@ pub struct Snapshot {
     pub at: Option<String>,
 }
 
-/// Lists the clients of all nodes, or disconnects a user everywhere
+/// Lists the clients of all nodes, or disconnects a user
 #[derive(Debug, StructOpt)]
 #[structopt(after_help = "\
 Connections of one host to one node are listed together if their user, name and use
