@@ -223,6 +223,7 @@ fn the_store_has_layers_and_no_cycle() {
         "users",
         "scripts",
         "capacity",
+        "parameters",
         "subscriptions",
         "feed",
         "link",
