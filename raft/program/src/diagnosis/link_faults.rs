@@ -91,6 +91,11 @@ pub fn transports_differ<'a>(statuses: impl IntoIterator<Item = &'a ClusterStatu
     BTreeSet::from_iter(statuses.into_iter().filter_map(|it| it.transport.as_ref())).len() > 1
 }
 
+/// Returns whether a node is running, but has refused the secret of the command that asked it.
+pub fn refuses_secret(warning: &TroubleStatus) -> bool {
+    warning.kind == "error" && LinkFault::of(&warning.text, false) == LinkFault::Secret
+}
+
 /// Returns the nodes that a `no-leader` warning misses, each with the reason.
 pub fn missed_by(warning: &TroubleStatus) -> impl Iterator<Item = (&str, &str)> {
     let text = if warning.kind == "no-leader" { &*warning.text } else { "" };

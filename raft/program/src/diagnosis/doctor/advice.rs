@@ -52,6 +52,10 @@ pub fn for_warning(warning: &TroubleStatus, evidence: &Evidence) -> String {
                       restart them one at a time."
             .into(),
         "wrong-clock" => format!("Enable NTP on the host of node {node}."),
+        "error" if link_faults::refuses_secret(warning) => format!(
+            "Node {node} is running, but refuses this command's secret: {}.",
+            LinkFault::Secret.remedy()
+        ),
         "error" => format!(
             "Node {node} is running, but refuses this command. Check the address, the password and \
              the TLS settings that the command uses, and the node's server log."

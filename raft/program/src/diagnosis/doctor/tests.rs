@@ -325,6 +325,33 @@ fn the_advice_for_an_unreachable_node_follows_the_cause() {
 }
 
 #[test]
+fn the_advice_for_a_node_that_refuses_the_secret_names_it() {
+    let mut evidence = cluster(|_, _, _| {});
+    warn(&mut evidence, 1, "error", None);
+    evidence.nodes[1].status.troubles[0].text = "it does not accept this cluster.secret".into();
+    check(&evidence, &["error"], "set the same cluster.secret");
+}
+
+#[test]
+fn settings_are_compared_only_between_nodes_that_should_agree() {
+    for (kind, key, findings) in [
+        (NodeKind::Data, "client.mode", &["settings-differ"][..]),
+        (NodeKind::Witness, "client.mode", &[]),
+        (NodeKind::Witness, "raft.election", &["settings-differ"]),
+        (NodeKind::Standby, "raft.election", &[]),
+    ] {
+        let mut evidence = cluster(|_, _, _| {});
+        evidence.kinds.insert("c".into(), kind);
+        for (node, value) in evidence.nodes.iter_mut().zip(["1", "1", "2"]) {
+            node.status.settings.insert(key.into(), value.into());
+        }
+        let words =
+            if findings.is_empty() { "No problem" } else { "2 on node c, but 1 on nodes a, b" };
+        check(&evidence, findings, words);
+    }
+}
+
+#[test]
 fn the_advice_for_a_lost_node_follows_the_shape_of_the_cluster() {
     for (kinds, words) in [
         (vec![], "add a new node, and then run `raft member remove c`"),

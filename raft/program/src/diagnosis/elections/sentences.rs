@@ -147,6 +147,12 @@ pub fn why_no_leader(
     if answers < majority + lost.len() && silent(accounts, status).is_some() {
         lines.push(if *has_standbys { START_OR_TAKE_OVER } else { START_OR_RECOVER }.to_owned());
     }
+    let refusing = status.troubles.iter().filter(|it| link_faults::refuses_secret(it));
+    let refusing: BTreeSet<&str> = refusing.map(|it| &*it.node).collect();
+    if !refusing.is_empty() {
+        let remedy = LinkFault::Secret.remedy();
+        lines.push(format!("this command's secret is refused by {}: {remedy}", nodes(&refusing)));
+    }
     // A recovering node asks for no votes, so the others miss it on a working network, too.
     let running = &answering - &lost;
     let missed = status.troubles.iter().flat_map(link_faults::missed_by);
@@ -321,6 +327,11 @@ mod tests {
         let lines = why_no_leader(&accounts, &warned("no-leader", text), &Shape::default());
         let remedy = LinkFault::Secret.remedy();
         let expected = format!("clients can reach nodes 1 and 3, but some nodes cannot: {remedy}");
+        assert_eq!(lines.last(), Some(&expected));
+
+        let refusal = warned("error", "TLS: the other end does not accept this cluster.secret");
+        let lines = why_no_leader(&accounts[..1], &refusal, &Shape::default());
+        let expected = format!("this command's secret is refused by node 2: {remedy}");
         assert_eq!(lines.last(), Some(&expected));
     }
 
