@@ -20,6 +20,7 @@ use crate::keyspace::replica_writer::Effects;
 use crate::link::Link;
 use crate::memory::deadline::Clock;
 use crate::memory::hasher::Hasher;
+use crate::parameters::Parameters;
 use crate::protocol::scope::Scope;
 use crate::scripts::Scripts;
 use crate::scripts::step_budget::Allowance;
@@ -53,6 +54,7 @@ pub struct Replicated {
     pub capacity: Capacity,
     /// What follows from `capacity`.
     pub limits: Limits,
+    pub parameters: Parameters,
     pub subscriptions: Subscriptions,
     /// The events of keys that subscribers get.
     pub notified: Classes,
@@ -88,6 +90,8 @@ pub struct Request {
     /// Whether it is for a client that has waited with it.
     pub has_slept: bool,
     pub tracer: Tracer,
+    /// A bit for each database that it has flushed, for the audit trail.
+    pub flushed: u16,
 }
 
 impl Request {
