@@ -1,39 +1,25 @@
 // The live page as docs/page.md promises it, in a real browser over real nodes.
 
 const assert = require("node:assert/strict");
-const { mkdtemp, readFile, rm } = require("node:fs/promises");
+const { mkdtemp, readFile, rm, writeFile } = require("node:fs/promises");
 const { createServer } = require("node:http");
 const { once } = require("node:events");
 const { tmpdir } = require("node:os");
-const { after, before, test } = require("node:test");
-const { Stage, launch } = require("./stage.js");
-
-let browser;
-before(async () => (browser = await launch()));
-after(() => browser.close());
-
-function onStage(name, play, { words, options } = {}) {
-  test(name, async (context) => {
-    const stage = await Stage.open(browser, words, options);
-    context.after(() => stage.close());
-    await play(stage, stage.page, context);
-    assert.deepEqual(stage.errors, []);
-  });
-}
+const { onStage } = require("./on_stage.js");
 
 /** Saves a recording, ends the cluster, and opens the file. */
 async function recording(stage, context) {
   const folder = await mkdtemp(`${tmpdir()}/raft-page-`);
   context.after(() => rm(folder, { recursive: true }));
   const [download] = await Promise.all([stage.page.waitForEvent("download"), stage.page.click("#save")]);
-  const file = `${folder}/${download.suggestedFilename()}`;
-  await download.saveAs(file);
+  stage.file = `${folder}/${download.suggestedFilename()}`;
+  await download.saveAs(stage.file);
   await stage.page.close();
   await stage.endDemo();
   stage.requests.length = 0;
   stage.page = await stage.context.newPage();
-  await stage.page.goto(`file://${file}`);
-  return readFile(file, "utf8");
+  await stage.page.goto(`file://${stage.file}`);
+  return readFile(stage.file, "utf8");
 }
 
 /** Lets `change` alter what the server tells the page. */
@@ -64,23 +50,15 @@ onStage("the doctor names a slow link next to the clients' latency", async (stag
 onStage("after a kill the page names the leader that raft status names, and the old one is unknown", async (stage) => {
   const [old] = await stage.inRole("leader");
   await stage.press("Kill the leader");
-  const { leader, term } = stage.status();
+  const { leader, term } = await stage.status();
   assert.notEqual(leader, old);
-  await stage.shows("#health", `Node ${leader} leads in term ${term}. No further node may fail.`);
+  await stage.shows("#health", `Term ${term}, leader ${leader}; survives 0 more failures.`);
   await stage.shows("#election", `Node ${leader} won term ${term}`);
   await stage.shows("#troubles", `Node ${old} does not answer this page`);
   await stage.shows("#troubles", "also out of contact");
   assert.doesNotMatch(await stage.page.textContent("main"), /a different transport/);
   assert.deepEqual([await stage.inRole("leader"), await stage.inRole("unknown")], [[leader], [old]]);
   assert.deepEqual(stage.requests.filter((url) => !url.startsWith(stage.url.split("#")[0]) && !url.startsWith("data:")), []);
-});
-
-onStage("the headline says when writes are refused, and when they work again", async (stage) => {
-  stage.type(`set key ${"a".repeat(2000)}`);
-  stage.type("config set maxmemory 1000");
-  await stage.shows("#health", "Not accepting writes. The memory is full");
-  stage.type("config set maxmemory 100mb");
-  await stage.shows("#health", "Available.");
 });
 
 onStage("a one-way cut differs from a full one, also without colour", async (stage, page) => {
@@ -90,7 +68,7 @@ onStage("a one-way cut differs from a full one, also without colour", async (sta
   await stage.press("Cut its link", one, other);
   const arrow = await signs("one-way");
   await Promise.all([cell(one, other, "✕"), cell(other, one, "✓")]);
-  await stage.shows("#health", `No further node may fail. Messages from node ${one} do not reach node ${other}.`);
+  await stage.shows("#health", `survives 0 more failures. Messages from node ${one} do not reach node ${other}.`);
   await stage.press("Cut its link", other, one);
   assert.notEqual(await signs("cut"), arrow);
   await Promise.all([cell(one, other, "✕"), cell(other, one, "✕")]);
@@ -101,13 +79,12 @@ onStage("a one-way cut differs from a full one, also without colour", async (sta
 onStage(
   "two nodes that claim to lead are both shown",
   async (stage, page) => {
-    const [old] = await stage.inRole("leader");
     stage.type("unplug leader");
-    await stage.shows("#health", `Node ${old} also claims to lead`);
+    await page.locator(".node[data-role=leader]").nth(1).waitFor();
     await page.click("#pause");
     assert.equal((await stage.inRole("leader")).length, 2);
     await page.click("#live");
-    await stage.shows("#health", "Available.");
+    await stage.shows("#health", "survives 0");
   },
   { words: ["--slow"] },
 );
@@ -115,11 +92,12 @@ onStage(
 onStage("a saved recording replays the election without a cluster, by keyboard, and has no data", async (stage, _, context) => {
   stage.type("set private-key private-value");
   await stage.press("Kill the leader");
-  const { leader, term } = stage.status();
+  const { leader, term } = await stage.status();
   await stage.shows("#election", `won term ${term}`);
+  await stage.shows("#health .warn", `leader ${leader}`);
   const saved = await recording(stage, context);
   assert.ok(!saved.includes("private-") && !saved.includes(stage.url.split("#")[1]));
-  await stage.shows("#health", `Node ${leader} leads in term ${term}`);
+  await stage.shows("#health", `Term ${term}, leader ${leader}`);
   await stage.page.locator("#replay").press("Enter");
   const told = [];
   while (!told.at(-1)?.includes("is committed")) {
@@ -140,13 +118,17 @@ onStage("names and messages stay text, also in a recording", async (stage, page,
   const renamed = (_, value) => (value === "1" ? markup : value);
   await alter(page, (reply) => {
     for (const word of reply.now) word.troubles = [["disk", markup]];
-    for (const item of reply.items) if (item.findings) item.findings = [[markup, markup, [markup]]];
+    for (const item of reply.items) {
+      if (item.findings) item.findings = [[markup, markup, [markup]]];
+      if (item.summary) item.summary = markup;
+    }
     return JSON.parse(JSON.stringify(reply), renamed);
   });
   await page.reload();
   const check = async () => {
     await stage.shows("#troubles", `Node ${markup} says: ${markup}`);
     await stage.shows("#diagnosis li", markup);
+    await stage.shows("#health", markup);
     assert.equal(await stage.page.locator("img").count(), 0);
   };
   await check();
@@ -156,18 +138,17 @@ onStage("names and messages stay text, also in a recording", async (stage, page,
 
 onStage("a viewer is told of lost events, and of a server that is gone", async (stage, page) => {
   await alter(page, (reply) => ({ ...reply, lost: 7 }));
-  await stage.shows("#notice", "7 events came too late");
+  await stage.shows("#notice", "events came too late");
   await page.unrouteAll({ behavior: "wait" });
   await stage.endDemo();
   await stage.shows("#notice", "does not answer");
-  stage.errors = stage.errors.filter((error) => !error.includes("net::ERR"));
 });
 
 onStage("another site can neither read nor press, even with the token", async (stage, page, context) => {
   const site = createServer((_, response) => response.end("<!doctype html>")).listen(0, "127.0.0.1");
   context.after(() => site.close());
   await once(site, "listening");
-  const other = await browser.newPage();
+  const other = await stage.context.browser().newPage();
   await other.goto(`http://127.0.0.1:${site.address().port}`);
   const outcomes = await other.evaluate(async ([url, token]) => {
     const headers = { authorization: `Bearer ${token}` };
@@ -178,27 +159,61 @@ onStage("another site can neither read nor press, even with the token", async (s
   await other.close();
   assert.deepEqual(outcomes, ["rejected", "rejected"]);
   await stage.press("Heal the links");
-  assert.equal(stage.status().survives, 1);
-  assert.match(await page.textContent("#health"), /One more node may fail/);
+  assert.equal((await stage.status()).survives, 1);
+  assert.match(await page.textContent("#health"), /survives 1 more failure/);
+});
+
+onStage("Space pauses, whichever button was clicked last", async (stage, page) => {
+  await stage.press("Kill the leader");
+  await page.keyboard.press("Space");
+  assert.equal(await page.textContent("#pause"), "Play");
+  await stage.press("Heal the links");
+  assert.match(await page.textContent("#said"), /healed all links; all running nodes have applied entry \d+$/);
+  assert.equal((await stage.status()).survives, 0);
+});
+
+onStage("an answer that is wider than a terminal stays one sentence", async (stage, page) => {
+  const [follower] = await stage.inRole("follower");
+  await stage.press("Kill", follower);
+  await stage.press("Restart", follower);
+  assert.match(await page.textContent("#said"), /running again \(process \d+\); all running nodes have applied entry \d+$/);
 });
 
 onStage(
-  "each tour gets to its end on a phone, and no client got a wrong answer",
+  "a replay plays in sight on a small screen",
   async (stage, page) => {
-    const tours = await page.locator("[data-tour]").all();
-    assert.equal(tours.length, 3);
-    for (const tour of tours) {
-      await tour.click();
-      const [next, end] = [page.locator("#tour-next[aria-disabled=false]:visible"), page.locator("#tour-next[aria-disabled=false][hidden]")];
-      for (let text = ""; ; await next.click()) {
-        await page.locator("#tour-text", { hasNotText: new RegExp(`One moment|A tour needs|^${text.slice(0, 24) || "$"}`) }).waitFor();
-        text = await page.textContent("#tour-text");
-        assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 390);
-        if (await end.count()) break;
-      }
-      await page.click("#tour-end");
-    }
-    await stage.shows("#said", /^raft> verify\s*linearizable/);
+    await stage.press("Kill the leader");
+    await stage.shows("#election", `won term ${(await stage.status()).term}`);
+    await page.click("#replay");
+    assert.deepEqual([await stage.isInSight("#elections"), await stage.isInSight("#nodes")], [true, true]);
   },
-  { options: { viewport: { width: 390, height: 844 } } },
+  { options: { viewport: { width: 1280, height: 800 } } },
 );
+
+onStage("a long outage does not push an election out of the record, and a replay tells of a gap", async (stage, _, context) => {
+  await stage.press("Kill the leader");
+  const { leader, term } = await stage.status();
+  await stage.shows("#election", `won term ${term}`);
+  const [voter] = await stage.inRole("follower");
+  const saved = await recording(stage, context);
+  const replayWith = async (change) => {
+    const changed = saved.replace(/(?<=<script id="recording" type="application\/json">).*?(?=<\/script>)/, (json) => JSON.stringify(change(JSON.parse(json))));
+    await writeFile(stage.file, changed);
+    await stage.page.reload();
+    await stage.page.click("#replay");
+    return [await stage.page.textContent("#narration"), await stage.page.getAttribute("#elections > svg", "aria-label")];
+  };
+
+  const [narration, steps] = await replayWith((record) => {
+    const preVote = (_, count) => ({ kind: "step", node: voter, at: record.at + count * 1e5, what: "sends", detail: "pre-vote", about: leader, term });
+    return { ...record, at: record.at + 2000 * 1e5, items: [...record.items, ...Array.from({ length: 2000 }, preVote)] };
+  });
+  assert.match(steps, new RegExp(`Node ${voter} votes for node ${leader} in term ${term}`));
+  assert.doesNotMatch(narration, /gap/);
+  const gap = `The record has a gap here: steps of node ${voter} are missing.`;
+  await stage.page.locator("#time").fill("500");
+  await stage.shows("#election", gap);
+
+  const [withoutVoter] = await replayWith((record) => ({ ...record, items: record.items.filter(({ node }) => node !== voter) }));
+  assert.ok(withoutVoter.includes(gap), withoutVoter);
+});

@@ -36,8 +36,8 @@ async function forReadme(browser) {
   const stage = await Stage.open(browser, [], { viewport: { width: 1280, height: 1200 } });
   await stage.press("Kill the leader");
   await stage.press("Restart", (await stage.inRole("unknown"))[0]);
-  await trickle(stage.status().leader_address, 32);
-  await stage.shows("#health", "One more node may fail");
+  await trickle((await stage.status()).leader_address, 32);
+  await stage.shows("#health", "survives 1 more failure");
   await stage.page.mouse.move(0, 0);
   await stage.page.screenshot({ path: `${__dirname}/../../docs/page.png` });
   await stage.close();

@@ -1,20 +1,49 @@
-// A demonstration with its page open in Chromium, for the tests, the pictures and the figures.
+// A demonstration with its page open in a browser, for the tests, the pictures and the figures.
 
-const { execFileSync, spawn } = require("node:child_process");
+const assert = require("node:assert/strict");
+const { execFile, spawn } = require("node:child_process");
 const { once } = require("node:events");
 const { createInterface } = require("node:readline");
-const { chromium } = require("playwright-core");
+const { setTimeout: sleep } = require("node:timers/promises");
+const { chromium, _bidiFirefox: firefox } = require("playwright-core");
 
 const PATIENCE = 60_000;
 
-const launch = () => chromium.launch({ executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium" });
+/** Starts the Firefox that $FIREFOX names, or else Chromium. Playwright drives an unpatched Firefox by WebDriver BiDi. */
+function launch() {
+  const { FIREFOX, CHROMIUM = "/usr/bin/chromium" } = process.env;
+  return FIREFOX ? firefox.launch({ channel: "moz-firefox", executablePath: FIREFOX }) : chromium.launch({ executablePath: CHROMIUM });
+}
+
+/** Repeats a check until it passes. */
+async function eventually(check) {
+  for (const end = Date.now() + PATIENCE; ; await sleep(200)) {
+    try {
+      return await check();
+    } catch (error) {
+      if (Date.now() > end) throw error;
+    }
+  }
+}
+
+/** Returns whether most of an element is in the window, and not behind a footer that it is no part of. */
+const isInSight = (page, selector) =>
+  page.locator(selector).evaluate((element) => {
+    const { top, bottom, height } = element.getBoundingClientRect();
+    const room = element.closest("footer") ? innerHeight : document.querySelector("footer").getBoundingClientRect().top;
+    return height > 0 && Math.min(bottom, room) - Math.max(top, 0) >= 0.9 * height;
+  });
 
 class Stage {
   /** What the browser has complained of, and the addresses that it has asked for. */
   errors = [];
   requests = [];
+  /** The recording that a test has saved. */
+  file = null;
   #banner = "";
+  #printed = "";
   #demo;
+  #hasEnded = false;
 
   /** `words` are for `raft demo`, `options` for Playwright's `newContext`. */
   static async open(browser, words = [], options = {}) {
@@ -25,15 +54,16 @@ class Stage {
       stage.url = line.match(/^the page is at (.*)/)?.[1];
       if (stage.url) break;
     }
-    stage.#demo.stdout.resume();
+    stage.#demo.stdout.on("data", (text) => (stage.#printed += text)).resume();
     stage.context = await browser.newContext({ viewport: { width: 1440, height: 900 }, ...options });
     stage.context.setDefaultTimeout(PATIENCE);
     stage.context.on("request", (request) => stage.requests.push(request.url()));
     stage.context.on("weberror", (error) => stage.errors.push(error.error().stack));
-    stage.context.on("console", (message) => message.type() === "error" && stage.errors.push(message.text()));
+    const isExpected = (text) => stage.#hasEnded && text.includes("net::ERR");
+    stage.context.on("console", (message) => message.type() === "error" && !isExpected(message.text()) && stage.errors.push(message.text()));
     stage.page = await stage.context.newPage();
     await stage.page.goto(stage.url);
-    await stage.shows("#health", /Available.*may fail/);
+    await stage.shows("#health", /survives \d/);
     return stage;
   }
 
@@ -57,6 +87,17 @@ class Stage {
     this.#demo.stdin.write(`${line}\n`);
   }
 
+  /** Types a line, and waits until the prompt has printed a text. */
+  run(line, text) {
+    this.#printed = "";
+    this.type(line);
+    return eventually(() => assert.ok(this.#printed.includes(text), this.#printed));
+  }
+
+  isInSight(selector) {
+    return isInSight(this.page, selector);
+  }
+
   /** Returns the names of the nodes that the page shows in a role. */
   inRole(role, page = this.page) {
     return page.locator(`.node[data-role=${role}]`).evaluateAll((nodes) => nodes.map((node) => node.dataset.name));
@@ -67,14 +108,21 @@ class Stage {
     return [...new Set(this.#banner.split("the page")[0].match(/127\.0\.0\.1:\d+/g))];
   }
 
+  /** Runs a subcommand on the cluster. Returns its exit code and its output. */
+  command(...words) {
+    return new Promise((resolve) =>
+      execFile(process.env.RAFT, [...words, "--at", this.addresses.join()], (error, output) =>
+        resolve({ code: error?.code ?? 0, lines: output.trimEnd().split("\n") })));
+  }
+
   /** Returns what `raft status` says. */
-  status() {
-    const words = ["status", "-o", "json", "--at", this.addresses.join()];
-    return JSON.parse(execFileSync(process.env.RAFT, words));
+  async status() {
+    return JSON.parse((await this.command("status", "-o", "json")).lines.join(""));
   }
 
   async endDemo() {
     if (this.#demo.exitCode !== null || this.#demo.signalCode) return;
+    this.#hasEnded = true;
     this.#demo.kill();
     await once(this.#demo, "exit");
   }
@@ -85,4 +133,4 @@ class Stage {
   }
 }
 
-module.exports = { Stage, launch };
+module.exports = { Stage, eventually, isInSight, launch };

@@ -2,6 +2,8 @@
 // text, so nothing that a node says can be markup.
 
 const SVG = "http://www.w3.org/2000/svg";
+/** Pixels that `reveal` leaves around a section. */
+const MARGIN = 8;
 
 export const byId = (id) => document.getElementById(id);
 
@@ -70,3 +72,10 @@ export function gauge(name, value, share, colour = "main") {
 
 /** Lets a button keep the focus while it has no use. */
 export const enable = (id, isEnabled) => byId(id).setAttribute("aria-disabled", !isEnabled);
+
+/** Scrolls an element's section into view, unless it is all there. The footer covers the bottom of the window. */
+export function reveal(element) {
+  const { top, bottom } = element.closest("section").getBoundingClientRect();
+  const room = document.querySelector("footer").getBoundingClientRect().top;
+  if (top < 0 || bottom > room) scrollBy(0, top < 0 ? top - MARGIN : Math.min(top - MARGIN, bottom + MARGIN - room));
+}

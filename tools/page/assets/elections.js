@@ -22,10 +22,9 @@ export function shownAt({ moments, elections }, view, place) {
     const title = view.leaders.length ? "The latest steps." : "The latest steps. Nobody has won.";
     return { title, first: Math.max(0, last + 1 - RECENT, (election?.last ?? -1) + 1), last };
   }
-  const took = time(moments[election.last].at - moments[election.first].at);
   const steps = election.last + 1 - election.first;
   const more = steps > SEEN ? ` Scroll for all ${steps} steps.` : "";
-  return { ...election, title: `Node ${election.winner} won term ${election.term} at ${clock(election.at)}, in ${took}.${more}` };
+  return { ...election, title: `Node ${election.winner} won term ${election.term} at ${clock(election.at)}, in ${time(election.took)}.${more}` };
 }
 
 function colourOf({ what, detail }) {

@@ -1,31 +1,30 @@
 // What an operator looks for first: the doctor's findings, the nodes' warnings, and the reach of backups.
 
 import { h } from "dom";
-import { countUntil } from "record";
-import { SECOND, capital, nodes } from "units";
+import { SECOND, capital, clock, nodes } from "units";
 
-/** An older diagnosis is not shown. */
-const STALE = 15 * SECOND;
 /** The warnings that only say that another node is gone. */
 const OF_ABSENCE = ["silent", "unreached", "behind"];
 
 const item = (kind, ...content) => h("li", {}, h("code", {}, kind), content);
 const withCode = (text) => text.split("`").map((part, place) => (place % 2 ? h("code", {}, part) : part));
 
-export function diagnosis({ diagnoses }, at) {
-  const newest = diagnoses[countUntil(diagnoses, at) - 1];
-  if (!newest || at - newest.at > STALE) return h("p.soft", {}, "No diagnosis yet.");
-  const { latency, findings, notes } = newest;
-  const advised = ([kind, cause, advice]) => item(kind, capital(cause), h("p.soft", {}, withCode(advice.join(" "))));
+export function diagnosis(record, view) {
+  const newest = view.nodes.some(({ isKnown }) => isKnown) && record.verdictAt("diagnosis", view);
+  if (!newest) return h("p.soft", {}, "No diagnosis for this time.");
+  const { findings, conclusion, notes, isCurrent, began } = newest;
+  const advised = ([kind, cause, advice]) => item(kind, capital(cause), advice.map((line) => h("p.soft", {}, withCode(line))));
   return [
-    findings.length ? h("ul", {}, findings.map(advised)) : h("p.good", {}, "No sign of clients that wait too long."),
-    h("ul.notes", {}, [...latency, ...notes].map((line) => h("li", {}, line))),
+    !isCurrent && h("p.warn", {}, `The nodes have changed since this diagnosis of ${clock(began)}.`),
+    findings.length ? h("ul", {}, findings.map(advised)) : h("p", { class: isCurrent ? "good" : "soft" }, conclusion),
+    h("ul.notes", {}, notes.map((line) => h("li", {}, line))),
   ];
 }
 
 export function troubles(view) {
+  if (view.isDisconnected) return [];
   const isAbout = (name, [kind, text]) => OF_ABSENCE.includes(kind) && text.startsWith(`node ${name} `);
-  const [known, unknown] = [true, false].map((wanted) => view.nodes.filter(({ isKnown }) => isKnown === wanted));
+  const [known, unknown] = [true, false].map((wanted) => view.nodes.filter(({ isRecorded, isKnown }) => isRecorded && isKnown === wanted));
   const absence = ({ name, why }) => {
     const others = known.filter(({ frame }) => frame.troubles.some((it) => isAbout(name, it))).map((node) => node.name);
     const more = others.length ? `It is also out of contact with ${nodes(others)}.` : "It may still be running.";

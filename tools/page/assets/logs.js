@@ -44,6 +44,9 @@ function firstDoomed(runs, leader) {
   return Math.min(...clashes);
 }
 
+/** Returns the number of a node's entries that the leader's log contradicts. */
+export const countDoomed = ({ stand }, leader) => Math.max(0, marksOf(stand).last + 1 - firstDoomed(runsOf(stand), leader));
+
 function bar(stand, runs, doomed, x) {
   const { snapshot, committed, last } = marksOf(stand);
   const box = (first, end, attributes) =>

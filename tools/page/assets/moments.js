@@ -25,6 +25,8 @@ function pair(lists) {
         const copies = step.what === "gets" && sent.get(JSON.stringify([step.about, step.node, step.detail, step.term]));
         const cause = (copies || []).findLast(({ at }) => at < step.at + SKEW && at > step.at - LONGEST_WAY);
         if (cause) cause.arrives = true;
+        // Of appends, each end records only the first that it sees, which need not be the same.
+        if (step.what === "gets") step.isOrphan = !cause && step.detail.includes("vote");
         const earliest = Math.max(cause ? cause.at + 1 : 0, steps[place - 1]?.at ?? 0);
         if (step.at < earliest) [step.at, hasMoved] = [earliest, true];
       });
@@ -52,7 +54,7 @@ function electionOf(moments, won, earliest) {
   while (first > earliest && won - first < MOST_OF_AN_ELECTION && moments[first].at - moments[first - 1].at < GAP) first--;
   const done = moments.findIndex((it, place) => place > won && isOwn(it, "commits") && it.stand.term === stand.term);
   const last = Math.min(Math.max(won, done), won + MOST_OF_AN_ELECTION);
-  return { first, last, winner: node, term: stand.term, at };
+  return { first, won, last, winner: node, term: stand.term, at, took: moments[last].at - moments[first].at, isCommitted: done >= 0 };
 }
 
 /** Returns all moments, and the elections with the places of their first and last ones. */

@@ -36,6 +36,8 @@ function link(one, other, at, isCrowded) {
 }
 
 function remarks(node, view) {
+  if (!node.isRecorded) return ["unknown", "not recorded"];
+  if (view.isDisconnected) return ["unknown"];
   if (!node.isKnown) return ["unknown", node.heard ? `for ${time(view.at - node.heard)}` : "never heard"];
   const { term, vote, leader, forgetful } = node.stand;
   const isLearner = view.members.some(({ name, voter }) => name === node.name && !voter);

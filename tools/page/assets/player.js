@@ -75,6 +75,12 @@ export class Player {
     this.#run = { end: this.moments[election.last].at, waiting: READING };
   }
 
+  /** Stops at the moment at which the newest election was won. */
+  goToVictory() {
+    this.#run = null;
+    if (this.elections.length) this.#stand(this.elections.at(-1).won);
+  }
+
   /** Stops the time, or lets it run: slowly within an election. */
   toggle() {
     const election = this.elections.find(({ first, last }) => this.place !== null && first <= this.place && this.place < last);

@@ -1,7 +1,7 @@
 //! Reads the record of each node, by a thread for each, and gathers them on one clock. It needs no
 //! leader. Of a node that does not answer it must never claim more than that.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
@@ -32,6 +32,7 @@ struct Collected {
     cluster: String,
     ring: Ring,
     nodes: BTreeMap<String, Watched>,
+    wiped: BTreeSet<String>,
 }
 
 #[derive(Debug)]
@@ -60,36 +61,68 @@ fn wall() -> i64 {
 impl Collector {
     /// Begins to watch the nodes with these names at these addresses, and all members that they name.
     pub fn start(cluster: String, nodes: BTreeMap<String, String>) -> Collector {
-        let collected = Collected { cluster, ring: Ring::new(MOST_BYTES), nodes: BTreeMap::new() };
+        let collected = Collected {
+            cluster,
+            ring: Ring::new(MOST_BYTES),
+            nodes: BTreeMap::new(),
+            wiped: BTreeSet::new(),
+        };
         let collector = Collector(Arc::new(Mutex::new(collected)));
         nodes.iter().for_each(|(name, address)| collector.watch(name, address, true));
         collector
     }
 
-    /// Adds a line of the demonstration, or its answer.
-    pub fn say(&self, line: &str, answer: Option<&str>) {
-        let said = json!({ "kind": "said", "at": wall(), "line": line, "answer": answer });
-        self.lock().ring.push(&said);
+    /// Adds a line of the demonstration that begins to run, or with its answer or error.
+    pub fn say(&self, line: &str, outcome: Option<Result<String, String>>) {
+        let failed = matches!(outcome, Some(Err(_)));
+        let answer = outcome.map(|it| it.unwrap_or_else(|error| error));
+        self.lock().ring.push(
+            &json!({ "kind": "said", "at": wall(), "line": line, "answer": answer, "failed": failed }),
+        );
     }
 
-    /// Returns the names and addresses of the nodes that answer.
-    pub fn answering(&self) -> Vec<(String, String)> {
+    /// Notes that the demonstration has deleted a node's data, so that no tour does it again.
+    pub fn note_wiped(&self, name: String) {
+        self.lock().wiped.insert(name);
+    }
+
+    /// Returns the addresses of the nodes that answer.
+    pub fn answering(&self) -> Vec<String> {
         let all = self.lock();
-        let nodes = all.nodes.iter().filter(|(_, node)| node.now["kind"] == "frame");
-        nodes.map(|(name, node)| (name.clone(), node.address.clone())).collect()
+        let nodes = all.nodes.values().filter(|node| node.now["kind"] == "frame");
+        nodes.map(|node| node.address.clone()).collect()
     }
 
-    /// Adds what the doctor says now, as an object.
-    pub fn note_diagnosis(&self, mut diagnosis: Value) {
-        (diagnosis["kind"], diagnosis["at"]) = ("diagnosis".into(), wall().into());
-        self.lock().ring.push(&diagnosis);
+    /// Returns the address at which a node is watched.
+    pub fn address_of(&self, name: &str) -> Option<String> {
+        self.lock().nodes.get(name).map(|node| node.address.clone())
+    }
+
+    /// Returns a value that changes when a node falls silent, or reports another term, leader or
+    /// health. A verdict from before such a change is out of date.
+    pub fn outline(&self) -> Value {
+        let of_node = |Watched { now, .. }: &Watched| {
+            json!([now["stand"]["term"], now["stand"]["leader"], now["health"]])
+        };
+        self.lock().nodes.values().map(of_node).collect()
+    }
+
+    /// Adds the object that `judge` returns as an item of this kind, with the times at which `judge`
+    /// began and ended.
+    pub fn note_verdict(&self, kind: &str, judge: impl FnOnce() -> Option<Value>) {
+        let began = wall();
+        if let Some(mut item) = judge() {
+            (item["kind"], item["began"], item["at"]) = (kind.into(), began.into(), wall().into());
+            self.lock().ring.push(&item);
+        }
     }
 
     /// Returns the newest word of each node, and the items from a number on.
     pub(crate) fn read(&self, from: u64, has_buttons: bool) -> String {
         let all = self.lock();
         let now = Vec::from_iter(all.nodes.values().map(|node| &node.now));
-        let head = json!({ "cluster": all.cluster, "at": wall(), "now": now, "demo": has_buttons });
+        let demo = has_buttons.then(|| json!({ "wiped": all.wiped }));
+        let head = json!({ "cluster": all.cluster, "at": wall(), "now": now, "demo": demo });
         all.ring.read(head, from, REPLY)
     }
 

@@ -20,7 +20,7 @@ pub use self::ring::Ring;
 use crate::protocol::archives::ArchiveStatus;
 use crate::protocol::health::Health;
 use crate::protocol::standby::Lags;
-use crate::protocol::status::{ClusterStatus, Embedded, MemberStatus};
+use crate::protocol::status::{ClusterStatus, Embedded, MemberStatus, TroubleStatus};
 
 /// Maximum size of the record, in bytes.
 const MOST_BYTES: usize = 2 << 20;
@@ -28,6 +28,11 @@ const MOST_BYTES: usize = 2 << 20;
 const REPLY: usize = 64 << 10;
 /// Stands for the warning about a link, which may name a key.
 const OF_LINK: &str = "a link to another server is open, so writes are refused; see `raft status`";
+
+/// Returns the text of a warning as the live page may show it, which is without any key.
+pub fn redacted_text(warning: &TroubleStatus) -> &str {
+    if warning.kind == "link" { OF_LINK } else { &warning.text }
+}
 
 /// All that a node knows of itself at one moment.
 pub(crate) struct Sight<'a> {
@@ -165,10 +170,7 @@ impl Sight<'_> {
                 "witness": self.kind_of(it) == NodeKind::Witness,
             })
         });
-        let warnings = named.troubles.iter().map(|warning| match &*warning.kind {
-            "link" => ["link", OF_LINK],
-            kind => [kind, &warning.text],
-        });
+        let warnings = named.troubles.iter().map(|it| [&*it.kind, redacted_text(it)]);
         let limits = named
             .limits
             .iter()

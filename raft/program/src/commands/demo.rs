@@ -26,6 +26,7 @@ use self::prompt::Prompt;
 use self::session::{LineResult, Session};
 use crate::options;
 use crate::terminal::line_editor::Typed;
+use crate::terminal::screen;
 
 /// Maximum number of nodes. More would not show anything new.
 const MOST_NODES: usize = 9;
@@ -145,7 +146,7 @@ fn play_script(
 /// Runs a line and prints its answer. Returns whether the line succeeded, or `Break` if it ends the
 /// demonstration. Fails only if the answer cannot be printed, which ends the demonstration, too.
 fn run(session: &Mutex<Session>, line: &str) -> anyhow::Result<ControlFlow<(), bool>> {
-    match lock(session).run(line) {
+    match lock(session).run(line, screen::width()) {
         Ok(LineResult::Quit) => return Ok(ControlFlow::Break(())),
         Ok(LineResult::Text(text)) if text.is_empty() => {}
         Ok(LineResult::Text(text)) => print::line(text)?,

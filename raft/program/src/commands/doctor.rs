@@ -16,7 +16,7 @@ pub fn doctor(options: options::Doctor) -> anyhow::Result<()> {
     let mut cluster = Cluster::new(options.at.as_deref())?;
     let (first, address) = (status::ask(&mut cluster)?, cluster.address().to_owned());
     drop(cluster); // its connection would count against the node's limit
-    let evidence = doctor::examine(first, &address, options.last)?;
+    let evidence = doctor::examine(first, &address, options.last);
     let diagnosis = report::of(&evidence);
     let width = if std::io::stdout().is_terminal() { screen::width() } else { usize::MAX };
     for line in diagnosis.lines() {

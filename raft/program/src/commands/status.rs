@@ -112,12 +112,23 @@ fn show(cluster: &mut Cluster, options: &options::Status) -> anyhow::Result<()> 
 
 /// Completes the status of the node that answered: adds each member's own report on its role and
 /// its log, and the leader's report on the followers. Also returns the leader's verdict.
-fn whole_view(
+fn whole_view(status: ClusterStatus, address: &str) -> (ClusterStatus, Versions, Option<Health>) {
+    let survey = survey::ask(&status, address, |client| Ok(version(client)));
+    merge(status, survey)
+}
+
+/// Returns the verdict for the live page. `first` is the status of the node at `address`.
+pub(super) fn for_page(first: ClusterStatus, address: &str) -> serde_json::Value {
+    // The page has the versions already, and its user may lack the permission for `INFO`.
+    let survey = survey::ask(&first, address, |_| Ok(None));
+    let (status, _, health) = merge(first, survey);
+    verdict::for_page(&status, health.as_ref())
+}
+
+fn merge(
     mut status: ClusterStatus,
-    address: &str,
+    Survey { answers, failures, leader: newest, health, .. }: Survey<Option<String>>,
 ) -> (ClusterStatus, Versions, Option<Health>) {
-    let Survey { answers, failures, leader: newest, health, .. } =
-        survey::ask(&status, address, |client| Ok(version(client)));
     let ours = Vec::from_iter(answers.iter().map(|(status, _)| status).chain(&newest));
     let leader = ours.iter().filter(|answer| answer.role == "leader").max_by_key(|a| a.term);
     let current = leader.filter(|leader| leader.term >= status.term);

@@ -1,5 +1,7 @@
 //! `raft web`: serves the live page of a cluster until it is ended. Must never change the cluster.
 
+pub(super) mod verdicts;
+
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
 use std::process::{Command, Stdio};
@@ -13,7 +15,6 @@ use console::{print, signals};
 use page::Collector;
 use servers::net::dns;
 
-use crate::diagnosis::doctor;
 use crate::options;
 
 /// Where the page is served unless the user says otherwise.
@@ -42,7 +43,7 @@ pub fn web(options: options::Web) -> anyhow::Result<()> {
     drop(cluster);
     let collector = Collector::start(first.cluster, nodes);
     let url = page::serve(listen, collector.clone(), None)?;
-    doctor::advise(collector);
+    verdicts::supply(&collector);
     print::line(open(&url))?;
     loop {
         thread::park();

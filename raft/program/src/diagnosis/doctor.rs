@@ -10,13 +10,12 @@ pub mod report;
 #[cfg(test)]
 mod tests;
 
-use std::thread;
 use std::time::Duration;
 
 use admin::protocol::traffic::Second;
-use client::status::ClusterStatus;
+use admin::server::record::redacted_text;
+use client::status::{ClusterStatus, TroubleStatus};
 use client::{Client, Reply};
-use page::Collector;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -28,50 +27,38 @@ use super::survey::{self, NoAnswer, Survey};
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Number of items that are first read of a record besides its frames, for the steps of elections.
 const STEPS: u64 = 20;
-/// For the live page: how far a diagnosis looks back, and the pause before the next, which is also
-/// its timeout.
+/// How far a diagnosis for the live page looks back.
 const PAGE_PERIOD: Duration = Duration::from_secs(30);
-const PAGE_PAUSE: Duration = Duration::from_secs(3);
 
 /// Collects the evidence of the last `period` from all members. `first` is the status of the node at
 /// `address`.
-pub fn examine(first: ClusterStatus, address: &str, period: Duration) -> anyhow::Result<Evidence> {
-    let mut evidence = gather(first, address, period, TIMEOUT);
+pub fn examine(first: ClusterStatus, address: &str, period: Duration) -> Evidence {
+    let mut evidence = gather(first.clone(), address, period);
     if evidence.status.leader.is_none() {
-        evidence.why_no_leader = elections::explain_no_leader(address)?;
+        evidence.why_no_leader = elections::ask_members(first, address).why_no_leader();
     }
-    Ok(evidence)
+    evidence
 }
 
-/// Keeps the live page supplied with diagnoses until the process ends.
-pub fn advise(collector: Collector) {
-    thread::spawn(move || {
-        loop {
-            thread::sleep(PAGE_PAUSE);
-            if let Some(mut evidence) = gather_for_page(&collector.answering()) {
-                evidence.redact();
-                collector.note_diagnosis(report::of(&evidence).for_page());
-            }
-        }
-    });
-}
-
-/// Asks only these nodes, at the addresses at which the page reaches them.
-fn gather_for_page(nodes: &[(String, String)]) -> Option<Evidence> {
-    let (_, address) = nodes.first()?;
-    let mut client = Client::connect(address, PAGE_PAUSE).ok()?;
-    let mut first: ClusterStatus = survey::json(&mut client, "RAFT.STATUS").ok()?;
-    drop(client);
-    for member in &mut first.members {
-        let reached = nodes.iter().find(|(name, _)| *name == member.name);
-        member.address = reached.map(|(_, address)| address.clone()).unwrap_or_default();
+/// Returns the diagnosis for the live page. It names no key and no client.
+pub fn for_page(first: ClusterStatus, address: &str) -> Value {
+    let mut evidence = gather(first.clone(), address, PAGE_PERIOD);
+    evidence.redact();
+    if evidence.status.leader.is_none() {
+        let mut answers = elections::ask_members(first, address);
+        redact_warnings(&mut answers.status.troubles);
+        evidence.why_no_leader = answers.why_no_leader();
     }
-    Some(gather(first, address, PAGE_PERIOD, PAGE_PAUSE))
+    report::of(&evidence).for_page()
 }
 
-fn gather(first: ClusterStatus, address: &str, period: Duration, timeout: Duration) -> Evidence {
+fn redact_warnings(warnings: &mut [TroubleStatus]) {
+    warnings.iter_mut().for_each(|it| it.text = redacted_text(it).to_owned());
+}
+
+fn gather(first: ClusterStatus, address: &str, period: Duration) -> Evidence {
     let Survey { answers, failures, leader, health, kinds } =
-        survey::ask_within(timeout, &first, address, |client| measure(client, period));
+        survey::ask_within(TIMEOUT, &first, address, |client| measure(client, period));
     let statuses = answers.iter().map(|(status, _)| status);
     let newest = statuses.max_by_key(|it| (it.term, it.role == "leader", it.leader.is_some()));
     let status = leader.or(newest.cloned()).unwrap_or(first);

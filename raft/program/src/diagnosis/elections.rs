@@ -24,12 +24,6 @@ pub fn explain(address: &str) -> anyhow::Result<String> {
     Ok(lines.join("\n"))
 }
 
-/// Tells why the cluster of the node at this address has no leader, unless it has one.
-pub fn explain_no_leader(address: &str) -> anyhow::Result<Option<String>> {
-    let Answers { status, accounts, shape } = ask(Some(address))?;
-    Ok(status.leader.is_none().then(|| why_no_leader(&accounts, &status, &shape).join("\n")))
-}
-
 /// What the members answer.
 pub struct Answers {
     /// The status of one that knows the leader, if any does, with the warnings of all.
@@ -38,11 +32,24 @@ pub struct Answers {
     pub shape: Shape,
 }
 
+impl Answers {
+    /// Tells why the cluster has no leader, unless it has one.
+    pub fn why_no_leader(&self) -> Option<String> {
+        let Answers { status, accounts, shape } = self;
+        status.leader.is_none().then(|| why_no_leader(accounts, status, shape).join("\n"))
+    }
+}
+
 /// Asks all members for their status and their history of elections.
 pub fn ask(at: Option<&str>) -> anyhow::Result<Answers> {
     let mut cluster = Cluster::new(at)?;
     let first = status::ask(&mut cluster)?;
-    let Survey { answers, failures, kinds, .. } = survey::ask(&first, cluster.address(), history);
+    Ok(ask_members(first, cluster.address()))
+}
+
+/// Like [`ask`], for the members of `first`, which came from `address`.
+pub fn ask_members(first: ClusterStatus, address: &str) -> Answers {
+    let Survey { answers, failures, kinds, .. } = survey::ask(&first, address, history);
     let (mut statuses, mut accounts, mut recovering) = (Vec::new(), Vec::new(), BTreeSet::new());
     for (status, (account, is_recovering)) in answers {
         recovering.extend(is_recovering.then(|| status.node.clone()));
@@ -62,7 +69,7 @@ pub fn ask(at: Option<&str>) -> anyhow::Result<Answers> {
     // What an old leader says is over when another one has been elected.
     let newest = statuses.into_iter().max_by_key(|status| (status.term, status.leader.is_some()));
     let status = ClusterStatus { troubles: warnings, ..newest.expect("at least the first") };
-    Ok(Answers { status, accounts, shape })
+    Answers { status, accounts, shape }
 }
 
 /// Returns a node's history, and whether it is recovering.

@@ -10,8 +10,7 @@ use page::Collector;
 
 use super::parser::Line;
 use super::session::{LineResult, Session};
-use crate::commands::web::{self, LOOPBACK};
-use crate::diagnosis::doctor;
+use crate::commands::web::{self, LOOPBACK, verdicts};
 
 /// Maximum number of lines that wait while one runs.
 const MOST_WAITING: usize = 4;
@@ -19,13 +18,35 @@ const MOST_WAITING: usize = 4;
 impl Session {
     /// Serves the page, unless that is done already, and opens it.
     pub(super) fn web(&mut self) -> anyhow::Result<String> {
-        if self.url.is_none() {
-            self.url = Some(self.serve_page()?);
+        if self.page.is_none() {
+            self.page = Some(self.serve_page()?);
+            self.report_wiped();
         }
-        Ok(self.url.as_deref().map(web::open).unwrap_or_default())
+        Ok(self.page.as_ref().map(|(url, _)| web::open(url)).unwrap_or_default())
     }
 
-    fn serve_page(&self) -> anyhow::Result<String> {
+    /// Tells the page, if it is served, which nodes have lost their data.
+    pub(super) fn report_wiped(&self) {
+        if let Some((_, collector)) = &self.page {
+            self.wiped.iter().for_each(|number| collector.note_wiped(number.to_string()));
+        }
+    }
+
+    /// Runs the line of a button. The browser wraps the answer itself.
+    fn press(&mut self, line: &str) -> anyhow::Result<LineResult> {
+        // The cluster would lock that node out for an hour, and most other buttons would wait for it.
+        if let Ok(Line::Wipe(target)) = Line::parse(line, self.cluster.nodes.len()) {
+            let (number, _) = self.resolve(target)?;
+            anyhow::ensure!(
+                !self.wiped.contains(&number),
+                "node {number} has already lost its disk, and a cluster readmits an empty node only \
+                 once an hour; choose another node"
+            );
+        }
+        self.run(line, usize::MAX)
+    }
+
+    fn serve_page(&self) -> anyhow::Result<(String, Collector)> {
         let awake = self.cluster.nodes.iter().filter(|node| node.is_awake());
         let awake = Vec::from_iter(awake.map(|node| node.address.as_str())).join(",");
         anyhow::ensure!(!awake.is_empty(), super::session::NO_NODE);
@@ -43,20 +64,20 @@ impl Session {
                 .or(Err("earlier commands are still running".to_owned())),
             false => Err("that line is only for the prompt".to_owned()),
         };
-        doctor::advise(collector.clone());
-        page::serve(LOOPBACK, collector, Some(Box::new(buttons)))
+        verdicts::supply(&collector);
+        Ok((page::serve(LOOPBACK, collector.clone(), Some(Box::new(buttons)))?, collector))
     }
 }
 
 fn run(session: &Weak<Mutex<Session>>, line: &str, collector: &Collector) {
     let Some(session) = session.upgrade() else { return };
     collector.say(line, None);
-    let answer = match session.lock().unwrap_or_else(PoisonError::into_inner).run(line) {
-        Ok(LineResult::Text(text)) => text,
+    let outcome = match session.lock().unwrap_or_else(PoisonError::into_inner).press(line) {
+        Ok(LineResult::Text(text)) => Ok(text),
         // The further lines of a verdict have keys, and those of an error a node's log.
-        Ok(LineResult::Refused(text)) => text.lines().take(1).collect(),
-        Err(error) => format!("{error:#}").lines().take(1).collect(),
-        Ok(LineResult::Quit) => String::new(),
+        Ok(LineResult::Refused(text)) => Err(text.lines().take(1).collect()),
+        Err(error) => Err(format!("{error:#}").lines().take(1).collect()),
+        Ok(LineResult::Quit) => Ok(String::new()),
     };
-    collector.say(line, Some(&answer));
+    collector.say(line, Some(outcome));
 }

@@ -2,6 +2,7 @@
 //! sent before. Lines about links are in `network_faults`, those about load, faults and linearizability in
 //! `load_test`, and the page in `live_page`.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
@@ -9,6 +10,7 @@ use anyhow::{anyhow, bail};
 use client::choices::Choices;
 use client::{CallError, Client, Holds, Lost, Reply, reason, render};
 use console::text;
+use page::Collector;
 use testbed::cluster::Cluster;
 use testbed::history::{Connection, History};
 use testbed::links::Cut;
@@ -55,8 +57,11 @@ pub struct Session {
     /// Number of loads so far. The names of their keys contain it, so that each load has its own.
     pub(super) loads: usize,
     pub(super) background: Background,
-    /// The address of the page, if it is served, and the way by which its buttons get here.
-    pub(super) url: Option<String>,
+    /// The numbers of the nodes whose data `wipe` has deleted.
+    pub(super) wiped: BTreeSet<usize>,
+    /// The address of the page and its data, if it is served.
+    pub(super) page: Option<(String, Collector)>,
+    /// The way by which the page's buttons get here.
     pub(super) itself: Weak<Mutex<Session>>,
 }
 
@@ -75,13 +80,15 @@ impl Session {
             load: None,
             loads: 0,
             background: Background::new(),
-            url: None,
+            wiped: BTreeSet::new(),
+            page: None,
             itself,
         }
     }
 
-    /// Executes a line. An error means that this line failed, not the session.
-    pub fn run(&mut self, line: &str) -> anyhow::Result<LineResult> {
+    /// Executes a line, and wraps the demonstration's own messages at `width`. An error means that
+    /// this line failed, not the session.
+    pub fn run(&mut self, line: &str, width: usize) -> anyhow::Result<LineResult> {
         let line = Line::parse(line, self.cluster.nodes.len()).map_err(|error| anyhow!(error))?;
         self.cluster.interrupt.take(); // Ctrl-C was meant for an earlier line
         self.mourn()?;
@@ -118,7 +125,7 @@ impl Session {
             Line::Web => return self.web().map(LineResult::Text),
             Line::Help => HELP.to_owned(),
         };
-        Ok(LineResult::Text(screen::wrapped(&text, screen::width())))
+        Ok(LineResult::Text(screen::wrapped(&text, width)))
     }
 
     /// Handles Ctrl-C at an empty prompt: stops the load in the background if there is one.
@@ -378,6 +385,8 @@ impl Session {
         if directory.exists() {
             std::fs::remove_dir_all(directory)?;
         }
+        self.wiped.insert(number);
+        self.report_wiped();
         Ok(format!("{killed}removed the data of node {number}; 'restart {number}' starts it empty"))
     }
 

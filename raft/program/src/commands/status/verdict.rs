@@ -1,5 +1,5 @@
-//! Presents the verdict on the cluster's health: the last lines of `raft status`, and the answer to
-//! `raft status --can-stop`.
+//! Presents the verdict on the cluster's health: the last lines of `raft status`, the headline of
+//! the live page, and the answer to `raft status --can-stop`.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -9,6 +9,7 @@ use admin::protocol::health::{Health, Obstacle, list};
 use client::status::{ClusterStatus, MemberStatus};
 use console::exit::{self, Failure};
 use console::{print, text};
+use serde_json::{Value, json};
 
 /// Interval and time limit for waiting until the leader has heard all healthy voters again.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -48,6 +49,18 @@ pub fn summary(status: &ClusterStatus, health: Option<&Health>) -> String {
         |health| text::plain(&health.summary()),
     );
     format!("term {}, leader {leader}; {verdict}", status.term)
+}
+
+/// Returns the summary and the details, and how serious they are, which gives them their colour.
+pub fn for_page(status: &ClusterStatus, health: Option<&Health>) -> Value {
+    let details = health.map(|health| details(status, health)).unwrap_or_default();
+    let severity = match health {
+        None if status.leader.is_some() => "unknown",
+        None | Some(Health { writes: false, .. }) => "unavailable",
+        Some(health) if health.survives > 0 && details.is_empty() => "healthy",
+        Some(_) => "degraded",
+    };
+    json!({ "severity": severity, "summary": summary(status, health), "details": details })
 }
 
 /// Says that a node can be stopped without stopping the cluster.

@@ -10,6 +10,8 @@ use client::status::{ClusterStatus, TroubleStatus};
 use messages::NodeKind;
 use serde::Deserialize;
 
+use super::redact_warnings;
+
 pub const MILLISECOND: u64 = 1_000;
 pub const SECOND: u64 = 1_000_000;
 
@@ -29,12 +31,11 @@ pub struct Evidence {
 }
 
 impl Evidence {
-    /// Removes what may name a key or a client. The live page shows the warnings by itself.
+    /// Removes what may name a key or a client.
     pub fn redact(&mut self) {
-        self.status.troubles.clear();
-        self.failures.clear();
+        redact_warnings(&mut self.status.troubles);
         for node in &mut self.nodes {
-            node.status.troubles.clear();
+            redact_warnings(&mut node.status.troubles);
             for Second { key, client, slowest, large, .. } in &mut node.measured.seconds {
                 key.iter_mut().for_each(|it| it.name = None);
                 client.iter_mut().for_each(|it| it.label = None);

@@ -34,11 +34,14 @@ impl Diagnosis {
         [lines, self.notes.clone(), self.health.clone(), self.summary.clone()].concat()
     }
 
-    /// Leaves out what the live page knows sooner by itself.
+    /// Leaves out the mean times and the archives, for which the live page has views of their own.
     pub fn for_page(&self) -> Value {
-        let findings = self.findings.iter().filter(|it| it.kind != "silent");
-        let findings = Vec::from_iter(findings.map(|it| json!([it.kind, dated(it), it.advice])));
-        json!({ "latency": self.latency, "findings": findings, "notes": self.notes })
+        let findings = self.findings.iter().map(|it| json!([it.kind, dated(it), it.advice]));
+        json!({
+            "findings": Vec::from_iter(findings),
+            "conclusion": self.summary.first().filter(|_| self.findings.is_empty()),
+            "notes": ([&self.latency[..], &self.notes, &self.health].concat()),
+        })
     }
 }
 
