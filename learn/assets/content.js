@@ -9,11 +9,12 @@ export const engine = texts.get("engine");
 
 export const PARTS = { lessons: "Lessons", challenges: "Break a rule", sandbox: "Sandbox" };
 
-/** A block's comment has a heading, and paragraphs. That of the first block introduces the script. */
+/** A block's comment has a heading, paragraphs, and perhaps an exercise. That of the first block introduces the script. */
 function narration(block) {
   const comment = block.match(/^#.*/gm).map((line) => line.slice(2));
   const [heading, ...paragraphs] = comment.join("\n").split("\n\n").map((text) => text.replaceAll("\n", " "));
-  return { heading, paragraphs };
+  const exercise = paragraphs.at(-1)?.startsWith("Try it") ? paragraphs.pop() : null;
+  return { heading, paragraphs, exercise };
 }
 
 function script(name, text) {

@@ -10,15 +10,41 @@ import { showGuide, showMenu, showStep } from "story";
 
 /** `schedule` includes the steps that were undone; `played` is what is shown. */
 let schedule, played, view, failure;
-let runner, addressTimer;
+/** The last exercise that this script has set. It stays in sight, since it may ask to go back. */
+let exercise;
+let runner, addressTimer, outdatedHash;
 
-const notify = (text) => show(byId("notice"), text);
+/** Milliseconds between two changes of the address. Browsers limit their rate. */
+const ADDRESS_INTERVAL = 400;
 
-const address = () => (length(played) > 1 ? write(played, version, view.digest) : linkTo(played.script));
+function notify(text) {
+  show(byId("notice"), text);
+  if (text) scrollTo(0, 0);
+}
+
+function address() {
+  const isUntouched = length(played) === 1 && played.broken === beginning(played.script).broken;
+  return isUntouched ? linkTo(played.script) : write(played, version, view.digest);
+}
+
+function updateAddressSoon() {
+  outdatedHash = location.hash;
+  addressTimer ??= setTimeout(() => {
+    addressTimer = null;
+    // The user may just have followed another link.
+    if (location.hash === outdatedHash) history.replaceState(null, "", address());
+  }, ADDRESS_INTERVAL);
+}
+
+const verdictTitle = () => byId("verdict").querySelector("b")?.textContent;
 
 function go(next, wanted = length(next)) {
   const isForward = next.script === played?.script && wanted === length(played) + 1;
-  if (next.script !== played?.script) showMenu(next.script);
+  if (next.script !== played?.script) {
+    exercise = null;
+    showMenu(next.script);
+    scrollTo(0, 0);
+  }
   const result = play(shortened(next, wanted));
   [schedule, played] = [next, shortened(next, result.steps)];
   ({ view, failure } = result);
@@ -26,24 +52,24 @@ function go(next, wanted = length(next)) {
   if (failure) setRunning(false);
   const hadFocus = byId("messages").contains(document.activeElement);
   notify("");
-  showGuide(played, view, failure);
+  exercise = played.script.blocks[played.blocks - 1].exercise ?? exercise;
+  const verdictBefore = verdictTitle();
+  showGuide(played, view, failure, exercise);
   showStep(played, view);
   showNetwork(view, isForward ? Math.min(350, runner ? byId("speed").value / 2.5 : Infinity) : 0);
   showNodes(view);
   showControls();
   if (hadFocus && document.activeElement === document.body) byId("moves").firstChild.focus();
-  // Browsers limit how often the address may change.
-  clearTimeout(addressTimer);
-  const shown = location.hash;
-  addressTimer = setTimeout(() => location.hash === shown && history.replaceState(null, "", address()), 300);
+  if (verdictTitle() && verdictTitle() !== verdictBefore) byId("verdict").scrollIntoView({ block: "nearest" });
+  updateAddressSoon();
 }
 
 /** Returns the text and the action of the main button. */
 function nextAction() {
   const { script, blocks, moves } = played;
   if (script.blocks.length === 1) return [];
-  if (moves.length && !script.defect) return ["Back to the lesson", () => seek(schedule, blocks)];
   const advance = (to) => () => replace({ ...played, blocks: to, moves: [] });
+  if (moves.length && !script.defect) return ["Back to the lesson", advance(blocks)];
   if (script.defect && (blocks === 1 || moves.length)) return [`Solution: ${script.blocks[1].heading}`, advance(2)];
   if (blocks < script.blocks.length) return [`Next: ${script.blocks[blocks].heading}`, advance(blocks + 1)];
   const following = scripts[scripts.indexOf(script) + 1];
@@ -141,6 +167,9 @@ document.addEventListener("keydown", ({ key, target, altKey, ctrlKey, metaKey, s
 byId("position").oninput = ({ target }) => seek(schedule, target.valueAsNumber);
 byId("speed").onchange = () => setRunning(Boolean(runner));
 byId("broken").onchange = ({ target }) => seek({ ...schedule, broken: target.checked }, length(played));
+
+// A reloaded page starts at its title and its notice.
+history.scrollRestoration = "manual";
 
 try {
   await compile();

@@ -6,7 +6,7 @@ import { linkTo } from "link";
 
 const TOKENS = /(\/\/.*|\b(?:else|fn|for|if|in|let|match|mut|pub|return|self|while)\b|\b[A-Z]\w*)/;
 
-const paragraphs = (texts) => texts.map((text) => h("p", { class: text.startsWith("Try it") ? "try" : null }, text));
+const paragraphs = (texts) => texts.map((text) => h("p", {}, text));
 
 export function showMenu(current) {
   const link = (script, isCurrent, ...text) => h("a", { href: linkTo(script), "aria-current": isCurrent || null }, text);
@@ -24,7 +24,7 @@ function prose({ script, broken, blocks, moves }) {
   const task = h("p.try", {}, "Your task: get a write committed, and then make the cluster lose it.");
   if (script.defect && (blocks === 1 || moves.length)) return [paragraphs(script.blocks[0].paragraphs), task];
   if (blocks === 1) return paragraphs(texts);
-  if (moves.length) return paragraphs(["You are making your own moves.", ...texts.filter((it) => it.startsWith("Try it"))]);
+  if (moves.length) return paragraphs(["You are making your own moves."]);
   if (!script.defect || broken) return [h("h2", {}, heading), paragraphs(texts)];
   const isLast = blocks === script.blocks.length;
   return [h("h2", {}, heading), paragraphs([isLast ? script.withRule : "The rule holds, so steps that have become impossible are skipped."])];
@@ -42,12 +42,12 @@ function verdict({ script, broken, blocks, moves }, view, failure) {
   return script.defect && !broken && hasTried && box("good", "Nothing is lost.", "All rules are on.");
 }
 
-export function showGuide(schedule, view, failure) {
+export function showGuide(schedule, view, failure, exercise) {
   const { script, blocks, broken } = schedule;
   const name = { lessons: `Lesson ${script.number}`, challenges: `Challenge ${script.number}` }[script.part] ?? PARTS[script.part];
   show(byId("progress"), name, blocks > 1 && ` · step ${blocks - 1} of ${script.blocks.length - 1}`);
   show(byId("title"), script.title);
-  show(byId("prose"), prose(schedule));
+  show(byId("prose"), prose(schedule), exercise && h("p.try", {}, exercise));
   show(byId("verdict"), verdict(schedule, view, failure));
   byId("challenge").hidden = !script.defect;
   byId("broken").checked = broken;

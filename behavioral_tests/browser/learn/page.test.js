@@ -3,55 +3,19 @@
 const assert = require("node:assert/strict");
 const { execFileSync, spawn } = require("node:child_process");
 const { once } = require("node:events");
-const { readFileSync, readdirSync } = require("node:fs");
-const { resolve } = require("node:path");
+const { readFileSync } = require("node:fs");
 const { createInterface } = require("node:readline");
-const { after, before, test } = require("node:test");
-const { pathToFileURL } = require("node:url");
 const { gzipSync } = require("node:zlib");
-const { launch } = require("../stage.js");
+const { eventually, isInSight } = require("../stage.js");
+const { FILE, ROOT, onPage, open, pathOf, press, scriptsOf } = require("./on_page.js");
 const { generator } = require("./random.js");
-
-const ROOT = resolve(__dirname, "../../..");
-const FILE = `${ROOT}/target/learn/page/index.html`;
-const URL = pathToFileURL(FILE).href;
-
-const pathOf = (script) => `${ROOT}/learn/scripts/${script}`;
-const scriptsOf = (part) => readdirSync(pathOf(part)).map((name) => `${part}/${name}`);
 
 /** Returns the sentence that the native tests have written under each block but the first. */
 const sentences = (script) => readFileSync(pathOf(script), "utf8").match(/(?<=^---\n).*/gm).slice(1);
 
-let browser;
-before(async () => (browser = await launch()));
-after(() => browser.close());
-
-function onPage(name, play, options) {
-  test(name, async (context) => {
-    const page = await browser.newPage({ viewport: { width: 1440, height: 900 }, reducedMotion: "reduce", ...options });
-    context.after(() => page.close());
-    const complaints = [];
-    page.on("pageerror", (error) => complaints.push(error.stack));
-    page.on("console", (message) => message.type() === "error" && complaints.push(message.text()));
-    page.on("request", (request) => request.url().startsWith(URL) || complaints.push(request.url()));
-    await play(page, context);
-    assert.deepEqual(complaints, []);
-  });
-}
-
-async function open(page, hash) {
-  await page.goto("about:blank");
-  await page.goto(`${URL}#${hash}`);
-  await page.waitForSelector("main");
-}
-
 const shows = (page, selector, hasText) => page.locator(selector, { hasText }).first().waitFor();
 const violations = (page) => page.locator("#properties .bad").count();
 const cluster = (page) => page.locator("#traffic, #cluster").allTextContents();
-
-async function press(page, ...names) {
-  for (const name of names) await page.getByRole("button", { name, exact: true }).first().click();
-}
 
 async function sharedLink(page) {
   await page.click("#share");
@@ -180,6 +144,89 @@ onPage("it runs by itself, and steps are undone and redone", async (page) => {
   assert.deepEqual(await cluster(page), seen);
 });
 
+onPage("the → key goes on with the lesson after a move of one's own", async (page) => {
+  await open(page, "script=lessons/3-replication");
+  await page.keyboard.press("ArrowRight");
+  await press(page, "Read n1");
+  for (const key of ["ArrowLeft", "ArrowRight"]) await page.keyboard.press(key);
+  await shows(page, "#prose", "your own moves");
+  for (let count = 0; count < 3; count++) await page.keyboard.press("ArrowRight");
+  assert.match(await page.textContent("#progress"), /step 3 of/);
+});
+
+onPage("the address follows a fast run, and has a challenge's switch before the first move", async (page) => {
+  await open(page, "script=sandbox/3-nodes");
+  await page.selectOption("#speed", "Fast");
+  await press(page, "Run");
+  await eventually(async () => assert.match(await page.evaluate(() => location.hash), /moves=timeout/));
+  await page.reload();
+  await page.waitForSelector("#undo[aria-disabled=false]");
+
+  await open(page, "script=challenges/1-quorum-of-half");
+  await page.uncheck("#broken");
+  await open(page, await sharedLink(page));
+  assert.equal(await page.isChecked("#broken"), false);
+});
+
+onPage("an exercise stays while the learner goes back for it", async (page) => {
+  await open(page, "script=lessons/5-old-terms");
+  for (let step = 0; step < 6; step++) await page.click("#next");
+  const exercise = await page.textContent(".try");
+  await press(page, "Undo", "Undo");
+  assert.match(await page.textContent("#progress"), new RegExp(exercise.match(/step \d/)[0]));
+  assert.equal(await page.textContent(".try"), exercise);
+  await press(page, "Settle");
+  assert.equal(await page.textContent(".try"), exercise);
+  await page.click("[href$=pre-vote]");
+  await shows(page, "h1", "Pre-vote");
+  assert.equal(await page.locator(".try").count(), 0);
+});
+
+const PHONE = { viewport: { width: 360, height: 740 } };
+
+onPage("on a phone, the nodes' buttons stay in place while messages come and go", async (page) => {
+  await open(page, "script=sandbox/3-nodes");
+  await press(page, "Timeout n1", "Settle");
+  const places = new Set();
+  for (const name of ["Timeout n1", "Deliver all", "Deliver all", "Write n1", "Deliver all", "Settle"]) {
+    await press(page, name);
+    places.add(await page.locator(".row .buttons").evaluateAll((rows) => rows.map((row) => row.offsetTop).join()));
+  }
+  assert.equal(places.size, 1, [...places].join(" | "));
+}, PHONE);
+
+onPage("a new lesson's title, a lost write and a notice come into sight", async (page) => {
+  const scrollDown = () => page.evaluate(() => scrollTo(0, document.body.scrollHeight));
+  await open(page, "script=challenges/1-quorum-of-half");
+  await page.click("#next");
+  await scrollDown();
+  await page.click("#next");
+  assert.ok(await isInSight(page, "#verdict"));
+  await scrollDown();
+  await page.click("#next");
+  await shows(page, "#progress", "Challenge 2");
+  assert.ok(await isInSight(page, "#guide"));
+  await open(page, "");
+  await scrollDown();
+  await page.evaluate(() => (location.hash = "damaged"));
+  await shows(page, "#notice", "is damaged");
+  assert.ok(await isInSight(page, "#notice"));
+}, PHONE);
+
+onPage("with half of the voters as a quorum, time passes and the clocks cause no panic", async (page) => {
+  await page.addInitScript(`window.generator = ${generator}`);
+  await open(page, "script=challenges/1-quorum-of-half");
+  await page.selectOption("#speed", "Fastest");
+  await press(page, "Run");
+  await shows(page, "#clock", /at \d{4} ms/);
+  assert.match(await page.textContent(".row[data-role=leader]"), /term 1,/);
+  for (let seed = 1; seed <= 10; seed++) {
+    await open(page, "script=challenges/1-quorum-of-half");
+    await page.evaluate(clickAround, { seed, steps: 150, percentRandom: 40 });
+    assert.doesNotMatch(await page.textContent("#verdict"), /wall_clocks/);
+  }
+});
+
 onPage("a bad link gives a message, and its text stays text", async (page) => {
   await open(page, "script=sandbox/3-nodes");
   await press(page, "Timeout n1", "Settle");
@@ -246,7 +293,7 @@ onPage("the page is under 1 MB compressed, and a step takes under 50 ms after 1,
   assert.equal(await page.inputValue("#position"), "1001");
 });
 
-test("one command serves the page", async (context) => {
+onPage("one command serves the page", async (page, context) => {
   const server = spawn(`${ROOT}/learn/run`, { stdio: ["ignore", "pipe", "ignore"] });
   const ended = once(server, "exit");
   context.after(() => server.kill() && ended);
@@ -254,7 +301,6 @@ test("one command serves the page", async (context) => {
   for await (const line of createInterface(server.stdout)) {
     if ((address = line.match(/http:\/\/127\.0\.0\.1:\d+\//)?.[0])) break;
   }
-  const page = await browser.newPage();
   await page.goto(address);
   await shows(page, "h1", "An election");
 });

@@ -31,6 +31,15 @@ fn every_excerpt_is_in_its_file() {
 }
 
 #[test]
+fn every_excerpt_closes_its_brackets() {
+    for [name, _, code] in excerpts() {
+        for [open, close] in [['{', '}'], ['(', ')']] {
+            assert_eq!(code.matches(open).count(), code.matches(close).count(), "{name}: {open}");
+        }
+    }
+}
+
+#[test]
 fn the_scripts_show_every_excerpt_and_need_no_other() {
     let mut acted = BTreeSet::new();
     for script in scripts().iter().map(read) {

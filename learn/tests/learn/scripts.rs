@@ -33,6 +33,8 @@ impl goldenscript::Runner for Reader {
         let tag = self.tag.take();
         if !self.may_skip {
             assert!(!view.trace.contains("\nskipped\n"), "{}", view.trace);
+            let is_clear = self.blocks == 1 || view.events.len() == 1;
+            assert!(tag.is_some() || is_clear, "tag the event that this is about:\n{}", view.trace);
             let shown = view.events.get(view.headline).and_then(|event| event.rule);
             let shown = shown.map(|rule| format!("{rule:?}"));
             assert!(tag.is_none() || tag == shown, "{tag:?} did not act:\n{}", view.trace);
@@ -59,6 +61,8 @@ fn summary(view: &View) -> Result<String, std::fmt::Error> {
         }
     }
     nodes.iter().try_for_each(|(names, state)| writeln!(text, "{names}: {state}"))?;
+    let timers = view.nodes.iter().filter_map(|it| Some(format!("n{} in {} ms", it.id, it.timer?)));
+    writeln!(text, "timers: {}", Vec::from_iter(timers).join(", "))?;
     view.requests.iter().try_for_each(|it| writeln!(text, "{}: {:?}", it.text, it.outcome))?;
     view.automatic
         .iter()
