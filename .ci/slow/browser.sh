@@ -2,8 +2,11 @@
 
 build
 
-step "the live page in a browser"
-debian chromium fonts-dejavu-core
+step "the live page in Chromium"
+debian chromium firefox-esr fonts-dejavu-core
 command -v npm >/dev/null || debian npm
 echo "Installing into target/browser from npm: Playwright and ESLint"
 behavioral_tests/browser/run target/debug/raft
+
+step "the same in Firefox"
+FIREFOX=/usr/bin/firefox-esr behavioral_tests/browser/run target/debug/raft

@@ -6,8 +6,11 @@ docs/book
 step "lints of that page's build"
 cargo clippy --locked -p learn --features tools --examples -- -D warnings
 
-step "its lessons in a browser"
-debian chromium fonts-dejavu-core
+step "its lessons in Chromium"
+debian chromium firefox-esr fonts-dejavu-core
 command -v npm >/dev/null || debian npm
 echo "Installing into target/browser from npm: Playwright and ESLint"
 behavioral_tests/browser/run learn
+
+step "the same in Firefox"
+FIREFOX=/usr/bin/firefox-esr behavioral_tests/browser/run learn

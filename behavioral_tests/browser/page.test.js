@@ -1,7 +1,7 @@
 // The live page as docs/page.md promises it, in a real browser over real nodes.
 
 const assert = require("node:assert/strict");
-const { mkdtemp, readFile, rm, writeFile } = require("node:fs/promises");
+const { mkdtemp, rm, writeFile } = require("node:fs/promises");
 const { createServer } = require("node:http");
 const { once } = require("node:events");
 const { tmpdir } = require("node:os");
@@ -11,15 +11,15 @@ const { onStage } = require("./on_stage.js");
 async function recording(stage, context) {
   const folder = await mkdtemp(`${tmpdir()}/raft-page-`);
   context.after(() => rm(folder, { recursive: true }));
-  const [download] = await Promise.all([stage.page.waitForEvent("download"), stage.page.click("#save")]);
-  stage.file = `${folder}/${download.suggestedFilename()}`;
-  await download.saveAs(stage.file);
+  const saved = await stage.save();
+  stage.file = `${folder}/recording.html`;
+  await writeFile(stage.file, saved);
   await stage.page.close();
   await stage.endDemo();
   stage.requests.length = 0;
   stage.page = await stage.context.newPage();
   await stage.page.goto(`file://${stage.file}`);
-  return readFile(stage.file, "utf8");
+  return saved;
 }
 
 /** Lets `change` alter what the server tells the page. */

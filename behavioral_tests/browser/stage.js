@@ -3,16 +3,25 @@
 const assert = require("node:assert/strict");
 const { execFile, spawn } = require("node:child_process");
 const { once } = require("node:events");
+const { mkdtempSync, readFileSync, readdirSync, rmSync } = require("node:fs");
+const { tmpdir } = require("node:os");
 const { createInterface } = require("node:readline");
 const { setTimeout: sleep } = require("node:timers/promises");
 const { chromium, _bidiFirefox: firefox } = require("playwright-core");
 
 const PATIENCE = 60_000;
 
+/** Where Firefox puts downloads. */
+let downloads;
+
 /** Starts the Firefox that $FIREFOX names, or else Chromium. Playwright drives an unpatched Firefox by WebDriver BiDi. */
 function launch() {
   const { FIREFOX, CHROMIUM = "/usr/bin/chromium" } = process.env;
-  return FIREFOX ? firefox.launch({ channel: "moz-firefox", executablePath: FIREFOX }) : chromium.launch({ executablePath: CHROMIUM });
+  if (!FIREFOX) return chromium.launch({ executablePath: CHROMIUM });
+  downloads = mkdtempSync(`${tmpdir()}/raft-downloads-`);
+  process.once("exit", () => rmSync(downloads, { recursive: true }));
+  const firefoxUserPrefs = { "browser.download.folderList": 2, "browser.download.dir": downloads };
+  return firefox.launch({ channel: "moz-firefox", executablePath: FIREFOX, firefoxUserPrefs });
 }
 
 /** Repeats a check until it passes. */
@@ -80,6 +89,23 @@ class Stage {
     const line = (await button.getAttribute("data-line")).replace("NODE", node).replace("OTHER", other);
     await button.click();
     await this.shows("#said", new RegExp(`^raft> ${line}[^…]`));
+  }
+
+  /** Presses Save, and returns what the browser has downloaded. */
+  async save() {
+    if (!downloads) {
+      const [download] = await Promise.all([this.page.waitForEvent("download"), this.page.click("#save")]);
+      return readFileSync(await download.path(), "utf8");
+    }
+    // Playwright does not hear of these downloads in Firefox.
+    const earlier = readdirSync(downloads);
+    await this.page.click("#save");
+    return eventually(() => {
+      const name = readdirSync(downloads).find((it) => it.endsWith(".html") && !earlier.includes(it));
+      const html = readFileSync(`${downloads}/${name}`, "utf8");
+      assert.ok(html.endsWith("</html>"));
+      return html;
+    });
   }
 
   /** Types a line at the prompt. */

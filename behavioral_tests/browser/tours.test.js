@@ -105,7 +105,7 @@ async function take(stage, name, count = STOPS[name].length) {
     const text = await arrival(page);
     assert.match(text, pattern);
     assert.ok(await stage.isInSight(subject), `${subject} at: ${text}`);
-    assert.equal(await page.evaluate(() => document.documentElement.scrollWidth > innerWidth), false);
+    assert.equal(await page.evaluate(() => document.documentElement.scrollWidth > document.documentElement.clientWidth), false);
     await check(stage, ...text.match(pattern).slice(1));
   }
 }

@@ -66,7 +66,7 @@ onPage("a lesson is played by keyboard alone, on a narrow screen, with motion", 
   for (const sentence of expected) {
     await reach("#next");
     assert.equal(await page.textContent("#sentence"), sentence);
-    assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 360);
+    assert.equal(await page.evaluate(() => document.documentElement.scrollWidth - document.documentElement.clientWidth), 0);
   }
   await page.keyboard.press("ArrowLeft");
   assert.equal(await page.textContent("#sentence"), expected.at(-2));

@@ -6,7 +6,7 @@ use migration::link::{Error, Feeder, Link, Phase};
 use crate::common::cluster::{Cluster, ask, await_some, bulk, ok};
 use crate::common::http::{metric, monitored};
 use crate::common::raft;
-use crate::program::page::Page;
+use crate::program::page::{Page, has_finding};
 
 pub fn addresses(cluster: &Cluster) -> String {
     Vec::from_iter(cluster.all().into_iter().map(|node| cluster.address(node))).join(",")
@@ -132,6 +132,7 @@ fn a_feeder_gets_round_limits_and_goes_on_when_there_is_memory() {
     assert_eq!(cluster.ask(1, &["get", "n"]), bulk("2"));
     let names_key = |text: String| text.contains("TS.ADD");
     await_some("the warning", || names_key(cluster.status(1).to_string()).then_some(()));
-    let data = Page::of(&cluster, 1).when("it", |data| data["now"][0]["troubles"][0][0] == "link");
+    let data = Page::of(&cluster, 1)
+        .when("it", |data| data["now"][0]["troubles"][0][0] == "link" && has_finding(data, "link"));
     assert!(!names_key(data.to_string()), "no key reaches the page");
 }

@@ -45,6 +45,12 @@ impl Page {
     }
 }
 
+/// Returns whether a diagnosis in the page's data has a finding of this kind.
+pub fn has_finding(data: &Value, kind: &str) -> bool {
+    let diagnoses = data["items"].as_array().unwrap().iter();
+    diagnoses.filter_map(|item| item["findings"].as_array()).flatten().any(|it| it[0] == kind)
+}
+
 /// Returns the role of each node in the order of their names, or why it is unknown.
 fn roles(data: &Value) -> Vec<&str> {
     let nodes = data["now"].as_array().unwrap().iter();
@@ -102,7 +108,9 @@ fn a_cluster_without_a_leader_is_shown_with_password_and_tls_but_none_of_its_dat
 
     cluster.kill_at_once(&[2, 3]);
     let is_alone = |data: &Value| matches!(roles(data)[..], ["pre-candidate", two, three] if two == three && two.contains("refused"));
-    let data = page.when("a node alone", is_alone).to_string();
+    let data = page.when("a node alone", |data| is_alone(data) && has_finding(data, "no-leader"));
+    let data = data.to_string();
     assert!(data.contains("pre-vote") && !data.contains("private"), "{data}");
-    watch(&cluster).when("the same for a later viewer", is_alone);
+    let is_judged = |data: &Value| data.to_string().contains(r#""severity":"unavailable""#);
+    watch(&cluster).when("the same for a later viewer", |data| is_alone(data) && is_judged(data));
 }

@@ -89,7 +89,7 @@ const minority = {
       text({ leader, view }) {
         const doomed = countDoomed(leader, view.leaders[0]);
         return doomed
-          ? `The log of node LEADER has stopped growing. It ends with ${counted(doomed, "entry", "entries")} that the new leader lacks, outlined in red. No client was told that these writes had succeeded.`
+          ? `The log of node LEADER has stopped growing. It ends with ${counted(doomed, "entry", "entries")} that the new leader lacks, outlined in red. No client was told that a write in that part had succeeded.`
           : "The log of node LEADER has stopped growing, while the others go on. It has acknowledged no write since the cut.";
       },
       about: "logs",
