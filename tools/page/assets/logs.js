@@ -2,9 +2,11 @@
 
 import { drawing, h, label, line } from "dom";
 import { isCurrent, marksOf } from "record";
-import { counted, number } from "units";
+import { SECOND, counted, number, time } from "units";
 
 const HEIGHT = 24;
+/** Age from which on a log is pointed out as older than the moment that is replayed. */
+const OLD = 0.1 * SECOND;
 /** The most room for one entry, and the least in which it is drawn by itself, in pixels. */
 const CELL = { most: 62, least: 9 };
 
@@ -79,7 +81,7 @@ function row(node, runs, leader, x, width) {
     "p",
     {},
     h("b", {}, `Node ${node.name}`),
-    !node.isKnown && h("span", {}, "as last heard"),
+    node.isKnown ? node.age > OLD && h("span", {}, `as reported ${time(node.age)} earlier`) : h("span", {}, "as last heard"),
     Object.entries(marks).map(([name, index]) => index !== null && h("span.soft", {}, `${name} ${number(index)}`)),
     lag > 0 && h("span.soft", {}, `${counted(lag, "entry", "entries")} behind the leader`),
     doomed <= last && h("b.bad", {}, `${counted(last + 1 - doomed, "entry", "entries")} will be replaced`),

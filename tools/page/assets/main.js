@@ -181,7 +181,7 @@ async function follow() {
       if (!document.hidden) draw();
     } catch (error) {
       failure = error.message;
-      draw();
+      setTimeout(draw); // if drawing is what has failed, that must not end this loop
     }
     await pause;
   }

@@ -140,10 +140,11 @@ export class Record {
     const heard = Math.max(frame?.at ?? 0, since.at(-1)?.at ?? 0);
     const isFresh = !isDisconnected && at - heard < (at === this.end ? STALE.now : STALE.past);
     const isKnown = Boolean(frame) && isFresh && (word.kind === "frame" || (!isNow && heard > word.at));
-    const stand = since.findLast((step) => step.stand)?.stand ?? frame?.stand;
+    const report = since.findLast((step) => step.stand) ?? frame;
+    const [stand, age] = [report?.stand, isNow ? 0 : at - report?.at];
     const why = word?.why ?? "no answer";
     const isWitness = Boolean(frame?.members.find((member) => member.name === name)?.witness);
-    return { name, isRecorded: Boolean(word), isKnown, isWitness, role: isKnown ? stand.role : "unknown", stand, frame, since, heard, why };
+    return { name, isRecorded: Boolean(word), isKnown, isWitness, role: isKnown ? stand.role : "unknown", stand, age, frame, since, heard, why };
   }
 }
 
