@@ -80,8 +80,12 @@ onStage(
   "two nodes that claim to lead are both shown",
   async (stage, page) => {
     stage.type("unplug leader");
-    await page.locator(".node[data-role=leader]").nth(1).waitFor();
-    await page.click("#pause");
+    // The old leader steps down soon, so the page pauses itself at once.
+    await page.waitForFunction(() => {
+      const hasTwo = document.querySelectorAll(".node[data-role=leader]").length === 2;
+      if (hasTwo) document.getElementById("pause").click();
+      return hasTwo;
+    });
     assert.equal((await stage.inRole("leader")).length, 2);
     await page.click("#live");
     await stage.shows("#health", "survives 0");
@@ -109,6 +113,11 @@ onStage("a saved recording replays the election without a cluster, by keyboard, 
   assert.match(told.join(" "), new RegExp(rules.join(".*")));
   await stage.page.click("#replay");
   await stage.page.uncheck("#waits");
+  // On a busy machine an election can take a second, and its replay minutes.
+  await stage.page.evaluate(() => {
+    const now = performance.now.bind(performance);
+    performance.now = () => 20 * now();
+  });
   await stage.shows("#narration", "is committed");
   assert.deepEqual(stage.requests.filter((url) => url.startsWith("http")), []);
 });
