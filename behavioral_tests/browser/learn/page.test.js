@@ -52,10 +52,10 @@ onPage("every lesson is played by clicks, and each leads to the next", async (pa
 });
 
 onPage("a lesson is played by keyboard alone, on a narrow screen, with motion", async (page) => {
-  const reach = async (selector) => {
+  const reach = async (selector, key = "Tab") => {
     for (let tabs = 0; !(await page.evaluate((it) => document.activeElement.matches(it), selector)); tabs++) {
       assert.ok(tabs < 150, `${selector} cannot be reached`);
-      await page.keyboard.press("Tab");
+      await page.keyboard.press(key);
     }
     await page.keyboard.press("Enter");
   };
@@ -70,8 +70,9 @@ onPage("a lesson is played by keyboard alone, on a narrow screen, with motion", 
   }
   await page.keyboard.press("ArrowLeft");
   assert.equal(await page.textContent("#sentence"), expected.at(-2));
-  await reach("[aria-label='Write n1']");
-  await reach("[data-label=Drop]");
+  // In Firefox, Tab does not wrap around at the end of the page.
+  await reach("[aria-label='Write n1']", "Shift+Tab");
+  await reach("#messages li:first-child [data-label=Drop]", "Shift+Tab");
   await page.keyboard.press("Enter");
   await shows(page, "#sentence", "drops the AppendEntries from n1 to n3");
   assert.equal(await page.evaluate(() => document.activeElement.textContent), "Deliver all");
