@@ -19,10 +19,6 @@ fail() {
     exit 1
 }
 
-# Queues a command that runs at idle priority while later checks wait for their clusters. The check passes only if it does.
-# It must have no deadline, write little to disk, and build in no directory that a later check builds in.
-defer() { echo "${*@Q}" >>"$DEFERRED"; }
-
 # Builds the tests and the programs in target/debug.
 build() {
     step "build"

@@ -9,6 +9,3 @@ target/linters/bin/python -m mypy --strict --cache-dir target/mypy .ci/*.py
 lint_python behavioral_tests/deploys
 target/linters/bin/mypy --strict --cache-dir target/mypy behavioral_tests/deploys/run.py
 target/linters/bin/ruff check --no-cache behavioral_tests
-
-step "tests of .ci"
-.ci/test_run.py

@@ -1,5 +1,3 @@
-# paths: behavioral_tests/browser/*
-
 build
 
 step "the live page in Chromium"

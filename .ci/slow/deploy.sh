@@ -1,6 +1,3 @@
-# paths: deploy/* languages/python/pinned.txt
-# paths: docs/backups.md docs/disasters.md docs/restoring.md docs/install.md docs/kubernetes.md docs/link.md docs/production.md
-
 released=
 find_released 09bffddc
 build

@@ -1,5 +1,3 @@
-# paths: examples/* docs/tutorial.md .ci/tutorial.py
-
 debian curl iproute2
 export CARGO_TARGET_DIR=$PWD/target/examples
 manifest=(--manifest-path examples/Cargo.toml)
@@ -22,5 +20,5 @@ done
 step "the tutorial, and the library's packages"
 CARGO_PROFILE_DEV_DEBUG=false .ci/tutorial.py
 
-defer step "lints of the examples"
-defer cargo clippy "${manifest[@]}" --target-dir "$CARGO_TARGET_DIR" --locked --all-targets -- -D warnings
+step "lints of the examples"
+cargo clippy "${manifest[@]}" --target-dir "$CARGO_TARGET_DIR" --locked --all-targets -- -D warnings

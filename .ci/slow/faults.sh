@@ -1,6 +1,3 @@
-# paths: behavioral_tests/src/chaos/* behavioral_tests/src/bin/chaos.rs
-# paths: behavioral_tests/src/bin/unnoticed_faults.rs behavioral_tests/src/bin/half_networks.rs
-
 build
 program=(--raft "$PWD/target/debug/raft")
 

@@ -1,5 +1,3 @@
-# paths: behavioral_tests/processes/libzmq.rs unit_tests/tests/transport/libzmq.rs
-
 step "lints with other features"
 cargo clippy -p raft -p raft-grpc --all-targets --features raft/grpc -- -D warnings
 for features in "" tls http config; do cargo clippy -p raft-library --features "$features" -- -D warnings; done

@@ -1,5 +1,3 @@
-# paths: languages/*
-
 step "nodes in several languages"
 command -v javac >/dev/null || debian openjdk-17-jdk-headless
 debian g++ python3-venv junit4 libgrpc-java libguava-java libnetty-java libopencensus-java libperfmark-java \

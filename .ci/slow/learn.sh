@@ -1,5 +1,3 @@
-# paths: learn/* behavioral_tests/browser/*
-
 step "the book, with the page that teaches Raft"
 docs/book
 

@@ -22,6 +22,6 @@ echo '!<arch>' >"$2"
 END
 chmod +x "$folder/cc" "$folder/ar"
 
-defer step "type check for macOS, which links nothing and compiles no C"
-defer env "PATH=$folder/rust/bin:$PATH" "TARGET_CC=$folder/cc" "TARGET_AR=$folder/ar" RUSTFLAGS="-D warnings" \
+step "type check for macOS, which links nothing and compiles no C"
+env "PATH=$folder/rust/bin:$PATH" "TARGET_CC=$folder/cc" "TARGET_AR=$folder/ar" RUSTFLAGS="-D warnings" \
     cargo check --locked --workspace --all-targets --keep-going --target "$target" --target-dir "$folder"

@@ -1,5 +1,3 @@
-# paths: behavioral_tests/src/mixed/* behavioral_tests/src/bin/mixed_loads.rs
-
 build
 
 step "random pairs of heavy workloads beside a light client"

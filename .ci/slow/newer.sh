@@ -1,5 +1,3 @@
-# paths: unit_tests/tests/redis/newer.rs behavioral_tests/processes/moving/versions*
-
 step "replies, files and migrations with other versions of Redis, and Valkey"
 debian redis-server
 conda servers/redis-6.2 redis-server=6.2.6

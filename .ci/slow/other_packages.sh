@@ -1,6 +1,3 @@
-# paths: behavioral_tests/benches/growth/* behavioral_tests/benches/tests/* behavioral_tests/models/* learn/* tools/rules/*
-# paths: messages/src/* states/src/* servers/src/*
-
 build
 
 step "tests of the packages that a plain \`cargo test\` leaves out"

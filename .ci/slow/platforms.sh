@@ -1,5 +1,3 @@
-# paths: deploy/release deploy/package deploy/common.sh deploy/notices deploy/tools.txt behavioral_tests/platforms/*
-
 folder=$PWD/target/platforms
 arm_root=$folder/glibc/aarch64-conda-linux-gnu/sysroot
 

@@ -1,6 +1,3 @@
-# paths: behavioral_tests/processes/clients* behavioral_tests/processes/clocks.rs behavioral_tests/processes/names.rs
-# paths: behavioral_tests/processes/*_disk.rs behavioral_tests/processes/moving/* behavioral_tests/processes/program/encryption.rs docs/tls.md
-
 step "tests that are long, or need client libraries, Prometheus, strace, faketime, or to mount file systems"
 debian redis-server haproxy rclone zstd xz-utils bzip2 lz4 strace faketime btrfs-progs iproute2 openssl prometheus prometheus-redis-exporter
 command -v npm >/dev/null || debian npm

@@ -1,5 +1,3 @@
-# paths: behavioral_tests/released/* behavioral_tests/src/random_operator/steps/restarts.rs
-
 released=
 find_released "$(newest_release)"
 program=$(realpath "$released/$(newest_release)/raft")

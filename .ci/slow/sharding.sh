@@ -1,5 +1,3 @@
-# paths: behavioral_tests/sharding/* docs/sharding.md
-
 build
 
 step "two clusters behind a ring and behind twemproxy, as the manual sets them up"

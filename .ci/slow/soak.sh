@@ -1,6 +1,3 @@
-# paths: behavioral_tests/src/soak/* behavioral_tests/src/bin/soak.rs
-# paths: behavioral_tests/benches/jobs/bull.cjs behavioral_tests/benches/jobs/install
-
 build
 
 step "a short soak test"

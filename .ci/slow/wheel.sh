@@ -1,5 +1,3 @@
-# paths: raft/python/* docs/python.md behavioral_tests/deploys/*
-
 package=$PWD/raft/python
 tools=$PWD/target/linters/bin
 work=$PWD/target/python
@@ -40,5 +38,5 @@ if [ -x ../shared/released/check ]; then
     RAFT_PYTHON=$work/venv/bin/python ../shared/released/check python --raft "$work/venv/bin/raft"
 fi
 
-defer step "lints of the Python extension"
-defer cargo clippy --manifest-path "$package/Cargo.toml" --target-dir "$work/build" --locked -- -D warnings
+step "lints of the Python extension"
+cargo clippy --manifest-path "$package/Cargo.toml" --target-dir "$work/build" --locked -- -D warnings

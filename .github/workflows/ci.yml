@@ -17,10 +17,19 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  check:
+  gate:
+    name: ${{ matrix.checks }}
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { cache: lints, checks: format scripts licences book lints }
+          - { cache: tests, checks: tests simulator }
+          - { cache: tests, checks: slow_tests }
+          - { cache: tests, checks: shapes_sample comparison upgrades operator deploys }
     runs-on: ubuntu-24.04
-    timeout-minutes: 260
-    container:
+    timeout-minutes: 60
+    container: &container
       # The checks use Debian 12's packages, and install the binary on a Debian 12, whose glibc is older than the runner's.
       image: rust:1.95-bookworm
       # Tests mount file systems, create namespaces and leave orphans to reap.
@@ -31,68 +40,63 @@ jobs:
         - /tmp
         - /usr/local/lib/android:/unused/android
         - /usr/share/dotnet:/unused/dotnet
-    env:
-      CARGO_INCREMENTAL: 0 # it only costs time where nothing is built twice
     steps:
-      # A hosted runner promises only 14 GB, and the checks keep several builds.
-      - name: Free the disk space of unused SDKs
-        if: runner.environment == 'github-hosted'
-        run: find /unused -mindepth 2 -delete
-
-      - uses: actions/checkout@v5
+      - &checkout
+        uses: actions/checkout@v5
         with:
           fetch-depth: 0 # the upgrade tests build the released versions
           persist-credentials: false
-
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: ./.github/actions/setup
         with:
-          init-shell: none
+          cache: ${{ matrix.cache }}
+      - run: .ci/run ${{ matrix.checks }}
 
-      - name: Set up Rust and git
-        run: |
-          rustup component add clippy rustfmt
-          git config --global --add safe.directory "$GITHUB_WORKSPACE"
-
-      # The released versions never change, and each takes minutes to build.
-      - uses: actions/cache@v5
+  slow:
+    name: ${{ matrix.checks }}
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    strategy:
+      fail-fast: false
+      matrix:
+        checks:
+          - advisories macos rustdoc fuzz
+          - worlds seeds other_packages crosscheck
+          - embedded releases programs newer
+          - shapes
+          - browser learn
+          - faults soak mixed sharding instructions
+          - deploy
+          - defects
+          - portable examples features languages wheel
+          - platforms
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    container: *container
+    steps:
+      - *checkout
+      - uses: ./.github/actions/setup
         with:
-          path: target/released/*/raft
-          key: released-${{ hashFiles('behavioral_tests/released/*/answers.txt') }}-${{ github.event_name }}
+          cache: tests
+      - run: .ci/run ${{ matrix.checks }}
 
-      - uses: actions/cache@v5
+  new-seeds:
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    container: *container
+    steps:
+      - *checkout
+      - uses: ./.github/actions/setup
         with:
-          path: /usr/local/cargo/registry/cache
-          key: crates-${{ hashFiles('**/Cargo.lock') }}
-          restore-keys: crates-
-
-      # The committed .ci/passed is replaced, since anyone can write it.
-      - name: The gate, and the slow checks whose own files differ from the base
-        if: github.event_name == 'pull_request' || github.event_name == 'push'
-        env:
-          BASE: ${{ github.event_name == 'push' && github.event.before || 'HEAD^' }}
-        run: |
-          # The first push of a branch has no base, and that of a forced push may be gone. All checks are then due.
-          if git cat-file -e "$BASE:.ci/fingerprints.py" 2>/dev/null; then
-            git worktree add --detach "$RUNNER_TEMP/base" "$BASE"
-            "$RUNNER_TEMP/base/.ci/fingerprints.py" >.ci/passed
-          else
-            : >.ci/passed
-          fi
-          .ci/run
-
-      - name: All checks
-        if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
-        run: .ci/run full
+          cache: tests
 
       - name: Chaos on a release build
-        if: github.event_name == 'schedule'
         run: |
+          cargo test --locked --no-run
           cargo build --locked --release --bin raft
           target/debug/chaos --minutes 3 --nodes 5 --raft "$PWD/target/release/raft"
 
       # Each night has seeds of its own.
       - name: An hour of the random operator
-        if: github.event_name == 'schedule'
         shell: bash
         run: |
           source .ci/helpers.sh
@@ -101,14 +105,10 @@ jobs:
           target/debug/random_operator --raft target/release/raft --release "$released/$(newest_release)/raft" \
             --seeds "${GITHUB_RUN_NUMBER}0000..${GITHUB_RUN_NUMBER}9999" --minutes 60 --jobs 6
 
-      - name: Disk usage
-        if: always()
-        run: df -h . /tmp
-
   # To publish the book, set the repository's variable PUBLISH_BOOK to true, and the source of its Pages to GitHub Actions.
   book:
     if: github.event_name == 'push' && vars.PUBLISH_BOOK == 'true'
-    needs: check
+    needs: gate
     concurrency: pages
     runs-on: ubuntu-24.04
     timeout-minutes: 30

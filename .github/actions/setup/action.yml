@@ -1,0 +1,37 @@
+name: Set up
+description: Prepares the container for .ci/run, and restores the caches.
+
+inputs:
+  cache:
+    description: The name of the cache of compiled dependencies. Jobs that build the same should share it.
+    required: true
+
+runs:
+  using: composite
+  steps:
+    # A hosted runner promises only 14 GB, and some checks keep several builds.
+    - name: Free the disk space of unused SDKs
+      if: runner.environment == 'github-hosted'
+      shell: bash
+      run: find /unused -mindepth 2 -delete
+
+    - uses: mamba-org/setup-micromamba@v2
+      with:
+        init-shell: none
+
+    - name: Set up Rust and git
+      shell: bash
+      run: |
+        rustup component add clippy rustfmt
+        git config --global --add safe.directory "$GITHUB_WORKSPACE"
+
+    - uses: Swatinem/rust-cache@v2
+      with:
+        shared-key: ${{ inputs.cache }}
+        save-if: ${{ github.event_name == 'push' }}
+
+    # The released versions never change, and each takes minutes to build.
+    - uses: actions/cache@v5
+      with:
+        path: target/released/*/raft
+        key: released-${{ hashFiles('behavioral_tests/released/*/answers.txt') }}
