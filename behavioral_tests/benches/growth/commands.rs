@@ -36,7 +36,7 @@ const SETTINGS: Settings =
     &[("RAFT_STORAGE_SNAPSHOT", "1024GiB"), ("RAFT_CLIENT_MAX_CLIENTS", "11000")];
 
 /// The largest size with `--quick`.
-const MAX_QUICK_SIZE: usize = 100_000;
+const MAX_QUICK_SIZE: usize = 10_000;
 
 /// Number of rounds, of which the cheapest counts: other work on the machine only adds time.
 const ROUNDS: usize = 3;
