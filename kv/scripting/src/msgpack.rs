@@ -2,7 +2,7 @@
 
 use lua::{Scalar, Stack, Table, Value, canonical};
 
-use super::budget::{Budget, VALUE};
+use super::budget::{Budget, Rules, VALUE};
 use super::calls;
 use super::native::{Call, Library, MAX_DEPTH, Outcome, buffer, fields, shape};
 use super::numbers::truncate;
@@ -119,15 +119,23 @@ fn unpack(call: &mut Call, limit: i64, offset: i64) -> Outcome {
     }
     let beyond = || format!("Start offset {offset} greater than input length {}.", bytes.len());
     let mut rest = bytes.get(offset as usize..).ok_or_else(beyond)?;
-    let (takes_all, values, mut count) = (limit == 0 && offset == 0, call.new_table()?, 0);
-    while !rest.is_empty() && (takes_all || count < limit as usize) {
-        count += 1;
-        call.state.set_element(values, count, take_value(call, &mut rest, 0)?);
+    let (takes_all, mut values) = (limit == 0 && offset == 0, Vec::new());
+    // Below level 14, the values pass through a table, whose memory and searches count.
+    let table = (call.budget.rules() < Rules::Fourteenth).then(|| call.new_table()).transpose()?;
+    while !rest.is_empty() && (takes_all || values.len() < limit as usize) {
+        let value = take_value(call, &mut rest, 0)?;
+        values.push(value);
+        match table {
+            Some(table) => call.state.set_element(table, values.len(), value),
+            None => call.budget.hold(size_of_val(&values[..]))?,
+        }
     }
     if !takes_all {
         call.push_number(if rest.is_empty() { -1.0 } else { (bytes.len() - rest.len()) as f64 })?;
     }
-    (1..=count).try_for_each(|index| call.push(values.element(index as i64)))
+    (1..)
+        .zip(values)
+        .try_for_each(|(index, value)| call.push(table.map_or(value, |table| table.element(index))))
 }
 
 fn take<'a>(rest: &mut &'a [u8], size: u64) -> Outcome<&'a [u8]> {

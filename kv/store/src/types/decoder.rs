@@ -222,9 +222,14 @@ impl<'a> Decoder<'a> {
     }
 
     pub(crate) fn bytes(&mut self, length: u64) -> Decoded<Vec<u8>> {
-        let mut bytes = Vec::with_capacity(length.min(WINDOW as u64) as usize);
-        self.pass(length, |part| bytes.extend_from_slice(part))?;
-        Ok(bytes)
+        let mut bytes = Vec::new();
+        self.append(length, &mut bytes).map(|()| bytes)
+    }
+
+    #[inline]
+    fn append(&mut self, length: u64, bytes: &mut Vec<u8>) -> Decoded<()> {
+        bytes.reserve_exact(length.min(WINDOW as u64) as usize);
+        self.pass(length, |part| bytes.extend_from_slice(part))
     }
 
     /// Takes a length or another number.
@@ -252,24 +257,33 @@ impl<'a> Decoder<'a> {
 
     /// Takes a string. In a file, one that is too long is skipped, and [noted](Self::take_lack).
     pub fn string(&mut self) -> Decoded<Vec<u8>> {
-        let digits = |number: i32| reply::decimal(number.into(), &mut [0; reply::DECIMAL]).to_vec();
-        let string = match self.take()? {
-            [INTEGER_8] => digits(i8::from_le_bytes(self.take()?).into()),
-            [INTEGER_16] => digits(i16::from_le_bytes(self.take()?).into()),
-            [INTEGER_32] => digits(i32::from_le_bytes(self.take()?)),
-            [COMPRESSED] => self.compressed()?,
-            [first] => match self.number_from(first)? {
-                length if length > MAX_VALUE as u64 => self.skip_long(length)?,
-                length => self.bytes(length)?,
-            },
-        };
-        self.spend(0, string.len())?;
-        Ok(string)
+        let mut string = Vec::new();
+        self.string_into(&mut string).map(|()| string)
     }
 
-    fn skip_long(&mut self, stored: u64) -> Decoded<Vec<u8>> {
+    /// Like [`string`](Self::string), but reuses a buffer, whose content it replaces.
+    #[inline]
+    pub(crate) fn string_into(&mut self, string: &mut Vec<u8>) -> Decoded<()> {
+        string.clear();
+        let mut put_digits = |number: i32| {
+            string.extend_from_slice(reply::decimal(number.into(), &mut [0; reply::DECIMAL]))
+        };
+        match self.take()? {
+            [INTEGER_8] => put_digits(i8::from_le_bytes(self.take()?).into()),
+            [INTEGER_16] => put_digits(i16::from_le_bytes(self.take()?).into()),
+            [INTEGER_32] => put_digits(i32::from_le_bytes(self.take()?)),
+            [COMPRESSED] => *string = self.compressed()?,
+            [first] => match self.number_from(first)? {
+                length if length > MAX_VALUE as u64 => self.skip_long(length)?,
+                length => self.append(length, string)?,
+            },
+        }
+        self.spend(0, string.len())
+    }
+
+    fn skip_long(&mut self, stored: u64) -> Decoded<()> {
         self.pass(stored, |_| ())?;
-        self.lacks(Flaw::TooLong).map(|()| Vec::new())
+        self.lacks(Flaw::TooLong)
     }
 
     fn compressed(&mut self) -> Decoded<Vec<u8>> {
@@ -278,7 +292,7 @@ impl<'a> Decoder<'a> {
         let most = if self.is_ninth() {
             MAX_VALUE
         } else if length.max(stored) > MAX_VALUE as u64 {
-            return self.skip_long(stored);
+            return self.skip_long(stored).map(|()| Vec::new());
         } else {
             self.check_room(length as usize).map(|()| length as usize)?
         };

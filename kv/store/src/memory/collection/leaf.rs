@@ -157,7 +157,7 @@ impl Leaf {
     /// Inserts an element. Returns the leaves that must follow this one, if it had no room.
     pub fn insert(&mut self, at: usize, tag: u64, item: &Item) -> Vec<Leaf> {
         let length = self.len;
-        if length == 0 || (length < WIDTH && self.bytes.len() + item.inline.size() <= BYTES) {
+        if self.has_room_for(item) {
             self.place(at, tag, item);
             return Vec::new();
         }
@@ -170,6 +170,30 @@ impl Leaf {
             let more = right.insert(at - cut, tag, item);
             [right].into_iter().chain(more).collect()
         }
+    }
+
+    #[inline]
+    pub fn has_room_for(&self, item: &Item) -> bool {
+        self.len == 0 || (self.len < WIDTH && self.bytes.len() + item.inline.size() <= BYTES)
+    }
+
+    /// Appends a member of a list, for which there must be room. The buffer grows freely, so the
+    /// elements must enter a tree through [`take_fitted`](Leaf::take_fitted).
+    #[inline]
+    pub fn push(&mut self, Item { inline, shared }: &Item) {
+        let (start, member_length) = (self.bytes.len() as u16, inline.member.len() as u16);
+        self.slots[self.len] = Slot { tag: 0, start, member_length };
+        self.bytes.extend_from_slice(inline.member);
+        self.share(self.len, shared);
+        self.len += 1;
+    }
+
+    /// Moves the elements to a leaf without spare room, and keeps the buffer for further ones.
+    pub fn take_fitted(&mut self) -> Leaf {
+        let (len, shared) = (std::mem::take(&mut self.len), self.shared.take());
+        let bytes = self.bytes.clone();
+        self.bytes.clear();
+        Leaf { len, bytes, shared, slots: self.slots }
     }
 
     fn place(&mut self, at: usize, tag: u64, Item { inline, shared }: &Item) {

@@ -64,17 +64,6 @@ impl Tree {
         }
     }
 
-    /// Returns a copy that shares no node.
-    pub fn copied(&self) -> Tree {
-        match &self.node {
-            _ if self.len == 0 => Tree::default(),
-            TreeNode::Leaf(leaf) => Tree::of_leaf(Leaf::clone(leaf)),
-            TreeNode::Branch(children) => {
-                Tree::of_children(children.iter().map(Tree::copied).collect())
-            }
-        }
-    }
-
     /// Returns whether dropping the tree would free so many elements that another thread should do
     /// it. Looks at the top two levels only.
     pub fn is_expensive_to_free(&self) -> bool {
@@ -352,7 +341,7 @@ impl Tree {
     }
 }
 
-/// Makes a tree of elements without tags, in their order, and walks down no branches for that.
+/// Builds the tree of a list from its elements in order, without walking down any branch.
 #[derive(Default)]
 pub struct Appender {
     full: Vec<Tree>,
@@ -361,16 +350,19 @@ pub struct Appender {
 
 impl Appender {
     /// Adds an element at the end.
+    #[inline]
     pub fn push(&mut self, element: Element) {
-        for next in self.last.insert(self.last.len(), 0, &element.into()) {
-            self.full.push(Tree::of_leaf(std::mem::replace(&mut self.last, next)));
+        let item = &element.into();
+        if !self.last.has_room_for(item) {
+            self.full.push(Tree::of_leaf(self.last.take_fitted()));
         }
+        self.last.push(item);
     }
 
     /// Returns the tree of all elements.
-    pub fn finish(self) -> Tree {
+    pub fn finish(mut self) -> Tree {
         let mut level = self.full;
-        level.push(Tree::of_leaf(self.last));
+        level.push(Tree::of_leaf(self.last.take_fitted()));
         while level.len() > 1 {
             let width = level.len().div_ceil(level.len().div_ceil(WIDTH));
             level =

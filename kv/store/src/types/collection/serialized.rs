@@ -108,14 +108,15 @@ fn read_all(all: &mut Builder, layout: Layout, decoder: &mut Decoder) -> Decoded
         let own = (!is_shared).then(|| read_fields(decoder)).transpose()?;
         return (if is_packed { read_packed_values } else { read_values })(all, own, decoder);
     }
+    let mut buffers = [Vec::new(), Vec::new()];
     (0..decoder.number()?).try_for_each(|_| match layout {
         Layout::Ziplists => read_packed(all, Packing::Ziplist, decoder),
         Layout::Nodes => match decoder.number()? {
-            ONE_MEMBER => read_element(all, layout, decoder),
+            ONE_MEMBER => read_element(all, layout, decoder, &mut buffers),
             LISTPACK => read_packed(all, Packing::Listpack, decoder),
             _ => Err(Flaw::Invalid("a node of the list is of no known kind")),
         },
-        _ => read_element(all, layout, decoder),
+        _ => read_element(all, layout, decoder, &mut buffers),
     })
 }
 
@@ -160,15 +161,24 @@ fn read_packed_values(
     })
 }
 
-fn read_element(all: &mut Builder, layout: Layout, decoder: &mut Decoder) -> Decoded<()> {
-    let member = decoder.string()?;
+#[inline]
+fn read_element(
+    all: &mut Builder,
+    layout: Layout,
+    decoder: &mut Decoder,
+    [member, value]: &mut [Vec<u8>; 2],
+) -> Decoded<()> {
+    decoder.string_into(member)?;
     match all.kind {
-        Kind::Hash => add(all, Element { member: &member, value: &decoder.string()? }, decoder),
-        Kind::List | Kind::Set => add(all, Element::bare(&member), decoder),
-        Kind::SortedSet if layout == Layout::TextScores => {
-            add_scored(all, &member, text_score(decoder)?, decoder)
+        Kind::Hash => {
+            decoder.string_into(value)?;
+            add(all, Element { member, value }, decoder)
         }
-        Kind::SortedSet => add_scored(all, &member, f64::from_le_bytes(decoder.take()?), decoder),
+        Kind::List | Kind::Set => add(all, Element::bare(member), decoder),
+        Kind::SortedSet if layout == Layout::TextScores => {
+            add_scored(all, member, text_score(decoder)?, decoder)
+        }
+        Kind::SortedSet => add_scored(all, member, f64::from_le_bytes(decoder.take()?), decoder),
     }
 }
 
