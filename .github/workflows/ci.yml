@@ -23,7 +23,7 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - { cache: lints, checks: format scripts licences book lints }
+          - { cache: lints, checks: format markdown scripts licences book lints }
           - { cache: tests, checks: tests simulator }
           - { cache: tests, checks: slow_tests }
           - { cache: tests, checks: shapes_sample comparison upgrades operator deploys }
