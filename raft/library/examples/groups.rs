@@ -74,7 +74,7 @@ async fn start(groups: usize, directory: &str, process: usize) -> Outcome<Vec<Ha
             [0, 1, 2].map(|process| format!("127.0.0.1:{}", 21_000 + 3 * group + process));
         let builder =
             Node::builder("counter", Counter::default).address(&members[process]).members(&members);
-        // The measured process leads, which would otherwise be left to chance.
+        // Make the measured process the leader, which would otherwise be left to chance.
         let builder = builder.priority(u64::from(process == 0));
         nodes.push(builder.data(format!("{directory}/{group}-{process}")).start().await?);
     }

@@ -61,10 +61,10 @@ use crate::{Builder, StateMachine};
 /// One release later, raise [`OLDEST_VERSION`](Self::OLDEST_VERSION), and delete the old branch, the
 /// hook and the emptied field.
 ///
-/// A program that breaks these rules changes no acknowledged data. A node that computes another result
-/// than its leader continues from the leader's state, with the warning `result-differed`. One that
-/// has no place for stored data does not start. [`check_deploy`](crate::testing::check_deploy) tells
-/// beforehand.
+/// A program that breaks these rules changes no acknowledged data. A node that computes a different
+/// result than its leader continues from the leader's state, with the warning `result-differed`. A
+/// node whose types cannot hold all of the stored data does not start.
+/// [`check_deploy`](crate::testing::check_deploy) finds both problems before you deploy.
 ///
 /// This version 2 refuses the overdrafts that version 1 has allowed:
 ///

@@ -39,7 +39,7 @@ pub use map::Map;
 pub use queue::Queue;
 pub use set::Set;
 pub use transaction::{MAX_ATTEMPTS, Transaction};
-pub(crate) use undo::Undos;
+pub(crate) use undo::UndoTasks;
 pub use value::{EncodesAs, Value};
 pub use watch::{Change, Watch};
 pub use wire::{Kind, MAX_NAME, MAX_VALUE, Receipt};

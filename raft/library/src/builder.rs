@@ -122,9 +122,9 @@ impl<A: Application> Builder<A> {
         self
     }
 
-    /// Lets this program continue although it drops stored data that it has no place for, or although no
-    /// node can reproduce the recorded results. **Acknowledged data may change.** Use it for one start,
-    /// on all nodes, if the previous program cannot run any more.
+    /// Lets this program continue even if it drops stored data that its types cannot hold, or if no
+    /// node can reproduce the recorded results. **Acknowledged data may change.** Use it for one
+    /// start, on all nodes, if the previous program cannot run any more.
     pub fn accept_differences(mut self) -> Self {
         self.program.accepts_differences = true;
         self

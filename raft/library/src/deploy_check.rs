@@ -5,7 +5,7 @@ use std::path::Path;
 use crate::application::nesting::on_large_stack;
 use crate::{Application, Builder, Error};
 
-/// What [`check_deploy`] has tried.
+/// The result of a successful [`check_deploy`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CheckedDeploy {

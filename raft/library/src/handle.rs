@@ -24,7 +24,7 @@ pub use self::leader::Leader;
 use self::query_time::LastTick;
 pub use self::session::TypedSession;
 use crate::application::{codec, commands};
-use crate::batteries::Undos;
+use crate::batteries::UndoTasks;
 use crate::monitoring::{Leadership, Snapshot, Status};
 use crate::route::{self, Route};
 use crate::{Application, Consistency, Error, ErrorKind, ProposeError};
@@ -50,7 +50,7 @@ use crate::{Application, Consistency, Error, ErrorKind, ProposeError};
 /// request that was already sent, so a command may still be applied.
 pub struct Handle<A> {
     pub(crate) running: Running,
-    pub(crate) undos: Undos,
+    pub(crate) undos: UndoTasks,
     last_tick: LastTick,
     application: PhantomData<fn() -> A>,
 }
@@ -106,11 +106,11 @@ impl<A: Application> Handle<A> {
         command: A::Command,
         placement: Placement,
     ) -> Result<A::Reply, ProposeError> {
-        let command = self.admit(command).await?;
+        let command = self.check_and_encode(command).await?;
         // A machine that works on bytes may rely on an index for each command.
-        let shares = !codec::is_untyped::<A>();
-        match route::propose(&self.running, command, placement, shares).await? {
-            (reply, None) => Self::foreign_reply(&reply), // the leader has made it
+        let may_share_entry = !codec::is_untyped::<A>();
+        match route::propose(&self.running, command, placement, may_share_entry).await? {
+            (reply, None) => Self::decode_foreign_reply(&reply), // encoded by the leader
             (reply, Some(_)) if let Some(why) = commands::refusal::<A>(&reply) => {
                 Err(ProposeError::NotApplied(why))
             }
@@ -131,13 +131,14 @@ impl<A: Application> Handle<A> {
         query: A::Query,
         consistency: Consistency,
     ) -> Result<A::Answer, ProposeError> {
-        let query = codec::query::<A>(query).map_err(ProposeError::Invalid)?;
+        let query = codec::encode_query::<A>(query).map_err(ProposeError::Invalid)?;
         let is_stale = consistency == Consistency::Stale;
         let answer = match codec::is_untyped::<A>() {
             true => {
                 self.route(Placement::Anywhere).submit(Operation::Query(query), is_stale).await?.0
             }
-            // The leader may run another program, with other types for queries and answers.
+            // Answer locally: the leader may run another version, with different types for queries
+            // and answers.
             false if is_stale => {
                 self.route(Placement::Here).submit(Operation::Query(query), true).await?.0
             }
@@ -146,8 +147,8 @@ impl<A: Application> Handle<A> {
         codec::decode::<A, _>(&answer).map_err(ProposeError::Invalid)
     }
 
-    /// Encodes a command, if all nodes know it.
-    async fn admit(&self, command: A::Command) -> Result<Bytes, ProposeError> {
+    /// Encodes a command, after checking that the cluster's application version supports it.
+    async fn check_and_encode(&self, command: A::Command) -> Result<Bytes, ProposeError> {
         let needed = A::version_of(&command);
         if needed > A::VERSION {
             return Err(ProposeError::Invalid(format!(
@@ -156,7 +157,7 @@ impl<A: Application> Handle<A> {
             )));
         }
         self.require_version(needed).await?;
-        codec::command::<A>(command).map_err(ProposeError::Invalid)
+        codec::encode_command::<A>(command).map_err(ProposeError::Invalid)
     }
 
     /// Succeeds if the cluster has reached this application version, so that every member
@@ -193,10 +194,10 @@ impl<A: Application> Handle<A> {
         }
     }
 
-    fn foreign_reply(bytes: &[u8]) -> Result<A::Reply, ProposeError> {
+    fn decode_foreign_reply(bytes: &[u8]) -> Result<A::Reply, ProposeError> {
         match commands::refusal::<A>(bytes) {
             Some(why) => Err(ProposeError::NotApplied(why)),
-            None => codec::foreign_reply::<A>(bytes).map_err(ProposeError::UnreadableReply),
+            None => codec::decode_foreign_reply::<A>(bytes).map_err(ProposeError::UnreadableReply),
         }
     }
 }
@@ -205,7 +206,7 @@ impl<A> Handle<A> {
     pub(crate) fn new(running: Running) -> Handle<A> {
         Handle {
             running,
-            undos: Undos::default(),
+            undos: UndoTasks::default(),
             last_tick: LastTick::default(),
             application: PhantomData,
         }
@@ -230,7 +231,8 @@ impl<A> Handle<A> {
         loop {
             let before = self.mailbox();
             self.route(Placement::Here).barrier().await?;
-            // A node that has healed meanwhile begins with an empty state.
+            // Retry if the node was healed in the meantime, since it then restarts with an empty
+            // state.
             if let Some(mailbox) = before.filter(|mailbox| !mailbox.is_stopping()) {
                 return Ok(mailbox);
             }

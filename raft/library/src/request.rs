@@ -1,4 +1,4 @@
-//! What commands and queries have in common: their size limit, consistency and errors.
+//! The size limit, consistency levels and errors of commands and queries.
 
 use std::fmt;
 

@@ -16,7 +16,7 @@ use servers::os::clock::now;
 
 use crate::{MAX_COMMAND, ProposeError};
 
-/// The way to whichever node a runtime has at the time.
+/// Sends requests to the runtime's current node, which is replaced when it heals.
 #[derive(Clone, Debug)]
 pub struct Route {
     pub running: Running,
@@ -33,10 +33,10 @@ impl Route {
         operation: Operation,
         stale: bool,
     ) -> Result<(Bytes, Option<LogPosition>), ProposeError> {
-        self.send(checked(operation)?, stale).await.and_then(only_reply)
+        self.send(check_size(operation)?, stale).await.and_then(single_reply)
     }
 
-    /// Runs a linearizable read without queries.
+    /// Waits for a read barrier: a linearizable read that contains no queries.
     pub async fn barrier(&self) -> Result<(), ProposeError> {
         self.send(Vec::new(), false).await.and_then(result).map(drop)
     }
@@ -47,25 +47,26 @@ impl Route {
     }
 }
 
-/// Submits a command that, with `shares`, may share its log entry with those of other callers.
+/// Submits a command. With `may_share_entry`, it may be batched into one log entry with the
+/// commands of other callers.
 pub async fn propose(
     running: &Running,
     command: Bytes,
     placement: Placement,
-    shares: bool,
+    may_share_entry: bool,
 ) -> Result<(Bytes, Option<LogPosition>), ProposeError> {
-    let operations = checked(Operation::Command(command))?;
+    let operations = check_size(Operation::Command(command))?;
     let batch = Batch { arrived: now(), operations, stale: None };
-    only_reply(submit(running, batch, placement, shares).await?)
+    single_reply(submit(running, batch, placement, may_share_entry).await?)
 }
 
 async fn submit(
     running: &Running,
     batch: Batch,
     placement: Placement,
-    shares: bool,
+    may_share_entry: bool,
 ) -> Result<Outcome, ProposeError> {
-    match running.submit(batch, placement, shares).await {
+    match running.submit(batch, placement, may_share_entry).await {
         Outcome::Stopped => {
             Err(match Box::pin(running.ended()).await.map_err(|error| error.kind()) {
                 Err(ErrorKind::Removed) => ProposeError::Removed,
@@ -83,7 +84,7 @@ async fn submit(
         }
         Outcome::Busy
             if let Some(refusal) =
-                running.admin().and_then(|it| failing_snapshots(&it.mailbox)) =>
+                running.admin().and_then(|it| snapshot_failure_error(&it.mailbox)) =>
         {
             Err(refusal)
         }
@@ -91,22 +92,22 @@ async fn submit(
     }
 }
 
-/// Explains backpressure by a snapshot that has failed. The leader has the same state as this node,
-/// so its snapshots usually fail alike.
-fn failing_snapshots(node: &Mailbox) -> Option<ProposeError> {
+/// Returns an error that attributes backpressure to a failed snapshot, if this node has one. The
+/// leader has the same state as this node, so its snapshots usually fail too.
+fn snapshot_failure_error(node: &Mailbox) -> Option<ProposeError> {
     let status = node.published().status();
     let failure = &status.troubles.iter().find(|it| it.kind == SNAPSHOT_FAILED)?.text;
     Some(ProposeError::NotApplied(format!("commands are throttled: {failure}")))
 }
 
-fn checked(operation: Operation) -> Result<Vec<Operation>, ProposeError> {
+fn check_size(operation: Operation) -> Result<Vec<Operation>, ProposeError> {
     if operation.size() > MAX_COMMAND {
         return Err(ProposeError::Refused(operation.size()));
     }
     Ok(vec![operation])
 }
 
-fn only_reply(outcome: Outcome) -> Result<(Bytes, Option<LogPosition>), ProposeError> {
+fn single_reply(outcome: Outcome) -> Result<(Bytes, Option<LogPosition>), ProposeError> {
     let (mut replies, position) = result(outcome)?;
     Ok((replies.pop().expect("one reply for each operation"), position))
 }

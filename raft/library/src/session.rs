@@ -3,7 +3,7 @@
 //!
 //! Open a [`TypedSession`] with [`Handle::session`](crate::Handle::session).
 
-// Two commands must never have the same number if the first one may be in a log.
+// Invariant: a sequence number is never reused if its command may be in any node's log.
 
 use bytes::Bytes;
 use messages::{CommandNumber, Operation, SessionId};
@@ -13,7 +13,8 @@ use crate::ProposeError;
 pub use crate::handle::TypedSession;
 use crate::route::Route;
 
-/// Maximum distance by which a resumed session may be ahead of the log.
+/// Maximum amount by which a resumed session's sequence number may exceed the highest one in the
+/// log.
 const MAX_GAP: u64 = 1024 * WINDOW;
 
 /// A session on raw bytes, which [`TypedSession`] and the batteries build on.
@@ -22,9 +23,11 @@ pub(crate) struct Session {
     route: Route,
     id: SessionId,
     last: u64,
-    /// A number that the log has seen, or is assumed to have. It refuses those too far above.
-    seen: u64,
-    /// Its numbers may have been used before, as when a command is retried at another node.
+    /// The highest sequence number that the log has seen, or is assumed to have seen. The cluster
+    /// refuses numbers more than [`WINDOW`] above it.
+    highest_seen: u64,
+    /// Whether the session was resumed. Its numbers may then have been used before, as when a
+    /// command is retried at another node.
     is_resumed: bool,
     has_ended: bool,
 }
@@ -47,16 +50,28 @@ impl Session {
     pub(crate) async fn open(route: Route) -> Result<Session, ProposeError> {
         let (answer, _) = route.submit(Operation::OpenSession, false).await?;
         match SessionAnswer::read(&answer) {
-            Some(SessionAnswer::Opened(id)) => {
-                Ok(Session { route, id, last: 0, seen: 0, is_resumed: false, has_ended: false })
-            }
-            _ => Err(ProposeError::Unknown(None)), // no correct node replies so
+            Some(SessionAnswer::Opened(id)) => Ok(Session {
+                route,
+                id,
+                last: 0,
+                highest_seen: 0,
+                is_resumed: false,
+                has_ended: false,
+            }),
+            _ => Err(ProposeError::Unknown(None)), // no correct node sends this reply
         }
     }
 
     /// Resumes a session that was opened before.
     pub(crate) fn resume(route: Route, id: u64, last: u64) -> Session {
-        Session { route, id: SessionId(id), last, seen: last, is_resumed: true, has_ended: false }
+        Session {
+            route,
+            id: SessionId(id),
+            last,
+            highest_seen: last,
+            is_resumed: true,
+            has_ended: false,
+        }
     }
 
     pub fn id(&self) -> u64 {
@@ -75,7 +90,7 @@ impl Session {
         let operation =
             Operation::Session { session: self.id, number: CommandNumber(number), command };
         let answer = loop {
-            self.approach(number).await?;
+            self.advance_window_to(number).await?;
             self.last = number;
             let submitted = self.submit(operation.clone(), number).await;
             let is_in_no_log = match &submitted {
@@ -101,7 +116,7 @@ impl Session {
             Some(SessionAnswer::Closed) => {
                 Err(ProposeError::NotApplied("its outcome was queried before it arrived".into()))
             }
-            Some(SessionAnswer::NoSession) if self.is_first_copy() => {
+            Some(SessionAnswer::NoSession) if self.mark_ended_and_check_unapplied() => {
                 Err(ProposeError::SessionEnded)
             }
             Some(
@@ -115,20 +130,23 @@ impl Session {
         }
     }
 
-    /// Returns whether a command that has found the session ended cannot have been applied before.
-    fn is_first_copy(&mut self) -> bool {
+    /// Records that the session has ended. Returns whether the command that discovered this cannot
+    /// have been applied earlier.
+    fn mark_ended_and_check_unapplied(&mut self) -> bool {
         std::mem::replace(&mut self.has_ended, true) || !self.is_resumed
     }
 
-    /// Closes numbers of dropped or lost commands, until the log accepts this one. Those numbers cannot
-    /// be used again, since their commands may still be under way.
-    async fn approach(&mut self, number: u64) -> Result<(), ProposeError> {
-        if number.saturating_sub(self.seen) > MAX_GAP {
-            let why = format!("the session was resumed far above its last number, {}", self.seen);
+    /// Closes the sequence numbers of dropped or lost commands, until `number` is within the window
+    /// that the cluster accepts. Those numbers cannot be reused, since their commands may still be
+    /// in flight.
+    async fn advance_window_to(&mut self, number: u64) -> Result<(), ProposeError> {
+        if number.saturating_sub(self.highest_seen) > MAX_GAP {
+            let why =
+                format!("the session was resumed far above its last number, {}", self.highest_seen);
             return Err(ProposeError::Invalid(why));
         }
-        while number > self.seen.saturating_add(WINDOW) {
-            match self.ask(self.seen + WINDOW).await {
+        while number > self.highest_seen.saturating_add(WINDOW) {
+            match self.request_outcome(self.highest_seen + WINDOW).await {
                 Err(ProposeError::Unresolved { .. }) => {
                     return Err(ProposeError::NotApplied("no answer in time".into()));
                 }
@@ -141,10 +159,10 @@ impl Session {
     /// Looks up whether the command with the sequence number `number` was applied. If it has not
     /// been applied yet, this call also guarantees that it never will be.
     pub async fn outcome(&mut self, number: u64) -> Result<Outcome, ProposeError> {
-        let mut answer = self.ask(number).await?;
+        let mut answer = self.request_outcome(number).await?;
         if number <= self.last && is_too_high(&answer) {
-            self.approach(number).await?;
-            answer = self.ask(number).await?;
+            self.advance_window_to(number).await?;
+            answer = self.request_outcome(number).await?;
         }
         match SessionAnswer::read(&answer) {
             Some(SessionAnswer::Reply(reply)) => {
@@ -172,18 +190,19 @@ impl Session {
                 self.has_ended = true;
                 Ok(())
             }
-            _ => Err(ProposeError::Unknown(None)), // no correct node replies so
+            _ => Err(ProposeError::Unknown(None)), // no correct node sends this reply
         }
     }
 
-    /// Asks for an outcome, which closes the number. One that the log may refuse is not given up yet.
-    async fn ask(&mut self, number: u64) -> Result<Bytes, ProposeError> {
-        if number <= self.seen.saturating_add(WINDOW) {
+    /// Asks for the outcome of `number`, after which no command with that number can be applied. A
+    /// number beyond the window may be refused, so it is not marked as used in advance.
+    async fn request_outcome(&mut self, number: u64) -> Result<Bytes, ProposeError> {
+        if number <= self.highest_seen.saturating_add(WINDOW) {
             self.last = self.last.max(number);
         }
         let asked = Operation::Outcome { session: self.id, number: CommandNumber(number) };
         let answer = self.submit(asked, number).await?;
-        self.last = self.last.max(self.seen);
+        self.last = self.last.max(self.highest_seen);
         Ok(answer)
     }
 
@@ -192,9 +211,9 @@ impl Session {
             Err(ProposeError::Unknown(_)) => return Err(self.unresolved(number)),
             submitted => submitted?,
         };
-        self.seen = match SessionAnswer::read(&answer) {
+        self.highest_seen = match SessionAnswer::read(&answer) {
             Some(SessionAnswer::TooHigh { highest }) => highest.0,
-            _ => self.seen.max(number),
+            _ => self.highest_seen.max(number),
         };
         Ok(answer)
     }

@@ -166,11 +166,11 @@ impl<A: Application, C: Clients<A>> Generator for Encoded<C, A> {
 }
 
 fn command<A: Application>(command: A::Command) -> Vec<u8> {
-    codec::command::<A>(command).expect("a command").into()
+    codec::encode_command::<A>(command).expect("a command").into()
 }
 
 fn query<A: Application>(query: A::Query) -> Vec<u8> {
-    codec::query::<A>(query).expect("a query").into()
+    codec::encode_query::<A>(query).expect("a query").into()
 }
 
 fn typed<A: Application, M: StateMachine>(

@@ -50,10 +50,11 @@ pub use crate::deploy_check::{CheckedDeploy, check_deploy};
 use crate::{Application, Builder, Error, Handle, Node, Role, StateMachine, Untyped};
 
 /// Maximum time to wait for a leader.
-const TIMEOUT: Duration = Duration::from_secs(60);
-/// Interval between two looks for a leader.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(60);
+/// Interval between checks for a leader.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// Their ports for replication are below the ephemeral ones, which any connection may take.
+/// The range of administrative ports for test nodes. The corresponding replication ports are below
+/// the ephemeral range, from which any outgoing connection may take a port.
 const PORTS: Range<u16> = 22_001..22_768;
 
 /// An in-process test cluster, created by [`typed_cluster`] or [`cluster`]. Dropping it stops the
@@ -62,7 +63,8 @@ pub struct TypedCluster<A> {
     /// The nodes. [`Handle::shutdown`] stops one.
     pub nodes: Vec<Handle<A>>,
     builder: Box<dyn Fn() -> Builder<A> + Send + Sync>,
-    /// The UDP port of the same number keeps other tests away, also while a node is down.
+    /// Each node's port, with a UDP socket bound to the same number. The socket reserves the port
+    /// against other tests, even while the node is down.
     ports: Vec<(u16, UdpSocket)>,
     data: TempDir,
 }
@@ -108,7 +110,7 @@ where
     let initial = Mutex::new(machine); // a state machine need not be `Sync`
     let builder = move || {
         let machine = initial.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        // A busy test machine is no fault.
+        // Use a long timeout, so that a busy machine does not fail the test.
         Node::builder_of_bytes("test", move || machine.clone()).timeout(Duration::from_secs(10))
     };
     start_below(directory, nodes, builder).await
@@ -119,7 +121,7 @@ async fn start_below<A: Application>(
     nodes: usize,
     builder: impl Fn() -> Builder<A> + Send + Sync + 'static,
 ) -> Result<TypedCluster<A>, Error> {
-    let ports = Vec::from_iter(PORTS.filter_map(claim).take(nodes));
+    let ports = Vec::from_iter(PORTS.filter_map(reserve_port).take(nodes));
     if ports.len() < nodes {
         return Err(Error::new(format!("too few of the ports {PORTS:?} are free")));
     }
@@ -139,7 +141,7 @@ async fn start_below<A: Application>(
     Ok(cluster)
 }
 
-fn claim(port: u16) -> Option<(u16, UdpSocket)> {
+fn reserve_port(port: u16) -> Option<(u16, UdpSocket)> {
     let is_free = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
     let lock = UdpSocket::bind((Ipv4Addr::LOCALHOST, port)).ok()?;
     (is_free(port) && is_free(port + PEER_PORT_OFFSET)).then_some((port, lock))
@@ -151,7 +153,7 @@ impl<A: Application> TypedCluster<A> {
     /// # Panics
     /// Panics if there is no leader within a minute.
     pub async fn leader(&self) -> &Handle<A> {
-        let end = Instant::now() + TIMEOUT;
+        let end = Instant::now() + LEADER_TIMEOUT;
         loop {
             let roles = self.nodes.iter().map(|node| (node, *node.watch_role().borrow()));
             let leaders = roles.filter(|(_, known)| known.role == Role::Leader);

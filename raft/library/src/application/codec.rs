@@ -19,18 +19,18 @@ use servers::os::panics::catch;
 use super::digest::fingerprint;
 use super::fields::Fields;
 use super::losses::{self, Loss};
-use super::nesting::{MAX_DECODED_DEPTH, MAX_DEPTH, SHALLOW, on_large_stack};
+use super::nesting::{MAX_DECODED_DEPTH, MAX_DEPTH, SHALLOW_DEPTH, on_large_stack};
 use super::{Application, Untyped, context, exact};
 use crate::MAX_COMMAND;
 
-/// The level from which replies may have the exact encoding. Sessions store replies, so an entry of
-/// a lower level must get the same bytes whenever it is applied again.
+/// The first level at which replies may use the exact encoding. Sessions store replies, so an entry
+/// of a lower level must produce the same bytes whenever it is applied again.
 const EXACT_REPLIES: Level = Level::TWELFTH;
 
-/// Begins all that is not MessagePack, which never uses this byte. The rest is an error message,
-/// unless its first byte is [`EXACT`], which UTF-8 never uses.
-const OTHER: u8 = 0xc1;
-/// The exact encoding follows.
+/// The first byte of anything that is not MessagePack, which never uses this byte. The rest is an
+/// error message, unless the next byte is [`EXACT`], which UTF-8 never uses.
+const NOT_MESSAGEPACK: u8 = 0xc1;
+/// The second byte of a value in the exact encoding.
 const EXACT: u8 = 0xff;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,7 +46,7 @@ impl Encoding {
                 rmp_serde::encode::write_named(out, value).map_err(cannot_encode::<T>)
             }
             Encoding::Exact => {
-                out.write_all(&[OTHER, EXACT]).map_err(cannot_encode::<T>)?;
+                out.write_all(&[NOT_MESSAGEPACK, EXACT]).map_err(cannot_encode::<T>)?;
                 exact::write(value, out).map_err(cannot_encode::<T>)
             }
         }
@@ -61,8 +61,11 @@ pub fn is_untyped<A: Application>() -> bool {
     TypeId::of::<A>() == TypeId::of::<Untyped>()
 }
 
-/// Makes sure that the bytes decode as a `T` with the fingerprint `sent`.
-pub fn check<T: Serialize + DeserializeOwned>(sent: u64, bytes: &[u8]) -> Result<(), String> {
+/// Checks that `bytes` decode to a `T` whose fingerprint is `sent`, that of the original value.
+pub fn check_round_trip<T: Serialize + DeserializeOwned>(
+    sent: u64,
+    bytes: &[u8],
+) -> Result<(), String> {
     match fingerprint(&read::<T>(bytes)?, MAX_DEPTH).map_err(cannot_encode::<T>)? == sent {
         true => Ok(()),
         false => Err(cannot_encode::<T>(
@@ -73,8 +76,8 @@ pub fn check<T: Serialize + DeserializeOwned>(sent: u64, bytes: &[u8]) -> Result
     }
 }
 
-/// Appends a value in the first encoding that keeps it. A command that cannot be decoded would stop
-/// all nodes, and again at each start.
+/// Appends a value in the first encoding that preserves it. The round trip is checked because a
+/// command that cannot be decoded would stop all nodes, and again at each restart.
 pub fn append<T>(value: &T, out: &mut Vec<u8>) -> Result<(), String>
 where
     T: Serialize + DeserializeOwned,
@@ -87,12 +90,13 @@ fn append_within<T: Serialize + DeserializeOwned>(
     max_depth: usize,
     out: &mut Vec<u8>,
 ) -> Result<(), String> {
-    // A `Deserialize` that asserts an invariant would otherwise end all nodes at the same entry.
+    // Catch panics: a `Deserialize` that asserts an invariant would otherwise crash all nodes at
+    // the same entry.
     let appended = catch(|| {
         let (sent, begin) = (fingerprint(value, max_depth).map_err(cannot_encode::<T>)?, out.len());
         let mut attempt = |encoding: Encoding| {
             out.truncate(begin);
-            encoding.write(value, out).and_then(|()| check::<T>(sent, &out[begin..]))
+            encoding.write(value, out).and_then(|()| check_round_trip::<T>(sent, &out[begin..]))
         };
         attempt(Encoding::MessagePack).or_else(|_| attempt(Encoding::Exact))
     });
@@ -100,27 +104,28 @@ fn append_within<T: Serialize + DeserializeOwned>(
 }
 
 pub fn is_exact(bytes: &[u8]) -> bool {
-    bytes.starts_with(&[OTHER, EXACT])
+    bytes.starts_with(&[NOT_MESSAGEPACK, EXACT])
 }
 
 /// Returns the bytes of an untyped command or query.
-fn untyped<A: Application>(value: &dyn Any) -> Option<Bytes> {
+fn untyped_bytes<A: Application>(value: &dyn Any) -> Option<Bytes> {
     value.downcast_ref().filter(|_| is_untyped::<A>()).cloned()
 }
 
 /// Encodes a command, on any thread.
-pub fn command<A: Application>(command: A::Command) -> Result<Bytes, String> {
-    untyped::<A>(&command).map_or_else(|| request(command), Ok)
+pub fn encode_command<A: Application>(command: A::Command) -> Result<Bytes, String> {
+    untyped_bytes::<A>(&command).map_or_else(|| encode_request(command), Ok)
 }
 
 /// Encodes a query, on any thread.
-pub fn query<A: Application>(query: A::Query) -> Result<Bytes, String> {
-    untyped::<A>(&query).map_or_else(|| request(query), Ok)
+pub fn encode_query<A: Application>(query: A::Query) -> Result<Bytes, String> {
+    untyped_bytes::<A>(&query).map_or_else(|| encode_request(query), Ok)
 }
 
-/// Takes the value, since dropping it recurses too.
-fn request<T: Serialize + DeserializeOwned + Send>(value: T) -> Result<Bytes, String> {
-    encode(&value, SHALLOW)
+/// Encodes a command or query, moving to a large stack if it is deeply nested. Takes ownership of
+/// the value, because dropping it recurses too.
+fn encode_request<T: Serialize + DeserializeOwned + Send>(value: T) -> Result<Bytes, String> {
+    encode(&value, SHALLOW_DEPTH)
         .or_else(|_| on_large_stack(move || encode(&value, MAX_DEPTH)))
         .map(Bytes::from)
 }
@@ -144,7 +149,7 @@ pub fn decode<A: Application, T: DeserializeOwned + Send>(bytes: &[u8]) -> Resul
 
 /// Decodes a reply that another version of the application may have made, on any thread. Fails if
 /// the reply lacks a field, even if serde has a default for it.
-pub fn foreign_reply<A: Application>(bytes: &[u8]) -> Result<A::Reply, String> {
+pub fn decode_foreign_reply<A: Application>(bytes: &[u8]) -> Result<A::Reply, String> {
     if is_untyped::<A>() {
         return decode::<A, _>(bytes);
     }
@@ -165,12 +170,14 @@ pub fn foreign_reply<A: Application>(bytes: &[u8]) -> Result<A::Reply, String> {
     })
 }
 
-/// Runs `decode` on this thread if the bytes are shallow, and otherwise on one with a large stack.
+/// Runs `decode` on this thread if the encoded value is not deeply nested, and otherwise on a
+/// thread with a large stack.
 fn with_stack_for<T: Send>(
     bytes: &[u8],
     decode: impl FnOnce() -> Result<T, String> + Send,
 ) -> Result<T, String> {
-    let is_shallow = bytes.len() <= SHALLOW || read_within::<IgnoredAny>(bytes, SHALLOW).is_ok();
+    let is_shallow =
+        bytes.len() <= SHALLOW_DEPTH || read_within::<IgnoredAny>(bytes, SHALLOW_DEPTH).is_ok();
     if is_shallow { decode() } else { on_large_stack(decode) }
 }
 
@@ -179,7 +186,7 @@ pub fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     read_within(bytes, MAX_DECODED_DEPTH)
 }
 
-/// Like [`read`], with a seed.
+/// Like [`read`], but deserializes with a [`DeserializeSeed`].
 pub fn read_with<'de, S: DeserializeSeed<'de>>(
     bytes: &'de [u8],
     seed: S,
@@ -187,8 +194,8 @@ pub fn read_with<'de, S: DeserializeSeed<'de>>(
     read_seed(bytes, MAX_DECODED_DEPTH, seed)
 }
 
-/// Like [`read`], and also returns what the value lacks of the bytes. With `allows_more_fields`, it may
-/// lack whole fields.
+/// Like [`read`], but also reports any stored data that decoding has lost. With
+/// `allows_more_fields`, dropping whole fields does not count as a loss.
 pub fn read_and_compare<T: Serialize + DeserializeOwned>(
     bytes: &[u8],
     allows_more_fields: bool,
@@ -214,10 +221,10 @@ fn read_seed<'de, S: DeserializeSeed<'de>>(
     seed: S,
 ) -> Result<S::Value, String> {
     match bytes {
-        [OTHER, EXACT, rest @ ..] => {
+        [NOT_MESSAGEPACK, EXACT, rest @ ..] => {
             exact::read(rest, max_depth, seed).map_err(cannot_decode::<S::Value>)
         }
-        [OTHER, why @ ..] => Err(String::from_utf8_lossy(why).into_owned()),
+        [NOT_MESSAGEPACK, why @ ..] => Err(String::from_utf8_lossy(why).into_owned()),
         _ => {
             let mut decoder = rmp_serde::Deserializer::from_read_ref(bytes);
             decoder.set_max_depth(max_depth);
@@ -230,24 +237,25 @@ fn cannot_decode<T>(error: impl std::fmt::Display) -> String {
     format!("cannot decode {}: {error}", type_name::<T>())
 }
 
-/// Appends a reply, or else the reason why there is none.
-pub fn reply<A: Application>(reply: &A::Reply, level: Level, out: &mut Vec<u8>) {
+/// Appends an encoded reply, or an error message if it cannot be encoded.
+pub fn append_reply<A: Application>(reply: &A::Reply, level: Level, out: &mut Vec<u8>) {
     let begin = out.len();
     let written = match level < EXACT_REPLIES {
         true => fingerprint(reply, MAX_DEPTH).map_err(cannot_encode::<A::Reply>).and_then(|sent| {
             Encoding::MessagePack.write(reply, out)?;
-            if check::<A::Reply>(sent, &out[begin..]).is_err() {
+            if check_round_trip::<A::Reply>(sent, &out[begin..]).is_err() {
                 out.splice(begin..begin, ALTERED.iter().copied());
             }
             Ok(())
         }),
         false => append(reply, out),
     };
-    written.unwrap_or_else(|why| fail(&why, begin, out));
+    written.unwrap_or_else(|why| write_error(&why, begin, out));
 }
 
-/// Lets `run` answer a query. Appends the answer, or else the reason why there is none.
-pub fn answer<A: Application, E>(
+/// Decodes a query, passes it to `run`, and appends the encoded answer. Appends an error message
+/// instead if decoding or encoding fails.
+pub fn answer_query<A: Application, E>(
     query: &[u8],
     out: &mut Vec<u8>,
     run: impl FnOnce(A::Query) -> Result<A::Answer, E>,
@@ -263,19 +271,23 @@ pub fn answer<A: Application, E>(
         }
         Err(why) => Err(why),
     };
-    written.unwrap_or_else(|why| fail(&why, begin, out));
+    written.unwrap_or_else(|why| write_error(&why, begin, out));
     Ok(())
 }
 
-/// Replaces what was appended from `begin` on with the reason why there is no value.
-pub fn fail(why: &str, begin: usize, out: &mut Vec<u8>) {
+/// Replaces the bytes of `out` from the offset `begin` on with the error message `why`.
+pub fn write_error(why: &str, begin: usize, out: &mut Vec<u8>) {
     out.truncate(begin);
-    out.push(OTHER);
+    out.push(NOT_MESSAGEPACK);
     out.extend_from_slice(why.as_bytes());
 }
 
-/// Encodes a machine's timer for a cluster at this version.
-pub fn timer<A: Application>((due, command): (LogTime, A::Command), version: u32) -> Option<Timer> {
+/// Encodes a state machine's timer. Returns `None` if its command needs a higher application
+/// version than `version`.
+pub fn encode_timer<A: Application>(
+    (due, command): (LogTime, A::Command),
+    version: u32,
+) -> Option<Timer> {
     let encoded = match encode(&command, MAX_DEPTH) {
         Ok(bytes) if bytes.len() > MAX_COMMAND => Err("its command is too large".to_owned()),
         encoded => encoded,

@@ -11,33 +11,35 @@ use servers::os::panics::catch;
 use super::{Application, codec, context, field_hashes};
 use crate::At;
 
-/// The prefix of what a leader appends instead of a command that it cannot read, and of the reply to
-/// that. The reason follows.
-const REFUSED: &[u8] = b"\xc1\xfe";
-/// Maximum length of a command's name, in bytes. Anything longer is no name of a variant.
-const MAX_NAME: usize = 64;
+/// The prefix of the placeholder that a leader appends instead of a command that it cannot decode.
+/// The reason follows. The placeholder is also the command's reply.
+const REFUSED_PREFIX: &[u8] = b"\xc1\xfe";
+/// Maximum length of a command's name, in bytes. A longer string is not treated as the name of an
+/// enum variant.
+const MAX_VARIANT_NAME_BYTES: usize = 64;
 
-/// What applying a command depends on, besides the state.
+/// The settings that affect how a command is applied.
 #[derive(Clone, Copy)]
-pub struct Rules {
-    /// The level by whose rules replies are encoded.
+pub struct ApplyRules {
+    /// The cluster's level, which determines how replies are encoded.
     pub level: Level,
     /// The version in force.
     pub version: u32,
-    /// Data that the program has no place for is dropped.
+    /// Whether to drop stored data that this program's types cannot hold, instead of failing.
     pub accepts_losses: bool,
 }
 
-impl Rules {
-    /// Lets `run` apply a command, and appends its reply. With an `outcome`, the reply is added to that,
-    /// and the command must be read without loss. The inner error says why it cannot be read.
+impl ApplyRules {
+    /// Decodes a command, passes it to `run`, and appends the encoded reply. If `outcome` is given,
+    /// the reply's hashes are added to it, and the command must decode without loss. The inner
+    /// error says why the command cannot be decoded.
     pub fn apply<A: Application, E>(
         self,
         (at, command): (At, &[u8]),
         (reply, outcome): (&mut Vec<u8>, Option<&mut FieldHashes>),
         run: impl FnOnce(A::Command) -> Result<A::Reply, E>,
     ) -> Result<Result<(), String>, E> {
-        if command.starts_with(REFUSED) {
+        if command.starts_with(REFUSED_PREFIX) {
             reply.extend_from_slice(command);
             return Ok(Ok(()));
         }
@@ -46,19 +48,20 @@ impl Rules {
             match if is_strict { read_strictly::<A>(command) } else { codec::read(command) } {
                 Ok(command) => command,
                 Err(why) => {
-                    codec::fail(&why, reply.len(), reply);
+                    codec::write_error(&why, reply.len(), reply);
                     return Ok(Err(why));
                 }
             };
         let result = context::with_version(self.version, || run(command))?;
-        codec::reply::<A>(&result, self.level, reply);
+        codec::append_reply::<A>(&result, self.level, reply);
         outcome.into_iter().for_each(|outcome| field_hashes::add_reply(&result, at.place, outcome));
         Ok(Ok(()))
     }
 }
 
 fn read_strictly<A: Application>(command: &[u8]) -> Result<A::Command, String> {
-    // The proposer's `Deserialize` has accepted it, but this program's may assert more.
+    // The proposer's `Deserialize` accepted the command, but this program's may assert more, and
+    // panic.
     let read = catch(|| codec::read_and_compare(command, false));
     match read.unwrap_or_else(|panic| Err(panic.0))? {
         (command, None) => Ok(command),
@@ -66,22 +69,24 @@ fn read_strictly<A: Application>(command: &[u8]) -> Result<A::Command, String> {
     }
 }
 
-/// Returns why a node stops at a command that it cannot read, where no leader can repair it.
-pub fn fatal(at: At, why: &str) -> String {
+/// Returns the error message with which a node stops at a command that it cannot decode, in cases
+/// where no leader can repair it.
+pub fn fatal_message(at: At, why: &str) -> String {
     format!("entry {}: {why}; start a version of the application that knows it", at.index)
 }
 
-/// Returns what a leader appends instead of a command that it cannot read.
+/// Returns the placeholder that a leader appends instead of a command that it cannot decode, or
+/// `None` if it can decode the command.
 pub fn refuse_if_unreadable<A: Application>(command: &[u8]) -> Option<Vec<u8>> {
     let why = read_strictly::<A>(command).err()?;
     let version = A::VERSION;
     let why = format!("the leader runs version {version}, and cannot read the command: {why}");
-    Some([REFUSED, why.as_bytes()].concat())
+    Some([REFUSED_PREFIX, why.as_bytes()].concat())
 }
 
-/// Returns why the leader has refused the command with this reply, if it has.
+/// Returns the reason if `reply` says that the leader refused the command.
 pub fn refusal<A: Application>(reply: &[u8]) -> Option<String> {
-    let why = reply.strip_prefix(REFUSED).filter(|_| !codec::is_untyped::<A>())?;
+    let why = reply.strip_prefix(REFUSED_PREFIX).filter(|_| !codec::is_untyped::<A>())?;
     Some(String::from_utf8_lossy(why).into_owned())
 }
 
@@ -103,12 +108,12 @@ pub fn kind(command: &[u8]) -> u64 {
 }
 
 fn is_variant(name: &str) -> bool {
-    name.len() <= MAX_NAME
+    name.len() <= MAX_VARIANT_NAME_BYTES
         && name.starts_with(char::is_uppercase)
         && name.chars().all(char::is_alphanumeric)
 }
 
-/// A text, or the only key of a map, that looks like the name of a variant.
+/// A string, or the only key of a map, that looks like the name of an enum variant.
 struct Variant(String);
 
 impl<'de> Deserialize<'de> for Variant {

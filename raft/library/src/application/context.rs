@@ -1,4 +1,5 @@
-//! What a node tells an application's code, and learns of it, beyond the arguments of a call.
+//! Thread-local context that a node and the application's code exchange outside the arguments and
+//! results of a call.
 
 use std::cell::{Cell, RefCell};
 
@@ -10,7 +11,8 @@ use super::field_hashes;
 thread_local! {
     static VERSION: Cell<Option<u32>> = const { Cell::new(None) };
     static IGNORES_TIME: Cell<bool> = const { Cell::new(false) };
-    /// While a node asks for a digest: the hashes from which the default implementation has made it.
+    /// `Some` while a node is calling `digest`. Receives the field hashes from which the default
+    /// implementation computes the digest.
     static HASHES: RefCell<Option<FieldHashes>> = const { RefCell::new(None) };
 }
 
@@ -30,7 +32,7 @@ pub fn with_version<R>(version: u32, call: impl FnOnce() -> R) -> R {
     call()
 }
 
-/// Returns the version in force, if a node has called the present code.
+/// Returns the version in force, or `None` if the current code was not called by a node.
 pub fn version() -> Option<u32> {
     VERSION.get()
 }
@@ -41,13 +43,15 @@ pub fn with_time<R>(query: impl FnOnce() -> R) -> (R, bool) {
     (query(), !IGNORES_TIME.get())
 }
 
-/// Says that the present query is not given the time.
+/// Records that the current query does not receive the time, so that its answer cannot depend on
+/// it.
 pub fn ignore_time() {
     IGNORES_TIME.set(true);
 }
 
-/// Calls a machine's `digest`. Returns a hash for each field if that is the default implementation.
-/// An application may have its own because parts of its state do not count, so that one must be obeyed.
+/// Calls a state machine's `digest`. Returns a hash for each field if it is the default
+/// implementation, and otherwise only the digest. A custom digest must be respected, since it may
+/// exclude parts of the state on purpose.
 pub fn hashes_of(digest: impl FnOnce() -> u64, is_stable: bool) -> FieldHashes {
     let _reset = OnExit(|| HASHES.set(None));
     HASHES.set(Some(FieldHashes::default()));
@@ -57,8 +61,9 @@ pub fn hashes_of(digest: impl FnOnce() -> u64, is_stable: bool) -> FieldHashes {
     hashes.unwrap_or_else(|| FieldHashes::of_digest(digest, is_stable))
 }
 
-/// Returns the default digest of a state if [`hashes_of`] asks for it.
-pub fn hash_if_asked(state: &impl Serialize) -> Option<u64> {
+/// If called from within [`hashes_of`], records the state's field hashes and returns their total as
+/// the digest. Otherwise returns `None`.
+pub fn digest_if_collecting(state: &impl Serialize) -> Option<u64> {
     HASHES.take()?;
     let hashes = field_hashes::of_state(state);
     let total = hashes.total();

@@ -14,8 +14,9 @@ use siphasher::sip::SipHasher13;
 
 use super::nesting::MAX_DEPTH;
 
-/// The types that keep their order. To serde, a set is a sequence like these.
-const LISTS: [&str; 3] = ["Vec", "VecDeque", "LinkedList"];
+/// The collection types whose order is significant. They are recognized by name, because serde
+/// presents lists and sets alike as sequences.
+const ORDERED_TYPES: [&str; 3] = ["Vec", "VecDeque", "LinkedList"];
 
 type Hashed = Result<u64, Error>;
 
@@ -24,8 +25,8 @@ pub fn of<T: Serialize + ?Sized>(value: &T) -> Hashed {
     value.serialize(Hashing::<false> { depth: 0, max_depth: MAX_DEPTH })
 }
 
-/// Returns a hash by which a value is compared with its decoded copy. It is quick, and also covers
-/// types, which are all that tells the variants of an untagged enum apart.
+/// Returns a fast hash for comparing a value with its decoded copy. It includes type names, since
+/// only types distinguish the variants of an untagged enum.
 pub fn fingerprint<T: Serialize + ?Sized>(value: &T, max_depth: usize) -> Hashed {
     value.serialize(Hashing::<true> { depth: 0, max_depth })
 }
@@ -33,7 +34,7 @@ pub fn fingerprint<T: Serialize + ?Sized>(value: &T, max_depth: usize) -> Hashed
 /// Returns whether a collection that serde iterates over keeps its order.
 pub fn is_list<I>() -> bool {
     let path = type_name::<I>().split('<').next().unwrap_or_default();
-    path.starts_with("&[") || LISTS.iter().any(|list| path.ends_with(list))
+    path.starts_with("&[") || ORDERED_TYPES.iter().any(|list| path.ends_with(list))
 }
 
 #[inline]
@@ -74,12 +75,12 @@ impl<const IS_FINGERPRINT: bool> Hashing<IS_FINGERPRINT> {
     }
 
     /// Adds the name of a type to a fingerprint.
-    fn typed(self, name: &str, hash: u64) -> u64 {
+    fn add_type_name(self, name: &str, hash: u64) -> u64 {
         if IS_FINGERPRINT { self.hash(hash, name) } else { hash }
     }
 
     fn of<T: Serialize + ?Sized>(self, name: &str, value: &T) -> Hashed {
-        value.serialize(self).map(|hash| self.typed(name, hash))
+        value.serialize(self).map(|hash| self.add_type_name(name, hash))
     }
 
     fn parts(
@@ -90,7 +91,7 @@ impl<const IS_FINGERPRINT: bool> Hashing<IS_FINGERPRINT> {
     ) -> Result<Parts<IS_FINGERPRINT>, Error> {
         Ok(Parts {
             hashing: self.deeper()?,
-            sum: self.typed(name, self.hash(0, variant)),
+            sum: self.add_type_name(name, self.hash(0, variant)),
             key: 0,
             is_ordered,
         })
@@ -102,7 +103,7 @@ struct Parts<const IS_FINGERPRINT: bool> {
     hashing: Hashing<IS_FINGERPRINT>,
     sum: u64,
     key: u64,
-    /// The key of a part is its place.
+    /// Whether each part is hashed with its position as the key.
     is_ordered: bool,
 }
 
@@ -135,12 +136,12 @@ impl<const IS_FINGERPRINT: bool> Serializer for Hashing<IS_FINGERPRINT> {
         serialize_f32(value: f32) = self.of("f32", &f64::from(value));
         serialize_f64(value: f64) = self.of("f64", &value.to_bits());
         serialize_char(value: char) = self.of("char", &u128::from(value));
-        serialize_str(value: &str) = Ok(self.typed("str", self.hash(0, value)));
-        serialize_bytes(value: &[u8]) = Ok(self.typed("bytes", self.hash(0, value)));
-        serialize_none() = Ok(self.typed("None", 0));
+        serialize_str(value: &str) = Ok(self.add_type_name("str", self.hash(0, value)));
+        serialize_bytes(value: &[u8]) = Ok(self.add_type_name("bytes", self.hash(0, value)));
+        serialize_none() = Ok(self.add_type_name("None", 0));
         serialize_some<T>(value: &T) = self.of("Some", &(value,));
         serialize_unit() = Ok(0);
-        serialize_unit_struct(name: &str) = Ok(self.typed(name, 0));
+        serialize_unit_struct(name: &str) = Ok(self.add_type_name(name, 0));
         serialize_unit_variant(name: &str, _: u32, variant: &str) = self.of(name, variant);
         serialize_newtype_struct<T>(name: &str, value: &T) = self.deeper()?.of(name, value);
         serialize_newtype_variant<T>(name: &str, _: u32, variant: &str, value: &T) = self.of(name, &(variant, value));
@@ -156,13 +157,15 @@ impl<const IS_FINGERPRINT: bool> Serializer for Hashing<IS_FINGERPRINT> {
         serialize_struct_variant(name: &str, _: u32, variant: &str, _: usize) = self.parts(name, variant, false);
     }
 
-    /// No encoding reorders a list, but a type may serialize a hash map as one.
+    /// Fingerprints ignore the order of lists: no encoding reorders a list, but a type may
+    /// serialize a hash map as a list.
     fn collect_seq<I: IntoIterator<Item: Serialize>>(self, elements: I) -> Hashed {
         let mut parts = self.parts("seq", "", !IS_FINGERPRINT && is_list::<I>())?;
         let mut elements = elements.into_iter().peekable();
         if elements.peek().is_none() {
-            // No element shows its type.
-            return Ok(self.typed(type_name::<I::Item>(), parts.sum));
+            // An empty collection has no element that would contribute its type, so add the type
+            // here.
+            return Ok(self.add_type_name(type_name::<I::Item>(), parts.sum));
         }
         elements.try_for_each(|element| parts.add(&element))?;
         Ok(parts.sum)
@@ -176,7 +179,7 @@ impl<const IS_FINGERPRINT: bool> Serializer for Hashing<IS_FINGERPRINT> {
     {
         let (mut parts, mut entries) = (self.serialize_map(None)?, entries.into_iter().peekable());
         if entries.peek().is_none() {
-            return Ok(self.typed(type_name::<(K, V)>(), parts.sum));
+            return Ok(self.add_type_name(type_name::<(K, V)>(), parts.sum));
         }
         entries.try_for_each(|(key, value)| parts.serialize_entry(&key, &value))?;
         Ok(parts.sum)

@@ -121,18 +121,21 @@ pub fn factory<M: DiskMachine>(
         let (open, import, host) = (Arc::clone(&open), Arc::clone(&import), host());
         let importer = host.clone();
         let open = move |directory: &Path| {
-            Ok(Typed { machine: host.hold(host.call(|| open(directory))?), host: host.clone() })
+            Ok(TypedDiskMachine {
+                machine: host.hold(host.call(|| open(directory))?),
+                host: host.clone(),
+            })
         };
         on_disk(open, move |directory, from| importer.call(|| import(directory, from)))
     }
 }
 
-struct Typed<M> {
+struct TypedDiskMachine<M> {
     machine: Hosted<M>,
     host: Host,
 }
 
-impl<M: DiskMachine> Typed<M> {
+impl<M: DiskMachine> TypedDiskMachine<M> {
     fn run(
         &mut self,
         (at, now): (At, SystemTime),
@@ -147,7 +150,7 @@ impl<M: DiskMachine> Typed<M> {
     }
 }
 
-impl<M: DiskMachine> DiskStateMachine for Typed<M> {
+impl<M: DiskMachine> DiskStateMachine for TypedDiskMachine<M> {
     type View = Hosted<M::View>;
 
     const STABLE_DIGEST: bool = M::STABLE_DIGEST;
@@ -160,7 +163,7 @@ impl<M: DiskMachine> DiskStateMachine for Typed<M> {
     fn next_timer(&self, version: u32) -> io::Result<Option<Timer>> {
         self.machine.with(|machine| {
             let timer = self.host.with_version(|| machine.next_timer())?;
-            Ok(timer.and_then(|it| codec::timer::<M>(it, version)))
+            Ok(timer.and_then(|it| codec::encode_timer::<M>(it, version)))
         })
     }
 
@@ -176,7 +179,7 @@ impl<M: DiskMachine> DiskStateMachine for Typed<M> {
         reply: &mut Vec<u8>,
     ) -> io::Result<()> {
         let read = self.run((at, now), command, (reply, None))?;
-        read.map_err(|why| io::Error::other(commands::fatal(at, &why)))
+        read.map_err(|why| io::Error::other(commands::fatal_message(at, &why)))
     }
 
     fn apply_and_hash(
@@ -212,7 +215,7 @@ impl<M: DiskMachine> DiskStateMachine for Typed<M> {
         reply: &mut Vec<u8>,
     ) -> io::Result<()> {
         self.machine.with(|machine| {
-            codec::answer::<M, _>(query, reply, |query| {
+            codec::answer_query::<M, _>(query, reply, |query| {
                 self.host.with_version(|| machine.query_at(query, time, now))
             })
         })

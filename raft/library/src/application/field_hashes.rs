@@ -1,5 +1,6 @@
-//! Computes the [`FieldHashes`] of any serializable value. They are stored, so they must never change
-//! for a value. Types leave no trace in them, so that a field can be widened, wrapped or flattened.
+//! Computes the [`FieldHashes`] of any serializable value. They are stored, so they must never
+//! change for a value. They do not depend on types, so that a field can be widened, wrapped or
+//! flattened.
 
 use messages::field_hashes::{FieldHashes, FieldPath, hash_bytes, hash_float, hash_integer};
 use serde::de::value::Error;
@@ -9,14 +10,14 @@ use serde::{Serialize, Serializer};
 use super::digest::is_list;
 use super::nesting::MAX_DEPTH;
 
-/// The name in a path that stands for all elements of a collection.
+/// The path component that stands for all elements of a collection.
 const ELEMENTS: u64 = 1;
 /// The value that stands for the presence of an element, or of the content of an `Option`.
 const PRESENT: u64 = 1;
 
 type Hashed = Result<(), Error>;
 
-/// Returns the hashes of a state, which have no fields if it cannot be serialized.
+/// Returns the field hashes of a state, or empty hashes if it cannot be serialized.
 pub fn of_state(state: &impl Serialize) -> FieldHashes {
     let mut hashes = FieldHashes::default();
     let hasher =
@@ -24,11 +25,11 @@ pub fn of_state(state: &impl Serialize) -> FieldHashes {
     state.serialize(hasher).map(|()| hashes).unwrap_or_default()
 }
 
-/// Adds the reply to the command at this place in its entry. Its lists may come from hash maps, so
-/// their order does not count.
+/// Adds the hashes of a reply. `place` is the position of its command within the log entry. The
+/// order of lists is ignored, because they may have been collected from hash maps.
 pub fn add_reply(reply: &impl Serialize, place: usize, hashes: &mut FieldHashes) {
     let place = FieldPath::ROOT.at(place as u64);
-    // A reply that cannot be serialized is an error on all nodes.
+    // Ignore the error: a reply that cannot be serialized fails in the same way on all nodes.
     drop(reply.serialize(Hasher { hashes, place, depth: 0, orders_lists: false }));
 }
 
@@ -87,7 +88,7 @@ enum Shape {
 struct Parts<'a> {
     hasher: Hasher<'a>,
     shape: Shape,
-    /// The position or the hash of the key of the present part.
+    /// The current part's position, or the hash of its key.
     key: u64,
 }
 
@@ -107,8 +108,8 @@ impl Parts<'_> {
     }
 }
 
-/// Returns what [`Hasher::key`] does for a field's name, without allocating.
-fn name_of_field(name: &str) -> u64 {
+/// Returns the same hash as [`Hasher::key`] does for a field's name, but without allocating.
+fn hash_field_name(name: &str) -> u64 {
     FieldPath::ROOT.hash(hash_bytes(name.as_bytes()))
 }
 
@@ -203,11 +204,12 @@ macro_rules! structs {
             type Error = Error;
 
             fn serialize_field<T: Serialize + ?Sized>(&mut self, name: &str, part: &T) -> Hashed {
-                self.key = name_of_field(name);
+                self.key = hash_field_name(name);
                 self.add(part)
             }
 
-            /// A field that is left out is empty, which is not the same as unknown.
+            /// Hashes a skipped field as empty, to distinguish it from a field that the program
+            /// does not know.
             fn skip_field(&mut self, name: &'static str) -> Hashed {
                 self.serialize_field(name, &())
             }

@@ -13,10 +13,11 @@ use serde::{Deserialize, Deserializer};
 pub struct Fields(BTreeMap<String, usize>);
 
 impl Fields {
-    /// Returns a name that is more frequent here than in `other`.
+    /// Returns a field name that occurs more often in `self` than in `other`.
     pub fn missing_in(&self, other: &Fields) -> Option<&str> {
         let is_missing = |(name, count): &(&String, &usize)| other.0.get(*name) < Some(count);
-        // The elements of a missing list are missing too, so a real name is more helpful.
+        // Search backwards to prefer a real name to the empty one: if a list is missing, so are its
+        // elements.
         self.0.iter().rfind(is_missing).map(|(name, _)| name.as_str())
     }
 

@@ -4,24 +4,27 @@
 use messages::Level;
 use tokio::runtime::Handle;
 
-use super::commands::Rules;
+use super::commands::ApplyRules;
 use super::context;
 
 #[derive(Clone)]
 pub struct Host {
-    pub rules: Rules,
+    pub rules: ApplyRules,
     runtime: Option<Handle>,
-    /// The log states no version, so the program's own is in force.
+    /// Whether this runs in the simulator, whose log records no application version. The program's
+    /// own version is then in force.
     is_simulated: bool,
 }
 
 impl Host {
-    /// A real node, whose factory is called in the runtime of its lifecycle.
+    /// Returns the context for a real node. It captures the current runtime, since state machines
+    /// are created in the runtime that manages the node's lifecycle.
     pub fn node() -> Host {
         Host::new(Level::FIRST, Handle::try_current().ok())
     }
 
-    /// The simulator. Many seeds begin at old levels, which do not concern an application's test.
+    /// Returns the context for the simulator. It uses the newest level, because the old levels at
+    /// which many seeds begin are irrelevant to an application's test.
     #[cfg(any(test, feature = "simulation"))]
     pub fn simulator() -> Host {
         Host { is_simulated: true, ..Host::new(Level::NEWEST, None) }
@@ -29,7 +32,7 @@ impl Host {
 
     fn new(level: Level, runtime: Option<Handle>) -> Host {
         Host {
-            rules: Rules { level, version: u32::MAX, accepts_losses: false },
+            rules: ApplyRules { level, version: u32::MAX, accepts_losses: false },
             runtime,
             is_simulated: false,
         }
@@ -50,8 +53,9 @@ impl Host {
         self.rules.level = self.rules.level.max(level);
     }
 
-    /// Calls into the application with a current runtime that keeps running while the call blocks.
-    /// That of the node's own thread does not, and the node's other threads have none.
+    /// Calls into the application within a Tokio runtime that keeps running while the call blocks.
+    /// The runtime of the node's main thread would stall, and the node's other threads have no
+    /// runtime.
     pub fn call<R>(&self, call: impl FnOnce() -> R) -> R {
         let _entered = self.runtime.as_ref().map(Handle::enter);
         call()
@@ -64,7 +68,7 @@ impl Host {
 
 /// A value of the application that can only be used and dropped through [`Host::call`].
 pub struct Hosted<T> {
-    /// `None` only while it is consumed.
+    /// `None` only while the value is being consumed or dropped.
     value: Option<T>,
     host: Host,
 }

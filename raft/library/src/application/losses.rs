@@ -1,6 +1,7 @@
-//! Finds stored values that a program has no place for. Serde ignores an unknown field, and a type may
-//! narrow a value, so the decoded value is encoded again, and each stored value is looked for at its
-//! path. Positions in a sequence are no part of a path, since a set has no order.
+//! Finds stored data that a program would lose by decoding it. Serde ignores unknown fields, and a
+//! type may narrow a value. The decoded value is therefore encoded again, and each stored value is
+//! looked up in the result by its path. Paths exclude positions in sequences, since sets have no
+//! order.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -11,17 +12,18 @@ use serde::de::{DeserializeSeed, Error, MapAccess, SeqAccess, Visitor};
 
 use super::codec::read_with;
 
-/// Maximum number of characters that a message shows of a name, which may be the key of a map.
-const SHOWN: usize = 60;
+/// Maximum number of characters of a name to show in a message. A name may be a long map key.
+const MAX_NAME_CHARS: usize = 60;
 
-/// What a program would lose of a stored value.
+/// Stored data that a program would lose by decoding it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Loss {
-    /// It lacks this field, which is not empty.
+    /// The program lacks this field, whose stored value is not empty.
     Field(String),
-    /// It reads a value in this field as another.
+    /// The program decodes a value in this field as a different value.
     Value(String),
-    /// It lacks this empty field, and invents a value for another, which may be the same one renamed.
+    /// The program lacks this empty field, and gives another field a non-empty default. The field
+    /// may have been renamed.
     Replaced(String),
 }
 
@@ -38,11 +40,11 @@ impl fmt::Display for Loss {
     }
 }
 
-/// Returns what is lost of the `stored` value if it is replaced by `own`. With `allows_more_fields`,
-/// whole fields may be missing.
+/// Returns what would be lost if `stored` were replaced by `own`, the same value as decoded and
+/// encoded again by this program. With `allows_more_fields`, whole fields may be missing.
 pub fn find(stored: &[u8], own: &[u8], allows_more_fields: bool) -> Result<Option<Loss>, String> {
     let sum = |bytes| {
-        let mut sum = Sum(0);
+        let mut sum = HashSum(0);
         walk(bytes, &mut sum).map(|()| sum.0)
     };
     if stored == own || sum(stored)? == sum(own)? {
@@ -50,7 +52,7 @@ pub fn find(stored: &[u8], own: &[u8], allows_more_fields: bool) -> Result<Optio
     }
     let mut counts = Counts::default();
     walk(own, &mut counts)?;
-    let mut search = Search { counts, allows_more_fields, ..Search::default() };
+    let mut search = LossSearch { counts, allows_more_fields, ..LossSearch::default() };
     walk(stored, &mut search)?;
     let is_filled = !allows_more_fields && search.counts.values.values().any(|count| *count > 0);
     Ok(search.loss.or(search.dropped.filter(|_| is_filled).map(Loss::Replaced)))
@@ -60,23 +62,23 @@ fn walk(bytes: &[u8], observer: &mut impl Observer) -> Result<(), String> {
     read_with(bytes, Walker { observer, place: FieldPath::ROOT })
 }
 
-/// Is shown the parts of an encoded value, each by a hash that includes its path.
+/// Receives the parts of an encoded value, each as a hash that includes its path.
 trait Observer {
-    /// A value that is not empty, or the presence of an element.
+    /// Called for each non-empty value, and for each element of a sequence.
     fn value(&mut self, hash: u64);
 
-    /// The beginning of the value of a field or a key.
+    /// Called before the value of a struct field or map entry.
     fn enter(&mut self, _hash: u64, _name: &str) {}
 
     fn leave(&mut self) {}
 
-    /// A text, which is the name if it is a key.
+    /// Called for each string, so that the name of a key can be recorded.
     fn text(&mut self, _text: &str) {}
 }
 
-struct Sum(u64);
+struct HashSum(u64);
 
-impl Observer for Sum {
+impl Observer for HashSum {
     fn value(&mut self, hash: u64) {
         self.0 = self.0.wrapping_add(hash);
     }
@@ -86,21 +88,21 @@ impl Observer for Sum {
     }
 }
 
-/// The hash of a key, which its empty fields do not change, and its text.
-struct Key<'a>(u64, &'a mut String);
+/// Collects a key's hash, which ignores empty fields, and its text.
+struct KeyCollector<'a>(u64, &'a mut String);
 
-impl Observer for Key<'_> {
+impl Observer for KeyCollector<'_> {
     fn value(&mut self, hash: u64) {
         self.0 = self.0.wrapping_add(hash);
     }
 
     fn text(&mut self, text: &str) {
         self.1.clear();
-        self.1.extend(text.chars().take(SHOWN));
+        self.1.extend(text.chars().take(MAX_NAME_CHARS));
     }
 }
 
-/// The parts of the program's own value.
+/// The hashes of the values and keys in the re-encoded value.
 #[derive(Default)]
 struct Counts {
     values: HashMap<u64, u64>,
@@ -119,18 +121,18 @@ impl Observer for Counts {
 
 /// Looks for the parts of the stored value in [`Counts`].
 #[derive(Default)]
-struct Search {
+struct LossSearch {
     counts: Counts,
     allows_more_fields: bool,
-    /// The names that lead to the present value.
+    /// The field names that lead to the current value.
     path: Vec<String>,
-    /// The place in `path` of the first name that the program lacks.
+    /// The index in `path` of the first name that the program lacks.
     missing: Option<usize>,
     dropped: Option<String>,
     loss: Option<Loss>,
 }
 
-impl Search {
+impl LossSearch {
     fn lose_field(&mut self, place: usize) {
         if !self.allows_more_fields && self.loss.is_none() {
             self.loss = Some(Loss::Field(self.path[place].clone()));
@@ -138,7 +140,7 @@ impl Search {
     }
 }
 
-impl Observer for Search {
+impl Observer for LossSearch {
     fn value(&mut self, hash: u64) {
         match (self.missing, self.counts.values.get_mut(&hash)) {
             (Some(place), _) => self.lose_field(place),
@@ -152,7 +154,7 @@ impl Observer for Search {
 
     fn enter(&mut self, hash: u64, name: &str) {
         match self.missing {
-            // It may be the key of a map, which is data even if its value is empty.
+            // The nested name may be a map key, which is data even if its value is empty.
             Some(place) => self.lose_field(place),
             None if self.counts.keys.contains(&hash) => {}
             None => {
@@ -242,7 +244,7 @@ impl<'de> Visitor<'de> for Walker<'_> {
     fn visit_map<M: MapAccess<'de>>(self, mut entries: M) -> Result<(), M::Error> {
         let mut name = String::new();
         loop {
-            let mut key = Key(0, &mut name);
+            let mut key = KeyCollector(0, &mut name);
             if entries
                 .next_key_seed(Walker { observer: &mut key, place: FieldPath::ROOT })?
                 .is_none()

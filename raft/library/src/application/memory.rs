@@ -13,7 +13,7 @@ use servers::os::log;
 use servers::os::panics::catch;
 
 use super::host::Hosted;
-use super::snapshot::{LAST, MORE, Snapshot, WRITER};
+use super::snapshot::{LAST_CHUNK, MORE_CHUNKS, Snapshot, VERSION_CHUNK};
 use super::{Application, Host, codec, commands, context, digest, field_hashes};
 use crate::{At, Chunks, Level, LogTime, StateMachine, Unreadable, Upgrade};
 
@@ -94,7 +94,7 @@ pub trait MemoryMachine: Application + Clone + Serialize + DeserializeOwned {
     /// default hashes everything that is serialized, ignoring the order within maps and sets. It
     /// returns zero if the state cannot be serialized, in which case snapshots fail too.
     fn digest(&self) -> u64 {
-        context::hash_if_asked(self).unwrap_or_else(|| {
+        context::digest_if_collecting(self).unwrap_or_else(|| {
             digest::of(self)
                 .inspect_err(|why| log::warn!("the state has no digest: {why}"))
                 .unwrap_or(0)
@@ -102,27 +102,30 @@ pub trait MemoryMachine: Application + Clone + Serialize + DeserializeOwned {
     }
 }
 
-/// Size of a snapshot up to which a clone of its state is kept to detect sharing, in bytes.
-const MAX_WATCHED: usize = 256 << 10;
+/// Maximum snapshot size, in bytes, for which a clone of the restored state is kept to detect state
+/// that is shared between clones.
+const MAX_CANARY_BYTES: usize = 256 << 10;
 
-const SHARED: &str = "a command has changed a clone of the state, so snapshots would apply commands \
+const SHARED_STATE_ERROR: &str = "a command has changed a clone of the state, so snapshots would apply commands \
                       twice. Remove the shared lock or cell from the state's serialized fields";
 
 pub struct InMemory<M> {
     state: Hosted<M>,
     initial: Hosted<M>,
-    /// The hashes of the initial state, which tell the defaults of its fields.
+    /// The field hashes of the initial state, which identify fields that have their default values.
     defaults: Arc<FieldHashes>,
-    /// An early clone of the state, which must never change, and its hashes.
-    watched: (Hosted<M>, Arc<FieldHashes>),
+    /// An early clone of the state, and its hashes. If the clone changes, it shares mutable data
+    /// with the live state.
+    canary: (Hosted<M>, Arc<FieldHashes>),
     applied_commands: u64,
     host: Host,
-    /// The host before any level was raised.
-    first_host: Host,
-    /// The chunks of a snapshot, until its last one has come.
-    restored: Vec<u8>,
-    /// The version of the program that wrote that snapshot, if it says so.
-    writer: Option<u32>,
+    /// The original `host`, before any level was raised. Used to create fresh state machines.
+    initial_host: Host,
+    /// The chunks of the snapshot being restored, collected until the last one arrives.
+    restore_buffer: Vec<u8>,
+    /// The version of the program that wrote the snapshot being restored, if the snapshot records
+    /// it.
+    writer_version: Option<u32>,
     why_unreadable: Option<String>,
     failure: Option<String>,
 }
@@ -133,14 +136,14 @@ impl<M: MemoryMachine> InMemory<M> {
         let defaults = Arc::new(hashes(&initial));
         InMemory {
             state: initial.clone(),
-            watched: (initial.clone(), Arc::clone(&defaults)),
+            canary: (initial.clone(), Arc::clone(&defaults)),
             initial,
             defaults,
             applied_commands: 0,
-            first_host: host.clone(),
+            initial_host: host.clone(),
             host,
-            restored: Vec::new(),
-            writer: None,
+            restore_buffer: Vec::new(),
+            writer_version: None,
             why_unreadable: None,
             failure: None,
         }
@@ -166,15 +169,15 @@ impl<M: MemoryMachine> InMemory<M> {
     }
 
     fn check_sharing(&mut self) {
-        if hashes(&self.watched.0) != *self.watched.1 {
-            self.failure = Some(SHARED.to_owned());
+        if hashes(&self.canary.0) != *self.canary.1 {
+            self.failure = Some(SHARED_STATE_ERROR.to_owned());
         }
     }
 
     /// Decodes a snapshot's state. Fields that a later program has added may be dropped, since nothing
     /// may use them before its version is in force.
     fn decode(&self, bytes: &[u8]) -> Result<M, String> {
-        let is_from_later_program = self.writer > Some(M::VERSION);
+        let is_from_later_program = self.writer_version > Some(M::VERSION);
         match codec::read_and_compare(bytes, is_from_later_program)? {
             (_, Some(loss)) if !self.host.rules.accepts_losses => Err(format!(
                 "{loss}. Move or empty it in `on_upgrade`, and delete it one release later"
@@ -197,7 +200,7 @@ fn hashes<M: MemoryMachine>(state: &Hosted<M>) -> FieldHashes {
 impl<M: MemoryMachine> StateMachine for InMemory<M> {
     fn apply(&mut self, at: At, command: &[u8], reply: &mut Vec<u8>) {
         if let Err(why) = self.run((at, command), (reply, None)) {
-            self.failure = Some(commands::fatal(at, &why));
+            self.failure = Some(commands::fatal_message(at, &why));
         }
     }
 
@@ -224,7 +227,7 @@ impl<M: MemoryMachine> StateMachine for InMemory<M> {
     }
 
     fn accept_differences(&mut self) {
-        (self.host.rules.accepts_losses, self.first_host.rules.accepts_losses) = (true, true);
+        (self.host.rules.accepts_losses, self.initial_host.rules.accepts_losses) = (true, true);
     }
 
     fn refuse_if_unreadable(&self, command: &[u8]) -> Option<Vec<u8>> {
@@ -254,18 +257,18 @@ impl<M: MemoryMachine> StateMachine for InMemory<M> {
     fn query_at(&self, query: &[u8], now: LogTime, reply: &mut Vec<u8>) {
         let Ok(()) = self.state.with(|state| {
             let run = |query| Ok(self.host.with_version(|| state.query_at(query, now)));
-            codec::answer::<M, Infallible>(query, reply, run)
+            codec::answer_query::<M, Infallible>(query, reply, run)
         });
     }
 
     fn next_timer(&self, version: u32) -> Option<Timer> {
         self.state.with(|state| {
-            codec::timer::<M>(self.host.with_version(|| state.next_timer())?, version)
+            codec::encode_timer::<M>(self.host.with_version(|| state.next_timer())?, version)
         })
     }
 
     fn fresh(&self) -> InMemory<M> {
-        InMemory::new(self.initial.with(M::clone), self.first_host.clone())
+        InMemory::new(self.initial.with(M::clone), self.initial_host.clone())
     }
 
     fn snapshot(&mut self) -> Box<dyn Chunks> {
@@ -276,11 +279,13 @@ impl<M: MemoryMachine> StateMachine for InMemory<M> {
     fn restore(&mut self, chunk: &[u8]) -> Result<(), Unreadable> {
         let unreadable = Unreadable("the serialized state of this application");
         match chunk {
-            &[a, b, c, d, WRITER] => self.writer = Some(u32::from_le_bytes([a, b, c, d])),
-            [bytes @ .., MORE] => self.restored.extend_from_slice(bytes),
-            [bytes @ .., LAST] => {
-                self.restored.extend_from_slice(bytes);
-                let bytes = mem::take(&mut self.restored);
+            &[a, b, c, d, VERSION_CHUNK] => {
+                self.writer_version = Some(u32::from_le_bytes([a, b, c, d]))
+            }
+            [bytes @ .., MORE_CHUNKS] => self.restore_buffer.extend_from_slice(bytes),
+            [bytes @ .., LAST_CHUNK] => {
+                self.restore_buffer.extend_from_slice(bytes);
+                let bytes = mem::take(&mut self.restore_buffer);
                 let decoded = self.host.call(|| self.decode(&bytes));
                 self.state = self.host.hold(decoded.map_err(|why| {
                     self.why_unreadable = Some(why);
@@ -289,8 +294,8 @@ impl<M: MemoryMachine> StateMachine for InMemory<M> {
                 let restore =
                     |state: &mut M| self.initial.with(|initial| state.on_restored(initial));
                 self.host.with_version(|| self.state.with_mut(restore));
-                if bytes.len() <= MAX_WATCHED {
-                    self.watched = (self.state.clone(), Arc::new(hashes(&self.state)));
+                if bytes.len() <= MAX_CANARY_BYTES {
+                    self.canary = (self.state.clone(), Arc::new(hashes(&self.state)));
                 }
             }
             _ => return Err(unreadable),

@@ -2,7 +2,7 @@
 //! the whole process.
 //!
 //! A node's threads have stacks large enough for [`MAX_DEPTH`]. The size of a caller's stack is
-//! unknown, so only values nested at most [`SHALLOW`] levels deep are processed on it.
+//! unknown, so only values nested at most [`SHALLOW_DEPTH`] levels deep are processed on it.
 
 use std::{panic, thread};
 
@@ -16,10 +16,10 @@ pub const MAX_DEPTH: usize = 2048;
 /// this one writes. MessagePack's decoder counts only structs, tuples and collections.
 pub const MAX_DECODED_DEPTH: usize = 1024;
 
-/// A depth that fits any thread, even in a debug build.
-pub const SHALLOW: usize = 64;
+/// A nesting depth that fits on any thread's stack, even in a debug build.
+pub const SHALLOW_DEPTH: usize = 64;
 
-/// Runs `work` on a thread with the stack of a node's threads, and waits for it.
+/// Runs `work` on a thread whose stack is as large as those of a node's threads, and waits for it.
 pub fn on_large_stack<T: Send>(
     work: impl FnOnce() -> Result<T, String> + Send,
 ) -> Result<T, String> {

@@ -17,20 +17,22 @@ use super::nesting::MAX_DECODED_DEPTH;
 use crate::{Chunks, Level, MemoryMachine};
 
 /// Size of a chunk, in bytes.
-const CHUNK: usize = 64 << 10;
-pub const MORE: u8 = b'+';
-pub const LAST: u8 = b'.';
-/// Ends the first chunk from level 14 on, which holds the version of the program that wrote the state.
-pub const WRITER: u8 = b'v';
-/// No trial decoding finds a state that is too deep to be read back, so an unverified one has a
-/// lower limit. The exact encoding takes up to two levels for each of the value's.
+const CHUNK_BYTES: usize = 64 << 10;
+pub const MORE_CHUNKS: u8 = b'+';
+pub const LAST_CHUNK: u8 = b'.';
+/// The last byte of the header chunk, which holds the version of the program that wrote the state.
+/// Snapshots begin with this chunk from level 14 on.
+pub const VERSION_CHUNK: u8 = b'v';
+/// Maximum nesting depth of a state whose snapshots are not verified. It is lower than usual,
+/// because no trial decoding would detect a state that is too deep to read back, and the exact
+/// encoding uses up to two levels for each level of the value.
 const MAX_UNVERIFIED_DEPTH: usize = MAX_DECODED_DEPTH / 2;
 
-/// A copy of the state, which is serialized when its first chunk is wanted.
+/// A clone of the state, which is serialized when the first chunk is requested.
 pub struct Snapshot<M> {
-    writer: Option<u32>,
+    writer_version: Option<u32>,
     state: Option<Hosted<M>>,
-    /// The bytes that follow `rest`, if the snapshot is not verified.
+    /// The source of the bytes that follow `rest`. Only unverified snapshots are streamed.
     stream: Option<Pipe>,
     rest: Bytes,
     error: Option<io::Error>,
@@ -38,8 +40,14 @@ pub struct Snapshot<M> {
 
 impl<M: MemoryMachine> Snapshot<M> {
     pub fn new(state: Hosted<M>, level: Level) -> Snapshot<M> {
-        let writer = (level >= Level::FOURTEENTH).then_some(M::VERSION);
-        Snapshot { writer, state: Some(state), stream: None, rest: Bytes::new(), error: None }
+        let writer_version = (level >= Level::FOURTEENTH).then_some(M::VERSION);
+        Snapshot {
+            writer_version,
+            state: Some(state),
+            stream: None,
+            rest: Bytes::new(),
+            error: None,
+        }
     }
 
     fn encode(&mut self, state: Hosted<M>) {
@@ -66,17 +74,17 @@ impl<M: MemoryMachine> Chunks for Snapshot<M> {
         if let Some(state) = self.state.take() {
             self.encode(state);
         }
-        if let Some(version) = self.writer.take().filter(|_| self.error.is_none()) {
-            return Some([&version.to_le_bytes()[..], &[WRITER]].concat());
+        if let Some(version) = self.writer_version.take().filter(|_| self.error.is_none()) {
+            return Some([&version.to_le_bytes()[..], &[VERSION_CHUNK]].concat());
         }
-        while let Some(stream) = self.stream.as_mut().filter(|_| self.rest.len() <= CHUNK) {
+        while let Some(stream) = self.stream.as_mut().filter(|_| self.rest.len() <= CHUNK_BYTES) {
             match stream.next() {
                 Some(more) => self.rest = [&self.rest[..], &more].concat().into(),
                 None => (self.error, self.stream) = (stream.take_read_error(), None),
             }
         }
-        let bytes = self.rest.split_to(self.rest.len().min(CHUNK));
-        let mark = if self.rest.is_empty() { LAST } else { MORE };
+        let bytes = self.rest.split_to(self.rest.len().min(CHUNK_BYTES));
+        let mark = if self.rest.is_empty() { LAST_CHUNK } else { MORE_CHUNKS };
         (!bytes.is_empty() && self.error.is_none()).then(|| [&bytes[..], &[mark]].concat())
     }
 

@@ -14,7 +14,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use self::model::{Draw, Value};
+use self::model::{Rng, Value};
 use super::codec::{self, Encoding};
 use super::nesting::MAX_DECODED_DEPTH;
 use super::{Application, digest, exact};
@@ -46,7 +46,7 @@ fn exactly(value: &impl Serialize) -> Vec<u8> {
 }
 
 fn values() -> impl Iterator<Item = Value> {
-    (0..SEEDS).map(|seed| Draw(seed).value(4))
+    (0..SEEDS).map(|seed| Rng(seed).value(4))
 }
 
 #[test]
@@ -57,10 +57,11 @@ fn every_value_of_the_data_model_arrives() {
         exact += u64::from(codec::is_exact(&bytes));
         assert_eq!(decode(&exactly(&value)).as_ref(), Ok(&value));
         assert_eq!(decode(&bytes).as_ref(), Ok(&value));
-        assert_eq!(codec::foreign_reply::<Typed>(&bytes).as_ref(), Ok(&value));
+        assert_eq!(codec::decode_foreign_reply::<Typed>(&bytes).as_ref(), Ok(&value));
 
-        let (query, mut answer) = (codec::query::<Typed>(value.clone()).unwrap(), Vec::new());
-        codec::answer::<Typed, ()>(&query, &mut answer, Ok).unwrap();
+        let (query, mut answer) =
+            (codec::encode_query::<Typed>(value.clone()).unwrap(), Vec::new());
+        codec::answer_query::<Typed, ()>(&query, &mut answer, Ok).unwrap();
         assert_eq!(decode(&answer), Ok(value));
     }
     assert!((SEEDS / 20..SEEDS / 2).contains(&exact), "{exact} needed the exact encoding");
@@ -73,7 +74,7 @@ fn below_level_12_a_reply_keeps_its_old_bytes() {
         let is_kept = rmp_serde::from_slice::<Value>(&old).is_ok_and(|it| it == value);
         assert!(!is_kept || encode(&value).as_ref() == Ok(&old), "{value:?}");
         let mut reply = Vec::new();
-        codec::reply::<Typed>(&value, Level::ELEVENTH, &mut reply);
+        codec::append_reply::<Typed>(&value, Level::ELEVENTH, &mut reply);
         let mark = if is_kept { &[] } else { servers::machine::typed::ALTERED };
         assert_eq!(reply, [mark, &old].concat());
     }
@@ -160,7 +161,7 @@ fn the_exact_encoding_allows_new_optional_and_reordered_fields() {
 #[test]
 fn damaged_bytes_never_cause_a_panic() {
     for seed in 0..SEEDS {
-        let mut draw = Draw(seed);
+        let mut draw = Rng(seed);
         let mut bytes = exactly(&draw.value(3)).split_off(2);
         let place = draw.below(bytes.len() as u64) as usize;
         assert!(exact::read(&bytes[..place], 99, PhantomData::<Value>).is_err());
@@ -207,7 +208,7 @@ fn a_reply_of_another_version_is_complete_or_refused() {
         let read = |second: &serde_json::Value| {
             let mut bytes = Vec::new();
             encoding.write(&[&complete, second], &mut bytes).unwrap();
-            codec::foreign_reply::<Lists>(&bytes)
+            codec::decode_foreign_reply::<Lists>(&bytes)
         };
         let why = read(&json!({ "id": 1, "size": [2, 3] })).unwrap_err();
         assert!(why.ends_with("without the field `note`"), "{why}");

@@ -13,20 +13,21 @@ use servers::group::requests::pending::Placement;
 use servers::node::mailbox::Mailbox;
 use tokio::sync::Semaphore;
 
-use super::{Error, Undos};
+use super::{Error, UndoTasks};
 use crate::route::Route;
 use crate::session::{Outcome, Session};
 use crate::{Events, Handle, MAX_COMMAND, ProposeError, Untyped};
 
-/// Maximum number of writes under way. Each takes a session, and too many would end others.
-const MAX_WRITES: usize = 64;
-/// Time after which an unused session is given up: long before the cluster ends it, since a write
-/// in a session that has ended may have no known outcome.
-const MAX_IDLE: Duration = Duration::from_secs(600);
+/// Maximum number of writes in flight. Each uses a session, and too many sessions would make the
+/// cluster evict others.
+const MAX_CONCURRENT_WRITES: usize = 64;
+/// Time after which an idle session is discarded. This is long before the cluster expires it, since
+/// the outcome of a write in an expired session may be unknown.
+const MAX_SESSION_IDLE: Duration = Duration::from_secs(600);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
-const PAUSE: Duration = Duration::from_millis(50);
-/// Time that even a call with a shorter timeout leaves for an election.
-const LEAST_WAIT_FOR_LEADER: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
+/// Minimum time to wait for an election, even if a call has a shorter timeout.
+const MIN_WAIT_FOR_LEADER: Duration = Duration::from_millis(500);
 
 /// A client for the cluster's ready-made replicated objects (counters, maps, sets, lists, queues
 /// and locks), which sends its requests through one node.
@@ -53,13 +54,13 @@ impl fmt::Debug for DirectReads {
 
 /// Identifies a command that may have been sent, and whose outcome is not known.
 #[derive(Clone, Copy)]
-pub(super) struct Unanswered {
+pub(super) struct UnresolvedCommand {
     session: u64,
     number: u64,
 }
 
-impl From<Unanswered> for Error {
-    fn from(Unanswered { session, number }: Unanswered) -> Error {
+impl From<UnresolvedCommand> for Error {
+    fn from(UnresolvedCommand { session, number }: UnresolvedCommand) -> Error {
         Error::Unresolved { session, number }
     }
 }
@@ -71,12 +72,13 @@ struct ClientState {
     local: Route,
     /// A level that the cluster is known to have reached.
     level: AtomicU64,
-    undos: Undos,
+    undos: UndoTasks,
     writes: Semaphore,
     /// Sessions and the times of their last use, oldest first.
-    idle: Mutex<Vec<(Session, Instant)>>,
-    /// For each name, the line of the calls that wait. Only the first one asks the node.
-    lines: Mutex<BTreeMap<Bytes, Weak<Semaphore>>>,
+    idle_sessions: Mutex<Vec<(Session, Instant)>>,
+    /// A FIFO queue of waiting calls for each object name. Only the call at the front polls the
+    /// node.
+    wait_queues: Mutex<BTreeMap<Bytes, Weak<Semaphore>>>,
 }
 
 impl Batteries {
@@ -88,9 +90,9 @@ impl Batteries {
             local: node.route(Placement::Here),
             level: AtomicU64::new(0),
             undos: node.undos.clone(),
-            writes: Semaphore::new(MAX_WRITES),
-            idle: Mutex::default(),
-            lines: Mutex::default(),
+            writes: Semaphore::new(MAX_CONCURRENT_WRITES),
+            idle_sessions: Mutex::default(),
+            wait_queues: Mutex::default(),
         };
         Batteries { shared: Arc::new(shared), timeout: DEFAULT_TIMEOUT, direct_reads: None }
     }
@@ -115,8 +117,8 @@ impl Batteries {
         Batteries { direct_reads: Some(DirectReads(Arc::new(query))), ..self }
     }
 
-    /// Succeeds if the cluster has reached a [`Level`], so that all members understand what that has
-    /// introduced. The error names `feature`, a plural noun.
+    /// Succeeds if the cluster has reached `level`, so that all members understand the features of
+    /// that level. The error message names `feature`, which must be a plural noun.
     ///
     /// # Errors
     /// [`Error::Unavailable`] if the level is lower, or if the cluster is unavailable.
@@ -137,7 +139,7 @@ impl Batteries {
         Ok(())
     }
 
-    pub(super) fn patience(&self) -> Duration {
+    pub(super) fn retry_timeout(&self) -> Duration {
         self.timeout
     }
 
@@ -150,7 +152,7 @@ impl Batteries {
         Ok(self.retry(Instant::now(), submit).await?.0)
     }
 
-    /// Reads this node's replica, however old that is.
+    /// Queries this node's replica, which may be arbitrarily stale.
     pub(super) async fn query_locally(&self, query: Bytes) -> Result<Bytes, Error> {
         if let Some(reply) = self.direct_reads.as_ref().and_then(|direct| direct.0(&query)) {
             return Ok(reply.into());
@@ -159,7 +161,7 @@ impl Batteries {
         Ok(self.retry(Instant::now(), submit).await?.0)
     }
 
-    /// Waits until this node's replica has every write that has returned on any node.
+    /// Waits until this node's replica has applied every write that any node has acknowledged.
     pub(super) async fn catch_up(&self) -> Result<(), Error> {
         self.retry(Instant::now(), || self.shared.local.barrier()).await
     }
@@ -182,7 +184,10 @@ impl Batteries {
     }
 
     /// Returns `None` if the future is not ready within the retry timeout.
-    pub(super) async fn within_patience<T>(&self, future: impl Future<Output = T>) -> Option<T> {
+    pub(super) async fn within_retry_timeout<T>(
+        &self,
+        future: impl Future<Output = T>,
+    ) -> Option<T> {
         tokio::select! {
             biased;
             output = future => Some(output),
@@ -190,15 +195,16 @@ impl Batteries {
         }
     }
 
-    /// Runs a call, and drops it once `timeout` has passed and this node knows no leader. With a leader,
-    /// the call goes on, so that a short timeout does not fail on a healthy cluster.
+    /// Runs `call`, but cancels it once `timeout` has passed and this node knows no leader. While
+    /// there is a leader, the call continues, so that a short timeout does not fail on a healthy
+    /// cluster.
     pub(super) async fn unless_leaderless<T>(
         &self,
         timeout: Duration,
         call: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Error> {
         let is_leaderless = async {
-            self.sleep(timeout.max(LEAST_WAIT_FOR_LEADER)).await;
+            self.sleep(timeout.max(MIN_WAIT_FOR_LEADER)).await;
             let mut leadership = self.shared.route.running.leadership();
             drop(leadership.wait_for(|it| it.leader.is_none()).await);
         };
@@ -225,30 +231,33 @@ impl Batteries {
         }
     }
 
-    pub(super) fn line(&self, name: &Bytes) -> Arc<Semaphore> {
-        let mut lines = self.shared.lines.lock().unwrap_or_else(PoisonError::into_inner);
-        lines.get(name).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let line = Arc::new(Semaphore::new(1));
-            lines.retain(|_, line| line.strong_count() > 0);
-            lines.insert(name.clone(), Arc::downgrade(&line));
-            line
+    pub(super) fn wait_queue(&self, name: &Bytes) -> Arc<Semaphore> {
+        let mut wait_queues =
+            self.shared.wait_queues.lock().unwrap_or_else(PoisonError::into_inner);
+        wait_queues.get(name).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let wait_queue = Arc::new(Semaphore::new(1));
+            wait_queues.retain(|_, wait_queue| wait_queue.strong_count() > 0);
+            wait_queues.insert(name.clone(), Arc::downgrade(&wait_queue));
+            wait_queue
         })
     }
 
-    pub(super) fn undos(&self) -> &Undos {
+    pub(super) fn undos(&self) -> &UndoTasks {
         &self.shared.undos
     }
 
-    /// Waits until an object has got back what cancelled calls had taken from it.
+    /// Waits until the items or the lock that cancelled calls took from this object have been
+    /// returned.
     pub(super) async fn wait_for_undos(&self, name: &Bytes) {
         self.shared.undos.wait(Some(name), &self.shared.route.running, self.timeout).await;
     }
 
-    /// If this fails or is dropped while the command may take effect, `unanswered` identifies it.
+    /// Proposes a command in a pooled session, and returns its reply. If the call fails or is
+    /// dropped while the command may still take effect, `unresolved` identifies the command.
     pub(super) async fn propose(
         &self,
         command: Bytes,
-        unanswered: &mut Option<Unanswered>,
+        unresolved: &mut Option<UnresolvedCommand>,
     ) -> Result<Bytes, Error> {
         let begun = Instant::now();
         let _permit = match self.shared.writes.try_acquire() {
@@ -264,19 +273,19 @@ impl Batteries {
         let mut session = self.session(begun).await?;
         let reply = loop {
             let number = session.last_number() + 1;
-            *unanswered = Some(Unanswered { session: session.id(), number });
+            *unresolved = Some(UnresolvedCommand { session: session.id(), number });
             let mut result = session.propose(command.clone()).await;
             if let Err(ProposeError::Unresolved { .. }) = result
                 && let Some(reply) = self.resolve(&mut session, number, begun).await?
             {
                 result = Ok(reply);
             }
-            *unanswered = None;
+            *unresolved = None;
             let cause = match result {
                 Ok(reply) => break reply,
                 Err(ProposeError::AnswerNotKept) => return Err(Error::NotUnderstood),
                 Err(ProposeError::SessionEnded) => {
-                    self.idle().clear(); // they were unused for longer
+                    self.idle_sessions().clear(); // the idle sessions are older, so they have ended too
                     session = self.session(begun).await?;
                     continue;
                 }
@@ -284,20 +293,20 @@ impl Batteries {
             };
             self.pause_or_give_up(begun, cause).await?;
         };
-        self.idle().push((session, Instant::now()));
+        self.idle_sessions().push((session, Instant::now()));
         Ok(reply)
     }
 
     /// Returns the reply to a command, or `None` if it was not applied and never will be.
-    pub(super) async fn outcome(&self, command: Unanswered) -> Result<Option<Bytes>, Error> {
-        let Unanswered { session, number } = command;
+    pub(super) async fn outcome(&self, command: UnresolvedCommand) -> Result<Option<Bytes>, Error> {
+        let UnresolvedCommand { session, number } = command;
         let mut session = Session::resume(self.shared.route.clone(), session, number);
         self.resolve(&mut session, number, Instant::now()).await
     }
 
     async fn session(&self, begun: Instant) -> Result<Session, Error> {
-        let newest = self.idle().pop();
-        if let Some((session, _)) = newest.filter(|(_, used)| used.elapsed() < MAX_IDLE) {
+        let newest = self.idle_sessions().pop();
+        if let Some((session, _)) = newest.filter(|(_, used)| used.elapsed() < MAX_SESSION_IDLE) {
             return Ok(session);
         }
         self.retry(begun, || Session::open(self.shared.route.clone())).await
@@ -315,8 +324,9 @@ impl Batteries {
                 Ok(Outcome::Applied(reply)) => return reply.map(Some).ok_or(Error::NotUnderstood),
                 Ok(Outcome::NotApplied) => return Ok(None),
                 Ok(Outcome::Unknown) => {
-                    // The cluster has ended this session, and so those that were unused for longer.
-                    self.idle().clear();
+                    // The cluster has expired this session, and therefore also those that have been
+                    // idle for longer.
+                    self.idle_sessions().clear();
                     break;
                 }
                 Err(cause) => {
@@ -331,7 +341,8 @@ impl Batteries {
 
     async fn pause_or_give_up(&self, begun: Instant, cause: ProposeError) -> Result<(), Error> {
         if let ProposeError::Refused(size) = cause {
-            // The limits of keys and values keep all other requests smaller.
+            // Only a transaction can be too large: the limits on keys and values keep all other
+            // requests small enough.
             let why = format!("it takes {size} bytes; {MAX_COMMAND} at most");
             return Err(Error::TransactionTooLarge(why));
         }
@@ -345,11 +356,11 @@ impl Batteries {
         if is_permanent || begun.elapsed() >= self.timeout {
             return Err(Error::unavailable(cause));
         }
-        self.sleep(PAUSE).await;
+        self.sleep(RETRY_DELAY).await;
         Ok(())
     }
 
-    fn idle(&self) -> MutexGuard<'_, Vec<(Session, Instant)>> {
-        self.shared.idle.lock().unwrap_or_else(PoisonError::into_inner)
+    fn idle_sessions(&self) -> MutexGuard<'_, Vec<(Session, Instant)>> {
+        self.shared.idle_sessions.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

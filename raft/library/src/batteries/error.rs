@@ -35,9 +35,10 @@ pub enum Error {
     NameTooLong(usize),
     /// An encoded key or value is larger than [`MAX_VALUE`]. Contains its size in bytes.
     TooLarge(usize),
-    /// A transaction has exceeded a limit. Contains which one.
+    /// A transaction has exceeded a limit. Contains a description of the limit.
     TransactionTooLarge(String),
-    /// A transaction has run [`MAX_ATTEMPTS`] times, and what it had read has changed each time.
+    /// A transaction has run [`MAX_ATTEMPTS`] times, and each time another write changed the data
+    /// that it had read.
     Conflict,
     /// A key or value could not be serialized, or would deserialize to a different value. Contains
     /// the reason.

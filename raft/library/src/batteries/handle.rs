@@ -9,12 +9,13 @@ use serde::Serialize;
 use servers::os::clock::now;
 use states::{Micros, Time};
 
-use super::client::Unanswered;
+use super::client::UnresolvedCommand;
 use super::wire::{self, ItemPosition, Read, Refusal, Taken, Write};
 use super::{Batteries, Error, Kind, MAX_NAME, Value};
 
-/// A call that waits reads at least this often, so that the leader tells its node of each commit.
-const PULSE: Micros = Micros(250_000);
+/// Maximum interval between the reads of a waiting call. The reads make the leader keep notifying
+/// this node of each commit.
+const MAX_POLL_INTERVAL: Micros = Micros(250_000);
 
 pub fn micros(time: Duration) -> u64 {
     time.as_nanos().div_ceil(1000).try_into().unwrap_or(u64::MAX)
@@ -27,16 +28,17 @@ pub struct Handle {
     name: Bytes,
 }
 
-/// A write that takes an item or a lock. It is undone if this is dropped before its reply is known.
-struct Taking<'a> {
+/// A drop guard for a write that takes an item or a lock. It undoes the write if it is dropped
+/// before the reply is known.
+struct UndoGuard<'a> {
     object: &'a Handle,
     write: Write,
-    unanswered: Option<Unanswered>,
+    unresolved: Option<UnresolvedCommand>,
 }
 
-impl Drop for Taking<'_> {
+impl Drop for UndoGuard<'_> {
     fn drop(&mut self) {
-        if let Some(command) = self.unanswered {
+        if let Some(command) = self.unresolved {
             let write = self.write.clone();
             self.object.in_background(|object| async move { object.undo(write, command).await });
         }
@@ -70,22 +72,23 @@ impl Handle {
         write: Write,
         timeout: Duration,
     ) -> Result<R, Error> {
-        let mut unanswered = None;
-        let proposal = self.batteries.propose(self.request(write)?, &mut unanswered);
+        let mut unresolved = None;
+        let proposal = self.batteries.propose(self.request(write)?, &mut unresolved);
         let reply = self.batteries.unless_leaderless(timeout, proposal).await;
-        self.result(&reply.map_err(|error| unanswered.map_or(error, Error::from))?)
+        self.result(&reply.map_err(|error| unresolved.map_or(error, Error::from))?)
     }
 
-    /// Like [`write`](Self::write), for one that takes an item or a lock. If the call is cancelled or
-    /// ends without an outcome, that is given back.
+    /// Like [`write`](Self::write), but for a write that takes an item or a lock. If the call is
+    /// cancelled or its outcome is unknown, the item is put back or the lock released.
     pub async fn write_or_undo<R: Value>(&self, write: Write) -> Result<R, Error> {
         let request = self.request(&write)?;
         self.batteries.wait_for_undos(&self.name).await;
-        let mut taking = Taking { object: self, write, unanswered: None };
-        self.result(&self.batteries.propose(request, &mut taking.unanswered).await?)
+        let mut guard = UndoGuard { object: self, write, unresolved: None };
+        self.result(&self.batteries.propose(request, &mut guard.unresolved).await?)
     }
 
-    /// Starts a task that gives something back. Its requests are retried as long as the node runs.
+    /// Starts a background task that puts back an item or releases a lock. Its requests are retried
+    /// for as long as the node runs.
     pub fn in_background<F>(&self, task: impl FnOnce(Handle) -> F)
     where
         F: Future<Output = Result<(), Error>> + Send + 'static,
@@ -95,7 +98,7 @@ impl Handle {
         self.batteries.undos().start(self.name.clone(), task(object));
     }
 
-    async fn undo(&self, write: Write, command: Unanswered) -> Result<(), Error> {
+    async fn undo(&self, write: Write, command: UnresolvedCommand) -> Result<(), Error> {
         let Some(reply) = self.batteries.outcome(command).await? else { return Ok(()) };
         // A refused write has taken nothing.
         match write {
@@ -135,7 +138,7 @@ impl Handle {
         self.read(Read::Item(place)).await
     }
 
-    /// Removes and returns an item. One that is too long for a session to remember is read first,
+    /// Removes and returns an item. An item that is too large for a session to cache is read first,
     /// and then removed if it is still there.
     pub async fn take(&self, place: ItemPosition) -> Result<Option<Bytes>, Error> {
         match self.write_or_undo(Write::Take(place)).await? {
@@ -151,8 +154,9 @@ impl Handle {
         Ok(None)
     }
 
-    /// Repeats an attempt, whenever the node has applied more, until it succeeds or the time is over.
-    /// The attempt should read before it writes, so that waiting adds nothing to the log.
+    /// Repeats `attempt` whenever the node has applied new entries, until it returns a value or
+    /// `timeout` expires. The attempt should read before it writes, so that waiting adds nothing to
+    /// the log.
     pub async fn wait_for<T, F>(
         &self,
         timeout: Duration,
@@ -172,22 +176,23 @@ impl Handle {
     where
         F: Future<Output = Result<Option<T>, Error>>,
     {
-        let (mailbox, line) = (self.batteries.node().await?, self.batteries.line(&self.name));
+        let (mailbox, wait_queue) =
+            (self.batteries.node().await?, self.batteries.wait_queue(&self.name));
         let end = Time(now().0.saturating_add(micros(timeout)));
         let _first = tokio::select! {
             biased;
-            permit = line.acquire() => permit.ok(),
+            permit = wait_queue.acquire() => permit.ok(),
             () = mailbox.applied_beyond(LogIndex(u64::MAX), end) => None,
         };
         loop {
             self.batteries.wait_for_undos(&self.name).await;
-            let mailbox = self.batteries.node().await?; // another one after healing
+            let mailbox = self.batteries.node().await?; // healing replaces the node
             let applied = mailbox.published().status().applied_index;
             let found = attempt().await?;
             if found.is_some() || now() >= end {
                 return Ok(found);
             }
-            mailbox.applied_beyond(applied, end.min(now() + PULSE)).await;
+            mailbox.applied_beyond(applied, end.min(now() + MAX_POLL_INTERVAL)).await;
         }
     }
 

@@ -5,7 +5,7 @@ use std::marker::PhantomData;
 use bytes::Bytes;
 
 use super::handle::Handle;
-use super::value::{decode, storable};
+use super::value::{decode, encode_checked};
 use super::wire::{ItemPosition, Read, Write};
 use super::{Batteries, EncodesAs, Error, Kind, Value};
 
@@ -29,7 +29,7 @@ impl Batteries {
 impl<T: Value> List<T> {
     /// Appends an item, and returns the new length.
     pub async fn push(&self, item: &(impl EncodesAs<T> + ?Sized)) -> Result<u64, Error> {
-        self.0.write(Write::Push(storable::<T>(item)?, None)).await
+        self.0.write(Write::Push(encode_checked::<T>(item)?, None)).await
     }
 
     /// Inserts an item at `index`. Returns [`Error::OutOfRange`] if `index` is greater than the
@@ -39,12 +39,12 @@ impl<T: Value> List<T> {
         index: u64,
         item: &(impl EncodesAs<T> + ?Sized),
     ) -> Result<(), Error> {
-        self.0.write(Write::Insert(index, storable::<T>(item)?)).await
+        self.0.write(Write::Insert(index, encode_checked::<T>(item)?)).await
     }
 
     /// Replaces the item at an index, or returns [`Error::OutOfRange`].
     pub async fn set(&self, index: u64, item: &(impl EncodesAs<T> + ?Sized)) -> Result<(), Error> {
-        self.0.write(Write::Replace(index, storable::<T>(item)?)).await
+        self.0.write(Write::Replace(index, encode_checked::<T>(item)?)).await
     }
 
     /// Removes and returns the item at an index. If the call is cancelled, the item is put back.

@@ -50,7 +50,7 @@ impl Lock {
     }
 
     /// Like [`acquire`](Self::acquire), but returns `None` if the lock is still held after
-    /// `timeout`. Without a leader, it then fails.
+    /// `timeout`. Returns an error if there is no leader at that time.
     pub async fn acquire_within(
         &self,
         lease: Duration,
@@ -68,9 +68,9 @@ impl Lock {
         self.0.write_within(Write::Renew(token.0, micros(lease)), lease).await
     }
 
-    /// Keeps renewing a lease that has just begun, and returns when the lock is lost or may be. If no
-    /// renewal gets through, that is shortly before another node can acquire it. Run it in a `select!`
-    /// with the work that the lock protects.
+    /// Keeps renewing a lease that has just begun, and returns when the lock has been lost or may
+    /// have been. If no renewal succeeds, it returns shortly before another node can acquire the
+    /// lock. Run it in a `select!` with the work that the lock protects.
     pub async fn renew_until_lost(&self, token: Token, lease: Duration) {
         let (batteries, mut renewed) = (self.0.batteries(), Instant::now());
         loop {

@@ -19,8 +19,9 @@ use self::snapshot::Records;
 use super::wire::{self, Kind, MAX_NAME, MAX_VALUE, Read, Refusal, Request, Write};
 use crate::{At, Chunks, DigestSteps, Level, LogTime, StateMachine, Unreadable};
 
-/// Maximum number of leases that one entry ends. Further locks count as absent meanwhile.
-const REMOVED_AT_ONCE: usize = 64;
+/// Maximum number of expired leases to remove per log entry. Expired locks beyond that are treated
+/// as free until they are removed.
+const MAX_EXPIRIES_PER_ENTRY: usize = 64;
 
 /// The state machine that stores the replicated counters, maps, sets, lists, queues and locks that
 /// are accessed through [`Batteries`](super::Batteries). Start every node with
@@ -31,7 +32,7 @@ pub struct Objects {
     now: u64,
     level: Level,
     by_name: Blocks<(Bytes, Arc<Object>)>,
-    /// The end of the first lease and the name of every object in `by_name` that has one.
+    /// The earliest lease expiry and the name of each object in `by_name` that has a lease.
     lease_ends: BTreeSet<(u64, Bytes)>,
 }
 
@@ -39,12 +40,12 @@ impl Objects {
     fn write(&mut self, at: At, command: &[u8]) -> Result<Vec<u8>, Refusal> {
         let (kind, name, write): Request<Write> =
             wire::decode(command).ok_or(Refusal::NotUnderstood)?;
-        let is_early = match write {
+        let is_level_too_low = match write {
             Write::Lend(_) | Write::Acknowledge(_) => self.level < Level::TENTH,
             Write::Commit(_) => self.level < Level::FOURTEENTH,
             _ => false,
         };
-        if is_early || name.len() > MAX_NAME || write.largest_stored() > MAX_VALUE {
+        if is_level_too_low || name.len() > MAX_NAME || write.largest_stored() > MAX_VALUE {
             return Err(Refusal::NotUnderstood);
         }
         match write {
@@ -60,10 +61,10 @@ impl Objects {
         name: Bytes,
         write: Write,
     ) -> Result<Vec<u8>, Refusal> {
-        let found = self.remove(&name).filter(|object| !object.is_blank(self.now));
-        let mut object = found.unwrap_or_else(|| Arc::new(Object::blank(kind)));
+        let found = self.remove(&name).filter(|object| !object.is_initial(self.now));
+        let mut object = found.unwrap_or_else(|| Arc::new(Object::initial(kind)));
         let reply = object.require(kind).and_then(|()| Arc::make_mut(&mut object).write(at, write));
-        if !object.is_blank(self.now) {
+        if !object.is_initial(self.now) {
             self.insert(name, object);
         }
         reply
@@ -71,30 +72,30 @@ impl Objects {
 
     fn read(&self, query: &[u8]) -> Result<Vec<u8>, Refusal> {
         match wire::decode::<Request<Read>>(query).ok_or(Refusal::NotUnderstood)? {
-            (_, _, Read::Holds(conditions)) => Ok(wire::answer(self.holds(&conditions))),
+            (_, _, Read::Holds(conditions)) => Ok(wire::answer(self.conditions_hold(&conditions))),
             (kind, name, read) => self.read_object(kind, &name, read),
         }
     }
 
     fn read_object(&self, kind: Kind, name: &Bytes, read: Read) -> Result<Vec<u8>, Refusal> {
-        match self.live(name) {
+        match self.live_object(name) {
             Some(object) => object.require(kind).and_then(|()| object.read(read)),
-            None => Object::blank(kind).read(read),
+            None => Object::initial(kind).read(read),
         }
     }
 
-    fn live(&self, name: &Bytes) -> Option<&Arc<Object>> {
-        self.by_name.value(name).filter(|object| !object.is_blank(self.now))
+    fn live_object(&self, name: &Bytes) -> Option<&Arc<Object>> {
+        self.by_name.value(name).filter(|object| !object.is_initial(self.now))
     }
 
     fn insert(&mut self, name: Bytes, object: Arc<Object>) {
-        self.lease_ends.extend(object.due().map(|end| (end, name.clone())));
+        self.lease_ends.extend(object.next_expiry().map(|end| (end, name.clone())));
         self.by_name.put(name, Some(object));
     }
 
     fn remove(&mut self, name: &Bytes) -> Option<Arc<Object>> {
         let object = self.by_name.put(name.clone(), None)?;
-        if let Some(end) = object.due() {
+        if let Some(end) = object.next_expiry() {
             self.lease_ends.remove(&(end, name.clone()));
         }
         Some(object)
@@ -109,7 +110,7 @@ impl StateMachine for Objects {
 
     fn advance(&mut self, at: At) {
         self.now = at.time.0;
-        for _ in 0..REMOVED_AT_ONCE {
+        for _ in 0..MAX_EXPIRIES_PER_ENTRY {
             let Some((_, name)) =
                 self.lease_ends.first().filter(|(end, _)| *end <= self.now).cloned()
             else {
@@ -117,7 +118,7 @@ impl StateMachine for Objects {
             };
             let Some(mut object) = self.remove(&name) else { return };
             Arc::make_mut(&mut object).end_lease();
-            if !object.is_blank(self.now) {
+            if !object.is_initial(self.now) {
                 self.insert(name, object);
             }
         }
@@ -136,7 +137,8 @@ impl StateMachine for Objects {
             && wire::decode::<Request<Read>>(query)
                 .and_then(|(_, name, _)| self.by_name.value(&name))
                 .is_some_and(|object| {
-                    object.due().is_some_and(|due| due <= now.0) && !object.is_blank(self.now)
+                    object.next_expiry().is_some_and(|due| due <= now.0)
+                        && !object.is_initial(self.now)
                 })
     }
 
@@ -156,7 +158,7 @@ impl StateMachine for Objects {
         snapshot::restore(self, chunk).ok_or(Unreadable("a snapshot of batteries::Objects"))
     }
 
-    /// Takes time for every item.
+    /// Hashes all records, which takes time proportional to the number of items.
     fn digest(&self) -> u64 {
         let (mut records, mut hasher) = (Records::of(self), SipHasher13::new());
         while let Some(chunk) = records.next() {

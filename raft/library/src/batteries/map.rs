@@ -5,7 +5,7 @@ use std::marker::PhantomData;
 use bytes::Bytes;
 
 use super::handle::Handle;
-use super::value::{decode, encode, storable};
+use super::value::{decode, encode, encode_checked};
 use super::wire::{Pair, Read, Write};
 use super::{Batteries, EncodesAs, Error, Kind, Value};
 
@@ -33,8 +33,10 @@ impl<K: Value, V: Value> Map<K, V> {
         key: &(impl EncodesAs<K> + ?Sized),
         value: &(impl EncodesAs<V> + ?Sized),
     ) -> Result<bool, Error> {
-        let existed: bool =
-            self.0.write(Write::Put(storable::<K>(key)?, Some(storable::<V>(value)?))).await?;
+        let existed: bool = self
+            .0
+            .write(Write::Put(encode_checked::<K>(key)?, Some(encode_checked::<V>(value)?)))
+            .await?;
         Ok(!existed)
     }
 
@@ -44,7 +46,9 @@ impl<K: Value, V: Value> Map<K, V> {
         key: &(impl EncodesAs<K> + ?Sized),
         value: &(impl EncodesAs<V> + ?Sized),
     ) -> Result<bool, Error> {
-        self.0.write(Write::PutIf(storable::<K>(key)?, None, Some(storable::<V>(value)?))).await
+        self.0
+            .write(Write::PutIf(encode_checked::<K>(key)?, None, Some(encode_checked::<V>(value)?)))
+            .await
     }
 
     /// Atomically replaces a key's value with the result of `change`, and returns the new value.
@@ -55,12 +59,12 @@ impl<K: Value, V: Value> Map<K, V> {
         key: &(impl EncodesAs<K> + ?Sized),
         mut change: impl FnMut(Option<V>) -> Option<V>,
     ) -> Result<Option<V>, Error> {
-        let key = storable::<K>(key)?;
+        let key = encode_checked::<K>(key)?;
         loop {
             let old: Option<Bytes> = self.0.read(Read::Get(key.clone())).await?;
             let new = change(old.clone().map(decode).transpose()?);
             let write =
-                Write::PutIf(key.clone(), old, new.as_ref().map(storable::<V>).transpose()?);
+                Write::PutIf(key.clone(), old, new.as_ref().map(encode_checked::<V>).transpose()?);
             if self.0.write(write).await? {
                 return Ok(new);
             }
@@ -69,18 +73,18 @@ impl<K: Value, V: Value> Map<K, V> {
 
     /// Removes a key. Returns whether it was there.
     pub async fn remove(&self, key: &(impl EncodesAs<K> + ?Sized)) -> Result<bool, Error> {
-        self.0.write(Write::Put(storable::<K>(key)?, None)).await
+        self.0.write(Write::Put(encode_checked::<K>(key)?, None)).await
     }
 
     /// Returns the value of a key.
     pub async fn get(&self, key: &(impl EncodesAs<K> + ?Sized)) -> Result<Option<V>, Error> {
-        let value: Option<Bytes> = self.0.read(Read::Get(storable::<K>(key)?)).await?;
+        let value: Option<Bytes> = self.0.read(Read::Get(encode_checked::<K>(key)?)).await?;
         value.map(decode).transpose()
     }
 
     /// Returns whether a key has a value.
     pub async fn contains_key(&self, key: &(impl EncodesAs<K> + ?Sized)) -> Result<bool, Error> {
-        self.0.read(Read::Contains(storable::<K>(key)?)).await
+        self.0.read(Read::Contains(encode_checked::<K>(key)?)).await
     }
 
     /// Returns one page of entries, ordered by their encoded keys. The page starts after the key

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::handle::{Handle, micros};
-use super::value::{decode, storable};
+use super::value::{decode, encode_checked};
 use super::wire::{ItemPosition, Read, Receipt, Write};
 use super::{Batteries, EncodesAs, Error, Kind, Value};
 
@@ -30,7 +30,7 @@ impl Batteries {
 impl<T: Value> Queue<T> {
     /// Appends an item, and returns the new length.
     pub async fn push(&self, item: &(impl EncodesAs<T> + ?Sized)) -> Result<u64, Error> {
-        self.0.write(Write::Push(storable::<T>(item)?, None)).await
+        self.0.write(Write::Push(encode_checked::<T>(item)?, None)).await
     }
 
     /// Appends an item if the queue has fewer than `capacity` items. Returns whether it was
@@ -41,7 +41,7 @@ impl<T: Value> Queue<T> {
         capacity: u64,
     ) -> Result<bool, Error> {
         let length: Option<u64> =
-            self.0.write(Write::Push(storable::<T>(item)?, Some(capacity))).await?;
+            self.0.write(Write::Push(encode_checked::<T>(item)?, Some(capacity))).await?;
         Ok(length.is_some())
     }
 
@@ -64,7 +64,7 @@ impl<T: Value> Queue<T> {
     /// it can be called from a destructor. Later calls of this node that take an item wait for it,
     /// as does [`shutdown`](crate::Handle::shutdown).
     pub fn put_back(&self, item: &(impl EncodesAs<T> + ?Sized)) -> Result<(), Error> {
-        let item = storable::<T>(item)?;
+        let item = encode_checked::<T>(item)?;
         self.0.in_background(|it| async move { it.put_back(ItemPosition::Index(0), item).await });
         Ok(())
     }
@@ -86,7 +86,7 @@ impl<T: Value> Queue<T> {
                 self.0.write(Write::Lend(micros(lease))).await?;
             let Some((receipt, mut item)) = lent else { return Ok(None) };
             if item.is_none() {
-                item = self.0.read(Read::Lent(receipt)).await?; // too long for a session to remember
+                item = self.0.read(Read::Lent(receipt)).await?; // too large for a session to cache
             }
             Ok(item.zip(Some(receipt)))
         };

@@ -5,7 +5,7 @@ use std::marker::PhantomData;
 use bytes::Bytes;
 
 use super::handle::Handle;
-use super::value::{decode, encode, storable};
+use super::value::{decode, encode, encode_checked};
 use super::wire::{Pair, Read, Write};
 use super::{Batteries, EncodesAs, Error, Kind, Value};
 
@@ -29,17 +29,17 @@ impl Batteries {
 impl<T: Value> Set<T> {
     /// Adds a member. Returns whether it is new.
     pub async fn insert(&self, member: &(impl EncodesAs<T> + ?Sized)) -> Result<bool, Error> {
-        self.0.write(Write::PutIf(storable::<T>(member)?, None, Some(Bytes::new()))).await
+        self.0.write(Write::PutIf(encode_checked::<T>(member)?, None, Some(Bytes::new()))).await
     }
 
     /// Removes a member. Returns whether it was there.
     pub async fn remove(&self, member: &(impl EncodesAs<T> + ?Sized)) -> Result<bool, Error> {
-        self.0.write(Write::Put(storable::<T>(member)?, None)).await
+        self.0.write(Write::Put(encode_checked::<T>(member)?, None)).await
     }
 
     /// Returns whether the set contains `member`.
     pub async fn contains(&self, member: &(impl EncodesAs<T> + ?Sized)) -> Result<bool, Error> {
-        self.0.read(Read::Contains(storable::<T>(member)?)).await
+        self.0.read(Read::Contains(encode_checked::<T>(member)?)).await
     }
 
     /// Returns one page of members, ordered by their encoded bytes. The page starts after the

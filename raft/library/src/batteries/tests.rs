@@ -7,4 +7,4 @@ mod examples;
 mod machine;
 mod transactions;
 
-type Tested = Result<(), Box<dyn std::error::Error>>;
+type TestResult = Result<(), Box<dyn std::error::Error>>;

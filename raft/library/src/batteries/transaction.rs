@@ -11,10 +11,10 @@ use messages::Level;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::handle::{Handle, micros};
-use super::value::{decode, storable};
+use super::value::{decode, encode_checked};
 use super::wire::commit::{
-    Commit, Condition, MAX_BYTES_READ, MAX_READS, MAX_RESERVATIONS, MAX_WRITES, Priority, Verdict,
-    fingerprint, reservation,
+    Commit, CommitOutcome, Condition, MAX_BYTES_READ, MAX_READS, MAX_RESERVATIONS, MAX_WRITES,
+    Priority, fingerprint, reservation,
 };
 use super::wire::{self, Pair, Read, Write};
 use super::{Batteries, EncodesAs, Error, Kind, Map, Value};
@@ -33,7 +33,8 @@ impl Batteries {
     /// older and newer values.
     ///
     /// # Errors
-    /// The function's own error, [`Error::Conflict`] after [`MAX_ATTEMPTS`] runs, or that of a request.
+    /// Returns the function's own error, [`Error::Conflict`] after [`MAX_ATTEMPTS`] runs, or the
+    /// error of a failed request.
     pub async fn transact<T, E: From<Error>>(
         &self,
         mut function: impl AsyncFnMut(&mut Transaction) -> Result<T, E>,
@@ -76,20 +77,21 @@ pub struct Transaction {
     attempts: u32,
     age: Option<u64>,
     reserved: Vec<Bytes>,
-    /// The age and the reservation of an older transaction that the last commit has met.
+    /// The age and the reservation of the older transaction that blocked the last commit.
     blocker: Option<(u64, Bytes)>,
-    /// Lets a node retry one transaction at a time for each key, since only one could succeed.
+    /// A permit that makes a node retry only one transaction at a time for each key, since only one
+    /// could succeed.
     turn: Option<OwnedSemaphorePermit>,
 }
 
 #[derive(Debug)]
 struct Attempt {
     begun: Instant,
-    /// The replies so far, by their requests.
+    /// The replies to this attempt's reads, keyed by encoded request.
     replies: BTreeMap<Bytes, Bytes>,
     conditions: Vec<Condition>,
     bytes_read: usize,
-    /// For each map, its new values by their keys.
+    /// The buffered writes, by map name and key. `None` removes a key.
     writes: BTreeMap<Bytes, BTreeMap<Bytes, Option<Bytes>>>,
     failure: Option<Error>,
 }
@@ -118,7 +120,7 @@ impl Transaction {
         map: &Map<K, V>,
         key: &(impl EncodesAs<K> + ?Sized),
     ) -> Result<Option<V>, Error> {
-        let key = storable::<K>(key)?;
+        let key = encode_checked::<K>(key)?;
         let value = match self.attempt.writes.get(map.0.name()).and_then(|it| it.get(&key)) {
             Some(written) => written.clone(),
             None => self.read(&map.0, Read::Get(key)).await?,
@@ -162,7 +164,7 @@ impl Transaction {
         key: &(impl EncodesAs<K> + ?Sized),
         value: &(impl EncodesAs<V> + ?Sized),
     ) -> Result<(), Error> {
-        self.write(&map.0, storable::<K>(key)?, Some(storable::<V>(value)?))
+        self.write(&map.0, encode_checked::<K>(key)?, Some(encode_checked::<V>(value)?))
     }
 
     /// Removes a key, if it is there.
@@ -171,7 +173,7 @@ impl Transaction {
         map: &Map<K, V>,
         key: &(impl EncodesAs<K> + ?Sized),
     ) -> Result<(), Error> {
-        self.write(&map.0, storable::<K>(key)?, None)
+        self.write(&map.0, encode_checked::<K>(key)?, None)
     }
 
     /// Forgets the writes so far. The commit still checks the reads.
@@ -179,8 +181,8 @@ impl Transaction {
         self.attempt.writes.clear();
     }
 
-    /// Begins an attempt, whose reads see every write that has returned on any node. After a conflict,
-    /// this first waits for the transactions that are ahead of this one.
+    /// Begins an attempt, whose reads see every write that any node has acknowledged. After a
+    /// conflict, this first waits for the transactions that are ahead of this one.
     pub async fn begin(&mut self) -> Result<(), Error> {
         if self.attempts == MAX_ATTEMPTS {
             return Err(Error::Conflict);
@@ -190,15 +192,18 @@ impl Transaction {
         if self.attempts == 2
             && let Some(first) = self.attempt.reservations().first()
         {
-            let line = batteries.line(&[b"\xfe", &first[..]].concat().into());
-            self.turn = batteries.within_patience(line.acquire_owned()).await.and_then(Result::ok);
+            let wait_queue = batteries.wait_queue(&[b"\xfe", &first[..]].concat().into());
+            self.turn = batteries
+                .within_retry_timeout(wait_queue.acquire_owned())
+                .await
+                .and_then(Result::ok);
         }
         if let Some((age, name)) = self.blocker.take() {
             let lock = Handle::with_name(batteries, Kind::Lock, name);
             let is_gone = || async {
                 Ok((lock.read::<Option<u64>>(Read::Holder).await? != Some(age)).then_some(()))
             };
-            lock.wait_for(batteries.patience(), is_gone).await?;
+            lock.wait_for(batteries.retry_timeout(), is_gone).await?;
         }
         batteries.catch_up().await?;
         batteries.require_level(Level::FOURTEENTH, "transactions").await?;
@@ -206,7 +211,8 @@ impl Transaction {
         Ok(())
     }
 
-    /// Ends an attempt. Returns `false` if it has met a conflict, and so has had no effect.
+    /// Commits the current attempt. Returns `false` if there was a conflict, in which case nothing
+    /// was written.
     pub async fn commit(&mut self) -> Result<bool, Error> {
         if let Some(failure) = self.attempt.failure.take() {
             return Err(failure);
@@ -230,16 +236,17 @@ impl Transaction {
         });
         let (is_reserving, commit) = (priority.is_some(), Commit { conditions, writes, priority });
         match self.maps.write(Write::Commit(Box::new(commit))).await? {
-            Verdict::Committed => {
+            CommitOutcome::Committed => {
                 self.turn = None;
                 Ok(true)
             }
-            Verdict::Conflict { age, blocker } => {
-                // An age from before its wait for a turn would let it overtake all others.
+            CommitOutcome::Conflict { age, blocker } => {
+                // Keep the age only if this attempt reserved. An age from before the transaction
+                // waited for its turn would let it overtake all others.
                 (self.age, self.blocker) = (is_reserving.then_some(age), blocker);
                 Ok(false)
             }
-            Verdict::WrongKind(name, found) => {
+            CommitOutcome::WrongKind(name, found) => {
                 let name = String::from_utf8_lossy(&name).into_owned();
                 Err(Error::WrongKind { name, found, expected: Kind::Map })
             }

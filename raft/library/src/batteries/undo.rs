@@ -1,5 +1,6 @@
-//! Gives back what a call has taken, an item or a lock, if its caller will never receive it. That
-//! runs on a thread, because the caller's executor is unknown and may be shutting down.
+//! Puts back an item or releases a lock that a call has taken, if the caller will never receive it.
+//! This runs on a separate thread, because the caller's executor is unknown and may be shutting
+//! down.
 
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::thread;
@@ -12,16 +13,16 @@ use tokio::sync::watch;
 
 use super::Error;
 
-/// The names of the objects to which one node is giving something back, once for each such task.
+/// Tracks a node's running undo tasks. Holds the name of the affected object once for each task.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Undos(watch::Sender<Vec<Bytes>>);
+pub(crate) struct UndoTasks(watch::Sender<Vec<Bytes>>);
 
 // Lets callers use the batteries inside `catch_unwind`. A panic leaves nothing half done here.
-impl UnwindSafe for Undos {}
-impl RefUnwindSafe for Undos {}
+impl UnwindSafe for UndoTasks {}
+impl RefUnwindSafe for UndoTasks {}
 
-impl Undos {
-    /// Starts a task that gives something back to the object with this name.
+impl UndoTasks {
+    /// Starts an undo task for the object with this name.
     pub(super) fn start(
         &self,
         name: Bytes,
@@ -55,7 +56,8 @@ impl Undos {
         });
     }
 
-    /// Waits up to `timeout` for the tasks of the object with this name, or else of all objects.
+    /// Waits up to `timeout` for the undo tasks of the named object, or of all objects if `name` is
+    /// `None`.
     pub(crate) async fn wait(&self, name: Option<&Bytes>, node: &Running, timeout: Duration) {
         let is_done = |names: &Vec<Bytes>| name.map_or(names.is_empty(), |it| !names.contains(it));
         let mut names = self.0.subscribe();

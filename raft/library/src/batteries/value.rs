@@ -29,7 +29,7 @@ impl<T: Serialize> EncodesAs<T> for T {}
 impl<T: Serialize> EncodesAs<Vec<T>> for [T] {}
 impl EncodesAs<String> for str {}
 
-/// Fields are written with their names, so that a struct can gain some later.
+/// Encodes a key or value. Field names are included, so that fields can be added to a struct later.
 pub fn encode(value: &(impl Serialize + ?Sized)) -> Result<Bytes, Error> {
     encode_with_fingerprint(value).map(|(bytes, _)| bytes)
 }
@@ -45,10 +45,10 @@ fn encode_with_fingerprint(value: &(impl Serialize + ?Sized)) -> Result<(Bytes, 
     Ok((bytes.into(), sent))
 }
 
-/// Encodes what is to be stored, unless it would be read back as another value.
-pub fn storable<T: Value>(value: &(impl EncodesAs<T> + ?Sized)) -> Result<Bytes, Error> {
+/// Encodes a key or value for storage. Fails if it would be decoded as a different value.
+pub fn encode_checked<T: Value>(value: &(impl EncodesAs<T> + ?Sized)) -> Result<Bytes, Error> {
     let (bytes, sent) = encode_with_fingerprint(value)?;
-    codec::check::<T>(sent, &bytes).map(|()| bytes).map_err(Error::Unencodable)
+    codec::check_round_trip::<T>(sent, &bytes).map(|()| bytes).map_err(Error::Unencodable)
 }
 
 pub fn decode<T: Value>(bytes: Bytes) -> Result<T, Error> {

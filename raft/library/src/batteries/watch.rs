@@ -6,7 +6,7 @@ use std::marker::PhantomData;
 use bytes::Bytes;
 
 use super::value::decode;
-use super::wire::commit::Verdict;
+use super::wire::commit::CommitOutcome;
 use super::wire::{self, Refusal, Request, Write};
 use super::{Error, Kind, Map, Value};
 use crate::{Event, Events, Untyped};
@@ -14,7 +14,7 @@ use crate::{Event, Events, Untyped};
 /// A change of a [`Map`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change<K, V> {
-    /// A key has got this value.
+    /// The key was set to this value.
     Inserted(K, V),
     /// A key was removed.
     Removed(K),
@@ -27,7 +27,7 @@ pub enum Change<K, V> {
 pub struct Watch<K, V> {
     name: Bytes,
     events: Events<Untyped>,
-    /// The rest of a transaction's writes.
+    /// Changes that are decoded from the log but not yet returned. A transaction can make several.
     waiting: VecDeque<(Bytes, Option<Bytes>)>,
     types: PhantomData<fn() -> (K, V)>,
 }
@@ -52,7 +52,9 @@ impl<K: Value, V: Value> Watch<K, V> {
                 }));
             }
             let is_reset = match self.events.next_with_reply().await? {
-                (Event::Applied { command, .. }, Some(reply)) => self.take(&command, &reply),
+                (Event::Applied { command, .. }, Some(reply)) => {
+                    self.queue_changes(&command, &reply)
+                }
                 _ => true,
             };
             if is_reset {
@@ -61,23 +63,24 @@ impl<K: Value, V: Value> Watch<K, V> {
         }
     }
 
-    /// Queues the changes that a command has made to this map. Returns whether it has cleared that.
-    fn take(&mut self, command: &[u8], reply: &[u8]) -> bool {
+    /// Queues the changes that a command has made to this map. Returns whether the command cleared
+    /// the map.
+    fn queue_changes(&mut self, command: &[u8], reply: &[u8]) -> bool {
         let Some((Kind::Map, name, write)) = wire::decode::<Request<Write>>(command) else {
             return false;
         };
-        let truth = wire::decode::<Result<bool, Refusal>>(reply).and_then(Result::ok);
+        let bool_reply = wire::decode::<Result<bool, Refusal>>(reply).and_then(Result::ok);
         match write {
-            Write::Commit(commit) if reply == wire::answer(Verdict::Committed) => {
+            Write::Commit(commit) if reply == wire::answer(CommitOutcome::Committed) => {
                 let own = commit.writes.into_iter().filter(|(map, ..)| *map == self.name);
                 self.waiting.extend(own.map(|(_, key, value)| (key, value)));
             }
             _ if name != self.name => {}
             // The reply says whether the key had a value.
-            Write::Put(key, value) if truth.is_some_and(|had| had || value.is_some()) => {
+            Write::Put(key, value) if bool_reply.is_some_and(|had| had || value.is_some()) => {
                 self.waiting.push_back((key, value));
             }
-            Write::PutIf(key, old, new) if truth == Some(true) && old != new => {
+            Write::PutIf(key, old, new) if bool_reply == Some(true) && old != new => {
                 self.waiting.push_back((key, new));
             }
             Write::Clear => return reply == wire::answer(()),

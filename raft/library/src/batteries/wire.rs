@@ -18,7 +18,7 @@ pub const MAX_NAME: usize = 1 << 10;
 pub const MAX_VALUE: usize = 1 << 20;
 /// Maximum size of a value in the reply to a command. Sessions remember only short replies, and a
 /// value that was removed must not get lost with its reply.
-pub const MAX_TAKEN: usize = 1 << 10;
+pub const MAX_TAKEN_BYTES: usize = 1 << 10;
 
 /// The type of a replicated object: counter, map, set, list, queue or lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,24 +66,24 @@ pub enum Write {
     Put(Bytes, Option<Bytes>),
     /// A key, the value that it must have, and its new value.
     PutIf(Bytes, Option<Bytes>, Option<Bytes>),
-    /// A value, and the length from which on it is refused.
+    /// Appends an item, unless the length has reached the given capacity.
     Push(Bytes, Option<u64>),
     Insert(u64, Bytes),
     Replace(u64, Bytes),
-    /// Removes and returns a value of at most [`MAX_TAKEN`] bytes.
+    /// Removes and returns a value of at most [`MAX_TAKEN_BYTES`] bytes.
     Take(ItemPosition),
-    /// Removes a value if it is this one.
+    /// Removes the item at this position if it equals the given value.
     TakeIf(ItemPosition, Bytes),
-    /// The lease in microseconds.
+    /// Acquires a lock, with a lease of this many microseconds.
     Acquire(u64),
-    /// The token, and the lease in microseconds.
+    /// Renews a lease. Contains the token, and the new lease in microseconds.
     Renew(u64, u64),
     Release(u64),
-    /// Lends the first item of a queue for so many microseconds. From level 10 on, as is the next.
+    /// Leases the first item of a queue for this many microseconds. Requires level 10.
     Lend(u64),
-    /// Removes a lent item for good.
+    /// Permanently removes a leased item. Requires level 10.
     Acknowledge(Receipt),
-    /// A transaction, which names its maps itself. From level 14 on.
+    /// Commits a transaction, which contains the names of its maps. Requires level 14.
     Commit(Box<Commit>),
 }
 
@@ -128,18 +128,18 @@ pub struct Receipt {
 }
 
 impl Receipt {
-    /// Returns bytes that are in the order of the ends.
+    /// Returns a key that sorts receipts by expiry time.
     pub(super) fn key(self) -> Bytes {
         [self.end, self.revision].map(u64::to_be_bytes).concat().into()
     }
 }
 
-/// What [`Write::Take`] found.
+/// The reply to [`Write::Take`].
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Taken {
     Nothing,
     Value(Bytes),
-    /// The value stays where it is.
+    /// The item is larger than [`MAX_TAKEN_BYTES`], and was not removed.
     TooLong,
 }
 
@@ -147,10 +147,10 @@ pub enum Taken {
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Refusal {
     NotUnderstood,
-    /// The kind that the object has.
+    /// The object exists with another kind, which this contains.
     WrongKind(Kind),
     Overflow,
-    /// The index and the length.
+    /// An index is out of range. Contains the index and the list's length.
     OutOfRange(u64, u64),
 }
 

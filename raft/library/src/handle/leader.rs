@@ -51,7 +51,7 @@ impl<A: Application> Handle<A> {
             let present = *leadership.borrow_and_update();
             let leading = async {
                 if present.role == Role::Leader {
-                    self.confirm(&mailbox, present.term).await;
+                    self.confirm_leadership(&mailbox, present.term).await;
                     task(Leader { handle: self.clone(), term: present.term }).await;
                 }
                 pending().await
@@ -65,8 +65,9 @@ impl<A: Application> Handle<A> {
         }
     }
 
-    /// Waits until a majority has confirmed this leader, and its first entry is applied.
-    async fn confirm(&self, mailbox: &Mailbox, term: Term) {
+    /// Waits until a majority has confirmed this node's leadership in `term`, and the term's first
+    /// entry is applied.
+    async fn confirm_leadership(&self, mailbox: &Mailbox, term: Term) {
         while self.route(Placement::InTerm(term)).barrier().await.is_err() {
             tokio::select! {
                 biased;

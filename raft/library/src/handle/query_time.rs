@@ -1,5 +1,6 @@
-//! The time that a linearizable query of a typed machine sees. It must never go back, or an expired
-//! lease would be held again. Only a log entry makes a time survive restarts and wrong clocks.
+//! Provides the time that a linearizable query of a typed state machine sees. That time must never
+//! go backwards, or an expired lease would appear to be held again. It is therefore taken from a
+//! log entry, which survives restarts and wrong clocks.
 
 use std::sync::Arc;
 
@@ -16,7 +17,7 @@ use crate::{Handle, ProposeError};
 /// Maximum age of the time that a query sees.
 const MAX_AGE: Micros = Micros(50_000);
 
-/// When the last entry was proposed that only advances the log's time, if it was committed.
+/// When this node proposed its last committed tick: a no-op entry that only advances the log time.
 pub(super) type LastTick = Arc<Mutex<Option<Time>>>;
 
 impl<A> Handle<A> {
@@ -37,7 +38,7 @@ impl<A> Handle<A> {
         }
         let mut last_tick = self.last_tick.lock().await;
         if !is_recent(*last_tick) {
-            // No session has this id.
+            // Closing session 0 is a no-op, because no session has this id.
             let (tick, proposed) = (Operation::CloseSession(SessionId(0)), now());
             match self.route(Placement::Anywhere).submit(tick, false).await {
                 Ok(_) => *last_tick = Some(proposed),

@@ -79,9 +79,9 @@ impl<A: Application> TypedSession<A> {
     /// See [`ProposeError`]. After [`ProposeError::Unresolved`], call [`outcome`](Self::outcome) to
     /// find out whether the command was applied.
     pub async fn propose(&mut self, command: A::Command) -> Result<A::Reply, ProposeError> {
-        let command = self.handle.admit(command).await?;
+        let command = self.handle.check_and_encode(command).await?;
         // A resumed session may get a reply that an earlier version has remembered.
-        Handle::<A>::foreign_reply(&self.session.propose(command).await?)
+        Handle::<A>::decode_foreign_reply(&self.session.propose(command).await?)
     }
 
     /// Looks up the outcome of the command with the sequence number `number`. Returns its reply if
@@ -96,7 +96,7 @@ impl<A: Application> TypedSession<A> {
     pub async fn outcome(&mut self, number: u64) -> Result<Option<A::Reply>, ProposeError> {
         match self.session.outcome(number).await? {
             Outcome::Applied(Some(reply)) if commands::refusal::<A>(&reply).is_some() => Ok(None),
-            Outcome::Applied(Some(reply)) => Handle::<A>::foreign_reply(&reply).map(Some),
+            Outcome::Applied(Some(reply)) => Handle::<A>::decode_foreign_reply(&reply).map(Some),
             Outcome::Applied(None) => Err(ProposeError::AnswerNotKept),
             Outcome::NotApplied => Ok(None),
             Outcome::Unknown => Err(ProposeError::Unknown(None)),

@@ -10,7 +10,9 @@ use admin::Reply;
 use admin::protocol::resp;
 use library::Handle;
 
-use crate::cluster::{Counter, Site, assert_has, counter, in_time, leader, read, until, write};
+use crate::cluster::{
+    Counter, Site, assert_contains, counter, leader, read, wait_until, with_timeout, write,
+};
 
 async fn voters(node: &Handle<Counter>) -> Vec<String> {
     read(node).await;
@@ -20,7 +22,7 @@ async fn voters(node: &Handle<Counter>) -> Vec<String> {
 async fn newcomer(site: &mut Site) -> Handle<Counter> {
     site.listed += 1;
     let node = site.start(site.listed - 1, counter().wait_to_be_added()).await;
-    until("its start", async || node.status()).await;
+    wait_until("its start", async || node.status()).await;
     node
 }
 
@@ -57,13 +59,13 @@ async fn a_standby_takes_over() {
         site.start_all(|node| if node == 1 { counter().standby() } else { counter() }).await;
     let standbys = || Vec::from_iter(nodes[1].members().into_iter().map(|it| it.is_standby));
     write(&nodes[0], 7).await;
-    until("the standby", async || (standbys() == [false, true]).then_some(())).await;
+    wait_until("the standby", async || (standbys() == [false, true]).then_some(())).await;
     nodes[1].take_over().await.unwrap();
     assert_eq!((read(&nodes[1]).await, standbys()), (7, vec![true, false]));
     for _ in 0..2 {
         nodes[1].make_site_vote(&site.address(0)).await.unwrap();
         assert_eq!(read(&nodes[1]).await, 7);
-        until("the first roles", async || (standbys() == [false, true]).then_some(())).await;
+        wait_until("the first roles", async || (standbys() == [false, true]).then_some(())).await;
     }
 }
 
@@ -72,12 +74,15 @@ async fn impossible_admin_requests_name_their_cause() {
     let (site, elsewhere) = (Site::new(1), Site::new(1));
     let node = site.start_all(|_| counter()).await.remove(0);
     let _stranger = elsewhere.start_all(|_| counter()).await;
-    assert_has(node.add_member(&elsewhere.address(0)).await.unwrap_err(), "belongs to cluster");
-    assert_has(node.promote("nobody").await.unwrap_err(), "no member called nobody");
-    assert_has(node.remove_member(&site.address(0)).await.unwrap_err(), "needs a voter");
-    assert_has(node.transfer_leadership(None).await.unwrap_err(), "only this node votes");
+    assert_contains(
+        node.add_member(&elsewhere.address(0)).await.unwrap_err(),
+        "belongs to cluster",
+    );
+    assert_contains(node.promote("nobody").await.unwrap_err(), "no member called nobody");
+    assert_contains(node.remove_member(&site.address(0)).await.unwrap_err(), "needs a voter");
+    assert_contains(node.transfer_leadership(None).await.unwrap_err(), "only this node votes");
     node.shutdown().await.unwrap();
-    assert_has(node.raise_level().await.unwrap_err(), "has stopped");
+    assert_contains(node.raise_level().await.unwrap_err(), "has stopped");
     assert_eq!(node.members(), []);
 }
 
@@ -87,17 +92,17 @@ async fn without_a_majority_admin_requests_and_backups_give_up() {
     let site = Site::new(2);
     let nodes = site.start_all(|_| counter()).await;
     nodes[1].shutdown().await.unwrap();
-    until("no leader", async || nodes[0].status().filter(|it| it.leader.is_none())).await;
+    wait_until("no leader", async || nodes[0].status().filter(|it| it.leader.is_none())).await;
     let (file, lost) = (site.directory.path().join("backup"), site.address(1));
     let (removed, saved, _) = tokio::join!(
-        in_time(nodes[0].remove_member(&lost)),
+        with_timeout(nodes[0].remove_member(&lost)),
         nodes[0].backup(&file),
         nodes[0].propose(1)
     );
-    assert_has(removed.unwrap_err(), "no leader");
-    assert_has(saved.unwrap_err(), "no leader");
+    assert_contains(removed.unwrap_err(), "no leader");
+    assert_contains(saved.unwrap_err(), "no leader");
     assert!(!file.exists());
-    assert_has(nodes[0].metrics().await.unwrap(), "\netcd_server_proposals_failed_total 1\n");
+    assert_contains(nodes[0].metrics().await.unwrap(), "\netcd_server_proposals_failed_total 1\n");
 }
 
 #[test]
@@ -116,9 +121,9 @@ fn administration_needs_no_tokio() {
             Poll::Pending => std::thread::sleep(Duration::from_millis(1)),
         }
     };
-    assert_has(&metrics, "\netcd_server_is_leader 1\n");
-    assert_has(&metrics, "\nraft_stage_duration_seconds_count{stage=\"sync\"} ");
-    assert_has(&metrics, "\nraft_application_version{application=\"counter\"} 1\n");
+    assert_contains(&metrics, "\netcd_server_is_leader 1\n");
+    assert_contains(&metrics, "\nraft_stage_duration_seconds_count{stage=\"sync\"} ");
+    assert_contains(&metrics, "\nraft_application_version{application=\"counter\"} 1\n");
     assert!(!metrics.contains("key"), "{metrics}");
 }
 
@@ -152,15 +157,15 @@ async fn the_port_takes_only_short_administrative_commands() {
         assert_eq!(connection.send(&[PING, &PING[..cut]].concat()), "PONG");
         assert_eq!(connection.send(&PING[cut..]), "PONG");
     }
-    assert_has(connection.send(&resp::request(&["GET", "a"])), "the application \"counter\"");
+    assert_contains(connection.send(&resp::request(&["GET", "a"])), "the application \"counter\"");
     for (bytes, error) in [
         (&resp::request(&["RAFT.LOG", &"1".repeat(17_000)])[..], "too big request"),
         (b"*1\r\n:1\r\n", "expected an array of strings"),
         (b"POST / HTTP/1.1\r\n", "administrative commands"),
     ] {
         let mut connection = Connection::open(&site);
-        assert_has(connection.send(&[bytes, PING].concat()), error);
-        assert_has(connection.send(b""), "Err(");
+        assert_contains(connection.send(&[bytes, PING].concat()), error);
+        assert_contains(connection.send(b""), "Err(");
     }
 }
 
@@ -172,8 +177,8 @@ async fn the_port_limits_its_connections_and_silent_ones_keep_nobody_out() {
     for silent in &mut connections {
         let mut speaking = Connection::open(&site);
         assert_eq!(speaking.send(PING), "PONG");
-        assert_has(std::mem::replace(silent, speaking).send(b""), "closed the connection");
+        assert_contains(std::mem::replace(silent, speaking).send(b""), "closed the connection");
     }
-    assert_has(Connection::open(&site).send(b""), "max number of clients");
+    assert_contains(Connection::open(&site).send(b""), "max number of clients");
     assert_eq!(connections[0].send(PING), "PONG");
 }

@@ -13,8 +13,8 @@ use servers::lifecycle::bootstrap::{Bootstrapper, MemberAnswer, Step};
 use servers::storage::{DirectoryDisk, WRONG_DATA};
 
 use crate::cluster::{
-    Counter, Site, assert_has, copy_node_start, counter, in_time, read, ready, shut_down, until,
-    write,
+    Counter, Site, assert_contains, copy_node_start, counter, read, ready, shut_down, wait_until,
+    with_timeout, write,
 };
 use crate::on_disk::vault::vault;
 
@@ -30,7 +30,7 @@ async fn old_cluster(builder: Builder<impl Adder>) -> (Site, PathBuf) {
     node.snapshot().await.unwrap();
     node.backup(&file).await.unwrap();
     write(&node, 2).await;
-    assert_has(node.backup(&file).await.unwrap_err(), "already exists");
+    assert_contains(node.backup(&file).await.unwrap_err(), "already exists");
     node.shutdown().await.unwrap();
     (site, file)
 }
@@ -46,7 +46,7 @@ fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 
 async fn refusal(site: &Site, builder: Builder<impl Application>) -> String {
     let run = async { site.place(0, builder).start().await?.ready().await };
-    in_time(run).await.unwrap_err().to_string()
+    with_timeout(run).await.unwrap_err().to_string()
 }
 
 async fn restores_and_recovers<A: Adder>(builder: fn() -> Builder<A>) {
@@ -120,7 +120,7 @@ async fn initial_members_wait_until_all_have_the_same_state() {
     let ((_old, file), site) = (old_cluster(counter()).await, Site::new(2));
     let restoring = site.start(0, counter().restore(&file)).await;
     let empty = site.start(1, counter()).await;
-    until("the reason", async || {
+    wait_until("the reason", async || {
         let why = Dialer::plain().ask(&site.address(0)).unwrap_err().to_string();
         why.contains("restores nothing, but this node cluster ").then_some(())
     })
@@ -135,7 +135,7 @@ async fn initial_members_wait_until_all_have_the_same_state() {
 async fn an_interrupted_restore_begins_again() {
     let ((_old, file), site) = (old_cluster(counter()).await, Site::new(1));
     shut_down(&site.start_all(|_| counter().restore(&file)).await).await;
-    // What a crash leaves just after the snapshot is in place.
+    // Recreate what a crash leaves just after the snapshot is in place.
     for path in files(&site.data(0)).keys().filter(|it| it.extension() != Some("snap".as_ref())) {
         fs::remove_file(path).unwrap();
     }
@@ -154,7 +154,7 @@ async fn a_foreign_or_damaged_source_is_refused() {
         (counter().recover(old.data(1)), "does not exist"),
         (counter().recover(site.data(0)), "outside the data directory"),
     ] {
-        assert_has(refusal(&site, builder).await, why);
+        assert_contains(refusal(&site, builder).await, why);
     }
     let (bytes, bad) = (fs::read(&file).unwrap(), old.data(2));
     for at in [0, 8, 10, 30, bytes.len() - 17, bytes.len() - 1] {
@@ -164,16 +164,19 @@ async fn a_foreign_or_damaged_source_is_refused() {
             fs::write(&bad, bytes).unwrap();
             let why = refusal(&site, counter().restore(&bad)).await;
             assert!(why.starts_with("Builder::restore"), "{why}");
-            assert_has(why, if at == 0 { "is not a backup" } else { "is damaged" });
+            assert_contains(why, if at == 0 { "is not a backup" } else { "is damaged" });
         }
     }
-    assert_has(refusal(&old, counter().restore(&file)).await, "a cluster that was not restored");
+    assert_contains(
+        refusal(&old, counter().restore(&file)).await,
+        "a cluster that was not restored",
+    );
     let running = old.start(0, counter()).await;
     assert_eq!(read(&running).await, 7);
-    assert_has(refusal(&site, counter().recover(old.data(0))).await, "another process");
+    assert_contains(refusal(&site, counter().recover(old.data(0))).await, "another process");
     drop(running);
     fs::write(old.data(0).join(WRONG_DATA), "").unwrap();
-    assert_has(refusal(&site, counter().recover(old.data(0))).await, "holds wrong data");
+    assert_contains(refusal(&site, counter().recover(old.data(0))).await, "holds wrong data");
     assert_eq!(read(&site.start(0, counter().restore(&file)).await).await, 5);
 }
 
@@ -181,7 +184,7 @@ async fn a_foreign_or_damaged_source_is_refused() {
 async fn a_directory_of_node_start_is_recovered_by_its_own_machine() {
     let (old, site) = (Site::new(1), Site::new(1));
     copy_node_start("objects-log", &old.data(0));
-    assert_has(refusal(&site, counter().recover(old.data(0))).await, "builder_of_bytes");
+    assert_contains(refusal(&site, counter().recover(old.data(0))).await, "builder_of_bytes");
     let builder = |_| Node::builder_of_bytes("objects", Objects::default).recover(old.data(0));
     let nodes = site.start_all(builder).await;
     assert_eq!(Batteries::new(&nodes[0]).counter("visits").get().await.unwrap(), 3);

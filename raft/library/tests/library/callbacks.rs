@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 use library::{Application, At, Builder, DiskMachine, LogTime, MemoryMachine, Node, Note, SyncJob};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::cluster::{Site, read, shut_down, until, write};
+use crate::cluster::{Site, read, shut_down, wait_until, write};
 use crate::on_disk::vault::Vault;
 
 /// The calls that have returned.
@@ -152,7 +152,7 @@ where
     let nodes = [restored, site.start(1, builder()).await];
     assert_eq!(read(&nodes[1]).await, 7);
     let all_made = async || calls.iter().all(|it| CALLS.lock().unwrap().contains(it)).then_some(());
-    until("all kinds of calls", all_made).await;
+    wait_until("all kinds of calls", all_made).await;
     shut_down(&nodes).await;
 }
 

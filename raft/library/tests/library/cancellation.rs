@@ -8,7 +8,9 @@ use std::time::Duration;
 use library::testing::typed_cluster;
 use library::{Consistency, ErrorKind, Event, ProposeError, TypedSession};
 
-use crate::cluster::{Counter, Site, counter, in_time, leader, read, ready, until, write};
+use crate::cluster::{
+    Counter, Site, counter, leader, read, ready, wait_until, with_timeout, write,
+};
 
 /// Polls a future, and drops it when it is pending for the `awaits`-th time. Returns its result if it
 /// comes first.
@@ -22,7 +24,7 @@ async fn dropped_at<T>(awaits: usize, future: impl Future<Output = T>) -> Option
         Poll::Pending => Poll::Ready(None),
         Poll::Ready(result) => Poll::Ready(Some(result)),
     });
-    in_time(polled).await
+    with_timeout(polled).await
 }
 
 /// Drops a call at its first await, the next call at its second, and so on until one completes.
@@ -49,7 +51,7 @@ async fn the_calls_can_move_between_threads() {
         assert_eq!(node.events().next_with_reply().await, Some((Event::Reset, None)));
         node.shutdown().await.unwrap();
     };
-    in_time(tokio::spawn(calls)).await.unwrap();
+    with_timeout(tokio::spawn(calls)).await.unwrap();
 }
 
 /// Returns how many of a session's commands were applied. Afterwards no more will be.
@@ -89,7 +91,7 @@ async fn requests_can_be_dropped_at_every_await() {
 async fn waiting_for_events_leadership_and_the_end_can_be_dropped_at_every_await() {
     let site = Site::new(1);
     let node = at_every_await(async || site.place(0, counter()).start().await).await.unwrap();
-    in_time(node.ready()).await.unwrap();
+    with_timeout(node.ready()).await.unwrap();
     let mut events = node.events();
     assert_eq!(events.next().await, Some(Event::Reset));
     for amount in 1..=3 {
@@ -138,37 +140,37 @@ async fn administration_can_be_dropped_at_every_await() {
     for builder in new {
         others.push(builder.start().await.unwrap());
     }
-    // A dropped request goes on, so it may get in the way of the next one.
+    // A dropped request keeps running, so it may get in the way of the next one.
     let is_done = |result: Result<(), library::Error>| result.ok();
-    until("a learner", async || {
+    wait_until("a learner", async || {
         is_done(at_every_await(async || node.add_learner(&learner).await).await)
     })
     .await;
-    until("its vote", async || {
+    wait_until("its vote", async || {
         is_done(at_every_await(async || node.promote(&learner).await).await)
     })
     .await;
-    until("a voter", async || {
+    wait_until("a voter", async || {
         is_done(at_every_await(async || node.add_member(&voter).await).await)
     })
     .await;
-    until("a transfer", async || {
+    wait_until("a transfer", async || {
         is_done(at_every_await(async || node.transfer_leadership(Some(&learner)).await).await)
     })
     .await;
     drop(at_every_await(async || node.remove_member(&voter).await).await);
-    until("the removal", async || (node.members().len() == 4).then_some(())).await;
+    wait_until("the removal", async || (node.members().len() == 4).then_some(())).await;
     assert_eq!(write(node, 1).await, 8);
 }
 
 #[tokio::test]
 async fn proposals_dropped_during_an_outage_leave_the_session_usable() {
     let build = || counter().timeout(Duration::from_millis(500));
-    let mut cluster = in_time(typed_cluster(2, build)).await.unwrap();
+    let mut cluster = with_timeout(typed_cluster(2, build)).await.unwrap();
     let node = cluster.nodes[0].clone();
-    let mut session = until("a session", async || node.session().await.ok()).await;
+    let mut session = wait_until("a session", async || node.session().await.ok()).await;
     cluster.nodes[1].shutdown().await.unwrap();
-    in_time(node.watch_role().wait_for(|it| it.leader.is_none())).await.unwrap();
+    with_timeout(node.watch_role().wait_for(|it| it.leader.is_none())).await.unwrap();
     for _ in 0..200 {
         assert_eq!(dropped_at(1, session.propose(1)).await, None);
     }
@@ -177,7 +179,7 @@ async fn proposals_dropped_during_an_outage_leave_the_session_usable() {
     ready(&cluster.nodes).await;
     write(cluster.leader().await, 0).await;
     // A dropped proposal may still be applied.
-    let sum = until("a command", async || session.propose(1_000).await.ok()).await;
+    let sum = wait_until("a command", async || session.propose(1_000).await.ok()).await;
     assert!(sum >= 1_000 && sum % 1_000 <= 200, "{sum}");
 }
 
@@ -226,7 +228,7 @@ async fn a_removed_node_ends_and_says_why() {
         write(&nodes[last], 1).await;
     }
     for node in [3, follower, leading].map(|node| &nodes[node]) {
-        assert_eq!(in_time(node.ended()).await.unwrap_err().kind(), ErrorKind::Removed);
+        assert_eq!(with_timeout(node.ended()).await.unwrap_err().kind(), ErrorKind::Removed);
         assert_eq!(node.ready().await.unwrap_err().kind(), ErrorKind::Removed);
         assert_eq!(node.propose(1).await, Err(ProposeError::Removed));
         node.shutdown().await.unwrap();

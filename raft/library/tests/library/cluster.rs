@@ -42,18 +42,21 @@ pub fn counter() -> Builder<Counter> {
     Node::builder("counter", Counter::default)
 }
 
-/// Room for five nodes, numbered from 0, of which the first `listed` are in the list of members.
+/// Ports and directories for five nodes, numbered from 0. The first `listed` are in the list of
+/// members.
 pub struct Site {
     pub listed: usize,
     pub directory: TempDir,
-    /// The UDP port of the same number keeps other tests away, also while a node is down.
+    /// Each node's port, with a UDP socket bound to the same number. The socket reserves the port
+    /// against other tests, even while the node is down.
     ports: Vec<(u16, UdpSocket)>,
 }
 
 impl Site {
     pub fn new(listed: usize) -> Site {
-        // Above those of the test bed, and with the peers' ports below the ephemeral ones.
-        let ports = (22_001..NODE_START_PORTS[0]).filter_map(claim).take(5).collect();
+        // These ports are above those of the test bed, and their peer ports are below the ephemeral
+        // range.
+        let ports = (22_001..NODE_START_PORTS[0]).filter_map(reserve_port).take(5).collect();
         Site { listed, directory: tempfile::tempdir().unwrap(), ports }
     }
 
@@ -63,7 +66,7 @@ impl Site {
         let mut site = Site::new(3);
         for (place, port) in site.ports.iter_mut().zip(NODE_START_PORTS) {
             *place = loop {
-                match claim(port) {
+                match reserve_port(port) {
                     Some(claimed) => break claimed,
                     None => tokio::time::sleep(Duration::from_millis(50)).await,
                 }
@@ -94,7 +97,7 @@ impl Site {
     }
 
     pub async fn start<A: Application>(&self, node: usize, builder: Builder<A>) -> Handle<A> {
-        in_time(self.place(node, builder).start()).await.unwrap()
+        with_timeout(self.place(node, builder).start()).await.unwrap()
     }
 
     /// Starts the listed nodes one after the other, and waits until all are ready.
@@ -111,7 +114,7 @@ impl Site {
     }
 }
 
-fn claim(port: u16) -> Option<(u16, UdpSocket)> {
+fn reserve_port(port: u16) -> Option<(u16, UdpSocket)> {
     let is_free = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
     let lock = UdpSocket::bind((Ipv4Addr::LOCALHOST, port)).ok()?;
     (is_free(port) && is_free(port + PEER_OFFSET)).then_some((port, lock))
@@ -129,46 +132,47 @@ pub fn copy_node_start(name: &str, data: &Path) {
     }
 }
 
-/// Nodes whose handles were dropped must not write into a directory that is being deleted.
+/// Waits for nodes whose handles were dropped, so that they do not write into a directory that is
+/// being deleted.
 impl Drop for Site {
     fn drop(&mut self) {
         runtime::stopping_nodes::join_below(self.directory.path());
     }
 }
 
-pub async fn in_time<T>(future: impl Future<Output = T>) -> T {
+pub async fn with_timeout<T>(future: impl Future<Output = T>) -> T {
     tokio::time::timeout(TIMEOUT, future).await.expect("it ends in time")
 }
 
-/// Calls `look` until it returns a value.
-pub async fn until<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
-    let looking = async {
+/// Calls `poll` until it returns a value.
+pub async fn wait_until<T>(what: &str, mut poll: impl AsyncFnMut() -> Option<T>) -> T {
+    let polling = async {
         loop {
-            match look().await {
+            match poll().await {
                 Some(found) => return found,
                 None => tokio::time::sleep(Duration::from_millis(10)).await,
             }
         }
     };
-    tokio::time::timeout(TIMEOUT, looking).await.unwrap_or_else(|_| panic!("never: {what}"))
+    tokio::time::timeout(TIMEOUT, polling).await.unwrap_or_else(|_| panic!("never: {what}"))
 }
 
 pub async fn ready<A>(nodes: &[Handle<A>]) {
     for node in nodes {
-        in_time(node.ready()).await.unwrap();
+        with_timeout(node.ready()).await.unwrap();
     }
 }
 
 pub async fn shut_down<A>(nodes: &[Handle<A>]) {
     for node in nodes {
-        in_time(node.shutdown()).await.unwrap();
+        with_timeout(node.shutdown()).await.unwrap();
     }
 }
 
 /// Waits until one of the nodes leads, and returns its number.
 pub async fn leader<A>(nodes: &[Handle<A>]) -> usize {
     let leads = |node: &Handle<A>| node.status().is_some_and(|it| it.role == Role::Leader);
-    until("a leader", async || nodes.iter().position(leads)).await
+    wait_until("a leader", async || nodes.iter().position(leads)).await
 }
 
 /// Proposes a command, and repeats it while it is refused without any effect.
@@ -176,7 +180,7 @@ pub async fn write<A: Application<Command: Clone>>(
     node: &Handle<A>,
     command: A::Command,
 ) -> A::Reply {
-    until("a write", async || match node.propose(command.clone()).await {
+    wait_until("a write", async || match node.propose(command.clone()).await {
         Err(ProposeError::NotApplied(_)) => None,
         result => Some(result.unwrap()),
     })
@@ -185,7 +189,7 @@ pub async fn write<A: Application<Command: Clone>>(
 
 /// Returns the state of this very node, once it has caught up.
 pub async fn read<A: Application<Query: Default>>(node: &Handle<A>) -> A::Answer {
-    until("a read", async || {
+    wait_until("a read", async || {
         node.read_barrier().await.ok()?;
         node.query(A::Query::default(), Consistency::Stale).await.ok()
     })
@@ -193,7 +197,7 @@ pub async fn read<A: Application<Query: Default>>(node: &Handle<A>) -> A::Answer
 }
 
 #[track_caller]
-pub fn assert_has(text: impl ToString, part: &str) {
+pub fn assert_contains(text: impl ToString, part: &str) {
     let text = text.to_string();
     assert!(text.contains(part), "{text:?} lacks {part:?}");
 }

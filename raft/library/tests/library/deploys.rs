@@ -9,7 +9,7 @@ use library::testing::check_deploy;
 use library::{Application, At, Builder, Consistency, Handle, LogTime, MemoryMachine, Node};
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{Site, assert_has, in_time, read, until, write};
+use crate::cluster::{Site, assert_contains, read, wait_until, with_timeout, write};
 use crate::on_disk::vault::{Versioned, vault};
 
 /// A counter whose replies do not show its total. The fee is a setting of the program.
@@ -43,7 +43,7 @@ mod locked {
     }
 }
 
-/// Answers the time that its query sees.
+/// A state machine whose query returns the time that it sees.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Clock;
 
@@ -114,10 +114,10 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// Starts a sole node, and lets it acknowledge a total of 9 after its first snapshot.
+/// Starts a single node, and makes it acknowledge a total of 9 after its first snapshot.
 async fn paid(site: &Site) -> Handle<Account> {
     let node = site.start_all(|_| account(1)).await.remove(0);
-    until("the first snapshot", async || node.status()?.snapshot).await;
+    wait_until("the first snapshot", async || node.status()?.snapshot).await;
     write(&node, Command::Pay(10)).await;
     node
 }
@@ -136,10 +136,10 @@ async fn after_a_crash_other_logic_is_refused_and_the_old_program_still_runs() {
     let node = paid(&site).await;
     copy(&site.data(0), &site.data(1));
     node.shutdown().await.unwrap();
-    assert_has(check_deploy(account(5), site.data(1)).unwrap_err(), "(command Pay)");
+    assert_contains(check_deploy(account(5), site.data(1)).unwrap_err(), "(command Pay)");
     let start = async |builder| site.place(0, builder).data(site.data(1)).start().await.unwrap();
     let refused = start(account(5)).await;
-    assert_has(in_time(refused.ready()).await.unwrap_err(), "(command Pay)");
+    assert_contains(with_timeout(refused.ready()).await.unwrap_err(), "(command Pay)");
     refused.query((), Consistency::Stale).await.unwrap_err();
     refused.shutdown().await.unwrap();
     assert_eq!(read(&start(account(1)).await).await, 9);
@@ -151,8 +151,8 @@ async fn a_backup_that_would_lose_a_field_is_refused_and_blocks_no_later_restore
     let backup = old.directory.path().join("backup");
     paid(&old).await.backup(&backup).await.unwrap();
     let lost = r#"no place for the field "total""#;
-    assert_has(check_deploy(renamed(), &backup).unwrap_err(), lost);
-    assert_has(site.place(0, renamed().restore(&backup)).start().await.unwrap_err(), lost);
+    assert_contains(check_deploy(renamed(), &backup).unwrap_err(), lost);
+    assert_contains(site.place(0, renamed().restore(&backup)).start().await.unwrap_err(), lost);
     let restored = site.start(0, account(1).restore(&backup)).await;
     assert_eq!(read(&restored).await, 9);
     restored.shutdown().await.unwrap();
@@ -164,7 +164,7 @@ async fn a_state_behind_a_shared_lock_stops_the_node() {
     let site = Site::new(1);
     let node = site.start_all(|_| Node::builder("account", Shared::default)).await.remove(0);
     drop(node.propose(Command::Pay(1)).await);
-    assert_has(in_time(node.ended()).await.unwrap_err(), "shared lock");
+    assert_contains(with_timeout(node.ended()).await.unwrap_err(), "shared lock");
 }
 
 #[tokio::test]
@@ -175,7 +175,7 @@ async fn the_time_of_a_query_does_not_go_back_at_a_restart() {
         let time = async || node.query((), Consistency::Linearizable).await.unwrap();
         let first = time().await;
         let later = async || Some(time().await).filter(|now| *now > first + 300_000);
-        seen.extend([first, until("a later time", later).await]);
+        seen.extend([first, wait_until("a later time", later).await]);
         node.shutdown().await.unwrap();
     }
     assert!(seen.is_sorted(), "{seen:?}");
@@ -215,7 +215,7 @@ async fn a_machine_on_disk_that_differs_is_repaired_and_its_hook_runs_once() {
     let old = site.start_all(|_| vault()).await;
     old[0].shutdown().await.unwrap();
     let hasty = site.start(0, Node::builder_on_disk::<Versioned<3>>("counter")).await;
-    in_time(hasty.ready()).await.unwrap();
+    with_timeout(hasty.ready()).await.unwrap();
     assert_eq!(write(&old[1], 7).await, 7);
     assert_eq!(read(&hasty).await, 7);
     hasty.shutdown().await.unwrap();
@@ -223,9 +223,9 @@ async fn a_machine_on_disk_that_differs_is_repaired_and_its_hook_runs_once() {
     for (number, node) in old.iter().enumerate() {
         node.shutdown().await.unwrap();
         new.push(site.start(number, Node::builder_on_disk::<Versioned<2>>("counter")).await);
-        in_time(new[number].ready()).await.unwrap();
+        with_timeout(new[number].ready()).await.unwrap();
     }
-    until("version 2", async || new[0].version().filter(|version| *version == 2)).await;
+    wait_until("version 2", async || new[0].version().filter(|version| *version == 2)).await;
     assert_eq!(write(&new[0], 1).await, 80);
     for node in &new {
         assert_eq!(read(node).await, 80);

@@ -10,14 +10,14 @@ use library::batteries::{Batteries, Objects};
 use library::{Handle, Node, ProposeError, Role, Untyped};
 
 use self::rig::{Faults, Rig, Tape, read, warned, warning};
-use crate::cluster::{Site, assert_has, in_time, leader, ready, until};
+use crate::cluster::{Site, assert_contains, leader, ready, wait_until, with_timeout};
 
 async fn assert_ended(node: &Handle<Untyped>, why: &str) {
-    assert_has(in_time(node.ended()).await.unwrap_err(), why);
+    assert_contains(with_timeout(node.ended()).await.unwrap_err(), why);
     assert_eq!(node.status(), None);
     let watched = *node.watch_role().borrow();
     assert_eq!((watched.role, watched.leader), (Role::Follower, None));
-    in_time(async {
+    with_timeout(async {
         assert_eq!(node.propose("x".into()).await, Err(ProposeError::Stopped));
         assert_eq!(node.query("".into(), Stale).await, Err(ProposeError::Stopped));
         assert_eq!(node.resume_session(1, 0).propose("x".into()).await, Err(ProposeError::Stopped));
@@ -34,13 +34,13 @@ async fn a_failure_in_any_method_ends_the_node_and_frees_its_port_and_directory(
     node.propose("abc".into()).await.unwrap();
     for place in ["apply", "advance", "next_due", "query", "snapshot", "chunk", "drop of chunks"] {
         rig.faults.set(&[place, "drop"]);
-        drop(in_time(node.propose("".into())).await);
-        drop(in_time(node.query("".into(), Linearizable)).await);
-        assert!(in_time(node.snapshot()).await.is_err(), "{place}");
+        drop(with_timeout(node.propose("".into())).await);
+        drop(with_timeout(node.query("".into(), Linearizable)).await);
+        assert!(with_timeout(node.snapshot()).await.is_err(), "{place}");
         assert_ended(&node, &format!("planted in {place}")).await;
         rig.faults.set(&[]);
         let ended = std::mem::replace(&mut node, rig.start(0).await.unwrap());
-        assert_has(ended.shutdown().await.unwrap_err(), place);
+        assert_contains(ended.shutdown().await.unwrap_err(), place);
         assert_eq!(read(&node).await, "abc");
     }
 }
@@ -51,7 +51,10 @@ async fn the_write_at_which_a_machine_fails_has_an_unknown_outcome() {
         let rig = Rig::new(1);
         let node = rig.start(0).await.unwrap();
         rig.faults.set(&[place]);
-        assert!(matches!(in_time(node.propose("a".into())).await, Err(ProposeError::Unknown(_))));
+        assert!(matches!(
+            with_timeout(node.propose("a".into())).await,
+            Err(ProposeError::Unknown(_))
+        ));
         let role = node.status().map(|status| status.role);
         assert_ne!(role, Some(Role::Leader), "before the caller is told");
         assert_ended(&node, place).await;
@@ -66,7 +69,7 @@ async fn a_failed_disk_ends_the_node() {
     let node = rig.start(0).await.unwrap();
     node.propose("a".into()).await.unwrap();
     fs::rename(rig.site.data(0), rig.site.data(0).with_extension("gone")).unwrap();
-    in_time(node.snapshot()).await.unwrap_err();
+    with_timeout(node.snapshot()).await.unwrap_err();
     assert_ended(&node, "No such file").await;
 }
 
@@ -79,8 +82,8 @@ async fn a_stop_withdraws_the_role_and_reports_a_panic_in_drop() {
         let role = node.watch_role();
         assert_eq!(role.borrow().role, Role::Leader);
         rig.faults.set(places);
-        assert_eq!(in_time(node.shutdown()).await.is_ok(), places.is_empty());
-        assert_eq!(in_time(node.ended()).await.is_ok(), places.is_empty());
+        assert_eq!(with_timeout(node.shutdown()).await.is_ok(), places.is_empty());
+        assert_eq!(with_timeout(node.ended()).await.is_ok(), places.is_empty());
         assert_eq!(role.borrow().role, Role::Follower);
     }
 }
@@ -99,7 +102,7 @@ async fn calls_that_wait_for_a_lock_or_an_item_fail_when_the_node_ends() {
     let all = async {
         tokio::join!(lock.acquire(hour), lock.acquire(hour), queue.pop_within(hour), stop)
     };
-    assert!(matches!(in_time(all).await, (Err(_), Err(_), Err(_), ())));
+    assert!(matches!(with_timeout(all).await, (Err(_), Err(_), Err(_), ())));
 }
 
 #[tokio::test]
@@ -117,7 +120,7 @@ async fn a_start_that_fails_names_the_cause_and_erases_nothing() {
         (&["other format"], "is intact, but another application or version wrote it"),
     ] {
         rig.faults.set(places);
-        assert_has(in_time(rig.start(0)).await.unwrap_err(), cause);
+        assert_contains(with_timeout(rig.start(0)).await.unwrap_err(), cause);
     }
     rig.faults.set(&[]);
     assert_eq!(read(&rig.start(0).await.unwrap()).await, "abcd");
@@ -128,18 +131,18 @@ async fn a_start_that_fails_names_the_cause_and_erases_nothing() {
 async fn a_failed_snapshot_is_discarded_reported_and_retried() {
     let rig = Rig::new(1);
     let node = rig.start(0).await.unwrap();
-    let first = until("the first snapshot", async || node.status()?.snapshot).await;
+    let first = wait_until("the first snapshot", async || node.status()?.snapshot).await;
     node.propose("abc".into()).await.unwrap();
     rig.faults.set(&["read error"]);
-    let failure = in_time(node.snapshot()).await.unwrap_err();
-    assert_has(failure, "the state machine has failed: planted in read error");
-    assert_has(warned(&node, "snapshot-failed").await, "planted in read error");
+    let failure = with_timeout(node.snapshot()).await.unwrap_err();
+    assert_contains(failure, "the state machine has failed: planted in read error");
+    assert_contains(warned(&node, "snapshot-failed").await, "planted in read error");
     assert_eq!(node.status().unwrap().snapshot, Some(first));
     rig.faults.set(&[]);
     let later = async || {
         node.status().filter(|it| it.troubles.is_empty())?.snapshot.filter(|it| *it != first)
     };
-    until("a snapshot", later).await;
+    wait_until("a snapshot", later).await;
     node.shutdown().await.unwrap();
     assert_eq!(rig.snapshots().len(), 2, "the first one, and none of the failed ones");
     assert_eq!(read(&rig.start(0).await.unwrap()).await, "abc");
@@ -159,7 +162,8 @@ async fn a_follower_reports_why_it_cannot_install_a_snapshot() {
     let node = rig.start(0).await.unwrap();
     warned(&node, "restore-failed").await;
     rig.faults.set(&[]);
-    until("an install", async || warning(&node, "restore-failed").is_none().then_some(())).await;
+    wait_until("an install", async || warning(&node, "restore-failed").is_none().then_some(()))
+        .await;
     assert_eq!(read(&node).await, "abc");
 }
 
@@ -173,7 +177,7 @@ async fn a_replica_that_differs_is_repaired_by_its_leader() {
     let node = rig.start(0).await.unwrap();
     rig.faults.set(&[]);
     others[0].propose("d".into()).await.unwrap();
-    assert_has(warned(&node, "result-differed").await, "another state after entry");
+    assert_contains(warned(&node, "result-differed").await, "another state after entry");
     assert_eq!(read(&node).await, "abcd");
 }
 
@@ -196,7 +200,7 @@ async fn a_panic_in_a_digest_only_warns() {
         let rig = Rig::new(1);
         rig.faults.set(&[place]);
         let node = rig.start(0).await.unwrap();
-        assert_has(warned(&node, "digest-failed").await, &format!("planted in {place}"));
+        assert_contains(warned(&node, "digest-failed").await, &format!("planted in {place}"));
         node.propose("a".into()).await.unwrap();
     }
 }
@@ -213,16 +217,16 @@ async fn a_node_ends_and_does_not_heal_when_its_machine_fails() {
     nodes[0].propose("abc".into()).await.unwrap();
     nodes[0].read_barrier().await.unwrap();
     rig.faults.set(&["read error"]);
-    assert_has(nodes[0].snapshot().await.unwrap_err(), "planted in read error");
+    assert_contains(nodes[0].snapshot().await.unwrap_err(), "planted in read error");
     rig.faults.set(&["query"]);
     nodes[0].snapshot().await.unwrap();
-    in_time(nodes[0].query("".into(), Stale)).await.unwrap_err();
-    assert_has(in_time(nodes[0].ended()).await.unwrap_err(), "planted in query");
+    with_timeout(nodes[0].query("".into(), Stale)).await.unwrap_err();
+    assert_contains(with_timeout(nodes[0].ended()).await.unwrap_err(), "planted in query");
 
     let kept = rig.snapshots();
     rig.faults.set(&["other format"]);
     let run = async { rig.site.place(0, builder(0)).start().await?.ended().await };
-    assert_has(in_time(run).await.unwrap_err(), "is intact");
+    assert_contains(with_timeout(run).await.unwrap_err(), "is intact");
     assert_eq!(rig.snapshots(), kept);
     rig.faults.set(&[]);
     nodes[0] = rig.site.start(0, builder(0)).await;
@@ -243,7 +247,7 @@ async fn writes_go_on_while_the_first_leader_cannot_take_snapshots() {
     faults[first].set(&["read error"]);
     let command = bytes::Bytes::from(format!("a{}", " ".repeat(1 << 20)));
     for _ in 0..40 {
-        until("a write", async || nodes[first].propose(command.clone()).await.ok()).await;
+        wait_until("a write", async || nodes[first].propose(command.clone()).await.ok()).await;
     }
     assert_ne!(leader(&nodes).await, first);
 }

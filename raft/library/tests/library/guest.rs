@@ -1,4 +1,4 @@
-//! A node in someone else's process leaves nothing behind, and holds nothing up.
+//! A node that is embedded in an application's process leaks no resources, and blocks nothing.
 
 use std::io::{self, Read};
 use std::net::TcpListener;
@@ -13,11 +13,12 @@ use std::{env, fs, thread};
 use library::{Application, At, Builder, DiskMachine, Event, MemoryMachine, Node};
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{Site, counter, in_time, read, ready, shut_down, until, write};
+use crate::cluster::{Site, counter, read, ready, shut_down, wait_until, with_timeout, write};
 use crate::on_disk::vault::{Vault, vault};
 
-/// Returns true in a process that runs only the calling test. Otherwise runs that process.
-fn is_alone() -> bool {
+/// Returns true in a process that runs only the calling test. Otherwise runs the test in such a
+/// process, and returns false.
+fn is_in_own_process() -> bool {
     if env::var_os("ALONE").is_some() {
         return true;
     }
@@ -45,7 +46,7 @@ fn resources() -> (Vec<String>, usize) {
 #[tokio::test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 async fn shutdown_leaves_no_thread_and_no_file_even_during_a_call() {
-    if !is_alone() {
+    if !is_in_own_process() {
         return;
     }
     let (site, silent) = (Site::new(3), TcpListener::bind("127.0.0.1:0").unwrap());
@@ -67,7 +68,7 @@ async fn shutdown_leaves_no_thread_and_no_file_even_during_a_call() {
     let address = silent.local_addr().unwrap().to_string();
     let stopping = async {
         silent.set_nonblocking(true).unwrap();
-        let (_unanswered, _) = until("the call", async || silent.accept().ok()).await;
+        let (_unanswered, _) = wait_until("the call", async || silent.accept().ok()).await;
         shut_down(&nodes).await;
         assert_eq!(resources(), (threads, files + 1), "only this end of the call is left");
     };
@@ -92,7 +93,7 @@ async fn relative_paths_stay_and_log_targets_are_below_raft() {
         fn flush(&self) {}
     }
 
-    if !is_alone() {
+    if !is_in_own_process() {
         return;
     }
     log::set_logger(&TARGETS).unwrap();
@@ -110,7 +111,7 @@ async fn relative_paths_stay_and_log_targets_are_below_raft() {
     assert!(targets.len() > 3 && targets.iter().all(|it| it.starts_with("raft::")), "{targets:?}");
 }
 
-/// Runs a function of the test for each command.
+/// A state machine that calls a function of the test for each command and query.
 #[derive(Clone, Serialize, Deserialize)]
 struct Calling {
     #[serde(skip)]
@@ -184,24 +185,27 @@ async fn dropping_a_handle_does_not_wait_and_the_next_start_does() {
     let node = site.start(0, calling(hold)).await;
     tokio::select! {
         reply = node.propose(()) => panic!("{reply:?}"),
-        () = until("apply", async || entries.try_recv().ok()) => {}
+        () = wait_until("apply", async || entries.try_recv().ok()) => {}
     }
     drop(node);
     let mut start = pin!(site.place(0, calling(|| ())).start());
-    // Longer than a node tries to get a port that is in use.
+    // Wait for longer than a node retries a port that is in use.
     let early = tokio::time::timeout(Duration::from_millis(1_500), &mut start).await;
     assert!(early.is_err(), "{early:?}");
     release.send(()).unwrap();
-    read(&in_time(start).await.unwrap()).await;
+    read(&with_timeout(start).await.unwrap()).await;
 }
 
-/// Returns a builder whose imports go on only when `goes_on` says so, and tell whether they were
+/// Returns a builder whose imports wait until `may_continue` is set, and report whether they were
 /// interrupted.
-fn slow_import(told: &mpsc::Sender<&'static str>, goes_on: &Arc<AtomicBool>) -> Builder<Vault> {
-    let (told, goes_on) = (told.clone(), Arc::clone(goes_on));
+fn slow_import(
+    told: &mpsc::Sender<&'static str>,
+    may_continue: &Arc<AtomicBool>,
+) -> Builder<Vault> {
+    let (told, may_continue) = (told.clone(), Arc::clone(may_continue));
     let import = move |directory: &Path, from: &mut dyn Read| {
         told.send("begun").unwrap();
-        while !goes_on.load(Ordering::Relaxed) {
+        while !may_continue.load(Ordering::Relaxed) {
             thread::sleep(Duration::from_millis(1));
         }
         let imported: io::Result<()> = Vault::import(directory, from);
@@ -218,12 +222,12 @@ async fn shutdown_interrupts_the_import_of_a_backup() {
     write(&node, 5).await;
     node.backup(&backup).await.unwrap();
 
-    let ((told, heard), goes_on) = (mpsc::channel(), Arc::default());
-    let slow = site.start(0, slow_import(&told, &goes_on).restore(&backup)).await;
+    let ((told, heard), may_continue) = (mpsc::channel(), Arc::default());
+    let slow = site.start(0, slow_import(&told, &may_continue).restore(&backup)).await;
     let _other = site.start(1, vault().restore(&backup)).await;
-    until("the import", async || heard.try_recv().ok()).await;
-    let release = async { goes_on.store(true, Ordering::Relaxed) };
-    let (stopped, ()) = tokio::join!(biased; in_time(slow.shutdown()), release);
+    wait_until("the import", async || heard.try_recv().ok()).await;
+    let release = async { may_continue.store(true, Ordering::Relaxed) };
+    let (stopped, ()) = tokio::join!(biased; with_timeout(slow.shutdown()), release);
     stopped.unwrap();
     assert_eq!(heard.try_recv(), Ok("interrupted"));
     assert_eq!(read(&site.start(0, vault().restore(&backup)).await).await, 5);
@@ -246,7 +250,7 @@ async fn stalled_readers_share_a_buffer_that_fits_the_memory() {
         }
         for _ in writes.join_all().await {
             total += 1;
-            assert_eq!(in_time(reading.next_with_reply()).await.unwrap().1, Some(total));
+            assert_eq!(with_timeout(reading.next_with_reply()).await.unwrap().1, Some(total));
         }
     }
     assert_eq!(stalled.next().await, Some(Event::Reset));

@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::cluster::{
-    Counter, Site, assert_has, counter, in_time, leader, read, ready, shut_down, until, write,
+    Counter, Site, assert_contains, counter, leader, read, ready, shut_down, wait_until,
+    with_timeout, write,
 };
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -54,7 +55,7 @@ fn data(size: usize) -> File {
 
 /// Returns the next command, or `None` for a reset.
 async fn next<A: Application>(events: &mut Events<A>) -> Option<A::Command> {
-    match in_time(events.next()).await.unwrap() {
+    match with_timeout(events.next()).await.unwrap() {
         Event::Applied { command, .. } => Some(command),
         _ => None,
     }
@@ -85,8 +86,8 @@ async fn what_cannot_be_read_back_enters_neither_log_nor_snapshot() {
     assert!(matches!(node.propose((0, File::WriteOnly)).await, Err(ProposeError::Invalid(_))));
     assert!(matches!(node.propose((0, data(4 << 20))).await, Err(ProposeError::Refused(_))));
     assert_eq!(node.propose((0, File::Spoiling)).await, Ok(None));
-    assert_has(node.snapshot().await.unwrap_err(), "WriteOnly");
-    assert_has(node.query(0, Consistency::Stale).await.unwrap_err(), "WriteOnly");
+    assert_contains(node.snapshot().await.unwrap_err(), "WriteOnly");
+    assert_contains(node.query(0, Consistency::Stale).await.unwrap_err(), "WriteOnly");
     assert!(matches!(node.propose((0, data(2))).await, Err(ProposeError::UnreadableReply(_))));
     assert_eq!(read(&node).await, Some(data(2)));
 }
@@ -108,7 +109,7 @@ async fn every_node_tells_each_command_once_and_in_order() {
         for expected in [None, Some(1), Some(2)] {
             assert_eq!(next(&mut events).await, expected);
         }
-        assert_eq!(in_time(events.next()).await, None);
+        assert_eq!(with_timeout(events.next()).await, None);
     }
 }
 
@@ -152,7 +153,7 @@ async fn the_leaders_task_ends_with_its_term_and_sees_all_earlier_commands() {
     let site = Site::new(2);
     let priorities = |node| counter().priority(1 - node as u64);
     let mut nodes = site.start_all(priorities).await;
-    until("the first node leads", async || (leader(&nodes).await == 0).then_some(())).await;
+    wait_until("the first node leads", async || (leader(&nodes).await == 0).then_some(())).await;
     let (sender, mut terms) = mpsc::unbounded_channel();
     let node = nodes[0].clone();
     let task = tokio::spawn(async move {
@@ -163,21 +164,21 @@ async fn the_leaders_task_ends_with_its_term_and_sees_all_earlier_commands() {
         };
         node.while_leading(lead).await;
     });
-    let (first, _, dropped) = in_time(terms.recv()).await.unwrap();
+    let (first, _, dropped) = with_timeout(terms.recv()).await.unwrap();
     assert_eq!(first.propose(5).await, Ok(5));
 
     nodes.pop();
-    in_time(dropped).await.unwrap_err();
+    with_timeout(dropped).await.unwrap_err();
     nodes.push(site.start(1, priorities(1)).await);
-    let (second, seen, dropped) = in_time(terms.recv()).await.unwrap();
+    let (second, seen, dropped) = with_timeout(terms.recv()).await.unwrap();
     assert!(second.term() > first.term());
     assert_eq!(seen, Ok(5));
     assert_eq!(first.propose(100).await, Err(library::ProposeError::Deposed));
     assert_eq!(second.propose(1).await, Ok(6));
 
     nodes[0].shutdown().await.unwrap();
-    in_time(dropped).await.unwrap_err();
-    in_time(task).await.unwrap();
+    with_timeout(dropped).await.unwrap_err();
+    with_timeout(task).await.unwrap();
 }
 
 #[tokio::test]
@@ -205,14 +206,14 @@ fn a_hash_map_passes_the_simulation() {
 async fn a_node_that_is_not_ready_names_the_missing_members() {
     let site = Site::new(2);
     let names_the_other = async |node: &Handle<Counter>| {
-        let look = async || node.why_not_ready().filter(|why| why.contains(&site.address(1)));
-        until("the missing member is named", look).await;
+        let poll = async || node.why_not_ready().filter(|why| why.contains(&site.address(1)));
+        wait_until("the missing member is named", poll).await;
     };
     let first = site.start(0, counter()).await;
     names_the_other(&first).await;
     let nodes = [first, site.start(1, counter()).await];
     ready(&nodes).await;
-    until("no reason", async || nodes[0].why_not_ready().is_none().then_some(())).await;
+    wait_until("no reason", async || nodes[0].why_not_ready().is_none().then_some(())).await;
     shut_down(&nodes).await;
     assert_eq!(nodes[0].why_not_ready().as_deref(), Some("the node is not running"));
     names_the_other(&site.start(0, counter()).await).await;

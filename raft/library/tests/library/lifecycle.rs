@@ -12,12 +12,13 @@ use library::{Handle, Node, ProposeError};
 use servers::lifecycle::creation::{NewNode, create_cluster};
 
 use crate::cluster::{
-    Counter, Site, assert_has, copy_node_start, counter, in_time, read, ready, until, write,
+    Counter, Site, assert_contains, copy_node_start, counter, read, ready, wait_until,
+    with_timeout, write,
 };
 
 pub async fn await_voters<A>(node: &Handle<A>, count: usize) {
     let has_them = || node.status().filter(|it| it.membership.voters.len() == count);
-    until("the voters", async || has_them()).await;
+    wait_until("the voters", async || has_them()).await;
 }
 
 /// Deletes the log of a running node, and waits until it has quarantined the rest.
@@ -27,13 +28,13 @@ pub async fn damage(data: &Path) {
             fs::remove_file(file).unwrap();
         }
     }
-    until("the quarantine", async || data.join("aside-1").exists().then_some(())).await;
+    wait_until("the quarantine", async || data.join("aside-1").exists().then_some(())).await;
 }
 
 /// Waits until a node without a cluster gives this reason.
 async fn await_reason(address: &str, reason: &str) {
     let said = || admin::Dialer::plain().status(address, Duration::from_secs(5)).err();
-    until(reason, async || said().filter(|why| why.to_string().contains(reason))).await;
+    wait_until(reason, async || said().filter(|why| why.to_string().contains(reason))).await;
 }
 
 fn contents(data: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
@@ -55,16 +56,16 @@ async fn followers_become_ready_although_nobody_waits_for_that() {
     let site = Site::new(2);
     let nodes = [site.start(0, counter()).await, site.start(1, counter()).await];
     let are_ready = async || nodes.iter().all(|node| node.why_not_ready().is_none()).then_some(());
-    until("both are ready", are_ready).await;
+    wait_until("both are ready", are_ready).await;
 }
 
 #[tokio::test]
 async fn calls_without_a_cluster_fail_in_time() {
     let site = Site::new(3);
     let node = site.start(0, counter().timeout(Duration::from_millis(50))).await;
-    assert!(matches!(in_time(node.propose(1)).await, Err(ProposeError::NotApplied(_))));
-    let (ready, ended) = in_time(async { tokio::join!(node.ready(), node.shutdown()) }).await;
-    assert_has(ready.unwrap_err(), "shut down");
+    assert!(matches!(with_timeout(node.propose(1)).await, Err(ProposeError::NotApplied(_))));
+    let (ready, ended) = with_timeout(async { tokio::join!(node.ready(), node.shutdown()) }).await;
+    assert_contains(ready.unwrap_err(), "shut down");
     ended.unwrap();
     assert_eq!(node.propose(1).await, Err(ProposeError::Stopped));
 }
@@ -76,13 +77,16 @@ async fn a_node_alone_grows_into_a_cluster_and_then_runs_alone_no_more() {
     let alone = || counter().address(site.address(0)).data(site.data(0)).start();
     let (first, early) = (alone().await.unwrap(), site.start(1, counter()).await);
     write(&first, 7).await;
-    assert_has(first.add_member(&site.address(1)).await.unwrap_err(), "Builder::members first");
+    assert_contains(
+        first.add_member(&site.address(1)).await.unwrap_err(),
+        "Builder::members first",
+    );
     drop((first, early));
     let nodes = site.start_all(|_| counter()).await;
     await_voters(&nodes[0], 3).await;
     assert_eq!(read(&nodes[2]).await, 7);
     drop(nodes);
-    assert_has(alone().await.unwrap_err(), "belongs to a cluster of several nodes");
+    assert_contains(alone().await.unwrap_err(), "belongs to a cluster of several nodes");
 }
 
 #[tokio::test]
@@ -106,7 +110,7 @@ async fn a_handle_and_its_session_outlive_healing_with_a_new_machine() {
     assert!(site.data(0).join("aside-1/raft-application-counter").exists());
 
     damage(&site.data(1)).await;
-    assert_has(in_time(nodes[1].ended()).await.unwrap_err(), "no fifth machine");
+    assert_contains(with_timeout(nodes[1].ended()).await.unwrap_err(), "no fifth machine");
     assert_eq!(nodes[1].propose(1).await, Err(ProposeError::Stopped));
     assert_eq!(read(&site.start(1, counter()).await).await, 3);
 }
@@ -115,7 +119,7 @@ async fn a_handle_and_its_session_outlive_healing_with_a_new_machine() {
 async fn a_panic_of_the_factory_is_an_error_of_the_start() {
     let site = Site::new(1);
     let builder = Node::builder("counter", || -> Counter { panic!("no machine") });
-    assert_has(in_time(site.place(0, builder).start()).await.unwrap_err(), "no machine");
+    assert_contains(with_timeout(site.place(0, builder).start()).await.unwrap_err(), "no machine");
     assert_eq!(write(&site.start(0, counter()).await, 1).await, 1);
 }
 
@@ -132,11 +136,11 @@ async fn the_directory_of_another_application_is_left_untouched() {
         let data = site.data(number);
         fs::write(data.join("part.unfinished"), "its owner would remove this").unwrap();
         let before = contents(&data);
-        assert_has(site.place(0, counter()).data(&data).start().await.unwrap_err(), owner);
+        assert_contains(site.place(0, counter()).data(&data).start().await.unwrap_err(), owner);
         if number < 2 {
             let untyped = Node::builder_of_bytes("counter", Objects::default);
             let migrating = site.place(0, untyped.migrate_from(site.members())).data(&data);
-            assert_has(migrating.start().await.unwrap_err(), owner);
+            assert_contains(migrating.start().await.unwrap_err(), owner);
         }
         assert!(contents(&data) == before, "{owner}");
     }
@@ -183,9 +187,9 @@ async fn groups_with_different_credentials_bootstrap_and_heal_in_one_process() {
         damage(&site.data(0)).await;
         ready(nodes).await;
         assert_eq!(read(&nodes[0]).await, 4);
-        assert_has(admin::Dialer::plain().ask(&site.address(0)).unwrap_err(), "DENIED");
+        assert_contains(admin::Dialer::plain().ask(&site.address(0)).unwrap_err(), "DENIED");
         let mut probe = std::net::TcpStream::connect(site.address(4)).unwrap();
         probe.write_all(b"GET /livez HTTP/1.0\r\n\r\n").unwrap();
-        assert_has(std::io::read_to_string(probe).unwrap(), " 200 ");
+        assert_contains(std::io::read_to_string(probe).unwrap(), " 200 ");
     }
 }

@@ -5,10 +5,10 @@ use library::{
     At, Builder, Chunks, Handle, Level, Node, StateMachine, Unreadable, Untyped, one_chunk,
 };
 
-use crate::cluster::{Site, assert_has, copy_node_start, read, ready, until, write};
+use crate::cluster::{Site, assert_contains, copy_node_start, read, ready, wait_until, write};
 use crate::lifecycle::{await_voters, damage};
 
-/// All commands in a row.
+/// A state machine that concatenates all commands.
 #[derive(Default)]
 struct Text(Vec<u8>);
 
@@ -65,7 +65,7 @@ async fn members_change_once_all_have_migrated_and_then_nodes_heal() {
     site.listed = 4;
     let new = site.start(3, builder(&site)).await;
     let refusal = nodes[0].remove_member(&site.address(2)).await.unwrap_err();
-    assert_has(refusal, &format!("have not reported so: {}", site.address(2)));
+    assert_contains(refusal, &format!("have not reported so: {}", site.address(2)));
     assert_eq!(nodes[0].status().unwrap().membership.version, 0);
 
     nodes.extend([site.start(2, builder(&site)).await, new]);
@@ -87,7 +87,8 @@ async fn a_cluster_at_level_1_keeps_its_data_and_rises() {
     nodes.push(site.start(2, builder(&site)).await);
     for node in &nodes {
         assert_eq!(read(node).await, "old+");
-        until("the rise", async || node.status().filter(|it| it.level >= Level::THIRTEENTH)).await;
+        wait_until("the rise", async || node.status().filter(|it| it.level >= Level::THIRTEENTH))
+            .await;
     }
 }
 
@@ -96,7 +97,8 @@ async fn a_cluster_at_level_1_keeps_its_data_and_rises() {
 async fn a_migrated_cluster_removes_a_lost_node_after_a_restart() {
     let site = stored(13, 3).await;
     let nodes = site.start_all(|_| builder(&site)).await;
-    until("the record", async || nodes[0].status().filter(|it| it.membership.version > 0)).await;
+    wait_until("the record", async || nodes[0].status().filter(|it| it.membership.version > 0))
+        .await;
     drop(nodes);
     start_two(&site).await[0].remove_member(&site.address(2)).await.unwrap();
 }
@@ -118,12 +120,12 @@ async fn a_failed_migration_leaves_the_directory_to_its_cluster() {
     let site = stored(13, 3).await;
     for first in [&[][..], &["localhost"]] {
         let wrong = site.place(0, builder(&site).migrate_from(first));
-        assert_has(wrong.start().await.unwrap_err(), "Builder::migrate_from");
+        assert_contains(wrong.start().await.unwrap_err(), "Builder::migrate_from");
     }
     let other = Node::builder_of_bytes("objects", Objects::default).migrate_from(site.members());
-    assert_has(site.place(0, other).start().await.unwrap_err(), "Nothing was changed");
+    assert_contains(site.place(0, other).start().await.unwrap_err(), "Nothing was changed");
     let wrong = site.place(0, builder(&site).migrate_from(&site.members()[..2]));
-    assert_has(wrong.start().await.unwrap_err(), "was expected");
+    assert_contains(wrong.start().await.unwrap_err(), "was expected");
     let nodes = site.start_all(|_| builder(&site)).await;
     assert_eq!(read(&nodes[0]).await, "old");
 }

@@ -4,7 +4,7 @@ use library::batteries::{Batteries, Error, Objects};
 use library::{Application, At, Builder, Consistency, Event, MemoryMachine, Node, ProposeError};
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{Site, assert_has, in_time, read, shut_down, until, write};
+use crate::cluster::{Site, assert_contains, read, shut_down, wait_until, with_timeout, write};
 use crate::values::old_backup;
 
 /// The documented limit.
@@ -37,7 +37,7 @@ impl Filter {
     }
 }
 
-/// The state is the last command, with so many more levels as the node's setting says.
+/// A state machine whose state is the last command, nested `1 + extra` times as deeply.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 struct Saved {
@@ -93,7 +93,9 @@ fn values_work_up_to_the_limit_and_are_refused_beyond_it() {
             assert_eq!(answer, Ok(2 * MAX_DEPTH));
         }
         assert!(matches!(events.next().await, Some(Event::Reset)));
-        let Some(Event::Applied { command, .. }) = in_time(events.next()).await else { panic!() };
+        let Some(Event::Applied { command, .. }) = with_timeout(events.next()).await else {
+            panic!()
+        };
         assert_eq!(command.depth(), MAX_DEPTH);
 
         for depth in [MAX_DEPTH + 1, 100_000] {
@@ -101,7 +103,7 @@ fn values_work_up_to_the_limit_and_are_refused_beyond_it() {
             let asked = nodes[0].query(Filter::of_depth(depth), Consistency::Stale).await.map(drop);
             for refused in [proposed, asked] {
                 let Err(ProposeError::Invalid(why)) = refused else { panic!("{refused:?}") };
-                assert_has(why, "nested too deeply");
+                assert_contains(why, "nested too deeply");
             }
         }
         nodes[0].snapshot().await.unwrap();
@@ -119,11 +121,11 @@ async fn a_state_beyond_the_limit_fails_its_snapshots_with_a_warning() {
     let Err(ProposeError::UnreadableReply(why)) = node.propose(Filter::of_depth(500)).await else {
         panic!("the reply is too deep");
     };
-    assert_has(why, "nested too deeply");
-    assert_has(node.snapshot().await.unwrap_err(), "nested too deeply");
+    assert_contains(why, "nested too deeply");
+    assert_contains(node.snapshot().await.unwrap_err(), "nested too deeply");
     let warning =
         async || node.status()?.troubles.iter().find(|it| it.kind == "snapshot-failed").cloned();
-    assert_has(until("the warning", warning).await.text, "nested too deeply");
+    assert_contains(wait_until("the warning", warning).await.text, "nested too deeply");
     assert_eq!(read(&node).await, 50_000);
     write(&node, Filter::All).await;
     node.snapshot().await.unwrap();
@@ -137,11 +139,11 @@ async fn such_a_state_is_recovered_by_a_program_that_leaves_the_value_out() {
     node.shutdown().await.unwrap();
     let recover =
         async { site.place(0, saved(99).recover(old.data(0))).start().await?.ready().await };
-    let why = in_time(recover).await.unwrap_err().to_string();
-    assert_has(&why, "cannot be written as a snapshot");
-    assert_has(why, "nested too deeply");
+    let why = with_timeout(recover).await.unwrap_err().to_string();
+    assert_contains(&why, "cannot be written as a snapshot");
+    assert_contains(why, "nested too deeply");
     let without = || saved(0).recover(old.data(0));
-    assert_has(site.place(0, without()).start().await.unwrap_err(), "another reply to entry");
+    assert_contains(site.place(0, without()).start().await.unwrap_err(), "another reply to entry");
     assert_eq!(read(&site.start(0, without().accept_differences()).await).await, 500);
 }
 
@@ -162,6 +164,6 @@ async fn batteries_refuse_deep_values() {
     queue.push(&Filter::of_depth(256)).await.unwrap();
     let refused = queue.push(&Filter::of_depth(257)).await;
     let Err(Error::Unencodable(why)) = refused else { panic!("{refused:?}") };
-    assert_has(why, "nested too deeply");
+    assert_contains(why, "nested too deeply");
     assert_eq!(queue.len().await, Ok(1));
 }

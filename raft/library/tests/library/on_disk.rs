@@ -9,7 +9,9 @@ use std::time::Duration;
 use library::{Application, Builder, Consistency, DiskMachine, Handle};
 
 use self::vault::{FILE, Vault, calls, fault, vault};
-use crate::cluster::{Site, assert_has, counter, in_time, leader, read, ready, until, write};
+use crate::cluster::{
+    Site, assert_contains, counter, leader, read, ready, wait_until, with_timeout, write,
+};
 
 fn names(data: &Path, prefix: &str) -> Vec<String> {
     let all =
@@ -27,7 +29,7 @@ async fn alone(site: &Site) -> Handle<Vault> {
     site.start_all(|_| vault()).await.remove(0)
 }
 
-/// Adds 5 to a sole node's total, takes a checkpoint, adds 2, and stops. Returns the database.
+/// Adds 5 to a single node's total, takes a checkpoint, adds 2, and stops. Returns the database.
 async fn run_once(site: &Site) -> Vec<u8> {
     let node = alone(site).await;
     write(&node, 5).await;
@@ -39,7 +41,7 @@ async fn run_once(site: &Site) -> Vec<u8> {
 
 async fn refusal<A: Application>(site: &Site, node: usize, builder: Builder<A>) -> String {
     let run = async { site.place(node, builder).start().await?.ended().await };
-    in_time(run).await.unwrap_err().to_string()
+    with_timeout(run).await.unwrap_err().to_string()
 }
 
 async fn add_concurrently(node: &Handle<Vault>, count: usize) {
@@ -49,7 +51,7 @@ async fn add_concurrently(node: &Handle<Vault>, count: usize) {
 }
 
 async fn warns(node: &Handle<Vault>, text: &str) {
-    until(text, async || {
+    wait_until(text, async || {
         node.status()?.troubles.iter().any(|it| it.text.contains(text)).then_some(())
     })
     .await;
@@ -114,11 +116,11 @@ async fn a_wrong_database_is_refused_and_nothing_is_erased() {
         [(foreign, "another cluster"), (older, "an older copy"), (vec![1], "corrupt")]
     {
         fs::write(&file, &bytes).unwrap();
-        assert_has(refusal(&site, 0, vault()).await, why);
+        assert_contains(refusal(&site, 0, vault()).await, why);
         assert_eq!(fs::read(&file).unwrap(), bytes);
     }
     fs::remove_file(&file).unwrap();
-    assert_has(refusal(&site, 0, vault()).await, "database is missing");
+    assert_contains(refusal(&site, 0, vault()).await, "database is missing");
     assert_eq!(names(&data, "machine-"), ["machine-0", "machine-7"]);
 
     fs::write(&file, right).unwrap();
@@ -130,14 +132,14 @@ async fn a_wrong_database_is_refused_and_nothing_is_erased() {
 async fn each_kind_of_machine_refuses_the_directory_of_the_other() {
     let (on_disk, in_memory) = (Site::new(1), Site::new(1));
     alone(&on_disk).await.shutdown().await.unwrap();
-    assert_has(refusal(&on_disk, 0, counter()).await, "not of one on disk");
+    assert_contains(refusal(&on_disk, 0, counter()).await, "not of one on disk");
     for has_snapshot in [false, true] {
         let node = in_memory.start_all(|_| counter()).await.remove(0);
         if has_snapshot {
             node.snapshot().await.unwrap();
         }
         node.shutdown().await.unwrap();
-        assert_has(refusal(&in_memory, 0, vault()).await, "not of one in memory");
+        assert_contains(refusal(&in_memory, 0, vault()).await, "not of one in memory");
     }
 }
 
@@ -159,7 +161,7 @@ async fn an_error_or_a_panic_ends_the_node_and_no_command_applies_twice() {
                 let _ = (node.query((), Consistency::Linearizable).await, node.snapshot().await);
                 node.ended().await
             };
-            assert_has(in_time(run).await.unwrap_err(), &format!("{method} is broken"));
+            assert_contains(with_timeout(run).await.unwrap_err(), &format!("{method} is broken"));
             fs::remove_file(switch).unwrap();
             assert!(matches!(read(&alone(&site).await).await, 7 | 8), "{how} in {method}");
         }
@@ -172,7 +174,7 @@ async fn a_backup_is_an_export_and_a_failed_one_leaves_the_node_running() {
     run_once(&site).await;
     let (node, backup) = (alone(&site).await, site.directory.path().join("backup"));
     fs::write(fault(&site.data(0), "export"), "error").unwrap();
-    assert_has(node.backup(&backup).await.unwrap_err(), "export is broken");
+    assert_contains(node.backup(&backup).await.unwrap_err(), "export is broken");
     fs::remove_file(fault(&site.data(0), "export")).unwrap();
     node.backup(&backup).await.unwrap();
 
@@ -205,7 +207,7 @@ async fn a_follower_switches_to_an_import_and_all_other_copies_go() {
     let site = Site::new(3);
     let (_nodes, data) = (leave_behind(&site).await, site.data(2));
     fs::write(fault(&data, "import"), "error").unwrap();
-    assert_has(refusal(&site, 2, vault()).await, "import is broken");
+    assert_contains(refusal(&site, 2, vault()).await, "import is broken");
     assert_eq!(names(&data, "machine-"), ["machine-0"]);
     fs::remove_file(fault(&data, "import")).unwrap();
 
@@ -214,7 +216,8 @@ async fn a_follower_switches_to_an_import_and_all_other_copies_go() {
     assert_eq!(node.read_barrier().await.unwrap().directory(), Some(&*data.join("machine-1")));
     let copies =
         |node| ["machine-", "export-", "received-"].map(|it| names(&site.data(node), it).len());
-    until("one copy each", async || ([0, 1, 2].map(copies) == [[1, 0, 0]; 3]).then_some(())).await;
+    wait_until("one copy each", async || ([0, 1, 2].map(copies) == [[1, 0, 0]; 3]).then_some(()))
+        .await;
     node.shutdown().await.unwrap();
     // After an election, the new leader may have sent its export too.
     let imports = calls(&data, "import");
@@ -247,7 +250,7 @@ async fn a_follower_refuses_the_export_of_a_swapped_database() {
     for node in 0..2 {
         fs::copy(database(&site, 2), database(&site, node).with_file_name("swapped")).unwrap();
     }
-    assert_has(refusal(&site, 2, vault()).await, "does not show the snapshot's last entry");
+    assert_contains(refusal(&site, 2, vault()).await, "does not show the snapshot's last entry");
     assert_eq!(names(&site.data(2), "machine-"), ["machine-0"]);
 }
 
@@ -290,7 +293,7 @@ async fn a_node_whose_digest_finds_corruption_heals() {
     let (_nodes, data) = (leave_behind(&site).await, site.data(2));
     fs::write(fault(&data, "digest"), "corrupt").unwrap();
     let node = site.start(2, vault()).await;
-    until("a quarantine", async || data.join("aside-1").exists().then_some(())).await;
+    wait_until("a quarantine", async || data.join("aside-1").exists().then_some(())).await;
     fs::remove_file(fault(&data, "digest")).unwrap();
     assert_eq!(read(&node).await, 7);
 }

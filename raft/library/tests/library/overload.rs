@@ -7,9 +7,9 @@ use library::{Application, At, MemoryMachine, Node};
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
-use crate::cluster::{Site, in_time};
+use crate::cluster::{Site, with_timeout};
 
-/// Counts its slow commands.
+/// A state machine that counts its slow commands.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Worker(usize);
 
@@ -47,8 +47,8 @@ async fn a_quick_command_passes_a_flood_of_slow_ones_which_ends_with_its_callers
         node.propose(Command::Slow { millis: 100 }).await
     };
     let mut callers = JoinSet::from_iter((0..CALLERS).map(|_| slow(node.clone())));
-    in_time(callers.join_next()).await.unwrap().unwrap().unwrap();
-    assert!(in_time(node.propose(Command::Count)).await.unwrap() < CALLERS / 8);
+    with_timeout(callers.join_next()).await.unwrap().unwrap().unwrap();
+    assert!(with_timeout(node.propose(Command::Count)).await.unwrap() < CALLERS / 8);
     callers.shutdown().await;
-    assert!(in_time(slow(node)).await.unwrap() < CALLERS / 8);
+    assert!(with_timeout(slow(node)).await.unwrap() < CALLERS / 8);
 }

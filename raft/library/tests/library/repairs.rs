@@ -3,9 +3,9 @@
 use library::{Application, At, MemoryMachine, Node, ProposeError};
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{Site, assert_has, leader, until};
+use crate::cluster::{Site, assert_contains, leader, wait_until};
 
-/// Holds the last command's flag, and cannot be read back while that is set.
+/// A state that holds the last command's flag, and cannot be read back while the flag is set.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Fragile {
     #[serde(skip_deserializing)]
@@ -36,14 +36,14 @@ async fn small_commands_get_through_slowly_until_a_snapshot_succeeds() {
     let node = &nodes[(leader(&nodes).await + 1) % 3];
     let send = async |is_broken, size| node.propose((is_broken, vec![0; size].into())).await;
     let refusal =
-        until("a refusal that names the cause", async || match send(true, 512 << 10).await {
+        wait_until("a refusal that names the cause", async || match send(true, 512 << 10).await {
             Err(ProposeError::NotApplied(why)) => why.contains("snapshot").then_some(why),
             _ => None,
         });
-    assert_has(refusal.await, "decoded as another value");
+    assert_contains(refusal.await, "decoded as another value");
 
-    until("a small command", async || send(true, 4000).await.ok()).await;
-    until("the rate limit", async || send(true, 4000).await.err()).await;
-    until("the repair", async || send(false, 0).await.ok()).await;
-    until("large commands", async || send(false, 512 << 10).await.ok()).await;
+    wait_until("a small command", async || send(true, 4000).await.ok()).await;
+    wait_until("the rate limit", async || send(true, 4000).await.err()).await;
+    wait_until("the repair", async || send(false, 0).await.ok()).await;
+    wait_until("large commands", async || send(false, 512 << 10).await.ok()).await;
 }

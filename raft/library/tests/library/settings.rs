@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use library::{Builder, Node};
 
-use crate::cluster::{Counter, PEER_OFFSET, Site, assert_has, counter, leader, until, write};
+use crate::cluster::{
+    Counter, PEER_OFFSET, Site, assert_contains, counter, leader, wait_until, write,
+};
 
 type Setter = fn(Builder<Counter>) -> Builder<Counter>;
 
@@ -40,12 +42,12 @@ async fn a_bad_setting_is_named_and_nothing_is_created() {
     for (setter, expected) in cases {
         let error = setter(site.place(0, counter())).start().await.expect_err(expected);
         assert!(!error.to_string().contains("hush"), "{error}");
-        assert_has(error, expected);
+        assert_contains(error, expected);
     }
-    assert_has(counter().data(site.data(0)).start().await.unwrap_err(), "Builder::address");
+    assert_contains(counter().data(site.data(0)).start().await.unwrap_err(), "Builder::address");
     for name in ["", "../up", " padded", "job.unfinished"] {
         let builder = site.place(0, Node::builder(name, Counter::default));
-        assert_has(builder.start().await.unwrap_err(), "the application's name");
+        assert_contains(builder.start().await.unwrap_err(), "the application's name");
     }
     assert!(!site.data(0).exists());
 }
@@ -54,10 +56,10 @@ async fn a_bad_setting_is_named_and_nothing_is_created() {
 async fn a_taken_port_or_directory_is_reported_before_there_is_a_cluster() {
     let site = Site::new(3);
     let _taken = TcpListener::bind(("127.0.0.1", site.port(0) + PEER_OFFSET)).unwrap();
-    assert_has(site.place(0, counter()).start().await.unwrap_err(), "cannot listen for peers");
+    assert_contains(site.place(0, counter()).start().await.unwrap_err(), "cannot listen for peers");
     let _waiting = site.start(1, counter()).await;
     let second = site.place(2, counter()).data(site.data(1));
-    assert_has(second.start().await.unwrap_err(), "in use by another process");
+    assert_contains(second.start().await.unwrap_err(), "in use by another process");
 }
 
 #[tokio::test]
@@ -79,7 +81,7 @@ async fn the_preferred_node_leads_and_sets_its_lease() {
     let other = (leader(&nodes).await + 1) % 3;
     nodes[other].shutdown().await.unwrap();
     nodes[other] = site.start(other, counter().priority(1).lease(Duration::from_millis(20))).await;
-    until("the lease", async || (nodes[0].status()?.membership.lease == 20_000).then_some(()))
+    wait_until("the lease", async || (nodes[0].status()?.membership.lease == 20_000).then_some(()))
         .await;
     assert_eq!(leader(&nodes).await, other);
 }
@@ -92,7 +94,7 @@ async fn a_file_has_the_keys_of_the_program_and_setters_take_precedence() {
     let members = format!("cluster.members = {:?}", site.members());
     std::fs::write(&file, members + "\nnode.data = '0'\nlog.level = 'off'\nraft.election = '1ms'")
         .unwrap();
-    assert_has(
+    assert_contains(
         counter().config_file(&file).start().await.unwrap_err(),
         "node.toml:4: raft.election",
     );

@@ -3,7 +3,7 @@
 use library::batteries::{self, Batteries, Objects};
 use library::{Consistency, Node, ProposeError};
 
-use crate::cluster::{Site, assert_has, counter, in_time, read, until, write};
+use crate::cluster::{Site, assert_contains, counter, read, wait_until, with_timeout, write};
 use crate::upgrades::later;
 
 #[tokio::test]
@@ -11,7 +11,7 @@ async fn a_witness_never_asks_to_repeat() {
     let site = Site::new(3);
     let nodes =
         site.start_all(|node| if node == 2 { counter().witness() } else { counter() }).await;
-    let opened = until("a session", async || nodes[0].session().await.ok()).await;
+    let opened = wait_until("a session", async || nodes[0].session().await.ok()).await;
     let (witness, mut session) = (&nodes[2], nodes[2].resume_session(opened.id(), 0));
     for refused in [
         witness.propose(1).await,
@@ -22,7 +22,7 @@ async fn a_witness_never_asks_to_repeat() {
         session.propose(1).await,
     ] {
         let Err(ProposeError::Witness(why)) = refused else { panic!("{refused:?}") };
-        assert_has(why, &site.address(0));
+        assert_contains(why, &site.address(0));
     }
     assert_eq!(session.last_number(), 0);
 }
@@ -46,15 +46,15 @@ async fn the_version_waits_for_a_standby_that_is_down() {
     site.listed = 2;
     let standby = site.start(1, counter().standby()).await;
     assert_eq!(read(&standby).await, 5);
-    in_time(standby.shutdown()).await.unwrap();
-    in_time(voter.shutdown()).await.unwrap();
+    with_timeout(standby.shutdown()).await.unwrap();
+    with_timeout(voter.shutdown()).await.unwrap();
 
     let voter = site.start(0, later::<2>()).await;
     let warning =
         async || voter.status()?.troubles.iter().find(|it| it.kind == "upgrade-waits").cloned();
-    assert_has(until("the warning", warning).await.text, &site.port(1).to_string());
+    assert_contains(wait_until("the warning", warning).await.text, &site.port(1).to_string());
     assert_eq!(voter.version(), Some(1));
 
     let standby = site.start(1, later::<2>().standby()).await;
-    until("the new version", async || standby.version().filter(|it| *it == 2)).await;
+    wait_until("the new version", async || standby.version().filter(|it| *it == 2)).await;
 }

@@ -7,7 +7,7 @@ use library::testing::typed_cluster;
 use library::{Application, At, Consistency, DiskMachine, Event, LogTime, MemoryMachine, Node};
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{in_time, read, until, write};
+use crate::cluster::{read, wait_until, with_timeout, write};
 use crate::on_disk::vault::Vault;
 
 /// How often any machine has applied the command of its timer.
@@ -19,7 +19,7 @@ struct Alarms(BTreeSet<u64>);
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 enum Command {
-    /// In this many microseconds.
+    /// Sets an alarm that rings after this many microseconds.
     Set(u64),
     Ring,
 }
@@ -59,7 +59,7 @@ impl MemoryMachine for Alarms {
 #[tokio::test]
 async fn a_timer_fires_once_at_its_time_also_after_the_leader_has_stopped() {
     let cluster =
-        in_time(typed_cluster(3, || Node::builder("alarms", Alarms::default))).await.unwrap();
+        with_timeout(typed_cluster(3, || Node::builder("alarms", Alarms::default))).await.unwrap();
     let leader = cluster.leader().await;
     let follower =
         cluster.nodes.iter().find(|node| node.status().unwrap().role != library::Role::Leader);
@@ -69,12 +69,12 @@ async fn a_timer_fires_once_at_its_time_also_after_the_leader_has_stopped() {
     let set =
         [write(leader, Command::Set(20_000)).await, write(leader, Command::Set(500_000)).await];
     leader.shutdown().await.unwrap();
-    in_time(role.wait_for(|it| it.leader.is_some() && it.term > first.term)).await.unwrap();
+    with_timeout(role.wait_for(|it| it.leader.is_some() && it.term > first.term)).await.unwrap();
     assert_eq!(leader.watch_role().borrow().leader, None);
 
     while rung.len() < 2 {
         if let (Event::Applied { command: Command::Ring, .. }, Some(times)) =
-            in_time(events.next_with_reply()).await.unwrap()
+            with_timeout(events.next_with_reply()).await.unwrap()
         {
             assert!(!times.is_empty(), "it has fired early, or twice");
             rung.extend(times);
@@ -95,8 +95,8 @@ async fn a_machine_on_disk_gets_its_setting_and_one_timer_after_the_other() {
         Ok(vault)
     };
     let builder = move || Node::builder_on_disk_with("counter", open, Vault::import);
-    let cluster = in_time(typed_cluster(2, builder)).await.unwrap();
-    until("the goal", async || (read(&cluster.nodes[1]).await >= goal).then_some(())).await;
+    let cluster = with_timeout(typed_cluster(2, builder)).await.unwrap();
+    wait_until("the goal", async || (read(&cluster.nodes[1]).await >= goal).then_some(())).await;
     assert_eq!(write(&cluster.nodes[0], 0).await, goal);
 }
 
@@ -108,7 +108,8 @@ fn simulated_timers_fire_and_clients_see_their_replies() {
 
     use library::simulation::{self, Chance, Clients, Violation};
 
-    /// Never rings, so only timers take alarms away. Counts the replies, and objects at the limit.
+    /// Clients that only set alarms, so that only timers remove them. They count the replies, and
+    /// report a violation at the limit.
     #[derive(Clone)]
     struct Sleepers(Arc<AtomicU64>, u64);
 
@@ -134,5 +135,5 @@ fn simulated_timers_fire_and_clients_see_their_replies() {
     assert!(replies.load(Ordering::Relaxed) > 100);
     let objecting = simulation::in_memory_with(Alarms::default, Sleepers(replies, 0));
     let seeds = simulation::Seeds { shrinking: false, ..simulation::Seeds::new(1..2) };
-    crate::cluster::assert_has(objecting.run_as(&seeds).unwrap_err(), "too many replies");
+    crate::cluster::assert_contains(objecting.run_as(&seeds).unwrap_err(), "too many replies");
 }

@@ -9,9 +9,12 @@ use library::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{Counter, Site, assert_has, counter, in_time, leader, read, until, write};
+use crate::cluster::{
+    Counter, Site, assert_contains, counter, leader, read, wait_until, with_timeout, write,
+};
 
-/// A later [`Counter`]. With version 1, its author has forgotten to declare the new command.
+/// A later version of [`Counter`]. With `VERSION` 1, its author has forgotten to declare the new
+/// command.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Later<const VERSION: u32>(u64);
 
@@ -62,7 +65,7 @@ async fn upgrade<const VERSION: u32>(
 ) -> Handle<Later<VERSION>> {
     old[node].shutdown().await.unwrap();
     let new = site.start(node, later()).await;
-    in_time(new.ready()).await.unwrap();
+    with_timeout(new.ready()).await.unwrap();
     new
 }
 
@@ -72,11 +75,11 @@ async fn a_new_command_is_refused_until_all_nodes_know_it() {
     let site = Site::new(3);
     let old = site.start_all(|_| counter()).await;
     let mut new = vec![upgrade::<2>(&site, &old, 0).await, upgrade(&site, &old, 1).await];
-    let mut session = until("a session", async || new[1].session().await.ok()).await;
+    let mut session = wait_until("a session", async || new[1].session().await.ok()).await;
     assert_eq!(write(&new[0], Command::Add(100)).await, 100);
     for refused in [new[0].propose(DOUBLE).await, session.propose(DOUBLE).await] {
         let Err(ProposeError::NotApplied(why)) = refused else { panic!("{refused:?}") };
-        assert_has(why, "needs version 2");
+        assert_contains(why, "needs version 2");
     }
     new.push(upgrade(&site, &old, 2).await);
     write(&new[0], DOUBLE).await;
@@ -141,7 +144,7 @@ async fn old_nodes_apply_a_command_without_its_new_field_and_the_upgrade_can_be_
     let old = site.start_all(|_| first()).await;
     old[0].shutdown().await.unwrap();
     let new = site.start(0, Node::builder("tagged", Tagged::<AddV2>::default)).await;
-    in_time(new.ready()).await.unwrap();
+    with_timeout(new.ready()).await.unwrap();
     assert_eq!(write(&new, AddV2 { amount: 5, tag: None }).await, 5);
     assert_eq!(write(&old[1], AddV1 { amount: 1 }).await, 6);
     new.shutdown().await.unwrap();
@@ -152,13 +155,13 @@ async fn old_nodes_apply_a_command_without_its_new_field_and_the_upgrade_can_be_
 async fn a_machine_on_bytes_gets_its_version_from_the_builder() {
     let objects = |version| Node::builder_of_bytes("objects", Objects::default).version(version);
     let site = Site::new(2);
-    assert_has(site.place(0, objects(0)).start().await.unwrap_err(), "Builder::version");
+    assert_contains(site.place(0, objects(0)).start().await.unwrap_err(), "Builder::version");
     let mut nodes = site.start_all(|node| objects(2 - node as u32)).await;
     assert_eq!(nodes[0].require_version(1).await, Ok(()));
-    assert_has(nodes[0].require_version(2).await.unwrap_err(), "needs version 2");
+    assert_contains(nodes[0].require_version(2).await.unwrap_err(), "needs version 2");
     nodes[1].shutdown().await.unwrap();
     nodes[1] = site.start(1, objects(2)).await;
-    until("version 2", async || nodes[0].require_version(2).await.ok()).await;
+    wait_until("version 2", async || nodes[0].require_version(2).await.ok()).await;
     assert_eq!(nodes[0].version(), Some(2));
 }
 
@@ -174,9 +177,9 @@ async fn an_older_program_stops_and_erases_nothing() {
         }
         drop(node);
         let old = async { site.place(0, counter()).start().await?.ended().await };
-        let error = in_time(old).await.unwrap_err();
+        let error = with_timeout(old).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Outdated);
-        assert_has(error, "has moved to version 2");
+        assert_contains(error, "has moved to version 2");
         assert_eq!(read(&site.start(0, later::<2>()).await).await, 7);
     }
 }
@@ -191,7 +194,7 @@ async fn a_leader_refuses_a_command_that_it_cannot_decode() {
     write(&new[0], Command::Add(100)).await;
     let refused = new[0].propose(DOUBLE).await;
     let Err(ProposeError::NotApplied(why)) = refused else { panic!("{refused:?}") };
-    assert_has(why, "cannot decode u64");
+    assert_contains(why, "cannot decode u64");
     assert_eq!(read(&old[2]).await, 100);
 }
 
@@ -208,18 +211,18 @@ async fn a_node_that_cannot_decode_a_command_takes_the_leaders_state() {
     assert_eq!(read(&old[2]).await, 200);
     let warning =
         async || old[2].status()?.troubles.iter().find(|it| it.kind == "result-differed").cloned();
-    assert_has(until("the warning", warning).await.text, "cannot decode u64");
+    assert_contains(wait_until("the warning", warning).await.text, "cannot decode u64");
 }
 
 #[tokio::test]
 async fn an_older_program_does_not_recover_the_directory_of_a_later_one() {
     let (old, site) = (Site::new(1), Site::new(1));
     let node = old.start(0, later::<2>()).await;
-    until("the version", async || node.version().filter(|version| *version == 2)).await;
+    wait_until("the version", async || node.version().filter(|version| *version == 2)).await;
     drop(node);
     let refusal = site.place(0, counter().recover(old.data(0))).start().await.unwrap_err();
     assert_eq!(refusal.kind(), ErrorKind::Outdated);
-    assert_has(refusal, "has moved to version 2");
+    assert_contains(refusal, "has moved to version 2");
 }
 
 #[tokio::test]
@@ -230,17 +233,17 @@ async fn an_older_program_never_becomes_a_member() {
     write(&node, DOUBLE).await;
     site.listed = 2;
     let asking = site.start(1, counter()).await;
-    assert_eq!(in_time(asking.ready()).await.unwrap_err().kind(), ErrorKind::Outdated);
+    assert_eq!(with_timeout(asking.ready()).await.unwrap_err().kind(), ErrorKind::Outdated);
     assert_eq!(asking.propose(1).await, Err(ProposeError::Outdated));
 
     // The tools and nodes of 0.3.0 do not check, and send only this request.
     let waiting = site.start(1, counter().wait_to_be_added()).await;
-    let id = format!("{:016x}", until("its start", async || waiting.status()).await.id.0);
+    let id = format!("{:016x}", wait_until("its start", async || waiting.status()).await.id.0);
     let [leader, address] = [0, 1].map(|node| site.address(node));
     let version = node.status().unwrap().membership.version.to_string();
     let request = ["RAFT.MEMBER", "ADD", &version, &id, "old", "127.0.0.1:1", &address, "votes"];
     let reply = admin::Dialer::plain().call(&leader, Duration::from_secs(30), &request);
-    assert_has(format!("{reply:?}"), "runs version 1 of the application");
+    assert_contains(format!("{reply:?}"), "runs version 1 of the application");
     assert_eq!(node.members().len(), 1);
 }
 
@@ -290,12 +293,12 @@ async fn replicas_agree_although_the_fields_of_a_reply_are_reordered() {
     let old =
         site.start(0, Node::builder("counter", Ordered::<Forwards>::default).priority(1)).await;
     let new = site.start(1, Node::builder("counter", Ordered::<Backwards>::default)).await;
-    let mut session = until("a session", async || old.session().await.ok()).await;
-    until("a command", async || session.propose(()).await.ok()).await;
+    let mut session = wait_until("a session", async || old.session().await.ok()).await;
+    wait_until("a command", async || session.propose(()).await.ok()).await;
     read(&new).await;
     let (dialer, address) = (admin::Dialer::plain(), site.address(0));
     let verify = async || dialer.administer(&dialer.ask(&address).ok()?, &["RAFT.VERIFY"]).ok();
-    assert_has(until("a comparison", verify).await, "all members hold the same data");
+    assert_contains(wait_until("a comparison", verify).await, "all members hold the same data");
 }
 
 /// A counter whose later release applies slowly, and has another field in its replies and answers.
@@ -368,7 +371,9 @@ async fn a_lagging_node_never_returns_defaults_for_fields_that_its_leader_lacks(
     let (answer, reply) = tokio::join!(new.query((), Consistency::Linearizable), new.propose(()));
     assert!([Ok(Long::of(300)), Ok(Long::of(301))].contains(&answer), "{answer:?}");
     match reply {
-        Err(ProposeError::UnreadableReply(why)) => assert_has(why, "without the field `double`"),
+        Err(ProposeError::UnreadableReply(why)) => {
+            assert_contains(why, "without the field `double`")
+        }
         reply => assert_eq!(reply, Ok(Long::of(301))), // it has caught up before the leader's reply
     }
 }

@@ -10,7 +10,7 @@ use library::{
 use messages::{ClusterId, LogPosition, Membership, NodeId, SnapshotMeta, Term};
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{Site, in_time, read};
+use crate::cluster::{Site, read, with_timeout};
 
 type Limit = Option<Option<u8>>;
 
@@ -67,7 +67,7 @@ async fn keeps_some_none(site: &Site, node: Handle<Setting>) {
     let (mut events, mut session) = (node.events(), node.session().await.unwrap());
     assert_eq!(session.propose(Command::Set(Some(None))).await, Ok(Some(None)));
     assert_eq!(events.next_with_reply().await, Some((Event::Reset, None)));
-    let (event, reply) = in_time(events.next_with_reply()).await.unwrap();
+    let (event, reply) = with_timeout(events.next_with_reply()).await.unwrap();
     assert!(matches!(event, Event::Applied { command: Command::Set(Some(None)), .. }), "{event:?}");
     assert_eq!(reply, Some(Some(None)));
     node.snapshot().await.unwrap();

@@ -6,16 +6,17 @@ use serde::de::{DeserializeSeed, Error as _, MapAccess, SeqAccess, Visitor};
 use serde::{Deserializer, forward_to_deserialize_any};
 
 use super::{
-    BYTES, END, F32, F64, FALSE, MAP, NATURAL, NEGATIVE, NONE, SEQUENCE, SOME, STRING, TRUE, UNIT,
+    BYTES, END, F32, F64, FALSE, MAP, NEGATIVE, NON_NEGATIVE, NONE, SEQUENCE, SOME, STRING, TRUE,
+    UNIT,
 };
 
-type Read<T> = Result<T, Error>;
+type ReadResult<T> = Result<T, Error>;
 
 pub fn read<'de, S: DeserializeSeed<'de>>(
     bytes: &'de [u8],
     max_depth: usize,
     seed: S,
-) -> Read<S::Value> {
+) -> ReadResult<S::Value> {
     let mut reader = Reader { rest: bytes, levels_left: max_depth };
     let value = seed.deserialize(&mut reader)?;
     reader.rest.is_empty().then_some(value).ok_or_else(|| Error::custom("bytes follow the value"))
@@ -27,20 +28,20 @@ struct Reader<'de> {
 }
 
 impl<'de> Reader<'de> {
-    fn take(&mut self, length: usize) -> Read<&'de [u8]> {
+    fn take(&mut self, length: usize) -> ReadResult<&'de [u8]> {
         self.rest.split_off(..length).ok_or_else(|| Error::custom("the value is truncated"))
     }
 
-    fn array<const N: usize>(&mut self) -> Read<[u8; N]> {
+    fn array<const N: usize>(&mut self) -> ReadResult<[u8; N]> {
         self.take(N)?.try_into().map_err(Error::custom)
     }
 
-    /// Takes the next byte if it is this tag.
+    /// Consumes the next byte if it equals `tag`, and returns whether it did.
     fn skip(&mut self, tag: u8) -> bool {
         self.rest.strip_prefix(&[tag]).map(|rest| self.rest = rest).is_some()
     }
 
-    fn number(&mut self) -> Read<u128> {
+    fn number(&mut self) -> ReadResult<u128> {
         let mut number = 0;
         for shift in (0..u128::BITS).step_by(7) {
             let [byte] = self.array()?;
@@ -52,16 +53,16 @@ impl<'de> Reader<'de> {
         Err(Error::custom("a number is too long"))
     }
 
-    fn bytes(&mut self) -> Read<&'de [u8]> {
+    fn bytes(&mut self) -> ReadResult<&'de [u8]> {
         let length = self.number()?;
         self.take(length.try_into().unwrap_or(usize::MAX))
     }
 
-    fn string(&mut self) -> Read<&'de str> {
+    fn string(&mut self) -> ReadResult<&'de str> {
         str::from_utf8(self.bytes()?).map_err(Error::custom)
     }
 
-    fn nested<T>(&mut self, read: impl FnOnce(&mut Self) -> Read<T>) -> Read<T> {
+    fn nested<T>(&mut self, read: impl FnOnce(&mut Self) -> ReadResult<T>) -> ReadResult<T> {
         if self.levels_left == 0 {
             return Err(Error::custom("the value is nested too deeply"));
         }
@@ -71,7 +72,7 @@ impl<'de> Reader<'de> {
         value
     }
 
-    fn compound<T>(&mut self, read: impl FnOnce(&mut Self) -> Read<T>) -> Read<T> {
+    fn compound<T>(&mut self, read: impl FnOnce(&mut Self) -> ReadResult<T>) -> ReadResult<T> {
         let value = self.nested(read)?;
         self.skip(END).then_some(value).ok_or_else(|| Error::custom("there are too many elements"))
     }
@@ -80,14 +81,14 @@ impl<'de> Reader<'de> {
 impl<'de> Deserializer<'de> for &mut Reader<'de> {
     type Error = Error;
 
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> ReadResult<V::Value> {
         match self.take(1)?[0] {
             UNIT => visitor.visit_unit(),
             NONE => visitor.visit_none(),
             SOME => self.nested(|inner| visitor.visit_some(inner)),
             FALSE => visitor.visit_bool(false),
             TRUE => visitor.visit_bool(true),
-            NATURAL => {
+            NON_NEGATIVE => {
                 let number = self.number()?;
                 match number.try_into() {
                     Ok(short) => visitor.visit_u64(short),
@@ -111,19 +112,29 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         }
     }
 
-    /// A later version of the application may have made a field optional.
-    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
+    /// Also accepts a bare value, because a later version of the application may have made a field
+    /// optional.
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> ReadResult<V::Value> {
         match self.rest.first() {
             Some(&(NONE | SOME)) => self.deserialize_any(visitor),
             _ => self.nested(|inner| visitor.visit_some(inner)),
         }
     }
 
-    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &str, visitor: V) -> Read<V::Value> {
+    fn deserialize_newtype_struct<V: Visitor<'de>>(
+        self,
+        _: &str,
+        visitor: V,
+    ) -> ReadResult<V::Value> {
         visitor.visit_newtype_struct(self)
     }
 
-    fn deserialize_enum<V: Visitor<'de>>(self, _: &str, _: &[&str], visitor: V) -> Read<V::Value> {
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        _: &str,
+        _: &[&str],
+        visitor: V,
+    ) -> ReadResult<V::Value> {
         if self.skip(STRING) {
             visitor.visit_enum(BorrowedStrDeserializer::new(self.string()?))
         } else if self.skip(MAP) {
@@ -142,7 +153,10 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
 impl<'de> SeqAccess<'de> for Reader<'de> {
     type Error = Error;
 
-    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Read<Option<T::Value>> {
+    fn next_element_seed<T: DeserializeSeed<'de>>(
+        &mut self,
+        seed: T,
+    ) -> ReadResult<Option<T::Value>> {
         if self.rest.first() == Some(&END) { Ok(None) } else { seed.deserialize(self).map(Some) }
     }
 }
@@ -150,11 +164,11 @@ impl<'de> SeqAccess<'de> for Reader<'de> {
 impl<'de> MapAccess<'de> for Reader<'de> {
     type Error = Error;
 
-    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Read<Option<K::Value>> {
+    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> ReadResult<Option<K::Value>> {
         self.next_element_seed(seed)
     }
 
-    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Read<V::Value> {
+    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> ReadResult<V::Value> {
         seed.deserialize(self)
     }
 }

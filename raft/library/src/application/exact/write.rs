@@ -6,32 +6,33 @@ use serde::de::value::Error;
 use serde::ser::{self, Error as _, Serialize, Serializer};
 
 use super::{
-    BYTES, END, F32, F64, FALSE, MAP, NATURAL, NEGATIVE, NONE, SEQUENCE, SOME, STRING, TRUE, UNIT,
+    BYTES, END, F32, F64, FALSE, MAP, NEGATIVE, NON_NEGATIVE, NONE, SEQUENCE, SOME, STRING, TRUE,
+    UNIT,
 };
 
-type Written = Result<(), Error>;
+type WriteResult = Result<(), Error>;
 
-pub fn write<T: Serialize + ?Sized>(value: &T, out: &mut dyn Write) -> Written {
+pub fn write<T: Serialize + ?Sized>(value: &T, out: &mut dyn Write) -> WriteResult {
     value.serialize(Writer::new(out))
 }
 
-/// Writes one value, or the parts of one.
+/// Serializes a single value, or the parts of a compound value.
 struct Writer<'a> {
     out: &'a mut dyn Write,
-    /// What follows the last part.
-    ends: &'static [u8],
+    /// The [`END`] tags to write after the last part.
+    terminators: &'static [u8],
 }
 
 impl<'a> Writer<'a> {
     fn new(out: &'a mut dyn Write) -> Writer<'a> {
-        Writer { out, ends: &[] }
+        Writer { out, terminators: &[] }
     }
 
     fn put(self, bytes: &[u8]) -> Result<Self, Error> {
         self.out.write_all(bytes).map_err(Error::custom).map(|()| self)
     }
 
-    fn tagged(self, tag: u8, content: &[u8]) -> Written {
+    fn tagged(self, tag: u8, content: &[u8]) -> WriteResult {
         self.put(&[tag])?.put(content).map(drop)
     }
 
@@ -50,21 +51,21 @@ impl<'a> Writer<'a> {
     }
 
     fn begin(self, tag: u8) -> Result<Self, Error> {
-        let ends: &[u8] = if self.ends.is_empty() { &[END] } else { &[END, END] };
-        Writer { ends, ..self }.put(&[tag])
+        let terminators: &[u8] = if self.terminators.is_empty() { &[END] } else { &[END, END] };
+        Writer { terminators, ..self }.put(&[tag])
     }
 
     fn variant(self, name: &str) -> Result<Self, Error> {
         self.begin(MAP)?.sized(STRING, name.as_bytes())
     }
 
-    fn part<T: Serialize + ?Sized>(&mut self, part: &T) -> Written {
+    fn part<T: Serialize + ?Sized>(&mut self, part: &T) -> WriteResult {
         write(part, self.out)
     }
 
-    fn finish(self) -> Written {
-        let ends = self.ends;
-        self.put(ends).map(drop)
+    fn finish(self) -> WriteResult {
+        let terminators = self.terminators;
+        self.put(terminators).map(drop)
     }
 }
 
@@ -73,7 +74,7 @@ impl Serializer for Writer<'_> {
     type Error = Error;
     compound_types!(Self);
 
-    methods! { self -> Written:
+    methods! { self -> WriteResult:
         serialize_bool(value: bool) = self.tagged(if value { TRUE } else { FALSE }, &[]);
         serialize_i8(value: i8) = self.serialize_i128(value.into());
         serialize_i16(value: i16) = self.serialize_i128(value.into());
@@ -87,7 +88,7 @@ impl Serializer for Writer<'_> {
         serialize_u16(value: u16) = self.serialize_u128(value.into());
         serialize_u32(value: u32) = self.serialize_u128(value.into());
         serialize_u64(value: u64) = self.serialize_u128(value.into());
-        serialize_u128(value: u128) = self.number(NATURAL, value).map(drop);
+        serialize_u128(value: u128) = self.number(NON_NEGATIVE, value).map(drop);
         serialize_f32(value: f32) = self.tagged(F32, &value.to_le_bytes());
         serialize_f64(value: f64) = self.tagged(F64, &value.to_le_bytes());
         serialize_char(value: char) = self.serialize_str(value.encode_utf8(&mut [0; 4]));
@@ -122,12 +123,12 @@ macro_rules! compounds {
             type Ok = ();
             type Error = Error;
 
-            $(fn $method<T: Serialize + ?Sized>(&mut self, $($name: &str,)? part: &T) -> Written {
+            $(fn $method<T: Serialize + ?Sized>(&mut self, $($name: &str,)? part: &T) -> WriteResult {
                 $(self.part($name)?;)?
                 self.part(part)
             })+
 
-            fn end(self) -> Written {
+            fn end(self) -> WriteResult {
                 self.finish()
             }
         })+

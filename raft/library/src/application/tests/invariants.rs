@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::model::Draw;
+use super::model::Rng;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Constrained {
@@ -120,7 +120,7 @@ impl Constrained {
     pub const KINDS: u64 = 9;
 
     /// Returns a value, and whether it can be read back.
-    pub fn draw(draw: &mut Draw) -> (Constrained, bool) {
+    pub fn draw(draw: &mut Rng) -> (Constrained, bool) {
         let (length, is_valid) = (20 + draw.below(80), draw.below(2) == 0);
         let flaw = (!is_valid).then(|| draw.below(length));
         let numbers = Vec::from_iter((0..length).chain(flaw));

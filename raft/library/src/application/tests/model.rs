@@ -78,10 +78,10 @@ pub enum Untagged {
     Struct { value: Inner },
 }
 
-/// SplitMix64.
-pub struct Draw(pub u64);
+/// A seeded random number generator (SplitMix64).
+pub struct Rng(pub u64);
 
-impl Draw {
+impl Rng {
     pub fn below(&mut self, bound: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -95,11 +95,11 @@ impl Draw {
         if self.below(2) == 0 { near } else { near.wrapping_neg() }
     }
 
-    fn option<T>(&mut self, some: impl FnOnce(&mut Draw) -> T) -> Option<T> {
+    fn option<T>(&mut self, some: impl FnOnce(&mut Rng) -> T) -> Option<T> {
         (self.below(3) > 0).then(|| some(self))
     }
 
-    fn several<T, C: FromIterator<T>>(&mut self, mut one: impl FnMut(&mut Draw) -> T) -> C {
+    fn several<T, C: FromIterator<T>>(&mut self, mut one: impl FnMut(&mut Rng) -> T) -> C {
         (0..self.below(4)).map(|_| one(self)).collect()
     }
 
@@ -121,8 +121,8 @@ impl Draw {
 
     /// Returns a value without integers of 128 bits, which serde cannot buffer.
     fn narrow(&mut self, depth: u32) -> Value {
-        let inner = |it: &mut Draw| Box::new(it.narrow(depth - 1));
-        let fields = |it: &mut Draw| Fields { value: inner(it), change: it.change() };
+        let inner = |it: &mut Rng| Box::new(it.narrow(depth - 1));
+        let fields = |it: &mut Rng| Fields { value: inner(it), change: it.change() };
         match self.below(if depth == 0 { 7 } else { 24 }) {
             0 => Value::Unit,
             1 => {
@@ -141,7 +141,7 @@ impl Draw {
                 _ => serde_json::json!({ it.text(): [null, it.edge() as i64, 0.1] }),
             })),
             5 => Value::Address([10, 0, 0, self.edge() as u8].into()),
-            6 => Value::Set(self.several(Draw::change)),
+            6 => Value::Set(self.several(Rng::change)),
             7 => Value::Options(
                 self.option(|it| it.option(inner)),
                 self.option(|_| ()),

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::invariants::Constrained;
-use super::model::{Draw, Value};
+use super::model::{Rng, Value};
 use crate::application::{Host, InMemory};
 use crate::{Application, At, MemoryMachine, StateMachine};
 
@@ -18,7 +18,7 @@ const LARGE: usize = 16 << 20;
 trait State: Clone + Debug + PartialEq + Serialize + DeserializeOwned + Send + 'static {}
 impl<T: Clone + Debug + PartialEq + Serialize + DeserializeOwned + Send + 'static> State for T {}
 
-/// Its query says whether it holds its setting, the state that it must be restored to.
+/// A state machine that holds one value. Its query returns whether that equals the expected value.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(bound = "T: State")]
 struct Holder<T, const VERIFIES: bool> {
@@ -48,8 +48,8 @@ impl<T: State, const VERIFIES: bool> MemoryMachine for Holder<T, VERIFIES> {
     }
 }
 
-/// Takes a snapshot and restores it. Panics if that gives another state. Returns the most memory that
-/// this thread took for the snapshot.
+/// Takes a snapshot and restores it. Panics if the restored state differs. Returns the peak memory
+/// that this thread allocated for the snapshot.
 fn round_trip<T: State, const VERIFIES: bool>(state: &T) -> Result<usize, String> {
     let machine = |held: Option<&T>, expected: Option<&T>| {
         let [held, expected] = [held, expected].map(|it| it.cloned().map(|it| (it,)));
@@ -81,7 +81,7 @@ fn large<T>(value: T) -> (Vec<Bytes>, T) {
 
 #[test]
 fn every_value_of_the_data_model_survives() {
-    let values: Vec<Value> = (0..300).map(|seed| Draw(seed).value(4)).collect();
+    let values: Vec<Value> = (0..300).map(|seed| Rng(seed).value(4)).collect();
     for value in &values {
         survives(value).unwrap();
         round_trip::<_, false>(value).unwrap();
@@ -93,7 +93,7 @@ fn every_value_of_the_data_model_survives() {
 fn a_snapshot_fails_exactly_if_deserialize_would_reject_or_change_the_state() {
     let mut seen = BTreeMap::new();
     for seed in 0..600 {
-        let (state, is_valid) = Constrained::draw(&mut Draw(seed));
+        let (state, is_valid) = Constrained::draw(&mut Rng(seed));
         let result = survives(&state);
         assert_eq!(result.is_ok(), is_valid, "seed {seed}: {state:?}: {result:?}");
         seen.insert((state.kind(), is_valid), state);

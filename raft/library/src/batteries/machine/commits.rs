@@ -1,8 +1,9 @@
-//! Commits transactions, and keeps those that meet conflicts from starving.
+//! Commits transactions, and prevents the starvation of transactions that conflict repeatedly.
 //!
-//! A commit that fails again *reserves* what it has read. Until the reservation is released or its
-//! lease ends, younger transactions cannot write there. Older ones can, and take the reservation over,
-//! so the oldest always gets through. Each reservation is a lock whose token is the transaction's age.
+//! A commit that fails again *reserves* the keys that it has read. Until the reservation is
+//! released or its lease expires, younger transactions cannot write those keys. Older transactions
+//! can, and take the reservation over, so the oldest always succeeds. Each reservation is a lock
+//! whose token is the transaction's age.
 
 use std::iter::once;
 use std::sync::Arc;
@@ -13,14 +14,14 @@ use super::Objects;
 use super::object::{Lease, Object};
 use crate::At;
 use crate::batteries::wire::commit::{
-    Commit, Condition, MAX_BYTES_READ, MAX_READS, MAX_RESERVATION_LEASE, MAX_RESERVATIONS,
-    MAX_WRITES, Priority, Verdict, fingerprint, reservation,
+    Commit, CommitOutcome, Condition, MAX_BYTES_READ, MAX_READS, MAX_RESERVATION_LEASE,
+    MAX_RESERVATIONS, MAX_WRITES, Priority, fingerprint, reservation,
 };
 use crate::batteries::wire::{Kind, MAX_NAME, MAX_VALUE, Refusal, Write};
 
 impl Objects {
     /// Returns whether all reads would still get the same replies.
-    pub(super) fn holds(&self, conditions: &[Condition]) -> bool {
+    pub(super) fn conditions_hold(&self, conditions: &[Condition]) -> bool {
         let mut bytes = 0;
         conditions.len() <= MAX_READS
             && conditions.iter().all(|(name, read, expected)| {
@@ -31,17 +32,17 @@ impl Objects {
             })
     }
 
-    pub(super) fn commit(&mut self, at: At, commit: Commit) -> Result<Verdict, Refusal> {
+    pub(super) fn commit(&mut self, at: At, commit: Commit) -> Result<CommitOutcome, Refusal> {
         if !is_within_limits(&commit) {
             return Err(Refusal::NotUnderstood);
         }
         let Commit { conditions, writes, priority } = commit;
         for (name, ..) in &writes {
             if let Some(Err(Refusal::WrongKind(found))) =
-                self.live(name).map(|object| object.require(Kind::Map))
+                self.live_object(name).map(|object| object.require(Kind::Map))
             {
                 self.release(priority.as_ref());
-                return Ok(Verdict::WrongKind(name.clone(), found));
+                return Ok(CommitOutcome::WrongKind(name.clone(), found));
             }
         }
         self.release(priority.as_ref());
@@ -52,11 +53,11 @@ impl Objects {
                 once(None).chain(once(Some(key))).map(|it| reservation(map, it))
             })
             .find_map(older);
-        if blocker.is_none() && self.holds(&conditions) {
+        if blocker.is_none() && self.conditions_hold(&conditions) {
             for (name, key, value) in writes {
                 self.write_object(at, Kind::Map, name, Write::Put(key, value))?;
             }
-            return Ok(Verdict::Committed);
+            return Ok(CommitOutcome::Committed);
         }
         if let Some(Priority { reserve, lease, .. }) = priority {
             let end = self.now.saturating_add(lease.min(MAX_RESERVATION_LEASE));
@@ -67,7 +68,7 @@ impl Objects {
                 }
             }
         }
-        Ok(Verdict::Conflict { age, blocker })
+        Ok(CommitOutcome::Conflict { age, blocker })
     }
 
     fn release(&mut self, priority: Option<&Priority>) {
@@ -80,7 +81,7 @@ impl Objects {
     }
 
     fn reserved_by(&self, name: &Bytes) -> Option<u64> {
-        match **self.live(name)? {
+        match **self.live_object(name)? {
             Object::Lock(lease) => lease.map(|lease| lease.token),
             _ => None,
         }

@@ -7,11 +7,11 @@ use bytes::Bytes;
 use super::blocks::Blocks;
 use crate::At;
 use crate::batteries::wire::{
-    ItemPosition, Kind, MAX_TAKEN, Pair, Read, Receipt, Refusal, Taken, Write, answer,
+    ItemPosition, Kind, MAX_TAKEN_BYTES, Pair, Read, Receipt, Refusal, Taken, Write, answer,
 };
 
 const PAGE_ITEMS: usize = 1000;
-/// Size at which a page ends.
+/// Size in bytes at which a page of results is complete.
 const PAGE_BYTES: usize = 1 << 20;
 
 #[derive(Clone, Debug)]
@@ -19,7 +19,7 @@ pub enum Object {
     Counter(i64),
     /// A map or a set.
     Table(Kind, Blocks<Pair>),
-    /// A list or a queue, and the items that it has lent, by their receipts.
+    /// A list or a queue: its items, and the leased items keyed by receipt.
     Sequence(Kind, Blocks<Bytes>, Blocks<Pair>),
     Lock(Option<Lease>),
 }
@@ -32,7 +32,7 @@ pub struct Lease {
 }
 
 impl Object {
-    pub fn blank(kind: Kind) -> Object {
+    pub fn initial(kind: Kind) -> Object {
         match kind {
             Kind::Counter => Object::Counter(0),
             Kind::Map | Kind::Set => Object::Table(kind, Blocks::default()),
@@ -43,8 +43,8 @@ impl Object {
         }
     }
 
-    /// Returns whether the object is like one that was never used, at the log time `now`.
-    pub fn is_blank(&self, now: u64) -> bool {
+    /// Returns whether the object is in its initial state at the log time `now`.
+    pub fn is_initial(&self, now: u64) -> bool {
         match self {
             Object::Counter(number) => *number == 0,
             Object::Table(_, pairs) => pairs.len() == 0,
@@ -53,8 +53,8 @@ impl Object {
         }
     }
 
-    /// Returns the log time at which its first lease ends.
-    pub fn due(&self) -> Option<u64> {
+    /// Returns the log time at which the object's earliest lease expires.
+    pub fn next_expiry(&self) -> Option<u64> {
         match self {
             Object::Lock(lease) => lease.map(|lease| lease.end),
             Object::Sequence(.., lent) => Some(u64::from_be_bytes(*lent.get(0)?.0.first_chunk()?)),
@@ -62,7 +62,7 @@ impl Object {
         }
     }
 
-    /// Ends its first lease. A lent item becomes the next of its queue.
+    /// Ends the object's earliest lease. A leased item returns to the front of its queue.
     pub fn end_lease(&mut self) {
         match self {
             Object::Lock(lease) => *lease = None,
@@ -152,7 +152,7 @@ fn write_lending(
             let receipt =
                 Receipt { end: at.time.0.saturating_add(micros), revision: at.revision() };
             lent.put(receipt.key(), Some(item.clone()));
-            (receipt, (item.len() <= MAX_TAKEN).then_some(item))
+            (receipt, (item.len() <= MAX_TAKEN_BYTES).then_some(item))
         }))),
         Write::Acknowledge(receipt) => Ok(answer(lent.put(receipt.key(), None).is_some())),
         Write::Clear => {
@@ -185,7 +185,7 @@ fn write_sequence(items: &mut Blocks<Bytes>, write: Write) -> Result<Vec<u8>, Re
         Write::Take(place) => {
             let index = index_of(place, items);
             answer(match items.get(index) {
-                Some(item) if item.len() > MAX_TAKEN => Taken::TooLong,
+                Some(item) if item.len() > MAX_TAKEN_BYTES => Taken::TooLong,
                 _ => items.remove(index).map_or(Taken::Nothing, Taken::Value),
             })
         }

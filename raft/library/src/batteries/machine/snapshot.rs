@@ -13,9 +13,9 @@ use super::object::{Lease, Object};
 use crate::Chunks;
 use crate::batteries::wire::{self, Kind};
 
-/// Size at which a chunk ends.
+/// Size in bytes at which a chunk is complete.
 const CHUNK_BYTES: usize = 64 << 10;
-/// More than a record takes besides its name, key and value.
+/// An upper bound on a record's size in bytes, excluding its name, key and value.
 const RECORD_OVERHEAD: usize = 32;
 
 #[derive(Serialize, Deserialize)]
@@ -46,12 +46,12 @@ impl Record {
     }
 }
 
-/// The records that are not written yet.
+/// An iterator over the records of a snapshot that remain to be written.
 pub struct Records(Box<dyn Iterator<Item = Record> + Send>);
 
 impl Records {
     pub fn of(objects: &Objects) -> Records {
-        let all = objects.by_name.frozen().flat_map(|(name, object)| records(name, &object));
+        let all = objects.by_name.iter_snapshot().flat_map(|(name, object)| records(name, &object));
         Records(Box::new(once(Record::Time(objects.now)).chain(all)))
     }
 }
@@ -76,21 +76,21 @@ fn records(name: Bytes, object: &Object) -> Box<dyn Iterator<Item = Record> + Se
             Box::new(lease.map(|lease| Record::Lock(name, lease.token, lease.end)).into_iter())
         }
         Object::Table(kind, pairs) => {
-            let pairs = pairs.frozen().map(|(key, value)| Record::Pair(key, value));
+            let pairs = pairs.iter_snapshot().map(|(key, value)| Record::Pair(key, value));
             Box::new(once(Record::Collection(name, *kind)).chain(pairs))
         }
         Object::Sequence(kind, items, lent) => {
-            let lent = lent.frozen().map(|(receipt, item)| Record::Lent(receipt, item));
+            let lent = lent.iter_snapshot().map(|(receipt, item)| Record::Lent(receipt, item));
             Box::new(
                 once(Record::Collection(name, *kind))
-                    .chain(items.frozen().map(Record::Item))
+                    .chain(items.iter_snapshot().map(Record::Item))
                     .chain(lent),
             )
         }
     }
 }
 
-/// Returns `None` if the bytes are no chunk that can come next.
+/// Restores one snapshot chunk. Returns `None` if the chunk is malformed or out of order.
 pub fn restore(objects: &mut Objects, chunk: &[u8]) -> Option<()> {
     for record in wire::decode::<Vec<Record>>(chunk)? {
         match record {
@@ -99,7 +99,7 @@ pub fn restore(objects: &mut Objects, chunk: &[u8]) -> Option<()> {
             Record::Lock(name, token, end) => {
                 append(objects, name, Object::Lock(Some(Lease { token, end })))?;
             }
-            Record::Collection(name, kind) => append(objects, name, Object::blank(kind))?,
+            Record::Collection(name, kind) => append(objects, name, Object::initial(kind))?,
             Record::Pair(key, value) => {
                 let Object::Table(_, pairs) = last(objects)? else { return None };
                 pairs.put(key, Some(value));

@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
-use super::Tested;
+use super::TestResult;
 use super::cluster::{Cluster, LONG};
 use crate::batteries::Error;
 
@@ -31,7 +31,7 @@ async fn despite_cancellations<F: Future>(call: impl Fn() -> F) -> F::Output {
 }
 
 #[tokio::test]
-async fn cancelled_calls_neither_lose_nor_repeat_nor_reorder_items() -> Tested {
+async fn cancelled_calls_neither_lose_nor_repeat_nor_reorder_items() -> TestResult {
     let cluster = Cluster::of(1).await;
     let batteries = cluster.batteries(0);
     // An item that is too long for a session to remember is removed by another command.
@@ -54,7 +54,7 @@ async fn cancelled_calls_neither_lose_nor_repeat_nor_reorder_items() -> Tested {
 }
 
 #[tokio::test]
-async fn a_cancelled_acquisition_frees_only_its_own_lock() -> Tested {
+async fn a_cancelled_acquisition_frees_only_its_own_lock() -> TestResult {
     let cluster = Cluster::of(1).await;
     let lock = cluster.batteries(0).lock("lock");
     let acquire = || lock.acquire_within(LONG, Duration::ZERO);
@@ -67,7 +67,7 @@ async fn a_cancelled_acquisition_frees_only_its_own_lock() -> Tested {
 }
 
 #[tokio::test]
-async fn a_shutdown_waits_until_the_item_is_back() -> Tested {
+async fn a_shutdown_waits_until_the_item_is_back() -> TestResult {
     let mut cluster = Cluster::of(1).await;
     let queue = cluster.batteries(0).queue::<u8>("q");
     queue.push(&1).await?;
@@ -81,7 +81,7 @@ async fn a_shutdown_waits_until_the_item_is_back() -> Tested {
 }
 
 #[tokio::test]
-async fn a_pop_that_gives_up_without_a_majority_loses_nothing() -> Tested {
+async fn a_pop_that_gives_up_without_a_majority_loses_nothing() -> TestResult {
     let mut cluster = Cluster::of(2).await;
     let leader = cluster.leader().await;
     let batteries = cluster.batteries(leader);

@@ -1,11 +1,11 @@
-//! The handles, on nodes that stop and start again.
+//! Tests of the object handles, on nodes that stop and restart.
 
 use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::Tested;
+use super::TestResult;
 use crate::batteries::{Batteries, Error, Kind, MAX_NAME, MAX_VALUE, Objects};
 use crate::testing::{TypedCluster, typed_cluster};
 use crate::{Handle, Node, Role, Untyped};
@@ -13,7 +13,7 @@ use crate::{Handle, Node, Role, Untyped};
 pub const TIMEOUT: Duration = Duration::from_millis(500);
 /// Longer than anything takes on a busy machine.
 pub const LONG: Duration = Duration::from_secs(60);
-const MOMENT: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 pub struct Cluster(TypedCluster<Untyped>);
 
@@ -36,7 +36,7 @@ impl Cluster {
         loop {
             match self.0.nodes.iter().position(leads) {
                 Some(number) => return number,
-                None => sleep(MOMENT).await,
+                None => sleep(POLL_INTERVAL).await,
             }
         }
     }
@@ -51,7 +51,7 @@ impl Cluster {
 }
 
 #[tokio::test]
-async fn the_loss_of_the_leader_loses_and_repeats_nothing() -> Tested {
+async fn the_loss_of_the_leader_loses_and_repeats_nothing() -> TestResult {
     let cluster = Cluster::of(3).await;
     let leader = cluster.leader().await;
     let batteries = cluster.batteries((leader + 1) % 3);
@@ -80,7 +80,7 @@ async fn the_loss_of_the_leader_loses_and_repeats_nothing() -> Tested {
 }
 
 #[tokio::test]
-async fn a_write_that_outlasts_the_timeout_takes_effect_once() -> Tested {
+async fn a_write_that_outlasts_the_timeout_takes_effect_once() -> TestResult {
     let mut cluster = Cluster::of(2).await;
     let leader = cluster.leader().await;
     let counter = cluster.batteries(leader).counter("c");
@@ -95,7 +95,7 @@ async fn a_write_that_outlasts_the_timeout_takes_effect_once() -> Tested {
 }
 
 #[tokio::test]
-async fn without_a_majority_nothing_is_read_and_errors_tell_the_truth() -> Tested {
+async fn without_a_majority_nothing_is_read_and_errors_tell_the_truth() -> TestResult {
     let mut cluster = Cluster::of(2).await;
     let leader = cluster.leader().await;
     let batteries = cluster.batteries(leader);
@@ -119,7 +119,7 @@ async fn without_a_majority_nothing_is_read_and_errors_tell_the_truth() -> Teste
 }
 
 #[tokio::test]
-async fn a_node_starts_again_from_its_snapshot_and_log() -> Tested {
+async fn a_node_starts_again_from_its_snapshot_and_log() -> TestResult {
     let mut cluster = Cluster::of(1).await;
     let before = cluster.batteries(0);
     before.counter("counter").set(-5).await?;
@@ -145,7 +145,7 @@ async fn a_node_starts_again_from_its_snapshot_and_log() -> Tested {
 }
 
 #[tokio::test]
-async fn a_lease_ends_while_nobody_writes() -> Tested {
+async fn a_lease_ends_while_nobody_writes() -> TestResult {
     let cluster = Cluster::of(1).await;
     let (lock, lease) = (cluster.batteries(0).lock("lock"), Duration::from_millis(200));
     let begun = Instant::now();
@@ -158,7 +158,7 @@ async fn a_lease_ends_while_nobody_writes() -> Tested {
 }
 
 #[tokio::test]
-async fn calls_that_wait_write_nothing_and_outlast_the_leader() -> Tested {
+async fn calls_that_wait_write_nothing_and_outlast_the_leader() -> TestResult {
     let cluster = Cluster::of(3).await;
     let leader = cluster.leader().await;
     let [one, other] = [1, 2].map(|next| cluster.batteries((leader + next) % 3));
@@ -181,7 +181,7 @@ async fn calls_that_wait_write_nothing_and_outlast_the_leader() -> Tested {
 }
 
 #[tokio::test]
-async fn a_taken_item_returns_unless_it_is_acknowledged_in_time() -> Tested {
+async fn a_taken_item_returns_unless_it_is_acknowledged_in_time() -> TestResult {
     let cluster = Cluster::of(1).await;
     let (queue, long) = (cluster.batteries(0).queue::<String>("q"), "x".repeat(5000));
     queue.push(&long).await?;
@@ -193,7 +193,7 @@ async fn a_taken_item_returns_unless_it_is_acknowledged_in_time() -> Tested {
 }
 
 #[tokio::test]
-async fn a_new_test_cluster_can_do_without_any_node_at_once() -> Tested {
+async fn a_new_test_cluster_can_do_without_any_node_at_once() -> TestResult {
     for lost in 0..3 {
         let cluster = crate::testing::cluster(3, Objects::default()).await?;
         cluster.nodes[lost].shutdown().await?;
@@ -204,11 +204,11 @@ async fn a_new_test_cluster_can_do_without_any_node_at_once() -> Tested {
 }
 
 #[tokio::test]
-async fn concurrent_updates_all_count() -> Tested {
+async fn concurrent_updates_all_count() -> TestResult {
     let cluster = Cluster::of(1).await;
     let map = cluster.batteries(0).map::<u8, u8>("map");
     let mut updates = JoinSet::new();
-    // More than may be under way at once.
+    // Start more updates than may be in flight at once.
     for number in 0..100 {
         let map = map.clone();
         updates
@@ -220,7 +220,7 @@ async fn concurrent_updates_all_count() -> Tested {
 }
 
 #[tokio::test]
-async fn mistakes_get_their_errors() -> Tested {
+async fn mistakes_get_their_errors() -> TestResult {
     let cluster = Cluster::of(1).await;
     let batteries = cluster.batteries(0);
     let (counter, list) = (batteries.counter("a"), batteries.list::<String>("a"));
@@ -244,7 +244,7 @@ async fn mistakes_get_their_errors() -> Tested {
 }
 
 #[tokio::test]
-async fn the_largest_names_keys_and_values_fit() -> Tested {
+async fn the_largest_names_keys_and_values_fit() -> TestResult {
     let cluster = Cluster::of(1).await;
     let map = cluster.batteries(0).map::<String, String>(&"n".repeat(MAX_NAME));
     let [a, b] = ["a", "b"].map(|letter| letter.repeat(MAX_VALUE - 5));

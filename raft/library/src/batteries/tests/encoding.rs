@@ -8,10 +8,10 @@ use crate::StateMachine;
 use crate::batteries::wire::{self, ItemPosition, Write};
 use crate::batteries::{Kind, Objects, value};
 
-/// A command, its bytes, and those of its reply.
+/// A test case: an object's kind and name, a write, its encoded bytes, and the encoded reply.
 type Row = (Kind, &'static str, Write, &'static [u8], &'static [u8]);
 
-/// The row with the number n, from zero, is applied at the index and time n.
+/// Returns the test cases. Row n, counting from zero, is applied at index n and time n.
 #[rustfmt::skip]
 pub fn log() -> Vec<Row> {
     use Kind::{Counter, List, Lock, Map, Queue, Set};
@@ -50,7 +50,7 @@ fn commands_replies_and_snapshots_keep_their_bytes() {
     }
     assert_eq!(chunks(objects.snapshot()), [SNAPSHOT]);
     assert_eq!(restored(&[SNAPSHOT.to_vec()]).digest(), objects.digest());
-    assert_eq!((wire::MAX_NAME, wire::MAX_VALUE, wire::MAX_TAKEN), (1024, 1 << 20, 1024));
+    assert_eq!((wire::MAX_NAME, wire::MAX_VALUE, wire::MAX_TAKEN_BYTES), (1024, 1 << 20, 1024));
 }
 
 #[test]

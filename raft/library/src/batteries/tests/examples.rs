@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use super::Tested;
+use super::TestResult;
 use crate as raft;
 use crate::batteries::{Change, Error};
 
 #[tokio::test]
-async fn the_examples_run() -> Tested {
+async fn the_examples_run() -> TestResult {
     use raft::batteries::{Batteries, Objects};
 
     let cluster = raft::testing::cluster(3, Objects::default()).await?;

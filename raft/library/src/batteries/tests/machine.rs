@@ -1,4 +1,4 @@
-//! The state machine by itself.
+//! Tests of the state machine alone, without a node.
 
 use std::collections::BTreeMap;
 

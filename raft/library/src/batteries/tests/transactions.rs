@@ -5,15 +5,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::task::JoinSet;
 
-use super::Tested;
+use super::TestResult;
 use super::cluster::{Cluster, LONG};
 use super::machine::{at, chunks, restored};
-use crate::batteries::wire::commit::{Commit, Priority, Verdict, fingerprint, reservation};
+use crate::batteries::wire::commit::{Commit, CommitOutcome, Priority, fingerprint, reservation};
 use crate::batteries::wire::{self, Read, Refusal, Write};
 use crate::batteries::{Batteries, Change, Error, Kind, MAX_ATTEMPTS, MAX_VALUE, Objects};
 use crate::{Level, StateMachine};
 
-/// A commit that sets the key `k`, and expects that to be absent or not.
+/// Returns a commit that sets the key `k`, on the condition that it is absent, or that it is
+/// present.
 fn setting(expects_absent: bool, priority: Option<Priority>) -> Vec<u8> {
     let (map, key) = (Bytes::from("m"), Bytes::from("k"));
     let read =
@@ -32,7 +33,7 @@ fn aged(age: u64) -> Option<Priority> {
     Some(Priority { age: Some(age), release: names.clone(), reserve: names, lease: 10 })
 }
 
-fn apply(objects: &mut Objects, time: u64, command: &[u8]) -> Result<Verdict, Refusal> {
+fn apply(objects: &mut Objects, time: u64, command: &[u8]) -> Result<CommitOutcome, Refusal> {
     let mut reply = Vec::new();
     objects.advance(at(time));
     objects.apply(at(time), command, &mut reply);
@@ -52,13 +53,13 @@ fn a_commit_keeps_its_bytes_and_needs_its_level() {
     objects.raise_level(Level(13));
     assert_eq!(apply(&mut objects, 1, &command), Err(Refusal::NotUnderstood));
     objects.raise_level(Level::FOURTEENTH);
-    assert_eq!(apply(&mut objects, 2, &command), Ok(Verdict::Committed));
+    assert_eq!(apply(&mut objects, 2, &command), Ok(CommitOutcome::Committed));
 }
 
 #[test]
 fn a_reservation_holds_back_only_younger_transactions_and_ends() {
     let conflict = |age, blocker: Option<u64>| {
-        Ok(Verdict::Conflict { age, blocker: blocker.map(|it| (it, reserved())) })
+        Ok(CommitOutcome::Conflict { age, blocker: blocker.map(|it| (it, reserved())) })
     };
     let mut objects = Objects::default();
     objects.raise_level(Level::FOURTEENTH);
@@ -70,13 +71,13 @@ fn a_reservation_holds_back_only_younger_transactions_and_ends() {
     assert_eq!(apply(&mut objects, 4, &setting(true, aged(5))), conflict(5, Some(4)));
     assert_eq!(apply(&mut objects, 5, &setting(true, None)), conflict(at(5).revision(), Some(4)));
     let mut expired = objects.clone();
-    assert_eq!(apply(&mut expired, 13, &setting(true, None)), Ok(Verdict::Committed));
-    assert_eq!(apply(&mut objects, 6, &setting(true, aged(4))), Ok(Verdict::Committed));
+    assert_eq!(apply(&mut expired, 13, &setting(true, None)), Ok(CommitOutcome::Committed));
+    assert_eq!(apply(&mut objects, 6, &setting(true, aged(4))), Ok(CommitOutcome::Committed));
     assert_eq!(objects.next_due(), None);
 }
 
 #[tokio::test]
-async fn every_kind_of_read_is_checked_however_the_function_ends() -> Tested {
+async fn every_kind_of_read_is_checked_however_the_function_ends() -> TestResult {
     let cluster = Cluster::of(1).await;
     let batteries = cluster.batteries(0);
     let (map, marks) = (batteries.map::<u8, u8>("map"), batteries.map::<u8, u8>("marks"));
@@ -104,7 +105,7 @@ async fn every_kind_of_read_is_checked_however_the_function_ends() -> Tested {
 }
 
 #[tokio::test]
-async fn a_transaction_sees_its_own_writes_and_fails_as_a_whole() -> Tested {
+async fn a_transaction_sees_its_own_writes_and_fails_as_a_whole() -> TestResult {
     let cluster = Cluster::of(1).await;
     let batteries = cluster.batteries(0);
     let map = batteries.map::<u8, String>("map");
@@ -154,7 +155,7 @@ async fn increment(batteries: &Batteries) -> Result<u32, Error> {
 }
 
 #[tokio::test]
-async fn a_hot_key_starves_nobody_and_survives_its_leader() -> Tested {
+async fn a_hot_key_starves_nobody_and_survives_its_leader() -> TestResult {
     let cluster = Cluster::of(3).await;
     let leader = cluster.leader().await;
     let (mut workers, busy) = (JoinSet::new(), cluster.batteries(leader));
@@ -182,13 +183,13 @@ async fn a_hot_key_starves_nobody_and_survives_its_leader() -> Tested {
     let last = increment(&cluster.batteries((leader + 1) % 3)).await? - 1;
     counts.sort_unstable();
     assert!(counts.is_sorted_by(|one, next| one < next));
-    // The rival may not have learned of its last one.
+    // The rival may not have learned the outcome of its last increment.
     assert!(matches!(last as usize - counts.len(), 0 | 1), "{last} {counts:?}");
     Ok(())
 }
 
 #[tokio::test]
-async fn a_watch_shows_the_effective_writes_of_its_map() -> Tested {
+async fn a_watch_shows_the_effective_writes_of_its_map() -> TestResult {
     let cluster = Cluster::of(1).await;
     let batteries = cluster.batteries(0);
     let (map, other) = (batteries.map::<u8, u8>("map"), batteries.map::<u8, u8>("other"));
@@ -210,7 +211,7 @@ async fn a_watch_shows_the_effective_writes_of_its_map() -> Tested {
 }
 
 #[tokio::test]
-async fn without_a_majority_timeouts_hold_and_a_lock_is_reported_lost() -> Tested {
+async fn without_a_majority_timeouts_hold_and_a_lock_is_reported_lost() -> TestResult {
     let cluster = Cluster::of(3).await;
     let batteries = Batteries::new(cluster.node(0)).with_patience(Duration::MAX);
     let (lock, short) = (batteries.lock("lock"), Duration::from_millis(100));

@@ -8,9 +8,10 @@ use siphasher::{sip, sip128};
 
 use super::{Kind, Read};
 
-/// Maximum number of reads in a transaction. Each page of a scan is one.
+/// Maximum number of reads in a transaction. Each page of a scan counts as one read.
 pub const MAX_READS: usize = 10_000;
-/// Maximum size of the replies to those reads, in bytes. Every node repeats them at the commit.
+/// Maximum total size of the replies to a transaction's reads, in bytes. Every node repeats the
+/// reads when it applies the commit.
 pub const MAX_BYTES_READ: usize = 16 << 20;
 /// Maximum number of keys that a transaction writes.
 pub const MAX_WRITES: usize = 10_000;
@@ -32,29 +33,30 @@ pub struct Commit {
     pub priority: Option<Priority>,
 }
 
-/// What a transaction does to get through after a conflict.
+/// The reservations by which a transaction avoids starvation after a conflict.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Priority {
-    /// The revision of its first failed commit, if it has sent one. The lowest is the oldest.
+    /// The revision of the transaction's first failed commit with a priority, if any. Lower means
+    /// older.
     pub age: Option<u64>,
-    /// The reservations that its previous attempt has asked for.
+    /// The reservations to release, which the previous attempt requested.
     pub release: Vec<Bytes>,
-    /// Those that it takes if this attempt fails too.
+    /// The reservations to take if this attempt fails too.
     pub reserve: Vec<Bytes>,
-    /// Their lease in microseconds.
+    /// The lease of the new reservations, in microseconds.
     pub lease: u64,
 }
 
 /// The reply to a [`Commit`].
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Verdict {
+pub enum CommitOutcome {
     Committed,
     /// Nothing was written. A `blocker` is the age of an older transaction, and its reservation.
     Conflict {
         age: u64,
         blocker: Option<(u64, Bytes)>,
     },
-    /// Nothing was written, because the object with this name is no map.
+    /// Nothing was written, because the object with this name is not a map.
     WrongKind(Bytes, Kind),
 }
 
@@ -62,8 +64,9 @@ pub fn fingerprint(reply: &[u8]) -> (u64, u64) {
     sip128::SipHasher13::new().hash(reply).as_u64()
 }
 
-/// Returns the name of the lock that reserves a key, or a whole map. No user's name is such a name,
-/// since it is not UTF-8. If two keys share one, a transaction merely waits for another.
+/// Returns the name of the lock that reserves a key, or a whole map. The name is not valid UTF-8,
+/// so it cannot clash with a user's. If the hashes of two keys collide, a transaction merely waits
+/// for another.
 pub fn reservation(map: &[u8], key: Option<&Bytes>) -> Bytes {
     let mut hasher = sip::SipHasher13::new_with_keys(map.len() as u64, key.is_some().into());
     hasher.write(map);

@@ -8,9 +8,9 @@ use library::{
     At, Chunks, DigestSteps, Error, Handle, LogTime, Node, StateMachine, Unreadable, Untyped,
 };
 
-use crate::cluster::{Site, ready, shut_down, until};
+use crate::cluster::{Site, ready, shut_down, wait_until};
 
-/// The places at which a machine and its copies fail.
+/// The names of the points at which a state machine and its copies fail.
 #[derive(Clone, Default)]
 pub struct Faults(Arc<Mutex<Vec<&'static str>>>);
 
@@ -28,7 +28,7 @@ impl Faults {
     }
 }
 
-/// Keeps the bytes of all commands, without their padding of spaces.
+/// A state machine that records the bytes of all commands, without their padding of spaces.
 pub struct Tape {
     bytes: Vec<u8>,
     faults: Faults,
@@ -146,7 +146,7 @@ impl Rig {
         nodes
     }
 
-    /// Leaves stopped nodes, each with a snapshot of `abc`.
+    /// Returns a stopped cluster in which each node has a snapshot of `abc`.
     pub async fn with_snapshots(nodes: usize) -> Rig {
         let rig = Rig::new(nodes);
         let nodes = rig.start_all().await;
@@ -168,7 +168,7 @@ impl Rig {
 }
 
 pub async fn warned(node: &Handle<Untyped>, kind: &str) -> String {
-    until(kind, async || warning(node, kind)).await
+    wait_until(kind, async || warning(node, kind)).await
 }
 
 pub fn warning(node: &Handle<Untyped>, kind: &str) -> Option<String> {
