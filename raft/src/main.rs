@@ -2,7 +2,8 @@
 
 use std::process::ExitCode;
 
-/// Nine per cent more writes than with glibc's; its version 3 and jemalloc are slower.
+/// The allocator, mimalloc 2, gives 9% more writes than glibc's. mimalloc 3 and jemalloc are
+/// slower.
 #[global_allocator]
 static ALLOCATOR: allocator::MiMalloc = allocator::MiMalloc;
 

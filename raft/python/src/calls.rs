@@ -1,11 +1,11 @@
 //! Sends the calls of replicated methods to the cluster.
 //!
-//! The calls that arrive while one batch is under way form the next batch. A batch of commands is
-//! one command of a session. So calls are applied once and in order, and share a log entry, a sync
-//! and one acquisition of the GIL.
+//! The calls that arrive while one batch is in flight form the next batch. A batch of commands is
+//! proposed as one command of a session, so calls are applied once and in order, and share a log
+//! entry, a sync and one acquisition of the GIL.
 //!
-//! The leader's reply completes the commands, since the local replica may run another program. The
-//! [results](crate::results) that it computes supply what that reply lacks.
+//! The leader's reply completes the commands, since the local replica may run a different version.
+//! The local replica's [results](crate::results) supply whatever that reply lacks.
 
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher, RandomState};
@@ -24,17 +24,19 @@ use crate::results::{self, Computed, Reply};
 use crate::values::NEW_TYPES;
 use crate::{lock, pack};
 
-/// The first byte of a batch. MessagePack never uses it, so no request of the batteries has it.
+/// The first byte of a batch. MessagePack never uses it, so no request of the batteries starts with
+/// it.
 const BATCH_TAG: u8 = 0xc1;
 /// Maximum size of one call, which leaves room for the batch around it.
 pub const MAX_CALL: usize = raft::MAX_COMMAND - 1024;
-/// A batch runs without interruption, so it is limited to this many calls and bytes.
+/// Maximum number of calls, and of bytes, in a batch. Batches are limited because they run without
+/// interruption.
 const MAX_BATCH: (usize, usize) = (1024, 1 << 20);
-/// It also ends with the call that takes its estimated time above this.
+/// A batch also ends with the call that takes its estimated running time above this.
 const MAX_BATCH_TIME: Duration = Duration::from_millis(50);
-/// Time after which an unused session is replaced, long before the cluster ends it.
+/// Time after which an idle session is replaced, long before the cluster expires it.
 const MAX_IDLE: Duration = Duration::from_secs(600);
-/// Time between two attempts.
+/// Delay between retries.
 const PAUSE: Duration = Duration::from_millis(20);
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -43,7 +45,7 @@ pub struct Call {
     pub arguments: Bytes,
 }
 
-/// Calls as the log stores them. The fields must keep their order.
+/// A batch of calls, as stored in the log. The fields must keep their order.
 #[derive(Serialize, Deserialize)]
 pub struct Batch {
     /// A random number by which the sender recognizes its batch.
@@ -52,7 +54,7 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// Returns `None` for a request of the batteries.
+    /// Decodes a batch. Returns `None` if the bytes are a request of the batteries instead.
     pub fn decode(bytes: &[u8]) -> Option<Result<Batch, rmp_serde::decode::Error>> {
         bytes.strip_prefix(&[BATCH_TAG]).map(rmp_serde::from_slice)
     }
@@ -66,14 +68,17 @@ pub struct Request {
     pub call: Call,
     /// The version of the application that has introduced the method.
     pub since: u32,
-    /// The arguments have a type of level 14, and the cluster is not known to have reached that.
+    /// Whether the arguments contain a type that needs level 14, which the cluster is not known to
+    /// have reached.
     pub needs_level: bool,
-    /// When the caller is told of a failure; `None` once it was told that the outcome is late.
+    /// The time at which the call times out. `None` once the caller has been told that the outcome
+    /// is late.
     pub deadline: Option<Instant>,
     pub promise: Promise,
 }
 
-/// The batches of this node that are under way, by their ids. Whoever removes one completes it.
+/// This node's batches that are in flight, by id. Whoever removes a batch must complete its
+/// requests.
 #[derive(Clone, Default)]
 pub struct InFlight(Arc<Mutex<HashMap<u64, Flight>>>);
 
@@ -94,7 +99,7 @@ impl InFlight {
         requests.zip(outcomes).for_each(|(request, outcome)| request.promise.fulfill(outcome));
     }
 
-    /// Keeps the local replica's results, if the batch is one of this node.
+    /// Records the local replica's results, if the batch was sent by this node.
     pub fn on_applied(&self, id: u64, results: Vec<Computed>) {
         if let Some(flight) = lock(&self.0).get_mut(&id) {
             flight.own = results;
@@ -119,12 +124,13 @@ impl InFlight {
     }
 }
 
-/// The time that a call of each method has lately taken on this node.
+/// An estimate of how long a call of each method takes on this node, based on recent calls.
 #[derive(Clone, Default)]
 pub struct CallTimes(Arc<Mutex<HashMap<Arc<str>, Duration>>>);
 
 impl CallTimes {
-    /// Learns from a batch. Its calls share the time in proportion to their estimates.
+    /// Updates the estimates from a batch's running time, which is divided among its calls in
+    /// proportion to their previous estimates.
     pub fn record(&self, calls: &[Call], took: Duration) {
         let mut times = lock(&self.0);
         let runs = || calls.chunk_by(|one, other| one.method == other.method);
@@ -139,7 +145,7 @@ impl CallTimes {
     }
 }
 
-/// Each kind of call has a queue of its own, so that none waits for another kind.
+/// The kind of a call. Each kind has its own queue, so that no call waits for one of another kind.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Kind {
     Command,
@@ -157,7 +163,7 @@ pub struct Sender {
     version: u32,
     arrivals: UnboundedReceiver<Request>,
     queue: VecDeque<Request>,
-    /// The id of the present batch.
+    /// The id of the current batch.
     id: u64,
     /// The session, and when it was last used.
     session: Option<(TypedSession<Untyped>, Instant)>,
@@ -232,14 +238,15 @@ impl Sender {
         Ok(())
     }
 
-    /// Fails the queued calls of methods that not all members have yet.
+    /// Fails the queued calls of methods that some members do not have yet.
     async fn refuse_new_methods(&mut self) -> Result<(), ProposeError> {
         let needed = self.queue.iter().take(MAX_BATCH.0).map(|request| request.since).max();
         let reached = |node: &Handle<Untyped>| node.version().unwrap_or(1);
         let Some(needed) = needed.filter(|needed| *needed > reached(&self.node)) else {
             return Ok(());
         };
-        // Unlike a refusal, an unavailable cluster is worth waiting for.
+        // Check availability first: an unavailable cluster is worth waiting for, but a refusal is
+        // final.
         self.node.read_barrier().await?;
         if let Err(cause) = self.node.require_version(needed).await {
             let reached = reached(&self.node);
@@ -248,7 +255,7 @@ impl Sender {
         Ok(())
     }
 
-    /// Moves the first requests of the queue into flight, and returns their encoded batch.
+    /// Marks the first requests of the queue as in flight, and returns their encoded batch.
     fn next_batch(&mut self) -> Option<Bytes> {
         let (mut requests, mut size, mut time) = (Vec::new(), 0, Duration::ZERO);
         let call_times = lock(&self.call_times.0);
@@ -283,7 +290,8 @@ impl Sender {
         self.node.query(batch, Consistency::Stale).await.map(drop)
     }
 
-    /// Completes the batch, or returns an error if it was not applied and never will be.
+    /// Proposes a batch and completes its requests. Returns an error if it was not applied and
+    /// never will be.
     async fn propose(&mut self, batch: Bytes) -> Result<(), ProposeError> {
         let mut session = match self.session.take() {
             Some((session, used)) if used.elapsed() < MAX_IDLE => session,
@@ -327,7 +335,8 @@ impl Sender {
         let prefers_own = self.version > 1 && self.node.version() < Some(self.version);
         let wants_own = prefers_own || reply.iter().flatten().any(results::is_exception);
         let mut trusts_own = true;
-        // After a barrier, the replica has applied the batch, and has agreed with the leader.
+        // After a read barrier, the local replica has applied the batch, and its results agree with
+        // the leader's.
         while (is_incomplete || (wants_own && !self.in_flight.is_applied(self.id)))
             && let Err(cause) = self.node.read_barrier().await
         {
@@ -365,7 +374,8 @@ impl Sender {
         }
     }
 
-    /// Tells the callers of the present batch whose deadlines have passed that it is still open.
+    /// Tells each caller in the current batch whose deadline has passed that the outcome is still
+    /// unknown.
     fn postpone(&self) {
         let now = Instant::now();
         let mut flights = lock(&self.in_flight.0);
@@ -407,7 +417,7 @@ fn is_permanent(cause: &ProposeError) -> bool {
     has_ended(cause) || matches!(cause, ProposeError::Witness(_))
 }
 
-/// Describes why a call has had no effect.
+/// Returns the exception and the message for a call that had no effect.
 async fn refusal(node: &Handle<Untyped>, cause: &ProposeError) -> (Failure, String) {
     let why = match cause {
         _ if has_ended(cause) => return (Failure::Stopped, stop_cause(node.ended().await)),
@@ -424,7 +434,8 @@ pub fn stop_cause(ended: Result<(), raft::Error>) -> String {
     match ended {
         Ok(()) => "the node has stopped".to_owned(),
         Err(error) => {
-            // The machine reports a fatal exception by unwinding, which is no panic to Python users.
+            // Strip the panic prefix: the state machine reports a fatal exception by unwinding, but
+            // to Python users it is not a panic.
             let cause = error.to_string();
             let cause = cause.split_once("' panicked: ").map_or(&*cause, |(_, message)| message);
             format!("the node has stopped: {cause}")

@@ -1,9 +1,10 @@
-//! The time of day that `raft.now()` shows: from level 14 on, the median of the voters' wall clocks.
-//! Log time will not do, since it keeps the error of a clock from when the cluster was formed.
+//! The wall-clock time that `raft.now()` returns: from level 14 on, the median of the voters' wall
+//! clocks. Log time is unsuitable, since it keeps any error that a clock had when the cluster was
+//! formed.
 
 use raft::LogTime;
 
-/// A function of the log, so all nodes agree on it.
+/// The replicated clock. It depends only on the log, so all nodes agree on it.
 #[derive(Default)]
 pub struct Clock {
     /// Number of microseconds by which the wall clocks are ahead of log time.
@@ -21,7 +22,7 @@ impl Clock {
             .max(shown.saturating_add(time.saturating_sub(then) / 2))
     }
 
-    /// Begins to follow the wall clocks, unless it does already.
+    /// Starts following the wall clocks, if this clock does not already.
     pub fn follow_wall_clocks(&mut self, time: LogTime) {
         self.corrected.get_or_insert((time.0, time.0));
     }

@@ -32,7 +32,7 @@ mod _native {
     };
 }
 
-/// Locks a mutex whose content is consistent between any two statements.
+/// Locks a mutex, ignoring poisoning. Its content must be consistent between any two statements.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -9,7 +9,7 @@ use log::{Level, LevelFilter, Log, Metadata, Record};
 
 use crate::lock;
 
-/// Further records are dropped until Python has caught up.
+/// Maximum number of queued records. Further ones are dropped until Python has caught up.
 const MAX_QUEUED: usize = 10_000;
 
 /// A level of Python's `logging`, and a message.
@@ -57,7 +57,8 @@ pub fn wait(is_closed: &AtomicBool) {
     drop(lines.unwrap_or_else(PoisonError::into_inner));
 }
 
-/// Removes all lines. The caller holds the GIL, so lines stay queued while Python cannot run.
+/// Removes and returns all queued lines. The caller holds the GIL, so lines stay queued while
+/// Python cannot run.
 pub fn take() -> Vec<Line> {
     lock(&QUEUE.lines).drain(..).map(|(_, line)| line).collect()
 }
@@ -69,7 +70,7 @@ pub fn close(is_closed: &AtomicBool) {
     QUEUE.changed.notify_all();
 }
 
-/// Returns whether a line has waited for this long.
+/// Returns whether the oldest queued line has waited for at least `limit`.
 pub fn is_stalled(limit: Duration) -> bool {
     lock(&QUEUE.lines).front().is_some_and(|(queued, _)| queued.elapsed() >= limit)
 }

@@ -27,21 +27,22 @@ mod exceptions {
     pyo3::import_exception!(raft_library._replicated, Unreadable);
 }
 
-/// The method of a call that the leader could not read. Its arguments are the reason.
+/// The method name that marks a call that the leader could not decode. The arguments hold the
+/// reason.
 const REFUSED: &str = "";
 
-/// What all machines of a node share.
+/// The data shared by all state machines of a node.
 pub struct Shared {
     /// The `Runner` of `_replicated.py`, which calls the user's class.
     pub runner: Py<PyAny>,
-    /// The version of that class.
+    /// The version of the user's class.
     pub version: u32,
     /// Whether the cluster is known to have reached level 14.
     pub has_level_14: AtomicBool,
     pub in_flight: InFlight,
     pub call_times: CallTimes,
     pub watchdog: Watchdog,
-    /// The batteries of the machine that applies the log.
+    /// The batteries of the state machine that currently applies the log.
     objects: Mutex<Weak<Mutex<Objects>>>,
 }
 
@@ -72,19 +73,23 @@ pub struct Machine {
     shared: Arc<Shared>,
     objects: Arc<Mutex<Objects>>,
     instance: Py<PyAny>,
-    /// The hashes of the instance as `__init__` has made it, which tell the defaults of its attributes.
+    /// The field hashes of the instance as `__init__` created it, which identify attributes that
+    /// have their default values.
     defaults: Arc<FieldHashes>,
-    /// Its hashes since its last method, so that the batteries' commands need no GIL.
+    /// The instance's field hashes, cached until its next method call, so that commands of the
+    /// batteries need no GIL.
     hashes: Cell<Arc<OnceLock<FieldHashes>>>,
-    /// Its bytes since its last method, while a digest holds them. A snapshot comes with a digest.
+    /// The encoded instance, cached until its next method call or until no digest holds it. A
+    /// snapshot, which comes with a digest, can then reuse it.
     encoded: RefCell<Weak<Vec<u8>>>,
     clock: Clock,
-    /// The last entry.
+    /// The position and time of the last applied entry.
     at: At,
     level: Level,
     version_in_force: u32,
     accepts_losses: bool,
-    /// The parts of a snapshot's state, until the last one has come, and its declaration.
+    /// The parts of the snapshot state being restored, collected until the last one arrives, and
+    /// the snapshot's declaration.
     restored: (Vec<u8>, Option<Vec<u8>>),
     why_unreadable: Option<String>,
 }
@@ -165,12 +170,12 @@ impl Machine {
         (self.clock.read(time) as f64 / 1e6, version)
     }
 
-    /// Lets transactions read this machine, instead of one that it has replaced.
+    /// Makes transactions read from this state machine, instead of the one that it has replaced.
     fn publish_objects(&self) {
         *lock(&self.shared.objects) = Arc::downgrade(&self.objects);
     }
 
-    /// Notes that the instance may change.
+    /// Invalidates the cached hashes and encoding, because the instance may change.
     fn forget_encoding(&self) {
         self.hashes.take();
         self.encoded.take();
@@ -183,7 +188,7 @@ impl Machine {
         Ok(state)
     }
 
-    /// Passes the instance to this method of the runner.
+    /// Calls the runner's `method` with the instance, and returns the resulting bytes.
     fn bytes_from(&self, method: &str) -> Result<Vec<u8>, String> {
         Python::attach(|py| {
             let state = self.shared.runner.call_method1(py, method, (&self.instance,));
@@ -192,7 +197,7 @@ impl Machine {
         })
     }
 
-    /// A failure here only causes the warning `digest-failed`.
+    /// Returns the digest of the instance. A failure here only causes the warning `digest-failed`.
     fn state_digest(&self) -> u64 {
         let state = self.encode_state().unwrap_or_else(|why| fail(why));
         // From level 14 on, only what `field_hashes` would confirm may count as a difference.
@@ -204,7 +209,7 @@ impl Machine {
     }
 }
 
-/// Why a batch was not run to its end.
+/// Why a batch was aborted.
 enum Stop {
     Unreadable(String),
     Fatal(String),
@@ -341,7 +346,7 @@ impl StateMachine for Machine {
         lock(&self.objects).is_due(query, now)
     }
 
-    /// A query of the user's class can compare `now()` with anything.
+    /// Always true, since a query of the user's class can compare `now()` with anything.
     fn has_untracked_deadlines(&self) -> bool {
         true
     }
@@ -442,7 +447,7 @@ fn report(py: Python<'_>, activity: &str, error: &PyErr) -> String {
     format!("{activity} has raised {error}")
 }
 
-/// Fails as the library expects it of a machine, by unwinding, but without Rust's panic message.
+/// Fails by unwinding, as the library expects of a state machine, but without Rust's panic message.
 fn fail(why: String) -> ! {
     panic::resume_unwind(Box::new(why))
 }

@@ -22,7 +22,7 @@ use crate::pending::{Failure, Outcome, Owner, Pending, Promise, Stopped};
 use crate::values::{NEW_TYPES, has_new_types};
 use crate::{lock, logs};
 
-/// Keeps deadlines within the range of `Instant`.
+/// Upper limit for timeouts, which keeps deadlines within the range of `Instant`.
 const MAX_TIMEOUT: Duration = Duration::from_secs(u32::MAX as u64);
 
 /// The arguments of `raft_library.start`.
@@ -82,11 +82,11 @@ pub fn check_deploy(py: Python<'_>, runner: Py<PyAny>, data: PathBuf) -> PyResul
     }
 }
 
-/// What exists once the library's node has started.
+/// The handles that exist once the library's node has started.
 struct Started {
     handle: Handle<Untyped>,
     batteries: Batteries,
-    /// One for each [`Kind`], in its order.
+    /// One sender for each [`Kind`], indexed by its discriminant.
     senders: [UnboundedSender<Request>; 3],
 }
 
@@ -107,7 +107,8 @@ impl State {
                 return Outcome::of(&());
             }
         };
-        // A transaction's function cannot await, so a wait for the node would stall its event loop.
+        // Use direct reads: a transaction's function cannot await, so waiting for the node would
+        // stall its event loop.
         let shared = Arc::clone(&self.shared);
         let batteries =
             Batteries::new(&handle).with_direct_reads(move |query| shared.query_objects(query));
@@ -129,7 +130,7 @@ impl State {
     }
 }
 
-/// The name, the address, whether it votes and whether it leads.
+/// A member's name and address, and whether it is a voter and the leader.
 type Member = (String, String, bool, bool);
 /// Whether the node leads, the term, the cluster's version, the members and the warnings.
 type Status = (bool, u64, u32, Vec<Member>, Vec<(&'static str, String)>);
@@ -322,7 +323,7 @@ impl Node {
         let handle = self.handle()?.clone();
         Ok(self.spawn(writes, async move {
             match operation.await {
-                // The batteries do not tell a stopped node from an unavailable cluster.
+                // The batteries do not distinguish a stopped node from an unavailable cluster.
                 Outcome::Failed(Failure::Unavailable, _)
                     if let Ok(ended) =
                         tokio::time::timeout(Duration::ZERO, handle.ended()).await =>
@@ -334,7 +335,8 @@ impl Node {
         }))
     }
 
-    /// Returns whether an encoded value must wait until the cluster's level is known.
+    /// Returns whether an encoded value needs level 14, which the cluster is not known to have
+    /// reached.
     fn needs_level(&self, value: &[u8]) -> bool {
         !self.has_level_14() && has_new_types(value)
     }

@@ -29,12 +29,13 @@ pub enum Operation {
     DictSize([(); 0]),
     QueuePut([Bytes; 1]),
     QueueGet([Option<f64>; 1]),
-    /// The lease and the timeout.
+    /// Leases an item. Contains the lease and the timeout.
     QueueTake(f64, Option<f64>),
-    /// The receipt, as [`QueueTake`](Operation::QueueTake) has encoded it.
+    /// Acknowledges an item. Contains the receipt that [`QueueTake`](Operation::QueueTake)
+    /// returned.
     QueueAcknowledge([Bytes; 1]),
     QueueSize([(); 0]),
-    /// The lease and the timeout.
+    /// Acquires the lock. Contains the lease and the timeout.
     LockAcquire(f64, Option<f64>),
     LockRenew(Token, f64),
     LockRenewUntilLost(Token, f64),
@@ -57,7 +58,7 @@ impl Operation {
         )
     }
 
-    /// Returns the encoded value that it stores, if there is one.
+    /// Returns the encoded value that the operation stores, if any.
     pub fn value(&self) -> Option<&Bytes> {
         use Operation::*;
         match self {
@@ -119,12 +120,12 @@ impl Operation {
     }
 }
 
-/// Negative times count as zero.
+/// Converts seconds to a duration. Negative times count as zero.
 pub fn duration(seconds: f64) -> Duration {
     Duration::try_from_secs_f64(seconds.max(0.0)).unwrap_or(Duration::MAX)
 }
 
-/// Returns a part of each entry, in order.
+/// Reads all entries of a map, and returns the sorted results of applying `part` to each.
 async fn items<T: Ord>(
     map: &Map<String, Bytes>,
     part: fn((String, Bytes)) -> T,

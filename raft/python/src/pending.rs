@@ -1,5 +1,5 @@
-//! The results of operations that are under way. They are set without the GIL, and a Python thread
-//! or an event loop waits for them.
+//! The results of operations in progress. They are set without the GIL, and a Python thread or an
+//! event loop waits for them.
 
 use std::io::{Read, Write};
 use std::os::fd::AsRawFd;
@@ -26,7 +26,8 @@ pub enum Outcome {
     /// The exception of a replicated method, and the lines that describe it.
     Raised(Py<PyAny>, String),
     Failed(Failure, String),
-    /// The timeout has passed without an outcome. The node keeps asking, and sets this slot.
+    /// The timeout has passed without an outcome. The node keeps asking, and stores the outcome in
+    /// this slot.
     Late(Arc<Slot>),
 }
 
@@ -38,7 +39,7 @@ pub enum Failure {
     Stopped,
     Unknown,
     ResultLost,
-    /// The command has raised an exception at the leader, but not here. The text describes it.
+    /// The command raised an exception on the leader, but not on this node. The text describes it.
     RaisedAtLeader,
     Type,
     Value,
@@ -84,10 +85,10 @@ pub struct Slot {
     /// The name of the replicated method, if one is called.
     method: Option<Arc<str>>,
     outcome: OnceLock<Outcome>,
-    /// The event loops that wait, each with the number by which it knows this slot.
+    /// The waiting event loops, each with the ticket by which it identifies this slot.
     subscribers: Mutex<Vec<(Py<Inbox>, u64)>>,
     is_set: Condvar,
-    /// The caller has got the outcome, or has given up the call.
+    /// Whether the caller has received the outcome, or has abandoned the call.
     is_read: AtomicBool,
 }
 
@@ -124,10 +125,11 @@ impl Slot {
     }
 }
 
-/// The duty to set an outcome. Dropping it sets one too, so nobody waits for a node that is gone.
+/// The sending side of an operation's outcome. Dropping it sets a failure, so that nobody waits for
+/// a node that is gone.
 pub struct Promise {
     slot: Arc<Slot>,
-    /// The operation may have changed the cluster's state.
+    /// Whether the operation may have changed the cluster's state.
     pub may_have_effect: bool,
 }
 
@@ -165,8 +167,8 @@ impl Drop for Promise {
     }
 }
 
-/// The process that has the threads behind an object. In a forked child they are missing, and their
-/// locks may be held forever.
+/// The id of the process that runs an object's threads. In a forked child those threads are
+/// missing, and their locks may be held forever.
 #[derive(Clone, Copy)]
 pub struct Owner(u32);
 
@@ -259,7 +261,8 @@ impl Inbox {
     fn deliver(&self, ticket: u64) {
         let mut tickets = lock(&self.tickets);
         if tickets.is_empty() {
-            // The socket never holds more than this byte, and both its ends are open.
+            // This cannot block or fail: the socket never holds more than this byte, and both ends
+            // are open.
             let _ = (&self.writer).write_all(&[0]);
         }
         tickets.push(ticket);

@@ -1,5 +1,6 @@
-//! The results of a batch of commands: how a reply holds them, and which one a caller gets. The
-//! leader's result is binding, but only the caller's own replica has the object of an exception.
+//! The results of a batch of commands: how they are encoded in a reply, and which one a caller
+//! gets. The leader's result is authoritative, but only the caller's own replica has an exception's
+//! Python object.
 
 use bytes::Bytes;
 use pyo3::prelude::*;
@@ -8,10 +9,10 @@ use raft::untyped::{Agreement, FieldHashes, FieldPath};
 use crate::pending::{Failure, Outcome};
 use crate::values::hashes;
 
-/// Begins an exception in a reply, from level 14 on. The class's module, its name and the message
-/// follow, each in a line. MessagePack never uses the first byte.
+/// The prefix of an exception in a reply, from level 14 on. The class's module, its name and the
+/// message follow, one per line. MessagePack never uses the first byte.
 const RAISED: &[u8] = b"\xc1r";
-/// Begins the reason why the leader has refused a call.
+/// The prefix of the reason why the leader refused a call.
 const REFUSED: &[u8] = b"\xc1x";
 /// Maximum size of the results in a reply. The caller's own replica supplies the others.
 const MAX_REPLY: usize = 64 << 10;
@@ -24,7 +25,7 @@ pub enum Computed {
     Value(Bytes),
     /// An exception, and the three lines that describe it.
     Raised(Py<PyAny>, String),
-    /// The leader could not read the call, for this reason.
+    /// The leader could not decode the call, for this reason.
     Refused(Bytes),
 }
 
@@ -71,13 +72,15 @@ pub fn reply(results: &[Computed], has_exceptions: bool) -> Reply {
     results.iter().map(encode).collect()
 }
 
-/// Returns whether the caller's own replica has a better form of this result.
+/// Returns whether a result is an exception, for which the caller's own replica has the real
+/// object.
 pub fn is_exception(result: &Bytes) -> bool {
     result.starts_with(RAISED)
 }
 
-/// Returns what a caller gets, given the leader's result and that of its own replica. The own one must
-/// be verified if there is no other. With `prefers_own`, the leader's types may lack fields.
+/// Chooses the caller's outcome from the leader's result and the local replica's. If there is no
+/// result from the leader, the local one must have been verified. `prefers_own` says that the
+/// leader's types may lack fields.
 pub fn choose(leaders: Option<Bytes>, own: Option<Computed>, prefers_own: bool) -> Outcome {
     let Some(leaders) = leaders else {
         let why = "the command was applied, but this node has stopped or received a snapshot \
@@ -100,7 +103,7 @@ pub fn choose(leaders: Option<Bytes>, own: Option<Computed>, prefers_own: bool) 
     }
 }
 
-/// Returns whether a newer program's result is that of an older one, apart from added fields.
+/// Returns whether a newer version's result equals an older version's, apart from added fields.
 fn extends(newer: &[u8], older: &[u8]) -> bool {
     let [newer, older] = [(newer, 1), (older, 0)].map(|(bytes, version)| {
         let mut hashes = FieldHashes { version, ..FieldHashes::default() };

@@ -9,9 +9,10 @@ use raft::{Chunks, Level};
 use crate::values;
 
 pub const OBJECTS: u8 = b'o';
-/// From level 14 on, the attributes that the writer's `__init__` has made.
+/// From level 14 on, the tag of the chunk that lists the attributes created by the writer's
+/// `__init__`.
 pub const DECLARATION: u8 = b'd';
-/// From level 14 on, the last correction of the [clock](crate::clock).
+/// From level 14 on, the tag of the chunk with the last correction of the [clock](crate::clock).
 pub const CLOCK: u8 = b'c';
 pub const PART_OF_STATE: u8 = b'+';
 pub const END_OF_STATE: u8 = b'.';
@@ -25,7 +26,7 @@ pub struct Snapshot {
     /// The chunks between the objects and the state, with their tags.
     pub small_chunks: Vec<Vec<u8>>,
     pub state: Result<Arc<Vec<u8>>, String>,
-    /// Number of bytes of the state that are written. `None` until the state is verified.
+    /// Number of bytes of the state written so far. `None` until the state has been verified.
     pub written: Option<usize>,
 }
 

@@ -32,13 +32,14 @@ const BIG_INTEGER: i8 = 4;
 /// Extension type like [`DATACLASS`], for a named tuple or a pydantic model. It and all higher types
 /// are used from level 14 on.
 const RECORD: i8 = 5;
-/// Extension types like [`TUPLE`]. The elements are ordered by their encoded bytes.
+/// Extension type for sets, used like [`TUPLE`], as is `FROZENSET`. The elements are ordered by
+/// their encoded bytes.
 const SET: i8 = 6;
 const FROZENSET: i8 = 7;
-/// The extension types from this one on hold text, which `_scalars.py` writes and reads.
+/// The first of the extension types that hold text, which `_scalars.py` writes and reads.
 const FIRST_TEXT: i8 = 8;
 
-/// What [`has_new_types`] looks for.
+/// Names the types that [`has_new_types`] looks for, for use in error messages.
 pub const NEW_TYPES: &str = "dates, times, decimals, UUIDs, enums, sets, named tuples and models";
 
 /// Maximum nesting of an argument or a result.
@@ -112,7 +113,8 @@ fn skip_header(rest: &mut &[u8]) -> Option<i8> {
     rest.split_off(..size as usize).map(|_| 0)
 }
 
-/// Lets other threads have the GIL during long work, if no other thread can reach its objects.
+/// Periodically releases the GIL during long work, if no other thread can reach the objects
+/// involved.
 #[derive(Default)]
 struct Pace {
     is_shared: bool,
@@ -121,14 +123,16 @@ struct Pace {
 
 impl Pace {
     const SHARED: Pace = Pace { is_shared: true, values: 0 };
-    /// About a millisecond of work.
+    /// Number of values to process between releases of the GIL, which is about a millisecond of
+    /// work.
     const VALUES_AT_ONCE: u32 = 8192;
 
-    /// Counts a value.
+    /// Counts one processed value, and releases the GIL if that is due.
     fn step(&mut self, py: Python<'_>) {
         self.values = (self.values + 1) % Pace::VALUES_AT_ONCE;
         if self.values == 0 && self.is_shared {
-            // Without a pause, this thread would have the GIL back before a waiting one has woken.
+            // Sleep briefly, or this thread would reacquire the GIL before a waiting thread has
+            // woken up.
             py.detach(|| std::thread::sleep(Duration::from_micros(50)));
         }
     }

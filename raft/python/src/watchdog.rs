@@ -1,4 +1,4 @@
-//! Reports a replicated method that does not return. Its node can then do nothing else.
+//! Reports a replicated method that does not return, and thereby blocks its node.
 
 use std::io::Write;
 use std::sync::{Arc, Mutex};
@@ -6,24 +6,24 @@ use std::time::{Duration, Instant};
 
 use crate::{lock, logs};
 
-/// Time after which a method is reported.
+/// Time after which a running method is reported.
 const LIMIT: Duration = Duration::from_secs(3);
 const INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Default)]
 pub struct Watchdog(Arc<Mutex<Running>>);
 
-/// The method that runs, or that ran last.
+/// The method that is running, or that ran last.
 #[derive(Default)]
 struct Running {
-    /// `None` once it has returned.
+    /// When the method started, or `None` once it has returned.
     since: Option<Instant>,
-    /// `None` for a query.
+    /// The index of the command's log entry, or `None` for a query.
     entry: Option<u64>,
     method: String,
 }
 
-/// A method is watched until this is dropped.
+/// A guard that marks a method as running until it is dropped.
 pub struct Activity<'a>(&'a Watchdog);
 
 impl Watchdog {
@@ -54,7 +54,8 @@ impl Watchdog {
             );
             log::error!("{message}");
             tokio::time::sleep(INTERVAL).await;
-            // A loop in C code, such as that of a regular expression, never lets `logging` run.
+            // Fall back to stderr: a loop in C code, such as a regular expression match, never lets
+            // `logging` run.
             if logs::is_stalled(INTERVAL) {
                 let _ = writeln!(std::io::stderr(), "{message}");
             }

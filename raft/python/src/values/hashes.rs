@@ -8,13 +8,14 @@ use super::{
     DATACLASS, FIRST_TEXT, FROZENSET, MAX_STATE_DEPTH, RECORD, REFERENCE, SET, TUPLE, extension,
 };
 
-/// The name in a path that stands for all elements of a collection.
+/// The path component that stands for all elements of a collection.
 const ELEMENTS: u64 = 1;
 /// Size up to which a shared container is hashed by its content at each reference, in bytes. A constant
 /// that commands store is one object until a restart, and may be two afterwards.
 const MAX_COPIED: usize = 1 << 10;
 
-/// What stands for a value that has no hash of its own. Python tells all empty values apart.
+/// Placeholder hashes for values that have no hash of their own. Python distinguishes empty values
+/// by their types.
 #[derive(Clone, Copy)]
 enum Token {
     None = 1,
@@ -31,7 +32,8 @@ enum Token {
     Set,
 }
 
-/// Returns the hashes of a state, which have no fields unless the bytes are one.
+/// Returns the field hashes of an encoded state, or empty hashes if the bytes are not a valid
+/// state.
 pub fn of_state(bytes: &[u8]) -> FieldHashes {
     let mut hashes = FieldHashes::default();
     let mut walker = Walker::new(bytes, &mut hashes, true);
@@ -41,12 +43,14 @@ pub fn of_state(bytes: &[u8]) -> FieldHashes {
     walked.map(|()| hashes).unwrap_or_default()
 }
 
-/// Adds a command's result. Its lists may come from sets, so their order does not count.
+/// Adds the hashes of a command's result. The order of lists is ignored, because they may have been
+/// built from sets.
 pub fn add_result(bytes: &[u8], place: FieldPath, hashes: &mut FieldHashes) {
     Walker::new(bytes, hashes, false).value(place, MAX_STATE_DEPTH);
 }
 
-/// Adds a command's exception by the name of its class, since its message may show an address.
+/// Adds a command's exception by its class name only, since its message may contain a memory
+/// address.
 pub fn add_exception(class: &str, place: FieldPath, hashes: &mut FieldHashes) {
     hashes.add(place.at(Token::Raised as u64), hash_bytes(class.as_bytes()));
 }
@@ -55,7 +59,7 @@ struct Walker<'a, 'h> {
     rest: &'a [u8],
     hashes: &'h mut FieldHashes,
     orders_lists: bool,
-    /// For each container so far, its bytes if a reference to it counts as a copy.
+    /// For each container seen so far, its bytes if references to it are hashed as copies.
     containers: Vec<Option<&'a [u8]>>,
     /// Number of dataclasses and references so far.
     objects: usize,
@@ -93,7 +97,7 @@ impl<'a, 'h> Walker<'a, 'h> {
             FixMap(_) | Map16 | Map32 => return self.container(whole, |it| it.dict(place, depth)),
             _ => match extension(rest)? {
                 (REFERENCE, number) => return self.reference(place, depth, number),
-                // What follows a tab depends on the host, as the names of its time zones do.
+                // Ignore the text after a tab, which depends on the host, as time zone names do.
                 (FIRST_TEXT.., text) => {
                     (hash_bytes(text.split(|it| *it == b'\t').next()?), Token::Zero)
                 }
@@ -117,7 +121,7 @@ impl<'a, 'h> Walker<'a, 'h> {
         }
     }
 
-    /// Walks a container that begins at `whole`, and notes it for references.
+    /// Walks the container that starts at `whole`, and records it for later references.
     fn container(
         &mut self,
         whole: &'a [u8],
@@ -190,7 +194,7 @@ impl<'a, 'h> Walker<'a, 'h> {
         (0..decode::read_map_len(&mut self.rest).ok()?).try_for_each(|_| {
             let name = text(&mut self.rest)?;
             if name.is_empty() {
-                // The names of a model's unset fields, which differ between its versions.
+                // Skip the names of a model's unset fields, which differ between its versions.
                 let mut ignored = FieldHashes::default();
                 let mut walker = Walker::new(self.rest, &mut ignored, false);
                 return walker.value(place, depth).map(|()| self.rest = walker.rest);

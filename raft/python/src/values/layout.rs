@@ -10,18 +10,19 @@ pub struct Layout {
     pub name: String,
     pub fields: Vec<Field>,
     pub is_dataclass: bool,
-    /// A copy would behave otherwise than the original.
+    /// Whether instances have an identity, so that a copy would behave differently from the
+    /// original.
     pub has_identity: bool,
-    /// Instances can have attributes that are no fields, which would be lost.
+    /// Whether instances can have attributes that are not fields, which would be lost.
     pub has_dict: bool,
-    /// Returns the names and values of what an instance holds besides its fields.
+    /// A function that returns the names and values of what an instance holds besides its fields.
     pub further_fields: Option<Py<PyAny>>,
 }
 
 pub struct Field {
     pub name: String,
     pub attribute: Py<PyString>,
-    /// Its default, if that is a constant and not empty.
+    /// The field's default, if it is a non-empty constant.
     pub constant: Option<Py<PyAny>>,
 }
 

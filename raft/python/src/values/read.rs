@@ -1,4 +1,4 @@
-//! Decodes values. Any bytes give a value or an exception.
+//! Decodes values. Any input produces either a value or an exception, never a panic.
 
 use pyo3::IntoPyObjectExt;
 use pyo3::exceptions::{PyTypeError, PyValueError};
@@ -21,7 +21,8 @@ pub(super) fn value<'py>(
 ) -> PyResult<Bound<'py, PyAny>> {
     let mut reader =
         Reader { py, rest: bytes, containers: Vec::new(), is_lenient, pace, last_layout: None };
-    // The map of attributes and the innermost scalar are not counted when a state is written.
+    // Allow two more levels: the map of attributes and the innermost scalar are not counted when a
+    // state is written.
     let value = reader.value(MAX_STATE_DEPTH + 2)?;
     if reader.rest.is_empty() { Ok(value) } else { Err(invalid(())) }
 }
@@ -109,7 +110,7 @@ impl<'py, 'a> Reader<'py, 'a> {
     fn record(&mut self, name: &str, has_marks: bool, depth: usize) -> PyResult<Bound<'py, PyAny>> {
         let (py, registry, layout) = (self.py, registry(self.py)?, self.layout(name)?);
         let Layout { cls, fields, is_dataclass, has_identity, .. } = layout.get();
-        // Its fields can refer back to an instance that has an identity.
+        // Create an instance with an identity first, since its fields can refer back to it.
         let blank = match *is_dataclass || *has_identity {
             true => registry.new.bind(py).call1((cls,))?,
             false => py.None().into_bound(py),

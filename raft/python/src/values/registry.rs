@@ -6,11 +6,12 @@ use pyo3::types::PyDict;
 
 pub struct Registry {
     pub module: Py<PyModule>,
-    /// By type, its `Layout`, or its extension type and the function that turns it into text.
+    /// Maps each type to its `Layout`, or to its extension type and the function that converts it
+    /// to text.
     pub encoders: Py<PyDict>,
-    /// By extension type, the function that reads such a text.
+    /// Maps each extension type to the function that parses its text.
     pub parsers: Py<PyDict>,
-    /// By name, the `Layout` with which a record is decoded.
+    /// Maps each class name to the `Layout` with which its records are decoded.
     pub layouts: Py<PyDict>,
     /// `object.__new__` and `object.__setattr__`, which run no code of a class.
     pub new: Py<PyAny>,

@@ -1,4 +1,4 @@
-//! Encodes values, and says where in a value an unsupported part is.
+//! Encodes values. Errors name the path to the unsupported part of a value.
 
 use std::collections::hash_map::Entry;
 use std::mem;
@@ -19,9 +19,9 @@ use super::{
     TUPLE,
 };
 
-/// Number of steps that an error shows of the path to a value.
+/// Maximum number of path components that an error shows.
 const SHOWN_STEPS: usize = 8;
-/// Number of containers that are written before shared ones are looked for, which costs time.
+/// Number of containers to write before checking for shared ones, which costs time.
 const UNWATCHED_CONTAINERS: usize = 1_000;
 /// Number of times that shared containers may be written again, plus [`COPIES_PER_VALUE`] for each
 /// other value. Without a limit, a few dozen tuples that contain each other would take hours.
@@ -31,7 +31,8 @@ const COPIES_PER_VALUE: usize = 16;
 #[derive(Default)]
 pub(super) struct Options {
     pub marks_defaults: bool,
-    /// The value can reach a command, which could iterate over a set.
+    /// Whether to refuse sets, because the value can reach a command, which could iterate over
+    /// them.
     pub refuses_sets: bool,
     pub pace: Pace,
 }
@@ -97,15 +98,17 @@ impl From<PyErr> for Refusal {
 
 type Written = Result<(), Refusal>;
 
-/// Writing to a `ByteBuf` cannot fail, so the results of `rmp` are ignored.
+/// Encodes values into a buffer. Writing to a `ByteBuf` cannot fail, so the results of `rmp` are
+/// ignored.
 #[derive(Default)]
 struct Writer {
     out: ByteBuf,
     /// Number of lists, dicts and records so far.
     containers: u32,
-    /// For a state, the numbers of the containers that must not be copied, by their addresses.
+    /// When writing a state: the numbers of the containers that must not be copied, keyed by
+    /// address.
     numbers: Option<FxHashMap<usize, u32>>,
-    /// The present value is part of a dict's key, or of a set's element.
+    /// Whether the current value is part of a dict's key, or of a set's element.
     is_in_key: bool,
     options: Options,
     sharing: Sharing,
@@ -123,7 +126,7 @@ struct Sharing {
 }
 
 impl Sharing {
-    /// Notes a container that is about to be written, and returns whether it was written before.
+    /// Records a container that is about to be written, and returns whether it was written before.
     fn is_copy(&mut self, container: &Bound<'_, PyAny>) -> Result<bool, Refusal> {
         self.containers += 1;
         let is_copy = self.containers > UNWATCHED_CONTAINERS
@@ -289,7 +292,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Writes a container, or a reference if the state has it already.
+    /// Writes a container, or a reference to it if the state already contains it.
     fn container(
         &mut self,
         container: &Bound<'_, PyAny>,
