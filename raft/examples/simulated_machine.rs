@@ -1,4 +1,4 @@
-//! A state machine of one's own under 1,000 seeds of faults: about a minute with
+//! Runs a custom state machine through 1,000 seeds of simulated faults. Takes about a minute with
 //! `cargo run --release --example simulated_machine`.
 
 use raft::simulation::Simulation;

@@ -1,8 +1,10 @@
-//! The archiver stores full backups and the committed log continuously. The archive is its only state.
+//! The archiver continuously stores full backups and the committed log. It keeps no state outside
+//! the archive.
 //!
-//! The [`Archiver`] takes a directory over and opens a `session` for it. The session checks new
-//! entries for `continuity`, stores them with the `writer`, and runs `maintenance`, which prunes by
-//! `retention`. Clocks, threads and the cluster come from an [`environment`], which tests simulate.
+//! The [`Archiver`] takes ownership of an archive directory, and opens a `session` for it. The
+//! session checks new entries for `continuity`, stores them with the `writer`, and runs
+//! `maintenance`, which prunes according to `retention`. Clocks, threads and the cluster come from
+//! an [`environment`], which tests simulate.
 
 mod cluster_environment;
 mod continuity;
@@ -25,17 +27,18 @@ use client::cluster::Cluster;
 use console::exit::Failure;
 use console::signals::Stop;
 
-pub(crate) use self::cluster_environment::Nodes;
-use self::environment::World;
+pub(crate) use self::cluster_environment::ClusterEnvironment;
+use self::environment::Environment;
 pub use self::lifecycle::Archiver;
 use self::metrics::Metrics;
 use self::reports::Reporter;
 
-/// Maximum time of a stop, if a node or the place hangs. Kubernetes allows 30 s.
-pub const STOP_LIMIT: Duration = lifecycle::STOP_TIMEOUTS[1].saturating_add(Duration::from_secs(3));
+/// Maximum time that a shutdown may take if a node or the storage hangs. Kubernetes allows 30 s.
+pub const SHUTDOWN_TIMEOUT: Duration =
+    lifecycle::STOP_TIMEOUTS[1].saturating_add(Duration::from_secs(3));
 
-/// Runs an archiver against a cluster until it stops or fails, and publishes its
-/// status. `location` completes the name of the place for other hosts.
+/// Runs an archiver against a cluster until it stops or fails, and publishes its status. `location`
+/// is appended to the archive's path in reports, so that other hosts can identify it.
 pub fn run(
     mut archiver: Archiver,
     cluster: Cluster,
@@ -43,7 +46,7 @@ pub fn run(
     metrics: &Metrics,
     location: &str,
 ) -> Result<(), Failure> {
-    let mut nodes = Nodes::new(cluster);
+    let mut nodes = ClusterEnvironment::new(cluster);
     let (reporter, mut next_report) = (Reporter::start(), Duration::ZERO);
     loop {
         if stop.is_requested() {
@@ -60,7 +63,7 @@ pub fn run(
         let status = archiver.status(nodes.now());
         *metrics.values() = (status.as_ref().and_then(|it| it.restorable_us), archiver.counts);
         if let Some(status) = status.filter(|_| nodes.now() >= next_report) {
-            next_report = nodes.now() + reports::INTERVAL;
+            next_report = nodes.now() + reports::REPORT_INTERVAL;
             reporter.send(
                 ArchiveStatus { place: status.place + location, ..status },
                 nodes.addresses(),

@@ -5,18 +5,18 @@ use console::text;
 
 const UNCHANGED: &str = ". Nothing was changed";
 
-/// Adds to a failure that it had no effect.
+/// Appends "Nothing was changed" to the message of a failure.
 pub fn unchanged(failure: Failure) -> Failure {
-    Failure::new(failure.code(), format!("{}{UNCHANGED}", cause(failure)))
+    Failure::new(failure.code(), format!("{}{UNCHANGED}", without_unchanged_note(failure)))
 }
 
 /// Removes what [`unchanged`] adds, so that the failure can be part of another message.
-pub(crate) fn cause(failure: Failure) -> Failure {
+pub(crate) fn without_unchanged_note(failure: Failure) -> Failure {
     Failure::new(failure.code(), failure.to_string().trim_end_matches(UNCHANGED))
 }
 
-/// Returns a number with its noun.
-pub fn counted(count: usize, what: &str) -> String {
+/// Formats a number with a noun, in the singular or plural.
+pub fn count_with_noun(count: usize, what: &str) -> String {
     format!("{count} {what}{}", if count == 1 { "" } else { "s" })
 }
 
@@ -31,7 +31,7 @@ pub fn word(bytes: &[u8]) -> String {
 }
 
 /// Appends a sentence to the message of a failure.
-pub(crate) fn with(failure: Failure, sentence: &str) -> Failure {
+pub(crate) fn with_sentence(failure: Failure, sentence: &str) -> Failure {
     let text = failure.to_string();
     Failure::new(failure.code(), format!("{}. {sentence}", text.trim_end_matches('.')))
 }

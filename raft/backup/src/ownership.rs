@@ -1,4 +1,5 @@
-//! Tells the store's data and clusters from those of applications that embed a node.
+//! Distinguishes the data and clusters of the key-value store from those of applications that embed
+//! a node.
 
 use std::fmt::Display;
 use std::path::Path;
@@ -21,8 +22,8 @@ use store::transactions::Transaction;
 /// Maximum time to wait for a node's status.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Returns whose data a directory holds. Its content decides if it has lost its identity, and for
-/// `Node::start`, whose machine may be the store.
+/// Returns the application that owns a data directory. The content decides if the directory has
+/// lost its identity, or was created by `Node::start`, whose state machine may be the store.
 pub fn of(disk: &DirectoryDisk, found: &Inspection) -> Application {
     let items = found.entries.iter().flat_map(|entry| match &entry.payload {
         Payload::Batch(items) => &items[..],
@@ -53,7 +54,7 @@ fn is_known(mut command: Arguments) -> bool {
     Transaction::of(&command).is_some() || store::rows::find(command.shift()).is_some()
 }
 
-/// Returns whether the store accepts the machine's first chunk, if there is one.
+/// Returns whether the store can restore the snapshot's first state machine chunk, if there is one.
 fn has_snapshot_of_store(disk: &DirectoryDisk, found: &Inspection) -> Option<bool> {
     let (meta, mut store) = (found.snapshot.as_ref()?, Store::new());
     let mut reader = storage::snapshot(disk, storage::cluster_of(disk)?, meta.position).ok()?;
@@ -72,7 +73,8 @@ pub fn refusal(name: impl Display, owner: &Application, advice: &str) -> Failure
     Failure::new(exit::DATA, text)
 }
 
-/// Fails if a node of the store must not run on a directory. Other errors are left to its start.
+/// Fails if a directory belongs to an application other than the store. Other errors are left to
+/// the node's startup.
 pub fn require_directory(path: &Path) -> Result<(), Failure> {
     let by_content = || {
         let disk = DirectoryDisk::open_read_only(path).ok()?;
@@ -84,7 +86,8 @@ pub fn require_directory(path: &Path) -> Result<(), Failure> {
     }
 }
 
-/// Fails if a cluster says that it runs an application. `what` needs the store.
+/// Fails if a cluster reports that it runs an embedded application. `what` names the operation that
+/// needs the store.
 pub fn require_cluster(cluster: &Cluster, what: &str) -> Result<(), Failure> {
     let status = cluster.addresses().iter().find_map(|at| login::dialer().status(at, TIMEOUT).ok());
     let Some(name) = status.and_then(|json| report::application(&json)) else { return Ok(()) };

@@ -25,8 +25,8 @@ pub fn is_subcommand(word: &str) -> bool {
     GROUPS.iter().any(|(_, names)| names.contains(&word))
 }
 
-/// Regroups the program's own help. That of a subcommand stays as it is. The list has no empty
-/// line, at which scripts that read it would stop.
+/// Groups the subcommands in the top-level help, and returns a subcommand's help unchanged. The
+/// list contains no empty line, since scripts that parse it would stop there.
 pub fn grouped(help: &str) -> String {
     let parts = help.split_once(HEADING).filter(|(head, _)| head.contains(" raft <SUBCOMMAND>"));
     let Some((head, (list, tail))) = parts.and_then(|it| Some((it.0, it.1.split_once("\n\n")?)))

@@ -24,14 +24,14 @@ use options::Options;
 
 /// Runs the subcommand that the command line names. Returns the exit code of the process.
 pub fn run() -> ExitCode {
-    die_of_panics();
+    abort_on_panic();
     os::provide_gauges();
     let (code, line) = match parse().and_then(dispatch) {
         Ok(()) => (0, None),
         Err(error) => exit::verdict(&error),
     };
     if let Some(line) = line {
-        complain(&line);
+        print_error(&line);
     }
     logging::finish();
     ExitCode::from(code)
@@ -41,7 +41,7 @@ fn dispatch(options: Options) -> anyhow::Result<()> {
     if options.is_service() {
         logging::set_format(service_log_format());
     }
-    // These connect to no running cluster, or decide themselves how they log in.
+    // These subcommands do not connect to a running cluster, or set up their own login.
     if !matches!(
         options,
         Options::Demo(_)
@@ -90,7 +90,7 @@ fn dispatch(options: Options) -> anyhow::Result<()> {
         Options::Bench(options) => {
             if options.uses_running_servers() {
                 let why = "a benchmark uses database 0";
-                commands::database::refuse(options.at.as_deref(), false, why)?;
+                commands::database::refuse_in_url(options.at.as_deref(), false, why)?;
             }
             benchmark::bench(options)
         }
@@ -101,8 +101,8 @@ fn dispatch(options: Options) -> anyhow::Result<()> {
     }
 }
 
-/// Returns the log format in this process's variables, or in the file that they name. A mistake in
-/// those is left to the subcommand, which may not need them.
+/// Returns the log format set in the environment, or in the configuration file that it names.
+/// Errors are left to the subcommand, which may not need those settings.
 fn service_log_format() -> LogFormat {
     LocalNode::open().and_then(|node| node.log_format()).unwrap_or(LogFormat::Text)
 }
@@ -138,7 +138,7 @@ fn parse() -> anyhow::Result<Options> {
     }
 }
 
-/// Replaces each `-h` of `raft cli` that no host follows by `--help`.
+/// Replaces each `-h` of `raft cli` that is not followed by a host with `--help`.
 fn with_long_help(mut words: Vec<OsString>) -> Vec<OsString> {
     for at in 2..words.len() {
         let has_host = words.get(at + 1).is_some_and(|next| !next.as_bytes().starts_with(b"-"));
@@ -162,14 +162,15 @@ fn usage_text(message: &str) -> String {
 }
 
 /// Prints one line on stderr.
-fn complain(line: &str) {
+fn print_error(line: &str) {
     logging::say_error(&format!("raft: {line}"));
 }
 
-/// Makes a panic in any thread end the whole process at once: half a node must not go on.
-fn die_of_panics() {
+/// Makes a panic in any thread abort the whole process, because a partly failed node must not keep
+/// running.
+fn abort_on_panic() {
     std::panic::set_hook(Box::new(|panic| {
-        complain(&format!("internal error, please report it: {panic}").replace('\n', " "));
+        print_error(&format!("internal error, please report it: {panic}").replace('\n', " "));
         logging::finish();
         process::abort();
     }));

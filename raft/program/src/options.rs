@@ -176,7 +176,7 @@ pub struct Run {
     pub every: Duration,
 }
 
-/// What the nodes of `raft run` speak to each other.
+/// The protocol between the nodes of `raft run`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
     /// The protocol that `raft serve` uses.
@@ -230,7 +230,8 @@ pub struct Init {
     pub protection: Protection,
 }
 
-// What keeps strangers out of new nodes. A doc comment would replace the help of the subcommand.
+// Options for the access protection of new nodes. A doc comment would replace the help of the
+// subcommand.
 #[derive(Debug, StructOpt)]
 pub struct Protection {
     /// Generates a client password, in addition to the cluster secret
@@ -449,8 +450,8 @@ pub struct Completions {
     pub shell: Shell,
 }
 
-/// Parses a port for clients. The port for peers, 10000 above it, must exist, too. A comma may
-/// follow.
+/// Parses a client port, ignoring a trailing comma. The peer port, which is 10000 higher, must be
+/// valid too.
 pub fn client_port(text: &str) -> Result<u16, String> {
     let most = u16::MAX - PEER_PORT_OFFSET;
     match text.trim().trim_end_matches(',').parse() {

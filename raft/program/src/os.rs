@@ -12,9 +12,11 @@ pub fn ram() -> Option<u64> {
     runtime::memory_limit::ram()
 }
 
-/// Returns the memory that the process has now, in bytes; on Linux without files (proc_pid_statm(5)).
-pub fn resident() -> u64 {
-    // Never forced on Linux, where the fallback is only an estimate.
+/// Returns the process's resident memory, in bytes. On Linux, this excludes file-backed pages (see
+/// proc_pid_statm(5)).
+pub fn resident_bytes() -> u64 {
+    // Use `cfg!` rather than `is_linux`, so that the fallback is never forced on Linux, where it is
+    // only an estimate.
     if cfg!(not(target_os = "linux")) {
         return allocator::os::memory().0;
     }
@@ -23,7 +25,7 @@ pub fn resident() -> u64 {
     u64::saturating_sub(pages(1), pages(2)) * rustix::param::page_size() as u64
 }
 
-/// Gives `INFO` and the metrics their figures where there is no `/proc`.
+/// Installs the memory and CPU gauges for `INFO` and the metrics, on systems without `/proc`.
 pub fn provide_gauges() {
     if !is_linux() {
         use allocator::os::{memory, processor_time};
@@ -32,7 +34,7 @@ pub fn provide_gauges() {
 }
 
 /// Returns the program that opens an address in the browser, if the user is at a desktop.
-pub fn opener() -> Option<&'static str> {
+pub fn browser_command() -> Option<&'static str> {
     let is_set = |name| env::var_os(name).is_some();
     if cfg!(target_os = "macos") {
         (!is_set("SSH_CONNECTION")).then_some("open")

@@ -1,4 +1,5 @@
-//! The real world of an archiver. It reads the committed log from whichever node has it.
+//! The archiver's production [`Environment`]. It reads the committed log from whichever node has
+//! it.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -14,41 +15,41 @@ use servers::os::clock;
 use servers::storage::format::excerpt::Excerpt;
 use states::WallTime;
 
-use super::environment::{Fetch, Fetched, Read, Unread, World};
-use crate::formats::content::Keys;
+use super::environment::{Environment, Fetch, FetchedBackup, LogRead, ReadError};
+use crate::formats::content::KeyLocation;
 use crate::formats::digest::RecordedDigest;
 use crate::full::comparison;
 use crate::full::download::{self, Backup, Request};
 
 /// Maximum time to connect to a node.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time after which a silent node is left for another.
-const TIMEOUT: Duration = Duration::from_secs(10);
+/// Time after which an unresponsive node is abandoned for another.
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval at which the members' addresses, passwords and certificates are read again.
-const REFRESH: Duration = Duration::from_secs(5);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The nodes of one cluster, and at most one connection.
-pub struct Nodes {
-    /// Finds the members as all subcommands do, until they are known.
+/// Access to the nodes of one cluster, with at most one open connection.
+pub struct ClusterEnvironment {
+    /// Discovers the members in the same way as other subcommands, until their addresses are known.
     finder: Cluster,
     given: Vec<String>,
     members: Vec<String>,
     /// The cluster that is archived.
     cluster: Option<ClusterId>,
-    /// A cluster that has taken its place, and has answered the latest read.
+    /// The cluster that has replaced the archived one, if it answered the latest read.
     replacement: Option<ClusterId>,
-    /// Unlike a `Cluster`, it never connects again unnoticed.
+    /// The current connection. Unlike a `Cluster`, a `Client` never reconnects silently.
     client: Option<Client>,
     connections: u64,
     started: Instant,
     refreshed: Instant,
-    /// The node that has last shown that it serves.
+    /// The address of the node that most recently served a read.
     serving: String,
 }
 
-impl Nodes {
-    pub fn new(finder: Cluster) -> Nodes {
-        Nodes {
+impl ClusterEnvironment {
+    pub fn new(finder: Cluster) -> ClusterEnvironment {
+        ClusterEnvironment {
             given: finder.addresses().to_vec(),
             finder,
             members: Vec::new(),
@@ -68,17 +69,18 @@ impl Nodes {
         self.given.iter().chain(others).cloned().collect()
     }
 
-    fn connect(&mut self, address: String, after: Option<LogIndex>) -> Result<Read, Unread> {
+    fn connect(&mut self, address: String, after: Option<LogIndex>) -> Result<LogRead, ReadError> {
         let client = Client::connect(&address, CONNECT_TIMEOUT);
-        let client = client.and_then(|client| client.set_timeout(TIMEOUT).map(|()| client));
-        let mut client = client.map_err(|error| unanswered(&address, &reason(&error)))?;
+        let client = client.and_then(|client| client.set_timeout(READ_TIMEOUT).map(|()| client));
+        let mut client = client.map_err(|error| connection_error(&address, &reason(&error)))?;
         self.connections += 1;
-        // An error about `after` would not tell which cluster it is from.
-        if let Err(unread) = self.ask(&mut client, None) {
-            if let Unread::Unavailable(_) | Unread::OtherCluster = unread {
+        // Read without an index first, since an error about `after` would not say which cluster it
+        // came from.
+        if let Err(error) = self.ask(&mut client, None) {
+            if let ReadError::Unavailable(_) | ReadError::OtherCluster = error {
                 self.add_members(&mut client);
             }
-            return Err(unread);
+            return Err(error);
         }
         self.serving = address;
         self.learn_members(&mut client);
@@ -97,9 +99,10 @@ impl Nodes {
         }
     }
 
-    /// Returns whether a node of another cluster has replaced the archived one, by a takeover or a
-    /// restore. A stranger may also have got a member's address, but hardly two of them.
-    fn is_of_replacement(&self, client: &mut Client, archived: ClusterId) -> bool {
+    /// Returns whether this node belongs to a cluster that has replaced the archived one, by a
+    /// takeover or a restore. An unrelated cluster may have acquired one member's address, but
+    /// hardly two.
+    fn is_in_replacement_cluster(&self, client: &mut Client, archived: ClusterId) -> bool {
         let is_only_source = self.given.len() == 1 || self.members.len() <= 1;
         (is_only_source && self.given.iter().any(|given| given == client.address()))
             || status_of(client).is_some_and(|status| {
@@ -127,34 +130,38 @@ impl Nodes {
         self.members.append(&mut new);
     }
 
-    fn ask(&mut self, client: &mut Client, after: Option<LogIndex>) -> Result<Read, Unread> {
+    fn ask(&mut self, client: &mut Client, after: Option<LogIndex>) -> Result<LogRead, ReadError> {
         let index = after.map(|index| index.to_string());
         let words = Vec::from_iter(["RAFT.BACKUP", "LOG"].into_iter().chain(index.as_deref()));
         let reply = client
             .call(&words)
-            .map_err(|error| unanswered(client.address(), &error.to_string()))?;
+            .map_err(|error| connection_error(client.address(), &error.to_string()))?;
         let named = |why: &str| format!("{}: {}", client.address(), login::explained(why));
         let (excerpt, now) = match reply {
-            Reply::Error(text) if text == TRIMMED => return Err(Unread::Trimmed),
-            Reply::Error(text) if text == SHORT => return Err(Unread::Short),
-            Reply::Error(text) if login::is_denial(&text) => Err(Unread::Denied(named(&text)))?,
-            Reply::Error(text) => Err(Unread::Unavailable(named(&text)))?,
-            reply => parse(reply).ok_or_else(|| Unread::Unavailable(named("a corrupt reply")))?,
+            Reply::Error(text) if text == TRIMMED => return Err(ReadError::Trimmed),
+            Reply::Error(text) if text == SHORT => return Err(ReadError::Short),
+            Reply::Error(text) if login::is_denial(&text) => Err(ReadError::Denied(named(&text)))?,
+            Reply::Error(text) => Err(ReadError::Unavailable(named(&text)))?,
+            reply => {
+                parse(reply).ok_or_else(|| ReadError::Unavailable(named("a corrupt reply")))?
+            }
         };
         let archived = *self.cluster.get_or_insert(excerpt.cluster);
         if archived == excerpt.cluster {
-            Ok(Read { excerpt, now, connection: self.connections })
-        } else if self.is_of_replacement(client, archived) {
+            Ok(LogRead { excerpt, now, connection: self.connections })
+        } else if self.is_in_replacement_cluster(client, archived) {
             self.replacement = Some(excerpt.cluster);
-            Err(Unread::OtherCluster)
+            Err(ReadError::OtherCluster)
         } else {
             let (address, ClusterId(found)) = (client.address(), excerpt.cluster);
-            Err(Unread::Unreachable(format!("{address} belongs to another cluster, {found:016x}")))
+            Err(ReadError::Unreachable(format!(
+                "{address} belongs to another cluster, {found:016x}"
+            )))
         }
     }
 }
 
-impl World for Nodes {
+impl Environment for ClusterEnvironment {
     fn now(&self) -> Duration {
         self.started.elapsed()
     }
@@ -163,11 +170,12 @@ impl World for Nodes {
         clock::wall()
     }
 
-    fn read(&mut self, after: Option<LogIndex>) -> Result<Read, Unread> {
-        let is_due = self.refreshed.elapsed() > REFRESH;
+    fn read(&mut self, after: Option<LogIndex>) -> Result<LogRead, ReadError> {
+        let is_due = self.refreshed.elapsed() > REFRESH_INTERVAL;
         if is_due {
             self.refreshed = Instant::now();
-            // Files that are just being replaced may not fit together.
+            // Ignore errors: credential files that are being replaced may be inconsistent for a
+            // moment.
             login::reload().unwrap_or_else(|why| {
                 log::debug!("cannot reload the credentials, so the old ones stay in use: {why}")
             });
@@ -181,8 +189,8 @@ impl World for Nodes {
                 return Ok(read);
             }
         }
-        let (mut tried, mut reason) = (Vec::new(), Unread::Unreachable(String::new()));
-        // Each attempt may add addresses. The node that has just failed comes last.
+        let (mut tried, mut reason) = (Vec::new(), ReadError::Unreachable(String::new()));
+        // Each attempt may discover more addresses. The node that has just failed is tried last.
         while let Some(address) = (self.addresses().into_iter())
             .filter(|address| !tried.contains(address))
             .min_by_key(|address| *address == self.serving)
@@ -193,13 +201,14 @@ impl World for Nodes {
                 Err(other) => reason = reason.max(other),
             }
         }
-        if reason == Unread::OtherCluster {
-            // The members stay known: after a takeover, all given addresses may be of the lost site.
+        if reason == ReadError::OtherCluster {
+            // Keep the members' addresses: after a takeover, all given addresses may belong to the
+            // lost site.
             self.cluster = self.replacement.take();
         }
         self.find_members();
         if is_due && self.cluster.is_some() {
-            // All members may have moved.
+            // Reread the configured addresses, since all members may have moved.
             self.add_addresses(self.finder.configured_addresses());
         }
         Err(reason)
@@ -221,11 +230,16 @@ impl World for Nodes {
         Box::new(move |staged, room| {
             log::info!("taking a full backup from {address}");
             let (mut node, name) = (Cluster::new(Some(&address))?, "the full backup");
-            let request =
-                Request { name, keys: Keys::InFile, room, allows_stale: false, compares: true };
+            let request = Request {
+                name,
+                keys: KeyLocation::InFile,
+                room,
+                allows_stale: false,
+                compares: true,
+            };
             let Backup { content, comparison, .. } = download::fetch(&mut node, staged, request)?;
-            let content = content.of_store(name)?;
-            Ok(Fetched {
+            let content = content.into_store_content(name)?;
+            Ok(FetchedBackup {
                 cluster: content.cluster,
                 description: content.describe(),
                 meta: content.meta,
@@ -239,7 +253,7 @@ impl World for Nodes {
     }
 }
 
-/// Returns `None` if the user lacks the permission.
+/// Asks a node for its status. Returns `None` if that fails, for example for lack of permission.
 fn status_of(client: &mut Client) -> Option<ClusterStatus> {
     let Reply::Bulk(json) = client.call(&["RAFT.STATUS"]).ok()? else { return None };
     serde_json::from_slice(&json).ok()
@@ -249,9 +263,9 @@ fn addresses_of(status: ClusterStatus) -> Vec<String> {
     status.members.into_iter().map(|it| it.address).filter(|address| !address.is_empty()).collect()
 }
 
-fn unanswered(address: &str, why: &str) -> Unread {
+fn connection_error(address: &str, why: &str) -> ReadError {
     let text = format!("{address}: {why}");
-    if login::is_denial(why) { Unread::Denied(text) } else { Unread::Unreachable(text) }
+    if login::is_denial(why) { ReadError::Denied(text) } else { ReadError::Unreachable(text) }
 }
 
 fn parse(reply: Reply) -> Option<(Excerpt, Option<WallTime>)> {

@@ -1,5 +1,5 @@
-//! Decides whether what a node sends continues the archive. Must never accept an entry of another
-//! history. No function here does I/O.
+//! Decides whether the entries that a node sends continue the archive. Must never accept an entry
+//! of another history. This module does no I/O.
 
 use std::time::Duration;
 
@@ -7,55 +7,57 @@ use bytes::Bytes;
 use messages::{ClusterId, Entry, LogIndex, LogTime, Payload};
 use states::WallTime;
 
-use super::environment::Read;
-use crate::formats::catalog::{Kind, Piece};
-use crate::formats::head::Track;
-use crate::formats::timeline::{Cursor, Mark};
+use super::environment::LogRead;
+use crate::formats::catalog::{Piece, PieceKind};
+use crate::formats::head::LogTracker;
+use crate::formats::timeline::{Cursor, EntryId};
 
-/// Time for which a log must be too short before it counts as rolled back. A follower may only be
-/// late to learn what is committed.
-const SHORT_FOR: Duration = Duration::from_secs(5);
+/// How long the cluster's log must stay shorter than the archive's before it counts as rolled back.
+/// A follower may merely be late to learn the commit index.
+const ROLLBACK_DETECTION_DELAY: Duration = Duration::from_secs(5);
 
-/// What was read, and is not stored yet.
-pub struct Unstored {
+/// A piece that has been read from the cluster, but not stored yet.
+pub struct UnstoredPiece {
     /// A piece of the log, or a gap.
     pub piece: Piece,
-    pub anchor: Mark,
+    pub anchor: EntryId,
     pub excerpts: Vec<Bytes>,
 }
 
-/// What a read has shown.
+/// The outcome of reading from the cluster's log.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Finding {
+pub enum ReadOutcome {
     /// There is more to read.
     Behind,
     CaughtUp,
-    /// Another try may show more.
-    Nothing,
+    /// No progress was made, but a retry may make some.
+    NoProgress,
     OtherHistory,
 }
 
-pub struct Follower {
+/// Follows the cluster's committed log, and buffers the entries that continue the archive.
+pub struct LogFollower {
     cluster: ClusterId,
-    /// `None` until there is a full backup to begin with.
-    pub track: Option<Track>,
-    /// Every write that was acknowledged before this time was read.
+    /// The last entry that was read. `None` until there is a full backup to start from.
+    pub track: Option<LogTracker>,
+    /// Every write that was acknowledged before this time has been read.
     pub reach: WallTime,
-    /// The connection whose node is known to have the last entry that was read.
+    /// The number of the connection whose node is known to have the last entry that was read.
     pub verified: Option<u64>,
-    /// No node has that entry any more, or the next one.
+    /// Whether all nodes have discarded the last entry that was read, or the next one.
     pub is_in_gap: bool,
     short_since: Option<Duration>,
-    pub unstored: Vec<Unstored>,
+    pub unstored: Vec<UnstoredPiece>,
 }
 
-impl Follower {
-    pub fn new(cluster: ClusterId, track: Option<Track>, reach: WallTime) -> Follower {
+impl LogFollower {
+    pub fn new(cluster: ClusterId, track: Option<LogTracker>, reach: WallTime) -> LogFollower {
         let (verified, is_in_gap, short_since, unstored) = Default::default();
-        Follower { cluster, track, reach, verified, is_in_gap, short_since, unstored }
+        LogFollower { cluster, track, reach, verified, is_in_gap, short_since, unstored }
     }
 
-    /// Returns the index after which to read. A new connection must first repeat the last entry.
+    /// Returns the index after which to read. A new connection must first return the last entry
+    /// again, to prove that it continues the same history.
     pub fn next_read(&self) -> Option<LogIndex> {
         let index = self.track.as_ref()?.index();
         Some(LogIndex(index.0.saturating_sub(self.verified.is_none().into())))
@@ -70,7 +72,7 @@ impl Follower {
         self.unstored.iter().flat_map(|it| &it.excerpts).map(Bytes::len).sum()
     }
 
-    /// Returns the cluster's log time at the reach.
+    /// Returns the cluster's log time at the wall-clock time `reach`.
     pub fn log_time(&self) -> Option<LogTime> {
         let Cursor { mark, wall_ahead } = self.track.as_ref()?.cursor()?;
         Some(
@@ -78,19 +80,21 @@ impl Follower {
         )
     }
 
-    /// Takes the answer to [`next_read`](Follower::next_read), with its entries.
-    pub fn on_read(&mut self, read: Read, entries: &[Entry], now: Duration) -> Finding {
-        let Some(track) = &mut self.track else { return Finding::Nothing };
+    /// Handles the reply to a read at [`next_read`](LogFollower::next_read), and its decoded entries.
+    pub fn on_read(&mut self, read: LogRead, entries: &[Entry], now: Duration) -> ReadOutcome {
+        let Some(track) = &mut self.track else { return ReadOutcome::NoProgress };
         let anchor = track.mark();
         match (self.verified.take(), entries.first()) {
-            (Some(verified), _) if verified != read.connection => return Finding::Behind,
-            (Some(_), _) if read.excerpt.after != anchor.position => return Finding::OtherHistory,
+            (Some(verified), _) if verified != read.connection => return ReadOutcome::Behind,
+            (Some(_), _) if read.excerpt.after != anchor.position => {
+                return ReadOutcome::OtherHistory;
+            }
             (None, None) => return self.on_short_log(now),
-            (None, Some(last)) if Mark::of(last) != anchor => return Finding::OtherHistory,
+            (None, Some(last)) if EntryId::of(last) != anchor => return ReadOutcome::OtherHistory,
             (None, Some(_)) => {
                 (self.verified, self.is_in_gap, self.short_since) =
                     (Some(read.connection), false, None);
-                return Finding::Behind;
+                return ReadOutcome::Behind;
             }
             (Some(_), _) => {
                 (self.verified, self.is_in_gap, self.short_since) =
@@ -105,8 +109,8 @@ impl Follower {
         }
         self.reach = read.now.unwrap_or(self.reach);
         if !entries.is_empty() {
-            let (last, kind) = (read.excerpt.last, Kind::Log(anchor.position.index.next()));
-            match self.unstored.last_mut().filter(|it| matches!(it.piece.kind, Kind::Log(_))) {
+            let (last, kind) = (read.excerpt.last, PieceKind::Log(anchor.position.index.next()));
+            match self.unstored.last_mut().filter(|it| matches!(it.piece.kind, PieceKind::Log(_))) {
                 Some(open) => {
                     open.piece.last = last;
                     open.excerpts.push(read.excerpt.bytes);
@@ -114,35 +118,40 @@ impl Follower {
                 None => {
                     let (piece, excerpts) =
                         (Piece { cluster: self.cluster, last, kind }, vec![read.excerpt.bytes]);
-                    self.unstored.push(Unstored { piece, anchor, excerpts });
+                    self.unstored.push(UnstoredPiece { piece, anchor, excerpts });
                 }
             }
         }
-        if read.now.is_some() { Finding::CaughtUp } else { Finding::Behind }
+        if read.now.is_some() { ReadOutcome::CaughtUp } else { ReadOutcome::Behind }
     }
 
-    /// Notes that the cluster's committed log ends before the archive's.
-    pub fn on_short_log(&mut self, now: Duration) -> Finding {
+    /// Handles a cluster whose committed log ends before the archive's.
+    pub fn on_short_log(&mut self, now: Duration) -> ReadOutcome {
         let since = *self.short_since.get_or_insert(now);
-        if now - since >= SHORT_FOR { Finding::OtherHistory } else { Finding::Nothing }
+        if now - since >= ROLLBACK_DETECTION_DELAY {
+            ReadOutcome::OtherHistory
+        } else {
+            ReadOutcome::NoProgress
+        }
     }
 
-    /// Continues a stuck archive after a full backup, which is of this connection's history.
-    pub fn skip_to(&mut self, full: Cursor, connection: u64) -> Finding {
+    /// Resumes a stuck archive from a full backup, which must belong to the history of
+    /// `connection`.
+    pub fn skip_to(&mut self, full: Cursor, connection: u64) -> ReadOutcome {
         match &mut self.track {
-            None => self.track = Some(Track::at(full.mark, Some(full.wall_ahead), None)),
-            Some(track) if track.index() > full.position().index => return Finding::Nothing,
+            None => self.track = Some(LogTracker::at(full.mark, Some(full.wall_ahead), None)),
+            Some(track) if track.index() > full.position().index => return ReadOutcome::NoProgress,
             Some(track) if track.index() < full.position().index => {
-                let (anchor, kind) = (track.mark(), Kind::Gap(track.index().next()));
+                let (anchor, kind) = (track.mark(), PieceKind::Gap(track.index().next()));
                 let piece = Piece { cluster: self.cluster, last: full.position(), kind };
-                self.unstored.push(Unstored { piece, anchor, excerpts: Vec::new() });
+                self.unstored.push(UnstoredPiece { piece, anchor, excerpts: Vec::new() });
                 track.skip_to(full);
             }
-            Some(track) if track.mark() != full.mark => return Finding::OtherHistory,
+            Some(track) if track.mark() != full.mark => return ReadOutcome::OtherHistory,
             Some(track) => track.learn_from(full),
         }
         (self.verified, self.is_in_gap, self.short_since) = (Some(connection), false, None);
         self.reach = self.reach.min(full.wall());
-        Finding::Behind
+        ReadOutcome::Behind
     }
 }

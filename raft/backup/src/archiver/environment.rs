@@ -1,4 +1,4 @@
-//! All that an archiver gets from outside, besides its place: clocks, the cluster, and threads.
+//! An archiver's dependencies other than its storage: clocks, the cluster, and threads.
 
 use std::sync::mpsc::{self, Receiver};
 use std::time::Duration;
@@ -11,38 +11,40 @@ use states::WallTime;
 
 use crate::formats::digest::RecordedDigest;
 use crate::full::comparison::Comparison;
-use crate::full::download::Room;
+use crate::full::download::RoomCheck;
 
-/// A node's answer.
-pub struct Read {
+/// A node's reply to a read of its committed log.
+pub struct LogRead {
     /// The committed entries.
     pub excerpt: Excerpt,
-    /// The time up to which the excerpt completes the acknowledged writes, unless there are more.
+    /// If the excerpt reaches the end of the log: a time such that it includes every write
+    /// acknowledged before then. `None` if more entries follow.
     pub now: Option<WallTime>,
-    /// The number of the connection. A cluster that is rolled back loses all of them, so all that
-    /// comes over one is of one history.
+    /// The number of the connection. A rollback of the cluster closes all connections, so
+    /// everything that arrives over one connection belongs to one history.
     pub connection: u64,
 }
 
-/// Why nothing was read. Of several nodes' reasons, the greatest counts.
+/// Why a read of the log failed. If several nodes fail, the greatest of their errors is reported.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Unread {
+pub enum ReadError {
     /// The node did not answer.
     Unreachable(String),
     /// The node refused the login, or the user lacks a permission.
     Denied(String),
     /// The node answered with another error.
     Unavailable(String),
-    /// A node of another cluster serves. That outranks the refusal of a witness or a leftover node.
+    /// A node of another cluster is serving. This outranks the refusal of a witness or a leftover
+    /// node.
     OtherCluster,
-    /// The committed log ends before that index.
+    /// The committed log ends before the requested index.
     Short,
-    /// The node no longer has the entry after that index.
+    /// The node has already discarded the entry after the requested index.
     Trimmed,
 }
 
-/// A full backup of which every byte was checked.
-pub struct Fetched {
+/// A downloaded full backup, every byte of which has been verified.
+pub struct FetchedBackup {
     /// The cluster that was backed up.
     pub cluster: ClusterId,
     /// What the backup covers.
@@ -54,27 +56,27 @@ pub struct Fetched {
 }
 
 /// Writes a full backup to a staged file.
-pub type Fetch = Box<dyn FnOnce(&Target, Room) -> Result<Fetched, Failure> + Send>;
+pub type Fetch = Box<dyn FnOnce(&Target, RoomCheck) -> Result<FetchedBackup, Failure> + Send>;
 
 /// The clocks, the cluster and the threads that an archiver uses. Tests simulate them.
-pub trait World {
+pub trait Environment {
     /// Returns the time on a monotonic clock.
     fn now(&self) -> Duration;
     /// Returns this host's time of day.
     fn wall(&self) -> WallTime;
-    /// Reads the committed entries after an index, by default after the last.
-    fn read(&mut self, after: Option<LogIndex>) -> Result<Read, Unread>;
+    /// Reads the committed entries after an index, or after the last entry if `after` is `None`.
+    fn read(&mut self, after: Option<LogIndex>) -> Result<LogRead, ReadError>;
     /// Returns the cluster's newest deep digest, and the number of the connection that it came over.
     fn digest(&mut self) -> Option<(RecordedDigest, u64)>;
-    /// Lets the next read log in again.
+    /// Closes the connection, so that the next read logs in again.
     fn disconnect(&mut self);
-    /// Returns how to fetch a backup from the node that was read last.
+    /// Returns a function that downloads a backup from the node that was read last.
     fn backup(&self) -> Fetch;
-    /// Does something in the background.
+    /// Runs `work` in the background.
     fn spawn(&mut self, work: Box<dyn FnOnce() + Send>);
 }
 
-/// At most one piece of work that is under way.
+/// A slot for at most one running background task.
 pub(crate) struct Task<T>(Option<Receiver<T>>);
 
 impl<T: Send + 'static> Task<T> {
@@ -84,13 +86,17 @@ impl<T: Send + 'static> Task<T> {
         self.0.is_none()
     }
 
-    pub fn start(&mut self, world: &mut dyn World, work: impl FnOnce() -> T + Send + 'static) {
+    pub fn start(
+        &mut self,
+        environment: &mut dyn Environment,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) {
         let (done, result) = mpsc::channel();
-        world.spawn(Box::new(move || drop(done.send(work()))));
+        environment.spawn(Box::new(move || drop(done.send(work()))));
         self.0 = Some(result);
     }
 
-    /// Returns the result of work that has ended since the last call.
+    /// Returns the task's result if it has finished, and frees the slot.
     pub fn finished(&mut self) -> Option<T> {
         let result = self.0.as_ref()?.try_recv().ok()?;
         self.0 = None;

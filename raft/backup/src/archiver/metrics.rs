@@ -1,4 +1,4 @@
-//! What monitoring sees of an archiver.
+//! The archiver's Prometheus metrics and health checks.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -6,17 +6,17 @@ use admin::protocol::exposition::{Page, seconds};
 use admin::server::http::{self, Monitored};
 use servers::net::listen::Claimed;
 
-use super::maintenance::Counts;
+use super::maintenance::Counters;
 
 /// The range that can be restored, in microseconds since 1970, and the counts.
-type Values = (Option<[u64; 2]>, Counts);
+type MetricValues = (Option<[u64; 2]>, Counters);
 
 /// An archiver's metrics, shared between its thread and the HTTP server.
 #[derive(Default)]
-pub struct Metrics(Mutex<Values>);
+pub struct Metrics(Mutex<MetricValues>);
 
 impl Metrics {
-    pub(crate) fn values(&self) -> MutexGuard<'_, Values> {
+    pub(crate) fn values(&self) -> MutexGuard<'_, MetricValues> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

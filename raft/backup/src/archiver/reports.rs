@@ -1,5 +1,5 @@
-//! Tells every member how the archive stands, so that each can warn if the archiver falls silent.
-//! The members answer with the damage that drills have found.
+//! Reports the archive's status to every member, so that each can warn if the archiver goes silent.
+//! The members reply with the damage that drills have found.
 
 use std::collections::BTreeMap;
 use std::sync::mpsc::{self, Receiver, SyncSender};
@@ -15,11 +15,11 @@ use console::{print, text};
 
 use super::cluster_environment::CONNECT_TIMEOUT;
 
-pub(crate) const INTERVAL: Duration = Duration::from_secs(2);
+pub(crate) const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum length of a text in a report, in characters. JSON can take six bytes for each.
-const LONGEST: usize = ArchiveStatus::MAX_SIZE / 16;
+const MAX_TEXT_CHARS: usize = ArchiveStatus::MAX_SIZE / 16;
 
-/// A thread that sends the reports, since a node may hang.
+/// Sends the reports on a separate thread, since a node may hang.
 pub(crate) struct Reporter {
     reports: SyncSender<(ArchiveStatus, Vec<String>)>,
     damage: Receiver<Damage>,
@@ -33,12 +33,13 @@ impl Reporter {
         let thread = thread::spawn(move || {
             let mut clients = BTreeMap::new();
             for (status, addresses) in received {
-                let json = serde_json::to_string(&shortened(status)).expect("texts and numbers");
+                let json =
+                    serde_json::to_string(&truncate_status(status)).expect("texts and numbers");
                 let mut open: BTreeMap<String, Client> = std::mem::take(&mut clients);
                 clients.extend(addresses.into_iter().filter_map(|address| {
                     let connect = || Client::connect(&address, CONNECT_TIMEOUT).ok();
                     let mut client = open.remove(&address).or_else(connect)?;
-                    // A node warns by itself if it gets none.
+                    // Ignore errors: a node that gets no report raises a warning itself.
                     if let Reply::Bulk(json) =
                         client.call(&["RAFT.BACKUP", "REPORT", &json]).ok()?
                     {
@@ -52,31 +53,32 @@ impl Reporter {
         Reporter { reports, damage, thread }
     }
 
-    /// Returns what the nodes have answered since the last call.
+    /// Returns the damage reports that the nodes have sent since the last call.
     pub fn damage(&self) -> impl Iterator<Item = Damage> {
         self.damage.try_iter()
     }
 
-    /// Drops the report if earlier ones are still waiting.
+    /// Queues a report, or drops it if an earlier one is still waiting.
     pub fn send(&self, status: ArchiveStatus, addresses: Vec<String>) {
         let _ = self.reports.try_send((status, addresses));
     }
 
-    /// Waits until all is sent, so that no report comes after the process has been told to forget.
+    /// Waits until all reports are sent, so that none arrives after a later
+    /// `raft archive --forget`.
     pub fn finish(self) {
         drop(self.reports);
         self.thread.join().expect("a panic ends the process");
     }
 }
 
-fn cut(text: &str) -> String {
-    text.chars().take(LONGEST).collect()
+fn truncate_text(text: &str) -> String {
+    text.chars().take(MAX_TEXT_CHARS).collect()
 }
 
-fn shortened(status: ArchiveStatus) -> ArchiveStatus {
+fn truncate_status(status: ArchiveStatus) -> ArchiveStatus {
     ArchiveStatus {
-        place: cut(&status.place),
-        problem: status.problem.as_deref().map(cut),
+        place: truncate_text(&status.place),
+        problem: status.problem.as_deref().map(truncate_text),
         ..status
     }
 }
@@ -96,18 +98,18 @@ pub fn forget(mut cluster: Cluster) -> Result<(), Failure> {
     }
 }
 
-/// Tells the members how a drill has ended. Returns a line for each that has not taken the report.
+/// Reports a drill's result to the members. Returns a line for each member that did not accept it.
 pub(crate) fn report_drill(
     cluster: &Cluster,
     status: &ClusterStatus,
     report: DrillReport,
 ) -> Vec<String> {
-    let report = DrillReport { failure: report.failure.as_deref().map(cut), ..report };
+    let report = DrillReport { failure: report.failure.as_deref().map(truncate_text), ..report };
     let json = serde_json::to_string(&report).expect("texts");
     tell_members(cluster, status, &["RAFT.BACKUP", "REPORT", &json])
 }
 
-/// Sends a command to every member. Returns a line for each at which it has failed.
+/// Sends a command to every member. Returns a line for each member at which it failed.
 fn tell_members(cluster: &Cluster, status: &ClusterStatus, words: &[&str]) -> Vec<String> {
     let tell = |address: &str| {
         let mut node = Cluster::new(Some(address)).map_err(|failure| failure.to_string())?;

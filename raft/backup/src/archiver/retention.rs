@@ -1,60 +1,62 @@
 //! Decides which files of an archive are deleted, and deletes them. Must never let an incomplete or
-//! unverified backup displace the last one that can be trusted, nor delete one that it cannot open.
+//! unverified backup displace the last trustworthy one, nor delete a backup that it cannot open.
 
 use std::time::Duration;
 
 use console::exit::{self, Failure};
 use states::WallTime;
 
-use crate::formats::catalog::{Catalog, Kind, Piece, Stored};
+use crate::formats::catalog::{Catalog, ListedPiece, Piece, PieceKind};
 use crate::formats::damage::KnownDamage;
 use crate::formats::full_backups::{FullBackups, Quality};
 use crate::formats::header::Header;
-use crate::selection::until::time_here;
+use crate::selection::until::time_with_local_zone;
 use crate::storage::place::Place;
 
-/// Says how `--keep` was understood.
+/// Describes the time range that `--keep` requires.
 pub fn describe(keep: Duration, now: WallTime) -> String {
     let horizon = WallTime(now.0.saturating_sub(keep.as_micros() as u64));
-    format!("--keep requires every moment since {}", time_here(horizon))
+    format!("--keep requires every moment since {}", time_with_local_zone(horizon))
 }
 
-/// The files of an archive, sorted by what becomes of them.
-pub struct Pruning {
+/// The files of an archive, divided into those to delete and those to keep.
+pub struct PruningPlan {
     /// The full backups to delete.
-    pub fulls: Vec<Stored>,
+    pub fulls: Vec<ListedPiece>,
     /// The other files to delete afterwards.
     pub rest: Vec<Piece>,
-    /// The complete files that stay with their log.
+    /// The complete files that are kept, together with their log.
     pub kept: Catalog,
 }
 
-impl Pruning {
-    /// `is_old` and `count` are as for [`Catalog::obsolete`].
+impl PruningPlan {
+    /// Decides which files to delete. `is_old` and `count` are as for [`Catalog::obsolete`].
     pub fn of(
         listed: &Catalog,
         known: &FullBackups,
         damage: &KnownDamage,
         is_old: impl Fn(Piece) -> bool,
         count: usize,
-    ) -> Pruning {
+    ) -> PruningPlan {
         let complete = listed.without(|file| match file.0.kind {
             _ if damage.contains(file.0) => true,
-            Kind::Full(_) => !known.is_complete(*file),
-            Kind::Log(_) | Kind::Gap(_) => file.1 == 0,
+            PieceKind::Full(_) => !known.is_complete(*file),
+            PieceKind::Log(_) | PieceKind::Gap(_) => file.1 == 0,
         });
         let [obsolete, mut rest] = complete.obsolete(is_old, count);
         let last_gone = obsolete.last().map(|full| full.last.index);
         let is_gone = |piece: &Piece| Some(piece.last.index) <= last_gone;
-        let is_damaged_log = |it: &Piece| matches!(it.kind, Kind::Log(_)) && damage.contains(*it);
+        let is_damaged_log =
+            |it: &Piece| matches!(it.kind, PieceKind::Log(_)) && damage.contains(*it);
         rest.extend(listed.all().map(|(it, _)| it).filter(|it| is_damaged_log(it) && is_gone(it)));
-        // It stays without its log, which would otherwise grow for as long as a node is missing.
+        // Keep the newest good backup, but not its log, which would grow for as long as a node is
+        // missing.
         let newest_good =
             complete.fulls().rfind(|(it, _)| known.quality(*it) == Some(Quality::Good));
         let is_spared = |full: &Piece| newest_good.is_some_and(|((good, _), _)| good == *full);
         let fulls =
             listed.fulls().map(|(full, _)| full).filter(|(it, _)| is_gone(it) && !is_spared(it));
-        Pruning {
+        PruningPlan {
             fulls: fulls.collect(),
             rest,
             kept: complete.without(|(piece, _)| is_gone(piece)),
@@ -65,8 +67,8 @@ impl Pruning {
 /// The files that are to be deleted.
 #[derive(Default)]
 pub struct Garbage {
-    /// They go first, so that none is left without its log.
-    pub fulls: Vec<Stored>,
+    /// The full backups, which are deleted first so that none is left without its log.
+    pub fulls: Vec<ListedPiece>,
     /// The names of the other files.
     pub rest: Vec<String>,
 }
@@ -76,10 +78,11 @@ impl Garbage {
         self.fulls.is_empty() && self.rest.is_empty()
     }
 
-    /// Deletes all but the full backups that cannot be read. If none can, the password may have changed,
-    /// so it deletes nothing. Unless deleting `has_worked` last time, it first tries a single file.
+    /// Deletes the files, except for full backups that cannot be read. If none of those can be
+    /// read, the password may have changed, so nothing is deleted. If the last deletion failed
+    /// (`has_worked` is false), a single file is tried first.
     pub fn delete(self, place: &Place, has_worked: bool) -> Result<(), Failure> {
-        let (mut fulls, mut unread) = (Vec::new(), Ok(()));
+        let (mut fulls, mut read_result) = (Vec::new(), Ok(()));
         let mut is_permitted = has_worked;
         let mut try_once = |name: Option<&String>| {
             if let Some(name) = name.filter(|_| !is_permitted) {
@@ -90,17 +93,17 @@ impl Garbage {
         };
         for (full, size) in self.fulls {
             match Header::read(&place.join(&full.name()), size) {
-                Err(failure) if failure.code() != exit::DATA => unread = Err(failure),
+                Err(failure) if failure.code() != exit::DATA => read_result = Err(failure),
                 _ => fulls.push(full.name()),
             }
             try_once(fulls.first())?;
         }
-        if fulls.is_empty() && unread.is_err() {
-            return unread;
+        if fulls.is_empty() && read_result.is_err() {
+            return read_result;
         }
         try_once(self.rest.first())?;
         place.remove(&fulls)?;
         fulls.iter().for_each(|name| log::info!("deleted {name}"));
-        place.remove(&self.rest).and(unread)
+        place.remove(&self.rest).and(read_result)
     }
 }

@@ -1,6 +1,6 @@
-//! Stores what was read, in rounds, and merges small pieces. Must never name a piece for deletion
-//! before another that covers it is durable. Two writers cannot corrupt an archive, since they store
-//! the same entries; one of them gives up to save the work.
+//! Stores the entries that were read, in rounds, and merges small pieces. Must never mark a piece
+//! for deletion before another that covers it is durable. Two writers cannot corrupt an archive,
+//! since they store the same entries; one of them gives up to avoid duplicate work.
 
 use std::mem;
 
@@ -8,72 +8,80 @@ use bytes::Bytes;
 use console::exit::{self, Failure};
 use console::text;
 
-use super::continuity::Unstored;
-use crate::formats::catalog::{Kind, Piece};
+use super::continuity::UnstoredPiece;
+use crate::formats::catalog::{Piece, PieceKind};
 use crate::formats::head::Head;
 use crate::formats::pieces;
-use crate::formats::timeline::Mark;
+use crate::formats::timeline::EntryId;
 use crate::storage::place::{Place, Reserve};
 
-/// Pieces are merged when there are this many small ones, or when they reach `LARGE` together.
-const MOST_SMALL: usize = 32;
-/// Sizes before compression, in bytes. A merged piece below `SMALL` is merged again.
-const SMALL: usize = 4 << 20;
-const LARGE: usize = 16 << 20;
+/// Pieces are merged when there are this many small ones, or when together they reach
+/// `MERGE_THRESHOLD_BYTES`.
+const MAX_SMALL_PIECES: usize = 32;
+/// A merged piece below this size is merged again. Sizes are in bytes, before compression.
+const SMALL_PIECE_BYTES: usize = 4 << 20;
+const MERGE_THRESHOLD_BYTES: usize = 16 << 20;
 
-/// The newest pieces, which are to be merged, and their content.
+/// Collects the newest small pieces and their content, to merge them into one.
 #[derive(Default)]
-pub struct Merger {
+pub struct PieceMerger {
     small: Vec<Piece>,
-    anchor: Option<Mark>,
+    anchor: Option<EntryId>,
     excerpts: Vec<Bytes>,
 }
 
-impl Merger {
-    /// Returns what to store in the place of a new piece, and the pieces that this covers. Where
-    /// those cannot be deleted, it would waste space to merge the same entries again.
-    pub fn add(&mut self, new: Unstored, can_delete: bool) -> (Unstored, Vec<Piece>) {
-        if let Kind::Gap(_) = new.piece.kind {
-            *self = Merger::default();
+impl PieceMerger {
+    /// Returns the piece to store for `new`, which may be a merged one, and the pieces that it
+    /// covers. If files cannot be deleted, entries are merged only once, since each merge would
+    /// waste space.
+    pub fn add(&mut self, new: UnstoredPiece, can_delete: bool) -> (UnstoredPiece, Vec<Piece>) {
+        if let PieceKind::Gap(_) = new.piece.kind {
+            *self = PieceMerger::default();
             return (new, Vec::new());
         }
         let anchor = *self.anchor.get_or_insert(new.anchor);
         self.excerpts.extend_from_slice(&new.excerpts);
         let size: usize = self.excerpts.iter().map(Bytes::len).sum();
-        if self.small.len() < MOST_SMALL && size < LARGE {
+        if self.small.len() < MAX_SMALL_PIECES && size < MERGE_THRESHOLD_BYTES {
             self.small.push(new.piece);
             return (new, Vec::new());
         }
-        let Merger { small, excerpts, .. } = mem::take(self);
+        let PieceMerger { small, excerpts, .. } = mem::take(self);
         let piece = Piece { kind: small.first().unwrap_or(&new.piece).kind, ..new.piece };
-        if size < SMALL && can_delete {
-            *self = Merger { small: vec![piece], anchor: Some(anchor), excerpts: excerpts.clone() };
+        if size < SMALL_PIECE_BYTES && can_delete {
+            *self = PieceMerger {
+                small: vec![piece],
+                anchor: Some(anchor),
+                excerpts: excerpts.clone(),
+            };
         }
-        (Unstored { piece, anchor, excerpts }, small)
+        (UnstoredPiece { piece, anchor, excerpts }, small)
     }
 }
 
-/// The files of one round. It is repeated until it succeeds.
-pub struct Round {
-    pub pieces: Vec<Unstored>,
+/// The files that one round of writes stores. A round is retried until it succeeds.
+pub struct WriteRound {
+    pub pieces: Vec<UnstoredPiece>,
     /// The pieces that can be deleted afterwards.
     pub covered: Vec<Piece>,
     pub head: Head,
 }
 
-impl Round {
-    /// Fails with [`exit::CANNOT_CREATE`] if an archiver other than `own` has taken over.
+impl WriteRound {
+    /// Writes the pieces and then the head. Fails with [`exit::CANNOT_CREATE`] if an archiver other
+    /// than `own` has taken over.
     pub fn store(&self, place: &Place, own: &str, reserve: Reserve) -> Result<(), Failure> {
-        // A store may refuse to say that a file is missing, and the head is then written anew.
+        // Ignore errors: an object store may not admit that a file is missing, and the head is then
+        // written anew.
         let found = Head::peek(place).ok().flatten();
         if let Some(found) =
             found.filter(|found| ![own, &self.head.archiver].contains(&&*found.archiver))
         {
-            return Err(busy(place, &found));
+            return Err(other_archiver_error(place, &found));
         }
-        for Unstored { piece, anchor, excerpts } in &self.pieces {
+        for UnstoredPiece { piece, anchor, excerpts } in &self.pieces {
             let bytes = match piece.kind {
-                Kind::Gap(_) => b"No node had these entries any more.\n".into(),
+                PieceKind::Gap(_) => b"No node had these entries any more.\n".into(),
                 _ => pieces::encode(piece.cluster, *anchor, excerpts),
             };
             place.require_room(bytes.len() as u64, reserve)?;
@@ -83,7 +91,7 @@ impl Round {
     }
 }
 
-pub fn busy(place: &Place, head: &Head) -> Failure {
+pub fn other_archiver_error(place: &Place, head: &Head) -> Failure {
     let other = text::plain(&head.archiver);
     let text =
         format!("another archiver writes to {place}: {other}; stop it, or use another place");

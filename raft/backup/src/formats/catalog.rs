@@ -1,5 +1,5 @@
-//! The files of an archive, as `docs/internals/design.md` describes them. Their names alone tell
-//! what a restore needs, what is lost, and what can be deleted. No function here does I/O.
+//! The files of an archive, as `docs/internals/design.md` describes them. Their names alone
+//! determine what a restore needs, what is lost, and what can be deleted. This module does no I/O.
 
 use std::cmp::Reverse;
 
@@ -11,12 +11,12 @@ use states::WallTime;
 use super::timeline::Cursor;
 use crate::storage::place::{Listing, Place};
 
-/// One history of a cluster, which has a directory of its own. A cluster has several if it was
-/// rolled back.
+/// One history of a cluster, which has its own archive directory. A cluster has several histories
+/// if it was rolled back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct History {
     pub cluster: ClusterId,
-    /// From 1.
+    /// The history's sequence number, starting at 1.
     pub number: u32,
 }
 
@@ -43,46 +43,48 @@ impl History {
     }
 }
 
-/// A file that never changes.
+/// An immutable file of an archive: a full backup, a part of the log, or the record of a gap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Piece {
     pub cluster: ClusterId,
-    /// The last entry that it covers.
+    /// The last entry that the piece covers.
     pub last: LogPosition,
-    pub kind: Kind,
+    pub kind: PieceKind,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum PieceKind {
     /// A full backup, with the time of its last entry.
     Full(WallTime),
-    /// The entries from this index on.
+    /// The log entries from this index on.
     Log(LogIndex),
-    /// Records that no node had the entries from this index on any more.
+    /// A gap: the entries from this index on could not be archived, because no node had them any
+    /// more.
     Gap(LogIndex),
 }
 
 impl Piece {
     pub fn full(cluster: ClusterId, meta: &SnapshotMeta) -> Piece {
-        Piece { cluster, last: meta.position, kind: Kind::Full(Cursor::after(meta).wall()) }
+        Piece { cluster, last: meta.position, kind: PieceKind::Full(Cursor::after(meta).wall()) }
     }
 
-    /// Returns the index before the first entry of a piece of the log or a gap.
+    /// Returns the index before the first entry of a log piece or gap, or a full backup's last
+    /// index.
     pub fn after(&self) -> LogIndex {
         match self.kind {
-            Kind::Full(_) => self.last.index,
-            Kind::Log(first) | Kind::Gap(first) => LogIndex(first.0.saturating_sub(1)),
+            PieceKind::Full(_) => self.last.index,
+            PieceKind::Log(first) | PieceKind::Gap(first) => LogIndex(first.0.saturating_sub(1)),
         }
     }
 
     pub fn name(&self) -> String {
         let rest = match self.kind {
-            Kind::Full(time) => {
+            PieceKind::Full(time) => {
                 let time = Timestamp::from_microsecond(time.0.cast_signed()).unwrap_or_default();
                 format!("{}.raft", time.strftime("%Y%m%dT%H%M%S%.6fZ"))
             }
-            Kind::Log(first) => format!("from{first}.log"),
-            Kind::Gap(first) => format!("from{first}.gap"),
+            PieceKind::Log(first) => format!("from{first}.log"),
+            PieceKind::Gap(first) => format!("from{first}.gap"),
         };
         format!("{:016x}-{:016}-{}-{rest}", self.cluster.0, self.last.index.0, self.last.term)
     }
@@ -92,9 +94,9 @@ impl Piece {
         let [cluster, index, term, rest] = Vec::from_iter(stem.split('-'))[..] else { return None };
         let first = || rest.strip_prefix("from")?.parse().ok().map(LogIndex);
         let kind = match ending {
-            "log" => Kind::Log(first()?),
-            "gap" => Kind::Gap(first()?),
-            _ => Kind::Full(WallTime(rest.parse::<Timestamp>().ok()?.as_microsecond() as u64)),
+            "log" => PieceKind::Log(first()?),
+            "gap" => PieceKind::Gap(first()?),
+            _ => PieceKind::Full(WallTime(rest.parse::<Timestamp>().ok()?.as_microsecond() as u64)),
         };
         let cluster = ClusterId(u64::from_str_radix(cluster, 16).ok()?);
         let last = LogPosition::new(index.parse().ok()?, term.parse().ok()?);
@@ -103,30 +105,31 @@ impl Piece {
 }
 
 /// A piece, and the size of its file.
-pub type Stored = (Piece, u64);
+pub type ListedPiece = (Piece, u64);
 
-/// Moments that can all be restored.
+/// A continuous range of the archive in which every point in time can be restored.
 #[derive(Clone, Copy)]
-pub struct Restorable {
-    /// The time of the full backup with which they begin.
+pub struct RestorableRange {
+    /// The time of the full backup with which the range begins.
     pub from: WallTime,
-    /// The entry with which they end.
+    /// The entry with which the range ends.
     pub last: LogIndex,
 }
 
 /// The pieces of an archive. Those of each kind are ordered by their last index.
 #[derive(Clone, Default)]
 pub struct Catalog {
-    fulls: Vec<Stored>,
-    /// These may overlap, but none lies within another.
-    logs: Vec<Stored>,
-    /// The pieces of the log that lie within one of those.
-    redundant: Vec<Stored>,
-    gaps: Vec<Stored>,
+    fulls: Vec<ListedPiece>,
+    /// The log pieces. They may overlap, but none is contained in another.
+    logs: Vec<ListedPiece>,
+    /// The log pieces that are contained in one of `logs`.
+    redundant: Vec<ListedPiece>,
+    gaps: Vec<ListedPiece>,
 }
 
 impl Catalog {
-    /// All pieces must be of one cluster, and of this one if it is given.
+    /// Parses a listing. Fails unless all pieces belong to one cluster, which must be `cluster` if
+    /// given.
     pub fn new(
         place: &Place,
         listing: &Listing,
@@ -136,34 +139,38 @@ impl Catalog {
         let pieces = Vec::from_iter(parsed);
         let own = cluster.or(pieces.first().map(|(piece, _)| piece.cluster)).unwrap_or_default();
         match pieces.iter().find(|(piece, _)| piece.cluster != own) {
-            Some((other, _)) => Err(foreign(&place.join(&other.name()), other.cluster, own)),
+            Some((other, _)) => {
+                Err(wrong_cluster_error(&place.join(&other.name()), other.cluster, own))
+            }
             None => Ok(Catalog::of(pieces)),
         }
     }
 
-    fn of(mut pieces: Vec<Stored>) -> Catalog {
+    fn of(mut pieces: Vec<ListedPiece>) -> Catalog {
         pieces
             .sort_by_key(|(piece, _)| (piece.after(), Reverse(piece.last.index), piece.last.term));
         let mut catalog = Catalog::default();
         for stored @ (piece, _) in pieces {
             let covered = catalog.logs.last().map(|(log, _)| log.last.index);
             match piece.kind {
-                Kind::Full(_) => catalog.fulls.push(stored),
-                Kind::Gap(_) => catalog.gaps.push(stored),
-                Kind::Log(_) if covered >= Some(piece.last.index) => catalog.redundant.push(stored),
-                Kind::Log(_) => catalog.logs.push(stored),
+                PieceKind::Full(_) => catalog.fulls.push(stored),
+                PieceKind::Gap(_) => catalog.gaps.push(stored),
+                PieceKind::Log(_) if covered >= Some(piece.last.index) => {
+                    catalog.redundant.push(stored)
+                }
+                PieceKind::Log(_) => catalog.logs.push(stored),
             }
         }
         catalog.gaps.sort_by_key(|(gap, _)| gap.last.index);
         catalog
     }
 
-    pub fn all(&self) -> impl Iterator<Item = Stored> {
+    pub fn all(&self) -> impl Iterator<Item = ListedPiece> {
         [&self.fulls, &self.logs, &self.redundant, &self.gaps].into_iter().flatten().copied()
     }
 
     /// Returns the catalog without some of its pieces.
-    pub fn without(&self, is_unwanted: impl Fn(&Stored) -> bool) -> Catalog {
+    pub fn without(&self, is_unwanted: impl Fn(&ListedPiece) -> bool) -> Catalog {
         Catalog::of(self.all().filter(|stored| !is_unwanted(stored)).collect())
     }
 
@@ -172,25 +179,25 @@ impl Catalog {
     }
 
     /// Returns the full backups with their times.
-    pub fn fulls(&self) -> impl DoubleEndedIterator<Item = (Stored, WallTime)> {
+    pub fn fulls(&self) -> impl DoubleEndedIterator<Item = (ListedPiece, WallTime)> {
         self.fulls.iter().filter_map(|stored| match stored.0.kind {
-            Kind::Full(time) => Some((*stored, time)),
-            Kind::Log(_) | Kind::Gap(_) => None,
+            PieceKind::Full(time) => Some((*stored, time)),
+            PieceKind::Log(_) | PieceKind::Gap(_) => None,
         })
     }
 
-    /// Returns the newest full backup that has nothing after an index.
-    pub fn full_up_to(&self, index: LogIndex) -> Option<Stored> {
+    /// Returns the newest full backup that ends at or before `index`.
+    pub fn full_up_to(&self, index: LogIndex) -> Option<ListedPiece> {
         self.fulls.iter().rfind(|(full, _)| full.last.index <= index).copied()
     }
 
-    /// Returns the piece of the log that has the entry after an index, and most of the later ones.
-    pub fn log_after(&self, index: LogIndex) -> Option<Stored> {
+    /// Returns the log piece that contains the entry after `index`, and reaches furthest beyond it.
+    pub fn log_after(&self, index: LogIndex) -> Option<ListedPiece> {
         let begun = self.logs.partition_point(|(log, _)| log.after() <= index);
         self.logs[..begun].last().copied().filter(|(log, _)| log.last.index > index)
     }
 
-    /// Returns the recorded gap that has the entry after an index.
+    /// Returns the recorded gap that contains the entry after `index`.
     pub fn gap_after(&self, index: LogIndex) -> Option<Piece> {
         self.gaps
             .iter()
@@ -198,53 +205,55 @@ impl Catalog {
             .find(|gap| gap.after() <= index && index < gap.last.index)
     }
 
-    /// Returns the last of the entries that are missing after an index, in a log that has `end`.
+    /// Returns the last index of the hole that follows `index`, in a log that ends at `end`.
     pub fn end_of_hole(&self, index: LogIndex, end: LogIndex) -> LogIndex {
         let starts = self.logs.iter().chain(&self.gaps).map(|(piece, _)| piece.after());
         starts.filter(|start| *start > index).fold(end, LogIndex::min)
     }
 
-    /// Returns the index up to which the log was followed. A full backup may be ahead of it.
+    /// Returns the index up to which the log was archived. A full backup may be ahead of it.
     pub fn end(&self) -> LogIndex {
         let last = self.logs.last().into_iter().chain(self.gaps.last());
         last.map(|(piece, _)| piece.last.index).max().unwrap_or_default()
     }
 
     /// Returns the piece of the log or the full backup that reaches furthest.
-    pub fn furthest(&self) -> Option<Stored> {
+    pub fn furthest_piece(&self) -> Option<ListedPiece> {
         let last = self.fulls.last().into_iter().chain(self.logs.last());
         last.copied().max_by_key(|(piece, _)| piece.last.index)
     }
 
     /// Returns the index after which the log is unbroken up to `end`.
     fn unbroken_after(&self, end: LogIndex) -> LogIndex {
-        let extend = |start: LogIndex, (log, _): &Stored| match log.last.index >= start {
+        let extend = |start: LogIndex, (log, _): &ListedPiece| match log.last.index >= start {
             true => start.min(log.after()),
             false => start,
         };
         self.logs.iter().rev().fold(end, extend)
     }
 
-    /// Returns the earlier full backups from which the log leads to this one.
-    pub fn substitutes(&self, full: Piece) -> impl Iterator<Item = Stored> {
+    /// Returns the earlier full backups that can stand in for `full`, because the log leads from
+    /// them to it.
+    pub fn substitutes_for(&self, full: Piece) -> impl Iterator<Item = ListedPiece> {
         let reach = self.unbroken_after(full.last.index)..full.last.index;
         self.fulls.iter().copied().filter(move |(earlier, _)| reach.contains(&earlier.last.index))
     }
 
     /// Returns the newest range that these pieces can restore, of a log that was stored up to `end`.
     /// The archiver's status, restores, drills and `raft inspect` all judge an archive by it.
-    pub fn newest_range(&self, end: LogIndex) -> Option<Restorable> {
+    pub fn newest_range(&self, end: LogIndex) -> Option<RestorableRange> {
         let mut last = self.fulls.last()?.0.last.index;
         while let Some((log, _)) = self.log_after(last).filter(|_| last < end) {
             last = log.last.index.min(end);
         }
         let start = self.unbroken_after(last.min(end));
         let (_, from) = self.fulls().find(|((full, _), _)| full.last.index >= start)?;
-        Some(Restorable { from, last })
+        Some(RestorableRange { from, last })
     }
 
-    /// Returns the last entries before `end` that were archived and are lost: the index before the
-    /// first, and that of the last. What lies before a gap may be of another history.
+    /// Returns the last range of entries before `end` that was archived but is lost, as the index
+    /// before its first entry and the index of its last. Entries before a gap are ignored, since
+    /// they may belong to another history.
     pub fn last_hole(&self, end: LogIndex) -> Option<[LogIndex; 2]> {
         let last = self.unbroken_after(end);
         let ends = self.logs.iter().map(|(log, _)| log.last.index).filter(|index| *index < last);
@@ -254,7 +263,7 @@ impl Catalog {
     }
 
     /// Returns the full backups and the other pieces that can be deleted, in that order. A full
-    /// backup stays until the next one is old, and `count` of them stay in any case.
+    /// backup is kept until the next one is old, and at least `count` are always kept.
     pub fn obsolete(&self, is_old: impl Fn(Piece) -> bool, count: usize) -> [Vec<Piece>; 2] {
         let candidates = self.fulls.iter().take((self.fulls.len() + 1).saturating_sub(count));
         let kept = candidates.take_while(|(full, _)| is_old(*full)).last();
@@ -266,7 +275,7 @@ impl Catalog {
 }
 
 /// The error for a file of another cluster.
-pub fn foreign(file: &Place, found: ClusterId, own: ClusterId) -> Failure {
+pub fn wrong_cluster_error(file: &Place, found: ClusterId, own: ClusterId) -> Failure {
     let text = format!(
         "{file} belongs to cluster {:016x}, but the archive to {:016x}: move it away (a restored \
          or recovered cluster is a new one)",
@@ -279,16 +288,16 @@ pub fn foreign(file: &Place, found: ClusterId, own: ClusterId) -> Failure {
 mod tests {
     use super::*;
 
-    fn piece(kind: Kind, last: u64) -> Piece {
+    fn piece(kind: PieceKind, last: u64) -> Piece {
         Piece { cluster: ClusterId(0xc1), last: LogPosition::new(last, 2), kind }
     }
 
     fn full(last: u64) -> Piece {
-        piece(Kind::Full(WallTime(last)), last)
+        piece(PieceKind::Full(WallTime(last)), last)
     }
 
     fn log(first: u64, last: u64) -> Piece {
-        piece(Kind::Log(LogIndex(first)), last)
+        piece(PieceKind::Log(LogIndex(first)), last)
     }
 
     fn catalog(pieces: &[Piece]) -> Catalog {
@@ -300,7 +309,7 @@ mod tests {
         for (piece, rest) in [
             (full(7), "19700101T000000.000007Z.raft"),
             (log(3, 7), "from3.log"),
-            (piece(Kind::Gap(LogIndex(3)), 7), "from3.gap"),
+            (piece(PieceKind::Gap(LogIndex(3)), 7), "from3.gap"),
         ] {
             let name = format!("00000000000000c1-0000000000000007-2-{rest}");
             assert_eq!(Piece::parse(&name), Some(piece));
@@ -325,7 +334,7 @@ mod tests {
         assert_eq!(judge(&[full(2), log(3, 7), log(9, 9)]), (Some([2, 7]), Some([7, 8])));
         assert_eq!(judge(&[full(2), log(3, 5), full(9)]), (Some([9, 9]), Some([5, 9])));
         assert_eq!(
-            judge(&[full(2), piece(Kind::Gap(LogIndex(5)), 9), full(9)]),
+            judge(&[full(2), piece(PieceKind::Gap(LogIndex(5)), 9), full(9)]),
             (Some([9, 9]), None)
         );
     }

@@ -1,4 +1,5 @@
-//! The chunks of a backup whose keys are not in memory. Must never let a part of them pass for all.
+//! Streams the chunks of a backup whose keys are not in memory, by copying them from its file. Must
+//! never let a partial copy pass for a complete one.
 
 use std::io;
 
@@ -10,23 +11,23 @@ use servers::storage::format::snapshot::Reader;
 use store::snapshot_scan::is_of_keys;
 
 /// The chunks of a state without keys, and then those of the keys in its file.
-pub struct Copying {
+pub struct ChunkCopy {
     first: Box<dyn Chunks>,
     reader: Result<Reader<'static, LooseFile>, String>,
 }
 
-impl Copying {
-    /// `meta` is what the file has said when it was checked.
-    pub fn new(first: Box<dyn Chunks>, file: &'static LooseFile, meta: &SnapshotMeta) -> Copying {
+impl ChunkCopy {
+    /// Opens `file` for copying. `meta` is its metadata at the time when it was verified.
+    pub fn new(first: Box<dyn Chunks>, file: &'static LooseFile, meta: &SnapshotMeta) -> ChunkCopy {
         let reader = match backup::read(file) {
             Ok(reader) if reader.meta() != meta => Err("it has changed meanwhile".to_owned()),
             opened => opened.map_err(|error| error.to_string()),
         };
-        Copying { first, reader }
+        ChunkCopy { first, reader }
     }
 }
 
-impl Chunks for Copying {
+impl Chunks for ChunkCopy {
     fn next(&mut self) -> Option<Vec<u8>> {
         if let Some(chunk) = self.first.next() {
             return Some(chunk);

@@ -1,5 +1,5 @@
-//! The content of a backup. All of the store's passes through a store, so that nothing is made of a
-//! file that a node could not read. Must never change the file.
+//! The content of a backup. A backup of the store is always read through a [`Store`], so that
+//! nothing is made from a file that a node could not read. Must never change the file.
 
 use std::fs::File;
 use std::path::Path;
@@ -18,19 +18,19 @@ use servers::storage::backup::{self, LooseFile};
 use store::Store;
 use store::snapshot_scan::Passed;
 
-use super::chunk_copy::Copying;
+use super::chunk_copy::ChunkCopy;
 use crate::output::unchanged;
 use crate::ownership;
 use crate::selection::keys::Selection;
 use crate::storage::place::Place;
 use crate::storage::temporary::spool;
 
-/// Where the keys of a backup are after it was read.
+/// Where the keys of a backup are kept after it has been read.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Keys {
-    /// They are loaded into the store.
+pub enum KeyLocation {
+    /// The keys are loaded into the store.
     InStore,
-    /// They are only checked, and read from the file again when they are needed.
+    /// The keys are only verified, and are read from the file again when they are needed.
     InFile,
 }
 
@@ -44,69 +44,71 @@ pub struct Content {
     pub replicated: Replicated<Store>,
     /// The place to which that cluster was archived, if that is known.
     pub archive: Option<String>,
-    /// The keys that the store lacks, and the file that has them.
+    /// A summary of the keys that were left in `file` instead of being loaded into the store.
     passed: Passed,
     file: Option<LooseFile>,
-    /// That file, once chunks are made of it. It then stays open until the process exits.
+    /// Replaces `file` once chunks are copied from it. It then stays open until the process exits.
     copied: Option<&'static LooseFile>,
 }
 
-/// A backup of which every byte was checked.
-pub enum Checked {
+/// A backup, every byte of which has been verified.
+pub enum CheckedBackup {
     /// A backup of the key-value store.
     Store(Box<Content>),
-    /// Only its checksums can be checked.
+    /// A backup of another application, of which only the checksums can be verified.
     Foreign(Application, ClusterId, SnapshotMeta),
 }
 
-impl Checked {
-    /// Reads the backup that a command line names. Also returns its name for people.
-    pub fn open(path: &Path, keys: Keys) -> Result<(Checked, String), Failure> {
-        if let Some(remote) = Place::of_remote_backup(path) {
+impl CheckedBackup {
+    /// Reads and verifies the backup at a path from the command line. Also returns its display
+    /// name.
+    pub fn open(path: &Path, keys: KeyLocation) -> Result<(CheckedBackup, String), Failure> {
+        if let Some(remote) = Place::from_remote_backup_path(path) {
             let (file, name) = (remote.find_and_open().map_err(unchanged)?, remote.to_string());
-            return Ok((Checked::read(file, &name, keys)?, name));
+            return Ok((CheckedBackup::read(file, &name, keys)?, name));
         }
         let (file, name) = files::open(path).map_err(unchanged)?;
         let file = if files::is_piped(path) { spool(file, &name)? } else { file };
-        Ok((Checked::read(file, &name, keys)?, name))
+        Ok((CheckedBackup::read(file, &name, keys)?, name))
     }
 
-    /// Reads a backup and checks every byte of it. `name` is the file's name for people.
-    pub fn read(file: File, name: &str, keys: Keys) -> Result<Checked, Failure> {
+    /// Reads a backup and verifies every byte of it. `name` is the file's display name.
+    pub fn read(file: File, name: &str, keys: KeyLocation) -> Result<CheckedBackup, Failure> {
         let mut progress = Progress::default();
         progress.begin(&format!("checking {name}"));
         let show = |size| progress.show(|| format!("checking {name}: {}", rounded_size(size)));
-        Checked::check(LooseFile::new(file, name.to_owned()), name, keys, show)
+        CheckedBackup::check(LooseFile::new(file, name.to_owned()), name, keys, show)
     }
 
-    /// Like [`read`](Checked::read). `show` gets the number of bytes that are checked.
+    /// Like [`read`](CheckedBackup::read), but reports the number of bytes verified so far to `show`.
     pub fn check(
         mut file: LooseFile,
         name: &str,
-        keys: Keys,
+        keys: KeyLocation,
         show: impl FnMut(u64),
-    ) -> Result<Checked, Failure> {
+    ) -> Result<CheckedBackup, Failure> {
         let failed = |error| match error {
             OpenError::Damaged(damage) => unchanged(Failure::new(exit::DATA, damage.to_string())),
             other => other.into(),
         };
         let Some(application) = backup::take_label(&mut file).map_err(failed)? else {
-            return Ok(Checked::Store(Content::check(file, name, keys, show)?.into()));
+            return Ok(CheckedBackup::Store(Content::check(file, name, keys, show)?.into()));
         };
         let mut reader = backup::read(&file).map_err(failed)?;
         reader.verify(show).map_err(failed)?;
-        Ok(Checked::Foreign(
+        Ok(CheckedBackup::Foreign(
             Application::Named(application),
             reader.cluster(),
             reader.meta().clone(),
         ))
     }
 
-    /// Returns the store's content. `name` is the file's name for people.
-    pub fn of_store(self, name: &str) -> Result<Content, Failure> {
+    /// Returns the content, or fails if this is not a backup of the store. `name` is its display
+    /// name.
+    pub fn into_store_content(self, name: &str) -> Result<Content, Failure> {
         match self {
-            Checked::Store(content) => Ok(*content),
-            Checked::Foreign(owner, ..) => {
+            CheckedBackup::Store(content) => Ok(*content),
+            CheckedBackup::Foreign(owner, ..) => {
                 Err(ownership::refusal(name, &owner, "Call Builder::restore in that application"))
             }
         }
@@ -115,24 +117,24 @@ impl Checked {
     /// Returns the cluster that was backed up.
     pub fn cluster(&self) -> ClusterId {
         match self {
-            Checked::Store(content) => content.cluster,
-            Checked::Foreign(_, cluster, _) => *cluster,
+            CheckedBackup::Store(content) => content.cluster,
+            CheckedBackup::Foreign(_, cluster, _) => *cluster,
         }
     }
 
     /// Returns what the backup covers.
     pub fn meta(&self) -> &SnapshotMeta {
         match self {
-            Checked::Store(content) => &content.meta,
-            Checked::Foreign(_, _, meta) => meta,
+            CheckedBackup::Store(content) => &content.meta,
+            CheckedBackup::Foreign(_, _, meta) => meta,
         }
     }
 
     /// Summarizes the backup for the user.
     pub fn describe(&self) -> String {
         match self {
-            Checked::Store(content) => content.describe(),
-            Checked::Foreign(owner, _, meta) => {
+            CheckedBackup::Store(content) => content.describe(),
+            CheckedBackup::Foreign(owner, _, meta) => {
                 format!("{owner} up to {}, level {}", meta.position, meta.level)
             }
         }
@@ -140,8 +142,8 @@ impl Checked {
 }
 
 impl Content {
-    /// Takes a replayed state, unless an import was under way. `name` is its name for people, and
-    /// `complete` the last entry before that import.
+    /// Wraps a replayed state, or fails if an import was in progress. `name` is its display name,
+    /// and `complete` is the last entry before that import.
     pub fn complete(
         cluster: ClusterId,
         meta: SnapshotMeta,
@@ -160,8 +162,8 @@ impl Content {
         ))
     }
 
-    /// Takes a state that has all its keys in the store. It may be half loaded, so its link must
-    /// stay open.
+    /// Wraps a state whose keys are all in the store, without checking for an unfinished import.
+    /// The data may be half loaded, so its link must stay open.
     pub fn unchecked(
         cluster: ClusterId,
         meta: SnapshotMeta,
@@ -174,7 +176,7 @@ impl Content {
     fn check(
         file: LooseFile,
         name: &str,
-        keys: Keys,
+        keys: KeyLocation,
         mut show: impl FnMut(u64),
     ) -> Result<Content, Failure> {
         let (mut passed, mut size) = (Passed::default(), 0);
@@ -183,7 +185,7 @@ impl Content {
             restore_by(&mut reader, &mut replicated, |store, chunk| {
                 size += chunk.len() as u64;
                 show(size);
-                if keys == Keys::InFile {
+                if keys == KeyLocation::InFile {
                     passed.restore(store, chunk)
                 } else {
                     store.restore(chunk)
@@ -196,7 +198,7 @@ impl Content {
                 if let Some(why) = half_loaded(&replicated.0) {
                     return Err(Failure::new(exit::DATA, format!("{name} is not a backup: {why}")));
                 }
-                let file = (keys == Keys::InFile).then_some(file);
+                let file = (keys == KeyLocation::InFile).then_some(file);
                 if file.is_some() {
                     passed.finish(&mut replicated.0);
                 }
@@ -213,20 +215,20 @@ impl Content {
         }
     }
 
-    /// Returns the chunks of a snapshot of all of it.
+    /// Returns the chunks of a snapshot of the whole content.
     pub fn chunks(&mut self) -> Box<dyn Chunks> {
         let held = all_chunks(&mut self.replicated);
         if let Some(file) = self.file.take() {
             self.copied = Some(Box::leak(Box::new(file)));
         }
         match self.copied {
-            Some(file) => Box::new(Copying::new(held, file, &self.meta)),
+            Some(file) => Box::new(ChunkCopy::new(held, file, &self.meta)),
             None => held,
         }
     }
 
-    /// Keeps only what is selected. Sessions and the history of changes go, since what they remember
-    /// may be about other keys. The keys must be in the store.
+    /// Keeps only the selected keys, which must be in the store. Sessions and the change feed are
+    /// dropped, since they may refer to other keys.
     pub fn keep_only(&mut self, selection: Selection) {
         let (store, sessions) = &mut self.replicated;
         store.retain(&|database, key| selection.contains(database, key));
@@ -259,7 +261,7 @@ impl Content {
     }
 }
 
-/// Returns the deep digest of a state, together with the keys that its store has dropped.
+/// Returns the deep digest of a state, including the keys that were not loaded into its store.
 pub fn deep_digest((store, sessions): &mut Replicated<Store>, passed: &Passed) -> u64 {
     sessions.digest_steps(false).fold(passed.deep_digest(store), u64::wrapping_add)
 }

@@ -8,10 +8,10 @@ use super::timeline::Cursor;
 use crate::storage::place::Place;
 use crate::storage::temporary::spool;
 
-/// Enough bytes for the longest label and the longest header.
-const LONGEST: u64 = 66 << 10;
+/// Number of bytes to read, which is enough for the longest label and the longest header.
+const MAX_HEADER_BYTES: u64 = 66 << 10;
 
-/// What a header says. Its checksum was verified, but not the rest of the file.
+/// The header of a backup. Its checksum has been verified, but the rest of the file has not.
 #[derive(Clone, Copy)]
 pub struct Header {
     pub cluster: ClusterId,
@@ -20,11 +20,11 @@ pub struct Header {
 }
 
 impl Header {
-    /// Reads the header of a file that was listed with this size. The exit code of a failure is `DATA`
-    /// only if the bytes have arrived, which they do not with a wrong password.
+    /// Reads the header of a file that was listed with this size. A failure has the exit code
+    /// `DATA` only if the bytes were received, which is not the case with a wrong password.
     pub fn read(file: &Place, size: u64) -> Result<Header, Failure> {
         let name = file.to_string();
-        let bytes = file.read_start(size.min(LONGEST))?;
+        let bytes = file.read_start(size.min(MAX_HEADER_BYTES))?;
         let mut start = LooseFile::new(spool(&bytes[..], &name)?, name);
         backup::take_label(&mut start)?;
         let reader = backup::read(&start)?;

@@ -14,23 +14,23 @@ fn link_commands(entry: &Entry) -> impl Iterator<Item = Arguments<'_>> {
     })
 }
 
-/// Returns whether an entry can begin or end such a part.
+/// Returns whether an entry has a `RAFT.LINK` command, and so can begin or end an import.
 pub fn has_link_command(entry: &Entry) -> bool {
     link_commands(entry).next().is_some()
 }
 
-/// Judges by the commands alone, so that nothing has to be replayed.
+/// Tracks unfinished imports from the commands alone, so that nothing has to be replayed.
 #[derive(Default)]
-pub struct Imports {
-    /// The entry before a `BEGIN` that a cluster with data refuses.
+pub struct PartialImports {
+    /// The entry before a `BEGIN` that may have been refused, as it is by a cluster that has data.
     attempted_after: Option<LogPosition>,
-    /// The last entry with complete data, while they are half loaded.
+    /// While an import is in progress, the last entry at which the data was complete.
     pub open_after: Option<LogPosition>,
 }
 
-impl Imports {
-    /// Notes the entry after `before`. If it completes the data, returns the last entry at which
-    /// they were complete before.
+impl PartialImports {
+    /// Processes the entry that follows `before`. If it ends an import, returns the last entry at
+    /// which the data was complete before that import.
     pub fn note(&mut self, before: LogPosition, entry: &Entry) -> Option<LogPosition> {
         let mut ended = None;
         for arguments in link_commands(entry) {

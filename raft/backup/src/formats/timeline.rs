@@ -1,5 +1,5 @@
-//! Which entry a time of day stands for. Log time only rises, but wall clocks are set back and forth,
-//! so a log can pass one time of day several times. No function here does I/O.
+//! Maps wall-clock times to log entries. Log time only rises, but wall clocks are set back and
+//! forth, so a log can cross one wall-clock time several times. This module does no I/O.
 
 use console::exit::{self, Failure};
 use messages::{Entry, LogPosition, LogTime, Payload, SnapshotMeta};
@@ -7,32 +7,32 @@ use states::WallTime;
 
 use crate::selection::until::time;
 
-/// Size up to which a step of the clocks only corrects their drift, in microseconds.
-const DRIFT: u64 = 1_000_000;
-/// Maximum number of candidates that an error names.
-const NAMED: usize = 8;
+/// Maximum clock step, in microseconds, that counts as a mere correction of drift.
+const MAX_DRIFT_MICROS: u64 = 1_000_000;
+/// Maximum number of candidates to list in an error message.
+const MAX_LISTED_CANDIDATES: usize = 8;
 
-/// Identifies an entry, and with it all before it. A node that was rolled back reuses indexes and
-/// terms, but not at the same microsecond.
+/// Uniquely identifies an entry, and thereby all entries before it. A node that was rolled back
+/// reuses indexes and terms, but not at the same microsecond.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Mark {
+pub struct EntryId {
     /// The entry's index and term.
     pub position: LogPosition,
     /// The entry's log time.
     pub time: LogTime,
 }
 
-impl Mark {
-    pub(crate) fn of(entry: &Entry) -> Mark {
-        Mark { position: entry.position, time: entry.time }
+impl EntryId {
+    pub(crate) fn of(entry: &Entry) -> EntryId {
+        EntryId { position: entry.position, time: entry.time }
     }
 }
 
-/// An entry, and by how much the wall clocks were ahead of its log time.
+/// A position in the log: an entry, and the offset of the wall clocks from its log time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cursor {
     /// The entry.
-    pub mark: Mark,
+    pub mark: EntryId,
     /// Wall-clock time minus log time, in microseconds.
     pub wall_ahead: i64,
 }
@@ -40,11 +40,11 @@ pub struct Cursor {
 impl Cursor {
     /// Before the first entry of a log.
     pub const START: Cursor =
-        Cursor { mark: Mark { position: LogPosition::ZERO, time: LogTime(0) }, wall_ahead: 0 };
+        Cursor { mark: EntryId { position: LogPosition::ZERO, time: LogTime(0) }, wall_ahead: 0 };
 
     /// Returns the cursor at the last entry that a snapshot covers.
     pub fn after(meta: &SnapshotMeta) -> Cursor {
-        let mark = Mark { position: meta.position, time: meta.time };
+        let mark = EntryId { position: meta.position, time: meta.time };
         Cursor { mark, wall_ahead: meta.wall_ahead() }
     }
 
@@ -58,7 +58,8 @@ impl Cursor {
         self.wall_at(self.mark.time)
     }
 
-    /// Returns what the clocks show at a later log time, unless they are set before that.
+    /// Returns the wall-clock time at a later log time, assuming that the clocks are not set in
+    /// between.
     pub fn wall_at(self, time: LogTime) -> WallTime {
         WallTime(time.0.saturating_add_signed(self.wall_ahead))
     }
@@ -69,40 +70,40 @@ impl Cursor {
             Payload::WallClock(wall) => entry.time.to_wall(wall),
             _ => self.wall_ahead,
         };
-        Cursor { mark: Mark::of(entry), wall_ahead }
+        Cursor { mark: EntryId::of(entry), wall_ahead }
     }
 }
 
-/// A place at which a log passes a time.
-enum Pass {
-    /// After this entry.
+/// A point at which a log crosses a given wall-clock time.
+enum Crossing {
+    /// The time is crossed after this entry.
     After(LogPosition),
-    /// After this entry, clocks that had been set back were set forward across it. The time was
-    /// reached earlier, but nothing recorded when.
+    /// After this entry, clocks that had been set back were set forward across the time. The time
+    /// was really reached earlier, but nothing recorded when.
     Skipped(LogPosition),
-    /// In a part that cannot be restored, for this reason.
+    /// The time is crossed in a part of the log that cannot be restored, for this reason.
     Lost(Failure),
 }
 
-/// Finds where a log passes a time, from the parts that it is shown in their order.
-pub(crate) struct Passes {
+/// Finds the points at which a log crosses a wall-clock time. It must be given the log in order.
+pub(crate) struct TimeCrossings {
     time: WallTime,
-    found: Vec<Pass>,
+    found: Vec<Crossing>,
     /// The latest time that the clocks are known to have shown.
     highest: WallTime,
 }
 
-impl Passes {
-    pub fn of(time: WallTime) -> Passes {
-        Passes { time, found: Vec::new(), highest: WallTime(0) }
+impl TimeCrossings {
+    pub fn of(time: WallTime) -> TimeCrossings {
+        TimeCrossings { time, found: Vec::new(), highest: WallTime(0) }
     }
 
     pub fn is_empty(&self) -> bool {
         self.found.is_empty()
     }
 
-    /// Notes a time that the clocks have shown before.
-    pub fn shown(&mut self, time: WallTime) {
+    /// Records a time that the clocks are known to have shown earlier.
+    pub fn record_shown_time(&mut self, time: WallTime) {
         self.highest = self.highest.max(time);
     }
 
@@ -110,48 +111,54 @@ impl Passes {
         from <= self.time && self.time < to
     }
 
-    /// Notes the step from one entry to the next.
-    pub fn step(&mut self, before: Cursor, next: Cursor) {
+    /// Records the step from one entry to the next.
+    pub fn record_step(&mut self, before: Cursor, next: Cursor) {
         let ran = before.wall_at(next.mark.time);
-        self.idle(before, ran);
+        self.record_idle(before, ran);
         if self.spans(ran, next.wall()) {
-            let is_far = |later: WallTime| later.0.saturating_sub(ran.0) > DRIFT;
+            let is_far = |later: WallTime| later.0.saturating_sub(ran.0) > MAX_DRIFT_MICROS;
             let is_correction = is_far(next.wall()) && is_far(self.highest);
-            self.found
-                .push(if is_correction { Pass::Skipped } else { Pass::After }(before.position()));
+            self.found.push(if is_correction { Crossing::Skipped } else { Crossing::After }(
+                before.position(),
+            ));
         }
-        self.shown(ran);
+        self.record_shown_time(ran);
     }
 
-    /// Notes that an entry was the last one until just before a time.
-    pub fn idle(&mut self, last: Cursor, until: WallTime) {
+    /// Records that no entry followed `last` before the time `until`.
+    pub fn record_idle(&mut self, last: Cursor, until: WallTime) {
         if self.spans(last.wall(), until) {
-            self.found.push(Pass::After(last.position()));
+            self.found.push(Crossing::After(last.position()));
         }
     }
 
-    /// Notes that the times from the first until just before the second cannot be restored.
-    pub fn lost(&mut self, from: WallTime, to: WallTime, why: &Failure) {
+    /// Records that the times in `from..to` cannot be restored.
+    pub fn record_lost(&mut self, from: WallTime, to: WallTime, why: &Failure) {
         if self.spans(from, to) {
-            self.found.push(Pass::Lost(why.clone()));
+            self.found.push(Crossing::Lost(why.clone()));
         }
     }
 
-    /// Returns the last entry up to the time, if there is no doubt about it.
-    pub fn verdict(&self) -> Result<LogPosition, Failure> {
-        let describe = |pass: &Pass| match pass {
-            Pass::After(last) => format!("--until {last}"),
-            Pass::Skipped(last) => {
+    /// Returns the last entry at or before the time, or fails if that is ambiguous or cannot be
+    /// restored.
+    pub fn resolve(&self) -> Result<LogPosition, Failure> {
+        let describe = |pass: &Crossing| match pass {
+            Crossing::After(last) => format!("--until {last}"),
+            Crossing::Skipped(last) => {
                 format!("--until {last} (the clocks were set forward afterwards)")
             }
-            Pass::Lost(_) => "a point in time that cannot be restored".to_owned(),
+            Crossing::Lost(_) => "a point in time that cannot be restored".to_owned(),
         };
         match &self.found[..] {
-            [Pass::After(last)] => Ok(*last),
-            [Pass::Lost(why)] => Err(why.clone()),
+            [Crossing::After(last)] => Ok(*last),
+            [Crossing::Lost(why)] => Err(why.clone()),
             all => {
-                let mut named = Vec::from_iter(all.iter().take(NAMED).map(describe));
-                named.extend((all.len() > NAMED).then(|| format!("{} more", all.len() - NAMED)));
+                let mut named =
+                    Vec::from_iter(all.iter().take(MAX_LISTED_CANDIDATES).map(describe));
+                named.extend(
+                    (all.len() > MAX_LISTED_CANDIDATES)
+                        .then(|| format!("{} more", all.len() - MAX_LISTED_CANDIDATES)),
+                );
                 let text = format!(
                     "--until {} is ambiguous, since the nodes' clocks were set back. The candidates \
                      are: {}. `raft inspect --times` shows the entries",

@@ -13,7 +13,7 @@ use crate::formats::digest::RecordedDigest;
 
 /// Interval at which a node is asked whether the other nodes have computed their digests.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Maximum time to wait for that, after the backup was read.
+/// Maximum time to wait for the other nodes' digests, after the backup has been read.
 const TIMEOUT: Duration = Duration::from_secs(600);
 
 impl RecordedDigest {
@@ -47,14 +47,14 @@ pub enum Comparison {
     NotApplicable,
     /// No other node has reported a digest for that entry.
     NoAnswer,
-    /// Other nodes have other data. These are the addresses of the largest group of them, if it
-    /// outnumbers the nodes that support the backup. In a tie, either side may be the wrong one.
+    /// Other nodes have different data. Contains the addresses of the largest group of them, if it
+    /// outnumbers the nodes that support the backup. In a tie, either side may be wrong.
     Differs(Vec<String>),
 }
 
 impl Comparison {
     /// Returns why the backup counts as unverified, if it does.
-    pub fn doubt(&self) -> Option<&'static str> {
+    pub fn why_unverified(&self) -> Option<&'static str> {
         match self {
             Comparison::Verified(_) | Comparison::NotApplicable => None,
             Comparison::NoAnswer => Some("no other data node has confirmed its digest"),
@@ -62,8 +62,9 @@ impl Comparison {
         }
     }
 
-    /// Judges a backup that has this digest, and was taken at the node `source`. Only an
-    /// application can compute the digest of its state, so there the source's report stands in.
+    /// Compares a backup that has this digest, and was taken at the node `source`. Only an
+    /// application can compute the digest of its own state, so without `digest`, the source's
+    /// reported one is used.
     fn of(digest: Option<u64>, source: &str, report: &CheckReport) -> Comparison {
         let others = || report.members.iter().filter(|member| member.name != source);
         if others().next().is_none() {
@@ -110,7 +111,8 @@ pub fn compare(source: &mut Cluster, first: &CheckReport, digest: Option<u64>) -
     }
 }
 
-/// The source may find itself wrong and restart, but every node hears the digests of all others.
+/// Asks for the digests again, falling back to the other members. The source may find its data
+/// wrong and restart, but every node receives the digests of all others.
 fn ask_again(source: &mut Cluster, first: &CheckReport) -> Option<CheckReport> {
     let index = first.index?.to_string();
     let ask = |node: &mut Cluster| {

@@ -1,5 +1,5 @@
-//! Copies a node's snapshot to a file, which is checked and synced while it grows. Must never
-//! return what it has not read from that file again.
+//! Downloads a node's snapshot to a file, which is verified and synced while it grows. Must never
+//! return content that it has not read back from that file.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -21,66 +21,68 @@ use servers::os::clock;
 use servers::storage::backup::{self, Growth, LooseFile};
 
 use super::comparison::{self, Comparison};
-use crate::formats::content::{Checked, Keys};
+use crate::formats::content::{CheckedBackup, KeyLocation};
 use crate::formats::timeline::Cursor;
 use crate::selection::until::time;
 
-const DISPUTED: &str = "the nodes hold different data, and no majority shows which is correct; there is \
+const DISPUTED_DATA_ERROR: &str = "the nodes hold different data, and no majority shows which is correct; there is \
                         no backup. See `raft status`, or pass --allow-stale to copy this node's data";
 
-/// Maximum time until the node has a snapshot. A large memory may take long to write.
+/// Maximum time to wait until the node has a snapshot. A large data set may take long to write.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(3_600);
-/// Maximum time to wait for a part of it.
+/// Maximum time to wait for each part of the snapshot.
 const PART_TIMEOUT: Duration = Duration::from_secs(30);
-/// Number of times that a backup is begun, if nodes fail on the way.
-const ATTEMPTS: usize = 3;
-/// Maximum number of parts that wait for the disk.
-const PARTS: usize = 8;
-/// Bytes after which the file is synced, so that the disk works while the rest comes.
-const UNSYNCED: u64 = 16 << 20;
+/// Maximum number of attempts at a backup, if nodes fail during the download.
+const MAX_ATTEMPTS: usize = 3;
+/// Maximum number of received parts that wait to be written.
+const MAX_QUEUED_PARTS: usize = 8;
+/// Number of bytes after which the file is synced, so that the disk works while the rest arrives.
+const SYNC_INTERVAL_BYTES: u64 = 16 << 20;
 
-/// Fails if there is no room for a backup of this size.
-pub type Room<'a> = &'a dyn Fn(u64) -> Result<(), Failure>;
+/// A check that fails if there is no room for a backup of the given size.
+pub type RoomCheck<'a> = &'a dyn Fn(u64) -> Result<(), Failure>;
 
-/// Reason why a backup that was begun did not end.
-enum Stopped {
+/// Why an attempt at a backup failed.
+enum AttemptError {
     /// Another attempt may succeed.
-    Broken(String),
-    /// Another attempt would end in the same way.
-    Failed(Failure),
+    Retryable(String),
+    /// Another attempt would fail in the same way.
+    Fatal(Failure),
 }
 
-impl From<Failure> for Stopped {
-    fn from(failure: Failure) -> Stopped {
-        Stopped::Failed(failure)
+impl From<Failure> for AttemptError {
+    fn from(failure: Failure) -> AttemptError {
+        AttemptError::Fatal(failure)
     }
 }
 
-/// What is wanted of a backup.
+/// The parameters of a backup download.
 #[derive(Clone, Copy)]
 pub struct Request<'a> {
-    /// The file's name for people.
+    /// The file's display name.
     pub name: &'a str,
-    /// If the keys stay in a file, that is the target's.
-    pub keys: Keys,
-    /// It is asked before anything is written.
-    pub room: Room<'a>,
-    /// A node without a leader may give what it has applied.
+    /// Where to keep the keys. If they stay in a file, it is the target file.
+    pub keys: KeyLocation,
+    /// The check for free space, which is called before anything is written.
+    pub room: RoomCheck<'a>,
+    /// Whether a node without a leader may return the state that it has applied.
     pub allows_stale: bool,
-    /// It is compared with the other nodes, and may come from one of them.
+    /// Whether to compare the backup with the other nodes, and take it from one of them if
+    /// necessary.
     pub compares: bool,
 }
 
 /// A backup that was fetched and checked.
 pub struct Backup {
-    pub content: Checked,
+    pub content: CheckedBackup,
     pub comparison: Comparison,
-    /// Its node had no leader or was behind, so it may lack acknowledged writes.
+    /// Whether the node had no leader or was behind, so that the backup may lack acknowledged
+    /// writes.
     pub is_stale: bool,
 }
 
 impl Backup {
-    /// Returns lines for people about what speaks against it.
+    /// Returns warnings for the user if the backup is stale or unverified.
     pub fn caveats(&self) -> Vec<String> {
         let stale = self.is_stale.then(|| {
             let last = Cursor::after(self.content.meta()).wall();
@@ -93,21 +95,21 @@ impl Backup {
                 time(last)
             )
         });
-        let doubt = self.comparison.doubt().map(|doubt| format!("unverified: {doubt}"));
+        let doubt = self.comparison.why_unverified().map(|doubt| format!("unverified: {doubt}"));
         stale.into_iter().chain(doubt).collect()
     }
 }
 
-/// Fetches a node's snapshot. If more nodes hold different data, it fetches one of theirs instead. If
-/// as many do, a backup of the store fails unless it may be stale.
+/// Downloads a node's snapshot. If it is outnumbered by nodes with different data, downloads one of
+/// theirs instead. In a tie, a backup of the store fails unless it is allowed to be stale.
 pub fn fetch(cluster: &mut Cluster, target: &Target, request: Request) -> Result<Backup, Failure> {
     let first = fetch_with_retries(cluster, target, request)?;
     let others = match &first.comparison {
         Comparison::Differs(others) if !others.is_empty() => others,
         Comparison::Differs(_)
-            if matches!(first.content, Checked::Store(_)) && !request.allows_stale =>
+            if matches!(first.content, CheckedBackup::Store(_)) && !request.allows_stale =>
         {
-            return Err(Failure::new(exit::UNAVAILABLE, DISPUTED));
+            return Err(Failure::new(exit::UNAVAILABLE, DISPUTED_DATA_ERROR));
         }
         _ => return Ok(first),
     };
@@ -130,30 +132,34 @@ fn fetch_with_retries(
     target: &Target,
     request: Request,
 ) -> Result<Backup, Failure> {
-    let mut left = ATTEMPTS;
+    let mut left = MAX_ATTEMPTS;
     loop {
         left -= 1;
-        match attempt(cluster, target, request) {
+        match attempt_backup(cluster, target, request) {
             Ok(backup) => return Ok(backup),
-            Err(Stopped::Failed(failure)) => return Err(failure),
-            Err(Stopped::Broken(why)) if left == 0 => {
+            Err(AttemptError::Fatal(failure)) => return Err(failure),
+            Err(AttemptError::Retryable(why)) if left == 0 => {
                 return Err(Failure::new(exit::UNAVAILABLE, format!("{why}; there is no backup")));
             }
-            Err(Stopped::Broken(why)) => {
+            Err(AttemptError::Retryable(why)) => {
                 logging::say(&format!("raft: {why}; restarting the backup"));
             }
         }
     }
 }
 
-fn attempt(cluster: &mut Cluster, target: &Target, request: Request) -> Result<Backup, Stopped> {
+fn attempt_backup(
+    cluster: &mut Cluster,
+    target: &Target,
+    request: Request,
+) -> Result<Backup, AttemptError> {
     let mut progress = Progress::default();
     progress.begin("waiting for a snapshot");
     let members = members(cluster);
     let (begun, is_stale) = begin(cluster, request)?;
     let Some(size) = snapshot_size(&begun) else {
         status::check_version(cluster)?;
-        return Err(refused(&begun, cluster.address()).into());
+        return Err(refusal_error(&begun, cluster.address()).into());
     };
     (request.room)(size)?;
     cluster.set_timeout(PART_TIMEOUT);
@@ -164,23 +170,26 @@ fn attempt(cluster: &mut Cluster, target: &Target, request: Request) -> Result<B
     Ok(Backup { content, comparison: comparison.unwrap_or(otherwise), is_stale })
 }
 
-/// Returns the members' names and addresses. A user who may only take backups gets none.
+/// Returns the members' names and addresses, or none if the user is only permitted to take backups.
 fn members(cluster: &mut Cluster) -> Vec<Contact> {
     let Ok(Reply::Bulk(json)) = cluster.call(&["RAFT.STATUS"]) else { return Vec::new() };
     report::read(&json).map(|report| report.members).unwrap_or_default()
 }
 
-/// Returns `None` if the node takes no digests.
-fn compare(cluster: &mut Cluster, content: &mut Checked) -> Result<Option<Comparison>, Stopped> {
+/// Compares the backup with the other nodes. Returns `None` if the node computes no digests.
+fn compare(
+    cluster: &mut Cluster,
+    content: &mut CheckedBackup,
+) -> Result<Option<Comparison>, AttemptError> {
     let reply = call(cluster, &["DIGESTS", &content.meta().position.index.to_string()])?;
     if is_temporary_refusal(&reply) {
-        // It may be about to heal.
-        return Err(Stopped::Broken(refused(&reply, cluster.address()).to_string()));
+        // Retry, since the node may be about to heal.
+        return Err(AttemptError::Retryable(refusal_error(&reply, cluster.address()).to_string()));
     }
     let Some(first) = comparison::parse(reply) else { return Ok(None) };
     let digest = match content {
-        Checked::Store(content) => Some(content.deep_digest()),
-        Checked::Foreign(..) => None,
+        CheckedBackup::Store(content) => Some(content.deep_digest()),
+        CheckedBackup::Foreign(..) => None,
     };
     Ok(Some(comparison::compare(cluster, &first, digest)))
 }
@@ -191,8 +200,8 @@ fn download(
     target: &Target,
     Request { name, keys, .. }: Request,
     progress: &mut Progress,
-) -> Result<Checked, Stopped> {
-    let file = if keys == Keys::InFile { target.emptied()? } else { target.scratch()? };
+) -> Result<CheckedBackup, AttemptError> {
+    let file = if keys == KeyLocation::InFile { target.emptied()? } else { target.scratch()? };
     progress.begin("reading the backup");
     let show = |checked: u64| {
         progress.show(|| {
@@ -203,11 +212,11 @@ fn download(
     let reader = file.try_clone().map_err(|error| target.failed(&error))?;
     let reader = LooseFile::growing(reader, name.to_owned(), Arc::clone(&growth));
     thread::scope(|scope| {
-        let (parts, received) = mpsc::sync_channel(PARTS);
+        let (parts, received) = mpsc::sync_channel(MAX_QUEUED_PARTS);
         let receiving = scope.spawn(|| receive(cluster, size, parts));
         let writing = scope.spawn(|| write(&file, received, members, &growth));
         let syncing = scope.spawn(|| keep_synced(target, &growth));
-        let content = Checked::check(reader, name, keys, show);
+        let content = CheckedBackup::check(reader, name, keys, show);
         writing.join().expect("it does not panic").map_err(|error| target.failed(&error))?;
         receiving.join().expect("it does not panic")?;
         syncing.join().expect("it does not panic")?;
@@ -236,16 +245,16 @@ fn write(
 fn keep_synced(target: &Target, growth: &Growth) -> Result<(), Failure> {
     let mut synced = 0;
     while synced != Growth::ENDED {
-        synced = growth.wait_for(synced + UNSYNCED);
+        synced = growth.wait_for(synced + SYNC_INTERVAL_BYTES);
         target.sync()?;
     }
     Ok(())
 }
 
 /// Waits until the node has a snapshot. Returns its reply, and whether the snapshot may be stale.
-fn begin(cluster: &mut Cluster, request: Request) -> Result<(Reply, bool), Stopped> {
+fn begin(cluster: &mut Cluster, request: Request) -> Result<(Reply, bool), AttemptError> {
     cluster.set_timeout(SNAPSHOT_TIMEOUT);
-    let mut begun = begin_current(cluster, request.compares)?;
+    let mut begun = request_current_snapshot(cluster, request.compares)?;
     // A follower with a full disk never catches up. Without a comparison, only this node's data is wanted.
     if request.compares
         && let Reply::Error(text) = &begun
@@ -258,7 +267,7 @@ fn begin(cluster: &mut Cluster, request: Request) -> Result<(Reply, bool), Stopp
         let others = cluster.addresses().iter().filter(|address| **address != leader);
         let addresses = others.fold(leader.clone(), |list, address| list + "," + address);
         *cluster = Cluster::new(Some(&addresses))?.with_timeout(SNAPSHOT_TIMEOUT);
-        begun = begin_current(cluster, request.compares)?;
+        begun = request_current_snapshot(cluster, request.compares)?;
     }
     if !is_temporary_refusal(&begun) {
         return Ok((begun, false));
@@ -267,11 +276,11 @@ fn begin(cluster: &mut Cluster, request: Request) -> Result<(Reply, bool), Stopp
         return Ok((call(cluster, &["STALE"])?, true));
     }
     let advice = "To back up what this node has applied, use `raft backup --allow-stale`";
-    let refusal = refused(&begun, cluster.address());
+    let refusal = refusal_error(&begun, cluster.address());
     Err(Failure::new(refusal.code(), format!("{refusal}. {advice}")).into())
 }
 
-fn begin_current(cluster: &mut Cluster, compares: bool) -> Result<Reply, Stopped> {
+fn request_current_snapshot(cluster: &mut Cluster, compares: bool) -> Result<Reply, AttemptError> {
     call(cluster, if compares { &["BEGIN", "COMPARE"] } else { &["BEGIN"] })
 }
 
@@ -289,8 +298,13 @@ fn snapshot_size(reply: &Reply) -> Option<u64> {
     Some(size.unsigned_abs())
 }
 
-/// Passes on the parts of the snapshot, as long as they are taken.
-fn receive(cluster: &mut Cluster, size: u64, parts: SyncSender<Vec<u8>>) -> Result<(), Stopped> {
+/// Receives the parts of the snapshot and sends them to `parts`, until the end or until that
+/// closes.
+fn receive(
+    cluster: &mut Cluster,
+    size: u64,
+    parts: SyncSender<Vec<u8>>,
+) -> Result<(), AttemptError> {
     let (address, mut received) = (cluster.address().to_owned(), 0);
     loop {
         let mut reply = match call(cluster, &["READ"])? {
@@ -300,7 +314,7 @@ fn receive(cluster: &mut Cluster, size: u64, parts: SyncSender<Vec<u8>>) -> Resu
                     Reply::Error(text) => text::plain(text),
                     _ => "the node sent something else".to_owned(),
                 };
-                return Err(Stopped::Broken(format!("{}: {why}", cluster.address())));
+                return Err(AttemptError::Retryable(format!("{}: {why}", cluster.address())));
             }
         };
         match &mut reply[..] {
@@ -310,36 +324,37 @@ fn receive(cluster: &mut Cluster, size: u64, parts: SyncSender<Vec<u8>>) -> Resu
                     break;
                 }
             }
-            _ => return Err(foreign(&address).into()),
+            _ => return Err(not_a_raft_node_error(&address).into()),
         }
     }
     if received != size {
-        return Err(Stopped::Broken(format!("{address} sent {received} bytes of {size}")));
+        return Err(AttemptError::Retryable(format!("{address} sent {received} bytes of {size}")));
     }
     Ok(())
 }
 
-/// Sends a command that changes nothing, so it does not matter whether it arrived.
-fn call(cluster: &mut Cluster, words: &[&str]) -> Result<Reply, Stopped> {
+/// Sends a `RAFT.BACKUP` subcommand. These change nothing, so it does not matter whether one
+/// arrived.
+fn call(cluster: &mut Cluster, words: &[&str]) -> Result<Reply, AttemptError> {
     cluster.call(&[&["RAFT.BACKUP"], words].concat()).map_err(|error| match error {
-        ClusterError::Unreachable(_) => Stopped::Failed(error.failure()),
+        ClusterError::Unreachable(_) => AttemptError::Fatal(error.failure()),
         ClusterError::Unknown(address, _) => {
-            Stopped::Broken(format!("the connection to {address} was lost"))
+            AttemptError::Retryable(format!("the connection to {address} was lost"))
         }
     })
 }
 
-fn refused(reply: &Reply, address: &str) -> Failure {
+fn refusal_error(reply: &Reply, address: &str) -> Failure {
     let text = match reply {
         Reply::Error(text) if !text.starts_with("ERR unknown command") => text,
-        _ => return foreign(address),
+        _ => return not_a_raft_node_error(address),
     };
-    let passes =
+    let is_transient =
         reply.is_unavailable() || ["TRYAGAIN", "OOM"].iter().any(|word| text.starts_with(word));
-    let code = if passes { exit::UNAVAILABLE } else { exit::FAILED };
+    let code = if is_transient { exit::UNAVAILABLE } else { exit::FAILED };
     Failure::new(code, format!("{address}: {}", text::plain(text)))
 }
 
-fn foreign(address: &str) -> Failure {
+fn not_a_raft_node_error(address: &str) -> Failure {
     Failure::new(exit::FAILED, format!("{address} makes no backups: it is not a Raft node"))
 }

@@ -1,5 +1,5 @@
 //! Writes a full backup to a file or to standard output. Must never overwrite anything, and never
-//! leave a file that it has not read again as a whole.
+//! leave a file that it has not read back completely.
 
 use std::io::{BufWriter, Write};
 use std::path::Path;
@@ -15,19 +15,19 @@ use store::{dump, export};
 
 use super::download::{self, Request};
 use super::rdb;
-use crate::formats::content::{Checked, Content, Keys};
+use crate::formats::content::{CheckedBackup, Content, KeyLocation};
 use crate::ownership;
 use crate::selection::keys::Selection;
 use crate::storage::temporary::temporary;
 
-/// The form of a backup.
+/// The file format of a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
     /// A snapshot, as nodes write it.
     Raft,
     /// Redis commands.
     Redis,
-    /// A snapshot of Redis.
+    /// An RDB file, the snapshot format of Redis.
     Rdb,
 }
 
@@ -56,7 +56,7 @@ pub struct Settings<'a> {
     pub compare: bool,
     /// For an RDB file: the server that must be able to load it.
     pub target: Option<export::Target>,
-    /// For an RDB file: leaves out what that server cannot hold, instead of failing.
+    /// For an RDB file: omits data that the target server does not support, instead of failing.
     pub drop_unsupported: bool,
     /// For an RDB file: a further file, to which the users are written.
     pub users: Option<&'a Path>,
@@ -74,18 +74,18 @@ pub fn take(
         None => Target::piped(temporary()?)?,
     };
     let users = settings.users.map(Target::create).transpose()?;
-    let as_it_is = settings.keys.is_none() && settings.format == Format::Raft;
+    let is_unmodified = settings.keys.is_none() && settings.format == Format::Raft;
     let shown = file.map_or("standard output".into(), |file| file.display().to_string());
-    let keys = if as_it_is { Keys::InFile } else { Keys::InStore };
-    if !as_it_is {
+    let keys = if is_unmodified { KeyLocation::InFile } else { KeyLocation::InStore };
+    if !is_unmodified {
         ownership::require_cluster(cluster, "a backup with --format, --keys or --db")?;
     }
     let (allows_stale, compares) = (settings.allow_stale, settings.compare);
     let request = Request { name: &shown, keys, room: &|_| Ok(()), allows_stale, compares };
     let fetched = download::fetch(cluster, &target, request)?;
     let (caveats, mut content) = (fetched.caveats(), fetched.content);
-    if !as_it_is {
-        let mut of_store = content.of_store(&shown)?;
+    if !is_unmodified {
+        let mut of_store = content.into_store_content(&shown)?;
         if let Some(selection) = settings.keys {
             of_store.keep_only(selection);
         }
@@ -96,7 +96,7 @@ pub fn take(
             rdb::write_users(&of_store.replicated.0, cluster.address(), settings, users)?;
         }
         write(&mut of_store, settings, &target)?;
-        content = Checked::Store(of_store.into());
+        content = CheckedBackup::Store(of_store.into());
     }
     let size = target.finish()?;
     users.map(Target::finish).transpose()?;
@@ -107,7 +107,7 @@ pub fn take(
     Ok([summary].into_iter().chain(note).chain(caveats).collect())
 }
 
-/// Writes the content, or what is left of it, in the form that was asked for.
+/// Writes the content, after any selection of keys, in the requested format.
 fn write(content: &mut Content, settings: &Settings, target: &Target) -> Result<(), Failure> {
     let (mut out, mut progress) = (BufWriter::new(target.file()), Progress::default());
     progress.begin("writing the backup");

@@ -1,5 +1,5 @@
-//! What `raft backup --format rdb` does besides writing the keys: it refuses or tells what the target
-//! cannot hold, and writes the users as a file for Redis's `aclfile`.
+//! The parts of `raft backup --format rdb` other than writing the keys: refusing or reporting data
+//! that the target does not support, and writing the users as a file for Redis's `aclfile`.
 
 use std::io::Write;
 
@@ -13,16 +13,17 @@ use store::users::user::User;
 
 use super::file::Settings;
 
-/// Fails if the store has what the target cannot hold, unless the settings drop that.
+/// Fails if the store has data that the target does not support, unless the settings allow dropping
+/// it.
 pub fn check(store: &Store, settings: &Settings) -> Result<(), Failure> {
     for (what, count) in export::unsupported(store, settings.target.unwrap_or_default()) {
         let more = if count > 1 { format!(", and {} more", count - 1) } else { String::new() };
-        lose(&format!("{what}{more}"), settings)?;
+        drop_or_refuse(&format!("{what}{more}"), settings)?;
     }
     Ok(())
 }
 
-fn lose(what: &str, settings: &Settings) -> Result<(), Failure> {
+fn drop_or_refuse(what: &str, settings: &Settings) -> Result<(), Failure> {
     let target = settings.target.unwrap_or_default();
     if !settings.drop_unsupported {
         let text = format!(
@@ -45,9 +46,9 @@ pub fn write_users(
     let mut lines = Vec::new();
     for user in export::users(store).sorted() {
         let (name, mut rules) = (text::quoted(&user.name), rules_for_redis(user));
-        if settings.target == Some(Server::Redis62) && rules.iter().any(|rule| is_of_redis_7(rule))
+        if settings.target == Some(Server::Redis62) && rules.iter().any(|rule| needs_redis_7(rule))
         {
-            lose(&format!("the user {name}, whose rules need Redis 7"), settings)?;
+            drop_or_refuse(&format!("the user {name}, whose rules need Redis 7"), settings)?;
             // Without a line, `default` would be open to all.
             lines.extend([b"user ", &user.name[..], b" off\n"].concat());
             continue;
@@ -69,7 +70,8 @@ pub fn write_users(
     file.file().write_all(&lines).map_err(|error| file.failed(&error))
 }
 
-/// Returns the rules without those about this server's own commands, at which Redis would not start.
+/// Returns a user's ACL rules without those for `RAFT.*` commands, with which Redis would not
+/// start.
 fn rules_for_redis(user: &User) -> Vec<Vec<u8>> {
     let is_own =
         |word: &[u8]| matches!(word, [b'+' | b'-', name @ ..] if name.starts_with(b"raft."));
@@ -83,7 +85,8 @@ fn rules_for_redis(user: &User) -> Vec<Vec<u8>> {
     user.rules().into_iter().filter_map(without_own).collect()
 }
 
-/// Selectors, keys that are only read or written, and forbidden subcommands.
-fn is_of_redis_7(rule: &[u8]) -> bool {
+/// Returns whether an ACL rule needs Redis 7: selectors, read-only or write-only key patterns, and
+/// forbidden subcommands.
+fn needs_redis_7(rule: &[u8]) -> bool {
     matches!(rule, [b'(' | b'%', ..]) || (rule.starts_with(b"-") && rule.contains(&b'|'))
 }

@@ -1,21 +1,21 @@
-//! Reads an archive, even while it is written. Must never skip an entry, join two histories, or call
-//! a file damaged that it could not read.
+//! Reads an archive, even while it is being written. Must never skip an entry, join two histories,
+//! or report a file as damaged that it merely could not read.
 
 use console::exit::{self, Failure};
 use messages::{ClusterId, Entry, LogIndex, LogPosition};
 use states::WallTime;
 
-use crate::formats::catalog::{Catalog, Kind, Piece, Stored};
-use crate::formats::content::{Content, Keys};
+use crate::formats::catalog::{Catalog, ListedPiece, Piece, PieceKind};
+use crate::formats::content::{Content, KeyLocation};
 use crate::formats::head::Head;
-use crate::formats::pieces::{self, Entries, bad};
+use crate::formats::pieces::{self, Entries, data_error};
 use crate::formats::timeline::Cursor;
 use crate::storage::place::{Listing, Place};
 
-/// Stands for the end of the log.
-pub const ALL: LogIndex = LogIndex(u64::MAX);
+/// The index that stands for the end of the log.
+pub const END_OF_LOG: LogIndex = LogIndex(u64::MAX);
 
-/// One history's archive, as far as it went when it was opened.
+/// The archive of one history, up to where it ended when it was opened.
 #[derive(Clone)]
 pub struct Archive {
     pub(super) place: Place,
@@ -29,22 +29,22 @@ pub struct Archive {
     pub(super) damaged: Vec<Piece>,
 }
 
-/// What is done with the entries of an archive.
+/// Receives the entries of an archive as it is read.
 pub trait Visitor {
-    /// Returns whether the entry of `next` is still wanted.
+    /// Returns whether to continue with the entry at `next`.
     fn wants(&mut self, _before: Cursor, _next: Cursor) -> bool {
         true
     }
 
-    /// Takes the entries that follow a cursor.
+    /// Processes the entries that follow `before`.
     fn take(&mut self, before: Cursor, entries: Vec<Entry>) -> Result<(), Failure>;
 }
 
-/// Why reading has ended.
-pub(super) enum End {
-    /// No more was wanted.
+/// Why a walk through the log ended.
+pub(super) enum WalkEnd {
+    /// The requested entry was reached, or the visitor wanted no more.
     Reached,
-    /// The archive ends here, and has all that was acknowledged up to this time.
+    /// The archive ends here, and contains all writes that were acknowledged up to this time.
     Complete(WallTime),
     /// The archiver has recorded a gap, up to this index.
     Gap(LogIndex),
@@ -54,18 +54,18 @@ impl Archive {
     /// Opens the directory of one history.
     pub fn open(place: Place) -> Result<Archive, Failure> {
         let listing = place.list()?;
-        Archive::of_listing(place, &listing)
+        Archive::from_listing(place, &listing)
     }
 
-    pub(super) fn of_listing(place: Place, listing: &Listing) -> Result<Archive, Failure> {
+    pub(super) fn from_listing(place: Place, listing: &Listing) -> Result<Archive, Failure> {
         let head = Head::read(&place, listing)?;
         let cluster = head.as_ref().and_then(Head::cluster);
         let catalog = Catalog::new(&place, listing, cluster)?;
         let end = catalog.end().max(LogIndex(head.as_ref().map_or(0, |head| head.index)));
         if listing.is_empty() && place.is_remote {
-            return Err(place.listed_nothing());
+            return Err(place.empty_listing_error());
         } else if catalog.fulls().next().is_none() {
-            return Err(bad(match head.and_then(|head| head.fulls.newest()) {
+            return Err(data_error(match head.and_then(|head| head.fulls.newest()) {
                 Some(lost) => format!("{place} has no full backup: {} is missing", lost.name()),
                 None => format!("{place} has no full backup: it is missing, or not done yet"),
             }));
@@ -83,12 +83,12 @@ impl Archive {
     }
 
     /// Returns the same archive as if it lacked some full backups.
-    pub(super) fn avoiding(&self, fulls: Vec<Piece>) -> Archive {
+    pub(super) fn without_backups(&self, fulls: Vec<Piece>) -> Archive {
         let catalog = self.catalog.without(|(piece, _)| fulls.contains(piece));
         Archive { catalog, avoided: fulls, damaged: Vec::new(), ..self.clone() }
     }
 
-    pub(super) fn is_unverified(&self, full: Stored) -> bool {
+    pub(super) fn is_unverified(&self, full: ListedPiece) -> bool {
         self.head.as_ref().is_some_and(|head| head.fulls.is_unverified(full))
     }
 
@@ -96,14 +96,18 @@ impl Archive {
     pub(super) fn refresh(&mut self) -> Result<(), Failure> {
         let listing = self.place.list()?;
         if listing.is_empty() {
-            return Err(self.place.listed_nothing());
+            return Err(self.place.empty_listing_error());
         }
         let listed = Catalog::new(&self.place, &listing, self.cluster)?;
         self.catalog = listed.without(|(piece, _)| self.avoided.contains(piece));
         Ok(())
     }
 
-    pub(super) fn load(&mut self, full: Stored, keys: Keys) -> Result<Content, Failure> {
+    pub(super) fn load(
+        &mut self,
+        full: ListedPiece,
+        keys: KeyLocation,
+    ) -> Result<Content, Failure> {
         let loaded = pieces::load(&self.place, full, keys);
         if loaded.as_ref().is_err_and(|failure| failure.code() == exit::DATA) {
             self.damaged.push(full.0);
@@ -111,22 +115,23 @@ impl Archive {
         loaded
     }
 
-    /// Shows the entries after the cursor, up to the index `last`, and moves the cursor along.
+    /// Passes the entries after `cursor`, up to the index `last`, to `visitor`, and advances the
+    /// cursor.
     pub(super) fn walk(
         &mut self,
         cursor: &mut Cursor,
         last: LogIndex,
         visitor: &mut dyn Visitor,
-    ) -> Result<End, Failure> {
+    ) -> Result<WalkEnd, Failure> {
         while cursor.position().index < last {
             let index = cursor.position().index;
             if index >= self.end {
-                return self.reach_at(*cursor).map(End::Complete);
+                return self.reach_at(*cursor).map(WalkEnd::Complete);
             }
             let Some(mut entries) = self.entries_after(*cursor)? else {
                 let gap =
                     self.catalog.gap_after(index).ok_or_else(|| self.missing_after(*cursor))?;
-                return Ok(End::Gap(gap.last.index));
+                return Ok(WalkEnd::Gap(gap.last.index));
             };
             let (before, all) = (*cursor, entries.len());
             let wanted = entries.iter().take_while(|entry| {
@@ -142,36 +147,37 @@ impl Archive {
                 break;
             }
         }
-        Ok(End::Reached)
+        Ok(WalkEnd::Reached)
     }
 
     /// Returns the error for a hole in the log, with the name of the file that would fill it.
     fn missing_after(&self, cursor: Cursor) -> Failure {
         let LogPosition { index, term } = cursor.position();
         let (first, last) = (index.next(), self.catalog.end_of_hole(index, self.end));
-        let cluster = self.catalog.furthest().map(|(piece, _)| piece.cluster).unwrap_or_default();
+        let cluster =
+            self.catalog.furthest_piece().map(|(piece, _)| piece.cluster).unwrap_or_default();
         let mut name =
-            Piece { cluster, last: LogPosition { index: last, term }, kind: Kind::Log(first) }
+            Piece { cluster, last: LogPosition { index: last, term }, kind: PieceKind::Log(first) }
                 .name();
         let track = self.head.as_ref().and_then(|head| head.log.as_ref());
         let later = self.catalog.log_after(last).map(|(next, _)| next.last);
         if later.or(track.map(|it| it.mark().position)).is_none_or(|later| later.term != term) {
             name = name.replace(&format!("-{term}-from"), "-*-from");
         }
-        bad(format!(
+        data_error(format!(
             "entries {first} to {last} are missing from {}: they were in {name}, or in several smaller files",
             self.place
         ))
     }
 
-    /// Returns the time up to which the last entry completes the acknowledged writes.
+    /// Returns the time up to which a log that ends at `last` contains all acknowledged writes.
     fn reach_at(&self, last: Cursor) -> Result<WallTime, Failure> {
         let (file, position) = (self.place.join(Head::NAME), last.position());
-        let lost = || bad(format!("{file} is missing or damaged, so the end is unknown"));
+        let lost = || data_error(format!("{file} is missing or damaged, so the end is unknown"));
         let head = self.head.as_ref().ok_or_else(lost)?;
         let recorded = head.log.as_ref().map(|track| track.mark());
         if recorded.is_some_and(|it| it.position.index == position.index && it != last.mark) {
-            return Err(bad(format!("{file} is of another history than entry {position}")));
+            return Err(data_error(format!("{file} is of another history than entry {position}")));
         }
         let reach = if head.index == position.index.0 { head.reach } else { 0 };
         Ok(WallTime(reach).max(last.wall()))
@@ -191,7 +197,8 @@ impl Archive {
             };
             if let Some(stored @ (piece, _)) = stored {
                 let file = self.place.join(&piece.name());
-                let unrelated = || bad(format!("{file} does not continue the log before it"));
+                let unrelated =
+                    || data_error(format!("{file} does not continue the log before it"));
                 let read = Entries::read(&self.place, stored);
                 match read.and_then(|entries| entries.following(cursor.mark).ok_or_else(unrelated))
                 {
@@ -206,7 +213,8 @@ impl Archive {
             }
             self.refresh()?;
             is_fresh = true;
-            // While the store fails, the smaller pieces within this one would only take time.
+            // If the storage itself is failing, trying the smaller pieces within this one would
+            // only waste time.
             if let Some((piece, failure)) = failed.last()
                 && failure.code() != exit::DATA
                 && self.catalog.has(*piece)

@@ -4,42 +4,42 @@ use console::exit::{self, Failure};
 use console::progress::Progress;
 use messages::{Entry, LogIndex, LogPosition};
 
-use super::archive_reader::{ALL, Archive, End, Visitor};
-use crate::formats::catalog::{Kind, Piece, Stored};
-use crate::formats::content::{Content, Keys};
-use crate::formats::partial_imports::Imports;
-use crate::formats::pieces::bad;
+use super::archive_reader::{Archive, END_OF_LOG, Visitor, WalkEnd};
+use crate::formats::catalog::{ListedPiece, Piece, PieceKind};
+use crate::formats::content::{Content, KeyLocation};
+use crate::formats::partial_imports::PartialImports;
+use crate::formats::pieces::data_error;
 use crate::formats::timeline::Cursor;
 use crate::selection::until::{Until, time};
 
-/// What is done with an archive while it is verified.
+/// Receives an archive's contents and the report while the archive is verified.
 pub trait Inspector: Visitor {
-    /// Where the keys of the backup for `begin` must be.
-    fn keys(&self) -> Keys;
-    /// A range begins with this full backup.
+    /// Returns where the keys of the backup passed to `begin` must be kept.
+    fn keys(&self) -> KeyLocation;
+    /// Called with the full backup at the start of each restorable range.
     fn begin(&mut self, full: Content);
-    /// Takes a line of the report.
+    /// Called with each line of the report.
     fn say(&mut self, line: String) -> Result<(), Failure>;
 }
 
-/// Entries that follow each other without a break.
-struct Range {
+/// A range of consecutive entries without a gap.
+struct VerifiedRange {
     first: Cursor,
     last: Cursor,
-    imports: Imports,
+    imports: PartialImports,
     /// The entries before and after each import.
     imported: Vec<[LogPosition; 2]>,
 }
 
-struct Checker<'a> {
-    range: &'a mut Range,
+struct RangeChecker<'a> {
+    range: &'a mut VerifiedRange,
     inspector: &'a mut dyn Inspector,
     progress: Progress,
-    /// The inspector has failed, and not the archive.
+    /// The inspector's error, if it failed rather than the archive.
     refusal: Option<Failure>,
 }
 
-impl Visitor for Checker<'_> {
+impl Visitor for RangeChecker<'_> {
     fn take(&mut self, before: Cursor, entries: Vec<Entry>) -> Result<(), Failure> {
         let mut previous = before.position();
         for entry in &entries {
@@ -53,21 +53,24 @@ impl Visitor for Checker<'_> {
 }
 
 impl Archive {
-    /// Verifies all that is needed from a moment on. Goes on after damage, and returns the first.
+    /// Verifies all files that are needed to restore from `since` on. Continues after damage, and
+    /// returns the first error.
     pub fn verify(
         &mut self,
         since: Option<Until>,
         inspector: &mut dyn Inspector,
         shows_progress: bool,
     ) -> Result<(), Failure> {
-        let is_earlier = |((full, _), at): &(Stored, _)| {
+        let is_earlier = |((full, _), at): &(ListedPiece, _)| {
             since.is_some_and(|since| !since.is_before((full.last, *at)))
         };
         let first =
             self.catalog.fulls().take_while(is_earlier).last().or(self.catalog.fulls().next());
-        let (mut next, mut range, mut damage) = (first.map(|it| it.0), None::<Range>, None);
+        let (mut next, mut range, mut damage) = (first.map(|it| it.0), None::<VerifiedRange>, None);
         while let Some(full @ (piece, _)) = next {
-            match self.load(full, if range.is_none() { inspector.keys() } else { Keys::InFile }) {
+            match self
+                .load(full, if range.is_none() { inspector.keys() } else { KeyLocation::InFile })
+            {
                 Ok(content) => {
                     let cursor = Cursor::after(&content.meta);
                     let (at, described) = (time(cursor.wall()), content.describe());
@@ -75,13 +78,14 @@ impl Archive {
                     inspector.say(format!("full backup at {at}: {described}{mark}"))?;
                     if range.as_ref().is_some_and(|range| range.last != cursor) {
                         let file = self.place.join(&piece.name());
-                        damage.get_or_insert(bad(format!(
+                        damage.get_or_insert(data_error(format!(
                             "{file} belongs to a different history than the preceding log"
                         )));
                     }
                     if range.is_none() {
                         let (imports, imported) = Default::default();
-                        range = Some(Range { first: cursor, last: cursor, imports, imported });
+                        range =
+                            Some(VerifiedRange { first: cursor, last: cursor, imports, imported });
                         inspector.begin(content);
                     }
                 }
@@ -90,7 +94,7 @@ impl Archive {
                     match self.catalog.has(piece) {
                         true if failure.code() != exit::DATA => return Err(failure),
                         true => _ = damage.get_or_insert(failure),
-                        false => inspector.say(pruned(piece))?,
+                        false => inspector.say(pruned_message(piece))?,
                     }
                 }
             }
@@ -100,14 +104,15 @@ impl Archive {
             if shows_progress {
                 progress.begin("checking the log");
             }
-            let mut checker = Checker { range: &mut open, inspector, progress, refusal: None };
-            let end = self.walk(&mut cursor, next.map_or(ALL, |it| it.0.last.index), &mut checker);
+            let mut checker = RangeChecker { range: &mut open, inspector, progress, refusal: None };
+            let end =
+                self.walk(&mut cursor, next.map_or(END_OF_LOG, |it| it.0.last.index), &mut checker);
             checker.refusal.take().map_or(Ok(()), Err)?;
             drop(checker);
             open.last = cursor;
             let index = cursor.position().index;
             match end {
-                Ok(End::Reached) => {
+                Ok(WalkEnd::Reached) => {
                     range = Some(open);
                     continue;
                 }
@@ -116,7 +121,7 @@ impl Archive {
                     if self.catalog.full_up_to(index).is_none()
                         && self.full_after(index).is_some() =>
                 {
-                    inspector.say(pruned(piece))?;
+                    inspector.say(pruned_message(piece))?;
                 }
                 Err(_) if index == piece.last.index && self.is_spared(full) => {
                     inspector.say(
@@ -125,8 +130,8 @@ impl Archive {
                             .into(),
                     )?;
                 }
-                Ok(End::Complete(reach)) => open.report(time(reach), inspector)?,
-                Ok(End::Gap(last)) => {
+                Ok(WalkEnd::Complete(reach)) => open.report(time(reach), inspector)?,
+                Ok(WalkEnd::Gap(last)) => {
                     open.report(time(cursor.wall()), inspector)?;
                     inspector.say(format!(
                         "gap: entries {} to {last} were not archived",
@@ -134,7 +139,7 @@ impl Archive {
                     ))?;
                     if self.full_after(index).is_none() {
                         let text = "the full backup after that gap is missing, or not finished yet";
-                        damage.get_or_insert(bad(format!("{}: {text}", self.place)));
+                        damage.get_or_insert(data_error(format!("{}: {text}", self.place)));
                     }
                 }
                 Err(failure) => {
@@ -148,24 +153,24 @@ impl Archive {
     }
 
     /// Returns whether pruning would have left a full backup in place, but not its log.
-    fn is_spared(&self, full: Stored) -> bool {
+    fn is_spared(&self, full: ListedPiece) -> bool {
         let mut all = self.catalog.fulls().map(|(it, _)| it);
         all.next() == Some(full)
             && !self.is_unverified(full)
             && all.next().is_some_and(|next| self.is_unverified(next))
     }
 
-    fn full_after(&self, index: LogIndex) -> Option<Stored> {
+    fn full_after(&self, index: LogIndex) -> Option<ListedPiece> {
         self.catalog.fulls().map(|(full, _)| full).find(|(full, _)| full.last.index > index)
     }
 }
 
-fn pruned(full: Piece) -> String {
-    let at = if let Kind::Full(at) = full.kind { time(at) } else { full.last.to_string() };
+fn pruned_message(full: Piece) -> String {
+    let at = if let PieceKind::Full(at) = full.kind { time(at) } else { full.last.to_string() };
     format!("pruned: the full backup at {at} was deleted during the check")
 }
 
-impl Range {
+impl VerifiedRange {
     fn report(&self, ended: String, inspector: &mut dyn Inspector) -> Result<(), Failure> {
         let (first, last, begun) =
             (self.first.position(), self.last.position(), time(self.first.wall()));

@@ -1,6 +1,6 @@
-//! The newest state that a place can restore of one cluster, from its archive or its scheduled backups.
-//! Restores, imports, drills and `raft inspect` all use [`Contents::newest`]. A restore must never
-//! return an older state than the place should have, unless the user names it.
+//! Finds the newest state of one cluster that a place can restore, from its archive or its
+//! scheduled backups. Restores, imports, drills and `raft inspect` all use [`Contents::newest`]. A
+//! restore must never return an older state than the place should have, unless the user names it.
 
 use std::fmt;
 
@@ -11,44 +11,44 @@ use states::WallTime;
 use super::archive_reader::Archive;
 use super::archive_verification::Inspector;
 use super::state::State;
-use super::survey::Files;
-use crate::formats::content::{Checked, Content, Keys};
-use crate::formats::head::{Head, Track};
-use crate::formats::timeline::{Cursor, Mark};
-use crate::full::scheduled::Scheduled;
-use crate::output::{cause, with};
+use super::survey::HistoryFiles;
+use crate::formats::content::{CheckedBackup, Content, KeyLocation};
+use crate::formats::head::{Head, LogTracker};
+use crate::formats::timeline::{Cursor, EntryId};
+use crate::full::scheduled::ScheduledBackup;
+use crate::output::{with_sentence, without_unchanged_note};
 use crate::storage::place::Place;
 
 /// A scheduled backup whose header was read.
 #[derive(Clone)]
 pub struct Backup {
     pub(super) file: Place,
-    pub(super) name: Scheduled,
+    pub(super) name: ScheduledBackup,
     size: u64,
     last: Cursor,
 }
 
 impl Backup {
-    pub(super) fn load(&self, keys: Keys) -> Result<Content, Failure> {
+    pub(super) fn load(&self, keys: KeyLocation) -> Result<Content, Failure> {
         let name = self.file.to_string();
-        Checked::read(self.file.open(self.size)?, &name, keys)?.of_store(&name)
+        CheckedBackup::read(self.file.open(self.size)?, &name, keys)?.into_store_content(&name)
     }
 }
 
-/// Where the newest state is.
-pub enum Newest {
+/// The location of the newest restorable state.
+pub enum NewestState {
     /// In the archive in this directory, at this entry.
     Archive(Place, LogIndex),
     /// In a scheduled backup.
     Backup(Backup),
 }
 
-/// Shows the arguments that restore it.
-impl fmt::Display for Newest {
+/// Formats the arguments that restore this state.
+impl fmt::Display for NewestState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Newest::Archive(directory, last) => write!(f, "{directory} --until {last}"),
-            Newest::Backup(Backup { file, last, .. }) => {
+            NewestState::Archive(directory, last) => write!(f, "{directory} --until {last}"),
+            NewestState::Backup(Backup { file, last, .. }) => {
                 write!(f, "{file}, which ends with {}", last.position())
             }
         }
@@ -57,18 +57,18 @@ impl fmt::Display for Newest {
 
 /// The archive and the scheduled backups of one history.
 pub struct Contents {
-    pub(super) files: Files,
+    pub(super) files: HistoryFiles,
     /// The archive, or why it is too damaged to be opened.
     pub(super) archive: Option<Result<Archive, Failure>>,
     head: Option<Head>,
     /// The backup with the newest state.
     pub(super) backup: Option<Backup>,
     /// The backup with the latest name among those that cannot be read.
-    unreadable: Option<(Scheduled, Failure)>,
+    unreadable: Option<(ScheduledBackup, Failure)>,
 }
 
 impl Contents {
-    pub(super) fn open(files: Files) -> Result<Contents, Failure> {
+    pub(super) fn open(files: HistoryFiles) -> Result<Contents, Failure> {
         let archive = files.open_archive();
         let head = match (&archive, &files.archive) {
             (Some(Ok(archive)), _) => archive.head.clone(),
@@ -81,10 +81,11 @@ impl Contents {
         Ok(contents)
     }
 
-    /// A stale backup, or one that was named by a wrong clock, may have older data than the one before
-    /// it. So headers are read down to the first name that can be trusted.
+    /// Finds the backup with the newest state. A stale backup, or one that was named by a wrong
+    /// clock, may have older data than its predecessor, so headers are read back to the first
+    /// trustworthy name.
     fn find_newest_backup(&mut self) {
-        let Files { place, backups, .. } = &self.files;
+        let HistoryFiles { place, backups, .. } = &self.files;
         let mut read = Vec::new();
         for &(name, size) in backups {
             match name.read_header(place, size) {
@@ -108,18 +109,18 @@ impl Contents {
 
     /// Returns the newest state that can be restored, as far as is known without reading more. Files
     /// that turn out to be damaged no longer count at the next call.
-    pub fn newest(&self) -> Option<Newest> {
+    pub fn newest(&self) -> Option<NewestState> {
         let archive = self.archive.as_ref().and_then(|opened| opened.as_ref().ok());
         let archived = archive.and_then(|it| Some((it.place.clone(), it.last_restorable()?)));
         let is_newer = |backup: &Backup| {
             archived.as_ref().is_none_or(|(_, last)| self.reaches(backup, last.next()))
         };
-        let backup = self.backup.clone().filter(is_newer).map(Newest::Backup);
-        backup.or(archived.map(|(directory, last)| Newest::Archive(directory, last)))
+        let backup = self.backup.clone().filter(is_newer).map(NewestState::Backup);
+        backup.or(archived.map(|(directory, last)| NewestState::Archive(directory, last)))
     }
 
     fn reaches(&self, backup: &Backup, index: LogIndex) -> bool {
-        let archived = self.head.as_ref().and_then(|head| head.log.as_ref()).map(Track::mark);
+        let archived = self.head.as_ref().and_then(|head| head.log.as_ref()).map(LogTracker::mark);
         reaches(backup.last.mark, index, archived)
     }
 
@@ -133,19 +134,19 @@ impl Contents {
 
     /// Returns the backup that has the newest state, if that includes all that was archived.
     fn backup_to_restore(&self) -> Option<Backup> {
-        let Newest::Backup(backup) = self.newest()? else { return None };
+        let NewestState::Backup(backup) = self.newest()? else { return None };
         self.reaches(&backup, self.archived()).then_some(backup)
     }
 
-    /// Returns why a backup cannot be read whose name is later than a time.
+    /// Returns the error of an unreadable backup whose name is later than `time`, if there is one.
     pub(super) fn unreadable_after(&self, time: Option<WallTime>) -> Option<Failure> {
         let (name, failure) = self.unreadable.as_ref()?;
         (Some(name.wall()) > time).then(|| failure.clone())
     }
 
-    /// Returns the newest state. If damage has made that older than it should be, it fails, and says how
-    /// to restore what is left.
-    pub(super) fn restore(mut self, keys: Keys) -> Result<State, Failure> {
+    /// Restores the newest state. If damage has made it older than it should be, fails with advice
+    /// on how to restore what is left.
+    pub(super) fn restore(mut self, keys: KeyLocation) -> Result<State, Failure> {
         let reach = self.head.as_ref().map(Head::restorable_until);
         let stored = reach.max(self.backup.as_ref().map(|backup| backup.name.wall()));
         if let Some(failure) = self.unreadable_after(stored) {
@@ -161,7 +162,7 @@ impl Contents {
         let Some(backup) = self.backup_to_restore() else {
             let damage = damage.expect("the archive was tried");
             // The archive's own errors name the last entry that it restores.
-            let is_advised = matches!(self.newest(), Some(Newest::Archive(..)));
+            let is_advised = matches!(self.newest(), Some(NewestState::Archive(..)));
             return Err(if is_advised { damage } else { self.with_advice(damage) });
         };
         let mut content = backup.load(keys).map_err(|failure| {
@@ -172,8 +173,9 @@ impl Contents {
         let mut notes = vec![
             "it has the newest state in this place; on other hosts, pass this file".to_owned(),
         ];
-        notes
-            .extend(damage.map(|why| format!("warning: the archive was not used: {}", cause(why))));
+        notes.extend(damage.map(|why| {
+            format!("warning: the archive was not used: {}", without_unchanged_note(why))
+        }));
         if backup.name.is_unverified {
             notes.push(format!(
                 "unverified: no second node has confirmed the digest of {}",
@@ -185,7 +187,10 @@ impl Contents {
 
     fn with_advice(&self, failure: Failure) -> Failure {
         match self.newest() {
-            Some(left) => with(cause(failure), &format!("The newest state that is left is {left}")),
+            Some(left) => with_sentence(
+                without_unchanged_note(failure),
+                &format!("The newest state that is left is {left}"),
+            ),
             None => failure,
         }
     }
@@ -199,15 +204,15 @@ impl Contents {
     }
 
     /// Stops counting a backup that could not be loaded because it is damaged.
-    fn discard(&mut self, backup: Scheduled, failure: &Failure) {
+    fn discard(&mut self, backup: ScheduledBackup, failure: &Failure) {
         if failure.code() == exit::DATA {
             self.files.backups.retain(|(name, _)| *name != backup);
             self.find_newest_backup();
         }
     }
 
-    /// Verifies the archive, and if `with_backups` is set also every scheduled backup. Goes on
-    /// after damage, and returns the first.
+    /// Verifies the archive, and with `with_backups` also every scheduled backup. Continues after
+    /// damage, and returns the first error.
     pub fn verify(
         &mut self,
         inspector: &mut dyn Inspector,
@@ -221,7 +226,7 @@ impl Contents {
         let backups = if with_backups { self.files.backups.clone() } else { Vec::new() };
         for (backup, size) in backups.into_iter().rev() {
             let file = self.files.place.join(&backup.name());
-            let read = |opened| Checked::read(opened, &file.to_string(), Keys::InFile);
+            let read = |opened| CheckedBackup::read(opened, &file.to_string(), KeyLocation::InFile);
             match file.open(size).and_then(read) {
                 Ok(content) => inspector.say(format!("backup {file}: {}", content.describe()))?,
                 Err(_) if file.exists() == Ok(false) => {
@@ -237,10 +242,10 @@ impl Contents {
     }
 }
 
-/// Returns whether a backup has the archive's entry at an index, or what has taken its place. `archived`
-/// is the archive's last entry. Index and log time rise together, unless the cluster was rolled back
-/// between the two, and then the time decides.
-fn reaches(backup: Mark, index: LogIndex, archived: Option<Mark>) -> bool {
+/// Returns whether a backup includes the archive's entry at `index`, or the entry that replaced it.
+/// `archived` is the archive's last entry. Index and log time rise together, unless the cluster was
+/// rolled back between the two, in which case the time decides.
+fn reaches(backup: EntryId, index: LogIndex, archived: Option<EntryId>) -> bool {
     match archived {
         Some(last) if backup.position.index > last.position.index && backup.time < last.time => {
             false
@@ -260,7 +265,8 @@ mod tests {
 
     #[test]
     fn a_backup_is_compared_with_an_archive_by_index_unless_there_was_a_rollback() {
-        let mark = |index, time| Mark { position: LogPosition::new(index, 1), time: LogTime(time) };
+        let mark =
+            |index, time| EntryId { position: LogPosition::new(index, 1), time: LogTime(time) };
         let is_newer = |index, time| reaches(mark(index, time), LogIndex(11), Some(mark(10, 100)));
         assert_eq!([is_newer(9, 90), is_newer(10, 100), is_newer(11, 100)], [false, false, true]);
         assert_eq!([is_newer(20, 90), is_newer(5, 110)], [false, true]);

@@ -10,8 +10,8 @@ pub fn is_data_directory(path: &Path) -> bool {
     files.filter_map(|file| file.file_name().into_string().ok()).any(|name| storage::is_ours(&name))
 }
 
-/// Returns what speaks against the data of a directory.
-pub fn doubt(inspection: &Inspection) -> Option<&'static str> {
+/// Returns the reason not to trust the data in a directory, if there is one.
+pub fn reason_to_distrust(inspection: &Inspection) -> Option<&'static str> {
     if inspection.is_wrong {
         Some("wrong data: a majority of the nodes was confirmed to hold different data")
     } else if inspection.hard_state.halted_by_split_brain {

@@ -21,7 +21,8 @@ use crate::formats::content::Content;
 use crate::storage::temporary::temporary;
 
 /// Writes the content that `read` returns to a new backup file, or to standard output if `path` is
-/// `None`. The file is created first, so that a wrong path fails early. Passes on the report of `read`.
+/// `None`. The file is created first, so that a wrong path fails early. Returns the report from
+/// `read`.
 pub fn save(
     path: Option<&Path>,
     read: impl FnOnce() -> anyhow::Result<(Content, String)>,
@@ -63,8 +64,8 @@ pub fn create_cluster(
     Ok(cluster)
 }
 
-/// Writes a backup, and returns its size. No other backup calls its own cluster superseded, so that
-/// stands for `--supersede` in a staged one.
+/// Writes a backup, and returns its size. With `supersedes`, the backup lists its own cluster as
+/// superseded. No other backup does that, so it encodes `--supersede` in a staged restore.
 pub(crate) fn write(content: &mut Content, file: &File, supersedes: bool) -> io::Result<u64> {
     let (mut out, mut progress) = (BufWriter::new(file), Progress::default());
     progress.begin("writing the data");

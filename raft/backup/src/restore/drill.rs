@@ -1,6 +1,6 @@
-//! `raft restore --drill`: restores the newest backup and the archive of a place as a test, checks that
-//! they protect the running cluster, and tells the cluster how that went. Its files have no names, so it
-//! leaves nothing behind on this host even if it is killed.
+//! `raft restore --drill`: restores the newest backup and the archive of a place as a test, checks
+//! that they protect the running cluster, and reports the result to the cluster. It uses only
+//! unnamed temporary files, so it leaves nothing behind on this host even if it is killed.
 
 mod lag;
 
@@ -20,31 +20,32 @@ use servers::storage::backup;
 
 use super::archive_reader::Archive;
 use super::contents::Contents;
-use super::survey::{Survey, not_of_running_cluster};
+use super::survey::{Survey, other_cluster_error};
 use crate::archiver::reports;
 use crate::formats::catalog::{History, Piece};
-use crate::formats::content::{Checked, Content, Keys};
+use crate::formats::content::{CheckedBackup, Content, KeyLocation};
 use crate::formats::damage::Report;
-use crate::formats::pieces::bad;
+use crate::formats::pieces::data_error;
 use crate::formats::timeline::Cursor;
-use crate::full::scheduled::{self, Scheduled};
-use crate::output::cause;
-use crate::selection::until::time_here;
+use crate::full::scheduled::{self, ScheduledBackup};
+use crate::output::without_unchanged_note;
+use crate::selection::until::time_with_local_zone;
 use crate::storage::place::Place;
 use crate::storage::temporary::temporary;
 
-/// Age from which a backup cannot be that of a daily schedule. The drill does not know the schedule.
-const OLD: SignedDuration = SignedDuration::from_hours(48);
+/// Age from which the newest backup is too old even for a daily schedule. The drill does not know
+/// the actual schedule.
+const STALE_BACKUP_AGE: SignedDuration = SignedDuration::from_hours(48);
 
-/// The cluster that has answered.
-struct Running<'a> {
+/// The running cluster, if it has answered.
+struct RunningCluster<'a> {
     id: ClusterId,
     status: &'a ClusterStatus,
     cluster: &'a Cluster,
 }
 
 struct Drill<'a> {
-    running: Option<Running<'a>>,
+    running: Option<RunningCluster<'a>>,
     begun: Instant,
     lines: Vec<String>,
     damage: Option<Damage>,
@@ -57,10 +58,10 @@ pub fn run(path: &Path, at: Option<&str>) -> anyhow::Result<Vec<String>> {
     let status = status::ask(&mut cluster);
     let running = status.as_ref().ok().and_then(|status| {
         let id = ClusterId(admin::protocol::report::id(&status.cluster)?);
-        Some(Running { id, status, cluster: &cluster })
+        Some(RunningCluster { id, status, cluster: &cluster })
     });
     let mut drill = Drill { running, begun, lines: Vec::new(), damage: None };
-    let result = match path.is_file() || Place::of_remote_backup(path).is_some() {
+    let result = match path.is_file() || Place::from_remote_backup_path(path).is_some() {
         true => drill.test_file(&place),
         false => drill.test_place(&place),
     };
@@ -68,7 +69,8 @@ pub fn run(path: &Path, at: Option<&str>) -> anyhow::Result<Vec<String>> {
     let untold = match &status {
         Ok(status) => {
             let (parent, name) = place.absolute().split();
-            let is_part = History::parse(&name).is_some() || Scheduled::parse(&name).is_some();
+            let is_part =
+                History::parse(&name).is_some() || ScheduledBackup::parse(&name).is_some();
             let report = DrillReport {
                 cluster: status.cluster.clone(),
                 drilled: place.to_string(),
@@ -97,10 +99,10 @@ fn full_name(place: &Place) -> String {
 impl Drill<'_> {
     fn test_file(&mut self, file: &Place) -> Result<(), Failure> {
         let name = file.to_string();
-        let content =
-            Checked::read(file.find_and_open()?, &name, Keys::InStore)?.of_store(&name)?;
+        let content = CheckedBackup::read(file.find_and_open()?, &name, KeyLocation::InStore)?
+            .into_store_content(&name)?;
         if self.running.as_ref().is_some_and(|running| running.id != content.cluster) {
-            return Err(not_of_running_cluster(file));
+            return Err(other_cluster_error(file));
         }
         self.compare_backup(file, content)
     }
@@ -117,7 +119,7 @@ impl Drill<'_> {
         };
         let results =
             [self.test_newest_backup(&contents), self.test_archive(&mut contents), is_current];
-        let failures = results.into_iter().filter_map(Result::err).map(cause);
+        let failures = results.into_iter().filter_map(Result::err).map(without_unchanged_note);
         let both = |first: Failure, next| Failure::new(first.code(), format!("{first}; {next}"));
         failures.reduce(both).map_or(Ok(()), Err)?;
         self.lines.extend(contents.newest().map(|newest| format!("newest state: {newest}")));
@@ -126,9 +128,9 @@ impl Drill<'_> {
 
     fn test_newest_backup(&mut self, contents: &Contents) -> Result<(), Failure> {
         let Some((latest, _)) = contents.files.backups.first() else { return Ok(()) };
-        // Rotation would keep it until that time, in the place of a newer one.
+        // Fail, because rotation would keep this backup until that date, instead of a newer one.
         if latest.is_dated_in_future() {
-            return Err(bad(format!(
+            return Err(data_error(format!(
                 "{} is dated in the future. Correct the clocks of the hosts, or delete that file",
                 contents.files.place.join(&latest.name())
             )));
@@ -136,9 +138,9 @@ impl Drill<'_> {
         let readable = contents.backup.as_ref();
         contents.unreadable_after(readable.map(|it| it.name.wall())).map_or(Ok(()), Err)?;
         let backup = readable.expect("otherwise one is unreadable");
-        self.compare_backup(&backup.file, backup.load(Keys::InStore)?)?;
+        self.compare_backup(&backup.file, backup.load(KeyLocation::InStore)?)?;
         let age = Timestamp::now().duration_since(latest.time);
-        if age > OLD && contents.archive.is_none() {
+        if age > STALE_BACKUP_AGE && contents.archive.is_none() {
             let days = age.as_hours() / 24;
             self.lines.push(format!("warning: the last backup was taken {days} days ago"));
         }
@@ -148,14 +150,14 @@ impl Drill<'_> {
     fn compare_backup(&mut self, file: &Place, mut content: Content) -> Result<(), Failure> {
         let (index, recorded) = (content.meta.position.index, scheduled::recorded_digest(file)?);
         if recorded.is_some_and(|it| (it.index, it.digest) != (index.0, content.deep_digest())) {
-            return Err(bad(format!(
+            return Err(data_error(format!(
                 "{file} has other data than the cluster had at entry {index}"
             )));
         }
         self.lines.extend([
             format!("restored {file}: {}", content.describe()),
-            format!("reached {}", time_here(Cursor::after(&content.meta).wall())),
-            verdict(recorded.map(|_| index)),
+            format!("reached {}", time_with_local_zone(Cursor::after(&content.meta).wall())),
+            describe_comparison(recorded.map(|_| index)),
         ]);
         Ok(())
     }
@@ -182,23 +184,24 @@ impl Drill<'_> {
         let (name, described) = (&archive.place, state.content.describe());
         let loaded = write_and_load(state.content)?.describe();
         if loaded != described {
-            return Err(bad(format!(
+            return Err(data_error(format!(
                 "{name} gives {described}, but its snapshot loads as {loaded}"
             )));
         }
         self.lines.extend([
             format!("restored {name}: {described}"),
-            format!("reached {}", time_here(state.moment)),
-            verdict(compared),
+            format!("reached {}", time_with_local_zone(state.moment)),
+            describe_comparison(compared),
         ]);
         Ok(())
     }
 
-    /// Lets the archiver know, so that it takes a full backup.
+    /// Reports damage to the archiver, so that it takes a full backup.
     fn note_damage(&mut self, archive: &Place, file: Option<Piece>) {
         let report = Report { id: rand::random(), file };
         if let Some(marker) = report.marker() {
-            // A drill needs no permission to write, since the nodes also pass the report on.
+            // Ignore errors: a drill needs no write permission, since the nodes also forward the
+            // report.
             let _ =
                 archive.join(&marker).write(b"A restore drill found this file to be damaged.\n");
         }
@@ -220,10 +223,10 @@ fn write_and_load(mut content: Content) -> Result<Content, Failure> {
     drop((out, progress));
     std::mem::forget(content); // the keys are not loaded into memory a second time
     let name = "the restored snapshot";
-    Checked::read(file, name, Keys::InFile)?.of_store(name)
+    CheckedBackup::read(file, name, KeyLocation::InFile)?.into_store_content(name)
 }
 
-fn verdict(compared: Option<LogIndex>) -> String {
+fn describe_comparison(compared: Option<LogIndex>) -> String {
     match compared {
         Some(index) => {
             format!("the data match the digest that the cluster recorded at entry {index}")

@@ -1,6 +1,6 @@
-//! Loads a backup, an archive or the files of a Redis into a running cluster: all
-//! through its link, or some keys beside its clients. Must never end the link before all was read,
-//! and always say in which state a failure leaves the cluster.
+//! Loads a backup, an archive or Redis files into a running cluster: either all data through the
+//! cluster's link, or selected keys while clients keep running. Must never end the link before
+//! everything was read, and must always say in which state a failure leaves the cluster.
 
 mod merging;
 
@@ -19,14 +19,14 @@ use store::arguments::Arguments;
 use store::dump;
 
 use super::source::{self, Source};
-use crate::formats::content::Keys;
-use crate::output::{unchanged, with};
+use crate::formats::content::KeyLocation;
+use crate::output::{unchanged, with_sentence};
 use crate::ownership;
 use crate::selection::keys::Selection;
 use crate::selection::until::Until;
 
-/// Number of requests after which the progress is looked at.
-const BETWEEN_LOOKS: usize = 64;
+/// Number of requests between updates of the progress display.
+const PROGRESS_UPDATE_REQUESTS: usize = 64;
 
 /// What is imported, and how.
 pub struct Settings<'a> {
@@ -86,10 +86,13 @@ pub fn load_all(
     };
     let begun = begin(&mut link, &before, &name, settings.replace)?;
     let summary = load(&mut link, &begun, source, settings.drops)
-        .map_err(|error| give_up(&mut link, &begun, error))?;
+        .map_err(|error| abort_import(&mut link, &begun, error))?;
     let key_count = count_keys(cluster);
     link.end().map_err(|error| {
-        with(error.into(), "All data was loaded; run `raft cli RAFT.LINK END` to allow writes")
+        with_sentence(
+            error.into(),
+            "All data was loaded; run `raft cli RAFT.LINK END` to allow writes",
+        )
     })?;
     Ok(Imported { name, is_from_redis, key_count, summary, users })
 }
@@ -112,7 +115,7 @@ pub fn merge_keys(
 ) -> anyhow::Result<Merged> {
     ownership::require_cluster(&cluster, "raft import")?;
     cluster.call(&["PING"]).map_err(|error| error.failure())?;
-    let source = source::open(settings.file, settings.until, Keys::InStore)?;
+    let source = source::open(settings.file, settings.until, KeyLocation::InStore)?;
     if settings.keep_ttl && matches!(source, Source::Redis(_)) {
         let text = "--keep-ttl needs a backup, an archive or a data directory";
         return Err(unchanged(Failure::new(exit::USAGE, text)).into());
@@ -128,9 +131,9 @@ pub fn merge_keys(
     Ok(Merged { name, summary, notes: state.notes })
 }
 
-/// Opens the source, and finds what can be found before the cluster loses anything.
+/// Opens the source, and detects as many errors as possible before the cluster's data is deleted.
 fn open(settings: &Settings) -> Result<(Source, Option<Users>), Failure> {
-    let open = || source::open(settings.file, settings.until, Keys::InStore);
+    let open = || source::open(settings.file, settings.until, KeyLocation::InStore);
     let source = open()?;
     let users = source::users_of(&source, settings.users, settings.drops)?;
     let is_lasting = settings.file.is_file() || settings.file.is_dir();
@@ -153,14 +156,15 @@ fn read(files: Files, doing: &str, drops: &Drops, put: Put) -> anyhow::Result<Su
     progress.begin(&doing);
     files.requests(drops, &mut |database, words| {
         count += 1;
-        if count % BETWEEN_LOOKS == 0 {
+        if count % PROGRESS_UPDATE_REQUESTS == 0 {
             progress.show(|| format!("{doing}: {gauge}"));
         }
         put(database, words)
     })
 }
 
-/// Opens the link. What an import of the same name has left half loaded needs no flag to go.
+/// Opens the link. Data left half loaded by an import of the same name is discarded without
+/// `--replace`.
 fn begin(link: &mut Link, before: &Status, name: &str, replaces: bool) -> Result<Status, Failure> {
     let source = &name[name.ceil_char_boundary(name.len().saturating_sub(512))..];
     let begun = match before.is_partial && before.source == source {
@@ -168,7 +172,7 @@ fn begin(link: &mut Link, before: &Status, name: &str, replaces: bool) -> Result
         false => link.begin(source, replaces),
     };
     begun.map_err(|error| match error {
-        Error::Refused(ref text) if text.starts_with("the cluster") => with(
+        Error::Refused(ref text) if text.starts_with("the cluster") => with_sentence(
             error.into(),
             "Nothing was changed; use --replace to delete the existing data, or --keys to add to \
              it",
@@ -177,7 +181,7 @@ fn begin(link: &mut Link, before: &Status, name: &str, replaces: bool) -> Result
     })
 }
 
-/// Returns the summary.
+/// Sends all data of the source through the link, and returns a summary.
 fn load(link: &mut Link, begun: &Status, source: Source, drops: &Drops) -> anyhow::Result<String> {
     let mut feeder = link.feeder(begun)?;
     let mut put = |database, words: &[&[u8]]| Ok(feeder.push(database, words)?);
@@ -196,7 +200,7 @@ fn load(link: &mut Link, begun: &Status, source: Source, drops: &Drops) -> anyho
 }
 
 /// Removes what this import has loaded, if the cluster can be reached.
-fn give_up(link: &mut Link, begun: &Status, error: anyhow::Error) -> Failure {
+fn abort_import(link: &mut Link, begun: &Status, error: anyhow::Error) -> Failure {
     let discarded = match error.downcast_ref() {
         Some(Error::Superseded(_)) => return failure(error),
         Some(Error::Unavailable(_)) => false,
@@ -209,12 +213,12 @@ fn give_up(link: &mut Link, begun: &Status, error: anyhow::Error) -> Failure {
              `raft cli RAFT.LINK END DISCARD` empties it"
         }
     };
-    with(failure(error), state)
+    with_sentence(failure(error), state)
 }
 
-/// Returns `None` if the user may not ask.
+/// Returns the number of keys in the cluster, or `None` if the user lacks the permission to ask.
 fn count_keys(cluster: &mut Cluster) -> Option<u64> {
-    cluster.call(&["RAFT.LINK", "STATUS"]).ok()?; // the node catches up for that
+    cluster.call(&["RAFT.LINK", "STATUS"]).ok()?; // makes the node catch up
     let Reply::Bulk(lines) = cluster.call(&["INFO", "keyspace"]).ok()? else { return None };
     let count = |line: &str| line.split_once(":keys=")?.1.split(',').next()?.parse::<u64>().ok();
     Some(str::from_utf8(&lines).ok()?.lines().filter_map(count).sum())

@@ -13,8 +13,8 @@ use servers::storage::{DirectoryDisk, Superblock};
 
 use super::data_directory::is_data_directory;
 
-/// Maximum time to wait for the members. A node that restores by mistake because none answers in
-/// time only waits: a new cluster needs all members to restore the same state.
+/// Maximum time to wait for the members. If none answers in time and the node restores by mistake,
+/// it merely waits, because a new cluster needs all members to restore the same state.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns why the node must not restore, unless it is empty or belongs to the cluster `replaces`.

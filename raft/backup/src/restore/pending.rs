@@ -1,6 +1,6 @@
-//! What a starting node does with a [staged](super::staging) restore. After a crash, the names of the
-//! files tell how far it got. Must never move the old data before the new is checked, and never run
-//! while the staged state is still there: after a quarantine, the node would begin with it again.
+//! Completes a [staged](super::staging) restore when a node starts. After a crash, the file names
+//! show how far it got. Must never move the old data before the new data is verified, and never run
+//! while the staged state still exists: after a quarantine, the node would start from it again.
 //!
 //! | files | step |
 //! |---|---|
@@ -27,14 +27,15 @@ use servers::storage::{self, DirectoryDisk, Disk, Identity, Options, Superblock,
 use store::Store;
 
 use super::upload;
-use crate::formats::content::{Checked, Content, Keys};
+use crate::formats::content::{CheckedBackup, Content, KeyLocation};
 
-/// The staged backup, while the directory may hold data of the old cluster.
+/// The name of the staged backup while the directory may still hold data of the old cluster.
 pub const PENDING: &str = "restore-pending";
-/// The same file after that.
+/// The name of the staged backup once the old data has been quarantined.
 const UNDER_WAY: &str = "restore-under-way";
-/// Begins the name of an empty file, `restored-OLD-as-NEW`: a pinned id OLD stands for NEW.
-const SUCCESSOR: &str = "restored-";
+/// The prefix of an empty file named `restored-OLD-as-NEW`, which maps a pinned cluster id OLD to
+/// NEW.
+const SUCCESSOR_PREFIX: &str = "restored-";
 
 /// A restore that waits for the other members.
 pub struct Pending {
@@ -46,7 +47,7 @@ pub struct Pending {
 }
 
 impl Pending {
-    /// Goes on with the restore in a node's directory, if there is one, and makes the settings fit.
+    /// Continues the restore in a node's directory, if there is one, and adjusts `config` to match.
     pub fn resume(config: &mut Config) -> anyhow::Result<Option<Pending>> {
         let data = &config.data;
         let found = match [PENDING, UNDER_WAY].into_iter().find(|name| data.join(name).exists()) {
@@ -88,7 +89,10 @@ impl Pending {
             }
             NodeKind::Data | NodeKind::Standby => {
                 log::info!("checking {shown}");
-                Some(Checked::read(file.try_clone()?, &shown, Keys::InFile)?.of_store(&shown)?)
+                Some(
+                    CheckedBackup::read(file.try_clone()?, &shown, KeyLocation::InFile)?
+                        .into_store_content(&shown)?,
+                )
             }
         };
         let under_way = data.join(UNDER_WAY);
@@ -112,7 +116,8 @@ impl Pending {
         Ok(Some(Pending { content, file, path: under_way.display().to_string(), pinned }))
     }
 
-    /// Puts the state into the node's offer. Returns what fills the directory once all agree.
+    /// Adds the state to the node's bootstrap offer. Returns the function that fills the directory
+    /// once all members agree.
     pub fn offer(self, bootstrapper: &mut Bootstrapper, data: &Path) -> Restore {
         let (Pending { mut content, file, path, pinned }, data) = (self, data.to_owned());
         let state = content.as_ref().map_or_else(|| "as a witness".to_owned(), describe);
@@ -131,7 +136,7 @@ impl Pending {
                         true => content.meta.roles.superseded.clone(),
                         false => BTreeSet::new(),
                     };
-                    detach(content, identity, false);
+                    detach_from_old_cluster(content, identity, false);
                     let (mut chunks, meta) = (content.chunks(), &content.meta);
                     creation::create_restored(disk, identity, meta, &mut *chunks, superseded)?;
                     admin::server::audit::restored(meta.position.index);
@@ -146,7 +151,7 @@ impl Pending {
                 }
             }
             remove_staged(&data).map_err(failed)?;
-            // A `Content` never closes its file, which would keep its space.
+            // Truncate the file to free its space, since a `Content` never closes it.
             if file.metadata().is_ok_and(|it| it.nlink() == 0) {
                 file.set_len(0).map_err(failed)?;
             }
@@ -167,10 +172,11 @@ fn describe(content: &Content) -> String {
     format!("{}{flag}", content.describe_fully())
 }
 
-/// Ends the old cluster's cursors. Its link to another server ends too, unless the new cluster
-/// continues its log: that server may still take the writes.
-fn detach(content: &mut Content, identity: &Identity, continues_log: bool) {
-    // In place of the clock: equal on all members, and different for each restore.
+/// Invalidates the old cluster's change feed cursors. Also ends its link to another server, unless
+/// the new cluster continues its log, in which case that server may still be accepting the writes.
+fn detach_from_old_cluster(content: &mut Content, identity: &Identity, continues_log: bool) {
+    // A substitute for the current time that is equal on all members, and different for each
+    // restore.
     let moment = content.meta.wall / 1000 + identity.cluster.0 % (1 << 24);
     content.replicated.0.restart_feed(moment);
     if !continues_log {
@@ -178,8 +184,8 @@ fn detach(content: &mut Content, identity: &Identity, continues_log: bool) {
     }
 }
 
-/// Reads the state with which a node enters a successor: the plan's upload, or else the directory of a
-/// standby.
+/// Reads the state with which a node enters a successor cluster: the plan's upload, or else the
+/// directory of a standby.
 pub fn inherit(source: &Path, plan: Option<Plan>) -> Result<Restore, Failure> {
     let mut content = if plan.as_ref().is_some_and(|plan| plan.upload.is_some()) {
         upload::read(source)?
@@ -190,7 +196,11 @@ pub fn inherit(source: &Path, plan: Option<Plan>) -> Result<Restore, Failure> {
         Content::unchecked(cluster, found.meta, found.state)
     };
     Ok(Box::new(move |disk, identity| {
-        detach(&mut content, identity, plan.as_ref().is_none_or(Plan::continues_log));
+        detach_from_old_cluster(
+            &mut content,
+            identity,
+            plan.as_ref().is_none_or(Plan::continues_log),
+        );
         let cluster = content.cluster;
         let (mut chunks, origin) = (content.chunks(), (cluster, plan.as_ref()));
         creation::create_successor(disk, identity, &content.meta, &mut *chunks, origin)
@@ -216,7 +226,7 @@ fn remove_staged(data: &Path) -> io::Result<()> {
 }
 
 fn successor_prefix(old: ClusterId) -> String {
-    format!("{SUCCESSOR}{:016x}-as-", old.0)
+    format!("{SUCCESSOR_PREFIX}{:016x}-as-", old.0)
 }
 
 fn successor(data: &Path, old: ClusterId) -> Option<ClusterId> {
@@ -240,7 +250,7 @@ fn note_successor(
     disk.sync_dir()
 }
 
-/// Returns the warning for a node that runs in another cluster than its settings name.
+/// Returns the warning for a node that runs in a different cluster than its `cluster.id` names.
 pub fn stale_pin(pinned: Option<ClusterId>, cluster: ClusterId) -> Option<Trouble> {
     pinned.filter(|pinned| *pinned != cluster)?;
     let text = format!(

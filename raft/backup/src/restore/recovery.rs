@@ -16,31 +16,31 @@ use states::WallTime;
 use store::Store;
 
 pub use self::witness::attach_witnesses;
-use self::witness::{Base, Terms};
+use self::witness::{BaseNode, TermBoundaries};
 use super::data_directory;
 use super::state::State;
 use crate::formats::content::Content;
-use crate::formats::partial_imports::Imports;
-use crate::formats::timeline::{Cursor, Passes};
+use crate::formats::partial_imports::PartialImports;
+use crate::formats::timeline::{Cursor, TimeCrossings};
 use crate::output::unchanged;
 use crate::ownership;
 use crate::selection::until::{Until, time};
 
-/// A directory of the old cluster.
-pub struct Left<'a> {
+/// The inspected data directory of a surviving node of the old cluster.
+pub struct SurvivingNode<'a> {
     /// The path of the directory.
     pub directory: &'a Path,
-    /// The cluster that it belongs to.
+    /// The cluster that the directory belongs to.
     pub cluster: ClusterId,
     name: String,
     owner: Application,
-    /// Its last intact entry.
+    /// The directory's last intact entry.
     pub last: LogPosition,
     /// The earliest and the latest entry up to which it can be recovered, with their times.
     reach: Option<[(LogPosition, WallTime); 2]>,
     /// The entry that `--until` names, if the directory has it.
     until: Option<LogPosition>,
-    /// Why that is in doubt.
+    /// The error if `--until` is ambiguous in this log.
     ambiguity: Option<Failure>,
     /// The last entry before each import.
     imports: Vec<LogPosition>,
@@ -51,26 +51,26 @@ pub struct Left<'a> {
     is_disputed: bool,
     doubt: Option<&'static str>,
     lost_history: Option<String>,
-    terms: Terms,
+    terms: TermBoundaries,
     kind: NodeKind,
-    /// For a witness, the directory that has the state.
-    base: Option<Base<'a>>,
+    /// For a witness, the data node whose state its log continues.
+    base: Option<BaseNode<'a>>,
 }
 
 /// Callback that prints a progress message.
-pub type Say<'a> = &'a mut dyn FnMut(String) -> Result<(), Failure>;
+pub type ReportFn<'a> = &'a mut dyn FnMut(String) -> Result<(), Failure>;
 
 /// Reads one stopped node's directory for `raft restore` and `raft import`, with all checks.
 pub fn read(directory: &Path, until: Option<Until>) -> Result<State, Failure> {
-    let left = look_at_all([directory], until)?;
-    let mut notes = Vec::from_iter(left[0].doubt.map(str::to_owned));
+    let survivors = inspect_all([directory], until)?;
+    let mut notes = Vec::from_iter(survivors[0].doubt.map(str::to_owned));
     let mut note = |line| {
         notes.push(line);
         Ok(())
     };
-    let left = attach_witnesses(left, &mut note)?;
-    let mut content = choose(&left, until, &mut note)?.complete_content()?;
-    content.archive = left[0].archive();
+    let survivors = attach_witnesses(survivors, &mut note)?;
+    let mut content = choose(&survivors, until, &mut note)?.complete_content()?;
+    content.archive = survivors[0].archive();
     let mut state = State::new(content, directory.display().to_string(), notes);
     if let Some(Until::Time(moment)) = until {
         state.moment = moment;
@@ -78,30 +78,33 @@ pub fn read(directory: &Path, until: Option<Until>) -> Result<State, Failure> {
     Ok(state)
 }
 
-/// Returns the directories of one cluster of the store, the most recent first.
-pub fn look_at_all<'a>(
+/// Inspects directories that must all belong to one cluster of the store. Returns them with the
+/// most recent log first.
+pub fn inspect_all<'a>(
     directories: impl IntoIterator<Item = &'a Path>,
     until: Option<Until>,
-) -> Result<Vec<Left<'a>>, Failure> {
-    let looked = directories.into_iter().map(|path| look(path, until).map_err(advise));
-    let mut left: Vec<Left> = looked.collect::<Result<_, _>>()?;
-    if let Some(foreign) = left.iter().find(|node| node.owner != Application::Store) {
+) -> Result<Vec<SurvivingNode<'a>>, Failure> {
+    let inspected = directories
+        .into_iter()
+        .map(|path| inspect_directory(path, until).map_err(to_recovery_error));
+    let mut survivors: Vec<SurvivingNode> = inspected.collect::<Result<_, _>>()?;
+    if let Some(foreign) = survivors.iter().find(|node| node.owner != Application::Store) {
         let advice = "Call Builder::recover in that application";
         return Err(ownership::refusal(foreign.directory.display(), &foreign.owner, advice));
     }
-    // As voters compare logs: the later term first, then the longer log (paper, section 5.4.1).
-    left.sort_by_key(|node| {
+    // Compare logs as voters do: the later term first, then the longer log (paper, section 5.4.1).
+    survivors.sort_by_key(|node| {
         (std::cmp::Reverse(node.last), node.is_in_doubt(), node.damage.is_some())
     });
-    if let Some(other) = left.iter().find(|node| node.cluster != left[0].cluster) {
-        let (one, two) = (left[0].directory.display(), other.directory.display());
+    if let Some(other) = survivors.iter().find(|node| node.cluster != survivors[0].cluster) {
+        let (one, two) = (survivors[0].directory.display(), other.directory.display());
         let text = format!("{one} and {two} belong to different clusters; nothing was changed");
         return Err(Failure::new(exit::DATA, text));
     }
-    Ok(left)
+    Ok(survivors)
 }
 
-impl Left<'_> {
+impl SurvivingNode<'_> {
     fn is_in_doubt(&self) -> bool {
         self.is_suspect || self.is_disputed
     }
@@ -122,7 +125,7 @@ impl Left<'_> {
                 until,
             )
         };
-        let Some(Base { directory, common }) = self.base else {
+        let Some(BaseNode { directory, common }) = self.base else {
             return Ok(read(self.directory, until)?);
         };
         let until = until.unwrap_or(self.last.index);
@@ -143,7 +146,10 @@ impl Left<'_> {
     }
 }
 
-fn look(directory: &Path, until: Option<Until>) -> Result<Left<'_>, OpenError> {
+fn inspect_directory(
+    directory: &Path,
+    until: Option<Until>,
+) -> Result<SurvivingNode<'_>, OpenError> {
     let disk = DirectoryDisk::open_read_only(directory)?;
     let mut progress = Progress::default();
     progress.begin(&format!("checking {}", directory.display()));
@@ -152,15 +158,19 @@ fn look(directory: &Path, until: Option<Until>) -> Result<Left<'_>, OpenError> {
     found.drop_detached_entries();
     let mut last = found.snapshot.as_ref().map(Cursor::after);
     let (mut first, mut named) = (last, last.map(Cursor::position));
-    let mut passes = if let Some(Until::Time(at)) = until { Some(Passes::of(at)) } else { None };
-    let (mut imports, mut imported) = (Imports::default(), Vec::new());
-    let mut terms = Terms::default();
+    let mut crossings =
+        if let Some(Until::Time(at)) = until { Some(TimeCrossings::of(at)) } else { None };
+    let (mut imports, mut imported) = (PartialImports::default(), Vec::new());
+    let mut terms = TermBoundaries::default();
     terms.add(named.unwrap_or(LogPosition::ZERO));
     let is_named = |it: &LogPosition| until.is_some_and(|until| until.is_met_by(*it));
     found.visit::<OpenError>(&disk, |entry, at| {
         let before = last.unwrap_or(Cursor::START);
         let next = before.then(entry);
-        passes.iter_mut().filter(|_| last.is_some()).for_each(|passes| passes.step(before, next));
+        crossings
+            .iter_mut()
+            .filter(|_| last.is_some())
+            .for_each(|crossings| crossings.record_step(before, next));
         imported.extend(imports.note(before.position(), entry));
         (first, last) = (first.or(Some(next)), Some(next));
         terms.add(entry.position);
@@ -169,12 +179,16 @@ fn look(directory: &Path, until: Option<Until>) -> Result<Left<'_>, OpenError> {
         Ok(())
     })?;
     imported.extend(imports.open_after);
-    let (until, ambiguity) = match passes.zip(last) {
-        Some((mut passes, last)) => {
-            passes.idle(last, WallTime(u64::MAX));
-            let is_passed = !passes.is_empty();
-            passes.lost(WallTime(0), first.unwrap_or(last).wall(), &Failure::quiet(exit::DATA));
-            (passes.verdict().ok(), passes.verdict().err().filter(|_| is_passed))
+    let (until, ambiguity) = match crossings.zip(last) {
+        Some((mut crossings, last)) => {
+            crossings.record_idle(last, WallTime(u64::MAX));
+            let is_passed = !crossings.is_empty();
+            crossings.record_lost(
+                WallTime(0),
+                first.unwrap_or(last).wall(),
+                &Failure::quiet(exit::DATA),
+            );
+            (crossings.resolve().ok(), crossings.resolve().err().filter(|_| is_passed))
         }
         None => (named.filter(is_named), None),
     };
@@ -182,7 +196,7 @@ fn look(directory: &Path, until: Option<Until>) -> Result<Left<'_>, OpenError> {
         first.zip(last).map(|(first, last)| [first, last].map(|it| (it.position(), it.wall())));
     let last = reach.map_or(LogPosition::ZERO, |[_, (last, _)]| last);
     let (is_wrong, is_suspect, doubt) =
-        (found.is_wrong, found.is_suspect(), data_directory::doubt(&found));
+        (found.is_wrong, found.is_suspect(), data_directory::reason_to_distrust(&found));
     let lost_history = data_directory::lost_history(&found);
     let name = found.superblock.as_ref().map_or("?", |it| it.identity.name()).to_owned();
     let kind = found.superblock.as_ref().map_or(NodeKind::Data, |it| it.kind);
@@ -198,7 +212,7 @@ fn look(directory: &Path, until: Option<Until>) -> Result<Left<'_>, OpenError> {
         Verdict::Damaged(damage) => Some(damage),
         Verdict::Whole | Verdict::Cut(_) => lost_superblock,
     };
-    Ok(Left {
+    Ok(SurvivingNode {
         directory,
         cluster,
         name,
@@ -220,8 +234,9 @@ fn look(directory: &Path, until: Option<Until>) -> Result<Left<'_>, OpenError> {
     })
 }
 
-/// Replaces the advice for a missing directory, which is meant for a node that starts.
-fn advise(error: OpenError) -> Failure {
+/// Converts an error, replacing the advice for a missing directory, which is meant for a starting
+/// node.
+fn to_recovery_error(error: OpenError) -> Failure {
     let OpenError::Empty { file } = error else { return error.into() };
     let text = format!(
         "{file} does not exist: --from expects the data directories of surviving nodes; nothing \
@@ -231,7 +246,7 @@ fn advise(error: OpenError) -> Failure {
 }
 
 /// Returns lines that say how far a directory can be recovered, and what is wrong with it.
-pub fn describe(node: &Left) -> String {
+pub fn describe(node: &SurvivingNode) -> String {
     let (directory, name) = (node.directory.display(), &node.name);
     if !node.kind.holds_data() {
         return format!("{directory}: node {name}, a witness, with entries up to {}\n", node.last);
@@ -249,13 +264,16 @@ pub fn describe(node: &Left) -> String {
 }
 
 /// Returns the directories that are not marked as wrong; at least one.
-fn without_wrong<'a>(left: &'a [Left<'a>], say: Say) -> Result<Vec<&'a Left<'a>>, Failure> {
-    let (wrong, others): (Vec<_>, Vec<_>) = left.iter().partition(|node| node.is_wrong);
+fn without_wrong<'a>(
+    survivors: &'a [SurvivingNode<'a>],
+    say: ReportFn,
+) -> Result<Vec<&'a SurvivingNode<'a>>, Failure> {
+    let (wrong, others): (Vec<_>, Vec<_>) = survivors.iter().partition(|node| node.is_wrong);
     let Some(best) = others.first() else {
         let text = format!(
             "every directory holds wrong data; nothing was changed. Use another node's directory, \
              or restore a backup. To accept the wrong data, delete {}",
-            left[0].directory.join(storage::WRONG_DATA).display()
+            survivors[0].directory.join(storage::WRONG_DATA).display()
         );
         return Err(Failure::new(exit::DATA, text));
     };
@@ -267,7 +285,7 @@ fn without_wrong<'a>(left: &'a [Left<'a>], say: Say) -> Result<Vec<&'a Left<'a>>
 }
 
 /// Fails if the directory is damaged: giving up acknowledged writes is the operator's decision.
-fn require_intact(node: &Left) -> Result<(), Failure> {
+fn require_intact(node: &SurvivingNode) -> Result<(), Failure> {
     let Some(damage) = &node.damage else { return Ok(()) };
     let advice = match node.reach {
         Some(_) => format!("To discard any later entries, add --until {}", node.last),
@@ -276,13 +294,14 @@ fn require_intact(node: &Left) -> Result<(), Failure> {
     Err(Failure::new(exit::DATA, format!("{damage}. Nothing was changed. {advice}")))
 }
 
-/// Returns the directory to recover, and says what that loses. The first of `left` has most.
+/// Chooses the directory to recover from, and reports what is lost. The first node must have the
+/// most recent log.
 pub fn choose<'a>(
-    left: &'a [Left<'a>],
+    survivors: &'a [SurvivingNode<'a>],
     until: Option<Until>,
-    say: Say,
-) -> Result<&'a Left<'a>, Failure> {
-    let usable = without_wrong(left, say)?;
+    say: ReportFn,
+) -> Result<&'a SurvivingNode<'a>, Failure> {
+    let usable = without_wrong(survivors, say)?;
     let mut disputed = usable.iter().filter(|node| node.is_disputed && node.kind.holds_data());
     if let (Some(one), Some(other)) = (disputed.next(), disputed.next()) {
         let (one, other) = (one.directory.display(), other.directory.display());
@@ -311,31 +330,32 @@ pub fn choose<'a>(
 }
 
 fn most_complete<'a>(
-    left: &[&'a Left<'a>],
+    survivors: &[&'a SurvivingNode<'a>],
     until: Option<Until>,
-    say: Say,
-) -> Result<&'a Left<'a>, Failure> {
-    let (directory, last) = (left[0].directory.display(), left[0].last);
-    if let Some(ambiguity) = left.iter().find_map(|node| node.ambiguity.clone()) {
+    say: ReportFn,
+) -> Result<&'a SurvivingNode<'a>, Failure> {
+    let (directory, last) = (survivors[0].directory.display(), survivors[0].last);
+    if let Some(ambiguity) = survivors.iter().find_map(|node| node.ambiguity.clone()) {
         return Err(unchanged(ambiguity));
     }
     let Some(until) = until else {
-        require_intact(left[0])?;
+        require_intact(survivors[0])?;
         say(format!(
             "{directory} has the most recent log. Entries after {last} are lost if only the missing \
              nodes had them; its own last writes may never have been acknowledged"
         ))?;
-        return Ok(left[0]);
+        return Ok(survivors[0]);
     };
     // A log that ends before the `--until` time may be incomplete. Accept it only if it is undamaged
     // and the most recent log.
-    let is_whole = |node: &Left, kept| {
+    let is_complete = |node: &SurvivingNode, kept| {
         kept < node.last
             || (node.last == last && node.damage.is_none())
             || matches!(until, Until::Position(..))
     };
-    let usable =
-        left.iter().find_map(|node| Some((node, node.until.filter(|kept| is_whole(node, *kept))?)));
+    let usable = survivors
+        .iter()
+        .find_map(|node| Some((node, node.until.filter(|kept| is_complete(node, *kept))?)));
     let Some((chosen, kept)) = usable else {
         let text = format!(
             "no directory has the entry specified by --until {until}; nothing was changed. For an \
@@ -347,7 +367,7 @@ fn most_complete<'a>(
     say(format!("{directory} is kept up to {kept}. Number of later entries discarded: {gone}"))?;
     if let Until::Time(asked) = until {
         say(format!("that is its last entry up to {until}; on other hosts, pass --until {kept}"))?;
-        // The log cannot tell an idle cluster from one that went on without this node.
+        // The log cannot distinguish an idle cluster from one that continued without this node.
         if let Some([_, (_, ended)]) =
             chosen.reach.filter(|[_, (_, at)]| kept == chosen.last && *at < asked)
         {

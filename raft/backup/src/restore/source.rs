@@ -1,4 +1,4 @@
-//! Opens what `raft restore` and `raft import` are given.
+//! Opens the source of `raft restore` and `raft import`.
 
 use std::path::Path;
 
@@ -11,14 +11,14 @@ use servers::group::apply::sessions::Sessions;
 use super::state::{State, now};
 use super::survey::Survey;
 use super::{data_directory, recovery};
-use crate::formats::content::{Checked, Content, Keys};
-use crate::output::{counted, unchanged};
+use crate::formats::content::{CheckedBackup, Content, KeyLocation};
+use crate::output::{count_with_noun, unchanged};
 use crate::selection::keys::Selection;
 use crate::selection::until::Until;
 use crate::storage::place::Place;
 use crate::storage::temporary::spool;
 
-/// What a path holds.
+/// An opened source of data.
 pub enum Source {
     /// A backup, an archive or a data directory of this program.
     Raft(Box<State>),
@@ -26,10 +26,11 @@ pub enum Source {
     Redis(Files),
 }
 
-/// Opens a path. The keys of a log are always in the store.
-pub fn open(path: &Path, until: Option<Until>, keys: Keys) -> Result<Source, Failure> {
+/// Opens the source at `path`. If a log is replayed, the keys are always loaded into the store,
+/// regardless of `keys`.
+pub fn open(path: &Path, until: Option<Until>, keys: KeyLocation) -> Result<Source, Failure> {
     if let Some(survey) = Survey::find(path).map_err(unchanged)? {
-        return Ok(Source::Raft(of_place(&survey, until, keys).map_err(unchanged)?.into()));
+        return Ok(Source::Raft(state_from_place(&survey, until, keys).map_err(unchanged)?.into()));
     }
     if data_directory::is_data_directory(path) {
         return Ok(Source::Raft(recovery::read(path, until)?.into()));
@@ -41,9 +42,11 @@ pub fn open(path: &Path, until: Option<Until>, keys: Keys) -> Result<Source, Fai
         );
         return Err(unchanged(Failure::new(exit::USAGE, text)));
     }
-    if Place::of_remote_backup(path).is_some() {
-        let (checked, name) = Checked::open(path, keys)?;
-        return Ok(Source::Raft(State::new(checked.of_store(&name)?, name, Vec::new()).into()));
+    if Place::from_remote_backup_path(path).is_some() {
+        let (checked, name) = CheckedBackup::open(path, keys)?;
+        return Ok(Source::Raft(
+            State::new(checked.into_store_content(&name)?, name, Vec::new()).into(),
+        ));
     }
     let files = Files::open(path).map_err(unchanged)?;
     if files.is_of_redis() {
@@ -51,14 +54,18 @@ pub fn open(path: &Path, until: Option<Until>, keys: Keys) -> Result<Source, Fai
     }
     let name = files.name().to_owned();
     let checked = match files.into_stream() {
-        Some(stream) => Checked::read(spool(stream, &name)?, &name, keys)?,
-        None => Checked::open(path, keys)?.0,
+        Some(stream) => CheckedBackup::read(spool(stream, &name)?, &name, keys)?,
+        None => CheckedBackup::open(path, keys)?.0,
     };
-    Ok(Source::Raft(State::new(checked.of_store(&name)?, name, Vec::new()).into()))
+    Ok(Source::Raft(State::new(checked.into_store_content(&name)?, name, Vec::new()).into()))
 }
 
 /// Returns the state at a moment, or else the newest one.
-fn of_place(survey: &Survey, until: Option<Until>, keys: Keys) -> Result<State, Failure> {
+fn state_from_place(
+    survey: &Survey,
+    until: Option<Until>,
+    keys: KeyLocation,
+) -> Result<State, Failure> {
     if until.is_some() {
         return survey.archive("--until")?.replay(until);
     }
@@ -68,7 +75,8 @@ fn of_place(survey: &Survey, until: Option<Until>, keys: Keys) -> Result<State, 
     Ok(state)
 }
 
-/// Reads the users that go with the files of a Redis. Fails if a backup has the options for those.
+/// Reads the users that accompany Redis files. Fails if `--users` or `--drop` is given for a
+/// backup.
 pub fn users_of(
     source: &Source,
     file: Option<&Path>,
@@ -85,7 +93,7 @@ pub fn users_of(
     }
 }
 
-/// Returns the state with what is selected, and its description.
+/// Loads the source, keeping only the selected keys. Returns the state and its description.
 pub fn select(
     source: Source,
     users: Option<Users>,
@@ -93,7 +101,7 @@ pub fn select(
     keys: Option<Selection>,
 ) -> anyhow::Result<(State, String)> {
     match source {
-        Source::Redis(files) => of_redis(files, users, drops, keys)
+        Source::Redis(files) => state_from_redis(files, users, drops, keys)
             .map_err(|error| error.downcast().map_or_else(|it| it, |it| unchanged(it).into())),
         Source::Raft(mut state) => {
             if let Some(selection) = keys {
@@ -106,7 +114,7 @@ pub fn select(
     }
 }
 
-fn of_redis(
+fn state_from_redis(
     files: Files,
     users: Option<Users>,
     drops: &Drops,
@@ -127,13 +135,13 @@ fn of_redis(
     if let Some(selection) = keys {
         store.retain(&|database, key| selection.contains(database, key));
     }
-    let mut described = counted(store.len(), "key");
+    let mut described = count_with_noun(store.len(), "key");
     if expired > 0 {
         described += &format!("; {expired} more had expired");
     }
     described += &match (&users, omitted) {
         (Some(users), _) => {
-            format!("\n{} of {}", counted(users.requests.len(), "user"), users.name)
+            format!("\n{} of {}", count_with_noun(users.requests.len(), "user"), users.name)
         }
         (None, Some(note)) => format!("\n{note}"),
         (None, None) => {

@@ -1,5 +1,5 @@
-//! Puts the state for a restore into the data directory of a stopped node. One rename commits it;
-//! the node does [the rest](super::pending). Must never change a file of the node.
+//! Stages the state for a restore in the data directory of a stopped node. One rename commits it,
+//! and the node does [the rest](super::pending). Must never change any of the node's own files.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -24,22 +24,23 @@ use crate::formats::content::Content;
 use crate::output::unchanged;
 use crate::ownership;
 
-/// The file while it is written. Opening a directory removes files with this ending.
-const UNFINISHED: &str = "restore.unfinished";
+/// The temporary name of the file while it is written. Opening a data directory removes files with
+/// this suffix.
+const TEMPORARY_FILE_NAME: &str = "restore.unfinished";
 
-/// The node on this host.
+/// The stopped node on this host that is to be restored.
 pub struct RestoreTarget {
     data: PathBuf,
     /// The kind of the node, by its directory or else by its settings.
     pub kind: NodeKind,
-    /// Its list of members, if the settings have one.
+    /// The members listed in the node's settings, if any.
     pub members: Vec<Member>,
     /// The cluster that its directory belongs to.
     pub cluster: Option<ClusterId>,
 }
 
 impl RestoreTarget {
-    /// Fails if the node runs, so that nobody waits for that answer.
+    /// Opens the target. Fails at once if the node is running, before the source has been read.
     pub fn stopped(settings: NodeDirectory) -> Result<RestoreTarget, Failure> {
         let NodeDirectory { data, mut kind, members, .. } = settings;
         let mut cluster = None;
@@ -82,8 +83,8 @@ impl RestoreTarget {
         parts.join("; ")
     }
 
-    /// Stages the content, in the place of an earlier one. A witness needs none, and gets an empty file.
-    /// Returns what the operator does next.
+    /// Stages the content, replacing any that was staged earlier. A witness needs none, and gets an
+    /// empty file. Returns the operator's next steps.
     pub fn stage(
         &self,
         content: Option<&mut Content>,
@@ -95,7 +96,7 @@ impl RestoreTarget {
         let is_missing = |path: &&Path| **path != *"" && !path.exists();
         let created = Vec::from_iter(lock.ancestors().take_while(is_missing));
         let _locked = DirectoryDisk::create(data).map_err(refusal)?;
-        let (unfinished, pending) = (data.join(UNFINISHED), data.join(PENDING));
+        let (unfinished, pending) = (data.join(TEMPORARY_FILE_NAME), data.join(PENDING));
         let write = || {
             let file = storage::private_file().create_new(true).open(&unfinished)?;
             if let Some((user, group)) = owner {
@@ -135,8 +136,8 @@ impl RestoreTarget {
         ))
     }
 
-    /// Returns the user and group to whom root gives new files: those of the node's files, or else
-    /// of the directory or its volume.
+    /// If running as root, returns the user and group to own new files: those of the node's files,
+    /// or else of the directory or its volume.
     fn owner(&self) -> Option<(u32, u32)> {
         let identity = std::path::absolute(self.data.join(storage::superblock::FILE)).ok()?;
         let nearest = identity.ancestors().find_map(|path| path.metadata().ok())?;

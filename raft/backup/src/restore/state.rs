@@ -11,16 +11,16 @@ use crate::formats::timeline::Cursor;
 pub struct State {
     /// The data.
     pub content: Content,
-    /// Its name for people.
+    /// The source's display name.
     pub name: String,
-    /// The time at which the cluster had it.
+    /// The time at which the cluster had this state.
     pub moment: WallTime,
-    /// Lines for people about how it was chosen.
+    /// Notes for the user about how the state was chosen.
     pub notes: Vec<String>,
 }
 
 impl State {
-    /// The moment is that of the last entry.
+    /// Creates a state whose `moment` is the time of its last entry.
     pub fn new(content: Content, name: String, notes: Vec<String>) -> State {
         State { moment: Cursor::after(&content.meta).wall(), content, name, notes }
     }

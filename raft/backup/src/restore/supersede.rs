@@ -19,13 +19,13 @@ use crate::output::unchanged;
 /// Maximum time to wait for an old node.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What the host that restores knows.
-pub struct Restoring<'a> {
+/// The facts about a restore that are known on the restoring host.
+pub struct RestoreContext<'a> {
     /// The addresses of the restored cluster's hosts.
     pub listed: BTreeSet<String>,
     /// The cluster that this host's data directory belongs to.
     pub cluster: Option<ClusterId>,
-    /// The restored nodes will have a secret or peer TLS.
+    /// Whether the restored nodes will have a secret or peer TLS.
     pub has_credentials: bool,
     /// The addresses of the old cluster that the operator has given.
     pub given: &'a [String],
@@ -33,11 +33,11 @@ pub struct Restoring<'a> {
 
 /// The nodes that a restore is to stop.
 pub struct OldCluster {
-    /// Their clusters.
+    /// The IDs of the old nodes' clusters.
     pub clusters: BTreeSet<ClusterId>,
-    /// Their addresses, except those that the restored cluster takes over.
+    /// The old nodes' addresses, except those that the restored cluster reuses.
     pub hosts: BTreeSet<String>,
-    /// Lines for people about what will happen to them.
+    /// Notes for the user about what will happen to the old nodes.
     pub notes: Vec<String>,
 }
 
@@ -52,11 +52,11 @@ impl OldCluster {
     }
 }
 
-/// Returns the nodes that the cluster which begins with this content has to stop.
+/// Returns the old nodes that a cluster restored from this content must stop.
 ///
 /// # Errors
-/// If nothing says where they are, or they would not obey.
-pub fn find(content: &Content, restoring: &Restoring) -> Result<OldCluster, Failure> {
+/// Fails if their addresses are unknown, or if they would not accept the request to stop.
+pub fn find(content: &Content, restoring: &RestoreContext) -> Result<OldCluster, Failure> {
     let refuse = |why: String| {
         let text = format!(
             "--supersede cannot stop the old cluster: {why}. If you have shut it down for good, \
@@ -78,7 +78,8 @@ pub fn find(content: &Content, restoring: &Restoring) -> Result<OldCluster, Fail
     }
     let mut clusters = content.meta.roles.superseded.clone();
     clusters.insert(content.cluster);
-    // Old nodes ask their members' addresses, and so find a cluster that has taken one of them.
+    // Old nodes contact their members' addresses, so they find a cluster that has reused one of
+    // them.
     let is_found = was_member || hosts.len() < known.len();
     let mut notes = Vec::new();
     for address in &hosts {

@@ -9,11 +9,12 @@ use servers::lifecycle::takeover::command::Source;
 use servers::storage::identity::hash;
 
 use super::destination;
-use crate::formats::content::{Checked, Content, Keys};
+use crate::formats::content::{CheckedBackup, Content, KeyLocation};
 use crate::output::unchanged;
 use crate::storage::temporary::temporary;
 
-/// Writes the content to a temporary file. Returns that, and what the command's decisions need of it.
+/// Writes the content to a temporary file. Returns the file, and the metadata that the takeover
+/// logic needs.
 pub fn prepare(mut content: Content) -> Result<(File, Source), Failure> {
     let file = temporary()?;
     let size = destination::write(&mut content, &file, false).map_err(|error| {
@@ -21,7 +22,7 @@ pub fn prepare(mut content: Content) -> Result<(File, Source), Failure> {
         unchanged(Failure::new(exit::STORAGE, text))
     })?;
     let source = Source {
-        state: identify(&content),
+        state: state_hash(&content),
         size,
         cluster: content.cluster,
         last: content.meta.position,
@@ -37,14 +38,15 @@ pub fn prepare(mut content: Content) -> Result<(File, Source), Failure> {
 pub(super) fn read(path: &Path) -> Result<Content, Failure> {
     let name = path.display().to_string();
     let failed = |error| Failure::new(exit::STORAGE, format!("cannot open {name}: {error}"));
-    Checked::read(File::open(path).map_err(failed)?, &name, Keys::InFile)?.of_store(&name)
+    CheckedBackup::read(File::open(path).map_err(failed)?, &name, KeyLocation::InFile)?
+        .into_store_content(&name)
 }
 
 /// Checks every byte of an uploaded backup, and returns the hash that identifies its state.
 pub fn check(path: &Path) -> Result<u64, Failure> {
-    read(path).map(|content| identify(&content))
+    read(path).map(|content| state_hash(&content))
 }
 
-fn identify(content: &Content) -> u64 {
+fn state_hash(content: &Content) -> u64 {
     hash([content.describe_fully().as_str()].into_iter())
 }

@@ -9,22 +9,22 @@ use store::glob;
 /// The keys that an operation covers.
 #[derive(Clone, Copy)]
 pub struct Selection<'a> {
-    /// As in `KEYS`. A key must match one, unless there are none.
+    /// Glob patterns, as in `KEYS`. A key must match one of them, unless there are none.
     patterns: &'a [OsString],
-    /// A key must be in one, unless there are none.
+    /// Database numbers. A key must be in one of them, unless there are none.
     databases: &'a [u8],
     /// Whether a copy of these keys also gets the users, with their password hashes.
     pub has_users: bool,
 }
 
 impl<'a> Selection<'a> {
-    /// Returns `None` if neither option was given.
+    /// Returns the selection given by `--keys` and `--db`, or `None` if neither was given.
     pub fn of(patterns: &'a [OsString], databases: &'a [u8]) -> Option<Selection<'a>> {
         let is_given = !patterns.is_empty() || !databases.is_empty();
         is_given.then_some(Selection { patterns, databases, has_users: false })
     }
 
-    /// Says whether a copy gets the users.
+    /// Sets whether a copy of the selected keys includes the users.
     pub fn with_users(self, has_users: bool) -> Selection<'a> {
         Selection { has_users, ..self }
     }
@@ -37,7 +37,7 @@ impl<'a> Selection<'a> {
             && (self.patterns.is_empty() || self.patterns.iter().any(matches))
     }
 
-    /// Returns a line that tells the user what a copy lacks besides the other keys.
+    /// Returns a note for the user if a partial copy omits the users.
     pub fn note(self) -> Option<String> {
         let text = "no users and no passwords: a partial copy has them only with --with-users";
         (!self.has_users).then(|| text.to_owned())

@@ -1,4 +1,4 @@
-//! The moment up to which a log is replayed.
+//! The point in time, or the log position, up to which a log is replayed.
 
 use std::fmt;
 use std::str::FromStr;
@@ -22,7 +22,7 @@ pub enum Until {
 }
 
 impl Until {
-    /// Returns whether an entry of this position and time comes after the moment.
+    /// Returns whether this point comes before the entry with the given position and time.
     pub fn is_before(self, (position, at): (LogPosition, WallTime)) -> bool {
         match self {
             Until::Position(index, _) => index < position.index,
@@ -30,7 +30,8 @@ impl Until {
         }
     }
 
-    /// Returns whether a log that has nothing between this entry and the moment is as asked for.
+    /// Returns whether `last` is the requested entry. Any entry satisfies a time, assuming that no
+    /// other lies between the two.
     pub fn is_met_by(self, last: LogPosition) -> bool {
         match self {
             Until::Position(index, term) => {
@@ -40,11 +41,11 @@ impl Until {
         }
     }
 
-    /// Says which moment a time was taken for, before anything is done with it. With `is_piped`,
-    /// standard output is taken by a backup.
+    /// Prints how a time given to `--until` was interpreted, before it is used. With `is_piped`, it
+    /// prints to stderr, since standard output carries a backup.
     pub fn announce(until: Option<Until>, is_piped: bool) -> Result<(), Failure> {
         let Some(Until::Time(at)) = until else { return Ok(()) };
-        let line = format!("--until is {}", time_here(at));
+        let line = format!("--until is {}", time_with_local_zone(at));
         if is_piped {
             logging::say(&line);
             return Ok(());
@@ -104,7 +105,7 @@ fn timestamp(text: &str) -> Result<Timestamp, String> {
     const EXPECTED: &str = "expected a position such as 41@3 or 41, or a time with its zone, such as \
         2027-01-31T14:05:00Z, '2027-01-31 15:05 +0100', '2027-01-31 15:05 Europe/Berlin', the \
         output of `date -Iseconds`, @1801404300 or '10 minutes ago'";
-    // jiff would take a day in a region for its midnight.
+    // Require a time of day: jiff would interpret a date with a region as midnight.
     if !text.contains(':') {
         return Err(EXPECTED.to_owned());
     }
@@ -133,7 +134,7 @@ pub fn time(at: WallTime) -> String {
 }
 
 /// Formats a time in UTC, and in this host's time zone.
-pub fn time_here(at: WallTime) -> String {
+pub fn time_with_local_zone(at: WallTime) -> String {
     let Ok(instant) = Timestamp::from_microsecond(at.0.cast_signed()) else { return time(at) };
     let local = instant.to_zoned(TimeZone::system());
     format!("{} (local time {})", time(at), local.strftime("%Y-%m-%d %H:%M:%S %:z"))

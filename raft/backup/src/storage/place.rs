@@ -1,5 +1,5 @@
-//! Where backups are stored: a directory, or a path of rclone. A file appears only when it is
-//! complete. Must never take a failed request for the content of a file.
+//! The location of backups: a local directory, or an rclone path. A file appears only when it is
+//! complete. Must never mistake a failed request for the content of a file.
 
 mod directory;
 mod rclone;
@@ -20,21 +20,22 @@ use rustix::fs::{StatVfs, fstatvfs};
 use self::directory::Directory;
 use self::rclone::Rclone;
 
-/// The ending of files that an interrupted upload may leave.
-pub const UNFINISHED: &str = ".unfinished";
+/// The suffix of files that an interrupted upload may leave behind.
+pub const UNFINISHED_SUFFIX: &str = ".unfinished";
 /// Pauses between the attempts to read a file that was listed, in milliseconds.
-const READ_PAUSES: [u64; 3] = [200, 600, 1_800];
+const READ_RETRY_DELAYS_MS: [u64; 3] = [200, 600, 1_800];
 
 /// The names in a directory, each with the size of its file.
 pub type Listing = Vec<(String, u64)>;
 
-/// The requests that reach a place. One that fails may still take effect, even later.
+/// The file operations of a storage backend. An operation that fails may still take effect, even
+/// later.
 pub trait Storage: Send + Sync {
     /// Lists the entries of a directory.
     fn list(&self, directory: &Path) -> io::Result<Listing>;
     /// Returns whether a file exists.
     fn has(&self, file: &Path) -> io::Result<bool>;
-    /// A file that does not exist may read as empty.
+    /// Reads a whole file. A file that does not exist may read as empty.
     fn read(&self, file: &Path) -> io::Result<Vec<u8>>;
     /// Like `read`, for at most this many bytes.
     fn read_start(&self, file: &Path, length: u64) -> io::Result<Vec<u8>>;
@@ -44,11 +45,11 @@ pub trait Storage: Send + Sync {
     fn write(&self, file: &Path, bytes: &[u8]) -> io::Result<()>;
     /// Like `write`, with the content of a staged file.
     fn publish(&self, file: &Path, staged: Target) -> io::Result<()>;
-    /// Removes those of these files that exist.
+    /// Removes the named files, ignoring those that do not exist.
     fn remove(&self, directory: &Path, names: &[String]) -> io::Result<()>;
 
     /// Fails if the names in or above a directory show that the password is wrong. Returns whether
-    /// names are encrypted, so that a meaningful one shows that it is right.
+    /// names are encrypted, in which case a readable name proves that the password is right.
     fn check_names(&self, _directory: &Path) -> io::Result<bool> {
         Ok(false)
     }
@@ -59,7 +60,7 @@ pub trait Storage: Send + Sync {
     }
 }
 
-/// A directory or file, here or remote.
+/// A local or remote directory or file in which backups are stored.
 #[derive(Clone)]
 pub struct Place {
     storage: Arc<dyn Storage>,
@@ -69,7 +70,8 @@ pub struct Place {
 }
 
 impl Place {
-    /// As for rclone, a colon before the first slash makes a path remote, unless it exists here.
+    /// Parses a path. As in rclone, a colon before the first slash makes it remote, unless it
+    /// exists locally.
     pub fn new(path: &Path) -> Result<Place, Failure> {
         let text = path.to_string_lossy();
         if text.contains("://") || ["", "-"].contains(&&*text) {
@@ -85,7 +87,7 @@ impl Place {
     }
 
     /// Returns the file that a path names, if that is a backup at an rclone path.
-    pub fn of_remote_backup(path: &Path) -> Option<Place> {
+    pub fn from_remote_backup_path(path: &Path) -> Option<Place> {
         let place = Place::new(path).ok()?;
         (place.is_remote && place.name().ends_with(".raft") && !path.to_str()?.ends_with('/'))
             .then_some(place)
@@ -96,8 +98,8 @@ impl Place {
         Place { storage, path: path.to_owned(), is_remote: true }
     }
 
-    /// Lets requests finish after Ctrl-C, for a process that handles it.
-    pub fn outlasting_interrupts(self) -> Place {
+    /// Makes rclone requests continue after Ctrl-C, for a process that handles that signal itself.
+    pub fn ignoring_interrupts(self) -> Place {
         if self.is_remote {
             Place::remote(Arc::new(Rclone::in_background()), &self.path)
         } else {
@@ -105,7 +107,8 @@ impl Place {
         }
     }
 
-    /// Returns the same place, spelt the same way wherever a command runs on this host.
+    /// Returns the same place with a normalized path, which does not depend on the working
+    /// directory.
     pub fn absolute(&self) -> Place {
         let path = match self.is_remote {
             true => self.path.to_string_lossy().trim_end_matches('/').into(),
@@ -115,7 +118,8 @@ impl Place {
         Place { path, ..self.clone() }
     }
 
-    /// Returns what other hosts need after the path to identify the place.
+    /// Returns the suffix that other hosts need after a local path to identify the place: this
+    /// host's name.
     pub fn host_suffix(&self) -> String {
         match self.is_remote {
             true => String::new(),
@@ -146,8 +150,8 @@ impl Place {
         self.path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
     }
 
-    /// Creates a local directory, and locks it until the result is dropped. Returns `None` where
-    /// there are no locks.
+    /// Creates a local directory, and locks it until the result is dropped. Returns `None` if the
+    /// storage does not support locks.
     pub fn lock(&self, busy: impl FnOnce() -> Failure) -> Result<Option<File>, Failure> {
         match (!self.is_remote).then(|| directory::lock(&self.path)) {
             None => Ok(None),
@@ -158,11 +162,12 @@ impl Place {
 
     /// Returns the files in the directory; none if it does not exist.
     pub fn list(&self) -> Result<Listing, Failure> {
-        or_absent(self.storage.list(&self.path)).map_err(|error| self.failed("list", error))
+        default_if_not_found(self.storage.list(&self.path))
+            .map_err(|error| self.failed("list", error))
     }
 
     /// Returns the error for an empty listing of a directory that is known to have files.
-    pub fn listed_nothing(&self) -> Failure {
+    pub fn empty_listing_error(&self) -> Failure {
         self.failed("list", io::Error::other("no files were returned"))
     }
 
@@ -172,12 +177,14 @@ impl Place {
     }
 
     pub(crate) fn exists(&self) -> Result<bool, Failure> {
-        or_absent(self.storage.has(&self.path)).map_err(|error| self.failed("find", error))
+        default_if_not_found(self.storage.has(&self.path))
+            .map_err(|error| self.failed("find", error))
     }
 
-    /// Reads a file in one attempt. It is empty if it does not exist.
+    /// Reads a file without retrying. Returns no bytes if it does not exist.
     pub fn peek(&self) -> Result<Vec<u8>, Failure> {
-        or_absent(self.storage.read(&self.path)).map_err(|error| self.failed("read", error))
+        default_if_not_found(self.storage.read(&self.path))
+            .map_err(|error| self.failed("read", error))
     }
 
     /// Reads a file that a listing has shown with this size.
@@ -217,7 +224,7 @@ impl Place {
         sizes: RangeInclusive<u64>,
         get: impl Fn() -> io::Result<(u64, T)>,
     ) -> Result<T, Failure> {
-        let mut pauses = READ_PAUSES.into_iter().filter(|_| self.is_remote);
+        let mut pauses = READ_RETRY_DELAYS_MS.into_iter().filter(|_| self.is_remote);
         loop {
             let error = match get() {
                 Ok((found, _)) if found < *sizes.start() => {
@@ -253,7 +260,7 @@ impl Place {
         self.storage.write(&self.path, bytes).map_err(|error| self.failed("write", error))
     }
 
-    /// Removes those of these files in this directory that exist.
+    /// Removes the named files from this directory, ignoring those that do not exist.
     pub fn remove(&self, names: &[String]) -> Result<(), Failure> {
         let removed =
             if names.is_empty() { Ok(()) } else { self.storage.remove(&self.path, names) };
@@ -266,7 +273,7 @@ impl Place {
         reserve.check(volume, bytes, self)
     }
 
-    /// Likewise for a full backup that is about to be staged.
+    /// Like [`require_room`](Place::require_room), for a full backup that is about to be staged.
     pub fn require_room_to_stage(&self, staged: &Target, reserve: Reserve) -> Result<(), Failure> {
         let name: &dyn fmt::Display = if self.is_remote { &"$TMPDIR" } else { self };
         reserve.check(fstatvfs(staged.file()).ok(), reserve.backup_size, name)
@@ -277,7 +284,8 @@ impl Place {
         Failure::new(code, self.without_settings(format!("cannot {action} {self}: {error}")))
     }
 
-    /// An rclone path can have settings, including keys, as in `s3,access_key_id=KEY:bucket`.
+    /// Removes an rclone path's inline settings from `text`. They can include credentials, as in
+    /// `s3,access_key_id=KEY:bucket`.
     fn without_settings(&self, text: String) -> String {
         let path = self.path.to_string_lossy();
         let settings =
@@ -327,7 +335,7 @@ impl Reserve {
     }
 }
 
-/// Returns whether an object store has refused the key, by the codes of S3.
+/// Returns whether an object store has refused the credentials, judging by the error codes of S3.
 pub fn is_refusal(failure: &Failure) -> bool {
     let codes = [
         "AccessDenied",
@@ -339,7 +347,7 @@ pub fn is_refusal(failure: &Failure) -> bool {
     codes.iter().any(|code| failure.to_string().contains(code))
 }
 
-fn or_absent<T: Default>(result: io::Result<T>) -> io::Result<T> {
+fn default_if_not_found<T: Default>(result: io::Result<T>) -> io::Result<T> {
     match result {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(T::default()),
         other => other,

@@ -10,7 +10,7 @@ use backup::selection::until::Until;
 use states::WallTime;
 
 use crate::site::{self, READER, with};
-use crate::{directories, plan, restore, run_for};
+use crate::{directories, restore, run_for, settings};
 
 /// Returns the files of the full backups, the oldest first.
 fn fulls() -> Vec<PathBuf> {
@@ -30,7 +30,7 @@ fn notes_of_restore() -> String {
 #[test]
 fn a_truncated_backup_is_replaced_whether_or_not_the_head_knows_its_size() {
     for loses_head in [false, true] {
-        site::begin(0, plan(600, 600));
+        site::begin(0, settings(600, 600));
         run_for(20);
         with(|site| site.archivers.clear());
         truncate(&fulls()[0]);
@@ -43,7 +43,7 @@ fn a_truncated_backup_is_replaced_whether_or_not_the_head_knows_its_size() {
 
 #[test]
 fn truncated_backups_cause_no_pruning_and_are_passed_over_by_a_restore() {
-    site::begin(0, plan(20, 10));
+    site::begin(0, settings(20, 10));
     run_for(8);
     let first = fulls().remove(0);
     for _ in 0..200 {
@@ -57,7 +57,7 @@ fn truncated_backups_cause_no_pruning_and_are_passed_over_by_a_restore() {
 
 #[test]
 fn the_newest_verified_backup_outlives_its_retention_until_there_is_another() {
-    site::begin(0, plan(30, 10));
+    site::begin(0, settings(30, 10));
     run_for(15);
     with(|site| site.cluster.comparison = Comparison::NoAnswer);
     let verified = fulls().pop().unwrap();
@@ -73,7 +73,7 @@ fn the_newest_verified_backup_outlives_its_retention_until_there_is_another() {
 
 #[test]
 fn a_backup_that_cannot_be_opened_is_not_pruned_and_does_not_keep_the_others() {
-    site::begin(0, plan(20, 10));
+    site::begin(0, settings(20, 10));
     run_for(15);
     let [first, second] = [0, 1].map(|number| fulls().remove(number));
     with(|site| site.undecryptable.push(first.clone()));
@@ -87,7 +87,7 @@ fn a_backup_that_cannot_be_opened_is_not_pruned_and_does_not_keep_the_others() {
 #[test]
 fn damage_that_a_drill_reports_is_repaired_once_and_never_claimed() {
     for nodes_have_entries in [true, false] {
-        site::begin(0, plan(3_600, 3_600));
+        site::begin(0, settings(3_600, 3_600));
         run_for(20);
         let is_log = |file: &&PathBuf| file.extension().unwrap() == "log";
         let file = with(|site| site.files.keys().filter(is_log).nth(1).cloned()).unwrap();

@@ -1,9 +1,9 @@
-//! A cluster as an archiver sees it, which remembers every state that it has ever had.
+//! A simulated cluster as an archiver sees it, which remembers every state that it has ever had.
 
 use std::io::Write;
 
 use admin::backup_file::Target;
-use backup::archiver::environment::{Fetched, Read, Unread};
+use backup::archiver::environment::{FetchedBackup, LogRead, ReadError};
 use backup::formats::timeline::Cursor;
 use backup::full::comparison::Comparison;
 use console::exit::{self, Failure};
@@ -33,11 +33,12 @@ pub struct Moment {
 }
 
 pub struct Cluster {
-    /// The last one is the present. Each has the time at which it was abandoned.
+    /// All histories of the log, each with the time at which it was abandoned. The last is the
+    /// current one.
     pub histories: Vec<(Vec<Moment>, LogTime)>,
     /// The true time, which is also the log time.
     pub now: u64,
-    /// By how much the nodes' clocks are wrong.
+    /// The error of the nodes' clocks, in microseconds.
     pub ahead: i64,
     pub term: u64,
     /// The index up to which the log is discarded.
@@ -45,7 +46,7 @@ pub struct Cluster {
     /// Changes whenever the connections are lost.
     pub connection: u64,
     pub is_down: bool,
-    /// What becomes of comparing a backup with the other nodes.
+    /// The result of comparing a backup with the other nodes.
     pub comparison: Comparison,
 }
 
@@ -88,7 +89,7 @@ impl Cluster {
         self.append(Payload::Batch([Item::Command(bytes.into())].into()), value);
     }
 
-    /// Writes, or gives up the import that is under way.
+    /// Writes to the key, or aborts the import that is in progress.
     pub fn write(&mut self) {
         let word = format!("{:x},", self.now % (1 << 32));
         match self.last().value.clone() {
@@ -123,13 +124,13 @@ impl Cluster {
             (self.last().entry.position.term.0, self.last().cursor.wall_ahead);
     }
 
-    pub fn read(&mut self, after: Option<LogIndex>, most: usize) -> Result<Read, Unread> {
+    pub fn read(&mut self, after: Option<LogIndex>, most: usize) -> Result<LogRead, ReadError> {
         self.now += 1;
         let (log, after) = (self.log(), after.map_or(self.log().len(), |index| index.0 as usize));
         let refusal = match after {
-            _ if self.is_down => Some(Unread::Unreachable("it is down".into())),
-            _ if after > log.len() => Some(Unread::Short),
-            _ if after < self.trimmed => Some(Unread::Trimmed),
+            _ if self.is_down => Some(ReadError::Unreachable("it is down".into())),
+            _ if after > log.len() => Some(ReadError::Short),
+            _ if after < self.trimmed => Some(ReadError::Trimmed),
             _ => None,
         };
         if let Some(refusal) = refusal {
@@ -141,10 +142,10 @@ impl Cluster {
         let excerpt = Excerpt::take(&mut Excerpt::encode(ID, before, &entries).into()).unwrap();
         let now =
             (after + most >= log.len()).then(|| WallTime(self.now.strict_add_signed(self.ahead)));
-        Ok(Read { excerpt, now, connection: self.connection })
+        Ok(LogRead { excerpt, now, connection: self.connection })
     }
 
-    pub fn back_up(&self, staged: &Target) -> Result<Fetched, Failure> {
+    pub fn back_up(&self, staged: &Target) -> Result<FetchedBackup, Failure> {
         if self.is_down || self.last().value.is_none() {
             return Err(Failure::new(exit::UNAVAILABLE, "there is no backup"));
         }
@@ -167,7 +168,7 @@ impl Cluster {
         let mut bytes = Vec::new();
         storage::backup::write(&mut bytes, ID, &meta, all_chunks(&mut state)).unwrap();
         staged.file().write_all(&bytes).unwrap();
-        Ok(Fetched {
+        Ok(FetchedBackup {
             cluster: ID,
             meta,
             description: String::new(),
@@ -177,7 +178,7 @@ impl Cluster {
 }
 
 /// Returns whether the clocks of a history reach a time while an entry is its last.
-pub fn passes((log, ended): &(Vec<Moment>, LogTime), index: LogIndex, time: WallTime) -> bool {
+pub fn crossings((log, ended): &(Vec<Moment>, LogTime), index: LogIndex, time: WallTime) -> bool {
     let (last, next) = (log[index.0 as usize - 1].cursor, log.get(index.0 as usize));
     let ran = last.wall_at(next.map_or(*ended, |next| next.entry.time));
     last.wall() <= time && time < next.map_or(ran, |next| ran.max(next.cursor.wall()))

@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use backup::archiver::settings::Plan;
+use backup::archiver::settings::ArchiverSettings;
 use backup::formats::timeline::Cursor;
 use backup::restore::archive_reader::Archive;
 use backup::selection::until::Until;
@@ -19,13 +19,13 @@ use messages::LogIndex;
 use states::WallTime;
 use store::dump;
 
-use crate::cluster::{KEY, SECOND, passes};
+use crate::cluster::{KEY, SECOND, crossings};
 use crate::site::Fault::{self, *};
 use crate::site::{FAULTS, READER, tick, with};
 
-fn plan(keep: u64, full_every: u64) -> Plan {
+fn settings(keep: u64, full_every: u64) -> ArchiverSettings {
     let [keep, full_every] = [keep, full_every].map(Duration::from_secs);
-    Plan { keep, full_every, interval: None, reserve: Some(0) }
+    ArchiverSettings { keep, full_every, interval: None, reserve: Some(0) }
 }
 
 fn run_for(seconds: u64) {
@@ -66,7 +66,7 @@ fn restore(directory: &Path, until: Option<Until>) -> Result<Cursor, Failure> {
         let existed = own.first().and_then(|(log, _)| log[at].value.as_deref());
         assert_eq!(str::from_utf8(&value).ok(), existed, "{until:?} gave {last:?}");
         assert!(
-            own.iter().any(|it| passes(it, index, state.moment)),
+            own.iter().any(|it| crossings(it, index, state.moment)),
             "{until:?} gave {last:?} for {:?}",
             state.moment
         );
@@ -83,7 +83,8 @@ fn at_index(index: u64) -> Option<Until> {
     Some(Until::Position(LogIndex(index), None))
 }
 
-/// Returns the end, an index, or a time that the clocks have shown or skipped.
+/// Returns a random restore target: the end, an index, or a time that the clocks have shown or
+/// skipped.
 fn any_moment() -> Option<Until> {
     with(|site| {
         let (history, back) = (site.below(site.cluster.histories.len()), site.below(40));
@@ -108,7 +109,7 @@ fn check_unique(directory: &Path, time: WallTime, given: Cursor) {
     for history @ (log, _) in &with(|site| site.cluster.histories.clone()) {
         for pair in log.windows(2).filter(|_| log.iter().any(|it| it.cursor == given)) {
             let index = pair[0].entry.position.index;
-            if pair[0].cursor != given && index.0 < end && passes(history, index, time) {
+            if pair[0].cursor != given && index.0 < end && crossings(history, index, time) {
                 let is_held = pair.iter().all(|it| {
                     restore(directory, at_index(it.entry.position.index.0)) == Ok(it.cursor)
                 });
@@ -154,7 +155,10 @@ fn run(seed: u64) -> BTreeSet<&'static str> {
     let (keep, full_every) = [(30, 10), (60, 60), (400, 400)][seed as usize % 3];
     site::begin(
         seed,
-        Plan { interval: Some(Duration::from_secs(1 + seed % 5)), ..plan(keep, full_every) },
+        ArchiverSettings {
+            interval: Some(Duration::from_secs(1 + seed % 5)),
+            ..settings(keep, full_every)
+        },
     );
     let faults = with(|site| Vec::from_iter(FAULTS.into_iter().filter(|_| site.below(5) < 2)));
     let has = |some: &[Fault]| some.iter().any(|fault| faults.contains(fault));
@@ -187,8 +191,8 @@ fn run(seed: u64) -> BTreeSet<&'static str> {
             continue;
         };
         if refusal.contains("does not continue") {
-            // An upload of an earlier archiver, from before a rollback, has arrived after the next
-            // one began. No listing shows that, so it takes the next full backup.
+            // An earlier archiver's upload from before a rollback has arrived after the next
+            // archiver started. No listing reveals that, so only the next full backup repairs it.
             assert!(has(&[Rollbacks]) && has(&[Timeouts, TwoArchivers]), "{refusal}");
             with(|site| site.has_writes = true);
             run_for(full_every + 20);
@@ -242,7 +246,7 @@ fn that_holds_for_2000_seeds() {
 
 #[test]
 fn a_time_at_which_the_clocks_were_behind_is_refused() {
-    site::begin(0, plan(600, 600));
+    site::begin(0, settings(600, 600));
     run_for(20);
     with(|site| site.cluster.set_clocks(-3_600_000_000));
     run_for(10);
@@ -258,7 +262,7 @@ fn a_time_at_which_the_clocks_were_behind_is_refused() {
 fn the_requests_of_a_day_do_not_grow_with_the_files() {
     for (has_writes, files, most) in [(false, 0, 18_000), (true, 0, 36_000), (true, 20_000, 36_000)]
     {
-        site::begin(0, plan(7 * 86_400, 86_400));
+        site::begin(0, settings(7 * 86_400, 86_400));
         run_for(10);
         let directory = directories().remove(0);
         let older = (0..files).map(|number| (directory.join(format!("{number}")), vec![0]));

@@ -1,5 +1,5 @@
-//! Archivers between a cluster and an object store, on one thread. While a request is under way,
-//! anything else may happen, including the death of its sender.
+//! Simulates archivers between a cluster and an object store, on one thread. While a request is in
+//! progress, anything else may happen, including the death of its sender.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -13,8 +13,8 @@ use std::time::Duration;
 use Fault::*;
 use admin::backup_file::Target;
 use backup::archiver::Archiver;
-use backup::archiver::environment::{Fetch, Read, Unread, World};
-use backup::archiver::settings::Plan;
+use backup::archiver::environment::{Environment, Fetch, LogRead, ReadError};
+use backup::archiver::settings::ArchiverSettings;
 use backup::formats::digest::RecordedDigest;
 use backup::full::comparison::Comparison;
 use backup::storage::place::{Listing, Place, Storage};
@@ -27,7 +27,7 @@ use states::WallTime;
 use crate::cluster::{Cluster, SECOND};
 
 pub const ROOT: &str = "bucket";
-/// The sender of the requests of restores.
+/// The sender number of the requests that restores make.
 pub const READER: usize = usize::MAX;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,14 +43,14 @@ pub enum Fault {
     Deaths,
     Trimming,
     Outages,
-    Imports,
+    PartialImports,
     SilentPeers,
 }
 
 #[rustfmt::skip]
 pub const FAULTS: [Fault; 13] = [
     Errors, Timeouts, EmptyAnswers, LostFiles, DeniedDeletion, ClockSteps, Rollbacks, TwoArchivers,
-    Deaths, Trimming, Outages, Imports, SilentPeers,
+    Deaths, Trimming, Outages, PartialImports, SilentPeers,
 ];
 
 type Work = Box<dyn FnOnce() + Send>;
@@ -58,7 +58,7 @@ type Work = Box<dyn FnOnce() + Send>;
 pub struct Site {
     pub random: Xoshiro256PlusPlus,
     pub faults: Vec<Fault>,
-    pub plan: Plan,
+    pub settings: ArchiverSettings,
     pub cluster: Cluster,
     pub files: BTreeMap<PathBuf, Vec<u8>>,
     /// The backups whose header cannot be read.
@@ -85,11 +85,11 @@ pub fn with<T>(act: impl FnOnce(&mut Site) -> T) -> T {
     SITE.with_borrow_mut(|site| act(site.as_mut().unwrap()))
 }
 
-pub fn begin(seed: u64, plan: Plan) {
+pub fn begin(seed: u64, settings: ArchiverSettings) {
     SITE.set(Some(Site {
         random: Xoshiro256PlusPlus::seed_from_u64(seed),
         faults: Vec::new(),
-        plan,
+        settings,
         cluster: Cluster::new(),
         files: BTreeMap::new(),
         undecryptable: Vec::new(),
@@ -110,8 +110,8 @@ impl Site {
         self.random.random_range(0..bound)
     }
 
-    /// Returns true once in so many calls, if the site has this fault.
-    fn strikes(&mut self, fault: Fault, calls: usize) -> bool {
+    /// Returns true on average once in `calls` calls, if this fault is enabled.
+    fn should_inject(&mut self, fault: Fault, calls: usize) -> bool {
         self.faults.contains(&fault) && self.below(calls) == 0
     }
 
@@ -119,36 +119,37 @@ impl Site {
         sender == READER || self.archivers.contains_key(&sender)
     }
 
-    /// Lets the cluster and the store do something, and keeps the archivers running.
-    fn stir(&mut self) {
+    /// Injects random writes and faults into the cluster and the object store, and keeps the
+    /// archivers running.
+    fn inject_events(&mut self) {
         if self.has_writes && self.below(3) == 0 {
             self.cluster.write();
         }
-        if self.strikes(ClockSteps, 60) {
+        if self.should_inject(ClockSteps, 60) {
             let seconds = [0, 0, 0, -2 * 86_400, 365 * 86_400, -30, 30, -3, 3][self.below(9)];
             let drift = self.below(300_000) as i64;
             self.cluster.set_clocks(seconds * SECOND as i64 + drift);
         }
-        if self.strikes(Rollbacks, 150) {
+        if self.should_inject(Rollbacks, 150) {
             let (lost, new) = (self.below(12), self.below(15));
             self.cluster.roll_back(lost);
             (0..new).for_each(|_| self.cluster.write());
         }
-        if self.strikes(Trimming, 40) {
+        if self.should_inject(Trimming, 40) {
             self.cluster.trimmed = self.cluster.log().len() - self.below(2);
         }
-        if self.strikes(Imports, 50) {
+        if self.should_inject(PartialImports, 50) {
             self.cluster.begin_import();
         }
-        if self.strikes(Outages, 30) {
+        if self.should_inject(Outages, 30) {
             self.cluster.elect();
         }
-        self.cluster.is_down = self.strikes(Outages, 10);
-        if self.strikes(SilentPeers, 40) {
+        self.cluster.is_down = self.should_inject(Outages, 10);
+        if self.should_inject(SilentPeers, 40) {
             let outcomes = [Comparison::NoAnswer, Comparison::NotApplicable];
             self.cluster.comparison = outcomes[self.below(2)].clone();
         }
-        if self.strikes(LostFiles, 60) && !self.files.is_empty() {
+        if self.should_inject(LostFiles, 60) && !self.files.is_empty() {
             let place = self.below(self.files.len());
             let file = self.files.keys().nth(place).unwrap().clone();
             self.files.remove(&file);
@@ -157,16 +158,16 @@ impl Site {
             let (file, bytes) = self.late.remove(0);
             self.files.insert(file, bytes);
         }
-        if self.strikes(Deaths, 80) {
+        if self.should_inject(Deaths, 80) {
             self.archivers.pop_first();
         }
         if (self.archivers.is_empty() && self.is_supervised)
-            || (self.archivers.len() == 1 && self.strikes(TwoArchivers, 10))
+            || (self.archivers.len() == 1 && self.should_inject(TwoArchivers, 10))
         {
             self.started += 1;
             let (name, root) =
                 (format!("archiver {}", self.started), place(self.started, ROOT.as_ref()));
-            self.archivers.insert(self.started, Some(Archiver::new(name, root, self.plan)));
+            self.archivers.insert(self.started, Some(Archiver::new(name, root, self.settings)));
         }
     }
 }
@@ -179,7 +180,7 @@ pub fn place(sender: usize, path: &Path) -> Place {
 pub fn tick() {
     with(|site| {
         site.cluster.now += site.below(SECOND as usize) as u64;
-        site.stir();
+        site.inject_events();
     });
     for number in with(|site| Vec::from_iter(site.archivers.keys().copied())) {
         let Some(mut archiver) = with(|site| site.archivers.get_mut(&number)?.take()) else {
@@ -204,13 +205,13 @@ pub fn tick() {
     }
 }
 
-/// An archiver by its number, or the reader.
+/// The sender of requests: an archiver's number, or [`READER`].
 struct Sender(usize);
 
 /// Sometimes lets time pass. A long request lets another archiver take over.
-fn meanwhile() {
+fn maybe_interleave() {
     if with(|site| site.interleaves && site.below(8) == 0) {
-        let ticks = with(|site| if site.strikes(Timeouts, 30) { 60 } else { 1 });
+        let ticks = with(|site| if site.should_inject(Timeouts, 30) { 60 } else { 1 });
         with(|site| site.interleaves = false);
         (0..ticks).for_each(|_| tick());
         with(|site| site.interleaves = true);
@@ -222,8 +223,8 @@ impl Sender {
         &self,
         answer: impl FnOnce(&mut Site) -> io::Result<T>,
     ) -> io::Result<T> {
-        meanwhile();
-        with(|site| match !site.is_alive(self.0) || site.strikes(Errors, 8) {
+        maybe_interleave();
+        with(|site| match !site.is_alive(self.0) || site.should_inject(Errors, 8) {
             true => Err(io::Error::other("InternalError")),
             false => answer(site),
         })
@@ -231,7 +232,7 @@ impl Sender {
 
     fn query<T: Default>(&self, answer: impl FnOnce(&mut Site) -> T) -> io::Result<T> {
         self.request(|site| {
-            Ok(if site.strikes(EmptyAnswers, 8) { T::default() } else { answer(site) })
+            Ok(if site.should_inject(EmptyAnswers, 8) { T::default() } else { answer(site) })
         })
     }
 }
@@ -272,7 +273,7 @@ impl Storage for Sender {
     fn write(&self, file: &Path, bytes: &[u8]) -> io::Result<()> {
         self.request(|site| {
             site.charged += 1;
-            if site.strikes(Timeouts, 10) {
+            if site.should_inject(Timeouts, 10) {
                 site.late.push((file.to_owned(), bytes.to_owned()));
                 return Err(io::ErrorKind::TimedOut.into());
             }
@@ -303,7 +304,7 @@ impl Storage for Sender {
     fn pause(&self, _: Duration) {}
 }
 
-impl World for Sender {
+impl Environment for Sender {
     fn now(&self) -> Duration {
         Duration::from_micros(self.wall().0)
     }
@@ -312,8 +313,8 @@ impl World for Sender {
         WallTime(with(|site| site.cluster.now))
     }
 
-    fn read(&mut self, after: Option<LogIndex>) -> Result<Read, Unread> {
-        meanwhile();
+    fn read(&mut self, after: Option<LogIndex>) -> Result<LogRead, ReadError> {
+        maybe_interleave();
         with(|site| {
             let most = 1 + site.below(8);
             site.cluster.read(after, most)

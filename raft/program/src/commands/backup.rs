@@ -1,4 +1,5 @@
-//! `raft backup`: writes all data of a running cluster to a file, or stores it at a place.
+//! `raft backup`: writes all data of a running cluster to a file, or stores it in a backup
+//! directory or rclone path.
 
 use backup::full::file::{self, Format};
 use backup::full::scheduled;

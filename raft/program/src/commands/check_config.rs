@@ -1,5 +1,5 @@
-//! `raft check-config`: prints the settings in force as TOML, with the source of each value,
-//! or what a `redis.conf` comes to.
+//! `raft check-config`: prints the effective settings as TOML, with the source of each value, or
+//! translates a `redis.conf`.
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -12,8 +12,9 @@ use console::print;
 use crate::node::listen;
 use crate::options;
 
-/// The `storage.snapshot_rate` that earlier versions wrote into each file.
-const FORMER_RATE: u64 = 12 << 20;
+/// The former default of `storage.snapshot_rate`, which earlier versions wrote into every
+/// configuration file.
+const FORMER_SNAPSHOT_RATE: u64 = 12 << 20;
 
 /// Runs the subcommand.
 pub fn check_config(options: options::CheckConfig) -> anyhow::Result<()> {
@@ -21,21 +22,21 @@ pub fn check_config(options: options::CheckConfig) -> anyhow::Result<()> {
         let checked = config::systemd::require_no_dropped_line(file);
         return Ok(checked.map_err(|error| Failure::new(exit::CONFIGURATION, error.to_string()))?);
     }
-    // A pipe can be read only once.
+    // Probe only regular files for the `redis.conf` format, because a pipe can be read only once.
     if let Some(file) = options.file.as_deref().filter(|file| file.is_file())
         && config::file::read(file).is_ok_and(|text| redis_conf::is_one(&text))
     {
         let keys = redis_conf::translate(file);
         return Ok(print::text(keys.map_err(|why| Failure::new(exit::CONFIGURATION, why))?)?);
     }
-    let file = file("check-config", options.file.as_deref(), false)?;
+    let file = config_file("check-config", options.file.as_deref(), false)?;
     let loaded = config::check(file.as_deref())
         .map_err(|error| Failure::new(exit::CONFIGURATION, error.to_string()))?;
-    exposure(&loaded)?;
+    check_exposure(&loaded)?;
     let config = &loaded.config;
     let ending = tls::check(config).map_err(|why| Failure::new(exit::CONFIGURATION, why))?;
     let warnings = ending.into_iter().chain(listen::readable_secrets(&loaded));
-    let advice = (config.snapshot_rate == FORMER_RATE).then(|| {
+    let advice = (config.snapshot_rate == FORMER_SNAPSHOT_RATE).then(|| {
         "storage.snapshot_rate is set to its former default, at which a backup or a new node takes \
          85 s per GiB; remove the setting so that the rate adapts to the client load"
             .to_owned()
@@ -44,19 +45,19 @@ pub fn check_config(options: options::CheckConfig) -> anyhow::Result<()> {
     for line in warnings.chain(loaded.warnings.iter().cloned()) {
         let _ = writeln!(io::stderr(), "raft: {line}");
     }
-    print::text(effective(&loaded))?;
+    print::text(format_effective_settings(&loaded))?;
     Ok(())
 }
 
-/// Fails if the node would be open to other hosts.
-pub fn exposure(loaded: &Loaded) -> Result<(), Failure> {
+/// Fails if the node would be reachable from other hosts without protection.
+pub fn check_exposure(loaded: &Loaded) -> Result<(), Failure> {
     let refusal = |why| Failure::new(exit::CONFIGURATION, format!("{}: {why}", loaded.file));
     loaded.config.check_exposure().map_err(refusal)
 }
 
-/// Returns the configuration file of a node, which needs one unless a variable says who its members
-/// are.
-pub fn file(
+/// Returns the path of the node's configuration file. A file is required unless the node is
+/// standalone, or the environment lists its members.
+pub fn config_file(
     command: &str,
     given: Option<&Path>,
     is_standalone: bool,
@@ -77,7 +78,7 @@ pub fn file(
 }
 
 /// Formats the configuration as TOML, with the source of each value in a comment beside it.
-fn effective(loaded: &Loaded) -> String {
+fn format_effective_settings(loaded: &Loaded) -> String {
     let mut lines: Vec<(String, String)> = Vec::new();
     for setting in &loaded.settings {
         let origin = setting.origin.place(&loaded.file);

@@ -14,7 +14,7 @@ use rustyline::Editor;
 use rustyline::history::FileHistory;
 
 use crate::options;
-use crate::terminal::line_editor::{self, PromptHelper, Typed};
+use crate::terminal::line_editor::{self, PromptHelper, PromptInput};
 
 const HELP: &str = "Any Redis command, such as: set a 1 · get a · incr hits · keys * · info \
      raft\nquit or Ctrl-D exits, Ctrl-C clears the line; the arrow keys browse the history, Tab \
@@ -23,13 +23,13 @@ const HELP: &str = "Any Redis command, such as: set a 1 · get a · incr hits ·
 /// Runs the subcommand.
 pub fn cli(mut options: options::Cli) -> anyhow::Result<()> {
     let mut cluster = Numbered::new(target::cluster(&mut options)?);
-    let form = Form::of(&options);
+    let format = ReplyFormat::of(&options);
     let ended = if !options.command.is_empty() {
-        one_command(&mut cluster, &options.command, form)
+        run_one_command(&mut cluster, &options.command, format)
     } else if io::stdin().is_terminal() {
-        prompt(&mut cluster, form)
+        prompt(&mut cluster, format)
     } else {
-        lines(&mut cluster, form)
+        run_stdin_lines(&mut cluster, format)
     };
     cluster.close();
     ended
@@ -37,32 +37,36 @@ pub fn cli(mut options: options::Cli) -> anyhow::Result<()> {
 
 /// Format of printed replies.
 #[derive(Clone, Copy, Debug)]
-enum Form {
-    /// With types and quotes.
-    ForPeople,
+enum ReplyFormat {
+    /// Human-readable, with types and quotes.
+    Human,
     /// Plain values.
     Raw,
 }
 
-impl Form {
+impl ReplyFormat {
     /// Chooses the format as redis-cli does.
-    fn of(options: &options::Cli) -> Form {
-        let for_people = options.no_raw || io::stdout().is_terminal();
-        if options.raw || !for_people { Form::Raw } else { Form::ForPeople }
+    fn of(options: &options::Cli) -> ReplyFormat {
+        let is_human = options.no_raw || io::stdout().is_terminal();
+        if options.raw || !is_human { ReplyFormat::Raw } else { ReplyFormat::Human }
     }
 
     fn print(self, reply: &Reply) -> Result<(), Failure> {
         match self {
-            Form::ForPeople => print::line(render::reply(reply)),
-            Form::Raw => print::bytes(&render::raw(reply)),
+            ReplyFormat::Human => print::line(render::reply(reply)),
+            ReplyFormat::Raw => print::bytes(&render::raw(reply)),
         }
     }
 }
 
-fn one_command(cluster: &mut Numbered, words: &[String], form: Form) -> anyhow::Result<()> {
+fn run_one_command(
+    cluster: &mut Numbered,
+    words: &[String],
+    format: ReplyFormat,
+) -> anyhow::Result<()> {
     let reply = cluster.call(words).map_err(|error| error.failure())?;
-    form.print(&reply)?;
-    follow(cluster, words, &reply, form)?;
+    format.print(&reply)?;
+    print_messages(cluster, words, &reply, format)?;
     match reply {
         _ if reply.is_unavailable() => Err(Failure::quiet(exit::UNAVAILABLE).into()),
         Reply::Error(_) => Err(Failure::quiet(exit::FAILED).into()),
@@ -70,84 +74,94 @@ fn one_command(cluster: &mut Numbered, words: &[String], form: Form) -> anyhow::
     }
 }
 
-/// After a subscription, prints messages until the connection or the program ends.
-fn follow(
+/// If the command started a subscription, prints messages until the connection closes or the
+/// program exits.
+fn print_messages(
     cluster: &mut Numbered,
     words: &[impl AsRef<[u8]>],
     reply: &Reply,
-    form: Form,
+    format: ReplyFormat,
 ) -> Result<(), Failure> {
     if !client::subscribes(words) || !matches!(reply, Reply::Array(_)) {
         return Ok(());
     }
     loop {
-        form.print(&cluster.next_message().map_err(|error| error.failure())?)?;
+        format.print(&cluster.next_message().map_err(|error| error.failure())?)?;
     }
 }
 
 /// Runs every line of stdin. If one fails, the others still run, and the exit code is 1.
-fn lines(cluster: &mut Numbered, form: Form) -> anyhow::Result<()> {
+fn run_stdin_lines(cluster: &mut Numbered, format: ReplyFormat) -> anyhow::Result<()> {
     let mut failed = false;
     for line in io::stdin().lock().lines() {
-        match answer(cluster, &line?, form)? {
-            Ended::Well => (),
-            Ended::Badly => failed = true,
-            Ended::Quit => break,
+        match run_line(cluster, &line?, format)? {
+            LineOutcome::Succeeded => (),
+            LineOutcome::Failed => failed = true,
+            LineOutcome::Quit => break,
         }
     }
     if failed { Err(Failure::quiet(exit::FAILED).into()) } else { Ok(()) }
 }
 
-/// Result of a line.
-enum Ended {
-    Well,
-    Badly,
+/// The outcome of running one input line.
+enum LineOutcome {
+    Succeeded,
+    Failed,
     Quit,
 }
 
-/// Runs a line and prints its reply. Returns an error only if the lines after it could not run.
-fn answer(cluster: &mut Numbered, line: &str, form: Form) -> anyhow::Result<Ended> {
+/// Runs a line and prints its reply. Returns an error only if the following lines cannot run
+/// either.
+fn run_line(
+    cluster: &mut Numbered,
+    line: &str,
+    format: ReplyFormat,
+) -> anyhow::Result<LineOutcome> {
     let words = match render::words(line) {
         Ok(words) => words,
         Err(wrong) => {
-            complain(&wrong);
-            return Ok(Ended::Badly);
+            print_error(&wrong);
+            return Ok(LineOutcome::Failed);
         }
     };
-    let Some(first) = words.first() else { return Ok(Ended::Well) };
+    let Some(first) = words.first() else { return Ok(LineOutcome::Succeeded) };
     if first.eq_ignore_ascii_case(b"quit") || first.eq_ignore_ascii_case(b"exit") {
-        return Ok(Ended::Quit);
+        return Ok(LineOutcome::Quit);
     }
     match cluster.call(&words) {
         Ok(reply) => {
-            form.print(&reply)?;
-            follow(cluster, &words, &reply, form)?;
-            Ok(if matches!(reply, Reply::Error(_)) { Ended::Badly } else { Ended::Well })
+            format.print(&reply)?;
+            print_messages(cluster, &words, &reply, format)?;
+            Ok(if matches!(reply, Reply::Error(_)) {
+                LineOutcome::Failed
+            } else {
+                LineOutcome::Succeeded
+            })
         }
         Err(error @ ClusterError::Unreachable(_)) => Err(error.failure().into()),
         Err(error @ ClusterError::Unknown(..)) => {
-            complain(&error.to_string());
-            Ok(Ended::Badly)
+            print_error(&error.to_string());
+            Ok(LineOutcome::Failed)
         }
     }
 }
 
-fn complain(line: &str) {
+fn print_error(line: &str) {
     let _ = writeln!(io::stderr(), "raft: {line}");
 }
 
-fn prompt(cluster: &mut Numbered, form: Form) -> anyhow::Result<()> {
+fn prompt(cluster: &mut Numbered, format: ReplyFormat) -> anyhow::Result<()> {
     let mut editor: Editor<PromptHelper, FileHistory> =
         Editor::with_config(line_editor::settings())?;
-    editor.set_helper(Some(PromptHelper::new(candidates)));
+    editor.set_helper(Some(PromptHelper::new(completions)));
     let history = history_file();
     if let Some(file) = &history {
-        // The first time, the file does not exist.
+        // Ignore errors: the file does not exist on the first run.
         let _ = editor.load_history(file);
     }
-    let ended = read_lines(&mut editor, cluster, form);
+    let ended = read_lines(&mut editor, cluster, format);
     if let Some(file) = &history {
-        // The commands were executed, even if the history cannot be saved.
+        // Ignore errors: the commands have run, even if the history cannot be saved.
         let _ = editor.save_history(file);
     }
     ended
@@ -156,27 +170,28 @@ fn prompt(cluster: &mut Numbered, form: Form) -> anyhow::Result<()> {
 fn read_lines(
     editor: &mut Editor<PromptHelper, FileHistory>,
     cluster: &mut Numbered,
-    form: Form,
+    format: ReplyFormat,
 ) -> anyhow::Result<()> {
     loop {
         let line = match line_editor::read_line(editor, &format!("{}> ", cluster.address()))? {
-            Typed::Line(line) => line,
-            Typed::Dropped => continue,
-            Typed::Interrupt | Typed::End => return Ok(()),
+            PromptInput::Line(line) => line,
+            PromptInput::Dropped => continue,
+            PromptInput::Interrupt | PromptInput::End => return Ok(()),
         };
         if line.trim().eq_ignore_ascii_case("help") {
             print::line(HELP)?;
             continue;
         }
-        match answer(cluster, &line, form) {
-            Ok(Ended::Quit) => return Ok(()),
-            Ok(Ended::Well | Ended::Badly) => (),
-            // The nodes may come back while the prompt is open, or let this client in again.
+        match run_line(cluster, &line, format) {
+            Ok(LineOutcome::Quit) => return Ok(()),
+            Ok(LineOutcome::Succeeded | LineOutcome::Failed) => (),
+            // Keep the prompt open, since the nodes may come back or accept this client's login
+            // again.
             Err(error) => match exit::verdict(&error) {
                 (code, Some(line))
                     if code == exit::UNAVAILABLE || client::login::is_denial(&line) =>
                 {
-                    complain(&line)
+                    print_error(&line)
                 }
                 _ => return Err(error),
             },
@@ -190,6 +205,6 @@ fn history_file() -> Option<PathBuf> {
 }
 
 /// Completes the first word of a line.
-fn candidates(typed: &str) -> (usize, Vec<String>) {
-    (0, line_editor::beginning_with(typed, redis_server::commands().into_iter().chain(["help"])))
+fn completions(typed: &str) -> (usize, Vec<String>) {
+    (0, line_editor::words_with_prefix(typed, redis_server::commands().into_iter().chain(["help"])))
 }

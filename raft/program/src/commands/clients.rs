@@ -1,4 +1,4 @@
-//! `raft clients`: lists the clients of all nodes, or disconnects a user from all. Must never
+//! `raft clients`: lists the clients of all nodes, or disconnects a user from all nodes. Must never
 //! succeed if a member has not answered.
 
 use std::collections::BTreeMap;
@@ -17,15 +17,15 @@ use serde::Serialize;
 use crate::diagnosis::survey::{self, NoAnswer, Survey};
 use crate::options;
 
-/// The time for which the load is measured. It is shorter than the shortest `timeout` allows a
-/// connection to be idle.
-const PERIOD: Duration = Duration::from_millis(900);
+/// How long the load is measured. This is less than the shortest possible idle `timeout`, so that
+/// the node does not close the connection in between.
+const SAMPLE_PERIOD: Duration = Duration::from_millis(900);
 /// Maximum time to wait for a reply.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What the connections of one row have in common.
+/// The attributes by which connections are grouped into rows.
 #[derive(PartialEq, Eq, PartialOrd, Ord, Serialize)]
-struct Group {
+struct ClientGroup {
     host: String,
     user: String,
     name: String,
@@ -44,7 +44,7 @@ struct Load {
 struct Row<'a> {
     node: &'a str,
     #[serde(flatten)]
-    group: &'a Group,
+    group: &'a ClientGroup,
     #[serde(flatten)]
     load: &'a Load,
 }
@@ -64,7 +64,7 @@ pub fn clients(options: options::Clients) -> anyhow::Result<()> {
             let node = text::plain(&status.node);
             print::line(format_args!("node {node}: closed {count} connection{plural}"))?;
         }
-        return Ok(require_all(&first, &survey)?);
+        return Ok(require_all_answered(&first, &survey)?);
     }
     let survey = survey::ask_within(TIMEOUT, &first, &address, measure);
     let mut rows = Vec::from_iter(survey.answers.iter().flat_map(|(status, groups)| {
@@ -76,10 +76,10 @@ pub fn clients(options: options::Clients) -> anyhow::Result<()> {
     } else {
         table(&rows)
     })?;
-    Ok(require_all(&first, &survey)?)
+    Ok(require_all_answered(&first, &survey)?)
 }
 
-fn require_all<T>(first: &ClusterStatus, survey: &Survey<T>) -> Result<(), Failure> {
+fn require_all_answered<T>(first: &ClusterStatus, survey: &Survey<T>) -> Result<(), Failure> {
     let missing = first.members.iter().map(|member| &member.name);
     let missing = missing.filter(|name| !survey.answers.iter().any(|(it, _)| it.node == **name));
     let failure_of = |name: &String| survey.failures.iter().find(|it| it.node == *name);
@@ -113,19 +113,21 @@ fn list(client: &mut Client) -> Result<String, NoAnswer> {
     }
 }
 
-/// Returns a field of a line of `CLIENT LIST`. No value has a space.
+/// Returns the value of a field in a line of `CLIENT LIST`. Values never contain spaces.
 fn field<'a>(line: &'a str, name: &str) -> Option<&'a str> {
     line.split(' ').find_map(|field| field.strip_prefix(name)?.strip_prefix('='))
 }
 
-/// Returns a node's clients. The load of a connection that closes meanwhile is missed.
-fn measure(client: &mut Client) -> Result<BTreeMap<Group, Load>, NoAnswer> {
+/// Measures the load of each group of a node's clients. Connections that close during the
+/// measurement are not counted.
+fn measure(client: &mut Client) -> Result<BTreeMap<ClientGroup, Load>, NoAnswer> {
     let (before, began) = (list(client)?, Instant::now());
-    thread::sleep(PERIOD);
+    thread::sleep(SAMPLE_PERIOD);
     let (after, seconds) = (list(client)?, began.elapsed().as_secs_f64());
     let before = BTreeMap::from_iter(before.lines().map(|line| (field(line, "id"), line)));
-    let mut groups: BTreeMap<Group, Load> = BTreeMap::new();
-    // This leaves out the command's own connection, without the permission for `CLIENT ID`.
+    let mut groups: BTreeMap<ClientGroup, Load> = BTreeMap::new();
+    // Skip this command's own connection by its last command, since the user may lack the
+    // permission for `CLIENT ID`.
     for line in after.lines().filter(|line| field(line, "cmd") != Some("client|list")) {
         let rate = |name| {
             let total = |line| field(line, name).and_then(|it| it.parse().ok()).unwrap_or(0_u64);
@@ -135,8 +137,12 @@ fn measure(client: &mut Client) -> Result<BTreeMap<Group, Load>, NoAnswer> {
         let text = |name| field(line, name).unwrap_or_default().to_owned();
         let host = text("addr").rsplit_once(':').map(|(host, _)| host.to_owned());
         let tls = field(line, "tls").unwrap_or("unknown").to_owned();
-        let group =
-            Group { host: host.unwrap_or_default(), user: text("user"), name: text("name"), tls };
+        let group = ClientGroup {
+            host: host.unwrap_or_default(),
+            user: text("user"),
+            name: text("name"),
+            tls,
+        };
         let load = groups.entry(group).or_default();
         load.connections += 1;
         load.commands_per_second += rate("tot-cmds");
@@ -160,7 +166,7 @@ fn table(rows: &[Row]) -> String {
         "in/s",
         "out/s",
     ]);
-    for Row { node, group: Group { host, user, name, tls }, load } in rows {
+    for Row { node, group: ClientGroup { host, user, name, tls }, load } in rows {
         let texts = [*node, host, user, name, tls];
         let texts = texts.map(|it| if it.is_empty() { "-".to_owned() } else { text::plain(it) });
         let counts = [load.connections, load.commands_per_second].map(|it| it.to_string());

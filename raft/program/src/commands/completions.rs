@@ -1,4 +1,4 @@
-//! `raft completions`: prints the script by which a shell completes the command line.
+//! `raft completions`: prints a shell completion script.
 
 use console::print;
 use structopt::StructOpt;

@@ -22,12 +22,12 @@ use crate::options;
 /// Runs the subcommand.
 pub fn conformance(options: options::Conformance) -> anyhow::Result<()> {
     let options::Conformance { node, output, start } = options;
-    let process = start.map(Started::new).transpose()?;
+    let process = start.map(NodeProcess::new).transpose()?;
     let process = process.map(|process| Box::new(process) as Box<dyn Process>);
     let mut rows = Vec::new();
     let result = conformance::check(&node, process, |row| {
         if output == "table" {
-            print::line(lines(row))?;
+            print::line(format_row(row))?;
         }
         rows.push(row.clone());
         Ok(())
@@ -37,7 +37,7 @@ pub fn conformance(options: options::Conformance) -> anyhow::Result<()> {
         None => error,
     })?;
     if output == "json" {
-        let rules: Vec<Value> = rows.iter().map(object).collect();
+        let rules: Vec<Value> = rows.iter().map(row_to_json).collect();
         print::line(json!({ "node": node, "passed": passed, "rules": rules }))?;
     } else {
         let count = |is: fn(&Outcome) -> bool| rows.iter().filter(|row| is(&row.outcome)).count();
@@ -49,7 +49,7 @@ pub fn conformance(options: options::Conformance) -> anyhow::Result<()> {
     if passed { Ok(()) } else { Err(Failure::quiet(exit::FAILED).into()) }
 }
 
-fn lines(Row { rule, line, outcome }: &Row) -> String {
+fn format_row(Row { rule, line, outcome }: &Row) -> String {
     let place = format!("{rule} (raft.proto:{line})");
     match outcome {
         Outcome::Passed => format!("ok           {place}"),
@@ -67,7 +67,7 @@ fn lines(Row { rule, line, outcome }: &Row) -> String {
     }
 }
 
-fn object(Row { rule, line, outcome }: &Row) -> Value {
+fn row_to_json(Row { rule, line, outcome }: &Row) -> Value {
     let mut object = json!({ "rule": rule, "line": line });
     match outcome {
         Outcome::Passed => object["result"] = "ok".into(),
@@ -85,81 +85,84 @@ fn object(Row { rule, line, outcome }: &Row) -> Value {
     object
 }
 
-/// A node that this program starts, with all processes that its command starts.
-struct Started {
+/// The node process that `--start` runs, together with all its child processes.
+struct NodeProcess {
     command: String,
-    running: Running,
-    /// What the node has written to its standard error.
-    said: File,
+    running: SharedChild,
+    /// A temporary file that collects the node's standard error.
+    stderr: File,
 }
 
-type Running = Arc<Mutex<Option<Child>>>;
+type SharedChild = Arc<Mutex<Option<Child>>>;
 
-/// Maximum size of the end of the node's messages that is looked at, in bytes.
-const TAIL: u64 = 4096;
+/// Maximum number of bytes to read from the end of the node's standard error.
+const STDERR_TAIL_BYTES: u64 = 4096;
 
-impl Started {
-    /// Prepares to start the node. Ctrl-C ends it, too, although it has a process group of its own.
-    fn new(command: String) -> anyhow::Result<Started> {
-        let running = Running::default();
+impl NodeProcess {
+    /// Prepares to start the node. Installs a signal handler that kills it on Ctrl-C, which would
+    /// not reach its separate process group.
+    fn new(command: String) -> anyhow::Result<NodeProcess> {
+        let running = SharedChild::default();
         let mut stop =
             signals::take_over(Hangup::Stop).context("cannot install signal handlers")?;
         let runtime = tokio::runtime::Builder::new_current_thread().build()?;
         let ended = running.clone();
         thread::spawn(move || {
             runtime.block_on(stop.requested());
-            // Held to the end, so that no other node is started meanwhile.
+            // Hold the lock until exit, so that no other node is started meanwhile.
             let mut running = ended.lock().unwrap_or_else(PoisonError::into_inner);
-            end(&mut running);
+            kill_and_reap(&mut running);
             process::exit(130);
         });
-        Ok(Started { command, running, said: tempfile::tempfile()? })
+        Ok(NodeProcess { command, running, stderr: tempfile::tempfile()? })
     }
 }
 
-impl Process for Started {
+impl Process for NodeProcess {
     fn kill(&mut self) {
-        end(&mut self.running.lock().unwrap_or_else(PoisonError::into_inner));
+        kill_and_reap(&mut self.running.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
     fn start(&mut self) -> Result<(), String> {
         let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
         let mut command = Command::new("sh");
         command.args(["-c", &self.command]).process_group(0);
-        let said = self.said.try_clone().map_err(|error| error.to_string())?;
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(said);
+        let stderr = self.stderr.try_clone().map_err(|error| error.to_string())?;
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(stderr);
         *running = Some(command.spawn().map_err(|error| format!("cannot start sh: {error}"))?);
         Ok(())
     }
 
     fn ended(&mut self) -> Option<String> {
         let running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
-        // Without an end to the waiting for it: its process group must stay its own.
-        let looks = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
-        let status = waitid(WaitId::Pid(Pid::from_child(running.as_ref()?)), looks).ok()??;
+        // `NOWAIT` leaves the process unreaped, so that its process group id cannot be reused.
+        let wait_options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+        let status =
+            waitid(WaitId::Pid(Pid::from_child(running.as_ref()?)), wait_options).ok()??;
         let how = match status.exit_status() {
             Some(code) => format!("exit {code}"),
             None => format!("signal {}", status.terminating_signal().unwrap_or_default()),
         };
-        let mut said = Vec::new();
-        let end = self.said.metadata().map_or(0, |file| file.len());
-        let read = self.said.seek(SeekFrom::Start(end.saturating_sub(TAIL)));
-        let _ = read.and_then(|_| self.said.read_to_end(&mut said));
-        let said = String::from_utf8_lossy(&said);
-        let last = said.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("no output");
+        let mut stderr = Vec::new();
+        let end = self.stderr.metadata().map_or(0, |file| file.len());
+        let read = self.stderr.seek(SeekFrom::Start(end.saturating_sub(STDERR_TAIL_BYTES)));
+        let _ = read.and_then(|_| self.stderr.read_to_end(&mut stderr));
+        let stderr = String::from_utf8_lossy(&stderr);
+        let last = stderr.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("no output");
         Some(format!("the --start command exited ({how}): {last}"))
     }
 }
 
-impl Drop for Started {
+impl Drop for NodeProcess {
     fn drop(&mut self) {
         self.kill();
     }
 }
 
-fn end(running: &mut Option<Child>) {
+fn kill_and_reap(running: &mut Option<Child>) {
     if let Some(mut child) = running.take() {
-        // It may have ended by itself. Its group is still its own until it is waited for.
+        // The process may have exited already, but its group id cannot be reused until it is
+        // reaped.
         let _ = kill_process_group(Pid::from_child(&child), Signal::KILL);
         let _ = child.wait();
     }
@@ -174,8 +177,8 @@ mod tests {
     #[test]
     fn a_command_that_ends_at_once_says_why() {
         let command = "echo 'no such module' >&2; exit 3".to_owned();
-        let said = tempfile::tempfile().expect("a file");
-        let mut started = Started { command, running: Running::default(), said };
+        let stderr = tempfile::tempfile().expect("a file");
+        let mut started = NodeProcess { command, running: SharedChild::default(), stderr };
         assert_eq!(started.ended(), None);
         started.start().expect("it starts");
         let begin = Instant::now();

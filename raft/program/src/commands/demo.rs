@@ -1,6 +1,6 @@
-//! `raft demo`: starts a whole cluster, each node as a process of its own, and runs lines from a
-//! prompt or a script. No process or temporary file may outlive the command; `testbed::guard`
-//! ensures that.
+//! `raft demo`: starts a whole cluster, with one process per node, and runs commands from a prompt
+//! or a script. No process or temporary file may outlive the command; `testbed::guard` ensures
+//! that.
 
 mod background_clients;
 mod formatting;
@@ -25,14 +25,14 @@ use testbed::builder::Pace;
 use self::prompt::Prompt;
 use self::session::{LineResult, Session};
 use crate::options;
-use crate::terminal::line_editor::Typed;
+use crate::terminal::line_editor::PromptInput;
 use crate::terminal::screen;
 
 /// Maximum number of nodes. More would not show anything new.
-const MOST_NODES: usize = 9;
+const MAX_NODES: usize = 9;
 
 /// Source of the lines to run.
-enum Lines {
+enum InputSource {
     Terminal,
     Script(Box<dyn BufRead>),
 }
@@ -40,8 +40,8 @@ enum Lines {
 /// Runs the subcommand.
 pub fn demo(options: options::Demo) -> anyhow::Result<()> {
     let nodes = u16::try_from(options.nodes).unwrap_or(0);
-    if !(1..=MOST_NODES).contains(&options.nodes) {
-        let text = format!("--nodes: expected 1 to {MOST_NODES}, not {}", options.nodes);
+    if !(1..=MAX_NODES).contains(&options.nodes) {
+        let text = format!("--nodes: expected 1 to {MAX_NODES}, not {}", options.nodes);
         return Err(Failure::new(exit::USAGE, text).into());
     }
     if options.witness && nodes < 3 {
@@ -58,21 +58,22 @@ pub fn demo(options: options::Demo) -> anyhow::Result<()> {
         None => cluster,
     };
     let mut cluster = cluster.start()?;
-    if matches!(lines, Lines::Terminal) {
+    if matches!(lines, InputSource::Terminal) {
         interrupt.spare_process();
         cluster.interrupt = interrupt;
     }
-    let mut session = Arc::new_cyclic(|itself| Mutex::new(Session::new(cluster, itself.clone())));
-    let played = play(&session, lines, options.web);
+    let mut session =
+        Arc::new_cyclic(|weak_self| Mutex::new(Session::new(cluster, weak_self.clone())));
+    let result = run_input(&session, lines, options.web);
     let last = loop {
         match Arc::try_unwrap(session) {
             Ok(last) => break last,
             Err(shared) => session = shared,
         }
-        drop(lock(&session)); // waits for a line of the page
+        drop(lock(&session)); // waits for a button's command to finish
     };
     last.into_inner().unwrap_or_else(PoisonError::into_inner).cluster.end()?;
-    match played? {
+    match result? {
         0 => Ok(()),
         _ => Err(Failure::quiet(exit::FAILED).into()),
     }
@@ -82,49 +83,54 @@ fn lock(session: &Mutex<Session>) -> MutexGuard<'_, Session> {
     session.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn lines(options: &options::Demo) -> anyhow::Result<Lines> {
+fn lines(options: &options::Demo) -> anyhow::Result<InputSource> {
     if let Some(path) = &options.file {
         let file = File::open(path).with_context(|| format!("cannot read {}", path.display()))?;
-        return Ok(Lines::Script(Box::new(BufReader::new(file))));
+        return Ok(InputSource::Script(Box::new(BufReader::new(file))));
     }
     if !options.lines.is_empty() {
         let text = options.lines.join("\n");
-        return Ok(Lines::Script(Box::new(io::Cursor::new(text))));
+        return Ok(InputSource::Script(Box::new(io::Cursor::new(text))));
     }
     if io::stdin().is_terminal() {
-        return Ok(Lines::Terminal);
+        return Ok(InputSource::Terminal);
     }
-    Ok(Lines::Script(Box::new(io::stdin().lock())))
+    Ok(InputSource::Script(Box::new(io::stdin().lock())))
 }
 
 /// Runs all lines. Returns how many of a script's lines failed.
-fn play(session: &Mutex<Session>, lines: Lines, has_page: bool) -> anyhow::Result<usize> {
+fn run_input(
+    session: &Mutex<Session>,
+    lines: InputSource,
+    has_page: bool,
+) -> anyhow::Result<usize> {
     print::line(banner(&mut lock(session)))?;
     if has_page {
         print::line(lock(session).web()?)?;
     }
     match lines {
-        Lines::Terminal => {
+        InputSource::Terminal => {
             let mut prompt = Prompt::new(&mut lock(session))?;
             loop {
                 match prompt.line()? {
-                    Typed::Line(line) if run(session, &line)?.is_break() => break,
-                    Typed::Line(_) | Typed::Dropped => {}
-                    Typed::Interrupt => print::line(lock(session).interrupt()?)?,
-                    Typed::End => break,
+                    PromptInput::Line(line) if run(session, &line)?.is_break() => break,
+                    PromptInput::Line(_) | PromptInput::Dropped => {}
+                    PromptInput::Interrupt => print::line(lock(session).interrupt()?)?,
+                    PromptInput::End => break,
                 }
             }
             Ok(0) // a user at the prompt has seen which lines failed
         }
-        Lines::Script(script) => play_script(session, script, has_page),
+        InputSource::Script(script) => run_script(session, script, has_page),
     }
 }
 
-/// If it `lasts`, only `quit` or a signal ends it.
-fn play_script(
+/// Runs the lines of a script, and returns how many failed. With `keeps_running`, it does not
+/// return at the end of the script: only `quit` or a signal ends the demo.
+fn run_script(
     session: &Mutex<Session>,
     script: Box<dyn BufRead>,
-    lasts: bool,
+    keeps_running: bool,
 ) -> anyhow::Result<usize> {
     let mut failed = 0;
     for line in script.split(b'\n') {
@@ -135,7 +141,7 @@ fn play_script(
             ControlFlow::Break(()) => return Ok(failed),
         }
     }
-    if lasts {
+    if keeps_running {
         loop {
             std::thread::park();
         }

@@ -1,4 +1,4 @@
-//! `raft follow`: keeps the cluster a copy of a running Redis or Valkey, until the link is ended.
+//! `raft follow`: replicates a running Redis or Valkey into the cluster, until the link is ended.
 
 use std::path::PathBuf;
 
@@ -8,15 +8,16 @@ use migration::follow::FollowRequest;
 use super::database;
 use crate::options::Follow;
 
-/// The directory for large temporary files: `/tmp` is often in memory.
-const ON_DISK: &str = "/var/tmp";
+/// The default directory for large temporary files. `/tmp` is unsuitable, because it is often in
+/// memory.
+const DEFAULT_SPOOL_DIRECTORY: &str = "/var/tmp";
 
 pub fn follow(options: Follow) -> anyhow::Result<()> {
     let server = options.old.server()?;
     let named = || std::env::var_os("TMPDIR").filter(|path| !path.is_empty()).map(PathBuf::from);
-    let spool = options.spool.or_else(named).unwrap_or_else(|| ON_DISK.into());
+    let spool = options.spool.or_else(named).unwrap_or_else(|| DEFAULT_SPOOL_DIRECTORY.into());
     let (at, drops, replace) = (options.at.as_deref(), &options.drops, options.replace);
-    database::refuse(at, replace, "all databases are migrated together")?;
+    database::refuse_in_url(at, replace, "all databases are migrated together")?;
     let request = FollowRequest {
         server: &server,
         at,

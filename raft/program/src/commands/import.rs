@@ -31,7 +31,7 @@ pub fn import(options: options::Import) -> anyhow::Result<()> {
         return import_keys(&settings, selection, cluster);
     }
     let why = "only an import with --db or --keys can be limited to one";
-    database::refuse(options.at.as_deref(), options.replace, why)?;
+    database::refuse_in_url(options.at.as_deref(), options.replace, why)?;
     let link = Link::new(Cluster::new(options.at.as_deref())?);
     let Imported { name, is_from_redis, key_count, summary, users } =
         import::load_all(&settings, &mut cluster, link)?;
@@ -56,11 +56,12 @@ pub fn import(options: options::Import) -> anyhow::Result<()> {
     Ok(users.notes.iter().try_for_each(print::line)?)
 }
 
-/// Returns the databases of `--db`, or else for `--keys` the one in the URL.
+/// Returns the databases given by `--db`. Without `--db` but with `--keys`, returns the database in
+/// the URL, if any.
 fn selected_databases(options: &options::Import) -> Result<Vec<u8>, Failure> {
     let at = options.at.as_deref();
     if options.db.is_empty() {
-        return Ok(Vec::from_iter(database::named(at).filter(|_| !options.keys.is_empty())));
+        return Ok(Vec::from_iter(database::from_url(at).filter(|_| !options.keys.is_empty())));
     }
     database::refuse_other_than(at, &options.db).map(|()| options.db.clone())
 }

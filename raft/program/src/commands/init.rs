@@ -25,22 +25,22 @@ pub fn init(options: options::Init) -> anyhow::Result<()> {
     }
     let transport = options.transport.unwrap_or_default();
     let ([directory], members) = paths_and_members("init", [options.folder], options.members)?;
-    // Without `--secure`, the variables of a node on this host do not reach the new files.
+    // Without `--secure`, do not copy credentials from this host's environment into the new files.
     let former = (!options.protection.secure).then(Protection::default);
-    let protection = protection::of_new_cluster(&options.protection, former, transport)?;
+    let protection = protection::for_new_cluster(&options.protection, former, transport)?;
     let cluster = create_cluster(None, &directory, &members, transport, &protection)?;
     print::text(report(&directory, &cluster, &protection, |_| false))?;
     listen::warn_of_outgoing_ports(&cluster.nodes);
     Ok(())
 }
 
-/// Creates one more node for a cluster that runs.
+/// Creates the files of an additional node for a running cluster.
 fn join(options: &options::Init, cluster: &str, member: &str) -> anyhow::Result<()> {
     let ([directory], address) =
         paths_and_members("init", [options.folder.clone()], vec![member.to_owned()])?;
     let given = protection::given(&options.protection)?;
     login::enable_as_node(given.password.as_ref(), given.secret.as_ref())?;
-    let (cluster, locks) = existing(cluster)?;
+    let (cluster, locks) = query_cluster(cluster)?;
     let has = |key: &str| locks.get(key) == Some(&true);
     let beside = || protection::found_in(protection::files_in(&directory), cluster.cluster);
     let mut protection = options.protection.like.is_none().then(beside).flatten().unwrap_or(given);
@@ -53,7 +53,8 @@ fn join(options: &options::Init, cluster: &str, member: &str) -> anyhow::Result<
         return Err(Failure::new(exit::CONFIGURATION, text).into());
     }
     let Created { nodes, .. } = create_joining(&directory, &cluster, &address[0], &protection)?;
-    // A member may have refused to tell its locks, and a new node knows no users yet.
+    // The member may have refused to report its protection settings, and a new node knows no users
+    // yet. So also consider the credentials that this command has used.
     let has_used = |variable| std::env::var_os(variable).is_some();
     let was_on = |key: &str| match key {
         locks::PASSWORD => has(key) || has_used(config::PASSWORD_VARIABLE),
@@ -73,8 +74,8 @@ fn join(options: &options::Init, cluster: &str, member: &str) -> anyhow::Result<
     Ok(())
 }
 
-/// Asks a cluster who its members are, and for the locks of the one that answers.
-fn existing(addresses: &str) -> Result<(Existing, locks::Locks), Failure> {
+/// Asks a cluster for its members, and for the protection settings of the member that answers.
+fn query_cluster(addresses: &str) -> Result<(Existing, locks::Locks), Failure> {
     let mut cluster = Cluster::new(Some(addresses))?;
     let status = status::ask(&mut cluster)?;
     backup::ownership::require_cluster(&cluster, "raft init --join")?;
@@ -88,8 +89,8 @@ fn existing(addresses: &str) -> Result<(Existing, locks::Locks), Failure> {
     Ok((existing, protection::ask(cluster.address(), &status.cluster)))
 }
 
-/// Returns the members whose addresses a node knows, with their ids; `None` if its version does not
-/// state the addresses for peers.
+/// Returns the id and addresses of each member whose address is known. Returns `None` if the node's
+/// version does not report peer addresses.
 pub fn members(status: &ClusterStatus) -> Option<Vec<(NodeId, Member)>> {
     let member = |member: &MemberStatus| {
         let (name, client) = (member.name.clone(), member.address.clone());
@@ -98,8 +99,8 @@ pub fn members(status: &ClusterStatus) -> Option<Vec<(NodeId, Member)>> {
     status.members.iter().filter(|it| !it.address.is_empty()).map(member).collect()
 }
 
-/// Returns the paths, the last of which is a directory, and the members' addresses. If paths come
-/// after the members, the command line takes them for the last of these.
+/// Returns the positional paths, the last of which is a directory, and the members' addresses.
+/// Paths that follow `--members` are parsed as further members, so they are split off again here.
 pub fn paths_and_members<const N: usize>(
     command: &str,
     given: [Option<PathBuf>; N],
@@ -136,8 +137,8 @@ pub fn paths_and_members<const N: usize>(
     Ok((paths, members))
 }
 
-/// Describes a new cluster, and how to start it. `was_on` tells which protection its data may have
-/// had before.
+/// Describes a new cluster, and how to start it. `was_on` returns whether a kind of protection may
+/// have been enabled where its data came from.
 pub fn report(
     directory: &Path,
     Created { cluster, nodes }: &Created,
@@ -147,7 +148,7 @@ pub fn report(
     let plural = if nodes.len() == 1 { "node" } else { "nodes" };
     let (number, shown) = (nodes.len(), directory.display());
     let mut text = format!("created cluster {:016x} of {number} {plural} in {shown}\n", cluster.0);
-    text.push_str(&format!("{}\n", survives(number)));
+    text.push_str(&format!("{}\n", describe_fault_tolerance(number)));
     let hosts: BTreeSet<&str> =
         nodes.iter().filter_map(|node| Some(node.client.rsplit_once(':')?.0)).collect();
     if hosts.len() > 1 {
@@ -183,7 +184,7 @@ pub fn report(
 
 /// Describes how many failures a cluster of this size survives. If one more node would raise that
 /// number, also describes the larger cluster; for a single node, a cluster of three.
-fn survives(nodes: usize) -> String {
+fn describe_fault_tolerance(nodes: usize) -> String {
     let survives = match (nodes - 1) / 2 {
         0 => "it survives no failure".to_owned(),
         1 => "it survives the failure of 1 node".to_owned(),

@@ -6,12 +6,12 @@ mod key_changes;
 
 use std::path::{Path, PathBuf};
 
-use backup::formats::content::{Checked, Content, Keys};
+use backup::formats::content::{CheckedBackup, Content, KeyLocation};
 use backup::formats::timeline::Cursor;
 use backup::ownership;
 use backup::restore::archive_reader::Visitor;
 use backup::restore::archive_verification::Inspector;
-use backup::restore::data_directory::{doubt, is_data_directory, lost_history};
+use backup::restore::data_directory::{is_data_directory, lost_history, reason_to_distrust};
 use backup::restore::survey::Survey;
 use backup::selection::keys::Selection;
 use backup::selection::until::time;
@@ -27,56 +27,58 @@ use servers::storage::{self, DirectoryDisk, Inspection, OpenError, Reach, Superb
 use states::WallTime;
 use store::Store;
 
-use self::key_changes::Changes;
+use self::key_changes::KeyChanges;
 use crate::options;
 
-/// Number of bytes that are printed at once. An old log has millions of lines.
-const PRINTED: usize = 64 << 10;
+/// Amount of buffered output, in bytes, at which it is flushed. An old log has millions of lines.
+const FLUSH_THRESHOLD: usize = 64 << 10;
 
-const WHOLE: &str = "intact: nothing is damaged";
+const INTACT_MESSAGE: &str = "intact: nothing is damaged";
 
 /// Prints the entries of a log, or the changes that they make to some keys.
-struct Lister<'a> {
+struct EntryPrinter<'a> {
     options: &'a options::Inspect,
     owner: Application,
     term: Term,
-    changes: Option<Changes<'a>>,
-    unprinted: String,
+    changes: Option<KeyChanges<'a>>,
+    buffer: String,
 }
 
-impl<'a> Lister<'a> {
+impl<'a> EntryPrinter<'a> {
     fn add(&mut self, entry: &Entry, at: WallTime) -> Result<(), Failure> {
-        let begins = std::mem::replace(&mut self.term, entry.position.term) != entry.position.term;
+        let starts_term =
+            std::mem::replace(&mut self.term, entry.position.term) != entry.position.term;
         let changes = self.changes.as_mut().map(|changes| changes.apply(entry)).transpose()?;
         if self.options.since.is_some_and(|since| !since.is_before((entry.position, at))) {
             return Ok(());
         }
         let has_times = self.options.times || changes.is_some();
-        for line in changes.unwrap_or_else(|| vec![entry_format::line(entry, begins, &self.owner)])
+        for line in
+            changes.unwrap_or_else(|| vec![entry_format::line(entry, starts_term, &self.owner)])
         {
             let time = if has_times { time(at) + "  " } else { String::new() };
-            self.unprinted += &format!("{time}{line}\n");
+            self.buffer += &format!("{time}{line}\n");
         }
-        if self.unprinted.len() >= PRINTED { self.flush() } else { Ok(()) }
+        if self.buffer.len() >= FLUSH_THRESHOLD { self.flush() } else { Ok(()) }
     }
 
     fn flush(&mut self) -> Result<(), Failure> {
-        print::text(std::mem::take(&mut self.unprinted))
+        print::text(std::mem::take(&mut self.buffer))
     }
 
     fn selection(&self) -> Option<Selection<'a>> {
         Selection::of(&self.options.keys, &self.options.db)
     }
 
-    /// Returns whether the entries of an archive are wanted.
-    fn lists(&self) -> bool {
+    /// Returns whether the options ask for a listing of an archive's entries.
+    fn lists_entries(&self) -> bool {
         self.options.times || self.selection().is_some()
     }
 }
 
-impl Visitor for Lister<'_> {
+impl Visitor for EntryPrinter<'_> {
     fn take(&mut self, mut cursor: Cursor, entries: Vec<Entry>) -> Result<(), Failure> {
-        for entry in if self.lists() { &entries[..] } else { &[] } {
+        for entry in if self.lists_entries() { &entries[..] } else { &[] } {
             cursor = cursor.then(entry);
             self.add(entry, cursor.wall())?;
         }
@@ -84,14 +86,14 @@ impl Visitor for Lister<'_> {
     }
 }
 
-impl Inspector for Lister<'_> {
-    fn keys(&self) -> Keys {
-        if self.selection().is_none() { Keys::InFile } else { Keys::InStore }
+impl Inspector for EntryPrinter<'_> {
+    fn keys(&self) -> KeyLocation {
+        if self.selection().is_none() { KeyLocation::InFile } else { KeyLocation::InStore }
     }
 
     fn begin(&mut self, full: Content) {
         let survivor = Survivor { meta: full.meta, state: full.replicated };
-        self.changes = self.selection().map(|it| Changes::after(survivor, it));
+        self.changes = self.selection().map(|it| KeyChanges::after(survivor, it));
     }
 
     fn say(&mut self, line: String) -> Result<(), Failure> {
@@ -102,26 +104,31 @@ impl Inspector for Lister<'_> {
 /// Runs the subcommand.
 pub fn inspect(options: options::Inspect) -> anyhow::Result<()> {
     let owner = Application::Store;
-    let mut lister =
-        Lister { options: &options, owner, term: Term(0), changes: None, unprinted: String::new() };
-    let selection = lister.selection();
+    let mut printer = EntryPrinter {
+        options: &options,
+        owner,
+        term: Term(0),
+        changes: None,
+        buffer: String::new(),
+    };
+    let selection = printer.selection();
     if let Some(survey) = Survey::find(&options.folder)? {
-        verify_place(&survey, &mut lister)?;
-        return Ok(print::line(WHOLE)?);
+        verify_place(&survey, &mut printer)?;
+        return Ok(print::line(INTACT_MESSAGE)?);
     }
-    if let Some(meant) = meant(&options.folder) {
+    if let Some(meant) = wrong_path_hint(&options.folder) {
         return Err(Failure::new(exit::DATA, meant).into());
     }
-    let is_remote = Place::of_remote_backup(&options.folder).is_some();
+    let is_remote = Place::from_remote_backup_path(&options.folder).is_some();
     if is_remote || options.folder.is_file() || migration::files::is_piped(&options.folder) {
         if selection.is_some() {
             let text = "--keys and --db need a log, which only an archive or a data directory has";
             return Err(Failure::new(exit::USAGE, text).into());
         }
-        let (content, name) = Checked::open(&options.folder, Keys::InFile)?;
+        let (content, name) = CheckedBackup::open(&options.folder, KeyLocation::InFile)?;
         let (cluster, described) = (content.cluster().0, content.describe());
         print::line(format_args!("{name}: backup of cluster {cluster:016x}, {described}"))?;
-        return Ok(print::line(WHOLE)?);
+        return Ok(print::line(INTACT_MESSAGE)?);
     }
     let disk = DirectoryDisk::open_read_only(&options.folder)?;
     if let Some(error) = disk.unlockable() {
@@ -137,13 +144,13 @@ pub fn inspect(options: options::Inspect) -> anyhow::Result<()> {
     {
         return Err(error.clone().into());
     }
-    lister.owner = ownership::of(&disk, &inspection);
-    if lister.owner != Application::Store {
+    printer.owner = ownership::of(&disk, &inspection);
+    if printer.owner != Application::Store {
         if selection.is_some() {
             let advice = "--keys and --db work only on data of the key-value store";
-            return Err(ownership::refusal(options.folder.display(), &lister.owner, advice).into());
+            return Err(ownership::refusal(options.folder.display(), &printer.owner, advice).into());
         }
-        print::line(format_args!("the data of {}", lister.owner))?;
+        print::line(format_args!("the data of {}", printer.owner))?;
     }
     print::text(heading(&inspection))?;
     if let Some(selection) = selection {
@@ -152,10 +159,10 @@ pub fn inspect(options: options::Inspect) -> anyhow::Result<()> {
             inspection.snapshot.as_ref().map(|meta| meta.position.index).unwrap_or_default();
         let cluster = storage::cluster_of(&disk).unwrap_or_default();
         let survivor = offline_replay::read(&disk, cluster, Store::new(), Some(first))?;
-        lister.changes = Some(Changes::after(survivor, selection));
+        printer.changes = Some(KeyChanges::after(survivor, selection));
     }
-    inspection.visit(&disk, |entry, at| anyhow::Ok(lister.add(entry, at)?))?;
-    lister.flush()?;
+    inspection.visit(&disk, |entry, at| anyhow::Ok(printer.add(entry, at)?))?;
+    printer.flush()?;
     for segment in &inspection.segments {
         let (file, used, length) = (&segment.file, segment.used, segment.length);
         print::line(format_args!("file {file}: {used} of {length} bytes used"))?;
@@ -170,25 +177,27 @@ pub fn inspect(options: options::Inspect) -> anyhow::Result<()> {
             "database {name}: not checked, as only its application can read it"
         ))?;
     }
-    conclude(inspection)
+    report_verdict(inspection)
 }
 
-/// Lists the log of an archive, or else checks all files of a place and names its newest state.
-fn verify_place(survey: &Survey, lister: &mut Lister) -> Result<(), Failure> {
-    let (since, lists) = (lister.options.since, lister.lists());
+/// Lists the log of an archive, or else verifies all files in a backup location and prints its
+/// newest state.
+fn verify_place(survey: &Survey, printer: &mut EntryPrinter) -> Result<(), Failure> {
+    let (since, lists) = (printer.options.since, printer.lists_entries());
     if lists || since.is_some() {
-        return survey.archive("listing the log")?.verify(since, lister, !lists);
+        return survey.archive("listing the log")?.verify(since, printer, !lists);
     }
     let (mut contents, warnings) = survey.choose()?;
-    let verified = contents.verify(lister, !survey.names_archive());
+    let verified = contents.verify(printer, !survey.names_archive());
     let newest = contents.newest().map(|newest| format!("newest state: {newest}"));
     newest.into_iter().chain(warnings).try_for_each(print::line)?;
     verified
 }
 
-/// Returns an error text if `path` is not a data directory but a node's configuration, or the
-/// directory of a whole cluster. The text names the data directories.
-fn meant(path: &Path) -> Option<String> {
+/// Returns an error message if `path` is a node's configuration file or the directory of a whole
+/// cluster, rather than a data directory. The message names the data directories that were probably
+/// meant.
+fn wrong_path_hint(path: &Path) -> Option<String> {
     let shown = path.display();
     if path.is_file() {
         let data = config::load(Some(path), &[]).ok()?.config.data;
@@ -209,17 +218,19 @@ fn meant(path: &Path) -> Option<String> {
     (!nodes.is_empty()).then_some(several)
 }
 
-/// More starts than any node has had. Above that, incarnations begin with the time.
-const COUNTED: u64 = 1_000_000_000;
+/// A larger number of starts than any node has had. Above this, the high half of an incarnation is
+/// a timestamp rather than a counter.
+const MAX_START_COUNT: u64 = 1_000_000_000;
 
-/// Returns when the node last started. Older programs have only counted its starts.
-fn started(superblock: &Superblock) -> String {
+/// Describes when the node last started, or how often it has started if an older version recorded
+/// only that.
+fn describe_last_start(superblock: &Superblock) -> String {
     let counted = superblock.incarnation.0 >> 32;
     if superblock.incarnation == superblock.began {
         return "never started".to_owned();
     }
     match Timestamp::from_second(counted.cast_signed()) {
-        Ok(at) if counted > COUNTED => format!("last started at {at}"),
+        Ok(at) if counted > MAX_START_COUNT => format!("last started at {at}"),
         Ok(_) | Err(_) => format!("started {counted} times"),
     }
 }
@@ -227,9 +238,9 @@ fn started(superblock: &Superblock) -> String {
 fn heading(inspection: &Inspection) -> String {
     let mut text = String::new();
     if let Ok(superblock) = &inspection.superblock {
-        text.push_str(&format!("{}, {}\n", superblock.identity, started(superblock)));
+        text.push_str(&format!("{}, {}\n", superblock.identity, describe_last_start(superblock)));
     }
-    text.extend(doubt(inspection).map(|doubt| format!("{doubt}\n")));
+    text.extend(reason_to_distrust(inspection).map(|doubt| format!("{doubt}\n")));
     text.extend(lost_history(inspection).map(|loss| loss + "\n"));
     let name = |id| {
         let superblock = inspection.superblock.as_ref().ok();
@@ -251,9 +262,9 @@ fn heading(inspection: &Inspection) -> String {
     text
 }
 
-fn conclude(inspection: Inspection) -> anyhow::Result<()> {
+fn report_verdict(inspection: Inspection) -> anyhow::Result<()> {
     match inspection.verdict {
-        Verdict::Whole => print::line(WHOLE)?,
+        Verdict::Whole => print::line(INTACT_MESSAGE)?,
         Verdict::Cut(cut) => print::line(format_args!(
             "intact up to {} at byte {}; the following {} bytes were written after the last \
              recorded sync, and will be truncated at the next startup",

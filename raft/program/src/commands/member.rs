@@ -1,5 +1,5 @@
-//! `raft member`: shows the members of a cluster, and changes them. Each change is planned, shown,
-//! ordered, and watched until it has ended. Must never order anything that was not shown.
+//! `raft member`: shows and changes the members of a cluster. Each change is planned, shown,
+//! submitted, and watched until it is complete. Must never submit a change that was not shown.
 
 mod progress;
 mod relocation;
@@ -17,11 +17,12 @@ use console::exit::{self, Failure};
 use console::{print, text};
 use messages::NodeKind;
 
-use self::relocation::Move;
+use self::relocation::Relocation;
 use crate::node::protection;
 use crate::options::{Change, Member, MemberList};
 
-/// Long enough for an election, or for a busy voter to count as healthy again.
+/// How long to retry a refused change: long enough for an election, or for a busy voter to count as
+/// healthy again.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -30,27 +31,27 @@ pub fn member(options: Member) -> anyhow::Result<()> {
     match options {
         Member::List(options) => list(&options),
         Member::Add(options) => {
-            let may_be_open = options.allow_less_protection;
-            add(&options.change, &options.node, None, !options.learner, may_be_open)
+            let allow_less_protection = options.allow_less_protection;
+            add(&options.change, &options.node, None, !options.learner, allow_less_protection)
         }
         Member::Replace(options) => {
-            let may_be_open = options.allow_less_protection;
-            add(&options.change, &options.new, Some(&options.old), true, may_be_open)
+            let allow_less_protection = options.allow_less_protection;
+            add(&options.change, &options.new, Some(&options.old), true, allow_less_protection)
         }
         Member::Promote(options) => {
-            let status = begin(&options.change)?;
+            let status = leader_status(&options.change)?;
             carry_out(&options.change, &status, &Plan::promote(&status, &options.node)?)
         }
         Member::Move(options) => {
-            let mut to = Move::read(&options)?;
-            let status = begin(&options.change)?;
+            let mut to = Relocation::read(&options)?;
+            let status = leader_status(&options.change)?;
             to.node.clone_from(&named(&status, &options.node)?.name);
             let plan = Plan::relocate(&status, &to.node, &to.peer, &to.client)?;
             print::line(to.check_addresses(&status)?)?;
             carry_out(&options.change, &status, &plan)
         }
         Member::Remove(options) => {
-            let status = begin(&options.change)?;
+            let status = leader_status(&options.change)?;
             carry_out(&options.change, &status, &Plan::remove(&status, &options.nodes)?)
         }
     }
@@ -67,7 +68,7 @@ fn list(options: &MemberList) -> anyhow::Result<()> {
             member.name.clone(),
             member.address.clone(),
             member.peer.clone().unwrap_or_default(),
-            part(member, kinds.get(&member.name).copied().unwrap_or_default()),
+            describe_role(member, kinds.get(&member.name).copied().unwrap_or_default()),
             member.matched.map_or_else(|| "-".to_owned(), |matched| matched.to_string()),
         ]);
     }
@@ -80,8 +81,8 @@ fn list(options: &MemberList) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns what a member does in its cluster.
-fn part(member: &MemberStatus, kind: NodeKind) -> String {
+/// Describes a member's role for the member list.
+fn describe_role(member: &MemberStatus, kind: NodeKind) -> String {
     let part = match (member.voter, member.change.as_deref()) {
         (true, Some("leaves")) => "votes, and leaves",
         (true, _) => "votes",
@@ -95,13 +96,13 @@ fn part(member: &MemberStatus, kind: NodeKind) -> String {
     }
 }
 
-/// Adds the node at this address, perhaps in the place of another.
+/// Adds the node at `address`, replacing the member `old` if one is given.
 fn add(
     change: &Change,
     address: &str,
     old: Option<&str>,
     votes: bool,
-    may_be_open: bool,
+    allow_less_protection: bool,
 ) -> anyhow::Result<()> {
     let mut node = Cluster::new(Some(address))?;
     let own = status::ask(&mut node).map_err(|failure| {
@@ -112,25 +113,25 @@ fn add(
             "A new node has no ACL users yet, so log in with the secret or its client.password";
         Failure::new(failure.code(), format!("{failure}. {advice}"))
     })?;
-    let new = Newcomer::new(own, node.address(), || begin(change))?;
-    let status = begin(change)?;
+    let new = Newcomer::new(own, node.address(), || leader_status(change))?;
+    let status = leader_status(change)?;
     let plan = Plan::add(&status, &new, votes, old)?;
-    let lacked = protection::lacked_by(&new.address, &status).join(", nor ");
-    if !lacked.is_empty() && !may_be_open {
+    let lacked = protection::missing_at(&new.address, &status).join(", nor ");
+    if !lacked.is_empty() && !allow_less_protection {
         let text = format!(
             "the new node does not require {lacked}, as all members do, and would open the cluster. \
              Set that and restart the node, or pass --allow-less-protection"
         );
         return Err(Failure::new(exit::CONFIGURATION, text).into());
     }
-    for open in protection::open_members(&status, Some((&new.member.name, &new.address))) {
+    for open in protection::unprotected_members(&status, Some((&new.member.name, &new.address))) {
         print::line(text::plain(&format!("node {} says: {}", open.node, open.text)))?;
     }
     carry_out(change, &status, &plan)
 }
 
-/// Asks the leader for the members.
-pub(super) fn begin(change: &Change) -> Result<ClusterStatus, Failure> {
+/// Returns the leader's status, which lists the members.
+pub(super) fn leader_status(change: &Change) -> Result<ClusterStatus, Failure> {
     status::ask_leader(&mut Cluster::new(change.at.as_deref())?)
 }
 
@@ -140,17 +141,19 @@ pub(super) fn carry_out(
     status: &ClusterStatus,
     plan: &Plan,
 ) -> anyhow::Result<()> {
-    // Without a verdict, the plan assumes that all links work. The leader checks the change again.
+    // Without a health report, the plan assumes that all links work. The leader checks the change
+    // again.
     print::text(plan.text(status, &status.health.clone().unwrap_or_default()))?;
     if !is_confirmed(change)? {
         return Ok(());
     }
     administer(change, status, plan)?;
-    progress::until_it_ends(status, plan)
+    progress::wait_until_done(status, plan)
 }
 
-/// Submits the admin request, and repeats it while it is refused for a transient reason. It names
-/// the version of the members that was shown, so no leader applies it to any other.
+/// Submits the admin request, and retries it while it is refused for a transient reason. The
+/// request names the membership version that was shown, so no leader applies it to a different
+/// membership.
 fn administer(change: &Change, shown: &ClusterStatus, plan: &Plan) -> anyhow::Result<()> {
     let (begun, mut leader, mut is_waiting) = (Instant::now(), shown.clone(), false);
     while let Err(refusal) = login::dialer().administer(&leader, plan.command()) {
@@ -162,12 +165,13 @@ fn administer(change: &Change, shown: &ClusterStatus, plan: &Plan) -> anyhow::Re
             print::line(format!("retrying for up to {} s: {refusal}", RETRY_TIMEOUT.as_secs()))?;
         }
         thread::sleep(RETRY_INTERVAL);
-        leader = begin(change).ok().filter(|now| now.cluster == shown.cluster).unwrap_or(leader);
+        leader =
+            leader_status(change).ok().filter(|now| now.cluster == shown.cluster).unwrap_or(leader);
     }
     Ok(())
 }
 
-/// Returns whether what was shown is to be done, and says so if it is not.
+/// Returns whether to carry out the plan, asking the user if necessary. Prints a message if not.
 pub(super) fn is_confirmed(change: &Change) -> anyhow::Result<bool> {
     let is_confirmed = !change.plan && (change.yes || confirm()?);
     if !is_confirmed {
@@ -176,10 +180,10 @@ pub(super) fn is_confirmed(change: &Change) -> anyhow::Result<bool> {
     Ok(is_confirmed)
 }
 
-/// Asks whether to go on.
+/// Asks the user for confirmation on the terminal.
 ///
 /// # Errors
-/// If there is nobody to ask.
+/// Fails if stdin is not a terminal.
 pub(super) fn confirm() -> anyhow::Result<bool> {
     if !io::stdin().is_terminal() {
         let text = "there is no terminal to ask for confirmation: add --yes to proceed, or --plan \

@@ -1,4 +1,4 @@
-//! The subcommands, one file each. None of them ends the process: each returns its result.
+//! The subcommands, one per file. Each returns its result instead of exiting the process.
 
 pub mod archive;
 pub mod backup;

@@ -1,6 +1,6 @@
-//! `raft recover`: continues a cluster whose majority is lost for good, from the newest log of its
-//! running nodes, or from the data directories of stopped ones. Must never make a node that could join
-//! the old cluster.
+//! `raft recover`: rebuilds a cluster that has permanently lost its majority, from the newest log
+//! among its running nodes, or from the data directories of stopped nodes. Must never create a node
+//! that could join the old cluster.
 
 use backup::restore::recovery;
 use backup::selection::until::Until;
@@ -22,21 +22,22 @@ pub fn recover(options: options::Recover) -> anyhow::Result<()> {
         let text = "--from needs --save FILE, or DIR and --members; see raft recover --help";
         return Err(Failure::new(exit::USAGE, text).into());
     }
-    let left = recovery::look_at_all(options.from.iter().map(|path| &**path), options.until)?;
-    let cluster = left[0].cluster;
-    print::text(left.iter().map(recovery::describe).collect::<String>())?;
-    let left = recovery::attach_witnesses(left, &mut print::line)?;
-    let chosen = recovery::choose(&left, options.until, &mut print::line)?;
+    let survivors = recovery::inspect_all(options.from.iter().map(|path| &**path), options.until)?;
+    let cluster = survivors[0].cluster;
+    print::text(survivors.iter().map(recovery::describe).collect::<String>())?;
+    let survivors = recovery::attach_witnesses(survivors, &mut print::line)?;
+    let chosen = recovery::choose(&survivors, options.until, &mut print::line)?;
     if options.change.plan {
         return Ok(print::line("nothing was changed")?);
     }
     let read = || {
-        // A new cluster keeps the link, and so serves nothing of half an import. A backup would not.
+        // A new cluster keeps the migration link, so it does not serve the data of an unfinished
+        // import. A backup loses the link, so its content must be complete.
         let mut content = match &options.save {
             Some(_) => chosen.complete_content()?,
             None => chosen.unchecked_content()?,
         };
-        content.archive = left.iter().find_map(recovery::Left::archive);
+        content.archive = survivors.iter().find_map(recovery::SurvivingNode::archive);
         let done = format!("recovered {}: {}", chosen.directory.display(), content.describe());
         Ok((content, done))
     };
@@ -50,11 +51,11 @@ pub fn recover(options: options::Recover) -> anyhow::Result<()> {
     let transport = options.transport.unwrap_or_default();
     let ([directory], members) =
         init::paths_and_members("recover", [options.folder], options.members)?;
-    let beside = left.iter().filter_map(|node| std::path::absolute(node.directory).ok());
+    let beside = survivors.iter().filter_map(|node| std::path::absolute(node.directory).ok());
     let files =
         beside.flat_map(|directory| protection::files_in(directory.parent().unwrap_or(&directory)));
     let former = protection::found_in(files, cluster);
-    let protection = protection::of_new_cluster(&options.protection, former, transport)?;
+    let protection = protection::for_new_cluster(&options.protection, former, transport)?;
     let (content, done) = read()?;
-    restore::begin(content, &done, &directory, &members, transport, &protection)
+    restore::create_cluster(content, &done, &directory, &members, transport, &protection)
 }

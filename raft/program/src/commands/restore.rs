@@ -1,13 +1,13 @@
-//! `raft restore`: lets a new cluster begin with a backup, an archive or the files of a Redis: on all
-//! running nodes, in one stopped node's directory, or in new directories. Must never write anything
-//! before all was read, and never make a node that could join the cluster it was made of.
+//! `raft restore`: starts a new cluster from a backup, an archive or Redis files: on all running
+//! nodes, in one stopped node's directory, or in new directories. Must never write anything before
+//! the whole source has been read, and never create a node that could join the source cluster.
 
 mod old_cluster;
 mod partial;
 
 use std::path::Path;
 
-use backup::formats::content::{Content, Keys};
+use backup::formats::content::{Content, KeyLocation};
 use backup::output::unchanged;
 use backup::restore::data_directory::is_data_directory;
 use backup::restore::source::{self, Source, select, users_of};
@@ -32,16 +32,20 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
         return Err(Failure::new(exit::USAGE, text).into());
     }
     Until::announce(options.until, options.save.as_ref().is_some_and(|path| path == "-"))?;
-    let keys = if partial::selection(&options).is_none() { Keys::InFile } else { Keys::InStore };
+    let keys = if partial::selection(&options).is_none() {
+        KeyLocation::InFile
+    } else {
+        KeyLocation::InStore
+    };
     let open = |file: &Path| source::open(file, options.until, keys);
     let Some(file) = options.file.as_deref().filter(|_| options.members.is_empty()) else {
         let given = [options.file.clone(), options.folder.clone()];
         let ([file, directory], members) =
             init::paths_and_members("restore", given, options.members.clone())?;
         let transport = options.transport.unwrap_or_default();
-        let protection = protection::of_new_cluster(&options.protection, None, transport)?;
+        let protection = protection::for_new_cluster(&options.protection, None, transport)?;
         let (content, done) = read(open(&file)?, &options)?;
-        return begin(content, &done, &directory, &members, transport, &protection);
+        return create_cluster(content, &done, &directory, &members, transport, &protection);
     };
     refuse_protection("restore", &options.protection)?;
     if options.cluster {
@@ -100,7 +104,8 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
     Ok(print::line(format_args!("{done}\n{next}"))?)
 }
 
-/// Fails if a subcommand that creates no files of nodes was told how to protect them.
+/// Fails if `--secure`, `--insecure` or `--like` is given in a mode that creates no configuration
+/// files.
 pub fn refuse_protection(command: &str, protection: &options::Protection) -> Result<(), Failure> {
     let options::Protection { secure, insecure, like } = protection;
     if *secure || *insecure || like.is_some() {
@@ -118,7 +123,7 @@ pub fn drill(place: &Path, at: Option<&str>) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns the content, and the report about it.
+/// Reads the content to restore from `source`, and returns it with a report for the user.
 fn read(source: Source, options: &options::Restore) -> anyhow::Result<(Content, String)> {
     let (users, drops) = (options.users.as_deref(), &options.drops);
     if options.supersede && matches!(source, Source::Redis(_)) {
@@ -145,8 +150,9 @@ pub fn save(
     Ok(())
 }
 
-/// Creates a cluster that begins with this content, and reports it. `done` says what was done.
-pub fn begin(
+/// Creates a new cluster with this content. Prints `done`, which describes the source, and then how
+/// to start the cluster.
+pub fn create_cluster(
     content: Content,
     done: &str,
     directory: &Path,

@@ -33,12 +33,12 @@ use servers::storage::Identity;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::sync::{oneshot, watch};
 
-use self::observed_machine::{Change, Watched};
+use self::observed_machine::{Change, ObservedMachine};
 use crate::node::hosting;
 use crate::options::{self, Protocol};
 
-/// Maximum time to wait at the end until the last lines are read.
-const LAST_LINES: Duration = Duration::from_millis(400);
+/// Maximum time to wait at exit for the remaining output to be written.
+const OUTPUT_FLUSH_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// Runs the subcommand.
 pub fn run(options: options::Run) -> anyhow::Result<()> {
@@ -57,7 +57,7 @@ pub fn run(options: options::Run) -> anyhow::Result<()> {
     logging::start(&config.name, config.log_level, config.log_format);
     let stop = signals::take_over(Hangup::Stop).context("cannot install signal handlers")?;
     let (sender, changes) = unbounded_channel();
-    let machine = |store| Watched::new(store, counter::question(), sender);
+    let machine = |store| ObservedMachine::new(store, counter::query(), sender);
     let standing = watch::channel(Standing::default()).1;
     let node = hosting::start_store(
         config.clone(),
@@ -73,13 +73,14 @@ pub fn run(options: options::Run) -> anyhow::Result<()> {
     outlet.push(first_lines(&options, &config, &node.status()).into_bytes());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.context("cannot start")?;
-    let ended = runtime.block_on(live(&options, node, stop, changes, (&outlet, closed)));
-    outlet.finish(LAST_LINES);
+    let ended =
+        runtime.block_on(run_until_stopped(&options, node, stop, changes, (&outlet, closed)));
+    outlet.finish(OUTPUT_FLUSH_TIMEOUT);
     ended
 }
 
-/// Returns the outlet for lines on stdout, and a receiver that is notified when nobody can read
-/// them any more. A terminal that was paused must delay nothing but these lines.
+/// Returns a buffered writer for stdout, and a receiver that is notified when stdout is closed.
+/// Buffering ensures that a paused terminal delays only the output, and not the node.
 fn stdout() -> io::Result<(Outlet, oneshot::Receiver<()>)> {
     let file = File::from(io::stdout().as_fd().try_clone_to_owned()?);
     let tell = |lost| {
@@ -92,8 +93,8 @@ fn stdout() -> io::Result<(Outlet, oneshot::Receiver<()>)> {
     Ok((Outlet::start(file, tell, close)?, closed))
 }
 
-/// Returns the ports for clients of all nodes, this node's own first. Refuses ports that would be
-/// used twice.
+/// Returns the client ports of all nodes, starting with this node's. Fails if a port would be used
+/// twice.
 fn ports(options: &options::Run) -> Result<Vec<u16>, Failure> {
     let clients: Vec<u16> = [options.port].into_iter().chain(options.peers.clone()).collect();
     let peers = clients.iter().map(|port| port + PEER_PORT_OFFSET);
@@ -159,8 +160,9 @@ fn first_lines(options: &options::Run, config: &Config, status: &Status) -> Stri
     )
 }
 
-/// Returns the message that the node waits for the others, with the commands that start them.
-fn others(options: &options::Run) -> String {
+/// Returns a message saying that the node is waiting for its peers, with the commands that start
+/// them.
+fn waiting_message(options: &options::Run) -> String {
     let all = [&[options.port][..], &options.peers].concat();
     let transport = match options.transport {
         Some(Protocol::Frames(transport)) => format!(" --transport {transport}"),
@@ -174,8 +176,8 @@ fn others(options: &options::Run) -> String {
     format!("waiting for the other nodes; start each in its own terminal:{commands}")
 }
 
-/// Runs until a signal requests the stop, the disk fails, or nobody can read stdout any more.
-async fn live(
+/// Runs until a signal requests a shutdown, the disk fails, or stdout is closed.
+async fn run_until_stopped(
     options: &options::Run,
     mut node: RunningNode,
     mut stop: Stop,
@@ -187,7 +189,7 @@ async fn live(
     let ended = node.ended();
     tokio::pin!(ended);
     tokio::select! {
-        () = counter::tell(&name, others(options), &mailbox, changes, outlet) => {}
+        () = counter::print_changes(&name, waiting_message(options), &mailbox, changes, outlet) => {}
         () = add(options, &mailbox) => {}
         () = stop.requested() => {}
         _ = closed => {}

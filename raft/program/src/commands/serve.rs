@@ -1,6 +1,6 @@
 //! `raft serve`: runs a node in the foreground, as a service does. Logs to stderr, and prints
-//! nothing on stdout. Must never touch the data directory, except as the node's lifecycle or a
-//! staged restore says.
+//! nothing on stdout. Must never touch the data directory, except as directed by the node's
+//! lifecycle or a staged restore.
 
 mod member_list;
 mod systemd;
@@ -38,13 +38,14 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Runs the subcommand.
 pub fn serve(options: options::Serve) -> anyhow::Result<()> {
-    // First of all, since reading the configuration may wait for a name server.
+    // Install the signal handlers first, since reading the configuration may wait for a name
+    // server.
     let mut stop = signals::take_over(Hangup::GoOn).context("cannot install signal handlers")?;
     if let Some(parent) = options.guarded {
         guard::die_with_parent(parent)?;
     }
     let Some(loaded) = load(&options, &stop)? else { return Ok(()) };
-    check_config::exposure(&loaded)?;
+    check_config::check_exposure(&loaded)?;
     let mut config = loaded.config.clone();
     #[cfg(feature = "grpc")]
     if let Some(address) = &options.grpc {
@@ -56,7 +57,7 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
     client::login::enable(config.password.as_ref(), tls.as_ref().map(tls::NodeTls::connector));
     logging::start(&config.name, config.log_level, config.log_format);
     loaded.warnings.iter().for_each(|line| log::warn!("{line}"));
-    warn_of_members(&config);
+    warn_of_unreachable_members(&config);
     let readable = listen::readable_secrets(&loaded);
     readable.iter().for_each(|line| log::warn!("{line}"));
     if stop.is_requested() {
@@ -65,7 +66,7 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
     let pinned = config.pinned();
     let pending = Pending::resume(&mut config)?;
     if let Some(cluster) = &options.join {
-        let more = member_list::lacking(&config, cluster);
+        let more = member_list::unlisted_members(&config, cluster);
         config.members.extend(more);
     }
     let mut security = tls.map_or_else(Security::plain, Security::from);
@@ -79,7 +80,7 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
         waits_to_be_added: false,
         join: options.join.as_deref().map(member_list::addresses),
     };
-    let store = Store {
+    let store = StoreService {
         pending,
         pinned,
         #[cfg(feature = "grpc")]
@@ -87,22 +88,22 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
     };
     let stop = async {
         stop.requested().await;
-        systemd::stops();
+        systemd::notify_stopping();
     };
     let executor = tokio::runtime::Builder::new_current_thread().enable_time().build();
     Ok(executor.context("cannot start")?.block_on(Driver::new(settings, store)?.run(stop))?)
 }
 
-/// The key-value store, with its servers.
-struct Store {
+/// The [`Service`] that runs the key-value store and its client servers.
+struct StoreService {
     pending: Option<Pending>,
-    /// The cluster that the settings name, which a restore may have replaced.
+    /// The cluster id given in the settings. A restore may have replaced that cluster.
     pinned: Option<ClusterId>,
     #[cfg(feature = "grpc")]
     grpc: Option<String>,
 }
 
-impl Service for Store {
+impl Service for StoreService {
     fn start_node(
         &mut self,
         DriverSettings { config, security, .. }: &DriverSettings,
@@ -128,7 +129,7 @@ impl Service for Store {
             grpc::store_clients::start(address, node.mailbox().clone(), standing)
                 .map_err(|error| Failure::new(exit::FAILED, format!("{error:#}")))?;
         }
-        announce(config);
+        announce_ready(config);
         Ok(node)
     }
 
@@ -156,7 +157,7 @@ impl Service for Store {
 
     fn on_stage(&mut self, stage: DriverStage) {
         if let DriverStage::Bootstrap(status) = stage {
-            systemd::is_up(status);
+            systemd::notify_ready(status);
         }
     }
 }
@@ -164,7 +165,7 @@ impl Service for Store {
 /// Reads the settings. A host may start before its name server, so this waits for a name that
 /// decides which member the node is. Returns `None` if the node is stopped meanwhile.
 fn load(options: &options::Serve, stop: &Stop) -> Result<Option<Loaded>, Failure> {
-    let file = check_config::file("serve", options.config.as_deref(), options.standalone)?;
+    let file = check_config::config_file("serve", options.config.as_deref(), options.standalone)?;
     let read = |flags: &[_]| {
         let mut has_warned = false;
         while !stop.is_requested() {
@@ -198,7 +199,7 @@ fn load(options: &options::Serve, stop: &Stop) -> Result<Option<Loaded>, Failure
 
 /// Warns of a member that other hosts cannot connect to, such as `0.0.0.0:7001`. `raft init`
 /// refuses these, but older configuration files may have them, and on one host they work.
-fn warn_of_members(config: &Config) {
+fn warn_of_unreachable_members(config: &Config) {
     let addresses = config.members.iter().flat_map(|member| [&member.client, &member.peer]);
     let called = addresses.filter_map(|address| Address::read(address).ok());
     if let Some(expected) = called.filter_map(|address| address.callable().err()).next() {
@@ -224,7 +225,7 @@ fn flags(options: &options::Serve) -> Vec<(&'static str, String)> {
     flags.into_iter().filter_map(|(name, value)| Some((name, value.clone()?))).collect()
 }
 
-fn announce(config: &Config) {
+fn announce_ready(config: &Config) {
     log::info!(
         "ready: raft {}, clients at {}, peers at {}, data in {}",
         super::version(),
@@ -232,7 +233,7 @@ fn announce(config: &Config) {
         config.peer_listen,
         config.data.display()
     );
-    systemd::is_up(&format!("node {} of cluster {:016x}", config.name, config.cluster.0));
+    systemd::notify_ready(&format!("node {} of cluster {:016x}", config.name, config.cluster.0));
     listen::warn_if_exposed(config);
     listen::unlisted_addresses(config).iter().for_each(|line| log::warn!("{line}"));
 }

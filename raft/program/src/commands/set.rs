@@ -1,5 +1,5 @@
-//! `raft set`: changes a setting of the whole cluster. Must never report it before a majority has
-//! it.
+//! `raft set`: changes a cluster-wide setting. Must never report success before a majority has
+//! stored the change.
 
 use client::cluster::Cluster;
 use client::{login, status};

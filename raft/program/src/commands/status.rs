@@ -31,7 +31,7 @@ use crate::node::protection;
 use crate::options;
 use crate::terminal::screen;
 
-/// The program of each member, by the member's name. Only the member itself knows it.
+/// The program that each member runs, by member name. Only the member itself can report this.
 type Versions = BTreeMap<String, Program>;
 
 enum Program {
@@ -44,7 +44,8 @@ pub fn status(options: options::Status) -> anyhow::Result<()> {
     let mut cluster = Cluster::new(options.at.as_deref())?;
     if let Some(node) = &options.can_stop {
         return verdict::check_stop(node, || {
-            let (status, _, health) = whole_view(status::ask(&mut cluster)?, cluster.address());
+            let (status, _, health) =
+                complete_status(status::ask(&mut cluster)?, cluster.address());
             Ok((status, health))
         });
     }
@@ -74,8 +75,8 @@ pub fn status(options: options::Status) -> anyhow::Result<()> {
 fn show(cluster: &mut Cluster, options: &options::Status) -> anyhow::Result<()> {
     let asked = status::ask(cluster)?;
     let ((mut status, versions, health), open) = thread::scope(|scope| {
-        let open = scope.spawn(|| protection::open_members(&asked, None));
-        (whole_view(asked.clone(), cluster.address()), open.join().unwrap_or_default())
+        let open = scope.spawn(|| protection::unprotected_members(&asked, None));
+        (complete_status(asked.clone(), cluster.address()), open.join().unwrap_or_default())
     });
     status.troubles.extend(open);
     let (lags, kinds) = (&status.standby_lag_ms, status.kinds());
@@ -111,15 +112,20 @@ fn show(cluster: &mut Cluster, options: &options::Status) -> anyhow::Result<()> 
 }
 
 /// Completes the status of the node that answered: adds each member's own report on its role and
-/// its log, and the leader's report on the followers. Also returns the leader's verdict.
-fn whole_view(status: ClusterStatus, address: &str) -> (ClusterStatus, Versions, Option<Health>) {
+/// its log, and the leader's report on the followers. Also returns the members' versions and the
+/// leader's health verdict.
+fn complete_status(
+    status: ClusterStatus,
+    address: &str,
+) -> (ClusterStatus, Versions, Option<Health>) {
     let survey = survey::ask(&status, address, |client| Ok(version(client)));
     merge(status, survey)
 }
 
 /// Returns the verdict for the live page. `first` is the status of the node at `address`.
 pub(super) fn for_page(first: ClusterStatus, address: &str) -> serde_json::Value {
-    // The page has the versions already, and its user may lack the permission for `INFO`.
+    // Do not ask for versions: the page has them already, and its user may lack the permission for
+    // `INFO`.
     let survey = survey::ask(&first, address, |_| Ok(None));
     let (status, _, health) = merge(first, survey);
     verdict::for_page(&status, health.as_ref())
@@ -147,7 +153,7 @@ fn merge(
         let by_itself = ours.iter().find(|answer| answer.node == member.name).and_then(said);
         let by_leader = leader.and_then(said);
         let is_silent = failures.iter().all(|failure| failure.node != member.name);
-        fill(member, by_itself, by_leader, is_silent);
+        merge_member(member, by_itself, by_leader, is_silent);
     }
     status.troubles = warnings(leader.copied(), &ours, &status);
     status.troubles.extend(failures);
@@ -159,7 +165,7 @@ fn merge(
     (status, answers.into_iter().filter_map(program).collect(), health)
 }
 
-fn fill(
+fn merge_member(
     member: &mut MemberStatus,
     by_itself: Option<MemberStatus>,
     by_leader: Option<MemberStatus>,
@@ -172,7 +178,8 @@ fn fill(
             member.applied = own.applied;
             member.last = own.last;
         }
-        // The verdict stops counting such a node before the leader calls it silent.
+        // Show the node as silent already, because the health verdict stops counting it before the
+        // leader reports it as silent.
         (None, Some(seen)) if is_silent && seen.replicates == Some(false) => {
             member.role = Some("silent".into());
         }
@@ -190,7 +197,8 @@ fn fill(
     }
 }
 
-/// A node of the store names its version only in `INFO`, for which a user may lack the permission.
+/// Asks a node of the store for its version. That is only available in `INFO`, for which the user
+/// may lack the permission.
 fn version(client: &mut Client) -> Option<String> {
     Some(Info::ask(client, "server").ok()??.text("raft_version")?.to_owned())
 }
@@ -202,14 +210,15 @@ fn archives(versions: &Versions) -> impl Iterator<Item = &ArchiveStatus> {
     })
 }
 
-/// Returns a line about the member whose history reaches back furthest.
-fn reach(versions: &Versions) -> Option<String> {
+/// Returns a line that says how far back point-in-time recovery can go, on the member with the
+/// longest history.
+fn recovery_range_line(versions: &Versions) -> Option<String> {
     let reaches = versions.iter().filter_map(|(name, program)| {
         let Program::Store { disk: Some(disk), .. } = program else { return None };
         Some((disk.recoverable_from_index?, name, disk))
     });
     let (_, name, disk) = reaches.min_by_key(|(index, ..)| *index)?;
-    // Rounded up, so that `--until` takes it.
+    // Round up, so that `--until` accepts the printed time.
     let since =
         Timestamp::from_second(disk.recoverable_from_us?.div_ceil(1_000_000) as i64).ok()?;
     let ago = SignedDuration::from_secs(Timestamp::now().duration_since(since).as_secs().max(0));
@@ -222,7 +231,7 @@ fn reach(versions: &Versions) -> Option<String> {
     ))
 }
 
-/// Returns what the most advanced member says of its application.
+/// Returns the application info of the embedded member that reports the highest cluster version.
 fn application(versions: &Versions) -> Option<&Embedded> {
     let embedded = versions.values().filter_map(|program| match program {
         Program::Store { .. } => None,
@@ -231,7 +240,8 @@ fn application(versions: &Versions) -> Option<&Embedded> {
     embedded.max_by_key(|it| it.cluster_version)
 }
 
-/// Returns the status with what only each member knows of itself, such as its version.
+/// Returns the status as JSON, with the details that only each member knows about itself, such as
+/// its version.
 fn json(status: &ClusterStatus, versions: &Versions) -> serde_json::Result<serde_json::Value> {
     // These fields describe only the node that happened to answer.
     let (lifecycle, disk, protection, embedded) = (None, None, Locks::new(), None);
@@ -292,7 +302,7 @@ fn table(status: &ClusterStatus, versions: &Versions, health: Option<&Health>) -
     let application = application(versions).map_or_else(String::new, |it| {
         format!("application {:?}, version {}\n", it.application, it.cluster_version)
     });
-    let mut reach = reach(versions).unwrap_or_default();
+    let mut reach = recovery_range_line(versions).unwrap_or_default();
     reach.extend(archive_lines(archives(versions)).into_iter().map(|line| line + "\n"));
     let details = health.into_iter().flat_map(|health| verdict::details(status, health));
     let details: String = details.map(|line| line + "\n").collect();
@@ -300,7 +310,7 @@ fn table(status: &ClusterStatus, versions: &Versions, health: Option<&Health>) -
     format!("{table}\n{warnings}{application}{reach}{details}{summary}")
 }
 
-/// Returns the lines of a table, with columns as narrow as is readable.
+/// Renders a table as lines, with minimal padding.
 pub fn lines(table: &mut Table) -> Vec<String> {
     for column in table.column_iter_mut() {
         column.set_padding((0, 2));
@@ -362,7 +372,7 @@ fn summary(status: &ClusterStatus, health: Option<&Health>) -> String {
     format!("{verdict}{lease}{}", level(status))
 }
 
-/// Returns a line about the cluster's level, or an empty text if there is no higher one.
+/// Returns a line about the cluster's level, or an empty string if no upgrade is pending.
 fn level(status: &ClusterStatus) -> String {
     let Some(level) = status.level.filter(|level| *level < Level::NEWEST.0) else {
         return String::new();

@@ -1,9 +1,9 @@
-//! `raft switch`: lets the cluster take over from the server that it follows, or gives the data back.
+//! `raft switch`: completes a migration from Redis or Valkey, or rolls it back.
 
 use super::database;
 use crate::options::Switch;
 
 pub fn switch(options: Switch) -> anyhow::Result<()> {
-    database::refuse(options.at.as_deref(), false, "all databases are migrated together")?;
+    database::refuse_in_url(options.at.as_deref(), false, "all databases are migrated together")?;
     migration::switch::switch(&options.old.server()?, options.at.as_deref(), &options.how)
 }

@@ -31,14 +31,15 @@ use crate::options::{Change, Takeover};
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Time between two lines about a step that takes long.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
-/// Time without progress after which the command gives up, plus the time to copy the data.
-const PATIENCE: Duration = Duration::from_secs(30);
-/// The slowest rate at which a node is expected to copy its data, in bytes a second. It does not
-/// answer meanwhile.
-const SLOWEST_COPY: u64 = 5 << 20;
-/// Time for which a refused request is repeated. Another operator's command may have got there
-/// first, and then the next step differs.
-const REFUSAL_PATIENCE: Duration = Duration::from_secs(5);
+/// Time without progress after which the command gives up. The time to copy the data is added to
+/// it.
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);
+/// The slowest rate at which a node is expected to copy its data, in bytes per second. A node does
+/// not answer while it copies.
+const MIN_COPY_RATE: u64 = 5 << 20;
+/// How long a refused request is retried. Another operator's command may have got there first, in
+/// which case the next step changes.
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 const NO_PROGRESS: &str = "the nodes are making no progress";
 
@@ -49,10 +50,10 @@ pub fn takeover(options: Takeover) -> anyhow::Result<()> {
         Takeover { cancel: true, .. } => Goal::Cancel,
         Takeover { rejoin: true, .. } => Goal::Rejoin,
         Takeover { resume: true, .. } => Goal::Resume,
-        _ => return swap(&options),
+        _ => return planned_takeover(&options),
     };
-    let (run, hosts) = Run::begin(goal, &options.change, &options.without)?;
-    run.until_done(hosts)
+    let (run, hosts) = TakeoverRun::begin(goal, &options.change, &options.without)?;
+    run.run_until_done(hosts)
 }
 
 /// Runs `raft restore --cluster`. The source is read only after the nodes have been found.
@@ -61,10 +62,10 @@ pub(super) fn restore(
     without: &[String],
     read: impl FnOnce(&[String]) -> anyhow::Result<Replacement>,
 ) -> anyhow::Result<()> {
-    let (mut run, _) = Run::begin(Goal::Restore, change, without)?;
-    run.provide(read(&run.addresses)?);
+    let (mut run, _) = TakeoverRun::begin(Goal::Restore, change, without)?;
+    run.set_replacement(read(&run.addresses)?);
     let hosts = Hosts::at(&run.addresses);
-    run.until_done(hosts)
+    run.run_until_done(hosts)
 }
 
 /// Runs `raft recover` on the running nodes.
@@ -73,13 +74,13 @@ pub(super) fn recover(
     without: &[String],
     until: Option<Until>,
 ) -> anyhow::Result<()> {
-    let (run, hosts) = Run::begin(Goal::Recover, change, without)?;
-    Run { until, ..run }.until_done(hosts)
+    let (run, hosts) = TakeoverRun::begin(Goal::Recover, change, without)?;
+    TakeoverRun { until, ..run }.run_until_done(hosts)
 }
 
 /// Carries out a planned takeover.
-fn swap(options: &Takeover) -> anyhow::Result<()> {
-    let status = member::begin(&options.change)?;
+fn planned_takeover(options: &Takeover) -> anyhow::Result<()> {
+    let status = member::leader_status(&options.change)?;
     match login::dialer().plan_takeover(&status, options.to.as_deref())? {
         Some(plan) => member::carry_out(&options.change, &status, &plan),
         None => Ok(print::line(format!("nothing to do: {}", members::describe_voters(&status)))?),
@@ -91,8 +92,8 @@ fn refusal(why: &str, hosts: &Hosts) -> anyhow::Error {
     unchanged(Failure::new(exit::FAILED, text::plain(&with_denials(why, hosts)))).into()
 }
 
-/// Also names the nodes that refuse this process's secret or password, or have no free connection,
-/// since they look lost to the decisions.
+/// Appends to `why` the nodes that refuse this process's secret or password, or have no free
+/// connection, since the takeover logic treats them as lost.
 fn with_denials(why: &str, hosts: &Hosts) -> String {
     let denied = hosts
         .silent
@@ -102,39 +103,39 @@ fn with_denials(why: &str, hosts: &Hosts) -> String {
     format!("{why}{denied}")
 }
 
-/// A command that is under way.
-struct Run<'a> {
+/// The state of a takeover, restore or recovery that is in progress.
+struct TakeoverRun<'a> {
     change: &'a Change,
     command: Command,
-    /// Where nodes have answered at first.
+    /// The addresses at which nodes answered when the command began.
     addresses: Vec<String>,
-    patience: Duration,
+    timeout: Duration,
     /// What the operator has agreed to. While this is empty, nothing has changed.
     consents: BTreeSet<Consent>,
     begun: Instant,
-    /// The state that the nodes are sent.
+    /// The new state to upload to the nodes, for a restore or a recovery.
     replacement: Option<Replacement>,
     /// The end of the log that a recovery keeps.
     until: Option<Until>,
 }
 
-impl<'a> Run<'a> {
+impl<'a> TakeoverRun<'a> {
     fn begin(
         goal: Goal,
         change: &'a Change,
         without: &[String],
-    ) -> anyhow::Result<(Run<'a>, Hosts)> {
+    ) -> anyhow::Result<(TakeoverRun<'a>, Hosts)> {
         login::prefer_secret();
         let hosts = Hosts::find(change.at.as_deref(), goal)?;
         let without = without.iter().map(|name| name.trim().to_owned()).collect();
         let command =
             Command::new(goal, without, &hosts.facts()).map_err(|why| refusal(&why, &hosts))?;
         let size = hosts.facts().iter().map(|host| host.size).max().unwrap_or_default();
-        let run = Run {
+        let run = TakeoverRun {
             change,
             command,
             addresses: hosts.answers.iter().map(|answer| answer.address.clone()).collect(),
-            patience: PATIENCE + Duration::from_secs(size / SLOWEST_COPY),
+            timeout: PROGRESS_TIMEOUT + Duration::from_secs(size / MIN_COPY_RATE),
             consents: BTreeSet::new(),
             begun: Instant::now(),
             replacement: None,
@@ -143,13 +144,13 @@ impl<'a> Run<'a> {
         Ok((run, hosts))
     }
 
-    fn provide(&mut self, replacement: Replacement) {
-        self.patience += Duration::from_secs(replacement.source.size / SLOWEST_COPY);
+    fn set_replacement(&mut self, replacement: Replacement) {
+        self.timeout += Duration::from_secs(replacement.source.size / MIN_COPY_RATE);
         self.command.provide(replacement.source.clone());
         self.replacement = Some(replacement);
     }
 
-    fn until_done(mut self, hosts: Hosts) -> anyhow::Result<()> {
+    fn run_until_done(mut self, hosts: Hosts) -> anyhow::Result<()> {
         let result = self.take_steps(hosts);
         let has_uploaded = self.replacement.is_some() && !self.consents.is_empty();
         match result {
@@ -166,11 +167,11 @@ impl<'a> Run<'a> {
         let mut has_served = false;
         loop {
             let step = self.command.next(&hosts.facts());
-            if seen.insert(progress(&hosts)) {
+            if seen.insert(progress_fingerprint(&hosts)) {
                 advanced = Instant::now();
             }
             has_served = has_served || self.announce_service(&hosts)?;
-            let (why, patience) = match step {
+            let (why, timeout) = match step {
                 Step::Done(result) if self.consents.is_empty() => {
                     return Ok(print::line(format!("nothing left to do\ndone: {result}"))?);
                 }
@@ -178,30 +179,30 @@ impl<'a> Run<'a> {
                 Step::Blocked(why) | Step::Unanswered(why)
                     if hosts.answers.len() < self.addresses.len() =>
                 {
-                    (why, self.patience)
+                    (why, self.timeout)
                 }
                 Step::Unanswered(why) => {
                     let found = Hosts::find(self.change.at.as_deref(), self.command.goal())?;
                     let new = found.answers.iter().filter(|it| hosts.named(it.name()).is_none());
                     self.addresses.extend(new.map(|answer| answer.address.clone()));
-                    (with_denials(&why, &found), REFUSAL_PATIENCE)
+                    (with_denials(&why, &found), REFUSAL_TIMEOUT)
                 }
                 Step::Blocked(why) if self.consents.is_empty() => {
                     return Err(refusal(&why, &hosts));
                 }
-                Step::Blocked(why) => (why, REFUSAL_PATIENCE),
-                Step::Wait(event) => (format!("still waiting until {event}"), self.patience),
+                Step::Blocked(why) => (why, REFUSAL_TIMEOUT),
+                Step::Wait(event) => (format!("still waiting until {event}"), self.timeout),
                 Step::Read(names) => {
-                    self.provide(Replacement::of_survivors(&names, &hosts, self.until)?);
+                    self.set_replacement(Replacement::from_survivors(&names, &hosts, self.until)?);
                     (advanced, reported) = (Instant::now(), Instant::now());
-                    (NO_PROGRESS.to_owned(), self.patience)
+                    (NO_PROGRESS.to_owned(), self.timeout)
                 }
                 Step::Upload(plan, names) => {
                     if !self.upload(&plan, &names, &hosts)? {
                         return Ok(());
                     }
                     (advanced, reported) = (Instant::now(), Instant::now());
-                    (NO_PROGRESS.to_owned(), self.patience)
+                    (NO_PROGRESS.to_owned(), self.timeout)
                 }
                 Step::Order(orders) => {
                     let agreed = self.consents.len();
@@ -212,12 +213,12 @@ impl<'a> Run<'a> {
                         (advanced, reported) = (Instant::now(), Instant::now());
                     }
                     match send(orders, &hosts) {
-                        Ok(()) => (NO_PROGRESS.to_owned(), self.patience),
-                        Err(why) => (why, REFUSAL_PATIENCE),
+                        Ok(()) => (NO_PROGRESS.to_owned(), self.timeout),
+                        Err(why) => (why, REFUSAL_TIMEOUT),
                     }
                 }
             };
-            if advanced.elapsed() >= patience {
+            if advanced.elapsed() >= timeout {
                 let text = text::plain(&format!("{why}. See `raft status` and the nodes' logs"));
                 return Err(Failure::new(exit::UNAVAILABLE, text).into());
             }
@@ -233,7 +234,8 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Sends the state to these nodes once the operator has agreed to the plan. Returns whether so.
+    /// Asks the operator to confirm the plan, and then uploads the state to the named nodes.
+    /// Returns `false` if the operator declines.
     fn upload(&mut self, plan: &Plan, names: &[String], hosts: &Hosts) -> anyhow::Result<bool> {
         if !self.confirm(vec![prompt::explain_plan(plan, hosts, self.replacement.as_ref())])? {
             return Ok(false);
@@ -245,7 +247,8 @@ impl<'a> Run<'a> {
         Ok(true)
     }
 
-    /// Shows and asks for what goes beyond what the operator has agreed to.
+    /// Shows the steps that the operator has not agreed to yet, and asks for confirmation. Returns
+    /// whether to proceed.
     fn confirm(&mut self, explained: Vec<(Consent, Vec<String>)>) -> anyhow::Result<bool> {
         let (before, mut must_ask) = (self.consents.len(), false);
         for (consent, lines) in explained {
@@ -272,12 +275,12 @@ impl<'a> Run<'a> {
         Err(Failure::new(exit::FAILED, "the command is unfinished; see `raft status`").into())
     }
 
-    /// Tells the operator when clients can use a new cluster, and returns whether it has.
+    /// Prints a message if the new cluster is serving clients, and returns whether it is.
     fn announce_service(&self, hosts: &Hosts) -> anyhow::Result<bool> {
-        let is_founding = self.consents.iter().any(|it| matches!(it, Consent::Successor(_)));
+        let is_bootstrapping = self.consents.iter().any(|it| matches!(it, Consent::Successor(_)));
         let is_successor = |host: &&Host| {
             self.command.planned() == Some(host.cluster)
-                || (is_founding && host.superseded.contains(&self.command.cluster()))
+                || (is_bootstrapping && host.superseded.contains(&self.command.cluster()))
         };
         let facts = hosts.facts();
         let Some(leader) = facts.iter().filter(is_successor).find(|host| host.serves) else {
@@ -296,7 +299,7 @@ impl<'a> Run<'a> {
 
 fn send(orders: Vec<(String, Request)>, hosts: &Hosts) -> Result<(), String> {
     orders.into_iter().try_for_each(|(name, request)| {
-        hosts.order(&name, request).map_err(|why| {
+        hosts.send_request(&name, request).map_err(|why| {
             format!("node {name}: {why}. If this persists, stop the node, and add --without {name}")
         })
     })
@@ -304,7 +307,7 @@ fn send(orders: Vec<(String, Request)>, hosts: &Hosts) -> Result<(), String> {
 
 /// Returns a description of the nodes that changes when a takeover advances, but not when clients
 /// write or elections fail.
-fn progress(hosts: &Hosts) -> String {
+fn progress_fingerprint(hosts: &Hosts) -> String {
     let states = hosts.facts().into_iter().map(|it| (it.cluster, it.members, it.marks, it.serves));
     let rows = hosts.states().flat_map(|state| &state.status.members);
     let sent = rows.filter_map(|row| Some(row.snapshot.as_ref()?.bytes));

@@ -1,4 +1,5 @@
-//! `raft transfer`: lets another node lead. Must never report it before that node leads.
+//! `raft transfer`: transfers leadership to another node. Must never report success before that
+//! node is the leader.
 
 use client::cluster::Cluster;
 use client::{login, status};

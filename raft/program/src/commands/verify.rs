@@ -1,5 +1,5 @@
-//! `raft verify`: has all nodes compare their data and read their files now. Must never call a
-//! cluster well of which a member has not answered.
+//! `raft verify`: makes all nodes compare their data and scrub their files now. Must never report a
+//! cluster as healthy if a member has not answered.
 
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;

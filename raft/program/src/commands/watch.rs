@@ -1,5 +1,5 @@
-//! `raft watch`: prints the feed of changes, and goes on at another node when its own dies. Must
-//! never leave a change out in silence.
+//! `raft watch`: prints the change feed, and fails over to another node if its node dies. Must
+//! never skip a change silently.
 
 use std::os::unix::ffi::OsStrExt;
 use std::time::Duration;
@@ -13,25 +13,26 @@ use super::database;
 use crate::options;
 
 /// Milliseconds that one request waits for a change.
-const BLOCK: &str = "2000";
+const BLOCK_MILLIS: &str = "2000";
 
-/// Time after which a node counts as silent. It is longer than a usual `client.timeout` and a wait.
+/// Time after which a node counts as unresponsive. It exceeds a typical `client.timeout` plus the
+/// blocking time of a request.
 const TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Pause before the next try while no node serves.
-const PAUSE: Duration = Duration::from_millis(100);
+/// Delay between retries while no node is available.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Runs the subcommand.
 pub fn watch(options: options::Watch) -> anyhow::Result<()> {
     let mut cluster = Cluster::new(options.at.as_deref())?.with_timeout(TIMEOUT);
-    let database = database::named(options.at.as_deref());
+    let database = database::from_url(options.at.as_deref());
     let mut cursor = options.from.map_or(b"$".to_vec(), |from| from.trim().into());
     let mut left = options.count.map_or(usize::MAX, usize::from);
     let (mut has_begun, mut is_interrupted) = (false, false);
     while left > 0 {
         let mut words = vec![b"RAFT.CHANGES", &cursor[..], b"MATCH", options.pattern.as_bytes()];
         // The first request turns `$` into a cursor at once, so that a lost reply loses no change.
-        words.extend([&b"BLOCK"[..], BLOCK.as_bytes()].into_iter().filter(|_| has_begun));
+        words.extend([&b"BLOCK"[..], BLOCK_MILLIS.as_bytes()].into_iter().filter(|_| has_begun));
         let mut changes = match ask(&mut cluster, &words) {
             Ok((next, changes)) => {
                 if !has_begun {
@@ -41,55 +42,56 @@ pub fn watch(options: options::Watch) -> anyhow::Result<()> {
                 (cursor, has_begun, is_interrupted) = (next, true, false);
                 changes
             }
-            Err(Interruption::Passing(failure)) if has_begun => {
+            Err(FeedError::Transient(failure)) if has_begun => {
                 if !std::mem::replace(&mut is_interrupted, true) {
                     logging::say(&format!("raft: {failure}; trying again"));
                 }
-                std::thread::sleep(PAUSE);
+                std::thread::sleep(RETRY_DELAY);
                 continue;
             }
-            Err(Interruption::Passing(failure) | Interruption::Lasting(failure)) => {
+            Err(FeedError::Transient(failure) | FeedError::Permanent(failure)) => {
                 return Err(failure.into());
             }
         };
-        changes.retain(|change| database.is_none_or(|number| !is_outside(change, number)));
+        changes
+            .retain(|change| database.is_none_or(|number| !is_in_other_database(change, number)));
         for change in changes.iter().take(left) {
-            print::line(line(change).ok_or_else(|| foreign(cluster.address()))?)?;
+            print::line(line(change).ok_or_else(|| unsupported_error(cluster.address()))?)?;
         }
         left = left.saturating_sub(changes.len());
     }
     Ok(())
 }
 
-enum Interruption {
-    /// Another node, or a later try, may do better.
-    Passing(Failure),
-    Lasting(Failure),
+enum FeedError {
+    /// A retry may succeed, later or at another node.
+    Transient(Failure),
+    Permanent(Failure),
 }
 
 /// Returns the next cursor, and the changes before it.
-fn ask(cluster: &mut Cluster, words: &[&[u8]]) -> Result<(Vec<u8>, Vec<Reply>), Interruption> {
+fn ask(cluster: &mut Cluster, words: &[&[u8]]) -> Result<(Vec<u8>, Vec<Reply>), FeedError> {
     let reply = cluster.call(words).map_err(|error| match error.is_denial() {
-        true => Interruption::Lasting(error.failure()),
-        false => Interruption::Passing(error.failure()),
+        true => FeedError::Permanent(error.failure()),
+        false => FeedError::Transient(error.failure()),
     })?;
     let (address, is_unavailable) = (cluster.address().to_owned(), reply.is_unavailable());
     let said = |code, error: &str| Failure::new(code, format!("{address}: {}", text::plain(error)));
     match reply {
         Reply::Array(parts) => match <[Reply; 2]>::try_from(parts) {
             Ok([Reply::Bulk(next), Reply::Array(changes)]) => Ok((next, changes)),
-            _ => Err(Interruption::Lasting(foreign(&address))),
+            _ => Err(FeedError::Permanent(unsupported_error(&address))),
         },
         Reply::Error(error) if is_unavailable || error.starts_with("TRYAGAIN") => {
             cluster.leave_node();
-            Err(Interruption::Passing(said(exit::UNAVAILABLE, &error)))
+            Err(FeedError::Transient(said(exit::UNAVAILABLE, &error)))
         }
-        Reply::Error(error) => Err(Interruption::Lasting(said(exit::FAILED, &error))),
-        _ => Err(Interruption::Lasting(foreign(&address))),
+        Reply::Error(error) => Err(FeedError::Permanent(said(exit::FAILED, &error))),
+        _ => Err(FeedError::Permanent(unsupported_error(&address))),
     }
 }
 
-fn is_outside(change: &Reply, database: u8) -> bool {
+fn is_in_other_database(change: &Reply, database: u8) -> bool {
     let Reply::Array(parts) = change else { return false };
     matches!(parts.get(2), Some(Reply::Integer(number)) if *number != i64::from(database))
 }
@@ -105,6 +107,6 @@ fn line(change: &Reply) -> Option<String> {
     Some(if let Reply::Bulk(key) = key { format!("{head} {}", text::quoted(key)) } else { head })
 }
 
-fn foreign(address: &str) -> Failure {
+fn unsupported_error(address: &str) -> Failure {
     Failure::new(exit::FAILED, format!("{address} has no change feed: is it a Raft node?"))
 }

@@ -1,4 +1,5 @@
-//! `raft web`: serves the live page of a cluster until it is ended. Must never change the cluster.
+//! `raft web`: serves the live page of a cluster until it is interrupted. Must never change the
+//! cluster.
 
 pub(super) mod verdicts;
 
@@ -17,12 +18,12 @@ use servers::net::dns;
 
 use crate::options;
 
-/// Where the page is served unless the user says otherwise.
-pub const LOOPBACK: &str = "127.0.0.1:0";
+/// The default listen address of the page.
+pub const DEFAULT_LISTEN_ADDRESS: &str = "127.0.0.1:0";
 
 /// Runs the subcommand.
 pub fn web(options: options::Web) -> anyhow::Result<()> {
-    let listen = options.listen.as_deref().unwrap_or(LOOPBACK);
+    let listen = options.listen.as_deref().unwrap_or(DEFAULT_LISTEN_ADDRESS);
     // Without a port, the system chooses one.
     let host = Address::read_at(listen, 1).ok().filter(|_| Address::read(listen).is_err());
     let listen = &host.map_or(listen.to_owned(), |host| host.with_port(0).to_string());
@@ -33,7 +34,8 @@ pub fn web(options: options::Web) -> anyhow::Result<()> {
     signals::end_at_first()?;
     let mut cluster = Cluster::new(options.at.as_deref())?;
     let first = status::ask(&mut cluster)?;
-    // Through a tunnel, a node has another address than the one that the members know.
+    // Record the addresses that were given: through a tunnel, they differ from those that the
+    // members know.
     let mut nodes = BTreeMap::from([(first.node, cluster.address().to_owned())]);
     for _ in 1..cluster.addresses().len() {
         cluster.leave_node();
@@ -43,21 +45,21 @@ pub fn web(options: options::Web) -> anyhow::Result<()> {
     drop(cluster);
     let collector = Collector::start(first.cluster, nodes);
     let url = page::serve(listen, collector.clone(), None)?;
-    verdicts::supply(&collector);
+    verdicts::start_updating(&collector);
     print::line(open(&url))?;
     loop {
         thread::park();
     }
 }
 
-/// Opens a page in the browser, if a person is at a desktop. Returns the line that tells its address.
+/// Opens the page in the browser, if the user is at a desktop. Returns a line that shows its URL.
 pub fn open(url: &str) -> String {
-    if let Some(program) = crate::os::opener()
+    if let Some(program) = crate::os::browser_command()
         && io::stdout().is_terminal()
     {
         let mut opener = Command::new(program);
         opener.arg(url).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        thread::spawn(move || opener.status()); // if that fails, there is the line
+        thread::spawn(move || opener.status()); // if this fails, the user still sees the URL
     }
     format!("the page is at {url}")
 }

@@ -19,10 +19,10 @@ pub fn leader(options: options::Why) -> anyhow::Result<()> {
 
 /// Runs `raft why-no-leader`.
 pub fn no_leader(options: options::Why) -> anyhow::Result<()> {
-    let Answers { status, accounts, shape } = ask(options.at.as_deref())?;
+    let Answers { status, accounts, traits } = ask(options.at.as_deref())?;
     if let Some(leader) = &status.leader {
         return Ok(print::line(format!("node {leader} leads, in term {}", status.term))?);
     }
-    why_no_leader(&accounts, &status, &shape).iter().try_for_each(print::line)?;
+    why_no_leader(&accounts, &status, &traits).iter().try_for_each(print::line)?;
     Ok(())
 }

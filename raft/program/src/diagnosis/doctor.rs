@@ -26,9 +26,10 @@ use super::survey::{self, NoAnswer, Survey};
 
 /// Maximum time to wait for a reply. A node that runs long commands must not look dead.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Number of items that are first read of a record besides its frames, for the steps of elections.
-const STEPS: u64 = 20;
-/// How far a diagnosis for the live page looks back.
+/// Number of items beyond the expected frames to read from a node's record at first, to allow for
+/// election events.
+const EXTRA_RECORD_ITEMS: u64 = 20;
+/// The period that a diagnosis for the live page covers.
 const PAGE_PERIOD: Duration = Duration::from_secs(30);
 
 /// Collects the evidence of the last `period` from all members. `first` is the status of the node at
@@ -71,16 +72,17 @@ fn gather(first: ClusterStatus, address: &str, period: Duration) -> Evidence {
 fn measure(client: &mut Client, period: Duration) -> Result<Measurements, NoAnswer> {
     let mut refusal = None;
     let traffic = survey::json(client, &format!("RAFT.TRAFFIC {}", period.as_secs()));
-    let mut seconds: Vec<Second> = unless_refused(traffic, &mut refusal)?;
-    let mut frames = unless_refused(frames(client, period), &mut refusal)?;
+    let mut seconds: Vec<Second> = empty_if_refused(traffic, &mut refusal)?;
+    let mut frames = empty_if_refused(frames(client, period), &mut refusal)?;
     seconds.retain(|it| Duration::from_micros(it.ago) <= period);
     frames.retain(|it| Duration::from_micros(it.ago) <= period);
     Ok(Measurements { frames, seconds, refusal })
 }
 
-/// Embedded nodes lack `RAFT.TRAFFIC`, and answer `ERR`. Any other error is kept, and so
-/// is that of a full node, which then closes the connection.
-fn unless_refused<T>(
+/// Turns an error reply into an empty result. `ERR` is ignored, since embedded nodes lack
+/// `RAFT.TRAFFIC`. Any other error is stored in `refusal`, as is the error of a node at its client
+/// limit, which then closes the connection.
+fn empty_if_refused<T>(
     answer: Result<Vec<T>, NoAnswer>,
     refusal: &mut Option<String>,
 ) -> Result<Vec<T>, NoAnswer> {
@@ -110,7 +112,7 @@ struct Record {
 fn frames(client: &mut Client, period: Duration) -> Result<Vec<Frame>, NoAnswer> {
     let mut read = |from: u64| survey::json::<Record>(client, &format!("RAFT.RECORD {from}"));
     let Record { next: end, clocks: [now, _], .. } = read(i64::MAX.unsigned_abs())?;
-    let mut count = period.as_secs() + STEPS;
+    let mut count = period.as_secs() + EXTRA_RECORD_ITEMS;
     loop {
         let first = end.saturating_sub(count).max(1);
         let (mut from, mut frames, mut has_lost) = (Some(first), Vec::new(), false);
@@ -121,7 +123,8 @@ fn frames(client: &mut Client, period: Duration) -> Result<Vec<Frame>, NoAnswer>
             (from, has_lost) = (more.then_some(next), has_lost || lost > 0);
         }
         if first == 1 && !has_lost {
-            // Clients that come before a node's first leader wait for its start, not for a fault.
+            // Ignore the latency before a node's first leader: those clients waited for its
+            // startup, not because of a fault.
             let starting = frames.iter().take_while(|it| it.stand.leader.is_none()).count() + 1;
             frames.iter_mut().take(starting).for_each(|it| it.felt = Default::default());
         }

@@ -1,5 +1,5 @@
-//! Explains how an election ended, from what the nodes that answer remember. Must never claim more
-//! than they say.
+//! Explains the outcome of an election, from the histories of the nodes that answer. Must never
+//! claim more than those histories show.
 
 pub mod sentences;
 
@@ -12,31 +12,32 @@ use client::info::Info;
 use client::status::{self, ClusterStatus, TroubleStatus};
 use messages::NodeKind;
 
-use self::sentences::{Shape, why_leader, why_no_leader};
+use self::sentences::{ClusterTraits, why_leader, why_no_leader};
 use super::link_faults;
 use super::survey::{self, NoAnswer, Survey};
 
 /// Tells why the cluster of the node at this address has its leader, or why it has none.
 pub fn explain(address: &str) -> anyhow::Result<String> {
-    let Answers { status, accounts, shape } = ask(Some(address))?;
-    let lines =
-        why_leader(&accounts, &status).unwrap_or_else(|| why_no_leader(&accounts, &status, &shape));
+    let Answers { status, accounts, traits } = ask(Some(address))?;
+    let lines = why_leader(&accounts, &status)
+        .unwrap_or_else(|| why_no_leader(&accounts, &status, &traits));
     Ok(lines.join("\n"))
 }
 
-/// What the members answer.
+/// The members' statuses and election histories.
 pub struct Answers {
-    /// The status of one that knows the leader, if any does, with the warnings of all.
+    /// The newest status, preferably from a node that knows the leader, with the warnings of all
+    /// nodes.
     pub status: ClusterStatus,
     pub accounts: Vec<Account>,
-    pub shape: Shape,
+    pub traits: ClusterTraits,
 }
 
 impl Answers {
     /// Tells why the cluster has no leader, unless it has one.
     pub fn why_no_leader(&self) -> Option<String> {
-        let Answers { status, accounts, shape } = self;
-        status.leader.is_none().then(|| why_no_leader(accounts, status, shape).join("\n"))
+        let Answers { status, accounts, traits } = self;
+        status.leader.is_none().then(|| why_no_leader(accounts, status, traits).join("\n"))
     }
 }
 
@@ -59,17 +60,18 @@ pub fn ask_members(first: ClusterStatus, address: &str) -> Answers {
     if !statuses.iter().any(|status| status.node == first.node) {
         statuses.push(first);
     }
-    let shape = Shape {
+    let traits = ClusterTraits {
         recovering,
         has_standbys: kinds.values().any(|kind| *kind == NodeKind::Standby),
         transports_differ: link_faults::transports_differ(&statuses),
     };
     let warnings: Vec<TroubleStatus> =
         statuses.iter().flat_map(|status| status.troubles.clone()).chain(failures).collect();
-    // What an old leader says is over when another one has been elected.
+    // Use the status with the highest term, since a former leader's view is obsolete once another
+    // has been elected.
     let newest = statuses.into_iter().max_by_key(|status| (status.term, status.leader.is_some()));
     let status = ClusterStatus { troubles: warnings, ..newest.expect("at least the first") };
-    Answers { status, accounts, shape }
+    Answers { status, accounts, traits }
 }
 
 /// Returns a node's history, and whether it is recovering.

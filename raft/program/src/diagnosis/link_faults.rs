@@ -1,5 +1,5 @@
-//! Why one node cannot reach another, and the remedy for each cause. Nodes of all versions state the
-//! cause only in the text of their warnings, so it is recognized there.
+//! Classifies why one node cannot reach another, and gives the remedy for each cause. Nodes of all
+//! versions state the cause only in the text of their warnings, so it is parsed from there.
 
 use std::collections::BTreeSet;
 
@@ -20,8 +20,8 @@ pub enum LinkFault {
     Network,
 }
 
-/// The words that reveal each cause. The first match counts.
-const SIGNS: [(&str, LinkFault); 10] = [
+/// The phrases in a warning that identify each cause. The first match wins.
+const PHRASES: [(&str, LinkFault); 10] = [
     ("cannot be looked up", LinkFault::Unresolved),
     ("nothing listens at", LinkFault::NotListening),
     ("nobody answers at", LinkFault::Network),
@@ -35,10 +35,11 @@ const SIGNS: [(&str, LinkFault); 10] = [
 ];
 
 impl LinkFault {
-    /// Returns the cause in the reason that a node gives. A node with another transport shows several
-    /// symptoms, so the statuses of the nodes decide that.
+    /// Classifies the reason that a node gives for a failing link. A transport mismatch has several
+    /// symptoms, so it is detected from the nodes' statuses instead, and passed as
+    /// `transports_differ`.
     pub fn of(reason: &str, transports_differ: bool) -> LinkFault {
-        let sign = SIGNS.iter().find(|(words, _)| reason.contains(words));
+        let sign = PHRASES.iter().find(|(words, _)| reason.contains(words));
         match sign.map_or(LinkFault::Network, |(_, fault)| *fault) {
             LinkFault::Rejected | LinkFault::OtherProgram | LinkFault::Network
                 if transports_differ =>
@@ -96,7 +97,7 @@ pub fn refuses_secret(warning: &TroubleStatus) -> bool {
     warning.kind == "error" && LinkFault::of(&warning.text, false) == LinkFault::Secret
 }
 
-/// Returns the nodes that a `no-leader` warning misses, each with the reason.
+/// Returns the nodes that a `no-leader` warning lists as unreachable, each with the reason.
 pub fn missed_by(warning: &TroubleStatus) -> impl Iterator<Item = (&str, &str)> {
     let text = if warning.kind == "no-leader" { &*warning.text } else { "" };
     text.split("; node ").skip(1).filter_map(|part| part.split_once(": "))

@@ -8,8 +8,8 @@ use client::status::{ClusterStatus, TroubleStatus};
 use console::text;
 use states::WallTime;
 
-/// The kinds of warnings that all nodes report alike.
-const OF_CLUSTER: [&str; 3] = ["link", archives::SILENT, archives::FAILING];
+/// The kinds of warnings that concern the whole cluster, and that all nodes report alike.
+const CLUSTER_WIDE_KINDS: [&str; 3] = ["link", archives::SILENT, archives::FAILING];
 
 /// Returns the problems that any node reports, each once. The leader's reports come first, so other
 /// nodes' reports on the same problem are left out.
@@ -26,7 +26,9 @@ pub fn warnings(
             match &warning.about {
                 Some(_) => is_same && known.about == warning.about,
                 None => {
-                    is_same && (known.node == warning.node || OF_CLUSTER.contains(&&*warning.kind))
+                    is_same
+                        && (known.node == warning.node
+                            || CLUSTER_WIDE_KINDS.contains(&&*warning.kind))
                 }
             }
         };
@@ -37,8 +39,8 @@ pub fn warnings(
     found
 }
 
-/// Returns one report for each archive. Nodes that were away may have older ones, so a report that
-/// the archive is broken counts first.
+/// Returns the newest report for each archive. A node that was down may have an outdated report, so
+/// a report that the archive is broken takes precedence.
 pub fn newest_reports<'a>(all: impl Iterator<Item = &'a ArchiveStatus>) -> Vec<&'a ArchiveStatus> {
     let mut all = Vec::from_iter(all);
     all.sort_by_key(|it| (&it.place, it.restorable_us.map(|[_, to]| Reverse(to))));
@@ -46,7 +48,7 @@ pub fn newest_reports<'a>(all: impl Iterator<Item = &'a ArchiveStatus>) -> Vec<&
     all
 }
 
-/// Says for each archive from when to when it can be restored.
+/// Returns a line for each archive with the time range that it can restore.
 pub fn archive_lines<'a>(all: impl Iterator<Item = &'a ArchiveStatus>) -> Vec<String> {
     let line = |report: &ArchiveStatus| {
         let place = text::plain(&report.place);

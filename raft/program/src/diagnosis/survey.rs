@@ -13,7 +13,7 @@ use client::{Client, Reply, login};
 use serde::de::DeserializeOwned;
 use servers::net::dns;
 
-/// Maximum time to wait for a member. A slower one counts as silent.
+/// Maximum time to wait for a member, after which it counts as silent.
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// The kind of warning for a member that answers with an error.
 pub const ERROR: &str = "error";
@@ -24,13 +24,14 @@ const OUT_OF_REACH: &str = "out-of-reach";
 /// The kind of warning for a member that is too old to be understood.
 const OUTDATED: &str = "outdated";
 
-/// What the members have answered.
+/// The replies of all members to a survey.
 pub struct Survey<T> {
-    /// The status of each that has told it, with its further answer.
+    /// The status of each member that answered, with its reply to the additional request.
     pub answers: Vec<(ClusterStatus, T)>,
-    /// Why others have not, unless they are simply down or silent.
+    /// The errors of the other members, excluding those that are merely down or silent.
     pub failures: Vec<TroubleStatus>,
-    /// The status of the newest term's leader, if that has answered, be it through another node.
+    /// The status of the leader of the newest term, if it has answered directly or through another
+    /// node.
     pub leader: Option<ClusterStatus>,
     /// That leader's verdict on the cluster.
     pub health: Option<Health>,
@@ -38,7 +39,8 @@ pub struct Survey<T> {
     pub kinds: Kinds,
 }
 
-/// Asks the members of `first`, which came from `address`, for their status and for `more`.
+/// Asks each member listed in `first`, the status of the node at `address`, for its own status.
+/// Then calls `more` on the same connection.
 pub fn ask<T: Send>(
     first: &ClusterStatus,
     address: &str,
@@ -56,7 +58,8 @@ pub fn ask_within<T: Send>(
 ) -> Survey<T> {
     let status_at = |address: &str| status_at(address, timeout);
     let ask = |member: &MemberStatus| {
-        // Through a tunnel or in protected mode, a node may answer only where it was found.
+        // Try the original address first: through a tunnel or in protected mode, the node may
+        // answer only there.
         let found = (member.name == first.node).then(|| status_at(address).ok()).flatten();
         let found = found.filter(|(status, ..)| status.node == member.name);
         let (status, mut client) = found.map_or_else(|| status_at(&member.address), Ok)?;
@@ -90,7 +93,8 @@ pub fn ask_within<T: Send>(
         let forwarded = login::dialer().ask_for_leader(address, 2 * timeout).ok();
         forwarded.filter(|leader| leader.cluster == first.cluster && leader.term >= first.term)
     });
-    // If others answer, silence more likely means a failure that the leader has yet to notice.
+    // Blame this host's network only if just one node answered. If others answer too, silence more
+    // likely means a failure that the leader has yet to notice.
     if let (Some(leader), [_]) = (&leader, &answers[..]) {
         let is_healthy = |member: &&MemberStatus| {
             leader.members.iter().any(|it| it.name == member.name && it.replicates == Some(true))
@@ -127,7 +131,8 @@ pub fn line(warning: &TroubleStatus) -> String {
     console::text::plain(&format!("node {} {verb}: {}", warning.node, warning.text))
 }
 
-/// The kind and the text of a failure, if there is more to say than that the node is silent.
+/// Why a node gave no usable answer: the kind and text of a warning, or `None` if it was merely
+/// silent.
 pub type NoAnswer = Option<(&'static str, String)>;
 
 /// Returns a node's status and the open connection.
@@ -153,7 +158,8 @@ pub fn json<T: DeserializeOwned>(client: &mut Client, command: &str) -> Result<T
 }
 
 fn bulk(client: &mut Client, command: &str) -> Result<Vec<u8>, NoAnswer> {
-    // A node that refuses a connection has replied, and closed it, before it is asked.
+    // Ignore send errors: a node that refuses a connection sends its error and closes it before it
+    // is asked.
     let _ = client.send(&Vec::from_iter(command.split(' ')));
     match client.receive() {
         Ok(Reply::Bulk(bytes)) => Ok(bytes),

@@ -38,24 +38,24 @@ use store::capacity::{Policy, Setting, VoterReport};
 use store::users::mirror::Mirror;
 use tokio::sync::watch;
 
-use self::backend::Clients;
+use self::backend::NodeBackend;
 use self::stored_users::StoredUsers;
 use super::{defrag, listen, memory_trimming, memory_watch};
 use crate::os::ram;
 
-/// Time without data from a client after which the system checks whether it is still there. These
-/// checks also keep the connection alive in load balancers, of which some drop it after 240 s.
-const SILENCE: Duration = Duration::from_secs(60);
-/// Number of unanswered checks after which the system closes a client's connection.
-const ASKED: u32 = 3;
-/// Interval of the checks whether a silent client is still there.
-const ASKED_EVERY: Duration = Duration::from_secs(100);
+/// Idle time after which TCP keepalive probes are sent to a client. They also keep the connection
+/// alive in load balancers, some of which drop it after 240 s.
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
+/// Number of unanswered keepalive probes after which the system closes a client's connection.
+const KEEPALIVE_PROBES: u32 = 3;
+/// Interval between keepalive probes to a silent client.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(100);
 /// Interval at which a stopping node checks whether the last clients have their replies.
-const LAST_CLIENTS: Duration = Duration::from_millis(2);
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// Starts the node that the configuration describes. Its data directory must have been initialized
-/// before. Listens for clients before other nodes can hear of this one. `warning` lasts as long as
-/// the node. `machine` may wrap the store.
+/// Starts the node that the configuration describes, whose data directory must already be
+/// initialized. It listens for clients before other nodes can learn of it. `warning` is reported
+/// for as long as the node runs. `machine` may wrap the store.
 pub fn start_store<M: StateMachine + 'static>(
     config: Config,
     start: &Start,
@@ -73,7 +73,7 @@ pub fn start_store<M: StateMachine + 'static>(
     let store = Store::mirrored(users.clone());
     let (events, machine) = (store.events(), machine(store));
     let server = server_settings(config, identity, users, security);
-    let listener = ports::for_clients(config, notice_vanished)?;
+    let listener = ports::for_clients(config, enable_keepalive)?;
     if let Some(system) = storage::needs_room_to_overwrite(&config.data) {
         log::warn!(
             "{} is on {system}, which needs free space even to overwrite data: if it fills up, \
@@ -85,7 +85,7 @@ pub fn start_store<M: StateMachine + 'static>(
     let told = if sentinel.is_some() { config.sentinel_for_others() } else { OFF.to_owned() };
     let sentinel = sentinel.map(|claimed| (claimed, config.sentinel_name.clone()));
     let http = listen::for_http(&config.http_listen)?;
-    let (host, timeout, mode) = (host(config), config.client_timeout, config.mode);
+    let (host, timeout, mode) = (voter_report(config), config.client_timeout, config.mode);
     let listed = config.members.len();
     let process = redis_server::Process {
         log_level: config.log_level,
@@ -99,7 +99,8 @@ pub fn start_store<M: StateMachine + 'static>(
     let is_wildcard =
         config.client_listen.parse().is_ok_and(|at: SocketAddr| at.ip().is_unspecified());
     let lacks_address = config.is_standalone && is_wildcard;
-    // Only the lifecycle, which also takes the requests for takeovers, can restart the node.
+    // Only a node that is run by the lifecycle driver can be restarted, and only that driver
+    // accepts takeover requests.
     let first_dispute_stage = if takeover.is_some() { Dispute::Found } else { Dispute::Lasting };
     let admin =
         node_settings::admin_settings(config, identity, security, &Application::Store, takeover);
@@ -112,8 +113,8 @@ pub fn start_store<M: StateMachine + 'static>(
         let explaining = Arc::clone(&admin);
         let server = Rc::new(server.explained_by(move |outcome| explaining.explain(outcome)));
         let warning = warning.map(|warning| (warning, clock::now()));
-        let clients = Clients { admin, server, stored_users, warning };
-        serve_clients(listener, sentinel, http, clients, allowance)
+        let backend = NodeBackend { admin, server, stored_users, warning };
+        serve_clients(listener, sentinel, http, backend, allowance)
     };
     let mut settings = node_settings::node_settings(
         config,
@@ -132,11 +133,12 @@ pub fn start_store<M: StateMachine + 'static>(
 
 /// Returns how many bytes of data the node's memory allows.
 pub fn capacity(config: &Config) -> u64 {
-    VoterReport { memory: Allowance::of(config).memory(ram()), ..host(config) }.safe_limit()
+    VoterReport { memory: Allowance::of(config).memory(ram()), ..voter_report(config) }.safe_limit()
 }
 
-/// Returns what the node tells the cluster of its memory. A default states nothing.
-fn host(config: &Config) -> VoterReport {
+/// Returns the memory settings that the node reports to the cluster. Settings at their defaults are
+/// omitted.
+fn voter_report(config: &Config) -> VoterReport {
     let bytes = Some(config.maxmemory).filter(|bytes| *bytes > 0);
     let policy = Policy::named(config.maxmemory_policy.as_bytes()).filter(|policy| policy.evicts());
     VoterReport { memory: config.memory, configured: Setting { bytes, policy } }
@@ -173,13 +175,13 @@ fn server_settings(
     }
 }
 
-/// Makes the system close connections to clients whose host has vanished. Accepted connections
-/// inherit these options from the listener; on macOS, all but the time of silence.
-fn notice_vanished(listener: &TcpListener) -> io::Result<()> {
+/// Enables TCP keepalive, so that connections to clients whose host has vanished are closed.
+/// Accepted connections inherit these options from the listener, except for the idle time on macOS.
+fn enable_keepalive(listener: &TcpListener) -> io::Result<()> {
     sockopt::set_socket_keepalive(listener, true)?;
-    sockopt::set_tcp_keepidle(listener, SILENCE)?;
-    sockopt::set_tcp_keepintvl(listener, ASKED_EVERY)?;
-    sockopt::set_tcp_keepcnt(listener, ASKED)?;
+    sockopt::set_tcp_keepidle(listener, KEEPALIVE_IDLE)?;
+    sockopt::set_tcp_keepintvl(listener, KEEPALIVE_INTERVAL)?;
+    sockopt::set_tcp_keepcnt(listener, KEEPALIVE_PROBES)?;
     Ok(())
 }
 
@@ -188,10 +190,10 @@ async fn serve_clients(
     claimed: Claimed,
     sentinel: Option<(Claimed, String)>,
     http: Option<Claimed>,
-    clients: Clients,
+    backend: NodeBackend,
     allowance: Allowance,
 ) {
-    let mailbox = clients.admin.mailbox.clone();
+    let mailbox = backend.admin.mailbox.clone();
     let listeners = match claimed.listen() {
         Ok(listeners) => listeners,
         Err(error) => {
@@ -199,47 +201,47 @@ async fn serve_clients(
             return mailbox.stop();
         }
     };
-    let server = Rc::clone(&clients.server);
+    let server = Rc::clone(&backend.server);
     let stopping = async {
         mailbox.stopping().await;
         server.stop();
     };
-    let clients = Rc::new(clients);
+    let backend = Rc::new(backend);
     if let Some((claimed, name)) = sentinel
         && let Ok(listeners) = claimed.listen()
     {
-        let sentinel = Sentinel::new(name, Rc::clone(&server), Rc::clone(&clients));
+        let sentinel = Sentinel::new(name, Rc::clone(&server), Rc::clone(&backend));
         tokio::task::spawn_local(sentinel.serve(listeners, mailbox.published().leadership()));
     }
     tokio::task::spawn_local(memory_trimming::trim_when_calm(mailbox.clone()));
     tokio::task::spawn_local(memory_trimming::collect_in_steps());
     tokio::task::spawn_local(defrag::keep_heap_dense(mailbox.clone(), Rc::clone(&server)));
     tokio::task::spawn_local(memory_watch::watch(allowance, Rc::clone(&server)));
-    tokio::task::spawn_local(Rc::clone(&clients).record_frames());
-    tokio::task::spawn_local(Rc::clone(&clients).report_data_size());
-    if clients.admin.settings.kind.holds_data() {
+    tokio::task::spawn_local(Rc::clone(&backend).record_frames());
+    tokio::task::spawn_local(Rc::clone(&backend).report_data_size());
+    if backend.admin.settings.kind.holds_data() {
         tokio::task::spawn_local(redis_server::keep_memory_limit(
             Rc::clone(&server),
-            Rc::clone(&clients),
+            Rc::clone(&backend),
         ));
     }
     match http.map(Claimed::listen) {
         Some(Ok(listeners)) => {
-            let http = Http::new(Rc::clone(&server), Rc::clone(&clients));
+            let http = Http::new(Rc::clone(&server), Rc::clone(&backend));
             tokio::task::spawn_local(http.serve(listeners, mailbox.published().leadership()));
         }
         Some(Err(error)) => log::error!("cannot serve HTTP at http.listen: {error}"),
         None => {}
     }
-    let serving = redis_server::serve(listeners, Rc::clone(&server), clients);
-    tokio::join!(serving, stopping, tell_of_leaders(&mailbox, &server));
+    let serving = redis_server::serve(listeners, Rc::clone(&server), backend);
+    tokio::join!(serving, stopping, forward_leadership_changes(&mailbox, &server));
     while server.connected() > 0 {
-        tokio::time::sleep(LAST_CLIENTS).await;
+        tokio::time::sleep(DRAIN_POLL_INTERVAL).await;
     }
 }
 
 /// Keeps the server informed whether a leader is known, until the node stops.
-async fn tell_of_leaders(mailbox: &Mailbox, server: &RedisServer) {
+async fn forward_leadership_changes(mailbox: &Mailbox, server: &RedisServer) {
     let mut leadership = mailbox.published().leadership();
     let following = async {
         loop {
@@ -269,13 +271,13 @@ mod tests {
     #[cfg_attr(not(target_os = "linux"), ignore = "needs sockets that inherit the keep-alive time")]
     fn clients_whose_host_vanished_are_noticed() {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        notice_vanished(&listener).expect("Linux has them");
+        enable_keepalive(&listener).expect("Linux has them");
         let _client =
             TcpStream::connect(listener.local_addr().expect("bound")).expect("it listens");
         let (accepted, _) = listener.accept().expect("a client");
         assert_eq!(sockopt::socket_keepalive(&accepted), Ok(true));
-        assert_eq!(sockopt::tcp_keepidle(&accepted), Ok(SILENCE));
-        assert_eq!(sockopt::tcp_keepintvl(&accepted), Ok(ASKED_EVERY));
-        assert_eq!(sockopt::tcp_keepcnt(&accepted), Ok(ASKED));
+        assert_eq!(sockopt::tcp_keepidle(&accepted), Ok(KEEPALIVE_IDLE));
+        assert_eq!(sockopt::tcp_keepintvl(&accepted), Ok(KEEPALIVE_INTERVAL));
+        assert_eq!(sockopt::tcp_keepcnt(&accepted), Ok(KEEPALIVE_PROBES));
     }
 }

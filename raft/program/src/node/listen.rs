@@ -16,16 +16,17 @@ use servers::net::listen::Claimed;
 use servers::net::{dns, ephemeral_ports};
 
 /// Number of file descriptors for everything but clients: log, peers, listeners and libraries.
-const RESERVED: u64 = 128;
-/// Maximum time to look up a name on which only a warning depends.
-const LOOK_UP: Duration = Duration::from_millis(500);
+const RESERVED_DESCRIPTORS: u64 = 128;
+/// Timeout for a DNS lookup that is needed only for a warning.
+const DNS_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Listens for Prometheus and probes, if that is configured.
 pub fn for_http(address: &str) -> Result<Option<Claimed>, Failure> {
     (address != OFF).then(|| claim(address, |_| Ok(()), "HTTP", "http.listen")).transpose()
 }
 
-/// Listens for clients of Redis Sentinel. Without that port, the node serves all the same.
+/// Listens for Redis Sentinel clients. If the port is unavailable, logs a warning, and the node
+/// runs without it.
 pub fn for_sentinel(config: &Config) -> Option<Claimed> {
     if config.sentinel == OFF {
         return None;
@@ -63,8 +64,8 @@ pub fn warn_if_exposed(config: &Config) {
     }
 }
 
-/// Returns a warning for each port at which the node listens elsewhere than its entry says, as after
-/// half an edit.
+/// Returns a warning for each listen address that differs from the node's entry in
+/// `cluster.members`, as after an incomplete edit.
 pub fn unlisted_addresses(config: &Config) -> Vec<String> {
     let Some(own) = config.me().filter(|_| !config.is_standalone) else { return Vec::new() };
     let differ = |listens: &str, listed: &str| match [listens, listed].map(str::parse::<SocketAddr>)
@@ -81,14 +82,14 @@ pub fn unlisted_addresses(config: &Config) -> Vec<String> {
              that address is forwarded, no {kind} that uses the list can reach this node"
         )
     });
-    warnings.chain(hidden_from_peers(config)).collect()
+    warnings.chain(loopback_peer_warning(config)).collect()
 }
 
-/// Returns a warning if the node listens for distant peers at a loopback address. Debian gives one
-/// to the host's own name.
-fn hidden_from_peers(config: &Config) -> Option<String> {
+/// Returns a warning if the node has remote peers, but listens for them on a loopback address.
+/// Debian resolves the host's own name to such an address.
+fn loopback_peer_warning(config: &Config) -> Option<String> {
     let is_distant = |address: &str| {
-        let found = dns::resolve_within(address, LOOK_UP);
+        let found = dns::resolve_within(address, DNS_TIMEOUT);
         found.is_ok_and(|found| found.iter().any(|socket| !socket.ip().is_loopback()))
     };
     let listens = &config.peer_listen;
@@ -127,8 +128,7 @@ pub fn readable_secrets(loaded: &Loaded) -> Vec<String> {
     files.filter(is_open).map(warning).collect()
 }
 
-/// Refuses an address for gRPC at which clients would get around the password, TLS or protected
-/// mode.
+/// Refuses a gRPC address through which clients could bypass the password, TLS or protected mode.
 #[cfg(feature = "grpc")]
 pub fn check_grpc(config: &Config, address: &str) -> Result<(), Failure> {
     let conflict = if config.password.is_some() {
@@ -146,7 +146,7 @@ pub fn check_grpc(config: &Config, address: &str) -> Result<(), Failure> {
 }
 
 fn is_loopback(address: &str) -> bool {
-    let found = dns::resolve_within(address, LOOK_UP);
+    let found = dns::resolve_within(address, DNS_TIMEOUT);
     found.is_ok_and(|found| found.iter().all(|socket| socket.ip().is_loopback()))
 }
 
@@ -167,12 +167,12 @@ pub fn warn_of_outgoing_ports(nodes: &[CreatedNode]) {
         range.end(),
         within.join(",")
     );
-    let _ = io::stderr().write_all(warning.as_bytes()); // the cluster exists in any case
+    let _ = io::stderr().write_all(warning.as_bytes()); // the cluster was created anyway
 }
 
 /// Returns how many clients can connect, after asking the system for enough file descriptors.
 pub fn reserve_descriptors(max_clients: u64) -> u64 {
-    let wanted = max_clients + RESERVED;
+    let wanted = max_clients + RESERVED_DESCRIPTORS;
     let limit = getrlimit(Resource::Nofile);
     if limit.current.is_some_and(|current| current < wanted) {
         let current = limit.maximum.map_or(wanted, |maximum| wanted.min(maximum));
@@ -180,9 +180,9 @@ pub fn reserve_descriptors(max_clients: u64) -> u64 {
         let _ =
             setrlimit(Resource::Nofile, Rlimit { current: Some(current), maximum: limit.maximum });
     }
-    let fitting = getrlimit(Resource::Nofile)
-        .current
-        .map_or(max_clients, |current| max_clients.min(current.saturating_sub(RESERVED).max(1)));
+    let fitting = getrlimit(Resource::Nofile).current.map_or(max_clients, |current| {
+        max_clients.min(current.saturating_sub(RESERVED_DESCRIPTORS).max(1))
+    });
     if fitting < max_clients {
         log::warn!(
             "only {fitting} clients can connect instead of {max_clients}: raise the open file \

@@ -1,6 +1,6 @@
-//! What keeps strangers out of a cluster: finds members that lack what others have, and chooses the
-//! protection of new nodes. Must never show a password or a secret, and never leave one out
-//! without saying so.
+//! Access protection of a cluster (password, secret and TLS): finds members that lack a protection
+//! that others have, and chooses the protection of new nodes. Must never show a password or a
+//! secret, and never omit one without saying so.
 
 use std::path::{Path, PathBuf};
 use std::thread;
@@ -19,7 +19,8 @@ use crate::options;
 /// Maximum time to wait for a member's reply.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Asks a node of this cluster for its locks. A refusal tells of one, too.
+/// Asks a node of this cluster which protections it has enabled. A refused request reveals the
+/// protection that refused it.
 pub fn ask(address: &str, cluster: &str) -> Locks {
     let reply = Client::connect(address, TIMEOUT)
         .map_err(|error| error.to_string())
@@ -38,9 +39,12 @@ pub fn ask(address: &str, cluster: &str) -> Locks {
     Locks::from([(key.to_owned(), is_on)])
 }
 
-/// Returns a warning for each member that is open where another is not. `newcomer` has the name
-/// and the address of a node that is to become one.
-pub fn open_members(status: &ClusterStatus, newcomer: Option<(&str, &str)>) -> Vec<TroubleStatus> {
+/// Returns a warning for each member that lacks a protection that another has. `newcomer` is the
+/// name and address of a node that is about to join.
+pub fn unprotected_members(
+    status: &ClusterStatus,
+    newcomer: Option<(&str, &str)>,
+) -> Vec<TroubleStatus> {
     if status.members.len() == 1 && newcomer.is_none() {
         return Vec::new();
     }
@@ -74,7 +78,7 @@ pub fn open_members(status: &ClusterStatus, newcomer: Option<(&str, &str)>) -> V
 
 /// Returns the kinds of protection that the node at this address lacks, although all members have
 /// them. The password is not among them, since the cluster itself requires it of a new member.
-pub fn lacked_by(address: &str, status: &ClusterStatus) -> Vec<String> {
+pub fn missing_at(address: &str, status: &ClusterStatus) -> Vec<String> {
     let mut lacked = ask(address, &status.cluster);
     lacked.retain(|key, is_on| !*is_on && ![PASSWORD, USERS].contains(&key.as_str()));
     let members = status.members.iter().map(|member| ask(&member.address, &status.cluster));
@@ -86,15 +90,16 @@ pub fn lacked_by(address: &str, status: &ClusterStatus) -> Vec<String> {
     lacked.into_keys().filter(is_everywhere).collect()
 }
 
-/// Returns the protection that the command line and the environment state.
+/// Returns the protection specified by the command line and the environment.
 pub fn given(options: &options::Protection) -> Result<Protection, Failure> {
     let found = options.like.as_deref().map_or_else(Protection::of_environment, Protection::like);
     found.map_err(|error| Failure::new(exit::CONFIGURATION, error.to_string()))
 }
 
-/// Returns the protection of a new cluster: what is given, else that of `former`. A missing secret
-/// is generated, and with `--secure` also a missing password.
-pub fn of_new_cluster(
+/// Returns the protection of a new cluster: `former` if there is one and `--like` is not given, and
+/// otherwise what the options and the environment specify. A missing secret is generated, and with
+/// `--secure` also a missing password.
+pub fn for_new_cluster(
     options: &options::Protection,
     former: Option<Protection>,
     transport: Transport,
@@ -129,7 +134,8 @@ pub fn files_in(directory: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// Says what the files of new nodes have, and what they lack of that which `was_on`.
+/// Describes the protection in the files of new nodes, and any protection that was enabled before
+/// (`was_on`) but is missing from them.
 pub fn report(
     protection: &Protection,
     nodes: &[CreatedNode],

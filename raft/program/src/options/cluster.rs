@@ -1,4 +1,4 @@
-//! The arguments of the short subcommands that order or ask a running cluster.
+//! The arguments of the small subcommands that query or administer a running cluster.
 
 use std::time::Duration;
 

@@ -24,8 +24,8 @@ pub struct MemberList {
     pub at: Option<String>,
 }
 
-// How a change of the members is made. (A documentation comment would replace those of the commands
-// in their help.)
+// Options shared by all membership changes. A doc comment would replace the help of the
+// subcommands.
 #[derive(Debug, StructOpt)]
 pub struct Change {
     /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else the local node]

@@ -1,5 +1,4 @@
-//! Reads lines at the prompts of `raft cli` and `raft demo`, with completion and the meaning of
-//! Ctrl-C.
+//! Reads lines at the prompts of `raft cli` and `raft demo`, with completion and Ctrl-C handling.
 
 use std::cell::Cell;
 
@@ -14,7 +13,7 @@ use rustyline::{CompletionType, Config, Context, Editor, Helper};
 
 /// Result of a prompt.
 #[derive(Debug)]
-pub enum Typed {
+pub enum PromptInput {
     /// A complete line.
     Line(String),
     /// Ctrl-C on a line with text, which is discarded.
@@ -33,13 +32,13 @@ pub type Candidates = fn(&str) -> (usize, Vec<String>);
 #[derive(Debug)]
 pub struct PromptHelper {
     candidates: Candidates,
-    holds: Cell<bool>,
+    has_text: Cell<bool>,
 }
 
 impl PromptHelper {
     /// Creates a helper that completes words with these candidates.
     pub fn new(candidates: Candidates) -> PromptHelper {
-        PromptHelper { candidates, holds: Cell::new(false) }
+        PromptHelper { candidates, has_text: Cell::new(false) }
     }
 }
 
@@ -52,22 +51,23 @@ pub fn settings() -> Config {
 pub fn read_line(
     editor: &mut Editor<PromptHelper, impl History>,
     prompt: &str,
-) -> anyhow::Result<Typed> {
-    let holds =
-        |editor: &Editor<PromptHelper, _>| editor.helper().is_some_and(|helper| helper.holds.get());
+) -> anyhow::Result<PromptInput> {
+    let has_text = |editor: &Editor<PromptHelper, _>| {
+        editor.helper().is_some_and(|helper| helper.has_text.get())
+    };
     if let Some(typing) = editor.helper() {
-        typing.holds.set(false);
+        typing.has_text.set(false);
     }
     match editor.readline(prompt) {
         Ok(line) => {
             if !may_hold_password(&line) {
                 editor.add_history_entry(&line)?;
             }
-            Ok(Typed::Line(line))
+            Ok(PromptInput::Line(line))
         }
-        Err(ReadlineError::Interrupted) if holds(editor) => Ok(Typed::Dropped),
-        Err(ReadlineError::Interrupted) => Ok(Typed::Interrupt),
-        Err(ReadlineError::Eof) => Ok(Typed::End),
+        Err(ReadlineError::Interrupted) if has_text(editor) => Ok(PromptInput::Dropped),
+        Err(ReadlineError::Interrupted) => Ok(PromptInput::Interrupt),
+        Err(ReadlineError::Eof) => Ok(PromptInput::End),
         Err(error) => Err(error).context("cannot read from the terminal"),
     }
 }
@@ -79,7 +79,7 @@ fn may_hold_password(line: &str) -> bool {
 }
 
 /// Returns the words that begin with `typed`, in any case, each with a space after it.
-pub fn beginning_with<'w>(typed: &str, words: impl Iterator<Item = &'w str>) -> Vec<String> {
+pub fn words_with_prefix<'w>(typed: &str, words: impl Iterator<Item = &'w str>) -> Vec<String> {
     let typed = typed.to_lowercase();
     words.filter(|word| word.starts_with(&typed)).map(|word| format!("{word} ")).collect()
 }
@@ -103,7 +103,7 @@ impl Hinter for PromptHelper {
     /// Records whether the line has text, since the editor calls this after each change. Returns no
     /// hint.
     fn hint(&self, line: &str, _: usize, _: &Context<'_>) -> Option<String> {
-        self.holds.set(!line.trim().is_empty());
+        self.has_text.set(!line.trim().is_empty());
         None
     }
 }

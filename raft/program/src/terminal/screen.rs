@@ -2,16 +2,16 @@
 
 use rustix::termios::tcgetwinsize;
 
-/// Width if stdout is no terminal, or one that does not report its width.
-const USUAL: usize = 80;
+/// Width to use if stdout is not a terminal, or does not report its width.
+const DEFAULT_WIDTH: usize = 80;
 /// Minimum width. Narrower text could not be read.
-const NARROWEST: usize = 40;
+const MIN_WIDTH: usize = 40;
 
 /// Returns the width of stdout, in columns.
 pub fn width() -> usize {
     let size = tcgetwinsize(std::io::stdout()).ok();
     let columns = size.map(|size| usize::from(size.ws_col)).filter(|columns| *columns > 0);
-    columns.unwrap_or(USUAL).max(NARROWEST)
+    columns.unwrap_or(DEFAULT_WIDTH).max(MIN_WIDTH)
 }
 
 /// Breaks lines that are too wide at a space, and indents what follows.

@@ -1,5 +1,5 @@
-//! `raft import --keys` and `--db`: writes keys into a serving cluster, as an ordinary client. Must never show
-//! clients a part of a value, nor change a key that exists unless it was told to.
+//! `raft import --keys` and `--db`: writes keys into a serving cluster, as an ordinary client. Must
+//! never show clients a partial value, nor change an existing key unless it was told to.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -14,25 +14,26 @@ use store::dump::{self, Key};
 use store::{MAX_REQUEST, Store};
 
 use super::Settings;
-use crate::output::{counted, unchanged, with, word};
+use crate::output::{count_with_noun, unchanged, with_sentence, word};
 use crate::restore::state::now;
 
 /// Maximum number of requests, and of their bytes, that are sent before replies are read.
-const BATCH: (usize, usize) = (2048, 512 << 10);
-/// Time for which a cluster without a leader is tried, and the pause between two tries.
-const RETRIES: (Duration, Duration) = (Duration::from_secs(60), Duration::from_millis(100));
+const BATCH_LIMITS: (usize, usize) = (2048, 512 << 10);
+/// How long to retry while the cluster has no leader, and the delay between retries.
+const RETRY_TIMEOUT_AND_DELAY: (Duration, Duration) =
+    (Duration::from_secs(60), Duration::from_millis(100));
 /// Maximum time to wait for a reply.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Seconds after which the temporary key of a killed import expires.
-const ABANDONED: &[u8] = b"600";
+const TEMPORARY_KEY_TTL: &[u8] = b"600";
 
 type Request = Vec<Vec<u8>>;
 
 enum Error {
-    /// Another try may succeed.
-    Passing(String),
+    /// A retry may succeed.
+    Transient(String),
     Refused(String),
-    Unprinted(Failure),
+    OutputFailed(Failure),
 }
 
 struct Merger {
@@ -41,7 +42,7 @@ struct Merger {
     client: Option<(Client, u8)>,
     database: u8,
     overwrites: bool,
-    /// The milliseconds by which all expiry times are put off.
+    /// The milliseconds by which all expiry times are postponed.
     delay: i64,
     written: usize,
     kept: usize,
@@ -62,21 +63,21 @@ pub fn merge(
     let keys = Vec::from_iter(dump::keys(store));
     let result = if settings.dry_run { merger.list_all(&keys) } else { merger.write_all(&keys) };
     let Merger { written, kept, .. } = merger;
-    let mut summary = counted(written, "key");
+    let mut summary = count_with_noun(written, "key");
     if let Err(error) = result {
         let (code, why) = match error {
-            Error::Passing(why) => (exit::UNAVAILABLE, why),
+            Error::Transient(why) => (exit::UNAVAILABLE, why),
             Error::Refused(why) => (exit::FAILED, why),
-            Error::Unprinted(failure) => return Err(failure),
+            Error::OutputFailed(failure) => return Err(failure),
         };
         if settings.dry_run {
             return Err(unchanged(Failure::new(code, why)));
         }
         let state = format!("The import stopped after {summary}; you can run it again");
-        return Err(with(Failure::new(code, why), &state));
+        return Err(with_sentence(Failure::new(code, why), &state));
     }
     if kept > 0 {
-        summary += &format!("; kept {} (see --overwrite)", counted(kept, "existing key"));
+        summary += &format!("; kept {} (see --overwrite)", count_with_noun(kept, "existing key"));
     }
     if let expired @ 1.. = keys.len() - written - kept {
         summary += &format!("; {expired} more had expired");
@@ -92,14 +93,14 @@ impl Merger {
         key.has_expired(now().as_millis() as i64 - self.delay)
     }
 
-    fn put_off(&self, time: i64) -> Vec<u8> {
+    fn postponed(&self, time: i64) -> Vec<u8> {
         time.saturating_add(self.delay).to_string().into_bytes()
     }
 
     /// Prints what would happen to each key.
     fn list_all(&mut self, keys: &[Key]) -> Result<(), Error> {
         let of_databases = keys.chunk_by(|one, next| one.database == next.database);
-        for batch in of_databases.flat_map(|keys| keys.chunks(BATCH.0)) {
+        for batch in of_databases.flat_map(|keys| keys.chunks(BATCH_LIMITS.0)) {
             let requests =
                 Vec::from_iter(batch.iter().map(|key| request(&[b"EXISTS", key.name()])));
             let mut replies = Vec::new();
@@ -122,7 +123,7 @@ impl Merger {
                     if key.database == 0 { String::new() } else { format!("[{}] ", key.database) };
                 lines += &format!("{action} {database}{}\n", word(key.name()));
             }
-            print::text(lines).map_err(Error::Unprinted)?;
+            print::text(lines).map_err(Error::OutputFailed)?;
         }
         Ok(())
     }
@@ -131,25 +132,29 @@ impl Merger {
         let (mut progress, mut batch, mut size) = (Progress::default(), Vec::new(), 0);
         progress.begin("importing the keys");
         for key in keys {
-            if key.database != self.database || batch.len() >= BATCH.0 || size >= BATCH.1 {
+            if key.database != self.database
+                || batch.len() >= BATCH_LIMITS.0
+                || size >= BATCH_LIMITS.1
+            {
                 self.retry(|merger| merger.restore(&mut batch))?;
                 (self.database, size) = (key.database, 0);
             }
             progress
                 .show(|| format!("importing key {} of {}", self.written + self.kept, keys.len()));
-            // Restoring it would delete the cluster's key.
+            // Skip expired keys: restoring one would delete the cluster's key.
             if self.has_expired(key) {
                 continue;
             }
-            // A payload has the expiry times of its fields in it.
+            // A payload contains the expiry times of its fields, so it is unusable if they must be
+            // postponed.
             let Some(payload) =
                 key.payload().filter(|_| self.delay == 0 || !key.has_expiring_fields())
             else {
-                self.retry(|merger| merger.assemble(key))?;
+                self.retry(|merger| merger.import_large_value(key))?;
                 continue;
             };
             size += key.name().len() + payload.len();
-            let time = key.deadline().map_or(b"0".into(), |time| self.put_off(time));
+            let time = key.deadline().map_or(b"0".into(), |time| self.postponed(time));
             let mut words = request(&[b"RESTORE", key.name(), &time, &payload, b"ABSTTL"]);
             words.extend(self.overwrites.then(|| b"REPLACE".to_vec()));
             batch.push(words);
@@ -161,7 +166,9 @@ impl Merger {
         let begun = Instant::now();
         loop {
             match step(self) {
-                Err(Error::Passing(_)) if begun.elapsed() < RETRIES.0 => sleep(RETRIES.1),
+                Err(Error::Transient(_)) if begun.elapsed() < RETRY_TIMEOUT_AND_DELAY.0 => {
+                    sleep(RETRY_TIMEOUT_AND_DELAY.1)
+                }
                 result => return result,
             }
             self.client = None;
@@ -169,10 +176,10 @@ impl Merger {
         }
     }
 
-    /// Sends requests to the present database, and returns their replies.
+    /// Sends requests to the current database, and returns their replies.
     fn call(&mut self, requests: &[Request]) -> Result<Vec<Reply>, Error> {
         let address = self.cluster.address();
-        let lost = |error: &dyn std::fmt::Display| Error::Passing(format!("{address}: {error}"));
+        let lost = |error: &dyn std::fmt::Display| Error::Transient(format!("{address}: {error}"));
         let (client, selected) = match &mut self.client {
             Some(open) => open,
             none => none.insert((Client::connect(address, TIMEOUT).map_err(|it| lost(&it))?, 0)),
@@ -186,7 +193,7 @@ impl Merger {
         requests.iter().map(|_| client.receive().map_err(|it| lost(&it))).collect()
     }
 
-    /// Sends `RESTORE` requests, and leaves those in the batch that have failed.
+    /// Sends the `RESTORE` requests in `batch`, and leaves only the failed ones in it.
     fn restore(&mut self, batch: &mut Vec<Request>) -> Result<(), Error> {
         if batch.is_empty() {
             return Ok(());
@@ -205,9 +212,9 @@ impl Merger {
         result
     }
 
-    /// Builds a large value under a temporary name, and renames it. Each try has a name of its own,
-    /// since requests of an earlier one may still take effect.
-    fn assemble(&mut self, key: &Key) -> Result<(), Error> {
+    /// Builds a large value under a temporary name, and renames it. Each attempt uses a new name,
+    /// since requests of an earlier attempt may still take effect.
+    fn import_large_value(&mut self, key: &Key) -> Result<(), Error> {
         let exists = self.call(&[request(&[b"EXISTS", key.name()])])?;
         if !self.overwrites && matches!(exists[0], Reply::Integer(1)) {
             self.kept += 1;
@@ -217,7 +224,7 @@ impl Merger {
         let temporary = [key.name(), suffix.as_bytes()].concat();
         let renamed = self.build(key, &temporary).and_then(|()| {
             let lifetime = match key.deadline() {
-                Some(time) => request(&[b"PEXPIREAT", &temporary, &self.put_off(time)]),
+                Some(time) => request(&[b"PEXPIREAT", &temporary, &self.postponed(time)]),
                 None => request(&[b"PERSIST", &temporary]),
             };
             let rename: &[u8] = if self.overwrites { b"RENAME" } else { b"RENAMENX" };
@@ -238,24 +245,24 @@ impl Merger {
                 (request(words), words.iter().map(|word| word.len()).sum::<usize>());
             if words[0] == b"HPEXPIREAT" {
                 let time = str::from_utf8(&words[2]).ok().and_then(|time| time.parse().ok());
-                words[2] = self.put_off(time.expect("the store has written it"));
+                words[2] = self.postponed(time.expect("the store has written it"));
             }
-            if parts
-                .last()
-                .is_some_and(|part| size + own > BATCH.1 && size > 0 || part.len() >= BATCH.0)
-            {
+            if parts.last().is_some_and(|part| {
+                size + own > BATCH_LIMITS.1 && size > 0 || part.len() >= BATCH_LIMITS.0
+            }) {
                 parts.push(Vec::new());
                 size = 0;
             }
             size += own;
             parts.last_mut().expect("there is a first one").push(words);
         });
-        let expire = [request(&[b"EXPIRE", temporary, ABANDONED])];
+        let expire = [request(&[b"EXPIRE", temporary, TEMPORARY_KEY_TTL])];
         let mut exists = false;
         for part in parts {
-            // The longest element fills a request, and leaves no room for a transaction around it.
+            // A very long element fills a whole request, and leaves no room for a transaction
+            // around it.
             let replies = if part.iter().flatten().any(|word| word.len() > MAX_REQUEST / 2) {
-                let timed = [request(&[b"EXPIRE", temporary, ABANDONED, b"XX"])];
+                let timed = [request(&[b"EXPIRE", temporary, TEMPORARY_KEY_TTL, b"XX"])];
                 let mut replies = self.call(&[&part[..], &timed, &expire].concat())?;
                 replies.iter().try_for_each(|reply| check(reply, key.name()))?;
                 replies.split_off(part.len())
@@ -271,16 +278,17 @@ impl Merger {
         Ok(())
     }
 
-    /// Executes a transaction for a key. Returns the replies, of which none is an error.
+    /// Executes a transaction for a key, and returns its replies. Fails if any of them is an error.
     fn transact(&mut self, key: &Key, mut requests: Vec<Request>) -> Result<Vec<Reply>, Error> {
-        // Without the permission for `MULTI`, the rest must not be sent.
+        // Send `MULTI` on its own: if the user lacks the permission for it, the rest must not be
+        // sent.
         check(&self.call(&[request(&[b"MULTI"])])?[0], key.name())?;
         requests.push(request(&[b"EXEC"]));
         let mut replies = self.call(&requests)?;
         replies.iter().try_for_each(|reply| check(reply, key.name()))?;
         match replies.pop() {
             Some(Reply::Array(results)) => Ok(results),
-            _ => Err(Error::Passing("a transaction was aborted".to_owned())),
+            _ => Err(Error::Transient("a transaction was aborted".to_owned())),
         }
     }
 }
@@ -294,7 +302,7 @@ fn check(reply: &Reply, key: &[u8]) -> Result<(), Error> {
         Reply::Array(replies) => replies.iter().try_for_each(|reply| check(reply, key)),
         Reply::Error(why) => {
             let why = format!("cannot write {}: {}", text::quoted(key), login::explained(why));
-            Err(if is_passing(reply) { Error::Passing(why) } else { Error::Refused(why) })
+            Err(if is_passing(reply) { Error::Transient(why) } else { Error::Refused(why) })
         }
         _ => Ok(()),
     }

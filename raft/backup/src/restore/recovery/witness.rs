@@ -1,5 +1,5 @@
-//! The directory of a witness among those that are left. It has no state, so it only continues the log
-//! of a data node.
+//! Uses a surviving witness's directory in a recovery. A witness has no state, so it can only
+//! extend the log of a data node.
 
 use std::cmp::Reverse;
 use std::path::Path;
@@ -10,24 +10,24 @@ use servers::lifecycle::offline_replay::Survivor;
 use servers::storage::{self, DirectoryDisk, OpenError, Reach};
 use store::Store;
 
-use super::{Left, Say};
+use super::{ReportFn, SurvivingNode};
 
-/// Size of the entries that are applied at once, in bytes.
-const PIECE: usize = 8 << 20;
+/// Total size of the entries that are applied in one batch, in bytes.
+const BATCH_BYTES: usize = 8 << 20;
 
-/// The positions of a log: the first, and the last one of each term.
+/// A summary of a log: its first position, and the last position of each term.
 #[derive(Default)]
-pub(super) struct Terms(Vec<LogPosition>);
+pub(super) struct TermBoundaries(Vec<LogPosition>);
 
 /// The data node whose log a witness continues.
 #[derive(Clone, Copy)]
-pub(super) struct Base<'a> {
+pub(super) struct BaseNode<'a> {
     pub directory: &'a Path,
-    /// The last entry that both have.
+    /// The last entry that the data node and the witness have in common.
     pub common: LogIndex,
 }
 
-impl Terms {
+impl TermBoundaries {
     pub fn add(&mut self, position: LogPosition) {
         let is_inside = self.0.len() > 1;
         self.0.pop_if(|last| is_inside && last.term == position.term);
@@ -39,22 +39,30 @@ impl Terms {
         end.is_some_and(|end| end.term == position.term) && self.0[0].index <= position.index
     }
 
-    /// Returns the last position that both logs have. All before it are equal too.
-    fn last_in_common(&self, other: &Terms) -> Option<LogPosition> {
+    /// Returns the last position that both logs contain. All earlier entries are equal too.
+    fn last_in_common(&self, other: &TermBoundaries) -> Option<LogPosition> {
         let ends = self.0.iter().chain(&other.0).copied();
         ends.filter(|end| self.holds(*end) && other.holds(*end)).max()
     }
 }
 
-/// Gives each witness its data node, and leaves out those that add nothing or fit none. The most
-/// recent log comes first.
-pub fn attach_witnesses<'a>(left: Vec<Left<'a>>, say: Say) -> Result<Vec<Left<'a>>, Failure> {
-    let (witnesses, mut left): (Vec<_>, Vec<_>) =
-        left.into_iter().partition(|node| !node.kind.holds_data());
-    let Some(newest) = left.iter().filter(|node| !node.is_wrong).map(|node| node.last).max() else {
+/// Pairs each witness with the data node whose log it extends, and drops the witnesses that add
+/// nothing or match no data node. The most recent log comes first.
+pub fn attach_witnesses<'a>(
+    survivors: Vec<SurvivingNode<'a>>,
+    say: ReportFn,
+) -> Result<Vec<SurvivingNode<'a>>, Failure> {
+    let (witnesses, mut survivors): (Vec<_>, Vec<_>) =
+        survivors.into_iter().partition(|node| !node.kind.holds_data());
+    let Some(newest) = survivors.iter().filter(|node| !node.is_wrong).map(|node| node.last).max()
+    else {
         let text = "a witness holds no data: also pass the directory of a data node to `raft \
              recover`, or restore a backup; nothing was changed";
-        return if left.is_empty() { Err(Failure::new(exit::DATA, text)) } else { Ok(left) };
+        return if survivors.is_empty() {
+            Err(Failure::new(exit::DATA, text))
+        } else {
+            Ok(survivors)
+        };
     };
     for witness in witnesses.iter().filter(|witness| witness.last <= newest) {
         if let Some(damage) = &witness.damage {
@@ -66,7 +74,7 @@ pub fn attach_witnesses<'a>(left: Vec<Left<'a>>, say: Say) -> Result<Vec<Left<'a
         }
     }
     for mut witness in witnesses.into_iter().filter(|witness| witness.last > newest) {
-        let usable = left.iter().filter(|node| !node.is_wrong && node.kind.holds_data());
+        let usable = survivors.iter().filter(|node| !node.is_wrong && node.kind.holds_data());
         let fitting =
             usable.filter_map(|node| Some((node, node.terms.last_in_common(&witness.terms)?)));
         let Some((node, common)) =
@@ -80,7 +88,7 @@ pub fn attach_witnesses<'a>(left: Vec<Left<'a>>, say: Say) -> Result<Vec<Left<'a
             ))?;
             continue;
         };
-        witness.base = Some(Base { directory: node.directory, common: common.index });
+        witness.base = Some(BaseNode { directory: node.directory, common: common.index });
         (witness.is_suspect, witness.is_disputed) = (node.is_suspect, node.is_disputed);
         // The witness's log may reach further back than the state that it continues.
         let earliest = node.reach.map_or(LogPosition::ZERO, |[(first, _), _]| first);
@@ -92,9 +100,9 @@ pub fn attach_witnesses<'a>(left: Vec<Left<'a>>, say: Say) -> Result<Vec<Left<'a
             witness.directory.display(),
             node.directory.display()
         ))?;
-        left.insert(0, witness);
+        survivors.insert(0, witness);
     }
-    Ok(left)
+    Ok(survivors)
 }
 
 /// Applies the witness's entries that follow the state, up to `until`.
@@ -113,7 +121,7 @@ pub(super) fn advance(
             piece.push(entry.clone());
             bytes += entry.size();
         }
-        if let Some(before) = state.take_if(|_| bytes >= PIECE) {
+        if let Some(before) = state.take_if(|_| bytes >= BATCH_BYTES) {
             (state, bytes) = (Some(before.advance(std::mem::take(&mut piece))?), 0);
         }
         Ok(())

@@ -1,5 +1,5 @@
-//! Backups in a local directory. Root gives what it creates to the directory's owner, so that the
-//! service can go on after a run with `sudo`.
+//! Storage in a local directory. When run as root, it gives the files that it creates to the
+//! directory's owner, so that the service still works after a run with `sudo`.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Read, Write};
@@ -11,7 +11,7 @@ use rustix::fs::{Mode, OFlags};
 use rustix::process::geteuid;
 use servers::storage;
 
-use super::{Listing, Storage, UNFINISHED, or_absent};
+use super::{Listing, Storage, UNFINISHED_SUFFIX, default_if_not_found};
 
 pub struct Directory;
 
@@ -20,8 +20,8 @@ impl Storage for Directory {
         let mut listing = Listing::new();
         for file in directory.read_dir()? {
             let file = file?;
-            // It may have been deleted just now.
-            let size = or_absent(file.path().metadata().map(|it| Some(it.len())))?;
+            // The file may have been deleted since it was listed.
+            let size = default_if_not_found(file.path().metadata().map(|it| Some(it.len())))?;
             listing.extend(size.map(|size| (file.file_name().to_string_lossy().into(), size)));
         }
         Ok(listing)
@@ -47,7 +47,7 @@ impl Storage for Directory {
     fn write(&self, file: &Path, bytes: &[u8]) -> io::Result<()> {
         let directory = parent(file);
         create(directory)?;
-        let mut new = tempfile::Builder::new().suffix(UNFINISHED).tempfile_in(directory)?;
+        let mut new = tempfile::Builder::new().suffix(UNFINISHED_SUFFIX).tempfile_in(directory)?;
         new.as_file_mut().write_all(bytes)?;
         give_to_owner(new.as_file(), directory);
         new.as_file().sync_all()?;
@@ -58,15 +58,16 @@ impl Storage for Directory {
     fn publish(&self, file: &Path, staged: Target) -> io::Result<()> {
         let directory = parent(file);
         give_to_owner(staged.file(), directory);
-        // A target never replaces a file.
-        let new = directory.join(format!("{:08x}{UNFINISHED}", rand::random::<u32>()));
+        // Finish under a temporary name and rename it, because a `Target` never replaces a file.
+        let new = directory.join(format!("{:08x}{UNFINISHED_SUFFIX}", rand::random::<u32>()));
         staged.finish_as(new.clone()).map_err(io::Error::other)?;
         fs::rename(new, file)?;
         storage::sync_directory(directory)
     }
 
     fn remove(&self, directory: &Path, names: &[String]) -> io::Result<()> {
-        let results = names.iter().map(|name| or_absent(fs::remove_file(directory.join(name))));
+        let results =
+            names.iter().map(|name| default_if_not_found(fs::remove_file(directory.join(name))));
         Vec::from_iter(results).into_iter().collect()
     }
 }
@@ -105,12 +106,13 @@ pub fn parent(path: &Path) -> &Path {
     path.parent().filter(|parent| **parent != *"").unwrap_or(Path::new("."))
 }
 
-/// The file must be new: one that was there could be a link to a file of root.
+/// If running as root, gives a file to the directory's owner. The file must be newly created: an
+/// existing one could be a link to one of root's files.
 fn give_to_owner(new: &File, directory: &Path) {
     if geteuid().is_root()
         && let Ok(owner) = directory.metadata()
     {
-        // Network file systems may refuse, and then have their own idea of the owner.
+        // Ignore errors: network file systems may refuse, and then assign the owner themselves.
         let _ = fchown(new, Some(owner.uid()), Some(owner.gid()));
     }
 }

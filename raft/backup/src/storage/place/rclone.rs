@@ -1,5 +1,5 @@
-//! Backups at a path of rclone. Its commands are chosen so that a key for this path is enough, and
-//! so that only `list` lists.
+//! Storage at an rclone path. The commands are chosen so that credentials for this path alone are
+//! enough, and so that only `list` makes listing requests.
 
 mod environment;
 
@@ -19,10 +19,11 @@ use rustix::fs::Mode;
 use rustix::process::umask;
 use serde::Deserialize;
 
-use super::{Listing, Storage, UNFINISHED};
+use super::{Listing, Storage, UNFINISHED_SUFFIX};
 use crate::storage::temporary::{spool, temporary};
 
-/// Callers retry by themselves, and report why. A prompt would read from the data that is uploaded.
+/// Flags for every rclone command. Retries are limited, because callers retry and report the reason
+/// themselves. Prompts are disabled, because they would read from the data being uploaded.
 const FLAGS: [&str; 6] = [
     "--stats=0",
     "--retries=1",
@@ -31,19 +32,19 @@ const FLAGS: [&str; 6] = [
     "--timeout=1m",
     "--ask-password=false",
 ];
-/// Without it, each upload begins with a request to create the bucket.
+/// The variable that stops rclone from starting each upload with a request to create the bucket.
 const NO_CHECK_BUCKET: &str = "RCLONE_S3_NO_CHECK_BUCKET";
-/// Size below which rclone gets to hold a file in memory, and so uploads it in one request.
-const SHORT_STREAM: u64 = 64 << 20;
+/// Size below which rclone is allowed to buffer a file in memory, and so uploads it in one request.
+const MAX_BUFFERED_UPLOAD: u64 = 64 << 20;
 /// Size from which rclone must know a stream's length, since S3 limits the number of parts.
-const LONG_STREAM: u64 = 32 << 30;
+const MIN_SIZED_UPLOAD: u64 = 32 << 30;
 /// Maximum number of names that are looked up to check a password.
-const NAMES_TRIED: usize = 4;
+const MAX_NAMES_TRIED: usize = 4;
 
-/// The way to one remote.
+/// The [`Storage`] for one rclone remote.
 #[derive(Default)]
 pub struct Rclone {
-    /// It runs in a process group of its own, which Ctrl-C does not reach.
+    /// Whether rclone runs in its own process group, which Ctrl-C does not reach.
     is_in_background: bool,
     backend: OnceLock<Backend>,
     undecryptable_warning: OnceLock<()>,
@@ -61,13 +62,14 @@ impl Backend {
         self.features.get(feature).copied()
     }
 
-    /// Returns whether it wraps another remote. `crypt` does, and may lie below any that does.
+    /// Returns whether the backend wraps another remote. `crypt` does, and may be hidden beneath
+    /// any other that does.
     fn may_encrypt(&self) -> bool {
         self.has("UnWrap") == Some(true)
     }
 
-    /// Returns whether a file is visible while it is uploaded, and can be renamed afterwards. Object
-    /// stores can do neither. Before 1.63, rclone does not tell the former.
+    /// Returns whether a file is visible while it is uploaded, and can be renamed afterwards.
+    /// Neither holds for object stores. Before 1.63, rclone does not report the former.
     fn needs_temporary_names(&self) -> bool {
         self.has("Move") == Some(true)
             && self.has("PartialUploads").unwrap_or(self.has("DuplicateFiles") != Some(true))
@@ -121,7 +123,7 @@ impl Storage for Rclone {
             listing => Some((directory.to_owned(), listing)),
         };
         if let Some((directory, listing)) = nearest
-            && listing.iter().take(NAMES_TRIED).all(|entry| self.is_garbled(&directory, entry))
+            && listing.iter().take(MAX_NAMES_TRIED).all(|entry| self.is_garbled(&directory, entry))
         {
             return Err(wrong_password());
         }
@@ -149,7 +151,8 @@ impl Rclone {
 
     /// Fails if the directory has files, but the password of a `crypt` remote fits none of them.
     fn list_decrypted(&self, directory: &Path) -> io::Result<Listing> {
-        // Old versions mention the names that they cannot decrypt only at this level.
+        // Use the debug level, the only one at which old versions mention names that they cannot
+        // decrypt.
         let words =
             ["lsf", "--format=sp", "--separator=;", "--dir-slash=false", "--log-level=DEBUG"];
         let path = [as_directory(directory)];
@@ -159,7 +162,7 @@ impl Rclone {
         };
         let file = |line: &str| {
             let (size, name) = line.split_once(';')?;
-            Some((name.to_owned(), size.parse().unwrap_or(0))) // that of a directory is -1
+            Some((name.to_owned(), size.parse().unwrap_or(0))) // a directory's size is -1
         };
         let listing =
             Listing::from_iter(String::from_utf8_lossy(&done.stdout).lines().filter_map(file));
@@ -211,13 +214,13 @@ impl Rclone {
         }
     }
 
-    /// Gives the file its name only when it is complete.
+    /// Uploads a file so that it appears under its name only when it is complete.
     fn upload(&self, file: &Path, content: File) -> io::Result<()> {
         let (directory, name) = split(file);
         if !self.backend(&directory)?.needs_temporary_names() {
             return self.upload_in_place(file, content);
         }
-        let ending = format!(".{:08x}{UNFINISHED}", rand::random::<u32>());
+        let ending = format!(".{:08x}{UNFINISHED_SUFFIX}", rand::random::<u32>());
         let mut paths = [OsString::from(file), file.into()];
         paths[0].push(&ending);
         let rename = |flag| self.run(&["moveto", flag], &paths, Stdio::null(), Stdio::null());
@@ -231,15 +234,16 @@ impl Rclone {
         renamed.map(drop)
     }
 
-    /// The content comes from a file, since a pipe would seem to be complete if this process died.
+    /// Uploads directly to the final name. The content comes from a file, since a pipe would look
+    /// complete if this process died.
     fn upload_in_place(&self, file: &Path, mut content: File) -> io::Result<()> {
         content.rewind()?;
         let flag = match content.metadata()?.len() {
             // rclone rounds other cutoffs, at times down to the size, and then uploads in parts.
-            size @ ..SHORT_STREAM => {
+            size @ ..MAX_BUFFERED_UPLOAD => {
                 Some(format!("--streaming-upload-cutoff={}M", (size >> 20) + 1))
             }
-            size @ LONG_STREAM.. => Some(format!("--size={size}")),
+            size @ MIN_SIZED_UPLOAD.. => Some(format!("--size={size}")),
             _ => None,
         };
         let words = Vec::from_iter(["rcat"].into_iter().chain(flag.as_deref()));
@@ -251,8 +255,9 @@ impl Rclone {
         self.on_files(command, &directory, &[name], output)
     }
 
-    /// Given the path of a file, rclone would list its directory. Before 1.72, it would also take a
-    /// file whose request fails for an empty directory.
+    /// Runs a command on the named files of a directory. Given the path of a file instead, rclone
+    /// would list its directory, and before 1.72 would mistake a file whose request fails for an
+    /// empty directory.
     fn on_files(
         &self,
         command: &[&str],
@@ -277,7 +282,8 @@ impl Rclone {
         for (variable, _) in env::vars_os().filter(|(name, _)| environment::is_withheld(name)) {
             command.env_remove(variable);
         }
-        // Otherwise rclone writes to the journal in another format, or past this process.
+        // Otherwise rclone logs in the journal's format, or directly to the journal, bypassing this
+        // process.
         command.env_remove("JOURNAL_STREAM").env_remove("INVOCATION_ID");
         command.env(NO_CHECK_BUCKET, env::var_os(NO_CHECK_BUCKET).unwrap_or("true".into()));
         if self.is_in_background {
@@ -293,7 +299,7 @@ impl Rclone {
             Some(3 | 4) => ErrorKind::NotFound,
             _ => ErrorKind::Other,
         };
-        let why = reason(&String::from_utf8_lossy(&done.stderr));
+        let why = error_from_log(&String::from_utf8_lossy(&done.stderr));
         Err(io::Error::new(kind, format!("rclone: {}", why.unwrap_or(done.status.to_string()))))
     }
 }
@@ -323,7 +329,8 @@ pub fn split(path: &Path) -> (PathBuf, String) {
     (directory.into(), name.to_owned())
 }
 
-/// Without the slash, rclone first asks for an object of that name, which is outside of the path.
+/// Appends a slash to a path. Without it, rclone first asks for an object of that name, which is
+/// outside the path.
 fn as_directory(path: &Path) -> OsString {
     let mut text = OsString::from(path);
     if !matches!(text.as_encoded_bytes().last(), Some(b'/' | b':')) {
@@ -339,7 +346,7 @@ fn spooled(bytes: &[u8]) -> io::Result<File> {
 
 /// Returns the first error in rclone's log, since later ones only count them, or else the last
 /// message. A message begins with a date and a time, and can have several lines.
-fn reason(log: &str) -> Option<String> {
+fn error_from_log(log: &str) -> Option<String> {
     let mut messages = Vec::<Vec<&str>>::new();
     for line in log.lines() {
         let is_dated = line.get(..10).is_some_and(|date| date.matches('/').count() == 2);
@@ -349,7 +356,7 @@ fn reason(log: &str) -> Option<String> {
             _ => messages.push(words.collect()),
         }
     }
-    // Those for debugging can have passwords and keys.
+    // Drop debug messages, which can contain passwords and keys.
     messages.retain(|words| !matches!(words.first(), Some(&("DEBUG" | "INFO"))));
     let error = messages.iter().find_map(|words| words.strip_prefix(&["ERROR", ":"]));
     let words = error.or(messages.last().map(Vec::as_slice))?;
@@ -365,14 +372,14 @@ mod tests {
         let notice = "2027/01/03 03:53:32 NOTICE: Config file \"rclone.conf\" not found\n";
         let failed = "2027/01/03 03:53:32 Failed to cat: Forbidden\n\tstatus code: 403\n";
         let expected = "Failed to cat: Forbidden status code: 403";
-        assert_eq!(reason(&[notice, failed].concat()).unwrap(), expected);
+        assert_eq!(error_from_log(&[notice, failed].concat()).unwrap(), expected);
         let debug = "2027/01/03 03:53:32 DEBUG : Setting password=\"hush\"\n";
         assert_eq!(
-            (reason(debug), reason(&[failed, debug].concat()).unwrap()),
+            (error_from_log(debug), error_from_log(&[failed, debug].concat()).unwrap()),
             (None, expected.into())
         );
         let error = "2027/01/03 03:53:32 ERROR : a: Couldn't delete: AccessDenied\n";
         let expected = "a: Couldn't delete: AccessDenied";
-        assert_eq!(reason(&[notice, error, failed].concat()).unwrap(), expected);
+        assert_eq!(error_from_log(&[notice, error, failed].concat()).unwrap(), expected);
     }
 }

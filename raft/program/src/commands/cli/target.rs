@@ -1,5 +1,5 @@
-//! Which cluster the command line of `raft cli` means. Must never send a command to one cluster
-//! while its words seem to name another, unless `--` says that they are data.
+//! Determines which cluster `raft cli` connects to. Must never send a command to one cluster while
+//! its arguments seem to name another, unless `--` marks them as data.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::num::NonZeroU16;
@@ -13,7 +13,7 @@ use console::text;
 
 use crate::options::Cli;
 
-/// Returns the cluster, and takes an `--at` off the end of the command.
+/// Returns the cluster to connect to, and removes a trailing `--at` from the command.
 pub fn cluster(options: &mut Cli) -> Result<Cluster, Failure> {
     let [user, password] = [options.user.take(), options.password.take()]
         .map(|given| given.filter(|given| !given.is_empty()).map(OsStringExt::into_vec));
@@ -23,16 +23,17 @@ pub fn cluster(options: &mut Cli) -> Result<Cluster, Failure> {
     let before = std::env::args_os().rev().nth(options.command.len());
     if before.is_none_or(|word| word != "--") {
         if at.is_none() {
-            at = take_last_at(&mut options.command);
+            at = take_trailing_at(&mut options.command);
         }
-        refuse_options(&options.command, at.is_some())?;
+        refuse_misplaced_options(&options.command, at.is_some())?;
     }
     let cluster = Cluster::new(at.as_deref())?.in_database(options.database);
     let is_for_one_node = options.command.first().is_some_and(|name| concerns_one_node(name));
     Ok(if is_for_one_node { cluster.without_listed_members() } else { cluster })
 }
 
-/// Returns whether a command asks about or changes the node that gets it, so that no other can stand in.
+/// Returns whether a command inspects or changes only the node that receives it, so that it must
+/// not fail over to another node.
 fn concerns_one_node(name: &str) -> bool {
     const NAMES: [&str; 16] = [
         "bgsave",
@@ -68,20 +69,21 @@ fn host_and_port(options: &Cli) -> Result<Option<String>, Failure> {
     Address::read(&text).map(|address| Some(address.to_string())).map_err(wrong)
 }
 
-/// Removes `--at ADDRESSES` from the end of a command, where other subcommands take it, too.
-fn take_last_at(command: &mut Vec<String>) -> Option<String> {
+/// Removes `--at ADDRESSES` from the end of a command and returns the addresses. Other subcommands
+/// accept the option in that position too.
+fn take_trailing_at(command: &mut Vec<String>) -> Option<String> {
     let (left, at) = match &command[..] {
         all if all.iter().any(|word| word == "--") => return None,
         [left @ .., flag, at] if flag == "--at" => (left.len(), at.as_str()),
         [left @ .., last] => (left.len(), last.strip_prefix("--at=")?),
         [] => return None,
     };
-    let at = names_nodes(at).then(|| at.to_owned())?;
+    let at = is_address_list(at).then(|| at.to_owned())?;
     command.truncate(left);
     Some(at)
 }
 
-fn names_nodes(text: &str) -> bool {
+fn is_address_list(text: &str) -> bool {
     let is_host = || {
         looks_like_host(text) && text.contains(|c: char| !c.is_ascii_digit() && c != '.')
             || text.parse::<Ipv4Addr>().is_ok()
@@ -89,7 +91,8 @@ fn names_nodes(text: &str) -> bool {
     is_url(text) || (is_host() && Address::list_at(text, Address::DEFAULT_PORT).is_ok())
 }
 
-/// A plain word, as in `--at noon`, is more likely data.
+/// Returns whether `text` looks like a host name. A plain word, as in `--at noon`, is more likely
+/// data.
 fn looks_like_host(text: &str) -> bool {
     text.contains(['.', ':']) || text.eq_ignore_ascii_case("localhost")
 }
@@ -98,9 +101,9 @@ fn is_url(text: &str) -> bool {
     ["redis://", "rediss://"].iter().any(|scheme| text.to_ascii_lowercase().starts_with(scheme))
 }
 
-/// Refuses a command in which an option seems to stand. `is_placed` says that an option has named
-/// the cluster: then only a second `--at` with addresses leaves a doubt.
-fn refuse_options(command: &[String], is_placed: bool) -> Result<(), Failure> {
+/// Refuses a command that seems to contain a misplaced option. If an option has already named the
+/// cluster (`is_cluster_named`), only a second `--at` with addresses is ambiguous.
+fn refuse_misplaced_options(command: &[String], is_cluster_named: bool) -> Result<(), Failure> {
     if let Some(first) = command.first().filter(|first| first.starts_with('-')) {
         let name = first.split('=').next().unwrap_or_default();
         return Err(usage(&format!("unknown option {}", text::plain(name))));
@@ -110,8 +113,8 @@ fn refuse_options(command: &[String], is_placed: bool) -> Result<(), Failure> {
         let (option, value) = word.strip_prefix("--at=").map_or((&**word, next), |at| ("--at", at));
         let is_option = match option {
             "--" => break,
-            "--at" => !is_placed || names_nodes(value),
-            _ if is_placed => false,
+            "--at" => !is_cluster_named || is_address_list(value),
+            _ if is_cluster_named => false,
             "-h" => looks_like_host(value),
             "-p" => value.parse::<NonZeroU16>().is_ok(),
             "-u" => is_url(value),

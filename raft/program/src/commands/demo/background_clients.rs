@@ -1,5 +1,5 @@
-//! The clients of `raft demo` that wait or listen. Each has a connection and a thread of its own,
-//! so that the prompt stays free for the push, the message, or the death of a node.
+//! The blocked and subscribed clients of `raft demo`. Each has its own connection and thread, so
+//! that the prompt stays free for pushing an element, publishing a message or killing a node.
 
 use std::net::{Shutdown, TcpStream};
 use std::sync::{Arc, Mutex, PoisonError, Weak, mpsc};
@@ -9,35 +9,37 @@ use std::{io, thread};
 use client::{Client, Reply, render};
 use console::print;
 
-/// Time for which a pop is awaited at the prompt, in case that its element is there.
-const AT_ONCE: Duration = Duration::from_millis(300);
+/// How long the prompt waits for the reply to a blocking pop, in case an element is already
+/// available.
+const IMMEDIATE_REPLY_TIMEOUT: Duration = Duration::from_millis(300);
 
 type Printer = Box<dyn FnMut(String) + Send>;
 
-pub struct Background {
+pub struct BackgroundClients {
     printer: Arc<Mutex<Printer>>,
-    /// The sockets of the clients. Each lives as long as its thread.
+    /// The clients' sockets. Each socket is owned by its client's thread.
     sockets: Vec<Weak<TcpStream>>,
 }
 
-impl std::fmt::Debug for Background {
+impl std::fmt::Debug for BackgroundClients {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Background").finish_non_exhaustive()
     }
 }
 
-impl Background {
-    pub fn new() -> Background {
+impl BackgroundClients {
+    pub fn new() -> BackgroundClients {
         let printer: Printer = Box::new(|text| drop(print::line(text)));
-        Background { printer: Arc::new(Mutex::new(printer)), sockets: Vec::new() }
+        BackgroundClients { printer: Arc::new(Mutex::new(printer)), sockets: Vec::new() }
     }
 
-    /// Sets where the later replies go, instead of stdout.
-    pub fn print_by(&mut self, printer: impl FnMut(String) + Send + 'static) {
+    /// Sends later replies to `printer` instead of stdout.
+    pub fn set_printer(&mut self, printer: impl FnMut(String) + Send + 'static) {
         self.printer = Arc::new(Mutex::new(Box::new(printer)));
     }
 
-    /// Sends a request to the node with this number. Returns its first reply, if that comes soon.
+    /// Sends a request to node `number`, and starts a thread that prints the replies. Returns the
+    /// first reply instead if it arrives soon.
     pub fn start(
         &mut self,
         mut client: Client,
@@ -61,7 +63,7 @@ impl Background {
             while let Ok(reply) = client.receive() {
                 let is_last = !listens || matches!(reply, Reply::Error(_));
                 if let Err(mpsc::SendError(reply)) = first.send(reply) {
-                    tell(&in_a_line(&reply));
+                    tell(&format_on_one_line(&reply));
                 }
                 if is_last {
                     return;
@@ -69,19 +71,19 @@ impl Background {
             }
             tell("the connection was closed");
         });
-        Ok(awaited.recv_timeout(if listens { timeout } else { AT_ONCE }).ok())
+        Ok(awaited.recv_timeout(if listens { timeout } else { IMMEDIATE_REPLY_TIMEOUT }).ok())
     }
 
-    /// Closes all connections, and returns their number.
-    pub fn end(&mut self) -> usize {
+    /// Closes all connections, and returns how many were open.
+    pub fn close_all(&mut self) -> usize {
         let open = self.sockets.drain(..).filter_map(|socket| socket.upgrade());
         open.filter(|socket| socket.shutdown(Shutdown::Both).is_ok()).count()
     }
 }
 
-fn in_a_line(reply: &Reply) -> String {
+fn format_on_one_line(reply: &Reply) -> String {
     match reply {
-        Reply::Array(parts) => Vec::from_iter(parts.iter().map(in_a_line)).join(" "),
+        Reply::Array(parts) => Vec::from_iter(parts.iter().map(format_on_one_line)).join(" "),
         other => render::reply(other),
     }
 }

@@ -1,5 +1,5 @@
-//! The page of the demonstration, whose buttons run lines. Must never run a command for the store,
-//! nor tell the page of a key.
+//! The demo's live web page, whose buttons run demo commands. Must never run a command on the
+//! store, or reveal a key to the page.
 
 use std::sync::{Mutex, PoisonError, Weak, mpsc};
 use std::thread;
@@ -10,13 +10,13 @@ use page::Collector;
 
 use super::parser::Line;
 use super::session::{LineResult, Session};
-use crate::commands::web::{self, LOOPBACK, verdicts};
+use crate::commands::web::{self, DEFAULT_LISTEN_ADDRESS, verdicts};
 
-/// Maximum number of lines that wait while one runs.
-const MOST_WAITING: usize = 4;
+/// Maximum number of button commands that can be queued while one runs.
+const MAX_QUEUED_COMMANDS: usize = 4;
 
 impl Session {
-    /// Serves the page, unless that is done already, and opens it.
+    /// Starts serving the page if necessary, and opens it in the browser.
     pub(super) fn web(&mut self) -> anyhow::Result<String> {
         if self.page.is_none() {
             self.page = Some(self.serve_page()?);
@@ -32,9 +32,11 @@ impl Session {
         }
     }
 
-    /// Runs the line of a button. The browser wraps the answer itself.
-    fn press(&mut self, line: &str) -> anyhow::Result<LineResult> {
-        // The cluster would lock that node out for an hour, and most other buttons would wait for it.
+    /// Runs the command of a pressed button. The output is not wrapped, because the browser does
+    /// that.
+    fn run_button_command(&mut self, line: &str) -> anyhow::Result<LineResult> {
+        // A second wipe would lock the node out for an hour, and most other buttons would wait for
+        // it.
         if let Ok(Line::Wipe(target)) = Line::parse(line, self.cluster.nodes.len()) {
             let (number, _) = self.resolve(target)?;
             anyhow::ensure!(
@@ -49,35 +51,41 @@ impl Session {
     fn serve_page(&self) -> anyhow::Result<(String, Collector)> {
         let awake = self.cluster.nodes.iter().filter(|node| node.is_awake());
         let awake = Vec::from_iter(awake.map(|node| node.address.as_str())).join(",");
-        anyhow::ensure!(!awake.is_empty(), super::session::NO_NODE);
+        anyhow::ensure!(!awake.is_empty(), super::session::NO_NODE_RUNNING);
         let cluster = status::ask(&mut Cluster::new(Some(&awake))?)?.cluster;
         let nodes = self.cluster.nodes.iter().map(|node| (node.name.clone(), node.address.clone()));
         let collector = Collector::start(cluster, nodes.collect());
-        let (pressed, lines) = mpsc::sync_channel(MOST_WAITING);
+        let (pressed, lines) = mpsc::sync_channel(MAX_QUEUED_COMMANDS);
         let (session, told, count) =
-            (self.itself.clone(), collector.clone(), self.cluster.nodes.len());
-        // The thread lasts as long as the process: nodes that it starts end with it.
+            (self.weak_self.clone(), collector.clone(), self.cluster.nodes.len());
+        // This thread must last as long as the process, because the nodes that it starts die with
+        // it.
         thread::spawn(move || lines.iter().for_each(|line: String| run(&session, &line, &told)));
-        let buttons = move |line: &str| match Line::parse(line, count)?.is_of_a_button() {
+        let buttons = move |line: &str| match Line::parse(line, count)?.is_allowed_for_buttons() {
             true => pressed
                 .try_send(line.to_owned())
                 .or(Err("earlier commands are still running".to_owned())),
             false => Err("that line is only for the prompt".to_owned()),
         };
-        verdicts::supply(&collector);
-        Ok((page::serve(LOOPBACK, collector.clone(), Some(Box::new(buttons)))?, collector))
+        verdicts::start_updating(&collector);
+        Ok((
+            page::serve(DEFAULT_LISTEN_ADDRESS, collector.clone(), Some(Box::new(buttons)))?,
+            collector,
+        ))
     }
 }
 
 fn run(session: &Weak<Mutex<Session>>, line: &str, collector: &Collector) {
     let Some(session) = session.upgrade() else { return };
     collector.say(line, None);
-    let outcome = match session.lock().unwrap_or_else(PoisonError::into_inner).press(line) {
-        Ok(LineResult::Text(text)) => Ok(text),
-        // The further lines of a verdict have keys, and those of an error a node's log.
-        Ok(LineResult::Refused(text)) => Err(text.lines().take(1).collect()),
-        Err(error) => Err(format!("{error:#}").lines().take(1).collect()),
-        Ok(LineResult::Quit) => Ok(String::new()),
-    };
+    let outcome =
+        match session.lock().unwrap_or_else(PoisonError::into_inner).run_button_command(line) {
+            Ok(LineResult::Text(text)) => Ok(text),
+            // Show only the first line. The rest of a verdict has keys, and the rest of an error
+            // contains a node's log.
+            Ok(LineResult::Refused(text)) => Err(text.lines().take(1).collect()),
+            Err(error) => Err(format!("{error:#}").lines().take(1).collect()),
+            Ok(LineResult::Quit) => Ok(String::new()),
+        };
     collector.say(line, Some(outcome));
 }

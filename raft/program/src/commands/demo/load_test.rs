@@ -1,5 +1,5 @@
-//! The lines `load`, `chaos` and `verify`. Must never call answers linearizable that were not
-//! checked.
+//! The demo commands `load`, `chaos` and `verify`. Must never report unchecked replies as
+//! linearizable.
 
 use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
@@ -16,7 +16,7 @@ use super::formatting;
 use super::session::{LineResult, Session};
 
 /// Maximum number of operations in the history.
-const MOST_KEPT: usize = 200_000;
+const MAX_HISTORY_OPERATIONS: usize = 200_000;
 /// Maximum operations per second during `chaos`. Low, because the nodes share the machine with the
 /// clients and the checker.
 const CHAOS_RATE: u64 = 2_000;
@@ -43,14 +43,14 @@ impl Session {
         if report.slowed {
             text.push_str(" (throttled: the history for 'verify' is full)");
         }
-        Ok(format!("{text}\n{}", outcomes(&report)))
+        Ok(format!("{text}\n{}", format_outcomes(&report)))
     }
 
     /// Injects random faults under load, for this time or until Ctrl-C. Afterwards all links are
     /// healed and all nodes run.
     pub(super) fn chaos(&mut self, time: Duration) -> anyhow::Result<String> {
         let committed = self.cluster.committed();
-        make_whole(&mut self.cluster)?;
+        repair_all_faults(&mut self.cluster)?;
         self.cluster.wait_until_applied(committed)?;
         for number in 1..=self.cluster.nodes.len() {
             self.disconnect(number);
@@ -58,7 +58,7 @@ impl Session {
         let load = self.start_load("chaos", Mix::Everything, 4, Some(CHAOS_RATE));
         let mut faults = Faults::new(rand::random(), self.fault_pace());
         let watched = io::stdout().is_terminal();
-        // If the output is closed, printing the answer will fail, too.
+        // Ignore errors: if the output is closed, printing the final result will fail too.
         let mut say = |line: &str| drop(watched.then(|| print::line(line)));
         let start = Instant::now();
         let run = faults.run(&mut self.cluster, time, &mut say);
@@ -82,16 +82,17 @@ impl Session {
         let stopped = stopped.unwrap_or_default();
         Ok(format!(
             "{stopped}{text}\n{}\nhealed; all nodes run and have applied entry {committed}",
-            outcomes(&report)
+            format_outcomes(&report)
         ))
     }
 
-    /// Checks whether all answers to lines, load and chaos so far were linearizable.
+    /// Checks whether the replies to all commands so far, including those of `load` and `chaos`,
+    /// were linearizable.
     pub(super) fn verify(&mut self) -> LineResult {
-        answer(&self.history.verify())
+        format_verdict(&self.history.verify())
     }
 
-    /// Returns the pace of faults. They last ten times as long if elections do.
+    /// Returns the timing of faults, which is ten times slower in a cluster with slow elections.
     fn fault_pace(&self) -> Pace {
         let Pace { lasts, quiet } = Pace::default();
         match self.cluster.pace {
@@ -111,7 +112,7 @@ impl Session {
             pipeline,
             keys: Keys { prefix, groups: 8, fresh_after: 10_000 },
             rate,
-            most: MOST_KEPT,
+            most: MAX_HISTORY_OPERATIONS,
             patience: self.cluster.pace.client_patience(),
             seed: rand::random(),
             ..Plan::new(mix, "", 1)
@@ -120,13 +121,13 @@ impl Session {
     }
 }
 
-fn outcomes(report: &Report) -> String {
+fn format_outcomes(report: &Report) -> String {
     let gap = formatting::duration(report.longest_gap);
     format!("operations: {report}\nlongest time without an acknowledged write: {gap}")
 }
 
 /// Returns the verdict, with the number of operations and keys that it is based on.
-fn answer(findings: &Findings) -> LineResult {
+fn format_verdict(findings: &Findings) -> LineResult {
     let checked = &findings.checked;
     let (operations, keys) = (checked.operations, checked.keys);
     let plural = |count: usize| if count == 1 { "" } else { "s" };
@@ -154,7 +155,7 @@ fn answer(findings: &Findings) -> LineResult {
 }
 
 /// Heals all links, and resumes or starts all nodes that are paused or down.
-fn make_whole(cluster: &mut Cluster) -> anyhow::Result<()> {
+fn repair_all_faults(cluster: &mut Cluster) -> anyhow::Result<()> {
     cluster.links.heal();
     for number in 1..=cluster.nodes.len() {
         cluster.resume(number)?;
@@ -171,7 +172,7 @@ mod tests {
 
     fn verdict(verdict: Verdict, operations: usize, unchecked_keys: usize) -> LineResult {
         let checked = Checked { verdict, operations, keys: 3, components: 2 };
-        answer(&Findings { checked, unchecked_keys, took: Duration::from_millis(20) })
+        format_verdict(&Findings { checked, unchecked_keys, took: Duration::from_millis(20) })
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! The lines `partition`, `isolate`, `unplug`, `cut`, `slow` and `heal`, which change the links
-//! between nodes. Must never stop or signal a node.
+//! The demo commands `partition`, `isolate`, `unplug`, `cut`, `slow` and `heal`, which change the
+//! links between nodes. Must never stop or signal a node.
 
 use std::time::{Duration, Instant};
 
@@ -11,10 +11,10 @@ use super::parser::Target;
 use super::session::Session;
 
 impl Session {
-    /// Cuts all links except those within a group, which are restored if they were cut. A node in
-    /// no group is alone.
+    /// Cuts all links between groups, and restores all links within a group. A node that is in no
+    /// group is isolated.
     pub(super) fn partition(&mut self, groups: &[Vec<usize>]) -> anyhow::Result<String> {
-        self.must_have_links()?;
+        self.require_links()?;
         let group = |node: usize| groups.iter().position(|group| group.contains(&node));
         let apart = |one, other| group(one).is_none() || group(one) != group(other);
         let led = self.cluster.leader().map(|(number, _)| number);
@@ -27,12 +27,12 @@ impl Session {
         let mut shown: Vec<String> = groups.iter().map(|group| list(group)).collect();
         let alone = (1..=self.cluster.nodes.len()).filter(|node| group(*node).is_none());
         shown.extend(alone.map(|node| node.to_string()));
-        self.after_cut(&format!("partitioned {}", shown.join(" | ")), led, start)
+        self.describe_cut(&format!("partitioned {}", shown.join(" | ")), led, start)
     }
 
     /// Cuts all links of a node, and leaves the other links as they are.
     pub(super) fn isolate(&mut self, target: Target, cut: Cut) -> anyhow::Result<String> {
-        self.must_have_links()?;
+        self.require_links()?;
         let (number, led) = self.resolve(target)?;
         let start = Instant::now();
         for (from, to) in self.links_of(number) {
@@ -40,7 +40,7 @@ impl Session {
         }
         let done = if cut == Cut::Silent { "isolated" } else { "unplugged" };
         let role = if led == Some(number) { " (leader)" } else { "" };
-        self.after_cut(&format!("{done} node {number}{role}"), led, start)
+        self.describe_cut(&format!("{done} node {number}{role}"), led, start)
     }
 
     /// Cuts one direction of a link.
@@ -51,7 +51,7 @@ impl Session {
 
     /// Delays all messages to and from a node. A delay of zero ends this.
     pub(super) fn slow(&mut self, target: Target, delay: Duration) -> anyhow::Result<String> {
-        self.must_have_links()?;
+        self.require_links()?;
         let (number, _) = self.resolve(target)?;
         for (from, to) in self.links_of(number) {
             self.cluster.links.delay(from, to, delay);
@@ -66,7 +66,7 @@ impl Session {
     }
 
     /// Removes all cuts and delays, and waits until all running nodes are up to date. Does not wait
-    /// if they are no majority.
+    /// if they are not a majority.
     pub(super) fn heal(&mut self) -> anyhow::Result<String> {
         let committed = self.cluster.committed();
         self.cluster.links.heal();
@@ -78,16 +78,16 @@ impl Session {
         Ok(format!("healed all links; all running nodes have applied entry {committed}"))
     }
 
-    /// Returns `first` and, on the next line, which node leads the majority and how long there was
-    /// no leader. `led` is the leader before the cut, which was made at `start`.
-    fn after_cut(
+    /// Returns `first`, followed by a line that names the majority's leader and says how long there
+    /// was none. `led` is the leader before the cut, and `start` is the time of the cut.
+    fn describe_cut(
         &mut self,
         first: &str,
         led: Option<usize>,
         start: Instant,
     ) -> anyhow::Result<String> {
         let stays = led.is_some_and(|leader| self.cluster.heard().contains(&leader));
-        Ok(format!("{first}\n{}", self.succession(start, stays)?))
+        Ok(format!("{first}\n{}", self.describe_leader_change(start, stays)?))
     }
 
     fn links_of(&self, number: usize) -> Vec<(usize, usize)> {
@@ -95,7 +95,7 @@ impl Session {
         all.filter(|(from, to)| *from == number || *to == number).collect()
     }
 
-    fn must_have_links(&self) -> anyhow::Result<()> {
+    fn require_links(&self) -> anyhow::Result<()> {
         match self.cluster.nodes.len() {
             1 => bail!("a single node has no links; see --nodes"),
             _ => Ok(()),

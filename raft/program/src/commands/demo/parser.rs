@@ -1,4 +1,4 @@
-//! Parses the lines of `raft demo`. Must never execute anything.
+//! Parses the commands of `raft demo`. Must never execute anything.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,7 +15,7 @@ pub enum Line {
     Client(Vec<Vec<u8>>),
     /// A command for the node with this number.
     At(usize, Vec<Vec<u8>>),
-    /// Closes the clients that wait or listen.
+    /// Closes all blocked and subscribed clients.
     Unsubscribe,
     /// Shows the table of nodes.
     Status,
@@ -69,7 +69,7 @@ pub enum Target {
 }
 
 /// First words of all lines that are not commands for the cluster. The prompt completes them.
-pub const WORDS: [&str; 21] = [
+pub const COMMAND_WORDS: [&str; 21] = [
     "at",
     "chaos",
     "cut",
@@ -94,12 +94,12 @@ pub const WORDS: [&str; 21] = [
 ];
 
 /// Maximum delay of a link.
-const SLOWEST: Duration = Duration::from_secs(60);
+const MAX_LINK_DELAY: Duration = Duration::from_secs(60);
 /// Maximum duration of `chaos`.
-const LONGEST_CHAOS: Duration = Duration::from_secs(24 * 3600);
+const MAX_CHAOS_DURATION: Duration = Duration::from_secs(24 * 3600);
 
-/// Number of entries that `log` shows if the line names none.
-const LOG_ENTRIES: usize = 10;
+/// Default number of entries that `log` shows.
+const DEFAULT_LOG_ENTRIES: usize = 10;
 
 /// Text that `help` prints.
 pub const HELP: &str = "\
@@ -140,9 +140,11 @@ impl Line {
         let first = first.to_ascii_lowercase();
         match first.as_str() {
             "at" => at(rest, nodes),
-            "status" => alone(rest, Line::Status),
-            "unsubscribe" | "punsubscribe" | "sunsubscribe" => alone(rest, Line::Unsubscribe),
-            "why" => alone(rest, Line::Why),
+            "status" => without_arguments(rest, Line::Status),
+            "unsubscribe" | "punsubscribe" | "sunsubscribe" => {
+                without_arguments(rest, Line::Unsubscribe)
+            }
+            "why" => without_arguments(rest, Line::Why),
             "log" => log(rest),
             "kill" => Ok(Line::Kill(target(rest, nodes)?)),
             "pause" => Ok(Line::Pause(target(rest, nodes)?)),
@@ -153,22 +155,22 @@ impl Line {
             "unplug" => Ok(Line::Unplug(target(rest, nodes)?)),
             "cut" => cut(rest, nodes),
             "wipe" => Ok(Line::Wipe(target(rest, nodes)?)),
-            "web" => alone(rest, Line::Web),
+            "web" => without_arguments(rest, Line::Web),
             "slow" => slow(rest, nodes),
-            "heal" => alone(rest, Line::Heal),
+            "heal" => without_arguments(rest, Line::Heal),
             "load" => load(rest),
-            "chaos" => Ok(Line::Chaos(duration(rest, LONGEST_CHAOS)?)),
-            "verify" => alone(rest, Line::Verify),
-            "help" => alone(rest, Line::Help),
-            "quit" | "exit" => alone(rest, Line::Quit),
+            "chaos" => Ok(Line::Chaos(duration(rest, MAX_CHAOS_DURATION)?)),
+            "verify" => without_arguments(rest, Line::Verify),
+            "help" => without_arguments(rest, Line::Help),
+            "quit" | "exit" => without_arguments(rest, Line::Quit),
             "stop" | "crash" => Err(format!("expected kill or pause, not '{first}'")),
             "start" => Err("expected restart or resume, not 'start'".to_owned()),
             _ => Ok(Line::Client(words(line)?)),
         }
     }
 
-    /// Returns whether the page may run this line.
-    pub fn is_of_a_button(&self) -> bool {
+    /// Returns whether a button of the live page may run this command.
+    pub fn is_allowed_for_buttons(&self) -> bool {
         use Line::{Cut, Heal, Isolate, Kill, Load, Pause, Restart, Resume, Slow, Unplug, Wipe};
         matches!(self, Kill(_) | Wipe(_) | Restart(_) | Pause(_) | Resume(_))
             || matches!(self, Isolate(_) | Unplug(_) | Cut(..) | Slow(..) | Heal)
@@ -187,7 +189,7 @@ fn at(rest: &str, nodes: usize) -> Result<Line, String> {
 
 fn log(rest: &str) -> Result<Line, String> {
     match rest {
-        "" => Ok(Line::Log(LOG_ENTRIES)),
+        "" => Ok(Line::Log(DEFAULT_LOG_ENTRIES)),
         count => match count.parse() {
             Ok(count) if (1..=1000).contains(&count) => Ok(Line::Log(count)),
             _ => Err(format!("expected a number of entries, 1 to 1000, not '{count}'")),
@@ -230,7 +232,7 @@ fn cut(rest: &str, nodes: usize) -> Result<Line, String> {
 
 fn slow(rest: &str, nodes: usize) -> Result<Line, String> {
     let (number, delay) = split_first(rest);
-    Ok(Line::Slow(target(number, nodes)?, duration(delay, SLOWEST)?))
+    Ok(Line::Slow(target(number, nodes)?, duration(delay, MAX_LINK_DELAY)?))
 }
 
 fn load(rest: &str) -> Result<Line, String> {
@@ -241,15 +243,15 @@ fn load(rest: &str) -> Result<Line, String> {
     }
 }
 
-fn duration(text: &str, most: Duration) -> Result<Duration, String> {
+fn duration(text: &str, max: Duration) -> Result<Duration, String> {
     match units::duration(text) {
-        Ok(duration) if duration <= most => Ok(duration),
-        Ok(_) => Err(format!("expected at most {}, not '{text}'", units::duration_text(most))),
+        Ok(duration) if duration <= max => Ok(duration),
+        Ok(_) => Err(format!("expected at most {}, not '{text}'", units::duration_text(max))),
         Err(expected) => Err(format!("expected {expected}, not '{text}'")),
     }
 }
 
-fn alone(rest: &str, line: Line) -> Result<Line, String> {
+fn without_arguments(rest: &str, line: Line) -> Result<Line, String> {
     match rest {
         "" => Ok(line),
         more => Err(format!("unexpected argument '{more}'")),

@@ -1,6 +1,6 @@
-//! Executes the lines of `raft demo`. Must never send a command again unless it certainly was not
-//! sent before. Lines about links are in `network_faults`, those about load, faults and linearizability in
-//! `load_test`, and the page in `live_page`.
+//! Executes the commands of `raft demo`. Must never resend a command unless it certainly was not
+//! sent before. Commands for links are in `network_faults`, those for load, faults and
+//! linearizability in `load_test`, and the page in `live_page`.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, Weak};
@@ -16,13 +16,13 @@ use testbed::history::{Connection, History};
 use testbed::links::Cut;
 use testbed::load::Load;
 
-use super::background_clients::Background;
+use super::background_clients::BackgroundClients;
 use super::formatting;
 use super::parser::{HELP, Line, Target};
 use crate::diagnosis::elections;
 use crate::terminal::screen;
 
-pub const NO_NODE: &str = "no node is running; 'restart 1' starts one";
+pub const NO_NODE_RUNNING: &str = "no node is running; 'restart 1' starts one";
 
 /// Result of a line.
 #[derive(Debug)]
@@ -36,12 +36,12 @@ pub enum LineResult {
     Quit,
 }
 
-/// A cluster, and the connections over which lines send commands to it.
+/// The demo's cluster, and the connections over which commands are sent to it.
 #[derive(Debug)]
 pub struct Session {
     pub cluster: Cluster,
-    /// Connection for client commands, with the number of its node. It is kept as long as it works
-    /// and a majority hears the node.
+    /// The connection for client commands, with the number of its node. It is reused as long as it
+    /// works and the node is connected to a majority.
     connection: Option<(usize, Connection)>,
     lost: Lost,
     choices: Choices,
@@ -54,20 +54,21 @@ pub struct Session {
     pub(super) history: Arc<History>,
     /// The load in the background, if it is on.
     pub(super) load: Option<Load>,
-    /// Number of loads so far. The names of their keys contain it, so that each load has its own.
+    /// Number of loads started so far. Each load puts this number in its key names, so that it has
+    /// its own keys.
     pub(super) loads: usize,
-    pub(super) background: Background,
+    pub(super) background: BackgroundClients,
     /// The numbers of the nodes whose data `wipe` has deleted.
     pub(super) wiped: BTreeSet<usize>,
-    /// The address of the page and its data, if it is served.
+    /// The URL and the data collector of the live page, if it is being served.
     pub(super) page: Option<(String, Collector)>,
-    /// The way by which the page's buttons get here.
-    pub(super) itself: Weak<Mutex<Session>>,
+    /// A reference to this session, through which the page's buttons run commands.
+    pub(super) weak_self: Weak<Mutex<Session>>,
 }
 
 impl Session {
     /// Creates a session with a running cluster.
-    pub fn new(cluster: Cluster, itself: Weak<Mutex<Session>>) -> Session {
+    pub fn new(cluster: Cluster, weak_self: Weak<Mutex<Session>>) -> Session {
         let direct = cluster.nodes.iter().map(|_| (None, Choices::default())).collect();
         Session {
             cluster,
@@ -79,10 +80,10 @@ impl Session {
             history: History::new(),
             load: None,
             loads: 0,
-            background: Background::new(),
+            background: BackgroundClients::new(),
             wiped: BTreeSet::new(),
             page: None,
-            itself,
+            weak_self,
         }
     }
 
@@ -91,16 +92,18 @@ impl Session {
     pub fn run(&mut self, line: &str, width: usize) -> anyhow::Result<LineResult> {
         let line = Line::parse(line, self.cluster.nodes.len()).map_err(|error| anyhow!(error))?;
         self.cluster.interrupt.take(); // Ctrl-C was meant for an earlier line
-        self.mourn()?;
+        self.check_for_crashed_nodes()?;
         let text = match line {
             Line::Empty => String::new(),
             Line::Quit => return Ok(LineResult::Quit),
-            Line::Client(words) if self.stays(&words) => return self.in_background(None, &words),
-            Line::At(number, words) if self.stays(&words) => {
+            Line::Client(words) if self.occupies_connection(&words) => {
+                return self.in_background(None, &words);
+            }
+            Line::At(number, words) if self.occupies_connection(&words) => {
                 return self.in_background(Some(number), &words);
             }
             Line::Unsubscribe => {
-                format!("blocked commands and subscribers closed: {}", self.background.end())
+                format!("blocked commands and subscribers closed: {}", self.background.close_all())
             }
             Line::Client(words) => return self.client(&words),
             Line::At(number, words) => return self.at(number, &words).map(LineResult::Text),
@@ -136,17 +139,17 @@ impl Session {
         }
     }
 
-    /// Fails if nodes have ended by themselves since the last line, so that this never goes
+    /// Fails if any node has exited unexpectedly since the last command, so that a crash never goes
     /// unnoticed.
-    fn mourn(&mut self) -> anyhow::Result<()> {
-        let mut obituaries = Vec::new();
+    fn check_for_crashed_nodes(&mut self) -> anyhow::Result<()> {
+        let mut crashes = Vec::new();
         for number in 1..=self.cluster.nodes.len() {
-            if let Some(describe_end) = self.cluster.node(number).ended() {
+            if let Some(description) = self.cluster.node(number).ended() {
                 self.disconnect(number);
-                obituaries.push(describe_end);
+                crashes.push(description);
             }
         }
-        if obituaries.is_empty() { Ok(()) } else { bail!("{}", obituaries.join("\n")) }
+        if crashes.is_empty() { Ok(()) } else { bail!("{}", crashes.join("\n")) }
     }
 
     fn client(&mut self, words: &[Vec<u8>]) -> anyhow::Result<LineResult> {
@@ -163,23 +166,25 @@ impl Session {
         Ok(LineResult::Text(text))
     }
 
-    /// Returns whether a command would keep its connection busy.
-    fn stays(&self, words: &[Vec<u8>]) -> bool {
+    /// Returns whether a command would occupy its connection, by blocking or subscribing.
+    fn occupies_connection(&self, words: &[Vec<u8>]) -> bool {
         let is_queued =
             self.connection.as_ref().is_some_and(|(_, open)| open.holds() == Holds::Queue);
         !is_queued && (client::subscribes(words) || client::wait_of(words).is_some())
     }
 
-    /// Waits or listens at a node: unless the line names one, at one that outlives `kill leader`.
+    /// Runs a blocking command or a subscription in the background. Unless `number` names a node,
+    /// it prefers a follower, which survives `kill leader`.
     fn in_background(
         &mut self,
         number: Option<usize>,
         words: &[Vec<u8>],
     ) -> anyhow::Result<LineResult> {
-        let (order, leader) = (self.order(), self.cluster.leader().map(|(number, _)| number));
+        let (order, leader) =
+            (self.nodes_to_try(), self.cluster.leader().map(|(number, _)| number));
         let follower = order.iter().find(|each| Some(**each) != leader).or(order.first());
-        let number = number.or(follower.copied()).ok_or_else(|| anyhow!(NO_NODE))?;
-        self.must_be_awake(number)?;
+        let number = number.or(follower.copied()).ok_or_else(|| anyhow!(NO_NODE_RUNNING))?;
+        self.require_running(number)?;
         let timeout = self.cluster.pace.client_patience();
         let mut client = Client::connect(&self.cluster.node(number).address, timeout)?;
         self.choices
@@ -199,9 +204,9 @@ impl Session {
     /// it took.
     fn call(&mut self, words: &[Vec<u8>]) -> anyhow::Result<(Reply, Duration)> {
         let mut refusals = Vec::new();
-        for number in self.order() {
+        for number in self.nodes_to_try() {
             let start = Instant::now();
-            self.let_go(|connected| connected != number);
+            self.drop_connection_if(|connected| connected != number);
             if let Some(refusal) = self.lost.refuse(words) {
                 return Ok((refusal, start.elapsed()));
             }
@@ -224,14 +229,14 @@ impl Session {
             }
         }
         match &refusals[..] {
-            [] => bail!(NO_NODE),
+            [] => bail!(NO_NODE_RUNNING),
             _ => bail!("{}; not sent, safe to repeat", refusals.join(", ")),
         }
     }
 
-    /// Returns the nodes to try, in this order: those that a majority hears come before the others,
-    /// and first of all the connected one, or else the leader.
-    fn order(&mut self) -> Vec<usize> {
+    /// Returns the nodes to try, in order. Nodes that are connected to a majority come first,
+    /// starting with the node of the current connection, or else the leader.
+    fn nodes_to_try(&mut self) -> Vec<usize> {
         let heard = self.cluster.heard();
         let connected = self.connection.as_ref().map(|(number, _)| *number);
         let connected = connected.filter(|number| heard.contains(number));
@@ -274,7 +279,7 @@ impl Session {
 
     /// Sends a command to one node and returns its reply, which may be an error.
     fn at(&mut self, number: usize, words: &[Vec<u8>]) -> anyhow::Result<String> {
-        self.must_be_awake(number)?;
+        self.require_running(number)?;
         let timeout = self.cluster.pace.client_patience();
         let address = self.cluster.node(number).address.clone();
         let (slot, choices) = &mut self.direct[number - 1];
@@ -300,7 +305,7 @@ impl Session {
         }
     }
 
-    fn must_be_awake(&mut self, number: usize) -> anyhow::Result<()> {
+    fn require_running(&mut self, number: usize) -> anyhow::Result<()> {
         let node = self.cluster.node(number);
         if node.is_paused() {
             bail!("node {number} is paused; 'resume {number}' resumes it");
@@ -317,8 +322,8 @@ impl Session {
     }
 
     fn why(&mut self) -> anyhow::Result<String> {
-        let Some(&number) = self.order().first() else {
-            bail!(NO_NODE);
+        let Some(&number) = self.nodes_to_try().first() else {
+            bail!(NO_NODE_RUNNING);
         };
         elections::explain(&self.cluster.node(number).address)
     }
@@ -346,8 +351,8 @@ impl Session {
         Ok(text.join("\n"))
     }
 
-    /// Returns the numbers of the target and of the leader. If the target is the leader, waits for
-    /// the end of an election, or fails if nobody can win one.
+    /// Returns the node numbers of the target and of the leader. If the target is `leader` and
+    /// there is none, waits for an election, or fails if no node can win one.
     pub(super) fn resolve(&mut self, target: Target) -> anyhow::Result<(usize, Option<usize>)> {
         let leader = self.cluster.leader().map(|(number, _)| number);
         if let (Target::Node(number), _) | (Target::Leader, Some(number)) = (target, leader) {
@@ -371,7 +376,7 @@ impl Session {
         let led = leader == Some(number);
         let role = if led { "leader, " } else { "" };
         let first = format!("killed node {number} ({role}process {pid})");
-        Ok(format!("{first}\n{}", self.succession(start, leader.is_some() && !led)?))
+        Ok(format!("{first}\n{}", self.describe_leader_change(start, leader.is_some() && !led)?))
     }
 
     fn wipe(&mut self, target: Target) -> anyhow::Result<String> {
@@ -420,19 +425,19 @@ impl Session {
         if node.is_paused() {
             return Ok(format!("node {number} is already paused"));
         }
-        self.must_be_awake(number)?;
+        self.require_running(number)?;
         self.disconnect(number);
         let start = Instant::now();
         self.cluster.node(number).pause()?;
         let led = leader == Some(number);
         let first = format!("paused node {number}{}", if led { " (leader)" } else { "" });
-        Ok(format!("{first}\n{}", self.succession(start, leader.is_some() && !led)?))
+        Ok(format!("{first}\n{}", self.describe_leader_change(start, leader.is_some() && !led)?))
     }
 
     fn resume(&mut self, number: usize) -> anyhow::Result<String> {
         let node = self.cluster.node(number);
         if !node.is_paused() {
-            self.must_be_awake(number)?;
+            self.require_running(number)?;
             return Ok(format!("node {number} is not paused"));
         }
         node.resume()?;
@@ -441,7 +446,7 @@ impl Session {
 
     /// Waits for a leader. Returns a text that names it and, unless `leader_stays`, says how long
     /// there was none since `start`. Does not wait if there is no majority, but says so.
-    pub(super) fn succession(
+    pub(super) fn describe_leader_change(
         &mut self,
         start: Instant,
         leader_stays: bool,
@@ -461,12 +466,12 @@ impl Session {
     /// Drops all connections to a node that will not answer on them.
     pub(super) fn disconnect(&mut self, number: usize) {
         self.direct[number - 1].0 = None;
-        self.let_go(|connected| connected == number);
+        self.drop_connection_if(|connected| connected == number);
     }
 
-    /// Drops the connection for client commands if `to` is true for its node.
-    fn let_go(&mut self, to: impl Fn(usize) -> bool) {
-        if let Some((_, gone)) = self.connection.take_if(|(connected, _)| to(*connected)) {
+    /// Drops the connection for client commands if `predicate` holds for its node.
+    fn drop_connection_if(&mut self, predicate: impl Fn(usize) -> bool) {
+        if let Some((_, gone)) = self.connection.take_if(|(connected, _)| predicate(*connected)) {
             self.lost.note(gone.holds());
         }
     }

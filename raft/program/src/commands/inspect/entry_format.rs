@@ -1,4 +1,4 @@
-//! Log entries as lines for people.
+//! Formats log entries as human-readable lines.
 
 use std::collections::BTreeSet;
 
@@ -10,15 +10,18 @@ use store::arguments::Arguments;
 use store::scope::Scope;
 use store::transactions::Transaction;
 
-/// Maximum number of bytes that are shown of an argument.
-const SHOWN: usize = 64;
+/// Maximum number of bytes of an argument to show.
+const MAX_ARGUMENT_BYTES: usize = 64;
 
-/// Formats an entry, such as `5@3  SET a 1` for index 5 of term 3. It may be one that `begins` a term.
-pub fn line(entry: &Entry, begins: bool, owner: &Application) -> String {
+/// Formats an entry, such as `5@3  SET a 1` for index 5 of term 3. `starts_term` says whether it is
+/// the first entry of its term.
+pub fn line(entry: &Entry, starts_term: bool, owner: &Application) -> String {
     let what = match &entry.payload {
-        Payload::NoOp if begins => "(start of the term)".into(),
+        Payload::NoOp if starts_term => "(start of the term)".into(),
         Payload::NoOp => "(timestamp)".into(),
-        Payload::RaiseLevel(level) if begins => format!("(start of the term, at level {level})"),
+        Payload::RaiseLevel(level) if starts_term => {
+            format!("(start of the term, at level {level})")
+        }
         Payload::RaiseLevel(level) => format!("(level {level})"),
         Payload::Fence { node, .. } => {
             format!("(fences the earlier data directories of {:016x})", node.0)
@@ -53,7 +56,7 @@ pub fn command(item: &Item, owner: &Application) -> String {
         {
             format!("(a command of {} bytes)", command.len())
         }
-        Item::Command(bytes) => plain(bytes),
+        Item::Command(bytes) => format_command(bytes),
         Item::SessionCommand { session, number, command } => {
             format!("RAFT.DO {session} {number} {}", request(command))
         }
@@ -65,7 +68,7 @@ pub fn command(item: &Item, owner: &Application) -> String {
     }
 }
 
-fn plain(bytes: &[u8]) -> String {
+fn format_command(bytes: &[u8]) -> String {
     let transaction = Arguments::decode(bytes).and_then(|mut arguments| {
         Scope::take(&mut arguments);
         Transaction::of(&arguments)
@@ -86,12 +89,13 @@ fn request(bytes: &[u8]) -> String {
     if database == 0 { words } else { format!("[{database}] {words}") }
 }
 
-/// Formats the beginning of an argument.
+/// Formats an argument, truncating it if it is long.
 fn argument(bytes: &[u8]) -> String {
-    if bytes.len() <= SHOWN {
+    if bytes.len() <= MAX_ARGUMENT_BYTES {
         return word(bytes);
     }
-    let end = str::from_utf8(bytes).map_or(SHOWN, |text| text.floor_char_boundary(SHOWN));
+    let end = str::from_utf8(bytes)
+        .map_or(MAX_ARGUMENT_BYTES, |text| text.floor_char_boundary(MAX_ARGUMENT_BYTES));
     format!("{}... ({} bytes)", word(&bytes[..end]), bytes.len())
 }
 

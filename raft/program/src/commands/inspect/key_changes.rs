@@ -1,6 +1,6 @@
-//! `raft inspect --keys` and `--db`: replays a log, and lists the entries that have changed the selected
-//! keys. The store tells what it changes, so scripts, expiry and eviction are found like any
-//! command.
+//! `raft inspect --keys` and `--db`: replays a log, and lists the entries that changed the selected
+//! keys. The store reports its own changes, so changes by scripts, expiry and eviction are found
+//! too.
 
 use std::collections::BTreeMap;
 
@@ -16,28 +16,29 @@ use store::{Store, dump};
 
 use super::entry_format::command;
 
-/// Maximum number of keys that are named for one entry.
-const NAMED: usize = 20;
-/// Maximum length of a command that is shown, in characters.
-const SHOWN: usize = 120;
+/// Maximum number of changes to list for one entry.
+const MAX_LISTED_CHANGES: usize = 20;
+/// Maximum number of characters of a command to show.
+const MAX_COMMAND_CHARS: usize = 120;
 
-/// A database and a name.
+/// A database number and a key name.
 type Key = (u8, Vec<u8>);
 
-pub struct Changes<'a> {
+pub struct KeyChanges<'a> {
     selection: Selection<'a>,
     survivor: Option<Survivor<Store>>,
     events: Events,
-    /// The matching keys with their versions, since a flush does not tell which keys it removes.
+    /// The selected keys and their versions. They are tracked because a flush does not report which
+    /// keys it removes.
     versions: BTreeMap<Key, u64>,
 }
 
-impl<'a> Changes<'a> {
-    pub fn after(survivor: Survivor<Store>, selection: Selection<'a>) -> Changes<'a> {
+impl<'a> KeyChanges<'a> {
+    pub fn after(survivor: Survivor<Store>, selection: Selection<'a>) -> KeyChanges<'a> {
         let (events, versions) =
             (survivor.state.0.events(), versions(&survivor.state.0, selection));
         events.set_trackers(true);
-        Changes { selection, survivor: Some(survivor), events, versions }
+        KeyChanges { selection, survivor: Some(survivor), events, versions }
     }
 
     /// Applies the next entry. Returns a line for each change, without the entry's time.
@@ -46,9 +47,9 @@ impl<'a> Changes<'a> {
         let store = &self.survivor.insert(survivor.advance(vec![entry.clone()])?).state.0;
         let items =
             if let Payload::Batch(items) = &entry.payload { split_origin(items).1 } else { &[] };
-        let (mut changes, mut has_untold) = (Vec::new(), false);
+        let (mut changes, mut has_unreported) = (Vec::new(), false);
         for event in self.events.take() {
-            has_untold |= matches!(event, Event::AllChanged | Event::Gap);
+            has_unreported |= matches!(event, Event::AllChanged | Event::Gap);
             let Event::Noted { notes, .. } = event else { continue };
             let selected =
                 notes.iter().filter(|(it, name)| self.selection.contains(it.database, name));
@@ -63,7 +64,7 @@ impl<'a> Changes<'a> {
                 changes.push((note.event.name, key, cause));
             }
         }
-        if has_untold {
+        if has_unreported {
             let before = std::mem::replace(&mut self.versions, versions(store, self.selection));
             let is_cause = |item: &&Item| {
                 let text = command(item, &Application::Store).to_lowercase();
@@ -80,13 +81,14 @@ impl<'a> Changes<'a> {
         let start = format!("{}  --until {}", entry.position, LogIndex(entry.position.index.0 - 1));
         let line = |(event, (database, name), cause): &(&str, Key, Option<&Item>)| {
             let database = if *database == 0 { String::new() } else { format!("[{database}] ") };
-            let cause =
-                cause.map(|item| format!("  by {}", shortened(command(item, &Application::Store))));
+            let cause = cause.map(|item| {
+                format!("  by {}", truncate_command(command(item, &Application::Store)))
+            });
             format!("{start}  {event} {database}{}{}", word(name), cause.unwrap_or_default())
         };
-        let more = changes.len().checked_sub(NAMED).filter(|more| *more > 0);
+        let more = changes.len().checked_sub(MAX_LISTED_CHANGES).filter(|more| *more > 0);
         let more = more.map(|more| format!("{start}  and {more} more changes"));
-        Ok(changes.iter().take(NAMED).map(line).chain(more).collect())
+        Ok(changes.iter().take(MAX_LISTED_CHANGES).map(line).chain(more).collect())
     }
 }
 
@@ -101,8 +103,8 @@ fn item_of<'a>(entry: &Entry, items: &'a [Item], revision: u64) -> Option<&'a It
     items.get(usize::try_from(revision.checked_sub(first)?).ok()?)
 }
 
-fn shortened(text: String) -> String {
-    match text.char_indices().nth(SHOWN) {
+fn truncate_command(text: String) -> String {
+    match text.char_indices().nth(MAX_COMMAND_CHARS) {
         Some((end, _)) => format!("{}...", &text[..end]),
         None => text,
     }

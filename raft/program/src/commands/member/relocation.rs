@@ -1,5 +1,5 @@
-//! `raft member move`: checks that a member runs at its new addresses before all nodes are sent
-//! there.
+//! `raft member move`: checks that a member is running at its new addresses before the other nodes
+//! are told to use them.
 
 use std::io::ErrorKind;
 use std::net::{TcpStream, ToSocketAddrs};
@@ -14,19 +14,19 @@ use console::text;
 
 use crate::options::{self, MemberMove};
 
-/// Maximum time to wait for the port for nodes.
+/// Timeout for connecting to the peer port.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The new addresses of a member.
-pub struct Move {
+pub struct Relocation {
     pub node: String,
     pub client: Address,
     pub peer: Address,
 }
 
-impl Move {
-    /// Reads the addresses of the command line.
-    pub fn read(options: &MemberMove) -> Result<Move, Failure> {
+impl Relocation {
+    /// Parses the addresses given on the command line.
+    pub fn read(options: &MemberMove) -> Result<Relocation, Failure> {
         let wrong = |why: String| Failure::new(exit::USAGE, why);
         let read = |text: &str, port| {
             let address = Address::read_at(text, port).and_then(Address::callable);
@@ -45,12 +45,12 @@ impl Move {
                 "--peer: expected an address other than the client address".to_owned(),
             ));
         }
-        Ok(Move { node: options.node.clone(), client, peer })
+        Ok(Relocation { node: options.node.clone(), client, peer })
     }
 
-    /// Checks the new addresses. Returns a line that shows them beside the present ones.
+    /// Checks the new addresses, and returns a line that shows the old and the new ones.
     pub fn check_addresses(&self, status: &ClusterStatus) -> Result<String, Failure> {
-        let Move { node, client, peer } = self;
+        let Relocation { node, client, peer } = self;
         let old = super::named(status, node)?;
         for other in status.members.iter().filter(|other| other.name != *node) {
             let is_new = |taken: &Address| taken.is_same(client) || taken.is_same(peer);
@@ -60,9 +60,11 @@ impl Move {
                 return Err(Failure::new(exit::FAILED, text));
             }
         }
-        self.check_answer(status)?;
-        if refuses(peer) {
-            return Err(self.not_there(&format!("nothing is listening on the peer address {peer}")));
+        self.check_identity(status)?;
+        if refuses_connections(peer) {
+            return Err(
+                self.not_running_error(&format!("nothing is listening on the peer address {peer}"))
+            );
         }
         let (old_client, old_peer) = (&old.address, old.peer.as_deref().unwrap_or_default());
         Ok(format!(
@@ -71,10 +73,10 @@ impl Move {
         ))
     }
 
-    fn check_answer(&self, status: &ClusterStatus) -> Result<(), Failure> {
+    fn check_identity(&self, status: &ClusterStatus) -> Result<(), Failure> {
         let there = status::ask(&mut Cluster::new(Some(&self.client.to_string()))?);
         let there = there.map_err(|failure| match failure.code() {
-            exit::UNAVAILABLE => self.not_there(&failure.to_string()),
+            exit::UNAVAILABLE => self.not_running_error(&failure.to_string()),
             _ => failure,
         })?;
         if (&there.cluster, &there.node) == (&status.cluster, &self.node) {
@@ -87,7 +89,7 @@ impl Move {
         Err(Failure::new(exit::FAILED, text::plain(&text)))
     }
 
-    fn not_there(&self, why: &str) -> Failure {
+    fn not_running_error(&self, why: &str) -> Failure {
         let text = format!(
             "{why}; nothing was changed. First start node {} there, with the new addresses in \
              cluster.members, client.listen, client.sentinel and peer.listen in its configuration \
@@ -98,9 +100,9 @@ impl Move {
     }
 }
 
-/// Returns whether it is certain that nothing listens at an address. Silence proves nothing: a
-/// firewall should let only the nodes reach their ports.
-fn refuses(address: &Address) -> bool {
+/// Returns whether it is certain that nothing listens at an address. A timeout proves nothing,
+/// because a firewall should let only nodes reach the peer ports.
+fn refuses_connections(address: &Address) -> bool {
     let Ok(mut places) = address.to_string().to_socket_addrs() else { return true };
     places.all(|place| {
         let connected = TcpStream::connect_timeout(&place, TIMEOUT);

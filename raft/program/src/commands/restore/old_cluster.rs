@@ -1,7 +1,8 @@
-//! Gathers what `raft restore --supersede` needs to know from the command line and this host's settings.
+//! Collects the inputs of `raft restore --supersede` from the command line and this host's
+//! settings.
 
 use backup::formats::content::Content;
-use backup::restore::supersede::{self, OldCluster, Restoring};
+use backup::restore::supersede::{self, OldCluster, RestoreContext};
 use client::login;
 use client::url::ClusterAddress;
 use config::Address;
@@ -36,6 +37,7 @@ pub fn find(
     }
     login::insist_on_secret();
     let has_credentials = secret.is_some() || node.tls().map_err(wrong)?.peers != Mode::Off;
-    let restoring = Restoring { listed: listed.collect(), cluster, has_credentials, given: &given };
+    let restoring =
+        RestoreContext { listed: listed.collect(), cluster, has_credentials, given: &given };
     supersede::find(content, &restoring).map(Some)
 }

@@ -1,5 +1,5 @@
-//! `raft restore --keys` and `--db`. They look like the options of `raft import`, but the restored
-//! cluster has nothing else.
+//! Partial restores with `raft restore --keys` and `--db`. The options resemble those of
+//! `raft import`, but the restored cluster contains only the selected keys.
 
 use std::io::{self, IsTerminal};
 
@@ -11,13 +11,14 @@ use console::print;
 use crate::commands::member;
 use crate::options;
 
-/// Returns what is restored, unless that is everything.
+/// Returns the selection of keys to restore, or `None` for a full restore.
 pub fn selection(options: &options::Restore) -> Option<Selection<'_>> {
     let has_users = options.with_users || options.users.is_some();
     Selection::of(&options.keys, &options.db).map(|selection| selection.with_users(has_users))
 }
 
-/// Says what a partial restore does to the existing data in `replaced`.
+/// Returns a warning that a partial restore discards the existing data in `replaced`, or `None` for
+/// a full restore.
 pub fn warning(options: &options::Restore, replaced: &str) -> Option<String> {
     let selection = selection(options)?;
     let users = if selection.has_users { "" } else { ", and all users and passwords" };
@@ -27,7 +28,7 @@ pub fn warning(options: &options::Restore, replaced: &str) -> Option<String> {
     ))
 }
 
-/// Fails unless the user agrees to that warning.
+/// Shows the [`warning`] of a partial restore, and fails unless the user confirms it.
 pub fn confirm(options: &options::Restore, replaced: &str) -> anyhow::Result<()> {
     let Some(warning) = warning(options, replaced).filter(|_| !options.yes) else { return Ok(()) };
     if !io::stdin().is_terminal() {

@@ -16,20 +16,20 @@ use store::arguments;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::counter_output::Teller;
+use super::counter_output::CounterOutput;
 use super::observed_machine::Change;
 
 /// Key of the counter.
 pub const KEY: &str = "counter";
 
 /// Interval at which a starting node checks whether it has caught up.
-const CATCHING_UP: Duration = Duration::from_millis(20);
+const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Time without a leader after which a starting node prints that it waits for the others.
-const ALONE: Duration = Duration::from_secs(1);
+/// How long a starting node waits for a leader before it prints that it is waiting for its peers.
+const WAITING_MESSAGE_DELAY: Duration = Duration::from_secs(1);
 
-/// Returns the query whose reply is the counter.
-pub fn question() -> Vec<u8> {
+/// Returns the query that reads the counter.
+pub fn query() -> Vec<u8> {
     request(&["GET", KEY])
 }
 
@@ -37,33 +37,35 @@ fn request(words: &[&str]) -> Vec<u8> {
     arguments::encode(words.iter().map(|word| word.as_bytes()).collect::<Vec<_>>())
 }
 
-/// Prints the changes of the counter, for ever. If a starting node finds no leader for a while,
-/// prints `alone` once.
-pub async fn tell(
+/// Prints the changes of the counter, and never returns. If a starting node finds no leader for a
+/// while, prints `waiting_message` once.
+pub async fn print_changes(
     name: &str,
-    alone: String,
+    waiting_message: String,
     mailbox: &Mailbox,
     mut changes: UnboundedReceiver<Change>,
     outlet: &Outlet,
 ) {
     let began = Instant::now();
-    let mut alone = Some(alone);
-    let mut teller = Teller::new(name);
-    let mut ticks = interval(CATCHING_UP);
+    let mut waiting_message = Some(waiting_message);
+    let mut output = CounterOutput::new(name);
+    let mut ticks = interval(CATCH_UP_POLL_INTERVAL);
     loop {
         let first = tokio::select! {
             change = changes.recv() => change,
-            _ = ticks.tick(), if !teller.has_begun() => None,
+            _ = ticks.tick(), if !output.has_begun() => None,
         };
-        // The status comes first, so that the queue has all changes up to its applied index.
+        // Read the status first, so that the queue contains all changes up to its applied index.
         let status = mailbox.published().status();
         let mut queue = VecDeque::from_iter(first);
         queue.extend(std::iter::from_fn(|| changes.try_recv().ok()));
-        let told = queue.iter().filter_map(|change| teller.on_change(change, &status));
+        let told = queue.iter().filter_map(|change| output.on_change(change, &status));
         let mut lines: Vec<String> = told.collect();
-        lines.extend(teller.on_status(&status));
-        let is_alone = status.leader.is_none() && !teller.has_begun();
-        lines.extend(alone.take_if(|_| is_alone && began.elapsed() >= ALONE));
+        lines.extend(output.on_status(&status));
+        let is_alone = status.leader.is_none() && !output.has_begun();
+        lines.extend(
+            waiting_message.take_if(|_| is_alone && began.elapsed() >= WAITING_MESSAGE_DELAY),
+        );
         for line in lines {
             outlet.push((line + "\n").into_bytes());
         }

@@ -6,9 +6,9 @@ use servers::group::api::Status;
 
 use super::observed_machine::Change;
 
-/// The counter's value, and whether the first line was printed.
+/// Turns changes of the counter and of the node's status into output lines.
 #[derive(Debug)]
-pub struct Teller {
+pub struct CounterOutput {
     name: String,
     /// The newest value.
     value: String,
@@ -16,15 +16,21 @@ pub struct Teller {
     index: LogIndex,
     /// Whether the first line was printed.
     began: bool,
-    /// The end of the log when that first had an entry of the present leader.
+    /// The last log index at the time when the log first contained an entry of the current leader.
     awaited: Option<LogIndex>,
 }
 
-impl Teller {
+impl CounterOutput {
     /// Creates the state for a node of this name that has applied nothing.
-    pub fn new(name: &str) -> Teller {
+    pub fn new(name: &str) -> CounterOutput {
         let value = "0".to_owned();
-        Teller { name: name.to_owned(), value, index: LogIndex(0), began: false, awaited: None }
+        CounterOutput {
+            name: name.to_owned(),
+            value,
+            index: LogIndex(0),
+            began: false,
+            awaited: None,
+        }
     }
 
     /// Returns whether the first line was printed.
@@ -42,10 +48,11 @@ impl Teller {
     }
 
     /// Handles a new status. All changes up to `status.applied_index` must have been handled
-    /// before. Returns the first line, once the node knows from a leader what is committed, has
-    /// applied that, and may vote: a user who sees three nodes count may kill one.
+    /// already. Returns the first line once the node has learned the commit index from a leader,
+    /// has applied up to it, and may vote: a user who sees three nodes counting may kill one.
     pub fn on_status(&mut self, status: &Status) -> Option<String> {
-        // A node starts with an old commit index. An entry of the leader's term follows all later ones.
+        // A restarted node has an old commit index. Wait for an entry of the leader's term, which
+        // follows everything that was committed since.
         let last = status.last;
         let reached = status.leader.is_some()
             && last.term == status.term
@@ -126,38 +133,38 @@ mod tests {
 
     #[test]
     fn a_commit_index_from_before_the_start_is_not_told() {
-        let (mut teller, old) = (Teller::new("4000"), status(Role::Follower, 5, 5));
+        let (mut output, old) = (CounterOutput::new("4000"), status(Role::Follower, 5, 5));
         for (term, index) in [(Term(2), LogIndex(5)), (Term(3), LogIndex(9))] {
             assert_eq!(
-                teller.on_status(&Status { last: LogPosition { term, index }, ..old.clone() }),
+                output.on_status(&Status { last: LogPosition { term, index }, ..old.clone() }),
                 None
             );
         }
-        assert!(teller.on_status(&status(Role::Follower, 9, 9)).is_some());
+        assert!(output.on_status(&status(Role::Follower, 9, 9)).is_some());
     }
 
     #[test]
     fn tells_the_value_reached_once_and_then_each_change() {
-        let mut teller = Teller::new("4000");
+        let mut output = CounterOutput::new("4000");
         let status = |commit, applied| status(Role::Leader, commit, applied);
-        assert_eq!(teller.on_status(&status(0, 0)), None);
-        assert_eq!(teller.on_change(&change(2, "15"), &status(9, 2)), None);
-        assert_eq!(teller.on_status(&status(9, 2)), None);
-        assert_eq!(teller.on_change(&change(9, "16"), &status(9, 9)), None);
-        let first = teller.on_status(&status(9, 9));
+        assert_eq!(output.on_status(&status(0, 0)), None);
+        assert_eq!(output.on_change(&change(2, "15"), &status(9, 2)), None);
+        assert_eq!(output.on_status(&status(9, 2)), None);
+        assert_eq!(output.on_change(&change(9, "16"), &status(9, 9)), None);
+        let first = output.on_status(&status(9, 9));
         assert_eq!(first.as_deref(), Some("4000  term 3  leader    counter = 16"));
-        assert_eq!(teller.on_status(&status(9, 9)), None);
-        let next = teller.on_change(&change(10, "17"), &status(10, 10));
+        assert_eq!(output.on_status(&status(9, 9)), None);
+        let next = output.on_change(&change(10, "17"), &status(10, 10));
         assert_eq!(next.as_deref(), Some("4000  term 3  leader    counter = 17"));
     }
 
     #[test]
     fn a_follower_never_says_leader_and_nothing_counted_is_zero() {
-        let mut teller = Teller::new("3000");
-        let line = teller.on_status(&status(Role::Follower, 1, 1));
+        let mut output = CounterOutput::new("3000");
+        let line = output.on_status(&status(Role::Follower, 1, 1));
         assert_eq!(line.as_deref(), Some("3000  term 3  follower  counter = 0"));
         let gone = Change { index: LogIndex(4), answer: b"$-1\r\n".to_vec() };
-        let line = teller.on_change(&gone, &status(Role::Follower, 4, 4));
+        let line = output.on_change(&gone, &status(Role::Follower, 4, 4));
         assert_eq!(line.as_deref(), Some("3000  term 3  follower  counter = 0"));
     }
 }

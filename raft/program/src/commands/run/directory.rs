@@ -1,6 +1,6 @@
-//! The data directory of `raft run`: emptied on request, and refused if it belongs to other
-//! ports. Without `--fresh`, must never remove data, also if the directory's identity is lost. Must
-//! never remove anything while another process uses the directory.
+//! The data directory of `raft run`, which is emptied on request, and refused if it was created
+//! with other ports. Without `--fresh`, must never remove data, even if the directory's identity is
+//! lost. Must never remove anything while another process uses the directory.
 
 use std::path::Path;
 
@@ -10,7 +10,8 @@ use console::exit::{self, Failure};
 use servers::lifecycle::creation;
 use servers::storage::{DirectoryDisk, Identity, OpenError, Superblock};
 
-/// Refuses the directory of another node. If `fresh` is true, empties that of any `raft run`.
+/// Checks that the directory belongs to this node. With `fresh`, empties it instead, provided that
+/// it was created by `raft run`.
 pub fn claim(directory: &Path, identity: &Identity, fresh: bool) -> anyhow::Result<()> {
     ownership::require_directory(directory)?;
     let mut disk = DirectoryDisk::create(directory)?;
@@ -20,9 +21,9 @@ pub fn claim(directory: &Path, identity: &Identity, fresh: bool) -> anyhow::Resu
         Err(error) => return Err(error.into()),
     };
     match &found {
-        Some(found) if !is_demonstration(found) => Err(no_demonstration(directory, found).into()),
+        Some(found) if !is_demonstration(found) => Err(not_a_demo_error(directory, found).into()),
         Some(found) if !fresh && found != identity => {
-            Err(foreign(directory, found, identity).into())
+            Err(other_ports_error(directory, found, identity).into())
         }
         _ if fresh => creation::clear(&mut disk)
             .with_context(|| format!("cannot empty {}", directory.display())),
@@ -30,14 +31,15 @@ pub fn claim(directory: &Path, identity: &Identity, fresh: bool) -> anyhow::Resu
     }
 }
 
-/// Returns whether an identity is that of a `raft run`, which follows from the ports alone.
+/// Returns whether an identity was created by `raft run`, which derives identities from the ports
+/// alone.
 fn is_demonstration(identity: &Identity) -> bool {
     let ports: Result<Vec<u16>, _> = identity.members.values().map(|name| name.parse()).collect();
     let (Ok(ports), Ok(own)) = (ports, identity.name().parse()) else { return false };
     ports.contains(&own) && creation::demonstration(&ports, own) == *identity
 }
 
-fn no_demonstration(directory: &Path, found: &Identity) -> Failure {
+fn not_a_demo_error(directory: &Path, found: &Identity) -> Failure {
     let text = format!(
         "{} belongs to {found}, which raft serve runs; choose another directory with --data",
         directory.display()
@@ -45,7 +47,7 @@ fn no_demonstration(directory: &Path, found: &Identity) -> Failure {
     Failure::new(exit::DATA, text)
 }
 
-fn foreign(directory: &Path, found: &Identity, expected: &Identity) -> Failure {
+fn other_ports_error(directory: &Path, found: &Identity, expected: &Identity) -> Failure {
     let text = format!(
         "{} holds the data of raft run {}, not of raft run {}; start it with the same ports, \
          choose another directory with --data, or start over with --fresh on all nodes",

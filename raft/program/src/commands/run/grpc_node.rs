@@ -1,5 +1,6 @@
-//! `raft run --transport grpc`: a node beside nodes in other languages, with the small machine of
-//! `languages/raft.proto` instead of the store. It opens no port for Redis clients.
+//! `raft run --transport grpc`: a node that interoperates with implementations in other languages.
+//! It runs the small state machine of `languages/raft.proto` instead of the store, and opens no
+//! port for Redis clients.
 
 use std::path::PathBuf;
 
@@ -32,7 +33,7 @@ pub fn run(options: &options::Run) -> anyhow::Result<()> {
     let running = node::start(&settings, move |now, leader| {
         logging::stands(now.term, now.role);
         let leader = leader.unwrap_or("unknown");
-        // Nobody may read this any more, and the node goes on.
+        // Ignore errors: the node keeps running even if stdout is closed.
         let _ = print::line(format_args!(
             "{name}  term {}  {:13}  leader {leader}",
             now.term, now.role

@@ -16,32 +16,32 @@ pub struct Change {
 }
 
 /// A state machine, and a query whose reply is watched.
-pub struct Watched<M> {
+pub struct ObservedMachine<M> {
     machine: M,
-    question: Vec<u8>,
+    query: Vec<u8>,
     answer: Vec<u8>,
     changes: UnboundedSender<Change>,
 }
 
-impl<M: StateMachine> Watched<M> {
-    /// Wraps a state machine. Sends each change of the reply to `question` through `changes`.
-    pub fn new(machine: M, question: Vec<u8>, changes: UnboundedSender<Change>) -> Watched<M> {
+impl<M: StateMachine> ObservedMachine<M> {
+    /// Wraps a state machine. Sends each change of the reply to `query` through `changes`.
+    pub fn new(machine: M, query: Vec<u8>, changes: UnboundedSender<Change>) -> ObservedMachine<M> {
         let mut answer = Vec::new();
-        machine.query(&question, &mut answer);
-        Watched { machine, question, answer, changes }
+        machine.query(&query, &mut answer);
+        ObservedMachine { machine, query, answer, changes }
     }
 
     fn compare(&mut self, index: LogIndex) {
         let mut answer = Vec::new();
-        self.machine.query(&self.question, &mut answer);
+        self.machine.query(&self.query, &mut answer);
         if answer != self.answer {
             self.answer.clone_from(&answer);
-            let _ = self.changes.send(Change { index, answer }); // fails only near the end
+            let _ = self.changes.send(Change { index, answer }); // fails only at shutdown
         }
     }
 }
 
-impl<M: StateMachine> StateMachine for Watched<M> {
+impl<M: StateMachine> StateMachine for ObservedMachine<M> {
     fn apply(&mut self, at: Applied, command: &[u8], reply: &mut Vec<u8>) {
         self.machine.apply(at, command, reply);
         self.compare(at.index);
@@ -89,10 +89,10 @@ impl<M: StateMachine> StateMachine for Watched<M> {
         self.machine.on_resumed();
     }
 
-    fn fresh(&self) -> Watched<M> {
-        Watched {
+    fn fresh(&self) -> ObservedMachine<M> {
+        ObservedMachine {
             machine: self.machine.fresh(),
-            question: self.question.clone(),
+            query: self.query.clone(),
             answer: self.answer.clone(),
             changes: self.changes.clone(),
         }

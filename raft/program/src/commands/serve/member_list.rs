@@ -1,5 +1,5 @@
-//! The list in `cluster.members`, which may have the first members or those of any later time. The
-//! log alone says who is a member.
+//! Supplements `cluster.members`, which may list the initial members or those of any later time.
+//! Only the log determines who is a member.
 
 use client::cluster::Cluster;
 use client::status;
@@ -8,9 +8,9 @@ use servers::storage;
 
 use crate::commands::init;
 
-/// Returns the members that the cluster at these addresses has, and the file lacks. A node that
-/// still has its files knows them from its log.
-pub fn lacking(config: &Config, addresses: &str) -> Vec<Member> {
+/// Returns the members of the cluster at `addresses` that the configuration does not list. Returns
+/// none if the node has data files, since it then knows the members from its log.
+pub fn unlisted_members(config: &Config, addresses: &str) -> Vec<Member> {
     let mut files = config.data.read_dir().into_iter().flatten().flatten();
     if files.any(|file| storage::is_ours(&file.file_name().to_string_lossy())) {
         return Vec::new();
@@ -23,7 +23,8 @@ pub fn lacking(config: &Config, addresses: &str) -> Vec<Member> {
     members.into_iter().map(|(_, member)| member).filter(is_new).collect()
 }
 
-/// Returns the addresses in the value of `--join`. A wrong one is reported when it is called.
+/// Returns the addresses in the value of `--join`. An invalid address is reported later, when the
+/// node connects to it.
 pub fn addresses(cluster: &str) -> Vec<String> {
     Cluster::new(Some(cluster))
         .map_or_else(|_| vec![cluster.to_owned()], |it| it.addresses().to_vec())

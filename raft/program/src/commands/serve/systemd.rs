@@ -1,18 +1,18 @@
-//! Tells systemd how far the node is, if that has started it (sd_notify(3)).
+//! Reports the node's state to systemd, if it runs as a systemd service (see sd_notify(3)).
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::{env, io};
 
-/// Says that the node answers at its port. It does not wait for a cluster with that, or
-/// `systemctl start` on the first host would wait for that on the last.
-pub fn is_up(status: &str) {
+/// Sends `READY=1`, once the node answers on its port. This must not wait for a cluster to form, or
+/// `systemctl start` on the first host would block until the last host is started.
+pub fn notify_ready(status: &str) {
     notify(&format!("READY=1\nSTATUS={status}\n"));
 }
 
-/// Says that the node has begun to stop.
-pub fn stops() {
+/// Sends `STOPPING=1`, when the node begins to shut down.
+pub fn notify_stopping() {
     notify("STOPPING=1\n");
 }
 

@@ -11,9 +11,11 @@ use console::exit::{self, Failure};
 use console::{print, text};
 use serde_json::{Value, json};
 
-/// Interval and time limit for waiting until the leader has heard all healthy voters again.
+/// Interval between status requests while waiting until the leader has heard from all healthy
+/// voters again.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-const FRESH_WITHIN: Duration = Duration::from_secs(30);
+/// Maximum time to wait until the leader has heard from all healthy voters again.
+const FRESH_VIEW_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A cluster's status, and the verdict if its leader has answered.
 type View = (ClusterStatus, Option<Health>);
@@ -51,7 +53,8 @@ pub fn summary(status: &ClusterStatus, health: Option<&Health>) -> String {
     format!("term {}, leader {leader}; {verdict}", status.term)
 }
 
-/// Returns the summary and the details, and how serious they are, which gives them their colour.
+/// Returns the summary, the details and a severity for the live page, which colours them by
+/// severity.
 pub fn for_page(status: &ClusterStatus, health: Option<&Health>) -> Value {
     let details = health.map(|health| details(status, health)).unwrap_or_default();
     let severity = match health {
@@ -63,10 +66,10 @@ pub fn for_page(status: &ClusterStatus, health: Option<&Health>) -> Value {
     json!({ "severity": severity, "summary": summary(status, health), "details": details })
 }
 
-/// Says that a node can be stopped without stopping the cluster.
+/// Checks that a node can be stopped without making the cluster unavailable, and prints the result.
 ///
 /// # Errors
-/// If it cannot, or if no leader has answered.
+/// Fails if the node must keep running, or if no leader has answered.
 pub fn check_stop(node: &str, ask: impl FnMut() -> Result<View, Failure>) -> anyhow::Result<()> {
     let ((status, health), committed) = fresh_view(ask)?;
     let member = named(&status, node)?;
@@ -76,10 +79,11 @@ pub fn check_stop(node: &str, ask: impl FnMut() -> Result<View, Failure>) -> any
         Err(Failure::new(exit::UNAVAILABLE, text).into())
     };
     let Some(health) = health else { return refuse("no leader answers") };
-    // Nothing depends on a node that neither the leader nor this command hears.
+    // A node that neither the leader nor this command can reach is always safe to stop.
     let is_silent = member.role.as_deref() == Some("silent");
     if !is_silent
-        && let Some(other) = replaying(&status, committed).find(|it| it.name != member.name)
+        && let Some(other) =
+            voters_still_applying(&status, committed).find(|it| it.name != member.name)
     {
         return refuse(&format!("node {} is still applying its log", text::plain(&other.name)));
     }
@@ -93,9 +97,9 @@ pub fn check_stop(node: &str, ask: impl FnMut() -> Result<View, Failure>) -> any
     }
 }
 
-/// Returns a view whose healthy voters were all heard after this call began. A node that the caller has
-/// just stopped would otherwise count for another election timeout or so. Also returns the commit
-/// index at the beginning, and gives the voters time to apply it.
+/// Returns a view in which the leader has heard from every healthy voter since this call began. A
+/// node that the caller has just stopped would otherwise count as healthy for about another
+/// election timeout. Also returns the initial commit index, and gives the voters time to apply it.
 fn fresh_view(mut ask: impl FnMut() -> Result<View, Failure>) -> Result<(View, u64), Failure> {
     let (began, (first, _)) = (Instant::now(), ask()?);
     let committed = first.members.iter().filter_map(|it| it.commit).max().unwrap_or(0);
@@ -107,8 +111,8 @@ fn fresh_view(mut ask: impl FnMut() -> Result<View, Failure>) -> Result<(View, u
         thread::sleep(POLL_INTERVAL);
         let (status, health) = ask()?;
         let is_fresh = !healthy_voters(&status).any(is_unheard)
-            && replaying(&status, committed).next().is_none();
-        if is_fresh || began.elapsed() >= FRESH_WITHIN {
+            && voters_still_applying(&status, committed).next().is_none();
+        if is_fresh || began.elapsed() >= FRESH_VIEW_TIMEOUT {
             return Ok(((status, health), committed));
         }
     }
@@ -118,8 +122,11 @@ fn healthy_voters(status: &ClusterStatus) -> impl Iterator<Item = &MemberStatus>
     status.members.iter().filter(|it| it.voter && it.replicates == Some(true))
 }
 
-/// Returns the voters that store this index, but have not applied it. After a restart that can take
-/// minutes, and such a node serves nobody if it becomes the leader.
-fn replaying(status: &ClusterStatus, index: u64) -> impl Iterator<Item = &MemberStatus> {
+/// Returns the healthy voters that have not applied `index` yet. After a restart that can take
+/// minutes, and such a node cannot serve clients if it becomes the leader.
+fn voters_still_applying(
+    status: &ClusterStatus,
+    index: u64,
+) -> impl Iterator<Item = &MemberStatus> {
     healthy_voters(status).filter(move |it| it.applied.is_some_and(|applied| applied < index))
 }

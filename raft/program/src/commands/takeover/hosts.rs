@@ -17,12 +17,12 @@ use servers::lifecycle::takeover::command::{Goal, Host};
 use servers::os::clock;
 use states::WallTime;
 
-/// Maximum time for an answer. The hosts of a lost site take all of it.
-const TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeout for a node's reply. Requests to the hosts of a lost site use up all of it.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum time for a step, which is synced to disk.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What a node has answered, where, and when.
+/// A node's reply, with its address and the time when it was received.
 pub struct Answer {
     pub address: String,
     node: Node,
@@ -36,7 +36,7 @@ enum Node {
     Empty(Box<EmptyState>),
 }
 
-/// The nodes that answer now, those at the given addresses first.
+/// The nodes that currently answer, starting with those at the given addresses.
 #[derive(Default)]
 pub struct Hosts {
     pub answers: Vec<Answer>,
@@ -46,7 +46,7 @@ pub struct Hosts {
 
 fn ask(address: &str) -> Result<Answer, Unanswered> {
     let dialer = login::dialer();
-    let why = match dialer.json(address, TIMEOUT, COMMAND) {
+    let why = match dialer.json(address, REPLY_TIMEOUT, COMMAND) {
         Ok(json) => match serde_json::from_slice(&json) {
             Ok(node) => {
                 return Ok(Answer { address: address.to_owned(), node, received: clock::wall() });
@@ -56,16 +56,16 @@ fn ask(address: &str) -> Result<Answer, Unanswered> {
         Err(Unanswered::Silent(why)) if why.starts_with("ERR") => why,
         Err(unanswered) => return Err(unanswered),
     };
-    match dialer.status(address, TIMEOUT) {
+    match dialer.status(address, REPLY_TIMEOUT) {
         Err(outdated @ Unanswered::Outdated(_)) => Err(outdated),
         _ => Err(Unanswered::Silent(why)),
     }
 }
 
 impl Hosts {
-    /// Asks the given addresses, and all that their answers name. A command that overwrites every
-    /// node does not look beyond hosts that know the first one, since another service may use the same
-    /// names.
+    /// Asks the given addresses, and then all addresses named in their replies. If the goal
+    /// overwrites every node, only replies from hosts that know the first node are followed, since
+    /// another service may use the same names.
     pub fn find(at: Option<&str>, goal: Goal) -> Result<Hosts, Failure> {
         let mut next = Cluster::new(at)?.candidates();
         let (mut asked, mut hosts) = (BTreeSet::new(), Hosts::default());
@@ -91,7 +91,7 @@ impl Hosts {
         Err(Failure::new(exit::UNAVAILABLE, text))
     }
 
-    /// Asks only these addresses, so that lost hosts cost no more time.
+    /// Asks only these addresses, to avoid waiting for lost hosts again.
     pub fn at(addresses: &[String]) -> Hosts {
         let mut hosts = Hosts::default();
         hosts.add(addresses);
@@ -112,7 +112,7 @@ impl Hosts {
         }
     }
 
-    /// Returns the nodes as the decisions see them.
+    /// Returns the facts about each node on which the takeover logic bases its decisions.
     pub fn facts(&self) -> Vec<Host> {
         let level = self.states().filter_map(|state| state.status.level).max();
         self.answers.iter().filter_map(|answer| answer.host(level)).collect()
@@ -127,8 +127,9 @@ impl Hosts {
         self.answers.iter().find(|answer| answer.name() == name)
     }
 
-    /// Has a node take a step. The error is the reason why it has not.
-    pub fn order(&self, name: &str, request: Request) -> Result<(), String> {
+    /// Sends a takeover request to the named node. The error says why the node did not carry it
+    /// out.
+    pub fn send_request(&self, name: &str, request: Request) -> Result<(), String> {
         let address = &self.named(name).ok_or("it does not answer")?.address;
         let words = [vec![COMMAND.to_owned()], arguments::write(request)].concat();
         match login::dialer().call(address, STEP_TIMEOUT, &words) {

@@ -1,4 +1,4 @@
-//! What the operator is told before the nodes get their requests.
+//! Explains the steps of a takeover to the operator, before the requests are sent to the nodes.
 
 use std::collections::BTreeSet;
 
@@ -19,12 +19,12 @@ pub enum Consent {
     Successor(BTreeSet<String>),
     /// These nodes form a new cluster with this state.
     Replacement(BTreeSet<String>, u64),
-    /// This node gives up its files for this cluster.
+    /// This node quarantines its files, and joins this cluster.
     Join(String, ClusterId),
-    /// This empty node joins. That is asked only if nothing else was.
+    /// This empty node joins. The operator is asked only if there was no earlier confirmation.
     JoinEmpty(String),
-    /// An unfinished takeover or a successor is given up.
-    GiveUp,
+    /// An unfinished takeover, or a successor cluster, is abandoned.
+    Abandon,
 }
 
 /// Returns what these requests need consent for, each with the lines that explain it.
@@ -59,7 +59,7 @@ pub fn explain(
                      that they had before it\nif that takeover's new cluster is running on \
                      unreachable hosts, it acknowledges writes until it reaches these nodes, and \
                      those writes are lost";
-                (Consent::GiveUp, vec![line.to_owned()])
+                (Consent::Abandon, vec![line.to_owned()])
             }
         })
     };
@@ -73,10 +73,10 @@ pub fn explain_plan(
     replacement: Option<&Replacement>,
 ) -> (Consent, Vec<String>) {
     let Some(upload) = &plan.upload else {
-        return (Consent::Successor(plan.names()), of_takeover(plan, hosts, &hosts.facts()));
+        return (Consent::Successor(plan.names()), explain_takeover(plan, hosts, &hosts.facts()));
     };
     let mut lines = match replacement.filter(|it| it.source.state == upload.state) {
-        Some(replacement) => of_replacement(plan, hosts, replacement),
+        Some(replacement) => explain_replacement(plan, hosts, replacement),
         None => vec!["an interrupted restore or recovery is completed".to_owned()],
     };
     let voters = BTreeSet::from_iter(plan.voters.iter().map(|voter| voter.name.clone()));
@@ -96,7 +96,7 @@ pub fn explain_plan(
     (Consent::Replacement(plan.names(), upload.state), lines)
 }
 
-fn of_replacement(plan: &Plan, hosts: &Hosts, replacement: &Replacement) -> Vec<String> {
+fn explain_replacement(plan: &Plan, hosts: &Hosts, replacement: &Replacement) -> Vec<String> {
     let (facts, names) = (hosts.facts(), plan.names());
     let taking_part = Vec::from_iter(facts.iter().filter(|host| names.contains(host.name())));
     let mut lines = Vec::from_iter(taking_part.iter().map(|host| describe(host, hosts)));
@@ -127,11 +127,11 @@ fn of_replacement(plan: &Plan, hosts: &Hosts, replacement: &Replacement) -> Vec<
 }
 
 /// Returns the time of a node's last entry, in microseconds since 1970.
-fn written(host: &Host, hosts: &Hosts) -> u64 {
+fn last_write_time(host: &Host, hosts: &Hosts) -> u64 {
     hosts.named(host.name()).and_then(|answer| answer.state()).map_or(0, |state| state.written_us)
 }
 
-fn of_takeover(plan: &Plan, hosts: &Hosts, facts: &[Host]) -> Vec<String> {
+fn explain_takeover(plan: &Plan, hosts: &Hosts, facts: &[Host]) -> Vec<String> {
     let names = plan.names();
     let taking_part = Vec::from_iter(facts.iter().filter(|host| names.contains(host.name())));
     let old = Vec::from_iter(taking_part.iter().filter(|host| host.cluster == plan.from));
@@ -141,7 +141,7 @@ fn of_takeover(plan: &Plan, hosts: &Hosts, facts: &[Host]) -> Vec<String> {
         list(&names),
         plan.voters[0].name
     ));
-    if let Some(since) = old.iter().map(|host| written(host, hosts)).max() {
+    if let Some(since) = old.iter().map(|host| last_write_time(host, hosts)).max() {
         let ahead = agreed_clock(taking_part.iter().map(|host| host.clock_ahead));
         let jump = clock::wall().0.saturating_add_signed(ahead).saturating_sub(since) / 1_000_000;
         lines.push(format!(
@@ -185,7 +185,7 @@ fn describe(host: &Host, hosts: &Hosts) -> String {
     if host.is_empty {
         return format!("node {} is empty", host.name());
     }
-    let written = written(host, hosts);
+    let written = last_write_time(host, hosts);
     let ago = clock::wall().0.saturating_sub(written) / 1_000_000;
     let doubt = if host.is_intact { "" } else { ", but its data or files have failed a check" };
     let (name, written, last) = (host.name(), time(WallTime(written)), host.last);

@@ -20,9 +20,9 @@ use super::transfer;
 pub struct Replacement {
     /// The state as a backup.
     pub file: File,
-    /// What the decisions know of it.
+    /// The metadata of the state that the takeover logic needs.
     pub source: Source,
-    /// The time of its last entry.
+    /// The wall-clock time of the state's last entry.
     pub moment: WallTime,
 }
 
@@ -35,7 +35,7 @@ impl Replacement {
     }
 
     /// Copies the files of these nodes, and replays the newest log as `raft recover --from` does.
-    pub fn of_survivors(
+    pub fn from_survivors(
         names: &[String],
         hosts: &Hosts,
         until: Option<Until>,
@@ -52,7 +52,8 @@ impl Replacement {
                 failed(format!("cannot copy the files of node {name}: {error}"))
             })?;
         }
-        // The operator knows the nodes, and not their copies.
+        // In messages, replace the paths of the temporary copies by the node names, which the
+        // operator knows.
         let rename = |line: String| {
             names.iter().zip(&directories).fold(line, |line, (name, directory)| {
                 line.replace(&*directory.to_string_lossy(), &format!("node {}", text::plain(name)))
@@ -62,13 +63,13 @@ impl Replacement {
         reported.retain(|host| names.iter().any(|name| name == host.name()));
         let read = || {
             let mut say = |line| print::line(rename(line));
-            let left = recovery::look_at_all(directories.iter().map(|path| &**path), until)?;
-            if reported.iter().any(|host| host.is_intact && host.last > left[0].last) {
+            let survivors = recovery::inspect_all(directories.iter().map(|path| &**path), until)?;
+            if reported.iter().any(|host| host.is_intact && host.last > survivors[0].last) {
                 let why = "a log has changed while it was copied; repeat the command";
                 return Err(failed(why.to_owned()));
             }
-            let left = recovery::attach_witnesses(left, &mut say)?;
-            recovery::choose(&left, until, &mut say)?.complete_content()
+            let survivors = recovery::attach_witnesses(survivors, &mut say)?;
+            recovery::choose(&survivors, until, &mut say)?.complete_content()
         };
         let content = read().map_err(|it| Failure::new(it.code(), rename(it.to_string())))?;
         let mut replacement = Replacement::of(content)?;

@@ -1,4 +1,4 @@
-//! Sends a state to the nodes, and copies the files of those that a recovery starts from.
+//! Uploads a state to the nodes, and downloads the files of the nodes from which a recovery starts.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -20,14 +20,14 @@ use servers::storage;
 
 use super::hosts::{Answer, Hosts};
 
-/// Maximum size of a part that is sent, in bytes.
-const PART: u64 = 1 << 20;
-/// Room that a request needs besides its part, in bytes.
-const OVERHEAD: u64 = 256;
-/// Maximum time to connect, and for one part.
+/// Maximum size of an uploaded chunk, in bytes.
+const MAX_CHUNK_BYTES: u64 = 1 << 20;
+/// Size of an upload request excluding its chunk, in bytes.
+const REQUEST_OVERHEAD: u64 = 256;
+/// Timeout for connecting, and for transferring one chunk.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The slowest rate at which a node is expected to verify a backup, in bytes a second.
-const SLOWEST_CHECK: u64 = 2 << 20;
+const MIN_VERIFY_RATE: u64 = 2 << 20;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 fn call(client: &mut Client, transfer: Transfer) -> io::Result<Vec<u8>> {
@@ -69,7 +69,7 @@ pub fn upload(file: &File, source: &Source, names: &[String], hosts: &Hosts) -> 
 
 fn upload_to(node: &Answer, file: &File, source: &Source, sent: &AtomicU64) -> io::Result<()> {
     let Source { state, size, .. } = *source;
-    let part = node.max_request().saturating_sub(OVERHEAD).clamp(1, PART);
+    let part = node.max_request().saturating_sub(REQUEST_OVERHEAD).clamp(1, MAX_CHUNK_BYTES);
     let mut client = Client::connect(&node.address, TIMEOUT)?;
     call(&mut client, Transfer::Discard)?;
     for offset in (0..size).step_by(part as usize) {
@@ -78,11 +78,12 @@ fn upload_to(node: &Answer, file: &File, source: &Source, sent: &AtomicU64) -> i
         sent.fetch_add(bytes.len() as u64, Ordering::Relaxed);
         call(&mut client, Transfer::Upload { state, offset, bytes })?;
     }
-    client.set_timeout(TIMEOUT + Duration::from_secs(size / SLOWEST_CHECK))?;
+    client.set_timeout(TIMEOUT + Duration::from_secs(size / MIN_VERIFY_RATE))?;
     call(&mut client, Transfer::Verify { state }).map(drop)
 }
 
-/// Has all nodes delete their uploads. One that fails to does so at its next start.
+/// Tells all nodes to delete their uploads. A node that misses this deletes its upload at its next
+/// start.
 pub fn discard(hosts: &Hosts) {
     for node in &hosts.answers {
         let client = Client::connect(&node.address, Duration::from_secs(2));

@@ -11,30 +11,35 @@ use serde_json::Value;
 use crate::commands::status;
 use crate::diagnosis::{doctor, survey};
 
-/// Maximum pause between two verdicts. A change in the cluster ends it sooner.
-const LONGEST_PAUSE: Duration = Duration::from_secs(3);
-/// Minimum pauses. A diagnosis reads half a minute of each node's record, so it costs more.
-const STATUS_PAUSE: Duration = Duration::from_millis(100);
-const DOCTOR_PAUSE: Duration = Duration::from_secs(1);
+/// Maximum interval between verdicts. A change in the cluster triggers the next one sooner.
+const MAX_INTERVAL: Duration = Duration::from_secs(3);
+/// Minimum interval between verdicts of `raft status`.
+const MIN_STATUS_INTERVAL: Duration = Duration::from_millis(100);
+/// Minimum interval between diagnoses. It is longer, because each reads half a minute of every
+/// node's record.
+const MIN_DOCTOR_INTERVAL: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Maximum time to wait for the node that is asked first.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Takes the status of one node and its address, and asks the other members itself.
-type Judge = fn(ClusterStatus, &str) -> Value;
+/// A function that computes a verdict. It takes one node's status and address, and asks the other
+/// members itself.
+type VerdictFn = fn(ClusterStatus, &str) -> Value;
 
 /// Keeps the page supplied with both verdicts until the process ends. Each has its own thread, since
 /// the doctor waits much longer for a node that hangs.
-pub fn supply(collector: &Collector) {
-    let judges: [(_, Judge, _); 2] =
-        [("status", status::for_page, STATUS_PAUSE), ("diagnosis", doctor::for_page, DOCTOR_PAUSE)];
+pub fn start_updating(collector: &Collector) {
+    let judges: [(_, VerdictFn, _); 2] = [
+        ("status", status::for_page, MIN_STATUS_INTERVAL),
+        ("diagnosis", doctor::for_page, MIN_DOCTOR_INTERVAL),
+    ];
     for (kind, judge, pause) in judges {
         let collector = collector.clone();
         thread::spawn(move || repeat(&collector, kind, judge, pause));
     }
 }
 
-fn repeat(collector: &Collector, kind: &str, judge: Judge, pause: Duration) -> ! {
+fn repeat(collector: &Collector, kind: &str, judge: VerdictFn, pause: Duration) -> ! {
     loop {
         let before = collector.outline();
         collector.note_verdict(kind, || {
@@ -43,14 +48,14 @@ fn repeat(collector: &Collector, kind: &str, judge: Judge, pause: Duration) -> !
         });
         let ended = Instant::now();
         thread::sleep(pause);
-        while ended.elapsed() < LONGEST_PAUSE && collector.outline() == before {
+        while ended.elapsed() < MAX_INTERVAL && collector.outline() == before {
             thread::sleep(POLL_INTERVAL);
         }
     }
 }
 
-/// Returns the status of a node that answers, and its address. The members get the addresses at
-/// which the page looks for them, which may be those of tunnels.
+/// Returns the status and address of a node that answers. The members' addresses are replaced by
+/// those that the page uses, which may be tunnels.
 fn first_status(collector: &Collector) -> Option<(ClusterStatus, String)> {
     let (mut first, address) = collector.answering().into_iter().find_map(|address| {
         let mut client = Client::connect(&address, TIMEOUT).ok()?;

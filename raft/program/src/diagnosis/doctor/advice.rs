@@ -10,8 +10,8 @@ use messages::NodeKind;
 use super::evidence::Evidence;
 use crate::diagnosis::link_faults::{self, LinkFault};
 
-/// For a kind that only a newer version knows.
-pub const UNKNOWN: &str =
+/// The advice for a kind of warning that only a newer version knows.
+pub const UNKNOWN_WARNING: &str =
     "Look up this warning on the page \"Warnings\" of the manual for that node's version.";
 
 const FREE_MEMORY: &str = "Delete keys, or raise the limit with `CONFIG SET maxmemory` if all \
@@ -191,11 +191,11 @@ pub fn for_warning(warning: &TroubleStatus, evidence: &Evidence) -> String {
         "nonsense" => format!(
             "If this persists, save the server logs of nodes {reporter} and {node}, and report a bug."
         ),
-        _ => UNKNOWN.into(),
+        _ => UNKNOWN_WARNING.into(),
     }
 }
 
-/// Returns the remedy for writes that do not work, when no warning explains that.
+/// Returns the remedy for failing writes that no warning explains.
 pub fn for_obstacle(obstacle: Option<Obstacle>, evidence: &Evidence) -> String {
     match obstacle {
         Some(Obstacle::NoLeader | Obstacle::NoMajority) => {
@@ -257,7 +257,7 @@ pub fn for_link(from: &str, to: &str, reason: &str, evidence: &Evidence) -> Stri
     format!("To connect node {from} to node {to}, {}.", fault.remedy())
 }
 
-/// The cluster has a leader, but this node does not know it.
+/// Returns the remedy for a node that knows no leader, although the cluster has one.
 fn for_leaderless_node(warning: &TroubleStatus, evidence: &Evidence) -> String {
     let leader = evidence.status.leader.as_deref().unwrap_or_default();
     let missed = link_faults::missed_by(warning).find(|(node, _)| *node == leader);
@@ -288,7 +288,8 @@ fn for_full_disk(node: &str, text: &str) -> String {
     format!("Free {lacking} on the volume of node {node}, or enlarge it. {KEEP_FILES}")
 }
 
-/// A node heals only from a healthy majority of the other voters.
+/// Returns the remedy for corrupted data. A node can heal only from a healthy majority of the other
+/// voters.
 fn for_corruption(node: &str, kind: &str, evidence: &Evidence) -> String {
     let part = if kind == "wrong-data" { "memory" } else { "disk" };
     let is_dispensable = |name: &String| name == node;

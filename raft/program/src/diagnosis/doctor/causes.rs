@@ -1,17 +1,18 @@
-//! Looks for causes in the seconds in which clients waited. If they did not, it looks at all seconds,
-//! and what it sees are only notes. `docs/doctor.md` states the thresholds.
+//! Looks for the causes of high latency in the seconds in which clients waited too long. If there
+//! are no such seconds, it examines all seconds, and reports what it finds only as notes.
+//! `docs/doctor.md` states the thresholds.
 
 mod hosts;
 mod network;
 mod traffic;
 
 use super::evidence::{Evidence, ExaminedNode, Frame, SECOND, median};
-use super::latency::{LASTING, Latency};
+use super::latency::{Latency, MIN_SLOW_SECONDS};
 
-/// By how much the times of two nodes may differ for one event.
-const SLACK: u64 = 2 * SECOND;
+/// Tolerance when matching the times at which two nodes recorded the same event.
+const TIME_TOLERANCE: u64 = 2 * SECOND;
 
-/// How long ago something began and ended.
+/// A time range, as the number of microseconds since it began and since it ended.
 #[derive(Clone, Copy, Default)]
 pub struct Period {
     began: u64,
@@ -24,7 +25,7 @@ impl Period {
     }
 
     fn contains(self, ago: u64) -> bool {
-        ago + SLACK >= self.ended && ago <= self.began + SLACK
+        ago + TIME_TOLERANCE >= self.ended && ago <= self.began + TIME_TOLERANCE
     }
 
     fn and(self, other: Period) -> Period {
@@ -32,7 +33,7 @@ impl Period {
     }
 
     pub fn is_over(self) -> bool {
-        self.ended > 2 * SLACK
+        self.ended > 2 * TIME_TOLERANCE
     }
 }
 
@@ -42,7 +43,7 @@ pub struct Finding {
     pub cause: String,
     /// Lines that say what to do.
     pub advice: Vec<String>,
-    /// The nodes that may lag because of it.
+    /// The nodes that may lag because of this finding.
     pub delayed: Vec<String>,
     pub period: Period,
 }
@@ -58,51 +59,58 @@ impl Finding {
     }
 }
 
-/// A measurement that stands out, with the size by which a typical one is chosen, and its text.
-type Sign = (u64, String);
+/// An anomalous measurement: its magnitude, by which the median is chosen, and its description.
+type Symptom = (u64, String);
 
-/// What was seen at one node, or on one link.
-struct Seen<'a> {
+/// A symptom that was observed at one node, or on one link.
+struct Observation<'a> {
     node: &'a str,
     period: Period,
     text: String,
 }
 
 /// The search for causes, and what it has found so far.
-struct Search<'a> {
+struct CauseSearch<'a> {
     evidence: &'a Evidence,
     latency: &'a Latency<'a>,
     found: Vec<Finding>,
 }
 
-impl<'a> Search<'a> {
+impl<'a> CauseSearch<'a> {
     fn explains(&self, ago: u64) -> bool {
         self.found.iter().any(|it| it.period.contains(ago))
     }
 
-    fn concerns(&self, ago: u64) -> bool {
+    fn is_relevant(&self, ago: u64) -> bool {
         self.latency.slow_seconds() == 0 || self.latency.is_slow_at(ago)
     }
 
-    /// Takes the signs of one node with their ages. Returns a typical one, unless they are so few
-    /// that they are noise.
-    fn weigh(&self, node: &'a str, signs: impl Iterator<Item = (u64, Sign)>) -> Option<Seen<'a>> {
+    /// Summarizes one node's symptoms, each given with its age. Returns the median one, or `None`
+    /// if they are so few that they are noise.
+    fn summarize(
+        &self,
+        node: &'a str,
+        symptoms: impl Iterator<Item = (u64, Symptom)>,
+    ) -> Option<Observation<'a>> {
         let needed = match self.latency.slow_seconds() {
-            0 => LASTING,
-            slow => slow.div_ceil(2).min(LASTING.max(slow / 5)),
+            0 => MIN_SLOW_SECONDS,
+            slow => slow.div_ceil(2).min(MIN_SLOW_SECONDS.max(slow / 5)),
         };
-        let signs = Vec::from_iter(signs.filter(|(ago, _)| self.concerns(*ago)));
-        let period =
-            Period::of(signs.iter().map(|(ago, _)| *ago)).filter(|_| signs.len() >= needed)?;
-        let (_, (_, text)) = median(signs, |(_, (size, _))| *size)?;
-        Some(Seen { node, period, text })
+        let symptoms = Vec::from_iter(symptoms.filter(|(ago, _)| self.is_relevant(*ago)));
+        let period = Period::of(symptoms.iter().map(|(ago, _)| *ago))
+            .filter(|_| symptoms.len() >= needed)?;
+        let (_, (_, text)) = median(symptoms, |(_, (size, _))| *size)?;
+        Some(Observation { node, period, text })
     }
 
-    /// Looks for a sign in the frames of each node.
-    fn in_frames(&self, sign: impl Fn(&str, &Frame) -> Option<Sign>) -> Vec<Seen<'a>> {
+    /// Looks for a symptom in the frames of each node.
+    fn in_frames(&self, symptom: impl Fn(&str, &Frame) -> Option<Symptom>) -> Vec<Observation<'a>> {
         let of_node = |node: &'a ExaminedNode| {
             let frames = node.measured.frames.iter();
-            self.weigh(node.name(), frames.filter_map(|it| Some((it.ago, sign(node.name(), it)?))))
+            self.summarize(
+                node.name(),
+                frames.filter_map(|it| Some((it.ago, symptom(node.name(), it)?))),
+            )
         };
         self.evidence.nodes.iter().filter_map(of_node).collect()
     }
@@ -112,10 +120,11 @@ impl<'a> Search<'a> {
     }
 }
 
-/// Makes one finding of what was seen at several nodes. `cause` gets their texts as a list.
-fn together(
+/// Combines the observations at several nodes into one finding. `cause` receives their descriptions
+/// as a list.
+fn combine_observations(
     kind: &str,
-    seen: &[Seen],
+    seen: &[Observation],
     cause: impl FnOnce(String) -> String,
     advice: &str,
 ) -> Option<Finding> {
@@ -131,26 +140,27 @@ fn percent(of_second: u64) -> u64 {
     100 * of_second.min(SECOND) / SECOND
 }
 
-/// Returns the causes of bad latency, and what else stands out.
+/// Returns the causes of high latency, and the other anomalies, which are reported as notes.
 pub fn all(evidence: &Evidence, latency: &Latency) -> (Vec<Finding>, Vec<Finding>) {
-    // The later checks skip the seconds in which they would only see a symptom.
-    const CHECKS: [fn(&Search) -> Option<Finding>; 14] = [
+    // The order matters: later checks skip the seconds that an earlier finding explains, where they
+    // would only see its effects.
+    const CHECKS: [fn(&CauseSearch) -> Option<Finding>; 14] = [
         hosts::throttled,
         hosts::paging,
         hosts::paused,
         traffic::slow_command,
         traffic::large_values,
-        hosts::contended,
+        hosts::cpu_contention,
         hosts::slow_disk,
         network::packet_loss,
         network::slow_link,
         network::election,
         traffic::flood,
         hosts::overload,
-        network::some_loss,
+        network::minor_packet_loss,
         network::slow_replication,
     ];
-    let mut search = Search { evidence, latency, found: Vec::new() };
+    let mut search = CauseSearch { evidence, latency, found: Vec::new() };
     for check in CHECKS {
         let finding = check(&search);
         search
@@ -170,7 +180,7 @@ pub fn all(evidence: &Evidence, latency: &Latency) -> (Vec<Finding>, Vec<Finding
     (found, notes)
 }
 
-fn unexplained(search: &Search) -> Option<Finding> {
+fn unexplained(search: &CauseSearch) -> Option<Finding> {
     let slow = search.latency.slow_frames().map(|it| it.ago);
     let left = slow.clone().filter(|ago| !search.explains(*ago));
     let period = Period::of(left.clone()).filter(|_| 2 * left.count() > slow.count())?;

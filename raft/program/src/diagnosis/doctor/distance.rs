@@ -1,32 +1,35 @@
-//! Tells the distance between two nodes, which clients must accept, from a link that has become slow.
+//! Distinguishes the normal round-trip time between distant nodes, which clients must accept, from
+//! a link that has become slow.
 
 use super::evidence::{Evidence, Frame, MILLISECOND, SECOND};
 
-/// The defaults of `raft.election`, and of how many round trips it should hold.
-const ELECTION: u64 = 300 * MILLISECOND;
+/// The default of `raft.election`.
+const DEFAULT_ELECTION_TIMEOUT: u64 = 300 * MILLISECOND;
+/// Number of round trips that should fit into an election timeout.
 const TRIPS_PER_ELECTION: u64 = 10;
-/// A shorter round trip is no distance.
-const NEAR: u64 = 5 * MILLISECOND;
-/// A round trip that was always there counts as distance up to this, whatever the settings are.
-const USUAL_DISTANCE: u64 = 100 * MILLISECOND;
-/// The times in a second from which a node answers all heartbeats late: that in which it works or is
-/// stopped, and that in which it waits for a CPU.
-const SATURATED: u64 = 750 * MILLISECOND;
-const STARVED: u64 = 300 * MILLISECOND;
-/// Number of seconds whose shortest round trip is the present one.
-const PRESENT: usize = 5;
+/// Round trips shorter than this are treated as zero distance.
+const MIN_DISTANCE: u64 = 5 * MILLISECOND;
+/// A round trip up to this long counts as distance if it was never shorter, regardless of the
+/// settings.
+const MAX_USUAL_DISTANCE: u64 = 100 * MILLISECOND;
+/// Time per second spent working or stopped, from which a node answers all heartbeats late.
+const SATURATED_THRESHOLD: u64 = 750 * MILLISECOND;
+/// Time per second spent waiting for a CPU, from which a node answers all heartbeats late.
+const STARVED_THRESHOLD: u64 = 300 * MILLISECOND;
+/// Number of recent seconds whose shortest round trip is taken as the current one.
+const RECENT_SECONDS: usize = 5;
 
-/// Returns the time that the network took for the fastest heartbeat in a leader's frame. A heartbeat
-/// waits for no disk, but it does for a busy node at either end.
+/// Returns the network's share of the fastest heartbeat round trip in a leader's frame. A heartbeat
+/// does not wait for a disk, but it does wait for a busy node at either end.
 pub fn round_trip(evidence: &Evidence, leader: &str, peer: &str, frame: &Frame) -> Option<u64> {
-    let trip = frame.least_trip(peer)?;
-    // A lack of CPU is no explanation while another follower answers much faster.
+    let trip = frame.min_round_trip(peer)?;
+    // A lack of CPU does not explain the delay if another follower answers much faster.
     let stands_out = frame.links.iter().filter_map(|it| it.least).any(|it| it < trip / 4);
     let delay = |it: &Frame| {
         let host = it.host;
         let stopped = host.throttled.max(host.paused.saturating_sub(host.starved));
-        let is_saturated = host.ran.max(it.busy) + stopped >= SATURATED;
-        let is_starved = host.starved >= STARVED && !stands_out;
+        let is_saturated = host.ran.max(it.busy) + stopped >= SATURATED_THRESHOLD;
+        let is_starved = host.starved >= STARVED_THRESHOLD && !stands_out;
         match (is_saturated, is_starved) {
             (true, _) => 2 * host.lag,
             (false, true) => host.lag / 2,
@@ -41,10 +44,14 @@ pub fn round_trip(evidence: &Evidence, leader: &str, peer: &str, frame: &Frame) 
     trip.checked_sub(delays.sum()).filter(|rest| *rest > 0)
 }
 
-/// Returns the round trip between a leader and a peer that is no fault: the present one if the
-/// settings are made for it, or else the one that they have had since they started.
-pub fn between(evidence: &Evidence, leader: &str, peer: &str) -> u64 {
-    let election = evidence.frames().find_map(|it| it.timer).map_or(ELECTION, |[_, whole]| whole);
+/// Returns the baseline round trip between a leader and a peer, which does not count as a fault:
+/// the current one if the timeouts are configured for it, or else the shortest one since they
+/// started.
+pub fn baseline_round_trip(evidence: &Evidence, leader: &str, peer: &str) -> u64 {
+    let election = evidence
+        .frames()
+        .find_map(|it| it.timer)
+        .map_or(DEFAULT_ELECTION_TIMEOUT, |[_, whole]| whole);
     let by_election = election / TRIPS_PER_ELECTION;
     let by_both =
         evidence.frames().find_map(|it| it.heartbeat).unwrap_or(u64::MAX).min(by_election);
@@ -58,18 +65,20 @@ pub fn between(evidence: &Evidence, leader: &str, peer: &str) -> u64 {
     let always = links.filter_map(|link| link.distance.or(link.least)).min();
     let trips = frames_of(leader).filter_map(|frame| round_trip(evidence, leader, peer, frame));
     let suits = |setting: u64| move |trip: &u64| *trip <= setting + setting / 4;
-    let present = trips.take(PRESENT).min().filter(suits(by_both));
+    let present = trips.take(RECENT_SECONDS).min().filter(suits(by_both));
     present
-        .max(always.filter(suits(by_election.max(USUAL_DISTANCE))))
-        .filter(|it| *it >= NEAR)
+        .max(always.filter(suits(by_election.max(MAX_USUAL_DISTANCE))))
+        .filter(|it| *it >= MIN_DISTANCE)
         .unwrap_or(0)
 }
 
-/// Returns the distance from the leader to a majority, plus that from this node to the leader.
-pub fn of_requests(evidence: &Evidence, node: &str) -> u64 {
+/// Returns the baseline latency of a request at `node`: the round trip from the leader to a
+/// majority, plus the round trip from `node` to the leader.
+pub fn request_baseline(evidence: &Evidence, node: &str) -> u64 {
     let Some(leader) = &evidence.status.leader else { return 0 };
     let voters = evidence.status.members.iter().filter(|member| member.voter);
-    let mut distances = Vec::from_iter(voters.map(|it| between(evidence, leader, &it.name)));
+    let mut distances =
+        Vec::from_iter(voters.map(|it| baseline_round_trip(evidence, leader, &it.name)));
     distances.sort_unstable();
-    distances.get(distances.len() / 2).unwrap_or(&0) + between(evidence, leader, node)
+    distances.get(distances.len() / 2).unwrap_or(&0) + baseline_round_trip(evidence, leader, node)
 }

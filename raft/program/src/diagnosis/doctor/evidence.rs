@@ -1,4 +1,4 @@
-//! All that a diagnosis may depend on. Times are in microseconds.
+//! The inputs of a diagnosis. All times are in microseconds.
 
 use std::time::Duration;
 
@@ -16,13 +16,13 @@ pub const MILLISECOND: u64 = 1_000;
 pub const SECOND: u64 = 1_000_000;
 
 pub struct Evidence {
-    /// How far the measurements reach back, at most.
+    /// The maximum age of the measurements.
     pub period: Duration,
-    /// The leader's status, or else the newest.
+    /// The leader's status, or the newest status if no leader has answered.
     pub status: ClusterStatus,
     /// The members that have answered.
     pub nodes: Vec<ExaminedNode>,
-    /// Why others have not, unless they are silent.
+    /// The errors of the members that did not answer, excluding those that were merely silent.
     pub failures: Vec<TroubleStatus>,
     /// The verdict on the cluster, if its leader has answered.
     pub health: Option<Health>,
@@ -31,7 +31,7 @@ pub struct Evidence {
 }
 
 impl Evidence {
-    /// Removes what may name a key or a client.
+    /// Removes everything that may reveal a key or a client.
     pub fn redact(&mut self) {
         redact_warnings(&mut self.status.troubles);
         for node in &mut self.nodes {
@@ -76,12 +76,12 @@ impl ExaminedNode {
     }
 }
 
-/// Newest first.
+/// A node's recent measurements, newest first.
 #[derive(Default)]
 pub struct Measurements {
     pub frames: Vec<Frame>,
     pub seconds: Vec<Second>,
-    /// The error with which the node has refused some of them.
+    /// The error with which the node refused a request for measurements, if any.
     pub refusal: Option<String>,
 }
 
@@ -92,20 +92,20 @@ pub struct Frame {
     pub at: u64,
     #[serde(skip)]
     pub ago: u64,
-    pub stand: Stand,
+    pub stand: LeadershipState,
     pub links: Vec<Link>,
-    /// Unless the node leads: the time until it campaigns, and its election timeout.
+    /// For a node that is not the leader: the time until it campaigns, and its election timeout.
     pub timer: Option<[u64; 2]>,
     pub heartbeat: Option<u64>,
     pub felt: Felt,
     pub stages: Stages,
     pub host: Host,
-    /// How long the node's turns took.
+    /// The time that the node's event loop spent working.
     pub busy: u64,
 }
 
 impl Frame {
-    pub fn least_trip(&self, peer: &str) -> Option<u64> {
+    pub fn min_round_trip(&self, peer: &str) -> Option<u64> {
         self.links.iter().find(|link| link.name == peer)?.least
     }
 
@@ -114,9 +114,9 @@ impl Frame {
         per_second(amount, self.felt.span)
     }
 
-    /// Returns how long a stage took, apart from a pause of the whole process.
-    pub fn own_time(&self, stage: &StageHistogram) -> u64 {
-        stage.high().saturating_sub(self.host.pause * 3 / 2)
+    /// Returns how long a stage took, excluding any pause of the whole process.
+    pub fn time_without_pause(&self, stage: &StageHistogram) -> u64 {
+        stage.longest_lower_bound().saturating_sub(self.host.pause * 3 / 2)
     }
 }
 
@@ -125,7 +125,7 @@ pub fn per_second(amount: u64, span: u64) -> u64 {
 }
 
 #[derive(Default, Deserialize)]
-pub struct Stand {
+pub struct LeadershipState {
     pub term: u64,
     pub leader: Option<String>,
 }
@@ -133,8 +133,9 @@ pub struct Stand {
 #[derive(Deserialize)]
 pub struct Link {
     pub name: String,
-    /// The shortest round trip: in this frame, and since the node started.
+    /// The shortest round trip in this frame.
     pub least: Option<u64>,
+    /// The shortest round trip since the node started.
     pub distance: Option<u64>,
 }
 
@@ -162,13 +163,13 @@ impl StageHistogram {
         self.sum.checked_div(self.count())
     }
 
-    /// Returns a time that the longest has reached.
-    pub fn high(&self) -> u64 {
+    /// Returns a lower bound on the longest recorded time.
+    pub fn longest_lower_bound(&self) -> u64 {
         self.mean().map_or(0, |mean| mean.max(2u64.saturating_pow(self.counts.len() as u32) / 4))
     }
 }
 
-/// Returns the middle value by a key.
+/// Returns the median element by `key`.
 pub fn median<T>(mut all: Vec<T>, key: impl Fn(&T) -> u64) -> Option<T> {
     all.sort_by_key(key);
     let middle = all.len() / 2;
@@ -176,7 +177,7 @@ pub fn median<T>(mut all: Vec<T>, key: impl Fn(&T) -> u64) -> Option<T> {
 }
 
 /// Formats a duration.
-pub fn time(micros: u64) -> String {
+pub fn format_micros(micros: u64) -> String {
     match micros {
         ..10_000 => format!("{:.2} ms", micros as f64 / 1e3),
         10_000..SECOND => format!("{} ms", micros / MILLISECOND),

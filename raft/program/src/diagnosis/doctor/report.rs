@@ -7,21 +7,21 @@ use serde_json::{Value, json};
 
 use super::advice;
 use super::causes::{self, Finding};
-use super::evidence::{Evidence, ExaminedNode, SECOND, StageHistogram, Stages, time};
+use super::evidence::{Evidence, ExaminedNode, SECOND, StageHistogram, Stages, format_micros};
 use super::latency::Latency;
 use super::settings;
 use crate::diagnosis::{summary, survey};
 
 pub struct Diagnosis {
-    /// What clients saw, and where their time went.
+    /// Lines about the latency that clients saw, and where the time was spent.
     latency: Vec<String>,
-    /// Those that last come first.
+    /// The problems found, with ongoing ones first.
     pub findings: Vec<Finding>,
-    /// What else stands out, and what could not be seen.
+    /// Notes on other anomalies, and on nodes that could not be examined.
     notes: Vec<String>,
     /// The verdict on the cluster's health, and what it assumes.
     health: Vec<String>,
-    /// The conclusion without findings, the mean times and the archives.
+    /// The conclusion if there are no findings, followed by the mean stage times and the archives.
     summary: Vec<String>,
 }
 
@@ -29,15 +29,17 @@ impl Diagnosis {
     pub fn lines(&self) -> Vec<String> {
         let mut lines = self.latency.clone();
         for finding in &self.findings {
-            lines.push(format!("{}: {}", finding.kind, dated(finding)));
+            lines.push(format!("{}: {}", finding.kind, cause_with_age(finding)));
             lines.extend(finding.advice.iter().map(|line| format!("  {line}")));
         }
         [lines, self.notes.clone(), self.health.clone(), self.summary.clone()].concat()
     }
 
-    /// Leaves out the mean times and the archives, for which the live page has views of their own.
+    /// Returns the diagnosis as JSON for the live page. Omits the mean times and the archives, for
+    /// which the page has its own views.
     pub fn for_page(&self) -> Value {
-        let findings = self.findings.iter().map(|it| json!([it.kind, dated(it), it.advice]));
+        let findings =
+            self.findings.iter().map(|it| json!([it.kind, cause_with_age(it), it.advice]));
         json!({
             "findings": Vec::from_iter(findings),
             "conclusion": self.summary.first().filter(|_| self.findings.is_empty()),
@@ -46,7 +48,7 @@ impl Diagnosis {
     }
 }
 
-fn dated(Finding { cause, period, .. }: &Finding) -> String {
+fn cause_with_age(Finding { cause, period, .. }: &Finding) -> String {
     match period.is_over() {
         true => format!("(last seen {} s ago) {cause}", period.ended / SECOND),
         false => cause.clone(),
@@ -73,9 +75,10 @@ pub fn of(evidence: &Evidence) -> Diagnosis {
         !nodes.iter().any(|it| it.name() == member.name)
             && !failures.iter().any(|it| it.node == member.name)
     };
-    let mut findings =
-        Vec::from_iter(status.members.iter().filter(is_silent).map(|it| silent(it, evidence)));
-    findings.extend(nodes.iter().filter_map(full));
+    let mut findings = Vec::from_iter(
+        status.members.iter().filter(is_silent).map(|it| silent_node_finding(it, evidence)),
+    );
+    findings.extend(nodes.iter().filter_map(client_limit_finding));
     let (causes, harmless) = causes::all(evidence, &latency);
     findings.extend(causes);
     warnings.extend(failures.iter().cloned());
@@ -89,18 +92,18 @@ pub fn of(evidence: &Evidence) -> Diagnosis {
         }
     }
     if let Some(health) = &evidence.health {
-        findings.extend(of_verdict(health, &findings, &warnings, evidence));
+        findings.extend(health_findings(health, &findings, &warnings, evidence));
     }
     findings.extend(settings::differences(evidence));
     findings.sort_by_key(|it| it.period.is_over());
-    let notes = harmless.iter().map(|it| format!("Note: {}", dated(it)));
-    let notes = notes.chain(nodes.iter().filter_map(blind_spot)).collect();
+    let notes = harmless.iter().map(|it| format!("Note: {}", cause_with_age(it)));
+    let notes = notes.chain(nodes.iter().filter_map(unexamined_note)).collect();
     let verdict = match nodes.iter().any(|node| node.measured.frames.is_empty()) {
         true => "No warning is active, but client latency could not be measured at every node."
             .to_owned(),
         false => format!("No problem found in the last {}.", duration_text(evidence.period)),
     };
-    let summary = [findings.is_empty().then_some(verdict), stages(nodes)];
+    let summary = [findings.is_empty().then_some(verdict), mean_stage_times(nodes)];
     let summary = summary.into_iter().flatten().chain(archives).collect();
     let health = evidence.health.iter().flat_map(health_lines).collect();
     Diagnosis { latency: latency.lines(), findings, notes, health, summary }
@@ -111,8 +114,8 @@ fn health_lines(health: &Health) -> impl Iterator<Item = String> {
     [line].into_iter().chain(health.caveat().map(|caveat| format!("Note: {caveat}.")))
 }
 
-/// Returns the problems in the verdict that nothing else has reported.
-fn of_verdict(
+/// Returns findings for the problems in the health verdict that nothing else has reported.
+fn health_findings(
     health: &Health,
     findings: &[Finding],
     warnings: &[TroubleStatus],
@@ -144,7 +147,7 @@ fn of_verdict(
     found
 }
 
-fn full(node: &ExaminedNode) -> Option<Finding> {
+fn client_limit_finding(node: &ExaminedNode) -> Option<Finding> {
     let clients = node.status.limits.iter().find(|it| it.name == "clients")?;
     let limit = clients.limit.filter(|limit| clients.used >= Some(*limit))?;
     let cause = format!(
@@ -156,7 +159,7 @@ fn full(node: &ExaminedNode) -> Option<Finding> {
     Some(Finding::new("max-clients", cause, advice))
 }
 
-fn silent(
+fn silent_node_finding(
     member @ MemberStatus { name, address, .. }: &MemberStatus,
     evidence: &Evidence,
 ) -> Finding {
@@ -189,11 +192,11 @@ fn is_explained(warning: &TroubleStatus, findings: &[Finding], all: &[TroubleSta
     }
 }
 
-fn stages(nodes: &[ExaminedNode]) -> Option<String> {
+fn mean_stage_times(nodes: &[ExaminedNode]) -> Option<String> {
     let mean = |name: &str, stage: fn(&Stages) -> &StageHistogram| {
         let all = nodes.iter().flat_map(|node| &node.measured.frames).map(|it| stage(&it.stages));
         let (sum, count) = all.fold((0, 0), |(sum, count), it| (sum + it.sum, count + it.count()));
-        Some(format!("{name} {}", time(u64::checked_div(sum, count)?)))
+        Some(format!("{name} {}", format_micros(u64::checked_div(sum, count)?)))
     };
     let means = [
         mean("queue", |it| &it.queue),
@@ -205,7 +208,7 @@ fn stages(nodes: &[ExaminedNode]) -> Option<String> {
     (!means.is_empty()).then(|| format!("Mean times: {means}."))
 }
 
-fn blind_spot(node: &ExaminedNode) -> Option<String> {
+fn unexamined_note(node: &ExaminedNode) -> Option<String> {
     let (name, measured) = (node.name(), &node.measured);
     match &measured.refusal {
         Some(error) => Some(format!("Node {name} was not fully examined: {error}")),

@@ -1,4 +1,4 @@
-//! Finds the settings in which nodes differ although they should agree.
+//! Finds settings that should be the same on several nodes, but differ.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +28,8 @@ pub fn differences(evidence: &Evidence) -> Vec<Finding> {
     findings
 }
 
-/// Describes the values that nodes of these kinds have, rarest first, unless they agree.
+/// Describes the values of `key` on nodes of these kinds, rarest first. Returns `None` if they all
+/// agree.
 fn differing_values(evidence: &Evidence, key: &str, kinds: &[NodeKind]) -> Option<String> {
     let mut by_value: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for node in evidence.nodes.iter().filter(|it| kinds.contains(&evidence.kind_of(it.name()))) {

@@ -1,4 +1,4 @@
-//! Diagnoses of made-up evidence, in which each cause comes with its symptoms.
+//! Tests of diagnoses from synthetic evidence, in which each cause comes with its symptoms.
 
 use std::time::Duration;
 
@@ -16,7 +16,8 @@ use super::{advice, report};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
-/// Twenty seconds of a cluster that `a` leads. `fill` gets each second of each node.
+/// Returns twenty seconds of evidence from a cluster that `a` leads. `fill` can change each second
+/// of each node.
 fn cluster(fill: impl Fn(&str, &mut Frame, &mut Second)) -> Evidence {
     let members =
         NAMES.map(|name| json!({ "name": name, "address": "h:1", "id": name, "voter": true }));
@@ -62,7 +63,7 @@ fn stage(millis: u64) -> StageHistogram {
     }
 }
 
-/// Requests of which the slowest percent took this long.
+/// Returns the latency of requests of which the slowest percent took this long.
 fn felt(millis: u64) -> Felt {
     let longest = millis * MILLISECOND;
     let counts = vec![(2 * MILLISECOND, 98), (longest, 2)];
@@ -74,7 +75,7 @@ fn paused(millis: u64, paused: u64) -> Host {
     Host { lag: pause, pause, paused: paused * MILLISECOND, ..Host::default() }
 }
 
-/// A link that had a round trip of `first` when the nodes started.
+/// Returns a link whose round trip was `first` when the nodes started, and is `millis` now.
 fn link(name: &str, first: u64, millis: u64) -> Link {
     let [distance, least] = [first, millis].map(|it| Some(it * MILLISECOND));
     Link { name: name.into(), least, distance }
@@ -299,7 +300,7 @@ fn every_warning_in_the_manual_has_its_own_advice() {
     for kind in kinds {
         warn(&mut evidence, 1, kind, None);
         let warning = evidence.nodes[1].status.troubles.pop().unwrap();
-        assert_ne!(advice::for_warning(&warning, &evidence), advice::UNKNOWN, "{kind}");
+        assert_ne!(advice::for_warning(&warning, &evidence), advice::UNKNOWN_WARNING, "{kind}");
     }
 }
 

@@ -1,4 +1,4 @@
-//! The sentences of `raft why-leader` and `raft why-no-leader`.
+//! Composes the output of `raft why-leader` and `raft why-no-leader`.
 
 use std::collections::BTreeSet;
 
@@ -16,10 +16,11 @@ const START_OR_RECOVER: &str = "start the voters that do not answer; if their da
 const START_OR_TAKE_OVER: &str = "start the voters that do not answer; if their site is lost, keep \
      it shut down, and run `raft takeover --force` on a standby, as docs/disasters.md describes";
 
-/// What the advice for a cluster without a leader depends on, besides its status.
+/// The facts about a cluster, besides its status, that determine the advice when it has no leader.
 #[derive(Default)]
-pub struct Shape {
-    /// The names of the nodes that do not vote until a leader has refilled them.
+pub struct ClusterTraits {
+    /// The names of the recovering nodes, which do not vote until they have caught up with a
+    /// leader.
     pub recovering: BTreeSet<String>,
     pub has_standbys: bool,
     pub transports_differ: bool,
@@ -41,7 +42,7 @@ pub fn why_leader(accounts: &[Account], status: &ClusterStatus) -> Option<Vec<St
     let before = events(accounts).filter(|(_, past)| past.term < status.term).filter_map(led);
     let before = before.max_by_key(|(_, term)| *term);
     match before {
-        Some((old, term)) => lines.push(end_of(&old, term, accounts, status)),
+        Some((old, term)) => lines.push(explain_previous_leader(&old, term, accounts, status)),
         None => lines.push("these nodes have no record of a previous leader".to_owned()),
     }
     let of_leader = |what: What| {
@@ -51,13 +52,18 @@ pub fn why_leader(accounts: &[Account], status: &ClusterStatus) -> Option<Vec<St
     if !voters.is_empty() {
         lines.push(format!("it got the vote of {}", nodes(&voters)));
     }
-    lines.extend(silent(accounts, status));
+    lines.extend(describe_silent_members(accounts, status));
     lines.extend(status.troubles.iter().filter(|it| survey::is_failure(it)).map(survey::line));
     Some(lines)
 }
 
-/// Tells how the leadership before the present one ended.
-fn end_of(old: &str, began: u64, accounts: &[Account], status: &ClusterStatus) -> String {
+/// Explains how the previous leadership ended.
+fn explain_previous_leader(
+    old: &str,
+    began: u64,
+    accounts: &[Account],
+    status: &ClusterStatus,
+) -> String {
     let leader = status.leader.as_deref().unwrap_or_default();
     let since = |past: &Past| past.term >= began && past.term <= status.term;
     let own = |what: What| {
@@ -101,7 +107,7 @@ fn end_of(old: &str, began: u64, accounts: &[Account], status: &ClusterStatus) -
 pub fn why_no_leader(
     accounts: &[Account],
     status: &ClusterStatus,
-    Shape { recovering, has_standbys, transports_differ }: &Shape,
+    ClusterTraits { recovering, has_standbys, transports_differ }: &ClusterTraits,
 ) -> Vec<String> {
     let names = || status.members.iter().filter(|one| one.voter).map(|one| &*one.name);
     let voters = names().count();
@@ -121,7 +127,7 @@ pub fn why_no_leader(
             "{answers} of {voters} voters answer, and {majority} could elect a leader"
         ));
     }
-    lines.extend(silent(accounts, status));
+    lines.extend(describe_silent_members(accounts, status));
     lines.extend(is_recovering.iter().map(|node| {
         format!(
             "node {node} does not vote: it may have lost votes and entries, because its data \
@@ -144,7 +150,7 @@ pub fn why_no_leader(
         );
         return lines;
     }
-    if answers < majority + lost.len() && silent(accounts, status).is_some() {
+    if answers < majority + lost.len() && describe_silent_members(accounts, status).is_some() {
         lines.push(if *has_standbys { START_OR_TAKE_OVER } else { START_OR_RECOVER }.to_owned());
     }
     let refusing = status.troubles.iter().filter(|it| link_faults::refuses_secret(it));
@@ -153,7 +159,8 @@ pub fn why_no_leader(
         let remedy = LinkFault::Secret.remedy();
         lines.push(format!("this command's secret is refused by {}: {remedy}", nodes(&refusing)));
     }
-    // A recovering node asks for no votes, so the others miss it on a working network, too.
+    // Exclude recovering nodes: they request no votes, so the others do not hear from them even on
+    // a working network.
     let running = &answering - &lost;
     let missed = status.troubles.iter().flat_map(link_faults::missed_by);
     let (cut_off, mut faults): (BTreeSet<&str>, BTreeSet<LinkFault>) = missed
@@ -161,7 +168,8 @@ pub fn why_no_leader(
         .map(|(node, reason)| (node, LinkFault::of(reason, *transports_differ)))
         .unzip();
     if !cut_off.is_empty() {
-        // A node that cannot connect is also silent for the other end, which knows no cause.
+        // Prefer specific causes: a node that cannot connect also looks silent to the other end,
+        // which knows no cause.
         if faults.len() > 1 {
             faults.remove(&LinkFault::Network);
         }
@@ -170,7 +178,7 @@ pub fn why_no_leader(
             "clients can reach {}, but some nodes cannot: {remedies}",
             nodes(&cut_off)
         ));
-        return lines; // votes were refused before that
+        return lines; // any refused votes predate the link failure
     }
     if status.troubles.is_empty() && answers >= majority + is_recovering.len() {
         lines.push(
@@ -191,8 +199,8 @@ pub fn why_no_leader(
     lines
 }
 
-/// Returns a line about the members that do not answer, if there are any for no known reason.
-fn silent(accounts: &[Account], status: &ClusterStatus) -> Option<String> {
+/// Returns a line that names the members that do not answer for no known reason, if any.
+fn describe_silent_members(accounts: &[Account], status: &ClusterStatus) -> Option<String> {
     let answers = |name: &str| {
         accounts.iter().any(|account| account.node == name)
             || status.troubles.iter().any(|it| it.node == name && survey::is_failure(it))
@@ -207,7 +215,7 @@ fn events(accounts: &[Account]) -> impl Iterator<Item = (&str, &Past)> {
     accounts.iter().flat_map(|account| account.events.iter().map(|past| (&*account.node, past)))
 }
 
-/// The events of a term that are about a node.
+/// Returns the events of `term` that are about `node`.
 fn events_for_node<'a>(
     accounts: &'a [Account],
     node: &'a str,
@@ -303,8 +311,12 @@ mod tests {
             [(&[][..], [true, false]), (&["3"], [false, false]), (&["2", "3"], [false, true])]
         {
             let recovering = recovering.iter().map(|name| name.to_string()).collect();
-            let said = why_no_leader(&accounts, &status, &Shape { recovering, ..Shape::default() })
-                .join("\n");
+            let said = why_no_leader(
+                &accounts,
+                &status,
+                &ClusterTraits { recovering, ..ClusterTraits::default() },
+            )
+            .join("\n");
             assert_eq!(
                 ["firewalls", "raft recover"].map(|word| said.contains(word)),
                 advice,
@@ -324,24 +336,24 @@ mod tests {
         let accounts = ["1", "2", "3"].map(|node| account(node, &[]));
         let text = "no leader; node 1: silent; node 3: c:1 cannot be reached: the other end does not \
                     accept this cluster.secret; it has another or none";
-        let lines = why_no_leader(&accounts, &warned("no-leader", text), &Shape::default());
+        let lines = why_no_leader(&accounts, &warned("no-leader", text), &ClusterTraits::default());
         let remedy = LinkFault::Secret.remedy();
         let expected = format!("clients can reach nodes 1 and 3, but some nodes cannot: {remedy}");
         assert_eq!(lines.last(), Some(&expected));
 
         let refusal = warned("error", "TLS: the other end does not accept this cluster.secret");
-        let lines = why_no_leader(&accounts[..1], &refusal, &Shape::default());
+        let lines = why_no_leader(&accounts[..1], &refusal, &ClusterTraits::default());
         let expected = format!("this command's secret is refused by node 2: {remedy}");
         assert_eq!(lines.last(), Some(&expected));
     }
 
     #[test]
     fn a_cluster_with_two_sites_is_not_told_to_recover() {
-        let (accounts, shape) =
-            ([account("2", &[])], Shape { has_standbys: true, ..Shape::default() });
-        let lines = why_no_leader(&accounts, &status(None, 4), &shape);
+        let (accounts, traits) =
+            ([account("2", &[])], ClusterTraits { has_standbys: true, ..ClusterTraits::default() });
+        let lines = why_no_leader(&accounts, &status(None, 4), &traits);
         assert_eq!(lines.last().unwrap(), START_OR_TAKE_OVER);
-        let lines = why_no_leader(&accounts, &warned("superseded", "it has stopped"), &shape);
+        let lines = why_no_leader(&accounts, &warned("superseded", "it has stopped"), &traits);
         assert_eq!(lines.last().unwrap(), "node 2 says: it has stopped");
     }
 
@@ -349,7 +361,7 @@ mod tests {
     fn without_a_majority_the_missing_nodes_are_named() {
         let accounts = [account("2", &[(4, What::LogBehind, Some("1"))])];
         assert_eq!(
-            why_no_leader(&accounts, &status(None, 4), &Shape::default()),
+            why_no_leader(&accounts, &status(None, 4), &ClusterTraits::default()),
             [
                 "1 of 3 voters answer, and a leader needs the votes of 2",
                 "nodes 1 and 3 do not answer now",

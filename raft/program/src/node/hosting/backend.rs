@@ -1,4 +1,4 @@
-//! What the server for Redis clients gets of its node.
+//! Implements the Redis server's [`Backend`] trait on top of a running node.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -23,18 +23,18 @@ use states::Time;
 
 use super::stored_users::StoredUsers;
 
-/// The server's access to its node.
-pub struct Clients {
+/// The Redis server's interface to its node.
+pub struct NodeBackend {
     pub admin: Arc<Admin>,
     pub server: Rc<RedisServer>,
-    /// At a witness, the file with the users.
+    /// The persisted ACL users, if this node is a witness.
     pub stored_users: Option<Arc<StoredUsers>>,
     /// A warning about the node's settings, and the time since which it holds.
     pub warning: Option<(Trouble, Time)>,
 }
 
-impl Clients {
-    fn present(&self, files: Option<Files>) -> Present {
+impl NodeBackend {
+    fn current_state(&self, files: Option<Files>) -> Present {
         let (server, status) = (&self.server, self.status());
         let settings = server.settings();
         let clients = limits::Clients {
@@ -59,13 +59,13 @@ impl Clients {
     }
 
     pub async fn record_frames(self: Rc<Self>) {
-        let (now, server) = (|| self.present(None), &self.server);
+        let (now, server) = (|| self.current_state(None), &self.server);
         let announce = |due| server.expect_poll_by(due);
         self.admin.record_frames(now, || server.take_client_latency(), announce).await;
     }
 }
 
-impl Backend for Clients {
+impl Backend for NodeBackend {
     fn submit(&self, batch: Batch) -> impl Future<Output = Outcome> {
         self.submit_as(batch, Batching::Fixed, None)
     }
@@ -111,7 +111,7 @@ impl Backend for Clients {
     }
 
     fn describe(&self, server: &RedisServer, files: Option<Files>) -> Option<String> {
-        let now = self.present(files);
+        let now = self.current_state(files);
         let is_locked_by_log = server.is_locked_by_users() || server.is_password_missing();
         Some(self.admin.describe(now, server.needed_capacity(), is_locked_by_log))
     }
@@ -129,7 +129,7 @@ impl Backend for Clients {
     }
 
     fn record(&self, from: u64) -> Option<String> {
-        Some(self.admin.record(self.present(None), from))
+        Some(self.admin.record(self.current_state(None), from))
     }
 
     async fn files(&self) -> Option<Files> {

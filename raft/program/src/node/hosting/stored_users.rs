@@ -1,5 +1,6 @@
-//! The ACL users of a witness, on disk. A data node finds its users in its log after a restart. A
-//! witness learns them only by asking the leader, so it stores each answer before it acts on it.
+//! Persists the ACL users of a witness. A data node recovers its users from its log after a
+//! restart. A witness learns them only by asking the leader, so it stores each answer before it
+//! acts on it.
 
 use std::fs;
 use std::io::{self, Write};
@@ -13,26 +14,27 @@ use servers::os::pool::Pool;
 use servers::storage;
 use store::users::mirror::Mirror;
 
-/// The file holds a checksum of the rest, the cluster's id, and the leader's answer. Both numbers
-/// are little-endian.
-const FILE: &str = "witness-users";
-/// The file while it is written. Opening a directory removes files with this ending.
-const UNFINISHED: &str = "witness-users.unfinished";
+/// The name of the file. It holds a checksum of the rest, the cluster's id, and the leader's
+/// answer. Both numbers are little-endian.
+const FILE_NAME: &str = "witness-users";
+/// The temporary name of the file while it is written. Opening a data directory removes files with
+/// this suffix.
+const TEMPORARY_FILE_NAME: &str = "witness-users.unfinished";
 
-/// Time for which a login waits for a slow disk.
+/// Maximum time that a login waits for the file to be written.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Keeps the file up to date.
+/// Keeps the witness's file of users in sync with the leader's answers.
 pub struct StoredUsers {
     directory: PathBuf,
     cluster: ClusterId,
-    newest: Mutex<Newest>,
+    newest: Mutex<LatestAnswer>,
     /// Held while the file is written.
     writing: Mutex<()>,
 }
 
 #[derive(Default)]
-struct Newest {
+struct LatestAnswer {
     version: u64,
     /// The answer with that version, until it is on disk.
     unsaved: Option<Bytes>,
@@ -40,10 +42,10 @@ struct Newest {
 }
 
 impl StoredUsers {
-    /// Gives the mirror the users that the directory has stored for this cluster. If the file is
-    /// unreadable, only the cluster's secret lets anybody in, until a leader has answered.
+    /// Loads the users stored for this cluster into `mirror`. If the file is unreadable, only the
+    /// cluster's secret allows a login until a leader has answered.
     pub fn load(directory: &Path, cluster: ClusterId, mirror: &Mirror) -> Arc<StoredUsers> {
-        let path = directory.join(FILE);
+        let path = directory.join(FILE_NAME);
         let is_readable = match fs::read(&path) {
             Ok(bytes) => {
                 decode(&bytes).is_some_and(|(owner, users)| owner != cluster || mirror.learn(users))
@@ -93,35 +95,35 @@ impl StoredUsers {
             Err(error) if !std::mem::replace(&mut newest.has_warned, true) => log::warn!(
                 "cannot write {}: {error}. After a restart, no user could log in at this witness \
                  until a leader answers",
-                self.directory.join(FILE).display()
+                self.directory.join(FILE_NAME).display()
             ),
             Err(_) => {}
         });
     }
 
     fn write(&self, answer: &[u8]) -> io::Result<()> {
-        let unfinished = self.directory.join(UNFINISHED);
+        let unfinished = self.directory.join(TEMPORARY_FILE_NAME);
         let content = [&self.cluster.0.to_le_bytes(), answer].concat();
         let mut file = storage::private_file().create(true).truncate(true).open(&unfinished)?;
         file.write_all(&[&crc32c::crc32c(&content).to_le_bytes(), &content[..]].concat())?;
         file.sync_all()?;
-        fs::rename(&unfinished, self.directory.join(FILE))?;
+        fs::rename(&unfinished, self.directory.join(FILE_NAME))?;
         storage::sync_directory(&self.directory)
     }
 
     /// Empties the file, so that a restart does not bring revoked passwords back. That needs no free
     /// space, and an empty file counts as damaged.
     fn invalidate(&self) -> io::Result<()> {
-        let path = self.directory.join(FILE);
+        let path = self.directory.join(FILE_NAME);
         storage::private_file().create(true).truncate(true).open(path)?.sync_all()
     }
 
-    fn with_newest<T>(&self, act: impl FnOnce(&mut Newest) -> T) -> T {
+    fn with_newest<T>(&self, act: impl FnOnce(&mut LatestAnswer) -> T) -> T {
         act(&mut self.newest.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
-/// Returns the cluster and the answer in an intact file.
+/// Parses the file into its cluster id and the leader's answer. Returns `None` if it is damaged.
 fn decode(bytes: &[u8]) -> Option<(ClusterId, &[u8])> {
     let (checksum, content) = bytes.split_first_chunk()?;
     let (cluster, answer) = content.split_first_chunk()?;

@@ -1,11 +1,12 @@
-//! rclone takes each of its options from a variable such as `RCLONE_PROGRESS`. Those of remotes and of
-//! the network must reach it, but not those that were meant for the user's own commands.
+//! Filters rclone's environment. rclone reads each of its options from a variable such as
+//! `RCLONE_PROGRESS`. Settings for remotes and the network must reach it, but not those that were
+//! meant for the user's own commands.
 
 use std::ffi::OsStr;
 
 /// The options that change what rclone prints, which files it sees, or what it does with them. Each
-/// also stands for the longer names that continue it after an underscore.
-const WITHHELD: [&str; 5] = [
+/// name also matches the longer names that continue it after an underscore.
+const WITHHELD_OPTIONS: [&str; 5] = [
     // Output and prompts.
     "PROGRESS STATS VERBOSE QUIET LOG SYSLOG USE_JSON_LOG COLOR DUMP HUMAN_READABLE INTERACTIVE HELP VERSION",
     // Selection.
@@ -14,9 +15,9 @@ const WITHHELD: [&str; 5] = [
     // Skipped, limited or redirected changes.
     "DRY_RUN IGNORE_EXISTING IMMUTABLE UPDATE SIZE_ONLY CHECKSUM COMPARE_DEST COPY_DEST BACKUP_DIR SUFFIX \
      NAME_TRANSFORM MAX_DELETE MAX_TRANSFER MAX_DURATION ERROR_ON_NO_TRANSFER NO_CHECK_DEST",
-    // Servers, whose ports the commands would take from each other.
+    // Servers, whose ports concurrent commands would compete for.
     "RC METRICS",
-    // The own options of `lsf`, `cat`, `rcat`, `delete` and `moveto`.
+    // Options specific to `lsf`, `cat`, `rcat`, `delete` and `moveto`.
     "ABSOLUTE CSV DIR_SLASH DIRS_ONLY FILES_ONLY FORMAT HASH RECURSIVE SEPARATOR COUNT DISCARD HEAD \
      OFFSET TAIL SIZE RMDIRS COMBINED DEST_AFTER DIFFER ERROR MATCH MISSING_ON",
 ];
@@ -25,8 +26,10 @@ pub fn is_withheld(variable: &OsStr) -> bool {
     let Some(option) = variable.to_str().and_then(|name| name.strip_prefix("RCLONE_")) else {
         return false;
     };
-    let mut rests =
-        WITHHELD.iter().flat_map(|it| it.split(' ')).filter_map(|it| option.strip_prefix(it));
+    let mut rests = WITHHELD_OPTIONS
+        .iter()
+        .flat_map(|it| it.split(' '))
+        .filter_map(|it| option.strip_prefix(it));
     rests.any(|rest| rest.is_empty() || rest.starts_with('_'))
 }
 

@@ -1,4 +1,4 @@
-//! Causes between the nodes.
+//! Causes of latency in the network between the nodes.
 
 use std::collections::BTreeSet;
 
@@ -6,18 +6,19 @@ use admin::server::record::Host;
 use messages::NodeKind;
 
 use super::super::distance;
-use super::super::evidence::{ExaminedNode, Frame, MILLISECOND, SECOND, time};
-use super::super::latency::THRESHOLD;
-use super::{Finding, Period, Search, together};
+use super::super::evidence::{ExaminedNode, Frame, MILLISECOND, SECOND, format_micros};
+use super::super::latency::BASE_THRESHOLD;
+use super::{CauseSearch, Finding, Period, combine_observations};
 
-/// What a round trip takes beyond the distance if the link is slow.
+/// By how much a round trip must exceed the baseline for the link to count as slow.
 const SLOW_ROUND_TRIP: u64 = 20 * MILLISECOND;
 
-/// At least two segments in a second, and one in a hundred. A node that is short of CPU or stalls
-/// acknowledges late, which causes some retransmissions without any loss.
-pub fn packet_loss(search: &Search) -> Option<Finding> {
-    const STALLS: [&str; 4] = ["cpu-throttled", "paging", "paused", "slow-command"];
-    let stalls = search.found.iter().filter(|it| STALLS.contains(&&*it.kind));
+/// Detects packet loss: at least two retransmitted segments per second, and 1% of all. The
+/// threshold is higher for a node that stalls or is short of CPU, since its late acknowledgements
+/// cause some retransmissions without any loss.
+pub fn packet_loss(search: &CauseSearch) -> Option<Finding> {
+    const STALL_KINDS: [&str; 4] = ["cpu-throttled", "paging", "paused", "slow-command"];
+    let stalls = search.found.iter().filter(|it| STALL_KINDS.contains(&&*it.kind));
     retransmissions(search, |frame, lost, all| {
         let is_stalled = stalls.clone().any(|it| it.period.contains(frame.ago));
         let percent = if is_stalled || frame.host.starved >= SECOND / 2 { 3 } else { 1 };
@@ -25,15 +26,19 @@ pub fn packet_loss(search: &Search) -> Option<Finding> {
     })
 }
 
-/// Other traffic of the host may hide the share that the nodes lose. But every host retransmits now
-/// and then, so this counts only if clients waited and nothing else explains it.
-pub fn some_loss(search: &Search) -> Option<Finding> {
+/// Detects packet loss below the threshold of [`packet_loss`], since the host's other traffic may
+/// hide the share that the nodes lose. Every host retransmits occasionally, so this counts only if
+/// clients waited and nothing else explains it.
+pub fn minor_packet_loss(search: &CauseSearch) -> Option<Finding> {
     retransmissions(search, |&Frame { ago, .. }, lost, _| {
         lost > 0 && search.latency.is_slow_at(ago) && !search.explains(ago)
     })
 }
 
-fn retransmissions(search: &Search, holds: impl Fn(&Frame, u64, u64) -> bool) -> Option<Finding> {
+fn retransmissions(
+    search: &CauseSearch,
+    holds: impl Fn(&Frame, u64, u64) -> bool,
+) -> Option<Finding> {
     let seen = search.in_frames(|node, frame| {
         let Host { segments, retransmitted: lost, .. } = frame.host;
         let all = segments + lost;
@@ -49,24 +54,25 @@ fn retransmissions(search: &Search, holds: impl Fn(&Frame, u64, u64) -> bool) ->
     };
     let advice = "Check the links between the nodes, for example with `mtr` and `ip -s link`. `ss -ti` \
                   shows which connections retransmit.";
-    let finding = together("packet-loss", &seen, cause, advice)?;
+    let finding = combine_observations("packet-loss", &seen, cause, advice)?;
     let period = finding.period;
     Some(finding.during(period, search.all_nodes()))
 }
 
-pub fn slow_link(search: &Search) -> Option<Finding> {
+pub fn slow_link(search: &CauseSearch) -> Option<Finding> {
     let evidence = search.evidence;
     let of_leader = |leader: &ExaminedNode| {
         let name = leader.name();
         let peers = evidence.status.members.iter().map(|it| &*it.name).filter(|it| *it != name);
         let seen = Vec::from_iter(peers.clone().filter_map(|peer| {
-            let limit = distance::between(evidence, name, peer) * 3 / 2 + SLOW_ROUND_TRIP;
-            let signs = leader.measured.frames.iter().filter_map(|frame| {
+            let limit =
+                distance::baseline_round_trip(evidence, name, peer) * 3 / 2 + SLOW_ROUND_TRIP;
+            let symptoms = leader.measured.frames.iter().filter_map(|frame| {
                 distance::round_trip(evidence, name, peer, frame).filter(|it| *it >= limit)?;
-                let trip = frame.least_trip(peer)?;
-                Some((frame.ago, (trip, format!("{} to node {peer}", time(trip)))))
+                let trip = frame.min_round_trip(peer)?;
+                Some((frame.ago, (trip, format!("{} to node {peer}", format_micros(trip)))))
             });
-            search.weigh(peer, signs)
+            search.summarize(peer, symptoms)
         }));
         let is_slow_to_all = seen.len() > 1 && seen.len() == peers.count();
         let has_successor = evidence.candidates().any(|node| node != name);
@@ -87,19 +93,19 @@ pub fn slow_link(search: &Search) -> Option<Finding> {
             + "\nIf the nodes are this far apart by design, raise raft.heartbeat to at least the round \
                trip, and raft.election to ten times that, on all nodes.";
         let cause = |times| format!("a network round trip from node {name} takes {times}.");
-        together("slow-link", &seen, cause, &advice)
+        combine_observations("slow-link", &seen, cause, &advice)
     };
     evidence.nodes.iter().filter_map(of_leader).min_by_key(|it| it.period.ended)
 }
 
-pub fn election(search: &Search) -> Option<Finding> {
+pub fn election(search: &CauseSearch) -> Option<Finding> {
     let pairs = search.evidence.nodes.iter().flat_map(|node| {
         node.measured.frames.array_windows().map(move |[new, old]| (node.name(), new, old))
     });
-    // The frames of a node's start have no span.
+    // Skip the frames from a node's startup, which have a span of zero.
     let changes = pairs.filter(|(_, new, old)| {
         let has_changed = new.stand.term != old.stand.term || new.stand.leader.is_none();
-        old.felt.span > 0 && has_changed && search.concerns(new.ago)
+        old.felt.span > 0 && has_changed && search.is_relevant(new.ago)
     });
     let period = Period::of(changes.clone().map(|(_, new, _)| new.ago))?;
     let period = Period { began: period.began + SECOND, ..period };
@@ -127,19 +133,20 @@ pub fn election(search: &Search) -> Option<Finding> {
     Some(Finding::new("election", cause, &advice).during(period, []))
 }
 
-pub fn slow_replication(search: &Search) -> Option<Finding> {
+pub fn slow_replication(search: &CauseSearch) -> Option<Finding> {
     let leader = search.evidence.status.leader.as_ref()?;
-    let limit = THRESHOLD / 2 + 2 * distance::of_requests(search.evidence, leader);
+    let limit = BASE_THRESHOLD / 2 + 2 * distance::request_baseline(search.evidence, leader);
     let seen = search.in_frames(|node, frame| {
-        let took = frame.stages.replication.high();
+        let took = frame.stages.replication.longest_lower_bound();
         let counts = search.latency.is_slow_at(frame.ago) && !search.explains(frame.ago);
-        (counts && took >= limit).then(|| (took, format!("node {node} waits {}", time(took))))
+        (counts && took >= limit)
+            .then(|| (took, format!("node {node} waits {}", format_micros(took))))
     });
     let cause = |nodes| {
         format!("{nodes} for a majority, although no slow disk or round trip was measured.")
     };
     let advice = "Check the bandwidth and the packet loss of the links between the nodes.";
-    let finding = together("slow-replication", &seen, cause, advice)?;
+    let finding = combine_observations("slow-replication", &seen, cause, advice)?;
     let period = finding.period;
     Some(finding.during(period, search.all_nodes()))
 }

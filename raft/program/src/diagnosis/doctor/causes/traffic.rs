@@ -1,73 +1,79 @@
-//! Causes in what clients send.
+//! Causes of latency in the clients' traffic.
 
 use std::collections::BTreeSet;
 
 use admin::protocol::traffic::{BusyClient, LargeValues, Second};
 use console::units::rounded_size;
 
-use super::super::evidence::{MILLISECOND, SECOND, per_second, time};
-use super::{Finding, Period, Search, Sign};
+use super::super::evidence::{MILLISECOND, SECOND, format_micros, per_second};
+use super::{CauseSearch, Finding, Period, Symptom};
 
 pub const FLOOD: &str = "flooding-client";
 
-/// Amounts within one second.
-const SLOW_COMMANDS: u64 = 50 * MILLISECOND;
-const LARGE_BYTES: u64 = 1 << 20;
-const FLOOD_BYTES: u64 = 32 << 20;
-const FLOOD_COMMANDS: u64 = 100_000;
-/// Fewer commands suffice if they come in long pipelines, or if so many are under way on average.
-const RELENTLESS_COMMANDS: u64 = 500;
+/// Time per second spent in slow commands from which they are reported.
+const SLOW_COMMAND_THRESHOLD: u64 = 50 * MILLISECOND;
+const LARGE_BYTES_PER_SECOND: u64 = 1 << 20;
+const FLOOD_BYTES_PER_SECOND: u64 = 32 << 20;
+const FLOOD_COMMANDS_PER_SECOND: u64 = 100_000;
+/// A lower rate of commands per second that counts as a flood if they come in long pipelines, or if
+/// many are in flight on average.
+const PIPELINED_FLOOD_COMMANDS_PER_SECOND: u64 = 500;
 const LONG_PIPELINE: u64 = 64;
-const IN_FLIGHT: u64 = 256;
-const HOT_ACCESSES: u64 = 1_000;
-const HOT_PERCENT: u64 = 30;
+const FLOOD_COMMANDS_IN_FLIGHT: u64 = 256;
+const HOT_KEY_ACCESSES_PER_SECOND: u64 = 1_000;
+const HOT_KEY_PERCENT: u64 = 30;
 
-/// Makes a finding of the newest sign that any node has shown for long enough. The first line of
-/// the sign's text is the cause, the second the advice.
-fn newest(
-    search: &Search,
+/// Returns a finding for the most recent symptom that any node has shown for long enough. The first
+/// line of the symptom's text is the cause, and the second is the advice.
+fn newest_finding(
+    search: &CauseSearch,
     kind: &str,
-    sign: impl Fn(&str, &Second) -> Option<Sign>,
+    symptom: impl Fn(&str, &Second) -> Option<Symptom>,
 ) -> Option<Finding> {
     let seen = search.evidence.nodes.iter().filter_map(|node| {
         let seconds = node.measured.seconds.iter();
-        search.weigh(node.name(), seconds.filter_map(|it| Some((it.ago, sign(node.name(), it)?))))
+        search.summarize(
+            node.name(),
+            seconds.filter_map(|it| Some((it.ago, symptom(node.name(), it)?))),
+        )
     });
     let seen = seen.min_by_key(|it| it.period.ended)?;
     let (cause, advice) = seen.text.split_once('\n')?;
     Some(Finding::new(kind, cause.to_owned(), advice).during(seen.period, search.all_nodes()))
 }
 
-fn in_capitals(command: &str) -> String {
+fn display_name(command: &str) -> String {
     command.to_uppercase().replace('|', " ")
 }
 
-fn from(client: Option<&String>) -> String {
+fn from_client_suffix(client: Option<&String>) -> String {
     client.map_or_else(String::new, |it| format!(" from client {it}"))
 }
 
-/// Even a single one counts, since the node has timed it.
-pub fn slow_command(search: &Search) -> Option<Finding> {
+/// Detects slow commands. Even a single one counts, since the node has timed it.
+pub fn slow_command(search: &CauseSearch) -> Option<Finding> {
     let slow = search.evidence.nodes.iter().flat_map(|node| {
         let seconds = node.measured.seconds.iter();
-        let heavy = seconds.filter(|it| it.slow_time >= SLOW_COMMANDS && search.concerns(it.ago));
+        let heavy = seconds
+            .filter(|it| it.slow_time >= SLOW_COMMAND_THRESHOLD && search.is_relevant(it.ago));
         heavy.filter_map(|second| Some((node.name(), second, second.slowest.as_ref()?)))
     });
     let period = Period::of(slow.clone().flat_map(|(_, it, _)| [it.ago, it.ago + it.slow_time]))?;
     let (.., longest) = slow.clone().max_by_key(|(.., it)| it.took)?;
-    // Every node executes a write, but only one knows its client.
+    // Prefer a record that names the client: every node executes a write, but only one knows who
+    // sent it.
     let copies =
         slow.clone().filter(|(.., it)| it.name == longest.name && it.took >= longest.took / 4);
     let (node, _, command) = copies.max_by_key(|(.., it)| (it.client.is_some(), it.took))?;
-    let name = in_capitals(&command.name);
+    let name = display_name(&command.name);
     let (what, remedy) = match name.starts_with("EVAL") || name.starts_with("FCALL") {
         true => (format!("a long script ({name})"), "Split its work into shorter calls."),
         false => (name, "Process less data per command, for example with scans or ranges."),
     };
-    let (client, took) = (from(command.client.as_ref()), time(command.took));
+    let (client, took) = (from_client_suffix(command.client.as_ref()), format_micros(command.took));
     let mut cause = format!("{what}{client} ran for {took} on node {node}.");
     let others = slow.clone().map(|(.., it)| &it.name).filter(|it| **it != command.name);
-    let others = Vec::from_iter(BTreeSet::from_iter(others.map(|it| in_capitals(it))));
+    let others = Vec::from_iter(BTreeSet::from_iter(others.map(|it| display_name(it))));
     if !others.is_empty() {
         cause += &format!(" Also slow: {}.", others.join(", "));
     }
@@ -78,12 +84,12 @@ pub fn slow_command(search: &Search) -> Option<Finding> {
     Some(Finding::new("slow-command", cause, &advice).during(period, slow.map(|(node, ..)| node)))
 }
 
-pub fn large_values(search: &Search) -> Option<Finding> {
-    newest(search, "large-values", |node, second| {
+pub fn large_values(search: &CauseSearch) -> Option<Finding> {
+    newest_finding(search, "large-values", |node, second| {
         let LargeValues { received, sent, largest, command, key, client } =
             second.large.as_ref()?;
-        let bytes =
-            Some(per_second(received + sent, second.span)).filter(|it| *it >= LARGE_BYTES)?;
+        let bytes = Some(per_second(received + sent, second.span))
+            .filter(|it| *it >= LARGE_BYTES_PER_SECOND)?;
         let (what, remedy) = match sent > received {
             true => ("replies", "Read them in parts, for example with HSCAN, LRANGE or GETRANGE."),
             false => ("requests", "Split or compress them, or store them elsewhere."),
@@ -93,25 +99,29 @@ pub fn large_values(search: &Search) -> Option<Finding> {
              Other requests wait behind them. {remedy}",
             rounded_size(bytes),
             rounded_size(*largest),
-            in_capitals(command),
+            display_name(command),
             key.as_ref().map_or_else(String::new, |it| format!(" {it}")),
-            from(client.as_ref()),
+            from_client_suffix(client.as_ref()),
         );
         Some((bytes, text))
     })
 }
 
-pub fn flood(search: &Search) -> Option<Finding> {
+pub fn flood(search: &CauseSearch) -> Option<Finding> {
     let floods = |second: &Second, client: &BusyClient| {
         let commands = per_second(client.commands, second.span);
-        let is_relentless = (client.depth() >= LONG_PIPELINE && client.waited >= second.span / 4)
-            || client.depth() * client.waited > IN_FLIGHT * second.span;
-        let has_bulk = per_second(client.received.max(client.sent), second.span) >= FLOOD_BYTES;
-        (client.pipelines() && commands >= FLOOD_COMMANDS)
+        let is_heavily_pipelined = (client.depth() >= LONG_PIPELINE
+            && client.waited >= second.span / 4)
+            || client.depth() * client.waited > FLOOD_COMMANDS_IN_FLIGHT * second.span;
+        let has_bulk =
+            per_second(client.received.max(client.sent), second.span) >= FLOOD_BYTES_PER_SECOND;
+        (client.pipelines() && commands >= FLOOD_COMMANDS_PER_SECOND)
             || (has_bulk && second.large.is_none())
-            || (is_relentless && commands >= RELENTLESS_COMMANDS && !search.explains(second.ago))
+            || (is_heavily_pipelined
+                && commands >= PIPELINED_FLOOD_COMMANDS_PER_SECOND
+                && !search.explains(second.ago))
     };
-    newest(search, FLOOD, |node, second| {
+    newest_finding(search, FLOOD, |node, second| {
         let client = second.client.as_ref().filter(|client| floods(second, client))?;
         let (id, commands) = (client.id, per_second(client.commands, second.span));
         let (others, remedy) = match client.connections {
@@ -132,10 +142,11 @@ pub fn flood(search: &Search) -> Option<Finding> {
     })
 }
 
-/// A node without clients sees only writes, so a key is compared with the busiest node's accesses.
-pub fn hot_key(search: &Search) -> Option<Finding> {
+/// Detects a hot key. A node without clients sees only writes, so a key's accesses are compared
+/// with the total at the busiest node.
+pub fn hot_key(search: &CauseSearch) -> Option<Finding> {
     let seconds = search.evidence.nodes.iter().flat_map(|node| &node.measured.seconds);
-    let finding = newest(search, "hot-key", |node, second| {
+    let finding = newest_finding(search, "hot-key", |node, second| {
         let key = second.key.as_ref()?;
         let meanwhile = seconds.clone().filter(|it| it.ago.abs_diff(second.ago) <= SECOND / 2);
         let all = meanwhile.map(|it| per_second(it.accesses, it.span)).max()?;
@@ -148,7 +159,8 @@ pub fn hot_key(search: &Search) -> Option<Finding> {
             key.name.as_deref().unwrap_or("(name not shown)"),
             key.database,
         );
-        (accesses >= HOT_ACCESSES && percent >= HOT_PERCENT).then_some((accesses, text))
+        (accesses >= HOT_KEY_ACCESSES_PER_SECOND && percent >= HOT_KEY_PERCENT)
+            .then_some((accesses, text))
     })?;
     Some(Finding { delayed: Vec::new(), ..finding })
 }
