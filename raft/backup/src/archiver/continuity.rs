@@ -80,7 +80,8 @@ impl LogFollower {
         )
     }
 
-    /// Handles the reply to a read at [`next_read`](LogFollower::next_read), and its decoded entries.
+    /// Handles the reply to a read at [`next_read`](LogFollower::next_read), and its decoded
+    /// entries.
     pub fn on_read(&mut self, read: LogRead, entries: &[Entry], now: Duration) -> ReadOutcome {
         let Some(track) = &mut self.track else { return ReadOutcome::NoProgress };
         let anchor = track.mark();

@@ -9,7 +9,8 @@ pub struct ArchiverSettings {
     pub keep: Duration,
     /// Interval between full backups.
     pub full_every: Duration,
-    /// Interval at which new entries are stored, unless it is the [default](ArchiverSettings::interval()).
+    /// Interval at which new entries are stored, unless it is the
+    /// [default](ArchiverSettings::interval()).
     pub interval: Option<Duration>,
     /// Bytes to keep free on a local volume, or `None` for the default.
     pub reserve: Option<u64>,

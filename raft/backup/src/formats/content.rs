@@ -80,7 +80,8 @@ impl CheckedBackup {
         CheckedBackup::check(LooseFile::new(file, name.to_owned()), name, keys, show)
     }
 
-    /// Like [`read`](CheckedBackup::read), but reports the number of bytes verified so far to `show`.
+    /// Like [`read`](CheckedBackup::read), but reports the number of bytes verified so far to
+    /// `show`.
     pub fn check(
         mut file: LooseFile,
         name: &str,
