@@ -1,9 +1,9 @@
-//! Commands of Redis that this server lacks because the same is done in another way here. Their
-//! errors name that way. Must never accept one.
+//! Redis commands that this server does not implement because it offers another way to do the same.
+//! Their error replies name the alternative. Must never accept such a command.
 
 use store::reply;
 
-/// The commands in lower case, and what to do instead.
+/// Command names in lower case, each with the advice that its error reply gives.
 const COUNTERPARTS: [(&[&str], &str); 6] = [
     (&["save"], "every acknowledged write is on disk already; `raft backup FILE` makes a copy"),
     (&["bgrewriteaof"], "the log is compacted automatically; `raft snapshot` does it now"),
@@ -16,7 +16,7 @@ const COUNTERPARTS: [(&[&str], &str); 6] = [
     (&["failover"], "`raft transfer` transfers leadership"),
 ];
 
-/// Appends the error for a command that has a counterpart. Returns whether it has one.
+/// If the command has an alternative, appends the error that names it and returns true.
 pub fn refuse(name: &[u8], out: &mut Vec<u8>) -> bool {
     let is_it = |known: &&str| name.eq_ignore_ascii_case(known.as_bytes());
     let Some((_, instead)) = COUNTERPARTS.iter().find(|(names, _)| names.iter().any(is_it)) else {

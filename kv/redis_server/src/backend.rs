@@ -1,4 +1,4 @@
-//! What the server needs of its node.
+//! The interface through which the Redis server uses its Raft node.
 
 use admin::server::commands::MembershipRestrictions;
 use admin::{Caller, Reply};
@@ -16,10 +16,10 @@ use states::Time;
 
 use crate::server::RedisServer;
 
-/// What the node may do with a batch, besides executing it as it is.
+/// Whether the node may merge a batch with others, or split it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Batching {
-    /// Nothing.
+    /// The batch must be executed as it is.
     Fixed,
     /// The batch is one request, which may be merged into a batch with those of other clients.
     MayMerge,
@@ -27,13 +27,13 @@ pub enum Batching {
     MayDivide,
 }
 
-/// Interface of the server to its node.
+/// The operations that the Redis server needs from its Raft node.
 pub trait Backend: 'static {
-    /// Executes a batch, however long that takes. The node applies the clients' time-out.
+    /// Executes a batch. The server sets no timeout, since the node enforces the client timeout.
     fn submit(&self, batch: Batch) -> impl Future<Output = Outcome>;
 
-    /// Like [`submit`](Backend::submit). The node is free to ignore what `Batching` allows, and
-    /// that the client has hung up.
+    /// Like [`submit`](Backend::submit), with hints that the node may ignore: whether the batch may
+    /// be merged or split, and a flag that is raised when the client disconnects.
     fn submit_as(
         &self,
         batch: Batch,
@@ -43,7 +43,8 @@ pub trait Backend: 'static {
         self.submit(batch)
     }
 
-    /// Has the leader answer a batch of queries. This is all that a witness can submit.
+    /// Sends a batch of queries to the leader. A witness has no data, so it can submit nothing
+    /// else.
     fn ask_leader(&self, batch: Batch) -> impl Future<Output = Outcome> {
         self.submit(batch)
     }
@@ -63,8 +64,8 @@ pub trait Backend: 'static {
         None
     }
 
-    /// Returns what the node remembers of elections in JSON, for `RAFT.HISTORY`, whose reply is nil
-    /// for `None`.
+    /// Returns the node's election history in JSON, for `RAFT.HISTORY`, whose reply is nil for
+    /// `None`.
     fn history(&self) -> Option<String> {
         None
     }
@@ -76,12 +77,13 @@ pub trait Backend: 'static {
         None
     }
 
-    /// Returns where the time of requests has gone.
+    /// Returns the latency histograms of the stages that requests pass through.
     fn stages(&self) -> Stages {
         Stages::default()
     }
 
-    /// Returns the key of each file with certificates, and when they end, in seconds since 1970.
+    /// Returns the configuration key of each certificate file, with its expiry time in Unix
+    /// seconds.
     fn certificate_ends(&self) -> Vec<(&'static str, u64)> {
         Vec::new()
     }
@@ -99,8 +101,8 @@ pub trait Backend: 'static {
         std::future::ready(Vec::new())
     }
 
-    /// Returns the number of nodes that are known to hold a committed entry on their disks, for
-    /// `WAIT`, which asks until they are enough.
+    /// Returns the number of nodes that are known to have the committed entry at `index` on disk.
+    /// `WAIT` polls this until the number is high enough.
     fn holders(&self, index: LogIndex) -> impl Future<Output = usize> {
         let _ = index;
         std::future::ready(0)
@@ -115,7 +117,8 @@ pub trait Backend: 'static {
         async { self.snapshot().await.map(HeldSnapshot::new) }
     }
 
-    /// Like [`backup`](Backend::backup), but at a deep check.
+    /// Like [`backup`](Backend::backup), but takes the snapshot during a deep check, in which the
+    /// nodes compare their data.
     fn checked_backup(&self) -> impl Future<Output = Result<HeldSnapshot, SnapshotError>> {
         self.backup()
     }
@@ -130,7 +133,8 @@ pub trait Backend: 'static {
         std::future::ready(Reply::Error("ERR this node does not compare its data".into()))
     }
 
-    /// Passes a request to this node's store alone. Returns whether that was done.
+    /// Executes a request on this node's store only, bypassing the log. Returns whether it was
+    /// executed.
     fn act_locally(&self, _request: Vec<u8>) -> impl Future<Output = bool> {
         std::future::ready(false)
     }
@@ -140,9 +144,9 @@ pub trait Backend: 'static {
         DiskUsage::default()
     }
 
-    /// Reads the next part of a snapshot's file from `offset` on, for `RAFT.BACKUP`. Returns `None`
-    /// if the snapshot no longer exists. It exists at least until `held` and its clones are
-    /// dropped, once a part was read.
+    /// Reads the next chunk of a snapshot file from `offset` on, for `RAFT.BACKUP`. Returns `None`
+    /// if the snapshot no longer exists. Once a chunk has been read, the snapshot is kept at least
+    /// until `held` and its clones are dropped.
     fn read_snapshot(
         &self,
         held: &HeldSnapshot,
@@ -173,7 +177,7 @@ pub trait Backend: 'static {
         String::new()
     }
 
-    /// Has all nodes compare their data and read their files, for `RAFT.VERIFY`.
+    /// Makes all nodes compare their data and scrub their files, for `RAFT.VERIFY`.
     fn verify(&self) -> impl Future<Output = Result<Verified, NotVerified>> {
         std::future::ready(Err(NotVerified::Unsupported))
     }
@@ -205,7 +209,7 @@ pub trait Backend: 'static {
         std::future::ready(None)
     }
 
-    /// Carries an admin request out, for `RAFT.TRANSFER`, `RAFT.MEMBER` and `RAFT.SET`.
+    /// Executes an admin request, for `RAFT.TRANSFER`, `RAFT.MEMBER` and `RAFT.SET`.
     fn order(&self, order: Order) -> impl Future<Output = Result<Done, NotDone>> {
         let _ = order;
         std::future::ready(Err(NotDone::NotLeader))

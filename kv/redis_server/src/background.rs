@@ -1,4 +1,4 @@
-//! The tasks that a server runs in the background, beside its connections.
+//! The server's background tasks.
 
 pub mod hub_driver;
 pub mod maintenance;

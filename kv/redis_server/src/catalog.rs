@@ -1,5 +1,5 @@
-//! `COMMAND`: describes the rows of the store's tables and of the server's, in the form of Redis
-//! 7.0.
+//! Implements `COMMAND`: describes the commands of the store and of the server, in the format of
+//! Redis 7.0.
 
 mod flags;
 mod key_specs;
@@ -53,8 +53,8 @@ pub fn count(call: Call) {
     reply::count(call.out, rows::all().len());
 }
 
-/// Returns the rows that a request names, or all. Returns `None` and appends the error if they are
-/// too many.
+/// Returns the commands that a request names, or all commands if it names none. If it names too
+/// many, appends the error and returns `None`.
 fn asked(call: &mut Call) -> Option<Vec<Option<&'static Row>>> {
     match call.arguments.len() {
         0 => Some(rows::all().iter().map(Some).collect()),
@@ -147,7 +147,8 @@ pub fn list(call: Call) {
     rows.iter().for_each(|row| reply::bulk(call.out, row.name.as_bytes()));
 }
 
-/// Returns the row and the keys of the request that is asked about, and leaves its arguments.
+/// Returns the command and the keys of the request that `COMMAND GETKEYS` asks about. Advances
+/// `call.arguments` past the command's name.
 fn keys<'a>(call: &mut Call<'a>) -> Result<(&'static Row, Vec<&'a [u8]>), &'static str> {
     let count = call.arguments.len();
     let row = rows::take(&mut call.arguments).ok_or("ERR Invalid command specified")?;

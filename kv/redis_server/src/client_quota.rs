@@ -1,4 +1,4 @@
-//! What each connection takes of the node's limits on clients and on their memory.
+//! Enforces the node's limits on the number of clients and on the memory that they use.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -10,25 +10,27 @@ use crate::server::RedisServer;
 use crate::server::client_list::Client;
 use crate::server::reserved_connections::Reserved;
 
-/// Bytes that a connection may hold without a look at the others, and before it has logged in.
+/// A connection that uses at most this many bytes never causes others to be evicted.
 const LITTLE: usize = 16 << 10;
 const VERY_LITTLE: usize = 4 << 10;
 
-/// Bytes that one client without a login may hold, and all of them, if each has more than very little.
+/// Memory limit of one unauthenticated client, in bytes.
 const OF_STRANGER: usize = 256 << 10;
 const OF_STRANGERS: usize = 4 << 20;
 
-/// Bytes of subscriptions, prefixes and keys to wait for that are never refused to a client.
+/// Memory for subscriptions, tracking prefixes and blocking keys that a client is always granted,
+/// in bytes.
 const MODEST: usize = 256 << 10;
 pub const NO_MEMORY: &str =
     "OOM this node has no memory left for so many keys, channels or prefixes";
 
-/// Under pressure, the time for which even the largest client is spared after its request.
+/// Under memory pressure, how long after its last request the largest client is still spared.
 const GRACE: Micros = Micros(1_000_000);
 
 impl RedisServer {
-    /// Disconnects the clients that hold most, until all but one fit into their memory together. So
-    /// a single client can have the longest request or reply. Under pressure, replicas count too.
+    /// Disconnects the clients that use the most memory, until all but the largest fit into the
+    /// budget for clients. The exception lets a single client have a request or reply of the
+    /// maximum size. Under memory pressure, the backlog of Redis replicas counts too.
     pub(crate) fn shed(&self) {
         let (is_short, now) = (self.is_short_of_memory(), (self.settings.clock)());
         let charge =
@@ -58,12 +60,12 @@ impl RedisServer {
         self.roster.remove(client).inspect(AbortHandle::abort);
     }
 
-    /// Returns whether the node may keep `more` bytes for a client, besides those that it `has`.
+    /// Returns whether a client that already `has` that many bytes may use `more`.
     pub(crate) fn has_room_for(&self, has: usize, more: usize) -> bool {
         has + more <= MODEST || self.held.get() + more <= self.memory.for_clients()
     }
 
-    /// Returns a place for one more client, or `None` if there are too many.
+    /// Returns a permit for one more client, or `None` if the maximum is reached.
     pub(crate) fn admit(self: &Rc<Self>) -> Option<ClientPermit> {
         if self.connected.get() >= self.max_clients().min(self.memory.pressure.max_clients()) {
             self.statistics.borrow_mut().rejected_connections += 1;
@@ -74,7 +76,8 @@ impl RedisServer {
         Some(self.place(None))
     }
 
-    /// Returns a place for a client that was not admitted, and may be a member.
+    /// Returns a permit for a reserved connection, if one is free. This is for a client that was
+    /// not admitted, but may be a cluster member.
     pub(crate) fn admit_to_reserve(self: &Rc<Self>) -> Option<ClientPermit> {
         self.count_refused();
         Some(self.place(Some(self.reserve.take()?)))
@@ -91,11 +94,12 @@ impl RedisServer {
     }
 }
 
-/// One connection's place among `max_clients`, or in the reserve. Free again when dropped.
+/// A connection's slot among `max_clients`, or among the reserved connections. Released when
+/// dropped.
 pub struct ClientPermit {
     pub server: Rc<RedisServer>,
     pub id: u64,
-    /// Its bytes, and those of them that count as a stranger's.
+    /// The bytes charged to this connection, and how many of them count as unauthenticated.
     held: Cell<(usize, usize)>,
     reserved: Option<Reserved>,
 }
@@ -105,8 +109,8 @@ impl ClientPermit {
         self.reserved.is_some()
     }
 
-    /// Notes how many bytes the connection holds. Returns whether it may stay. A client without a
-    /// login never displaces another.
+    /// Records how many bytes the connection uses, and returns whether it may stay open. An
+    /// unauthenticated client never causes another to be evicted.
     #[must_use]
     pub fn hold(&self, bytes: usize, is_stranger: impl FnOnce() -> bool) -> bool {
         let server = &self.server;
@@ -122,7 +126,7 @@ impl ClientPermit {
             return true;
         }
         server.shed();
-        // Those that were disconnected free their memory only when their tasks run next.
+        // Evicted clients free their memory only when their tasks next run, so allow some excess.
         bytes <= MODEST || of_others / 3 <= server.memory.for_clients()
     }
 }

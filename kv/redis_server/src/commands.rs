@@ -24,7 +24,7 @@ pub struct Command {
     pub name: &'static str,
     /// Number of words in a request, in the notation of Redis. The container's name counts, too.
     pub arity: i32,
-    /// The categories, without those that follow from them.
+    /// The ACL categories, without those that are implied by others.
     pub marks: Categories,
     pub kind: Kind,
     pub handler: Handler,
@@ -39,7 +39,7 @@ pub enum Handler {
     Catalog(Lookup),
 }
 
-/// A question about commands.
+/// A command that asks about other commands, and is executed by `catalog`.
 #[derive(Clone, Copy, Debug)]
 pub enum Lookup {
     Count,
@@ -64,9 +64,9 @@ pub enum Kind {
     Mode,
     /// The command may change the connection's user.
     Login,
-    /// The command tells of the users.
+    /// The command reports on the ACL users.
     Users,
-    /// The command tells of connections or their requests, or closes connections.
+    /// The command inspects, pauses or closes client connections.
     Others,
     /// The reply may be a thousand times as long as the request.
     Report,
@@ -74,9 +74,10 @@ pub enum Kind {
     Container(&'static [Command]),
     /// The command belongs to a session, and the log determines its reply.
     Session(SessionCommand),
-    /// The command subscribes, or else unsubscribes. The hub replies.
+    /// The command subscribes (`true`) or unsubscribes (`false`). The hub produces the reply.
     Listen(Audience, bool),
-    /// The command begins or ends a flow of messages from this node. No transaction may have it.
+    /// The command starts or stops a stream of messages from this node, such as `MONITOR` or
+    /// replication. It is not allowed in a transaction.
     Flow,
     // `connection::routing` applies the effects of these on transactions as soon as it reads them.
     Select,
@@ -89,7 +90,7 @@ pub enum Kind {
     Quit,
 }
 
-/// A command of sessions.
+/// A command for exactly-once sessions.
 #[derive(Clone, Copy, Debug)]
 pub enum SessionCommand {
     Open,
@@ -337,7 +338,8 @@ pub fn find(name: &[u8]) -> Option<&'static Command> {
     COMMANDS.iter().find(|command| name.eq_ignore_ascii_case(command.name.as_bytes()))
 }
 
-/// Returns the name and the categories of all that a request can run, here or in the store.
+/// Returns the name and the ACL categories of every command and subcommand that can be executed, by
+/// the server or by the store.
 pub fn runnable() -> impl Iterator<Item = (&'static str, Categories)> {
     let own = COMMANDS.iter().flat_map(|command| {
         let rows = if let Container(rows) = command.kind { rows } else { &[] };
@@ -356,12 +358,12 @@ impl Command {
         }
     }
 
-    /// Returns whether everybody may send the command.
+    /// Returns whether a client may send the command without authenticating.
     pub fn is_free(&self) -> bool {
         matches!(self.kind, Kind::Login | Kind::Reset | Kind::Quit)
     }
 
-    /// Returns what a request needs the right to; `None` if everybody may send it.
+    /// Returns the permissions that a request needs, or `None` if it needs no authentication.
     pub fn claim<'a>(&self, request: Arguments<'a>) -> Option<Claim<'a>> {
         let (categories, arguments) = (self.marks.completed(), self.arguments(request));
         (!self.is_free()).then(|| Claim::new(self.name, categories, &self.keys(), arguments))
@@ -399,14 +401,14 @@ impl Command {
         request
     }
 
-    /// Returns whether many such requests at once could fill the memory with replies. The only
-    /// container that is executed is `COMMAND`.
+    /// Returns whether a pipeline of such requests could fill the memory with replies. The only
+    /// container that is ever executed itself is `COMMAND`.
     pub fn may_be_long(&self) -> bool {
         matches!(self.kind, Others | Report | Container(_) | Kind::Fetch(Fetch::Leader))
     }
 
-    /// Returns whether the command has had no effect before its reply is made. All others have short
-    /// replies.
+    /// Returns whether the command has had no effect before its reply is built, so that it can
+    /// still be refused. All other commands have short replies.
     pub fn may_be_skipped(&self) -> bool {
         match self.kind {
             Kind::Fetch(fetch) => {
@@ -452,13 +454,13 @@ impl Command {
         }
     }
 
-    /// Returns whether the command waits until followers hold a write.
+    /// Returns whether the command is `WAIT` or `WAITAOF`, which wait until followers have a write.
     pub fn awaits_holders(&self) -> bool {
         matches!(self.kind, Kind::Fetch(Fetch::Holders))
     }
 
-    /// Returns whether the command is executed during a pause: other nodes and `raft status` need
-    /// it, or it ends the pause.
+    /// Returns whether the command is executed during a `CLIENT PAUSE`, because other nodes and
+    /// `raft status` need it, or because it ends the pause.
     pub fn ignores_pauses(&self) -> bool {
         self.is_free() || self.name.starts_with("raft.") || self.name == "client|unpause"
     }
@@ -468,8 +470,7 @@ impl Command {
         self.name == "ping" || matches!(self.kind, Listen(..) | Kind::Reset | Kind::Quit)
     }
 
-    /// Returns whether the command is executed even while a database that does not exist is
-    /// selected.
+    /// Returns whether the command is allowed after a failed `SELECT`, when all others are refused.
     pub fn leaves_database(&self) -> bool {
         matches!(self.kind, Kind::Select | Kind::Reset | Kind::Quit)
     }

@@ -197,7 +197,8 @@ impl<B: Backend> Connection<B> {
             }
 
             if matches!(outcome, Some(Outcome::Uncertain { .. })) && self.requests.tries_pop() {
-                // As in the hub: workers end at an error that they do not know.
+                // Close the connection, as the hub does: worker libraries exit on an error reply
+                // that they do not know.
                 return Err(io::ErrorKind::ConnectionAborted.into());
             }
 

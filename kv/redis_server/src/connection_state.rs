@@ -19,7 +19,7 @@ use crate::server::RedisServer;
 use crate::server::client_list::Client;
 use crate::server::login::Login;
 
-/// The highest bound that clients may set for old reads, in milliseconds: a day.
+/// The highest staleness bound that a client may set, in milliseconds: one day.
 const LONGEST_STALENESS: i64 = 86_400_000;
 
 /// State that a connection keeps between its requests.
@@ -32,7 +32,7 @@ pub struct ConnectionState {
     pub replying: Replying,
     /// Version of RESP that the client uses.
     pub protocol: Protocol,
-    /// Reads may be answered from this node's own state if it is at most so old.
+    /// If set, reads may be served from this node's own state as long as it is at most this stale.
     pub reads_stale: Option<Micros>,
     /// Whether the client has written, or has used `READONLY` while this node led.
     pub expects_master: bool,
@@ -40,27 +40,27 @@ pub struct ConnectionState {
     pub ends: bool,
     /// Position of the last write in the log, if this node knows it.
     pub position: Option<LogPosition>,
-    /// An index of the log that is committed, and not before the client's last write, if this node
-    /// knows one.
+    /// A committed log index at or after the client's last write, if this node knows one.
     pub written: Option<LogIndex>,
     /// The backup that the client reads.
     pub backup: Option<Backup>,
     pub handshake: Option<Box<Handshake>>,
 }
 
-/// What a client has said that is about to replicate this node.
+/// The options that a Redis replica has sent with `REPLCONF` before it starts to replicate this
+/// node.
 #[derive(Default)]
 pub struct Handshake {
     pub host: Option<String>,
     pub port: u16,
-    /// What it can read, if it has given that away.
+    /// The data format that the replica can read, if its handshake revealed its version.
     pub target: Option<Target>,
     pub wants_only_copy: bool,
-    /// `sync` or `psync`, once it has sent that.
+    /// `sync` or `psync`, once the replica has sent that command.
     pub command: Option<&'static str>,
 }
 
-/// Which replies a client wants.
+/// The mode set by `CLIENT REPLY`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Replying {
     On,
@@ -92,7 +92,7 @@ pub struct NodeAccess<'a> {
     pub describe: &'a dyn Fn(Option<Files>) -> Option<String>,
     /// Returns what the node remembers of elections in JSON.
     pub history: &'a dyn Fn() -> Option<String>,
-    /// Returns the record of its last minutes in JSON, from the item with this number on.
+    /// Returns the record of the node's last minutes in JSON, from the item with this number on.
     pub record: &'a dyn Fn(u64) -> Option<String>,
     /// The address of this host at which the client has connected.
     pub local_ip: Option<IpAddr>,
@@ -135,7 +135,8 @@ impl ConnectionState {
         }
     }
 
-    /// Returns whether the client could not tell a reply from a message.
+    /// Returns whether the client is subscribed under RESP2, where it cannot tell a reply from a
+    /// message.
     pub fn only_listens(&self) -> bool {
         self.protocol == Protocol::Resp2 && self.client.inbox.is_subscribed()
     }

@@ -14,7 +14,7 @@ use crate::commands::{self, Kind, SessionCommand};
 use crate::protocol::Protocol;
 use crate::replies::{self, Next, Replies};
 
-/// A request about a session.
+/// A parsed `RAFT.SESSION`, `RAFT.DO` or `RAFT.OUTCOME` request.
 #[derive(Clone, Copy, Debug)]
 pub enum Once {
     /// `RAFT.SESSION OPEN`.
@@ -27,7 +27,7 @@ pub enum Once {
         session: SessionId,
         /// The client's number for the command.
         number: CommandNumber,
-        /// The command for the store. Reads, too, are executed at their place in the log.
+        /// The command for the store. Even reads are executed at their position in the log.
         command: &'static Row,
         /// Size of the command's name and arguments, which end the request, in bytes.
         length: usize,
@@ -45,8 +45,8 @@ pub enum Once {
 const BEFORE_COMMAND: usize = 3;
 
 impl Once {
-    /// Parses a request that `command` accepts; `None` if that is not a command of sessions. The
-    /// error is the reply to a request with a wrong argument.
+    /// Parses a request that `command` accepts. Returns `None` if that is not a session command.
+    /// The error is the reply to a request with an invalid argument.
     pub fn read(command: &commands::Command, request: &Arguments) -> Option<Result<Once, Vec<u8>>> {
         let Kind::Session(asked) = command.kind else { return None };
         Some(Once::parse(asked, command.arguments(request.clone())))
@@ -172,8 +172,8 @@ fn positive(argument: &[u8], otherwise: &str) -> Result<u64, Vec<u8>> {
     positive.ok_or_else(|| refusal(|out| reply::error(out, &format!("ERR {otherwise}"))))
 }
 
-/// Returns the command within a `RAFT.DO`, which must be one of the store. The error is the reply
-/// to a request with any other.
+/// Returns the command inside a `RAFT.DO`, which must be a store command. The error is the reply
+/// for any other command.
 fn inner_command(request: Arguments) -> Result<&'static Row, Vec<u8>> {
     let name = request.clone().shift();
     match store::rows::resolve(request.clone(), Level::NEWEST) {

@@ -71,7 +71,7 @@ fn look_up(lookup: Lookup, state: &ConnectionState, call: Call) {
     }
 }
 
-/// Counts a request of the batch that got this reply.
+/// Adds a request and its reply to the command and error statistics.
 #[inline]
 pub fn count(node: &NodeAccess, slot: Slot, request: &[u8], reply: &[u8]) {
     let rejected = || match slot {

@@ -21,7 +21,7 @@ use crate::server::RedisServer;
 use admin_adapter::StoreNode;
 use backup::Begun;
 
-/// Information that a command needs.
+/// Information that must be fetched, or an action that must complete, before a command can reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fetch {
     /// The positions of the log's last entries.
@@ -30,13 +30,13 @@ pub enum Fetch {
     Snapshot,
     /// The size of the node's files.
     Files,
-    /// Where the time of requests has gone.
+    /// The latency of each stage of request processing.
     Stages,
     /// The number of keys in each database and their size, as far as this node has applied the log.
     Keyspace,
-    /// The memory limit, as the cluster has it now.
+    /// The cluster's current memory limit and parameters, read linearizably.
     Limit,
-    /// The outcome of a change of that limit.
+    /// The outcome of a `CONFIG SET` that changes cluster-wide settings.
     NewLimit,
     /// A snapshot with everything that was acknowledged so far.
     Backup,
@@ -44,17 +44,17 @@ pub enum Fetch {
     StaleBackup,
     /// The digests of a deep check.
     Digests,
-    /// The next part of the connection's backup.
+    /// The next chunk of the connection's backup.
     Part,
     /// The reply to an archiver's command.
     Archive,
     /// The log's level, after it was raised to the newest.
     Level,
-    /// What all nodes find in their data and their files.
+    /// The result of all nodes comparing their data and scrubbing their files.
     Verified,
     /// The number of nodes that hold the connection's last write. The connection waits for it.
     Holders,
-    /// A leader, if one is just being elected.
+    /// The end of an election that is in progress, so that the reply can name a leader.
     Leader,
     /// The result of an admin request to the leader.
     Order,
@@ -99,16 +99,18 @@ pub struct Fetched {
     pub not_shared: Option<NotShared>,
     pub backup: Option<Begun>,
     pub part: Option<Part>,
-    /// The error says why the write could not be placed in the log.
+    /// The number of nodes that have the connection's last write. The error says why that write's
+    /// log index could not be determined.
     pub holders: Option<Result<usize, Outcome>>,
 }
 
-/// For batches that need nothing, which would spend more time on making it than on their commands.
+/// A shared empty value for batches that fetch nothing. Building one for each would cost more than
+/// executing their commands.
 pub static NOTHING_FETCHED: LazyLock<Fetched> = LazyLock::new(Fetched::default);
 
 impl Fetched {
-    /// Fetches what the commands of a batch need, unless it depends on who asks. `backup` is the
-    /// connection's.
+    /// Fetches what a batch's commands need, except what depends on the client's identity. `backup`
+    /// is the connection's backup in progress.
     pub async fn new<B: Backend>(
         needs: &[Fetch],
         backend: &B,

@@ -1,5 +1,5 @@
-//! `/metrics`, `/livez` and `/readyz`, at a port of their own. Asks for no password, so it must
-//! never tell a key or a value, and never change anything.
+//! Serves `/metrics`, `/livez` and `/readyz` on a separate port. Requires no password, so it must
+//! never reveal a key or a value, and never change anything.
 
 mod metrics;
 
@@ -17,7 +17,7 @@ use crate::background::user_sync;
 use crate::fetch::{Fetch, Fetched};
 use crate::server::RedisServer;
 
-/// The server for monitoring.
+/// The HTTP server for monitoring.
 pub struct Http<B> {
     server: Rc<RedisServer>,
     backend: Rc<B>,
@@ -25,7 +25,7 @@ pub struct Http<B> {
 }
 
 impl<B: Backend> Http<B> {
-    /// Creates a server that tells of this server for clients and of its node.
+    /// Creates an HTTP server that reports on this Redis server and its node.
     pub fn new(server: Rc<RedisServer>, backend: Rc<B>) -> Http<B> {
         Http { server, backend, leaders_seen: Cell::new(0) }
     }
@@ -48,7 +48,7 @@ impl<B: Backend> Monitored for Http<B> {
             + &self.backend.cluster_metrics()
     }
 
-    /// The question for the users is the one linearizable read that needs no permissions.
+    /// Performs a linearizable read. Fetching the users is the only one that needs no permissions.
     async fn read(&self) -> bool {
         user_sync::ask_if_led(&self.server.guard, &*self.backend, (self.server.settings.clock)())
             .await

@@ -2,20 +2,20 @@
 //! listener and one for each connection. Must never block, never close a connection because an
 //! outcome is unknown, and never allocate memory for a length that a client only claims.
 //!
-//! A module uses only those above it in this list:
+//! A module imports only those listed before it:
 //!
-//! - `prefetch`: hints to the processor's caches;
-//! - `protocol`: versions and errors of the protocol; [`replies`]: replies of the store;
-//! - `server`: what all connections share; `backend`: the node, as the server sees it;
-//! - `background`: the tasks that run beside the connections;
-//! - `fetch`: what a node must fetch for a command; `connection_state`: the state of a connection;
+//! - `prefetch`: CPU cache hints; `protocol`: RESP versions and protocol errors;
+//! - `server`: the state that all connections share; `client_quota`: the limits on clients;
+//! - [`replies`]: encodes the store's replies; `backend`: the interface to the node;
+//! - `background`: the background tasks;
+//! - `fetch`: what must be fetched for a command; `connection_state`: the state of a connection;
 //! - `handlers`: the commands that the server answers itself; `commands`: their table;
-//! - [`parser`]: bytes to requests; `exactly_once`: commands of sessions; `route_target`: the part that answers a
-//!   request;
-//! - `catalog`: the commands that describe commands; `execute`: runs a row of the table;
+//!   `alternative_commands`: the errors for commands that are deliberately missing;
+//! - [`parser`]: turns bytes into requests; `session_request`: exactly-once commands;
+//!   `route_target`: which part of the server answers a request;
+//! - `catalog`: the commands that describe commands; `execute`: runs a command from the table;
 //! - `connection`: reads, submits and answers one batch at a time; `listener`: accepts clients;
-//! - [`http`], [`sentinel`]: what Prometheus and probes ask, and what clients ask to find the
-//!   leader, each at a port of its own.
+//! - [`http`]: metrics and health probes; [`sentinel`]: leader discovery. Each has its own port.
 
 mod alternative_commands;
 mod backend;

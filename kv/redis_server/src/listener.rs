@@ -80,7 +80,7 @@ pub fn on_memory_sample(server: &RedisServer, measured: Measured) {
     }
 }
 
-/// Spawns the task that serves a newly accepted connection, and adds the client to the roster.
+/// Spawns the task that serves a newly accepted connection, and adds the client to the client list.
 ///
 /// Beyond `max_clients`, a connection may still get one of a few slots that are reserved for
 /// cluster members and operators. It must then send its first byte promptly, and is closed after

@@ -26,27 +26,28 @@ const LONGEST_OF_REDIS: usize = 512 << 20;
 
 /// Maximum number of arguments before a client has logged in, as in Redis.
 const UNAUTHENTICATED_ARGUMENTS: i64 = 10;
-/// Maximum size of an argument until then, in bytes. It is above all that [`short_line`] reads.
+/// Maximum size of an argument before a client has logged in, in bytes. It exceeds every length
+/// that [`parse_short_number_line`] accepts, so the fast path need not check it.
 const UNAUTHENTICATED_LENGTH: usize = 16 << 10;
 
 /// Number of arguments that may follow a long value, as in `SET key value NX GET EX 60`.
 const OPTIONS: usize = 4;
-/// Memory that is reserved for each of them, in bytes.
+/// Memory reserved for each of those trailing arguments, in bytes.
 const OPTION_SIZE: usize = 8;
 
 /// Maximum number of digits in a valid count or length.
 const MAX_DIGITS: usize = 20;
 
-/// Parser of one connection's requests. Keeps its place in a request between chunks.
+/// Parser of one connection's requests. Resumes an incomplete request when the next chunk arrives.
 #[derive(Debug)]
 pub struct Parser {
     expects: Expects,
     /// Maximum size of a request in bytes, as encoded in the log.
     max_request: usize,
     is_unauthenticated: bool,
-    /// Number of arguments of the present request that are not complete.
+    /// Number of arguments of the current request that are not complete yet.
     left: usize,
-    /// Size of the present request so far, including the announced length of the argument being
+    /// Size of the current request so far, including the announced length of the argument being
     /// read.
     size: usize,
     /// Beginning of an inline request.
@@ -209,7 +210,8 @@ impl Parser {
         ProtocolError::Foreign(protocol)
     }
 
-    /// Reads the count of arguments in one step if it is due, usual, and complete in `input`.
+    /// Fast path: reads a request's argument count in one step, if it comes next, is short, and is
+    /// complete in `input`.
     fn read_whole_count(&mut self, input: &mut &[u8], output: &mut Vec<u8>) {
         if self.expects == Expects::Request
             && !self.is_unauthenticated
@@ -221,9 +223,9 @@ impl Parser {
         }
     }
 
-    /// Reads an argument in one step if it is due and `input` contains all of it, as is usual.
-    /// Returns whether it was the last one. Returns `None` in all other cases, errors included,
-    /// which the steps in `read` handle.
+    /// Fast path: reads an argument in one step, if it comes next and `input` contains all of it.
+    /// Returns whether it was the last argument. Returns `None` in all other cases, including
+    /// errors, which the state machine in `read` handles.
     fn read_whole(&mut self, input: &mut &[u8], output: &mut Vec<u8>) -> Option<bool> {
         if self.expects != Expects::Dollar {
             return None;
@@ -366,8 +368,8 @@ impl Parser {
 
     fn on_body(&mut self, left: usize, input: &mut &[u8], output: &mut Vec<u8>) -> bool {
         let part = &input[..input.len().min(left)];
-        // Memory doubles as bytes arrive. The last step takes only what is needed, so that the log
-        // can keep it.
+        // The buffer doubles as bytes arrive. The last growth reserves only what is needed, so that
+        // the log can keep the buffer without wasting memory.
         let is_last_step = left <= output.len() + 2 * part.len();
         let is_only_value = self.left <= 1 + OPTIONS && output.len() < self.size;
         if output.capacity() - output.len() < part.len() && is_last_step && is_only_value {

@@ -1,26 +1,27 @@
-//! Brings a connection's memory into the processor's caches. Between two of its requests, all other
-//! connections and the kernel have used these, and its task would wait for one line after the
-//! other.
+//! Prefetches a connection's memory into the CPU cache. Between two of its requests, other
+//! connections and the kernel have evicted it, and the task would otherwise miss on one cache line
+//! after another.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use pin_project_lite::pin_project;
 
-/// Size of a line of the processor's caches, in bytes.
+/// Size of a CPU cache line, in bytes.
 const LINE: usize = 64;
-/// Bytes of a buffer after which the processor fetches the rest by itself, as it is read in order.
+/// Maximum number of bytes of a buffer to prefetch. The hardware prefetcher handles the rest, since
+/// buffers are read sequentially.
 const MOST: usize = 32 * LINE;
-/// The cache that is nearest to the processor, as `branches` numbers them.
+/// The L1 cache, in the numbering of the `branches` crate.
 const NEAREST: i32 = 0;
 
-/// Asks for all lines of a value, and does not wait for them.
+/// Prefetches all cache lines of a value, without waiting for them.
 #[inline]
 pub fn value<T>(value: &T) {
     lines(std::ptr::from_ref(value).cast(), size_of::<T>());
 }
 
-/// Asks for the beginning of a buffer, where short requests or replies are or will be.
+/// Prefetches the beginning of a buffer, where short requests or replies are or will be.
 #[inline]
 pub fn buffer<T>(buffer: &[T]) {
     lines(buffer.as_ptr().cast(), size_of_val(buffer).clamp(LINE, MOST));
@@ -36,7 +37,7 @@ fn lines(start: *const u8, size: usize) {
 }
 
 pin_project! {
-    /// A future that asks for all of its memory whenever it is polled.
+    /// A future that prefetches all of its own memory whenever it is polled.
     pub struct Prefetching<F> {
         #[pin]
         pub future: F,

@@ -4,7 +4,8 @@ use std::fmt;
 
 use store::reply;
 
-/// The version of Redis whose commands a cluster has. Clients choose theirs by it.
+/// The Redis version that the server reports. Clients use it to decide which commands they may
+/// send.
 pub const REDIS_VERSION: &str = "7.4.7";
 
 /// Version of RESP that a connection uses.
@@ -53,7 +54,7 @@ impl Protocol {
     }
 }
 
-/// Violation of the protocol. Further bytes of the client have no meaning.
+/// A protocol violation, after which the client's remaining input cannot be parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProtocolError {
     /// `*N` with an invalid number.
@@ -122,7 +123,7 @@ impl fmt::Display for ProtocolError {
 
 impl std::error::Error for ProtocolError {}
 
-/// Maximum size of the patterns for names of commands or parameters in a request, in bytes. Each is
-/// tried at every place of every name.
+/// Maximum size of the glob patterns for command or parameter names in one request, in bytes. Each
+/// pattern is tried at every position of every name.
 pub const MAX_PATTERNS: usize = 4096;
 pub const PATTERNS_TOO_LONG: &str = "ERR the patterns exceed 4096 bytes";

@@ -22,7 +22,7 @@ pub struct Replies<'a> {
     /// Outcome of the batch; `None` if it has no operations.
     outcome: Option<&'a Outcome>,
     unavailable: Unavailable,
-    /// What the node knows of a refusal beyond the outcome.
+    /// The node's more detailed explanation of a refusal, if it has one.
     explanation: Option<String>,
     done: Iter<'a, Bytes>,
 }
@@ -38,7 +38,7 @@ pub enum Next<'a> {
 }
 
 impl<'a> Replies<'a> {
-    /// Begins with the reply to the first operation.
+    /// Creates a cursor over the replies of a batch, starting at the first operation.
     pub(crate) fn of(outcome: Option<&'a Outcome>, server: &RedisServer) -> Replies<'a> {
         let refusal = outcome
             .filter(|it| matches!(**it, Outcome::Busy | Outcome::Refused(NodeRefusal::Witness)));
@@ -50,7 +50,7 @@ impl<'a> Replies<'a> {
         Replies { outcome, unavailable: server.settings.unavailable, explanation, done }
     }
 
-    /// Returns the reply to the next operation, which `asked` describes. If there is none, returns
+    /// Returns the reply to the next operation, which `info` describes. If there is none, returns
     /// `None` and appends the error that says whether the operation was executed.
     pub fn next(&mut self, asked: Asked, out: &mut Vec<u8>) -> Option<&'a Bytes> {
         match self.take(out) {

@@ -1,4 +1,4 @@
-//! The part of the server that answers a request.
+//! Classifies a request by the part of the server that answers it.
 
 use messages::Level;
 use store::arguments::Arguments;
@@ -13,21 +13,21 @@ use crate::exactly_once::Once;
 /// Commands whose arguments may be passwords, or requests with passwords.
 const SECRET: [&str; 5] = ["auth", "hello", "acl|", "config|set", "command|getkeys"];
 
-/// Part that answers a request of a batch.
+/// The part of the server that answers a request.
 #[derive(Clone, Copy, Debug)]
 pub enum Slot {
     /// The store, with the batch's next reply.
     Store(&'static stored::Row),
-    /// A session, with the batch's next reply.
+    /// An exactly-once session, with the batch's next reply.
     Once(Once),
     /// The server itself, by executing this command.
     Own(&'static Command),
-    /// No part answers, since the request is invalid. [`refuse`] appends the error.
+    /// The request is invalid. [`refuse`] appends the error.
     Invalid,
-    /// No part answers, since the client may not make this request. The connection has stored the
-    /// error reply in place of the request's bytes.
+    /// The client may not make this request. The connection has stored the error reply in place of
+    /// the request's bytes.
     Denied {
-        /// Whether the connection closes, since its login holds no longer.
+        /// Whether the connection closes after the error, as when its login is no longer valid.
         ends: bool,
         /// The command that was asked for.
         name: Option<&'static str>,
@@ -36,8 +36,8 @@ pub enum Slot {
     Said(&'static [u8]),
     /// The store, for `WATCH`. The batch's next reply contains the versions of the keys.
     Watch,
-    /// The next transaction, for `EXEC`. It uses the batch's next reply if the store has a part in
-    /// it.
+    /// The next transaction, for `EXEC`. It consumes the batch's next reply if it involves the
+    /// store.
     Exec,
 }
 
@@ -58,7 +58,8 @@ impl Slot {
         })
     }
 
-    /// Returns what a request needs the right to: its command, and the one within a `RAFT.DO`.
+    /// Iterates over the permissions that a request needs: for its command, and for the command
+    /// inside a `RAFT.DO`.
     pub fn attempts(self, request: &[u8]) -> impl Iterator<Item = Claim<'_>> {
         let all = Arguments::again(request);
         let (own, stored) = match self {
@@ -75,7 +76,7 @@ impl Slot {
         own.and_then(|command| command.claim(all)).into_iter().chain(stored)
     }
 
-    /// Returns how many of the request's first words are sure to be no password.
+    /// Returns how many leading words of the request are certain not to be a password.
     pub fn harmless_words(self) -> usize {
         let name = self.name().unwrap_or_default();
         let is_secret =
@@ -94,8 +95,8 @@ impl Slot {
         matches!(self, Slot::Store(command) | Slot::Once(Once::Do { command, .. }) if command.changes_users())
     }
 
-    /// Returns whether the request can be staged, or needs no other node. The hub and admin
-    /// requests cannot stage theirs.
+    /// Returns whether the request may exceed the size of a log entry, because it can be staged or
+    /// needs no other node. Hub and admin requests cannot be staged.
     pub fn may_be_large(self) -> bool {
         match self {
             Slot::Store(command) => !command.may_wait(),
@@ -104,14 +105,14 @@ impl Slot {
         }
     }
 
-    /// Returns whether the request is refused while memory is short. One of a session may repeat an
-    /// earlier one, so only the store can refuse that.
+    /// Returns whether the request is refused under memory pressure. A session command may be a
+    /// retry of one that was applied, so only the store can refuse it.
     pub fn needs_memory(self) -> bool {
         matches!(self, Slot::Store(command) if command.needs_memory())
     }
 
-    /// Returns the scope if the request must state it. A new command does, so that a cluster
-    /// whose level is too low refuses it in a way that is recognized.
+    /// Returns the scope if the request must state it explicitly. Newer commands always do, so that
+    /// a cluster whose level is too low refuses them with a recognizable error.
     pub fn stated(self, scope: Scope) -> Option<Scope> {
         let level = match self {
             Slot::Store(command) | Slot::Once(Once::Do { command, .. }) => command.level,
@@ -127,7 +128,7 @@ impl Slot {
     }
 }
 
-/// Returns the part that would execute a request, whatever came before it.
+/// Returns the route target of a request, ignoring any open transaction or other connection state.
 pub fn classify(request: &[u8]) -> Slot {
     let all = Arguments::again(request);
     if let Ok((command, _)) = stored::resolve(all.clone(), Level::NEWEST) {

@@ -1,7 +1,8 @@
-//! Answers what clients ask of Redis Sentinel, so that they find the leader when their node has
-//! died. Each node does so at a port of its own, since some clients tell a sentinel from a server
-//! by its answers. Must never name a leader that its node has given up: a client asks the next
-//! sentinel only if this one names none, and would else come back to a node that is cut off.
+//! Implements the client-facing commands of Redis Sentinel, so that clients find the leader when
+//! their node has failed. Each node serves them on a separate port, since some clients tell a
+//! sentinel from a server by its replies. Must never name a leader that this node has given up on:
+//! a client asks the next sentinel only if this one names none, and would otherwise keep returning
+//! to a partitioned node.
 
 mod addresses;
 mod channels;
@@ -38,10 +39,11 @@ use failover::Credentials;
 /// Maximum size of a request, in bytes.
 const MOST: usize = 16 << 10;
 
-/// Time after a start within which the nodes have a leader and have reported to each other.
+/// Time after startup within which the nodes should have elected a leader and reported their ports
+/// to each other.
 const FIRST_REPORTS: Duration = Duration::from_secs(3);
 
-/// Time between two look-ups of the members' names, while none comes or goes.
+/// Interval between DNS lookups of the members' host names, unless a member goes up or down.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
 
 const NO_SUCH_MASTER: &str = "ERR No such master with that name";
@@ -89,7 +91,7 @@ struct Talk<B> {
     sentinel: Rc<Sentinel<B>>,
     leadership: watch::Receiver<Leadership>,
     client: Option<SocketAddr>,
-    /// The host under which this client is told of the node, if that is not the member's.
+    /// The host to report to this client for this node, if it differs from the member's address.
     own_host: Option<String>,
     protocol: Protocol,
     id: u64,
@@ -146,7 +148,7 @@ impl<B: Backend> Sentinel<B> {
         self.server.topology(&self.backend.status())
     }
 
-    /// Never returns.
+    /// Keeps the cached IP addresses of the members up to date. Never returns.
     async fn resolve_names(&self) {
         let mut presence = self.server.presence.clone();
         loop {
@@ -158,8 +160,8 @@ impl<B: Backend> Sentinel<B> {
         }
     }
 
-    /// Soon after a start, waits until the other nodes have told their ports. Some clients ask for
-    /// them only once.
+    /// Shortly after startup, waits until the other nodes have reported their Sentinel ports, since
+    /// some clients ask for them only once.
     async fn await_ports(&self) {
         let mut presence = self.server.presence.clone();
         let lacks_one = || self.topology().hosts.iter().any(|it| it.has_to_tell && !it.is_down);
@@ -167,7 +169,7 @@ impl<B: Backend> Sentinel<B> {
         let _ = tokio::time::timeout_at(self.begun + FIRST_REPORTS, told).await;
     }
 
-    /// Describes the cluster, after an election that has just begun.
+    /// Describes the cluster, after waiting briefly for any election in progress.
     async fn describe(&self, protocol: Protocol, own_host: Option<String>) -> Description<'_> {
         self.server.await_election(|| self.backend.status()).await;
         let (status, down_after) = (self.backend.status(), self.server.settings.silent_after);
@@ -268,7 +270,7 @@ impl<B: Backend> Talk<B> {
                 self.credentials = Credentials::read(arguments);
                 reply::ok(out);
             }
-            // Names have no use.
+            // Accept and ignore `CLIENT`, since connection names are not used here.
             b"client" => reply::ok(out),
             b"quit" => {
                 reply::ok(out);
@@ -316,7 +318,7 @@ impl<B: Backend> Talk<B> {
         reply::array(out, 0);
     }
 
-    /// `command` is the word `SENTINEL` as the client has written it.
+    /// Executes a `SENTINEL` subcommand. `command` is the word `SENTINEL` as the client spelled it.
     async fn answer_sentinel(&mut self, command: &[u8], mut arguments: Arguments<'_>) {
         let (sentinel, out) = (&*self.sentinel, &mut self.out);
         let Some(word) = arguments.next() else { return reply::wrong_arity(out, "sentinel") };

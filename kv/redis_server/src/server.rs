@@ -1,5 +1,5 @@
-//! What all connections of a node share: its settings, who gets in, who is connected, and what is
-//! measured.
+//! The state that all connections of a node share: settings, access control, the client list and
+//! statistics.
 
 pub mod access;
 pub mod acl_log;
@@ -68,8 +68,8 @@ const READ: usize = 64 << 10;
 /// Pause after a connection could not be accepted, for example because no file descriptor is free.
 pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// How long questions for the leader are held back for an election. Most take some milliseconds, and
-/// a client that hears of no leader from any node fails its command, or rests for a second.
+/// How long a request for the leader's address waits for an election. Most elections take
+/// milliseconds, while a client that finds no leader fails its command or sleeps for a second.
 const ELECTION_WAIT: Duration = Duration::from_millis(500);
 
 /// State that all connections share.
@@ -80,12 +80,12 @@ pub struct RedisServer {
     pub(crate) listed: usize,
     /// The node is standalone and listens at all addresses, so it has no one address for clients.
     lacks_address: bool,
-    /// Empty if the node does not tell it.
+    /// The other members' liveness and kinds. Empty if the node does not provide them.
     pub(crate) presence: watch::Receiver<Presence>,
     pub(crate) guard: Rc<Guard>,
     pub(crate) started: Time,
     pub(crate) started_at: WallTime,
-    /// Differs after each start, so that tools notice one.
+    /// A random ID that differs after each restart, so that tools can detect restarts.
     pub(crate) run_id: String,
     pub(crate) roster: Roster,
     pub(crate) replicas: Replicas,
@@ -96,22 +96,22 @@ pub struct RedisServer {
     pub(crate) traffic: RefCell<traffic::Samples>,
     pub(crate) spikes: RefCell<Spikes>,
     pub(crate) client_latency: RefCell<ClientLatency>,
-    /// When the thread looks at its sockets at the latest, unless it is held up.
+    /// The latest time at which the thread should next poll its sockets.
     pub(crate) poll_due: Cell<Time>,
     large: RefCell<Option<traffic::Large>>,
     pub(crate) saves: Saves,
     /// The last `CLIENT PAUSE`, until a connection finds it ended.
     pub(crate) pause: Cell<Option<Pause>>,
-    /// Wakes the connections that a pause or `WAIT` holds up.
+    /// Wakes the connections that are suspended by a pause or in `WAIT`.
     pub(crate) release: Notify,
     pub(crate) connected: Cell<usize>,
     pub(crate) reserve: reserved_connections::Reserve,
     pub(crate) waiting: Cell<usize>,
     pub(crate) unsent: Cell<usize>,
-    /// Number of connections that a pause or `WAIT` holds up, and of those that watch keys.
+    /// Number of connections that are suspended by a pause or in `WAIT`.
     pub(crate) held_up: Cell<usize>,
     pub(crate) watching: Cell<usize>,
-    /// The bytes that all connections are charged for, and the part of clients without a login.
+    /// The memory charged to all connections, in bytes.
     pub(crate) held: Cell<usize>,
     pub(crate) held_by_strangers: Cell<usize>,
     pub(crate) memory: Memory,
@@ -128,10 +128,10 @@ pub struct RedisServer {
     pub(crate) is_replica: Cell<bool>,
     /// Whether the node was seen to [have data](RedisServer::has_data).
     had_data: Cell<bool>,
-    /// Wakes those who wait for a leader.
+    /// Wakes the requests that wait for a leader.
     elected: Notify,
-    /// Until when they wait. Set by the first who finds no leader, so that a node that stays
-    /// without one holds up nobody after that.
+    /// When those requests stop waiting. Set by the first one that finds no leader, so that a node
+    /// that stays leaderless delays no request after that.
     waits_until: Cell<Option<Instant>>,
     pub(crate) stopping: Cell<bool>,
     stop: Notify,
@@ -139,10 +139,10 @@ pub struct RedisServer {
     pub(crate) explain: Box<Explain>,
 }
 
-/// Returns what a node knows of a refusal beyond its outcome.
+/// A callback that returns the node's detailed explanation of a refusal.
 type Explain = dyn Fn(&Outcome) -> Option<String>;
 
-/// Returns an id as Redis has them for its runs and its streams of changes.
+/// Returns 40 random hex digits, the format of Redis's run IDs and replication IDs.
 pub fn random_id() -> String {
     (0..40).map(|_| char::from(access::hex_digit(rand::random()))).collect()
 }
@@ -205,7 +205,7 @@ impl RedisServer {
         }
     }
 
-    /// Lets the node word the refusals that it knows more about.
+    /// Sets the callback with which the node explains refusals in more detail.
     #[must_use]
     pub fn explained_by(
         self,
@@ -219,7 +219,7 @@ impl RedisServer {
         batch.operations == self.guard.question(batch.arrived).operations
     }
 
-    /// Tells the server its node's memory, and what the configuration says of the limit.
+    /// Sets this node's memory size and configured memory limit.
     #[must_use]
     pub fn on_host(self, host: VoterReport) -> RedisServer {
         self.memory.host.set(Some(host));
@@ -239,16 +239,16 @@ impl RedisServer {
         RedisServer { listed, ..self }
     }
 
-    /// Numbers the clients from a random million on. So an id that `CLIENT TRACKING` gets as
-    /// `REDIRECT` names no stranger if it is of another node, or of an earlier start.
+    /// Starts the client IDs at a random multiple of a million, so that a `CLIENT TRACKING
+    /// REDIRECT` ID from another node or an earlier incarnation does not match an unrelated client.
     #[must_use]
     pub fn with_unique_ids(self) -> RedisServer {
         self.last_id.set(rand::random_range(1..1_000_000) * 1_000_000);
         self
     }
 
-    /// Gives the server the events of its node's store, without which no client can wait or listen.
-    /// `timeout` applies to requests.
+    /// Connects the server to the events of its node's store, which blocking commands and
+    /// subscriptions need. `timeout` is the request timeout.
     #[must_use]
     pub fn with_events(mut self, events: Events, timeout: Duration) -> RedisServer {
         let (node, most) = (self.settings.node, self.memory.for_clients());
@@ -257,18 +257,18 @@ impl RedisServer {
         self
     }
 
-    /// Tells the server what its node calls itself before clients, and which members are down.
+    /// Sets how the node presents itself to clients, and the source of the members' liveness.
     #[must_use]
     pub fn appearing(self, mode: ClientMode, presence: watch::Receiver<Presence>) -> RedisServer {
         RedisServer { mode, presence, ..self }
     }
 
-    /// Returns the number of clients that wait for an element, or are held up.
+    /// Returns the number of clients that are in a blocking command, a pause or a `WAIT`.
     pub(crate) fn blocked(&self) -> usize {
         self.held_up.get() + self.listeners.as_ref().map_or(0, |it| it.hub.borrow().sleeping())
     }
 
-    /// Closes a client as soon as its user may no longer run the command by which it listens.
+    /// Makes the hub disconnect a client as soon as its user may no longer run `command`.
     pub(crate) fn require(&self, client: &Client, command: &'static str, marks: Categories) {
         let claim = Claim::new(command, marks.completed(), &NO_KEYS, Arguments::none());
         if let Some(listeners) = &self.listeners {
@@ -279,7 +279,7 @@ impl RedisServer {
         }
     }
 
-    /// Forgets a client's wait, and all that it listens to.
+    /// Removes a client's blocking command, subscriptions, tracking and monitoring from the hub.
     pub(crate) fn leave_hub(&self, client: u64) {
         self.listeners.iter().for_each(|listeners| listeners.tell(|hub| hub.leave(client)));
     }
@@ -313,7 +313,7 @@ impl RedisServer {
         }
     }
 
-    /// Returns the members as Redis clients are told of them.
+    /// Returns the cluster's topology as it is presented to Redis clients.
     pub(crate) fn topology(&self, status: &Status) -> Topology {
         let is_silent = |node| {
             status.leader == Some(status.id)
@@ -355,9 +355,8 @@ impl RedisServer {
         self.refused.get()
     }
 
-    /// Returns the refusal for a client whose last request waited in vain until `gave_up`. Returns
-    /// `None` if a leader was known since then, or if a majority is heard, which may soon elect
-    /// one.
+    /// Returns the refusal for a client whose last request failed at `gave_up`. Returns `None` if a
+    /// leader has been known since then, or if a reachable majority may soon elect one.
     pub(crate) fn no_leader(
         &self,
         gave_up: Time,
@@ -373,7 +372,7 @@ impl RedisServer {
         (2 * heard <= members).then_some(Outcome::NoLeader { waited, heard, members })
     }
 
-    /// Returns the other nodes that were heard recently.
+    /// Iterates over the peers that this node has recently heard from.
     pub(crate) fn heard<'a>(
         &self,
         peers: &'a [PeerStatus],
@@ -420,7 +419,7 @@ impl RedisServer {
         }
     }
 
-    /// Waits for a moment if there is no leader to send clients to.
+    /// Waits briefly for an election if there is no leader to send clients to.
     pub(crate) async fn await_election(&self, status: impl Fn() -> Status) {
         let until = self.waits_until.get().unwrap_or_else(|| Instant::now() + ELECTION_WAIT);
         let mut presence = self.presence.clone();
@@ -453,7 +452,7 @@ impl RedisServer {
         ((self.settings.wall)().0 / 1_000_000) as i64
     }
 
-    /// Records the time of a batch if it is a spike.
+    /// Records a batch's latency if it reaches `latency-monitor-threshold`.
     pub(crate) fn note_latency(&self, took: Micros) {
         let took = (took.0 / 1_000) as i64;
         if (1..=took).contains(&self.adjustable.get(LATENCY_THRESHOLD)) {

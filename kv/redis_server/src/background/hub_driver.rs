@@ -1,4 +1,5 @@
-//! The task that drives the hub: submits its errands, and closes the clients that it gives up.
+//! The task that drives the hub: submits its requests to the node, and disconnects the clients that
+//! it has dropped.
 
 use std::future::{pending, poll_fn};
 use std::rc::Rc;
@@ -9,7 +10,8 @@ use hub::{Errand, Hub, Lead};
 use crate::backend::Backend;
 use crate::server::RedisServer;
 
-/// Runs for as long as the node does, since waits are still answered while it stops.
+/// Drives the hub for as long as the node runs, since blocked clients still get replies during
+/// shutdown.
 pub async fn drive_hub<B: Backend>(server: Rc<RedisServer>, backend: Rc<B>) {
     let Some(listeners) = &server.listeners else { return };
     let mut stopped = std::pin::pin!(async {

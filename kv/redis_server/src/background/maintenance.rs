@@ -1,5 +1,5 @@
-//! What a node does beside its connections: it closes those that are idle, samples their rates,
-//! logs the flushes of scripts, and takes the snapshots of `BGSAVE`.
+//! Periodic maintenance tasks: closing idle connections, sampling rates, auditing script flushes,
+//! and taking the snapshots of `BGSAVE`.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::backend::Backend;
 use crate::server::RedisServer;
 use crate::server::runtime_config::TIMEOUT;
 
-/// Time between two checks. Redis counts both in seconds.
+/// Interval of the maintenance tasks. Redis measures both idle times and rates in seconds.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Closes the connections that were idle for longer than `timeout`. Never returns.
@@ -49,8 +49,8 @@ pub async fn sample_rates(server: &RedisServer) {
     }
 }
 
-/// Adds the flushes of scripts to the audit trail. The entries that the node had before it started
-/// are left out, since it only replays them. Never returns.
+/// Adds script flushes to the audit trail. Skips the log entries that the node had before it
+/// started, since it only replays those. Never returns.
 pub async fn log_script_flushes(server: &RedisServer, backend: &impl Backend) {
     let replayed = backend.status().last.index;
     loop {
@@ -65,7 +65,8 @@ pub async fn log_script_flushes(server: &RedisServer, backend: &impl Backend) {
     }
 }
 
-/// Takes a snapshot when one is wanted, and notes the time of all snapshots. Never returns.
+/// Takes a snapshot whenever `BGSAVE` requests one, and records the time of every snapshot for
+/// `LASTSAVE`. Never returns.
 pub async fn save_in_background(server: &RedisServer, backend: &impl Backend) {
     let (saves, mut newest) = (&server.saves, backend.status().snapshot);
     loop {

@@ -1,6 +1,6 @@
-//! Keeps the cluster's memory limit up: tells the log this node's memory and what it has read,
-//! and changes the limit. The cluster's other parameters are read and reported along with it. Must
-//! never add to the log while nothing changes.
+//! Maintains the cluster's memory limit: reports this node's memory and recently read keys through
+//! the log, and changes the limit. The cluster's other parameters are read and reported along with
+//! it. Must never append to the log while nothing changes.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use store::parameter_commands;
 use crate::backend::Backend;
 use crate::server::RedisServer;
 
-/// Time between two checks of the store: usually, and while there is something to tell.
+/// Polling interval while there is nothing to report.
 const CALM: Duration = Duration::from_millis(250);
 const EAGER: Duration = Duration::from_millis(25);
 
@@ -33,7 +33,8 @@ async fn submit(
         .await
 }
 
-/// Returns the reply to a query, which may be as old as `stale` says.
+/// Runs a query and returns its reply. `stale` bounds the reply's age; `None` makes it
+/// linearizable.
 pub async fn ask(
     query: &'static [u8],
     stale: Option<Micros>,
@@ -46,7 +47,8 @@ pub async fn ask(
     }
 }
 
-/// Looks how full the store is, as far as this node has applied the log.
+/// Updates the server's cached gauge, parameters and link state from this node's own store, which
+/// may be behind the leader.
 pub async fn look(server: &RedisServer, backend: &impl Backend) {
     let reply = ask(memory_commands::GAUGE, Some(ANY_STALENESS), server, backend).await;
     if let Some(gauge) = reply.and_then(|reply| Gauge::decode(&reply)) {
@@ -62,7 +64,7 @@ pub async fn current(server: &RedisServer, backend: &impl Backend) -> Option<Gau
     confirmed(server, backend).await.ok()
 }
 
-/// Like [`current`], but waits for a leader as any request does.
+/// Like [`read_gauge_if_leader_known`], but waits for a leader as any request does.
 pub async fn confirmed(server: &RedisServer, backend: &impl Backend) -> Result<Gauge, Outcome> {
     let outcome =
         submit(Operation::Query(memory_commands::GAUGE.into()), None, server, backend).await;
@@ -78,7 +80,8 @@ pub async fn set(commands: Vec<Vec<u8>>, server: &RedisServer, backend: &impl Ba
     backend.submit(Batch { arrived: (server.settings.clock)(), operations, stale: None }).await
 }
 
-/// Does all that until the server stops. Must run where local tasks can be spawned.
+/// Keeps this node's reports of its memory, parameters and reads up to date in the log, until the
+/// server stops. Must run where local tasks can be spawned.
 pub async fn keep_memory_limit<B: Backend>(server: Rc<RedisServer>, backend: Rc<B>) {
     let (server, backend) = (&*server, &*backend);
     let is_replacement = backend.status().forgetful;
@@ -105,7 +108,7 @@ pub async fn keep_memory_limit<B: Backend>(server: Rc<RedisServer>, backend: Rc<
                     ask(memory_commands::READS, Some(ANY_STALENESS), server, backend).await,
                 );
             }
-            // What fails is told again, or read again.
+            // Failures can be ignored, since the next iteration reports the current state again.
             for command in commands.into_iter().filter(|command| !command.is_empty()) {
                 submit(Operation::Command(command), None, server, backend).await;
             }
@@ -120,8 +123,8 @@ pub async fn keep_memory_limit<B: Backend>(server: Rc<RedisServer>, backend: Rc<
     }
 }
 
-/// Returns the command that corrects what the log says of this voter, unless that would take the
-/// limit below the size of the data.
+/// Returns the command that updates this voter's memory report in the log, if the report is out of
+/// date and the update would not lower the limit below the size of the data.
 async fn own_news(
     server: &RedisServer,
     backend: &impl Backend,
@@ -136,10 +139,12 @@ async fn own_news(
     if !status.membership.is_voter(node) || !is_due(&server.memory.gauge()) {
         return None;
     }
-    // A node that catches up holds only a part of the data.
+    // Check again with a linearizable read, since a node that is catching up has only part of the
+    // data.
     let Gauge { capacity, used, .. } = current(server, backend).await.filter(is_due)?;
-    // A `maxmemory` had no effect before level 10. The leader leaves that level unasked, which must
-    // neither evict keys nor stop writes. What is set here takes precedence over a node's first report.
+    // `maxmemory` had no effect before level 10. The leader raises the level automatically, and
+    // that must neither evict keys nor stop writes. The setting made here takes precedence over a
+    // node's first report.
     if server.memory.predates_limits.get()
         && (capacity.limit(), capacity.setting.bytes) == (None, None)
         && let Some(bytes) = own.and_then(|host| host.configured.bytes).filter(|it| *it <= used)
@@ -151,14 +156,15 @@ async fn own_news(
         );
         return Some(memory_commands::set(Setting { bytes: Some(0), policy: None }));
     }
-    // Another host's `maxmemory` is no edit. Once the log has forgotten the old host, this one counts
-    // as a new node, also after a restart.
+    // A replacement host with a smaller `maxmemory` must not be treated as an edit of the old
+    // host's setting. Once the log has forgotten the old host, this one counts as a new node, also
+    // after a restart.
     let is_too_small = |host| is_replacement && capacity.lowered_limit(node, host, used).is_some();
     Some(memory_commands::tell(node, own.filter(|host| !is_too_small(*host))))
 }
 
-/// Returns the command that corrects the memory by which this member limits requests, if
-/// [`own_news`] does not.
+/// Returns the command that updates the memory size from which this member's request size limit is
+/// derived. Needed only if [`voter_report_update`] returns nothing.
 async fn own_memory(
     server: &RedisServer,
     backend: &impl Backend,
@@ -171,8 +177,9 @@ async fn own_memory(
         .then(|| memory_commands::tell_memory(status.id, memory))
 }
 
-/// Returns the command that corrects what the log says of this member's configured parameters. A
-/// new member `has_news` of its memory before its store knows the level, and one entry takes both.
+/// Returns the command that updates the log's record of this member's configured parameters. A new
+/// member has a memory report to send (`has_report`) before its store knows the level, and one
+/// entry carries both.
 async fn own_parameters(
     server: &RedisServer,
     backend: &impl Backend,
@@ -190,8 +197,9 @@ async fn own_parameters(
     })
 }
 
-/// Returns the command that corrects whether this voter is short of memory. A leader also ends the
-/// pressure of those that cannot: they are silent, or no voters.
+/// Returns the command that updates whether this voter is under memory pressure. A leader also
+/// clears the pressure of nodes that cannot do so themselves, because they are unreachable or no
+/// longer vote.
 fn pressure(server: &RedisServer, status: &Status, capacity: &Capacity) -> Option<Vec<u8>> {
     let is_voter = |node| status.membership.is_voter(node);
     let is_short = server.is_short_of_memory() && is_voter(status.id);

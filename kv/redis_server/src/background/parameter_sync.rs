@@ -1,4 +1,4 @@
-//! Lets a witness, which has no store, follow the cluster's parameters.
+//! Keeps the cluster's parameters up to date on a witness, which has no store to read them from.
 
 use std::time::Duration;
 
@@ -12,7 +12,8 @@ use crate::server::RedisServer;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Returns at once on a node that holds data, and never on a witness.
+/// On a witness, polls the leader for the cluster's parameters forever. Returns at once on a node
+/// that holds data.
 pub async fn follow_as_witness(server: &RedisServer, backend: &impl Backend) {
     if !server.settings.access.is_witness {
         return;

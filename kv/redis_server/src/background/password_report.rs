@@ -13,18 +13,18 @@ use super::user_sync;
 use crate::backend::Backend;
 use crate::server::RedisServer;
 
-/// The time between two checks doubles from the first to the second of these. So a new cluster is
-/// protected at once, and an idle node seldom wakes.
+/// The polling interval starts at `INITIAL_INTERVAL` and doubles up to `MAX_INTERVAL`, so that a
+/// new cluster is protected at once and an idle node seldom wakes.
 const FIRST_INTERVAL: Duration = Duration::from_millis(5);
 const LAST_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Keeps the log's record of this node up to date, and logs what is wrong with the node's password.
-/// The cluster must have told its users before. Never returns.
+/// Keeps the log's record of this node's password up to date, and logs any warning about that
+/// password. The users must have been fetched from the cluster first. Never returns.
 pub async fn keep_current(server: &RedisServer, backend: &impl Backend) {
     let (guard, clock) = (&server.guard, server.settings.clock);
     let (mut interval, mut logged) = (FIRST_INTERVAL, None);
-    // A node reports its password once in each run. Otherwise the requirement would begin again
-    // as soon as the operator has ended it.
+    // A node reports its password only once per incarnation. Otherwise the requirement would come
+    // back as soon as the operator has lifted it.
     let mut was_recorded = false;
     loop {
         let (status, users) = (backend.status(), guard.mirror.users());

@@ -1,4 +1,4 @@
-//! Asks the cluster for its users.
+//! Fetches the ACL users from the cluster.
 
 use std::time::Duration;
 
@@ -10,13 +10,13 @@ use crate::backend::Backend;
 use crate::server::RedisServer;
 use crate::server::access::Guard;
 
-/// Interval at which a node looks whether it knows a leader to ask.
+/// Interval at which a node checks whether it knows a leader to ask.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Interval at which a witness asks.
+/// Interval at which a witness fetches the users again.
 const WITNESS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Asks for the users, but waits only as long as a leader is known. Returns whether they were told.
+/// Fetches the users, but waits only as long as a leader is known. Returns whether it succeeded.
 pub async fn ask_if_led(guard: &Guard, backend: &impl Backend, now: Time) -> bool {
     let leaderless = async {
         while backend.status().leader.is_some() {
@@ -30,9 +30,9 @@ pub async fn ask_if_led(guard: &Guard, backend: &impl Backend, now: Time) -> boo
     }
 }
 
-/// Asks for the users until they were told once. A node may take long to get them with the log.
-/// A witness never gets them that way, and keeps asking. Any other node goes on to report its
-/// password.
+/// Fetches the users until that succeeds once, since a node may take long to receive them through
+/// the log. A witness never receives them that way, so it keeps polling. Any other node goes on to
+/// report its password.
 pub async fn keep_current(server: &RedisServer, backend: &impl Backend) {
     let (guard, clock) = (&server.guard, server.settings.clock);
     while guard.is_unsure() && !ask_if_led(guard, backend, clock()).await {

@@ -1,4 +1,4 @@
-//! The flags of a command, which follow from its row.
+//! Derives the flags that `COMMAND INFO` reports for a command.
 
 use store::categories::{ADMIN, BLOCKING, FAST, PUBSUB, READ, SCRIPTING, WRITE};
 use store::commands::takes;
@@ -12,7 +12,8 @@ pub fn of(row: &Row, specs: &[KeySpec]) -> impl Iterator<Item = &'static str> {
     let is_runnable = row.subcommands.is_empty() || takes(row.arity, 1);
     let runs_script = is(SCRIPTING) && !specs.is_empty();
     let keeps_script = is(SCRIPTING) && row.grows && !is(WRITE);
-    // Clients send `PING` to learn whether the data is there.
+    // Redis serves most commands that read no keys while it loads its data, but not these. Clients
+    // send `PING` to find out whether the data is available.
     let waits_for_data =
         ["ping", "wait", "waitaof", "bgsave", "sync", "psync", "memory|stats", "module|list"];
     let needs_no_data = (!row.is_stored || is(ADMIN.and(PUBSUB)) || row.name.ends_with("|help"))

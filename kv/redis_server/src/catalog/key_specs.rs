@@ -6,26 +6,26 @@ use store::rows::{KeyUses, READS, Use};
 
 use super::rows::Row;
 
-/// Some keys of a command, and what it does with them.
+/// A key specification: the positions of some of a command's keys, and how it uses them.
 pub struct KeySpec {
     place: KeyPositions,
     pub used: Use,
 }
 
-/// Where keys are. The command's name is word 0.
+/// The positions of keys in a request. The command's name is word 0.
 #[derive(Clone, Copy)]
 enum KeyPositions {
     /// Every `step`th word from `first` to `last`, which counts from the end if it is negative.
     Range { first: i64, last: i64, step: i64 },
-    /// Behind this word, which is their number.
+    /// The word at this index is the number of keys, and the keys follow it.
     Counted(i64),
-    /// Every second word behind the first, which is their number.
+    /// Word 1 is the number of keys, and key-value pairs follow it.
     CountedPairs,
-    /// Behind an option, which is searched from this word on.
+    /// The key follows this keyword, which is searched for from the given index on.
     Behind(&'static str, i64),
-    /// The first half of the words behind `STREAMS`, which is searched from this word on.
+    /// The first half of the words after `STREAMS`, which is searched for from this index on.
     Streams(i64),
-    /// Only the server can tell.
+    /// The positions cannot be described, so clients must use `COMMAND GETKEYS`.
     Unknown,
 }
 
@@ -33,9 +33,9 @@ use KeyPositions::{Behind, Counted, CountedPairs, Range, Streams, Unknown};
 
 const END: i64 = -1;
 
-/// Returns the places of the keys that no option introduces.
+/// Returns the positions of the keys that do not belong to an optional keyword.
 fn places(row: &Row) -> Vec<KeyPositions> {
-    // The word after the name.
+    // The index of the first word after the command's name.
     let at = row.name.split('|').count() as i64;
     let range = |first, last| Range { first, last, step: 1 };
     match row.keys.places {
@@ -65,7 +65,7 @@ pub fn of(row: &Row) -> Vec<KeySpec> {
     }
     let targets = |from| ["STORE", "STOREDIST"].map(|option| (Behind(option, from), of_others));
     let optional: &[(KeyPositions, Use)] = match keys {
-        // Options begin behind the arguments that the command cannot do without.
+        // Options begin after the mandatory arguments.
         Keys::Radius => &targets(row.arity.abs().into()),
         Keys::Sort if row.is_write => &[(Unknown, READS), (Unknown, of_others)],
         Keys::Sort => &[(Unknown, READS)],
@@ -75,7 +75,7 @@ pub fn of(row: &Row) -> Vec<KeySpec> {
     all.map(|(place, used)| KeySpec { place, used }).collect()
 }
 
-/// Returns the first word, the last word and the step of the keys whose places never change.
+/// Returns the first index, the last index and the step of the keys at fixed positions.
 pub fn fixed_range(specs: &[KeySpec]) -> [i64; 3] {
     let ranges = specs.iter().filter_map(|spec| match spec.place {
         Range { first, last, step } => Some([first, last, step]),

@@ -8,7 +8,7 @@ pub fn of_redis() -> impl Iterator<Item = &'static str> {
     include_str!("redis_commands.txt").lines()
 }
 
-/// Returns those that have no row here, in alphabetical order.
+/// Returns the Redis commands that this server does not implement, in alphabetical order.
 pub fn absent_commands() -> impl Iterator<Item = &'static str> {
     of_redis().filter(|name| rows::find(name.as_bytes()).is_none())
 }

@@ -23,7 +23,7 @@ pub struct Row {
     pub is_write: bool,
     pub grows: bool,
     pub is_for_scripts: bool,
-    /// Whether clients may send it before they have logged in.
+    /// Whether clients may send the command before they have authenticated.
     pub is_free: bool,
     pub subcommands: Vec<Row>,
 }
@@ -101,7 +101,8 @@ pub fn find(name: &[u8]) -> Option<&'static Row> {
     with_subcommands().find(|row| name.eq_ignore_ascii_case(row.name.as_bytes()))
 }
 
-/// Takes the words that name a row from the front of a request.
+/// Removes the name of a command or subcommand from the front of a request, and returns its
+/// description.
 pub fn take(request: &mut Arguments) -> Option<&'static Row> {
     let row = find(request.shift()).filter(|row| !row.name.contains('|'))?;
     if row.subcommands.is_empty() || request.len() == 0 {

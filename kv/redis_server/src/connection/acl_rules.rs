@@ -1,5 +1,5 @@
-//! Prepares `ACL SETUSER` for the log, which must never get a plain password: not in a rule, and
-//! not as a word that was meant to be one.
+//! Rewrites `ACL SETUSER` for the log, which must never contain a plaintext password, neither in a
+//! rule nor in a malformed word that was meant to be one.
 
 use messages::Level;
 use store::arguments::{self, Arguments};
@@ -17,15 +17,15 @@ use crate::server::access::{self, Guard};
 /// The rule with which an `ACL SETUSER default` leaves the nodes' `client.password` as it is.
 pub const KEEP_NODE_PASSWORD: &[u8] = b"keepnodepass";
 
-/// A request that changes users, as the log gets it.
+/// A request that changes users, in the form in which it is written to the log.
 pub struct Prepared {
     pub request: Vec<u8>,
-    /// The level that its rules need.
+    /// The cluster level that the request's rules need.
     pub level: Level,
 }
 
-/// Hashes the passwords of a request that changes users, and adds what it means for the password of
-/// the node with this `guard`. The error is the reply.
+/// Hashes the passwords in a request that changes users, and appends its effect on the password of
+/// the node with this `guard`. The error is the encoded reply.
 pub fn for_the_log(slot: Slot, request: &[u8], guard: Option<&Guard>) -> Result<Prepared, Vec<u8>> {
     let Some(setuser) = slot.attempts(request).find(|attempt| attempt.name == "acl|setuser") else {
         return Ok(Prepared { request: request.to_vec(), level: Level::FIRST });
@@ -71,9 +71,10 @@ pub fn for_the_log(slot: Slot, request: &[u8], guard: Option<&Guard>) -> Result<
     Ok(Prepared { request: arguments::encode(Vec::from_iter(words)), level })
 }
 
-/// Returns the word that tells the store what rules for `default` do to the nodes' passwords. Redis
-/// keeps `requirepass` among the passwords of that user, so the rules that remove those remove it.
-/// Rewrites the removal of this node's password so that the store, which lacks it, accepts that.
+/// Returns the extra word that tells the store how rules for `default` affect the nodes' passwords.
+/// Redis keeps `requirepass` among that user's passwords, so rules that remove the passwords remove
+/// it too. Also rewrites a removal of this node's password so that the store, which does not know
+/// that password, accepts it.
 fn effect_on_node_passwords(rules: &mut Vec<Vec<u8>>, guard: &Guard) -> Option<&'static [u8]> {
     let users = guard.mirror.users();
     let recorded = users.node_passwords();
@@ -93,12 +94,12 @@ fn effect_on_node_passwords(rules: &mut Vec<Vec<u8>>, guard: &Guard) -> Option<&
         }
         rules.push(word);
     }
-    // A cluster without such passwords keeps no record that would affect later ones.
+    // A cluster that uses no node passwords records nothing, so that later ones are unaffected.
     effect.filter(|word| recorded.are_in_use() || (*word == REVOKE && guard.has_password()))
 }
 
-/// Returns the word for the log that begins with `first`. A selector may be split into several
-/// arguments; `None` if it does not end.
+/// Returns the rule that begins with `first`, with its password hashed. A selector may span several
+/// arguments, which are joined; returns `None` if its parenthesis is never closed.
 fn whole(first: &[u8], rest: &mut Arguments) -> Option<Vec<u8>> {
     let mut word = hashed(first);
     while word.starts_with(b"(") && !word.ends_with(b")") {
@@ -116,7 +117,7 @@ fn hashed(word: &[u8]) -> Vec<u8> {
     }
 }
 
-/// Checks the commands that a word names. Returns the number of its rules.
+/// Checks the command names in a rule or selector. Returns the number of rules that it contains.
 fn check_commands(word: Rule) -> Result<usize, &'static str> {
     let rules = match word {
         Rule::Selector(rules) => rules,
@@ -127,7 +128,7 @@ fn check_commands(word: Rule) -> Result<usize, &'static str> {
     rules.into_iter().try_for_each(check_command).map(|()| count)
 }
 
-/// Checks that a rule names no command that exists neither here nor in Redis.
+/// Fails if a rule names a command that exists neither here nor in Redis.
 fn check_command(rule: Rule) -> Result<(), &'static str> {
     let Rule::Commands(Grant { allows, name, category: None }) = rule else { return Ok(()) };
     let names = || commands::runnable().map(|(name, _)| name).chain(missing_commands::of_redis());

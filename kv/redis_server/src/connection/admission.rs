@@ -1,5 +1,5 @@
-//! Decides what becomes of a request that has arrived: it is routed, it is refused, or it waits
-//! until the cluster has told its users.
+//! Decides whether an incoming request is routed, is refused, or must wait until the ACL users have
+//! been fetched from the cluster.
 
 use std::rc::Rc;
 
@@ -22,27 +22,27 @@ use crate::server::login::Login;
 use crate::server::memory_pressure::Pressure;
 use crate::server::reserved_connections;
 
-/// What the cluster has said about its users since a request arrived.
+/// The result of fetching the ACL users from the cluster after a request arrived.
 #[derive(PartialEq, Eq)]
 pub enum Told {
-    /// The cluster was not asked yet.
+    /// No fetch has been attempted yet.
     NotAsked,
-    /// Nothing, and the question that the request waited for needs no answer.
+    /// The users were not fetched, which this policy allows.
     Nothing(Ask),
-    /// The users.
+    /// The users were fetched.
     Users,
-    /// Nothing, so the request gets this error.
+    /// The fetch failed, so the request gets this error reply.
     Failure(Vec<u8>),
 }
 
-/// The part of a connection that lets requests in.
+/// The state that a connection needs to admit or refuse requests.
 pub struct Admission {
     pub login: Rc<Login>,
     pub pressure: Rc<Pressure>,
     pub limit: SizeLimit,
     /// Whether reads are answered from this node's state, however old it is.
     pub reads_locally: bool,
-    /// Whether the client has subscriptions in RESP2.
+    /// Whether the client is subscribed under RESP2, which allows only a few commands.
     pub only_listens: bool,
     /// Whether the connection is one of the [`reserved_connections`].
     pub is_reserved: bool,
@@ -59,8 +59,8 @@ fn refusal_for_subscribers(slot: Slot) -> Option<Vec<u8>> {
 }
 
 impl Admission {
-    /// Returns the command of the usual request, which the store gets just as it is, and for which
-    /// [`admit`](Admission::admit) would do nothing.
+    /// The fast path: returns the command of an ordinary request, which goes to the store unchanged
+    /// and for which [`admit`](Admission::admit) would do nothing. Returns `None` for any other.
     #[inline]
     pub fn usual(
         &self,
@@ -77,8 +77,9 @@ impl Admission {
         is_usual.then_some(command)
     }
 
-    /// Routes the request that `bytes` hold from `begin` on, and may replace it there. The error
-    /// says that nothing was done, since the cluster must be asked first.
+    /// Checks and routes the request in `bytes[begin..]`, which may be replaced by a rewritten
+    /// request or an error reply. `Err` means that nothing was done, because the users must be
+    /// fetched first.
     pub fn admit(
         &self,
         transactions: &mut Transactions,
@@ -94,11 +95,11 @@ impl Admission {
                 .is_some_and(|it| reserved_connections::allows(it, self.pressure.is_on()))
         {
             bytes.splice(begin.., reserved_connections::FULL.iter().copied());
-            // Over TLS, members begin with a `PING`, and go on after this error.
+            // Over TLS, members begin with a `PING` and continue after this error, so stay open.
             return Ok(Slot::Denied { ends: slot.name() != Some("ping"), name: slot.name() });
         }
         if matches!(slot, Slot::Invalid) && login.is_stranger() {
-            // If it were routed, a malformed `SELECT` would have the `AUTH` after it refused.
+            // If a malformed `SELECT` were routed, the `AUTH` after it would be refused.
             return Ok(transactions.queue(request, slot));
         }
         login.set_current(told == Told::Users);
@@ -160,7 +161,7 @@ impl Admission {
         }
     }
 
-    /// Returns whether the cluster is asked before a request is let in.
+    /// Returns whether and how the users must be fetched before a request is admitted.
     fn ask_before(&self, slot: Slot, request: &[u8]) -> Option<Ask> {
         let (login, guard) = (&self.login, &self.login.guard);
         let in_doubt = guard.is_unsure() || login.is_unconfirmed();
@@ -177,7 +178,7 @@ impl Admission {
                 Kind::Fetch(Fetch::Order | Fetch::Level) => {
                     guard.is_mirrored.then_some(Ask::BeforeAdminRequest)
                 }
-                // These are for when the cluster is lost.
+                // These commands are for disaster recovery, when no leader can be asked.
                 Kind::Fetch(Fetch::Takeover | Fetch::StaleBackup | Fetch::Digests)
                     if login.is_operator() =>
                 {
@@ -197,7 +198,7 @@ impl Admission {
                 Some(Ask::UnlessAlone)
             }
             _ if !login.is_anonymous() => Some(Ask::Always),
-            // The store, which checks all others, does not see these.
+            // The store checks the permissions of all other requests, but never sees these.
             Slot::Once(Once::Outcome { .. } | Once::Close(_)) => Some(Ask::UnlessAlone),
             _ => None,
         }

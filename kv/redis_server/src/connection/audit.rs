@@ -1,5 +1,6 @@
-//! Writes the [audit trail](admin::server::audit) for commands that enter the log. Ordinary requests
-//! must cost nothing: a batch is examined only after its admission has seen a candidate.
+//! Writes the [audit trail](admin::server::audit) for commands that enter the log. Ordinary
+//! requests must cost nothing, so a batch is examined only if admission has seen a request that may
+//! need auditing.
 
 use std::cell::Cell;
 
@@ -31,12 +32,12 @@ pub const CANDIDATES: Categories = ADMIN.and(DANGEROUS);
 pub struct Watch {
     /// Whether a request that is not answered yet may have to be logged.
     has_candidate: Cell<bool>,
-    /// Whether an import was logged. Of its many commands, only the first is.
+    /// Whether an import was logged. Only the first of its many commands is logged.
     has_imported: Cell<bool>,
 }
 
 impl Watch {
-    /// Notes a request that is let in.
+    /// Records whether an admitted request may need auditing.
     #[inline]
     pub fn note(&self, slot: Slot) {
         if let Slot::Store(row) | Slot::Once(Once::Do { command: row, .. }) = slot
@@ -55,14 +56,14 @@ impl Watch {
 /// Where the reply to an audited command is, within the reply to its operation.
 enum Part {
     Whole,
-    /// At this place among the replies of a transaction.
+    /// At this index among the replies of a transaction.
     OfTransaction(usize),
     OfSession(Once, UserId),
 }
 
-/// The audited commands of a batch that is under way.
+/// The audited commands of a batch in flight.
 pub struct Audit {
-    /// Each with the place of its operation.
+    /// Each change, with the index of its operation in the batch and the location of its reply.
     changes: Vec<(Change, usize, Part)>,
 }
 
@@ -72,7 +73,7 @@ impl Audit {
         Audit::new(vec![(change, batch.operations.len() - 1, Part::Whole)], batch)
     }
 
-    /// Begins the audit of a connection's batch, unless it needs none.
+    /// Begins the audit of a connection's batch. Returns `None` if it has no audited command.
     #[cold]
     pub fn of(requests: &Pipeline, batch: &mut Batch) -> Option<Box<Audit>> {
         let (login, watch) = (&requests.admission.login, &requests.admission.audit);
@@ -124,14 +125,15 @@ impl Audit {
         None
     }
 
-    /// Adds a query to the batch, because the leader does not tell a follower the entry's index.
+    /// Appends a query for the store's revision to the batch. A follower needs it to learn the
+    /// entry's index, which the leader does not report.
     fn new(changes: Vec<(Change, usize, Part)>, batch: &mut Batch) -> Audit {
         batch.operations.push(Operation::Query(store::REVISION.into()));
         Audit { changes }
     }
 
-    /// Logs the changes that were made or may have been, and removes the reply to the added query.
-    /// Returns whether one of them was an import.
+    /// Logs the changes that were made or may have been made, and removes the reply to the appended
+    /// query. Returns whether one of the changes was an import.
     pub fn finish(self, outcome: &mut Outcome, server: &RedisServer) -> bool {
         let (replies, position) = match outcome {
             Outcome::Done { replies, position } => (replies, *position),
@@ -192,10 +194,10 @@ impl Part {
     }
 }
 
-/// Stands for all commands by which keys are imported beside other clients.
+/// The audit trail's name for all commands that import keys while other clients are served.
 const IMPORT: &str = "import";
 
-/// Returns the name and the arguments under which a request is logged, if it is.
+/// Returns the name and the arguments under which a request is audited, or `None` if it is not.
 fn logged(
     row: &'static Row,
     request: Arguments,
@@ -228,7 +230,8 @@ fn logged(
     Some((row.name, shown))
 }
 
-/// Hides a password that stands where the name was forgotten.
+/// Returns a user name for the audit trail. Redacts a password rule, which takes this position if
+/// the client forgot the name.
 fn user_name(word: &[u8]) -> Vec<u8> {
     let is_password = matches!(word, [b'>' | b'<' | b'#' | b'!', ..]);
     if is_password { b"(redacted)".to_vec() } else { word.to_vec() }

@@ -1,4 +1,5 @@
-//! A connection's part in waiting and listening. Must send messages only between whole replies.
+//! Passes a connection's blocking commands and subscriptions to the hub, and sends its push
+//! messages. Must send messages only between complete replies.
 
 use std::future::poll_fn;
 use std::io;
@@ -18,15 +19,15 @@ use crate::replies;
 use crate::route_target::Slot;
 use crate::server::shared_hub::NO_HUB;
 
-/// Size of the messages that are sent at a time, in bytes.
+/// Number of bytes of push messages that are written at a time.
 const PUSHED: usize = 64 << 10;
 
-/// Number of the hub's errands for which a read waits at most.
+/// Maximum number of hub requests that a read waits for.
 const MOST_AWAITED: usize = 8;
 
 impl<B: Backend> Connection<B> {
-    /// Hands the batch's requests to the hub as one, and waits for the outcome. Fails as soon as the
-    /// client has gone, so that nothing is popped for it.
+    /// Hands the batch to the hub as a single request, and waits for the outcome. Fails as soon as
+    /// the client disconnects, so that no element is popped for it.
     pub(super) async fn ask_hub(&mut self) -> io::Result<Outcome> {
         let mut outcome = self.ask_hub_once().await?;
         if let Outcome::Done { replies, .. } = &mut outcome {
@@ -85,14 +86,15 @@ impl<B: Backend> Connection<B> {
                 if outcome.is_some() || inbox.bytes() > 0 {
                     return Poll::Ready(io::Result::Ok(outcome));
                 }
-                // A client that has sent more than this would hide its end behind it.
+                // Reading ahead has ended at EOF or at the limit. Beyond the limit a disconnect
+                // would go unnoticed, so close the connection in both cases.
                 std::task::ready!(self.poll_read_ahead(cx, MAX_READ_AHEAD_WHILE_STALLED))?;
                 Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()))
             });
             let outcome = outcome.await?;
             self.send_messages().await?;
             if let Some(outcome) = outcome {
-                // The wait is no work of the node, so it is neither slow nor a spike.
+                // Time spent blocked must not count towards the slow log or latency spikes.
                 let now = (server.settings.clock)();
                 self.timing.restart(now);
                 self.client_session.client.active.set(now);
@@ -102,7 +104,7 @@ impl<B: Backend> Connection<B> {
         }
     }
 
-    /// Sends the messages that wait now.
+    /// Sends the push messages that are currently queued for the client.
     pub(super) async fn send_messages(&mut self) -> io::Result<()> {
         let inbox = Rc::clone(&self.client_session.client.inbox);
         for _ in 0..inbox.bytes().div_ceil(PUSHED) {
@@ -114,16 +116,16 @@ impl<B: Backend> Connection<B> {
         Ok(())
     }
 
-    /// Returns whether a batch only reads, while a client of this node waits.
+    /// Returns whether a batch has only linearizable reads while a client of this node is blocked.
     pub(super) fn reads_beside_waiters(&self, batch: &Batch) -> bool {
         self.permit.server.listeners.as_ref().is_some_and(|it| it.hub.borrow().has_waiters())
             && batch.stale.is_none()
             && !batch.operations.iter().any(Operation::is_command)
     }
 
-    /// Has a batch of reads executed when no waiter is about to change its keys. In Redis they are
-    /// served right after the push, and no client sees the element between the two. A follower may
-    /// learn of the push only by the read, which then runs again.
+    /// Executes a batch of reads once no blocked client is about to change its keys. Redis serves
+    /// blocked clients right after a push, so no other client sees the element in between. A
+    /// follower may learn of the push only through the read itself, which is then repeated.
     pub(super) async fn read_behind_waiters(&mut self, mut batch: Batch) -> io::Result<Outcome> {
         let server = Rc::clone(&self.permit.server);
         let Some(listeners) = &server.listeners else { return self.submit(batch).await };

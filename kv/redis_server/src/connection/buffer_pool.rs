@@ -1,11 +1,11 @@
-//! A connection that waits for its client leaves its large buffers in a pool. So an idle one holds
-//! none, and a busy one allocates none.
+//! A pool of large connection buffers. A connection returns its buffers to the pool while it waits
+//! for its client, so an idle connection holds none and a busy one allocates none.
 
 use std::cell::RefCell;
 
 use super::requests::{Buffers, Pipeline};
 
-/// Bytes of buffers that a connection keeps for itself.
+/// Buffer capacity that a connection keeps instead of returning it to the pool, in bytes.
 const OWN: usize = 2 << 10;
 /// Maximum number of connections whose buffers the pool holds.
 const POOLED: usize = 64;
@@ -17,7 +17,8 @@ thread_local! {
 /// A connection's use of the pool.
 #[derive(Default)]
 pub struct PooledBuffers {
-    /// Whether the connection has left its buffers there, and should take some for its next request.
+    /// Whether the connection has returned its buffers, and should take some from the pool for its
+    /// next request.
     are_in_pool: bool,
 }
 
@@ -32,7 +33,7 @@ impl PooledBuffers {
         }
     }
 
-    /// Replaces empty buffers by large ones, if the connection has left such in the pool.
+    /// Takes large buffers from the pool, if the connection has returned some earlier.
     #[inline]
     pub fn take_back(&mut self, requests: &mut Pipeline, out: &mut Vec<u8>) {
         if std::mem::take(&mut self.are_in_pool)
@@ -51,7 +52,7 @@ pub fn retained(requests: &Pipeline, out: &Vec<u8>) -> usize {
     if !requests.is_empty() || requests.size() == 0 {
         return 0;
     }
-    // Beyond that, it is room for the rest of a long value, which takes no memory yet.
+    // Capacity beyond the cap is reserved for the rest of a long value, and is not resident yet.
     (requests.capacity() + out.capacity() - requests.size() - out.len()).min(512 << 10)
 }
 

@@ -1,4 +1,4 @@
-//! Gets from the node what the replies to a batch need besides its outcome.
+//! Fetches from the node the information that a batch's replies need in addition to its outcome.
 
 use std::io;
 
@@ -26,7 +26,7 @@ impl<B: Backend> Connection<B> {
         Ok(())
     }
 
-    /// Fails if the client goes while it waits.
+    /// Fetches what the batch's commands need. Fails if the client disconnects during a `WAIT`.
     async fn fetch(&mut self) -> io::Result<Fetched> {
         let needs = self.requests.needs();
         let holders = match needs.contains(&Fetch::Holders) {
@@ -78,7 +78,8 @@ impl<B: Backend> Connection<B> {
         Ok(fetched)
     }
 
-    /// Returns the outcome of the entry, if there is one, and why it lacks the shared parameters.
+    /// Submits the cluster-wide part of a `CONFIG SET`. Returns the outcome, if anything was
+    /// submitted, and the reason why the shared parameters were left out, if they were.
     async fn set_for_cluster(
         &self,
         mut changes: ForTheLog,

@@ -25,7 +25,7 @@ const SAME_ARRIVAL: Micros = Micros(1000);
 pub struct Input {
     /// Bytes that arrived before they could be parsed, by time of arrival.
     chunks: VecDeque<Chunk>,
-    /// Their number.
+    /// Total number of unparsed bytes in `chunks`.
     bytes: usize,
     is_closed: bool,
     hang_up: HangUp,
@@ -50,14 +50,14 @@ impl Input {
         self.is_closed
     }
 
-    /// Returns the flag that tells the node the same.
+    /// Returns the flag that tells the node when the client has closed its side.
     #[inline]
     pub fn hang_up(&self) -> HangUp {
         self.hang_up.clone()
     }
 
-    /// Reads once from the socket, and returns the number of bytes; zero means end of stream.
-    /// `parse` gets them with their time of arrival, and what it leaves of them is kept.
+    /// Reads once from the socket, and returns the number of bytes; zero means end of stream. Calls
+    /// `parse` with the bytes and their time of arrival, and buffers whatever it does not consume.
     #[inline]
     pub fn poll_read(
         &mut self,
@@ -100,7 +100,7 @@ impl Input {
         self.feed(requests, |requests| !requests.is_full(), Pipeline::read);
     }
 
-    /// Lets pipelined changes of subscriptions share the batch, and so one entry of the log.
+    /// Adds pipelined subscription changes to the batch, so that they share one log entry.
     pub fn parse_subscriptions(&mut self, requests: &mut Pipeline) {
         self.feed(requests, Pipeline::takes_subscriptions, Pipeline::read_subscription);
     }

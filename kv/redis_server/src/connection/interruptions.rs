@@ -1,5 +1,5 @@
-//! What a connection may find instead of a batch, or before it: messages for a subscriber, a request
-//! that waits until the users are known, or the end.
+//! Handles the events that interrupt the collection of a batch: push messages for the client, a
+//! request that waits for the ACL users, and the end of the connection.
 
 use std::io;
 use std::rc::Rc;
@@ -16,11 +16,11 @@ use crate::server::access::Ask;
 
 /// How a connection continues after an interruption.
 pub enum Resume {
-    /// It collects requests again.
+    /// Collect more requests.
     Collect,
-    /// It executes the batch that it has.
+    /// Execute the collected batch.
     Execute,
-    /// The client has gone, or the server stops.
+    /// Close the connection, because the client has disconnected or the server is stopping.
     Close,
 }
 
@@ -53,8 +53,8 @@ impl<B: Backend> Connection<B> {
         Ok(if has_nothing { Resume::Close } else { Resume::Execute })
     }
 
-    /// Asks the cluster for its users, as far as a request needs that. Fails if the client must be
-    /// closed instead of getting an error.
+    /// Fetches the ACL users as the policy requires. Fails if the connection must be closed instead
+    /// of getting an error reply.
     async fn ask_for_users(&mut self, ask: Ask, arrived: Time) -> io::Result<Told> {
         let guard = Rc::clone(&self.permit.server.guard);
         if !guard.needs_answer(ask, &self.backend.status()) {

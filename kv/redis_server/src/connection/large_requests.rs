@@ -1,6 +1,6 @@
-//! Brings a request that is too large for one log entry into the log in parts. Must never log a
-//! part of a request that some member has no memory for, leave its room reserved, or refuse a
-//! session's command that may have been applied before.
+//! Stages a request that is too large for one log entry in the log, chunk by chunk. Must never log
+//! a chunk of a request that some member has no memory for, leave its space reserved, or refuse a
+//! session command that may have been applied before.
 
 use std::io;
 use std::rc::Rc;
@@ -22,17 +22,20 @@ use super::size_limit::SizeLimit;
 use crate::backend::Backend;
 use crate::server::RedisServer;
 
-/// Size of a part, in bytes. One is under way at a time, so other clients wait for no more.
+/// Size of a chunk, in bytes. Only one is in flight at a time, which bounds the delay for other
+/// clients.
 const PART: usize = 2 << 20;
 
-/// Time for which a step waits for room. It outlasts a request whose node has died.
+/// How long a step waits for staging space. This outlasts the reservation of a request whose node
+/// has crashed.
 const TIMEOUT: Duration = Duration::from_secs(IDLE_SECONDS + 5);
-/// Time for which a request waits for a new member to tell its memory.
+/// How long a request waits for a new member to report its memory.
 const INTRODUCTION: Duration = Duration::from_secs(2);
 const RETRY: Duration = Duration::from_millis(100);
 
-/// Returns the place and the bytes of a batch's large request. No other request shares its batch.
-/// A server that tells no memory is an application's own, whose backend gets all requests whole.
+/// Returns the index and the bytes of the batch's large request, if it has one. No other request
+/// shares that batch. A server without a memory report is embedded in an application, whose backend
+/// gets all requests unsplit.
 #[inline]
 pub fn find(batch: &Batch, server: &RedisServer) -> Option<(usize, Bytes)> {
     let place = batch.operations.iter().position(|it| it.size() > MAX_UNSTAGED + ENVELOPE)?;
@@ -46,8 +49,8 @@ pub fn find(batch: &Batch, server: &RedisServer) -> Option<(usize, Bytes)> {
 }
 
 impl<B: Backend> Connection<B> {
-    /// Has the batch of a large request executed. That is a task of its own, which outlives a
-    /// connection that is reset or killed.
+    /// Executes the batch of a large request. The transfer runs in its own task, so that it
+    /// outlives a connection that is reset or killed.
     pub(super) async fn submit_large(
         &mut self,
         batch: Batch,
@@ -64,7 +67,7 @@ impl<B: Backend> Connection<B> {
 
 const UNKNOWN: Outcome = Outcome::Uncertain { position: None };
 
-/// Why this attempt at a request has certainly had no effect.
+/// A failure after which this attempt has certainly had no effect.
 enum Refusal {
     /// The error reply.
     Error(Vec<u8>),
@@ -81,14 +84,15 @@ fn interrupted() -> Refusal {
     Refusal::Error(INTERRUPTED.into())
 }
 
-/// The transfer of one request.
+/// The staged transfer of one large request into the log.
 struct Transfer<B> {
     server: Rc<RedisServer>,
     backend: Rc<B>,
-    /// A node that starts looks for such requests in its log, so they must be there in one piece.
+    /// Whether the request changes users. A starting node scans its log for such requests, so they
+    /// must not be split.
     changes_users: bool,
     client: oneshot::Sender<Outcome>,
-    /// The id of the room that the store may still hold for the request.
+    /// The ID of the staging reservation that the store may still hold for the request.
     reserved: Option<u64>,
 }
 
@@ -122,12 +126,13 @@ impl<B: Backend> Transfer<B> {
             (Err(Refusal::Error(error)), Some(lookup)) if !error.starts_with(b"-TRYAGAIN") => {
                 self.look_up(operations, place, lookup).await.unwrap_or_else(|| refused(error))
             }
-            // A lookup would close the number, with which the client is to try again.
+            // A lookup would close the command number, which the client needs for its retry.
             (_, Some(_)) => UNKNOWN,
         }
     }
 
-    /// A read, too, goes through the log, since no frame could take it to the leader.
+    /// Stages the request and then executes it. Even a read goes through the log, since it is too
+    /// large to be forwarded to the leader in one frame.
     async fn submit(
         &mut self,
         mut operations: Vec<Operation>,
@@ -146,14 +151,16 @@ impl<B: Backend> Transfer<B> {
         }
         self.send_parts(id, request).await?;
         let outcome = self.ask(operations).await;
-        // A session does not run a command that it has run before.
+        // A session skips a command that it has run before, which would leave the reservation in
+        // place.
         if !is_numbered && matches!(outcome, Outcome::Done { .. }) {
             self.reserved = None;
         }
         Ok(outcome)
     }
 
-    /// Asks a session about a command that cannot be sent. Returns `None` if that was never applied.
+    /// Looks up the outcome of a session command that cannot be sent. Returns `None` if it was
+    /// never applied.
     async fn look_up(
         &self,
         mut operations: Vec<Operation>,
@@ -167,7 +174,7 @@ impl<B: Backend> Transfer<B> {
         (answer != Some(SessionAnswer::Closed)).then_some(outcome)
     }
 
-    /// Checks a size against what the leader has committed of the members' memory.
+    /// Checks the request's size against the members' memory, as committed by the leader.
     async fn check(&self, size: usize) -> Result<(), Refusal> {
         let questions = vec![Operation::Query(GAUGE.into())];
         let deadline = Instant::now() + INTRODUCTION;
@@ -203,7 +210,7 @@ impl<B: Backend> Transfer<B> {
         Ok(())
     }
 
-    /// Logs a command that changes no data, and returns its reply.
+    /// Submits a staging command, which changes no data, and returns its reply.
     async fn step(&self, command: Vec<u8>) -> Result<Bytes, Refusal> {
         match replies_of(self.ask(vec![Operation::Command(command.into())]).await)?.remove(0) {
             error if error.starts_with(b"-") => Err(Refusal::Error(error.into())),
@@ -211,8 +218,8 @@ impl<B: Backend> Transfer<B> {
         }
     }
 
-    /// Submits a batch, which gets a timeout of its own, until there is room for it or the client
-    /// has gone.
+    /// Submits a batch, and retries while there is no room for it, until `ROOM_TIMEOUT` passes or
+    /// the client disconnects. Each attempt gets its own request timeout.
     async fn ask(&self, operations: Vec<Operation>) -> Outcome {
         let deadline = Instant::now() + TIMEOUT;
         while !self.client.is_closed() {
@@ -238,7 +245,7 @@ async fn submit(
     backend.submit(Batch { arrived: (server.settings.clock)(), operations, stale: None }).await
 }
 
-/// Gives up a request's room, unless the store does so first.
+/// Releases a request's staging reservation. Retries until the store would have expired it anyway.
 async fn release(server: &RedisServer, backend: &impl Backend, id: u64) {
     let (deadline, discard) =
         (Instant::now() + TIMEOUT, Operation::Command(staging::discard(id).into()));

@@ -1,4 +1,5 @@
-//! What a connection is charged for waiting and listening, and as whom it listens.
+//! Charges a connection for the memory of its subscriptions and blocking commands, and tells the
+//! hub which user it is logged in as.
 
 use states::Time;
 use store::arguments::Arguments;
@@ -12,7 +13,7 @@ use crate::server::RedisServer;
 use crate::server::client_list::Client;
 use crate::server::tracking::Tracking;
 
-/// Bytes that the hub takes for each key or channel, and how many copies it makes of a name.
+/// The hub's overhead for each key or channel, in bytes.
 const OF_NAME: usize = 640;
 const COPIES: usize = 3;
 
@@ -24,7 +25,7 @@ fn memory_of_names(count: usize, bytes: usize) -> usize {
     count * OF_NAME + COPIES * bytes
 }
 
-/// What the node keeps for a client that waits or listens.
+/// A connection's accounting of the state that the hub keeps for it.
 #[derive(Default)]
 pub struct Listening {
     /// Memory charged to the client for its names, subscriptions, tracking prefixes and the keys
@@ -36,7 +37,7 @@ pub struct Listening {
 }
 
 impl Listening {
-    /// Tells the hub when the client's next change of subscriptions arrived, or that there is none
+    /// Tells the hub when the client's pending subscription change arrived, or that none is pending
     /// any more.
     #[inline]
     pub fn expect_change(&mut self, server: &RedisServer, client: &Client, arrived: Option<Time>) {
@@ -73,13 +74,14 @@ impl<B: Backend> Connection<B> {
         }
     }
 
-    /// Returns a wait with what it takes, or the reason to refuse it.
+    /// Parses a blocking command, and returns it with its memory cost in bytes, or the error that
+    /// refuses it.
     pub(super) fn price_wait(
         &self,
         scope: Scope,
         request: Arguments,
     ) -> Option<Result<(Wait, usize), &'static str>> {
-        // With more lines than this, the part that is read is too much already.
+        // Parsing can stop at this many keys, since they alone exceed the memory budget.
         let most = self.permit.server.memory.for_clients() / OF_NAME + 1;
         let wait = Wait::within(most, scope, request.clone())?;
         let look = wait.lines.iter().map(size_in_look).sum();

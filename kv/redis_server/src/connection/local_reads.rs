@@ -15,7 +15,7 @@ impl<B: Backend> Connection<B> {
         let (server, status) = (&self.permit.server, || self.backend.status());
         if age == ANY_STALENESS && server.mode == ClientMode::Cluster {
             // A master of Redis Cluster ignores `READONLY`, so some clients send it to every node.
-            // No `MOVED` tells them here that their master has become a replica.
+            // This server sends no `MOVED` to tell them that their master has become a replica.
             self.client_session.expects_master =
                 self.client_session.expects_master || status().role == Role::Leader;
             if self.client_session.expects_master || server.is_led() || !server.is_replica.get() {
@@ -25,7 +25,8 @@ impl<B: Backend> Connection<B> {
         server.has_data(status).then_some(age)
     }
 
-    /// Returns whether the next reads are local, whatever happens until then.
+    /// Returns whether the next reads are certain to be local, even if the leader changes before
+    /// them.
     #[inline]
     pub(super) fn surely_reads_locally(&self) -> bool {
         let server = &self.permit.server;

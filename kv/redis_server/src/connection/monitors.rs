@@ -13,17 +13,17 @@ use crate::route_target::Slot;
 use crate::server::RedisServer;
 use crate::server::client_list::Client;
 
-/// What the scripts of a batch have called, by the places of their requests.
+/// The commands that a batch's scripts have called, by the index of each script's request.
 pub type Traces = BTreeMap<usize, Trace>;
 
-/// Returns whether any client monitors.
+/// Returns whether any client has sent `MONITOR`.
 #[inline]
 pub fn exist(server: &RedisServer) -> bool {
     server.listeners.as_ref().is_some_and(|it| it.hub.borrow().has_monitors())
 }
 
-/// Shows a batch. As in Redis, the requests of a transaction come with its `EXEC`, and those for
-/// operators not at all.
+/// Sends a batch's requests to the monitors. As in Redis, a transaction's commands appear with its
+/// `EXEC`, and admin commands are omitted.
 pub fn show(server: &RedisServer, client: &Client, requests: &Pipeline, traces: &Traces) {
     if let Some(listeners) = server.listeners.as_ref().filter(|_| exist(server)) {
         let lines = lines((server.settings.wall)().0, client, requests, traces);

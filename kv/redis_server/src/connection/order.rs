@@ -20,8 +20,8 @@ fn removes(row: &Row) -> bool {
 }
 
 impl<B: Backend> Connection<B> {
-    /// Tells the hub when the client's next change of subscriptions arrived. Others wait for that, so
-    /// it must be `None` whenever the connection waits for its client.
+    /// Tells the hub when the client's pending subscription change arrived. Other clients wait for
+    /// that change, so `arrived` must be `None` whenever this connection is waiting for its client.
     #[inline]
     pub(super) fn expect_change(&mut self, arrived: Option<Time>) {
         self.listening.expect_change(&self.permit.server, &self.client_session.client, arrived);
@@ -68,8 +68,8 @@ impl<B: Backend> Connection<B> {
         conflicts
     }
 
-    /// Finds the first request that removes from one of these keys after an earlier one has added to
-    /// it. The waiters are served between the two.
+    /// Returns the index of the first request that removes from one of these keys after an earlier
+    /// request has added to it. Blocked clients must be served between the two.
     fn removal_after_push(&self, keys: &[Key]) -> Option<usize> {
         let mut pushes = BTreeMap::from_iter(keys.iter().map(|key| (key.clone(), usize::MAX)));
         for stored in self.requests.stored() {

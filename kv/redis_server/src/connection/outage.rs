@@ -13,7 +13,7 @@ use crate::server::RedisServer;
 /// Delay before such a request is rejected. Without it, clients would retry in a tight loop.
 const REPLY_DELAY: Duration = Duration::from_millis(100);
 
-/// What a connection has seen of outages.
+/// A connection's record of its last failure during an outage.
 #[derive(Default)]
 pub struct Outage {
     /// When a batch last failed for lack of a leader, or ended with an unknown outcome.
@@ -21,7 +21,7 @@ pub struct Outage {
 }
 
 impl Outage {
-    /// Notes the outcome of a batch.
+    /// Records the time if a batch's outcome indicates an outage.
     #[inline]
     pub fn note(&mut self, outcome: &Outcome, server: &RedisServer) {
         if let Outcome::NoLeader { .. } | Outcome::Refused(_) | Outcome::Uncertain { .. } = outcome

@@ -24,7 +24,8 @@ const SMALL_REPLIES: usize = 4 << 10;
 const LINGER: Duration = Duration::from_secs(1);
 /// Maximum number of bytes that are still read after the last reply.
 const LINGER_BYTES: usize = 64 << 20;
-/// Factor on both after a request that is only too large. Its client reads when it has sent all.
+/// Multiplies `LINGER` and `LINGER_BYTES` after an oversized request, whose client reads the error
+/// only once it has sent everything.
 const AFTER_OVERSIZED: u8 = 8;
 
 /// The replies that a connection has not sent yet.
@@ -32,7 +33,7 @@ const AFTER_OVERSIZED: u8 = 8;
 pub struct Output {
     /// The encoded replies.
     pub buffer: Vec<u8>,
-    /// Number of its bytes that the socket has taken.
+    /// Number of bytes of `buffer` that have been written to the socket.
     written: usize,
     /// Whether the replies to the last batch were larger than `SMALL_REPLIES`.
     was_large: bool,
@@ -51,7 +52,8 @@ impl Output {
         self.was_large
     }
 
-    /// Sends more of the buffer. Returns the number of bytes, or 0 when all have left.
+    /// Writes more of the buffer. Returns the number of bytes written, or 0 once everything is
+    /// flushed.
     #[inline]
     fn poll_write(&mut self, cx: &mut Context, socket: &mut Socket) -> Poll<io::Result<usize>> {
         let wrote = ready!(match &self.buffer[self.written..] {
@@ -78,7 +80,7 @@ impl<B: Backend> Connection<B> {
         let _counted = CounterGuard::new(&server.unsent, self.output.buffer.len());
         let mut has_waited = false;
         loop {
-            // Most steps need no timer.
+            // Try without a timer first, since most writes do not block.
             let wrote = match poll_fn(|cx| Poll::Ready(self.poll_write(cx))).await {
                 Poll::Ready(wrote) => wrote?,
                 Poll::Pending => {
@@ -100,9 +102,9 @@ impl<B: Backend> Connection<B> {
         Ok(has_waited)
     }
 
-    /// Returns whether the replies can leave together with the next ones, since these are few and the
-    /// next request has arrived and needs nothing from the node. That saves a system call for each
-    /// request in a pipeline of commands that end a batch.
+    /// Returns whether the replies can be sent together with those of the next batch: they are
+    /// small, and the next request has arrived and needs nothing from the node. This saves a system
+    /// call per request in a pipeline of commands that each end a batch.
     pub(super) fn may_hold_replies_back(&mut self) -> bool {
         let is_free = !self.client_session.ends && self.permit.server.pause.get().is_none();
         is_free && self.output.buffer.len() < KEPT / 2 && {
@@ -111,7 +113,7 @@ impl<B: Backend> Connection<B> {
         }
     }
 
-    /// Like [`Output::poll_write`], and reads ahead while the socket takes nothing.
+    /// Like [`Output::poll_write`], but reads ahead while the socket is not writable.
     fn poll_write(&mut self, cx: &mut Context) -> Poll<io::Result<usize>> {
         let wrote = self.output.poll_write(cx, &mut self.stream);
         if wrote.is_pending() && !self.client_session.login.is_stranger() {

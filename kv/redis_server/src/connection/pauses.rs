@@ -1,5 +1,5 @@
-//! Holds a connection up: during a `CLIENT PAUSE`, and in `WAIT`. Must never count that time against a
-//! request's time-out, and never keep the connection of a client that has gone.
+//! Suspends a connection during a `CLIENT PAUSE` and in `WAIT`. Must never count that time against
+//! a request's timeout, and never keep the connection of a client that has disconnected.
 
 use std::future::poll_fn;
 use std::io;
@@ -20,7 +20,8 @@ use crate::handlers::durability::Wanted;
 use crate::route_target::Slot;
 use crate::server::client_list::{HeldUp, Pause};
 
-/// Time between two counts of the nodes that hold a write. It doubles from the first to the longest.
+/// The interval at which `WAIT` counts the nodes that have a write. It starts at this value and
+/// doubles up to `MAX_POLL_INTERVAL`.
 const FIRST_NAP: Micros = Micros(500);
 const LONGEST_NAP: Micros = Micros(50_000);
 
@@ -33,7 +34,7 @@ pub(super) fn wanted_by((slot, request): (Slot, &[u8])) -> Option<Wanted> {
 }
 
 impl<B: Backend> Connection<B> {
-    /// Waits until no pause holds the batch up.
+    /// Waits until no `CLIENT PAUSE` applies to the batch.
     pub(super) async fn sit_out_pause(&mut self) -> io::Result<()> {
         let server = Rc::clone(&self.permit.server);
         let _counted = CounterGuard::new(&server.held_up, 1);
@@ -47,7 +48,7 @@ impl<B: Backend> Connection<B> {
             self.nap(pause.until - now).await?;
         }
         self.client_session.client.held_up.take();
-        // A pause that is over must not cost later requests anything.
+        // Clear an expired pause, so that later requests skip this check.
         server.pause.update(|pause| pause.filter(|it| (server.settings.clock)() < it.until));
         Ok(())
     }
@@ -72,15 +73,17 @@ impl<B: Backend> Connection<B> {
         }
     }
 
-    /// Returns the number of data nodes that hold the connection's last write, when they are as many as
-    /// the batch's `WAIT` asks for, or its time is over. One in a transaction does not wait.
+    /// Waits until as many data nodes have the connection's last write as the batch's `WAIT` asks
+    /// for, or until it times out, and returns their number. A `WAIT` in a transaction does not
+    /// block.
     pub(super) async fn await_holders(&mut self) -> io::Result<Result<usize, Outcome>> {
         let (server, backend) = (Rc::clone(&self.permit.server), Rc::clone(&self.backend));
         let (client, clock) = (Rc::clone(&self.client_session.client), server.settings.clock);
         let begin = clock();
         let wanted = self.requests.slots().filter_map(wanted_by).max_by_key(|it| it.holders);
         let wanted = wanted.unwrap_or(Wanted { holders: 0, timeout: Micros(0) });
-        // A follower is not told where its client's write is, but it is among those answered so far.
+        // A follower is not told the index of its client's write, so it uses the index of the
+        // latest acknowledged write as an upper bound.
         let index = match self.client_session.written {
             Some(index) => index,
             None => match acknowledged(&*backend, begin).await {
@@ -105,8 +108,8 @@ impl<B: Backend> Connection<B> {
         }
     }
 
-    /// Waits at most so long, while messages are sent and requests are read ahead. Fails if the
-    /// client has gone.
+    /// Sleeps for at most `span`, while sending push messages and reading ahead. Fails if the
+    /// client has disconnected.
     async fn nap(&mut self, span: Micros) -> io::Result<()> {
         let (server, inbox) =
             (Rc::clone(&self.permit.server), Rc::clone(&self.client_session.client.inbox));
@@ -132,7 +135,7 @@ impl<B: Backend> Connection<B> {
             HeldUp::No | HeldUp::ByPause => self.timing.restart_after_delay(client, now),
             _ => self.timing.restart(now),
         }
-        // The wait is no work of the node, so it is neither slow nor a spike.
+        // Time spent suspended must not count towards the slow log or latency spikes.
         client.active.set(now);
         Ok(())
     }

@@ -1,5 +1,6 @@
-//! A connection after `SYNC` or `PSYNC`: sends a copy of the store, and then the effects of all later
-//! requests. Must never make the copy on the node thread, and never go on after a hole.
+//! Serves a Redis replica after `SYNC` or `PSYNC`: sends a full copy of the store, and then the
+//! effects of all later requests. Must never build the copy on the node thread, and never continue
+//! after a gap in the changes.
 
 use std::cell::Cell;
 use std::convert::Infallible;
@@ -33,17 +34,17 @@ use crate::server::runtime_config::{REPLICA_DROPS, REPLICA_TARGET};
 /// Maximum time until this node has applied the entry at which the copy is made.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Time between two signs of life, without which a replica gives up.
+/// Interval between keep-alive messages, without which a replica times out.
 const BEAT: Duration = Duration::from_secs(1);
 const PING: &[u8] = b"*1\r\n$4\r\nPING\r\n";
 
 /// Time between two checks of the memory while a copy is sent.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Number of parts of a copy that are made ahead.
+/// Number of chunks of a full copy that are encoded ahead of the socket.
 const AHEAD: usize = 4;
 
-/// Maximum size of a replica's request, in bytes. It only acknowledges.
+/// Maximum size of a replica's request, in bytes. A replica sends only acknowledgements.
 const MAX_REQUEST: usize = 1 << 10;
 
 impl<B: Backend> Connection<B> {
@@ -104,8 +105,8 @@ impl<B: Backend> Connection<B> {
         Ok(())
     }
 
-    /// Has the store make a copy at a new entry of the log, so that it has all that any node has
-    /// answered. The error says why there is none.
+    /// Makes the store take a full copy at a new log entry, so that the copy includes every write
+    /// that any node has acknowledged. The error says why there is no copy.
     async fn begin_link(
         &mut self,
         handshake: &Handshake,
@@ -144,7 +145,7 @@ impl<B: Backend> Connection<B> {
         let copies = timeout(TIMEOUT, poll_fn(|cx| replica.outlet.poll_copies(cx))).await;
         let copies = copies.or(Err("this node is behind the leader; ask another"))?;
         let copies = copies.map_err(|closed| reason(&closed, &replica))?;
-        // Only now is this node sure to know the users of that moment.
+        // Check permissions only now, when this node has applied all user changes up to the copy.
         if !is_permitted(&server, &self.client_session.client) {
             return Err("its user may no longer replicate".into());
         }
@@ -152,14 +153,16 @@ impl<B: Backend> Connection<B> {
         Ok((replica, copy))
     }
 
-    /// Has the copy made while the log cannot grow. Returns whether that was done.
+    /// Takes the copy without a log entry, for when the log cannot grow. Returns whether it
+    /// succeeded.
     async fn copy_without_entry(&self, ticket: u64) -> bool {
         catch_up(&*self.backend, &self.permit.server).await.is_ok()
             && self.backend.act_locally(export::copy(ticket)).await
     }
 }
 
-/// Returns whether the client's user may replicate, by all that this node has applied.
+/// Returns whether the client's user may replicate, according to everything that this node has
+/// applied.
 fn is_permitted(server: &RedisServer, client: &Client) -> bool {
     if let Some(listeners) = server.listeners.as_ref().filter(|it| !it.events.is_empty()) {
         listeners.tell(|hub| hub.take_events((server.settings.clock)()));
@@ -182,8 +185,8 @@ fn reason(closed: &CloseReason, replica: &Replica) -> String {
     }
 }
 
-/// Starts the thread that counts the bytes of a copy, and then makes them behind their number. It
-/// ends when the receiver is dropped.
+/// Spawns the thread that encodes a copy. It makes one pass to compute the size, and then sends the
+/// size followed by the data. The thread ends when the receiver is dropped.
 fn write_aside([counted, sent]: [Parts; 2]) -> io::Result<mpsc::Receiver<Vec<u8>>> {
     let (sender, receiver) = mpsc::channel(AHEAD);
     named("copy").spawn(move || {
@@ -194,7 +197,8 @@ fn write_aside([counted, sent]: [Parts; 2]) -> io::Result<mpsc::Receiver<Vec<u8>
     Ok(receiver)
 }
 
-/// Fails if the copy keeps too much of what is changed meanwhile. No write waits for a replica.
+/// Sends the full copy. Fails if it pins too much memory as the data changes meanwhile, since
+/// writes never wait for a replica.
 async fn send_copy(
     stream: &mut (impl AsyncWrite + Unpin),
     parts: mpsc::Receiver<Vec<u8>>,
@@ -237,7 +241,7 @@ async fn send_parts(
     Ok(())
 }
 
-/// Fails if the other side takes no byte for the time `stall`.
+/// Writes `bytes` to the replica. Fails if the replica accepts no byte for the duration `stall`.
 async fn send(
     stream: &mut (impl AsyncWrite + Unpin),
     mut bytes: &[u8],
@@ -255,7 +259,7 @@ async fn send(
     timeout(stall, stream.flush()).await?
 }
 
-/// Sends signs of life.
+/// Sends the replica a `PING` at every keep-alive interval.
 async fn beat(replica: &Replica) -> Infallible {
     loop {
         sleep(BEAT).await;
@@ -263,7 +267,8 @@ async fn beat(replica: &Replica) -> Infallible {
     }
 }
 
-/// Reads `REPLCONF ACK` until the replica closes the connection. It must never get a reply.
+/// Reads `REPLCONF ACK` requests until the replica closes the connection. They must never get a
+/// reply.
 async fn take_acknowledgements(
     mut stream: impl AsyncRead + Unpin,
     replica: &Replica,

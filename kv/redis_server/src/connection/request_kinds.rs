@@ -1,4 +1,4 @@
-//! Which requests can share a batch.
+//! Decides which kinds of request can share a batch.
 
 use super::transactions::Transaction;
 use crate::exactly_once::Once;
@@ -11,14 +11,14 @@ use crate::route_target::Slot;
 pub enum Kind {
     /// A command that enters the log and takes effect each time.
     Plain,
-    /// A command of a session, which enters the log and may safely be sent again.
+    /// A session command, which enters the log and may safely be sent again.
     Once,
     /// The end of a session.
     Close,
     /// A request that only reads.
     Read,
-    /// A request for the hub, or `WAIT`. Earlier replies must leave before it, and later requests
-    /// wait for it.
+    /// A request for the hub, or `WAIT`, which needs a batch of its own. Earlier replies must be
+    /// sent before it, and later requests wait for it.
     Alone,
 }
 
@@ -38,7 +38,7 @@ impl Kind {
     }
 }
 
-/// Contents of a batch.
+/// The kinds of request that a batch contains so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Holds {
     #[default]

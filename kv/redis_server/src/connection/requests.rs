@@ -39,25 +39,26 @@ pub const MAX_REQUESTS: usize = 1024;
 /// Memory that is kept for the next batch, in bytes. Memory above that is freed.
 const KEPT: usize = 16 << 10;
 
-/// A complete request.
+/// A complete, parsed request that has no reply yet.
 #[derive(Clone, Copy, Debug)]
 struct Held {
     slot: Slot,
     /// The scope that the request must state to the store.
     scope: Option<Scope>,
-    /// Size of what the store executes for the request, in bytes, and whether that is a command.
+    /// Size of the part that the store executes, in bytes, and whether it is a command rather than
+    /// a query.
     part: (usize, bool),
     /// Offset of the request's end in `Pipeline::bytes`.
     end: usize,
     /// Size of all transactions that are executed up to this request, in bytes.
     executed: usize,
-    /// Kind of the request; `None` if neither the store nor the log has a part in it.
+    /// Kind of the request; `None` if it involves neither the store nor the log.
     kind: Option<Kind>,
     /// Time when the end of the request arrived.
     at: Time,
     /// Whether the batch ends here, because later requests depend on this one.
     ends_batch: bool,
-    /// Whether the request may have to wait, and is tried within its batch first.
+    /// Whether the request may block, and is first tried within its batch.
     may_wait: bool,
 }
 
@@ -70,30 +71,30 @@ pub struct Pipeline {
     pub parser: Parser,
     /// All requests, as encoded in the log.
     bytes: Vec<u8>,
-    /// What `bytes` held, if that is one long write whose memory the log shares.
+    /// Takes over the memory of `bytes` if the batch is one large write, to share it with the log.
     alone: Option<Bytes>,
     held: Vec<Held>,
-    /// Number of requests in the batch. Those that are held beyond them make it full.
+    /// Number of pending requests that are in the batch. Any beyond them make the batch full.
     batch: usize,
     /// Contents of the batch.
     holds: Holds,
     full: bool,
-    /// Whether a request that may have to wait has joined the batch.
+    /// Whether a request that may block has joined the batch.
     has_waits: bool,
-    /// Violation of the protocol after the last request.
+    /// The protocol error that follows the last request, if any.
     pub broken: Option<ProtocolError>,
-    /// Transactions and watched keys, as they are after all requests that are held.
+    /// The state of transactions and watched keys after all pending requests.
     pub transactions: Transactions,
     pub admission: Admission,
-    /// The question for which a request after those that are held waits, and when that arrived.
-    /// Without a question, it waits only for their replies.
+    /// A request after the pending ones that is not admitted yet: the fetch of the users that it
+    /// waits for (or `None` if it waits only for the earlier replies), and when it arrived.
     parked: Option<(Option<Ask>, Time)>,
-    /// The node that tries the blocking writes.
+    /// This node, on whose behalf blocking writes are attempted.
     node: NodeId,
 }
 
 impl Pipeline {
-    /// Creates an empty collection. The log has reached at least `level`.
+    /// Creates an empty pipeline. The log has reached at least `level`.
     pub fn new(
         limit: SizeLimit,
         node: NodeId,
@@ -126,13 +127,13 @@ impl Pipeline {
         }
     }
 
-    /// Asks for the memory of the first requests.
+    /// Prefetches the first requests into the CPU cache.
     pub fn prefetch(&self) {
         prefetch::buffer(&self.bytes[..0]); // replies seldom need them
         prefetch::buffer(&self.held);
     }
 
-    /// Returns the size of its buffers, in bytes.
+    /// Returns the capacity of the pipeline's buffers, in bytes.
     pub fn capacity(&self) -> usize {
         self.bytes.capacity() + self.held.capacity() * size_of::<Held>()
     }
@@ -188,18 +189,18 @@ impl Pipeline {
         }
     }
 
-    /// Returns the question for which the next request waits, if all before it are answered. The
-    /// caller must pass the result to [`on_request`](Pipeline::on_request).
+    /// Takes the parked request's fetch policy and arrival time, once all earlier requests are
+    /// answered. The caller must then call [`on_request`](Pipeline::on_request).
     pub fn take_parked(&mut self) -> Option<(Option<Ask>, Time)> {
         self.parked.take_if(|_| self.held.is_empty())
     }
 
-    /// Returns where the held requests end, and the size of the transactions that they execute.
+    /// Returns the end offset of the pending requests, and the size of their transactions.
     fn held_sizes(&self) -> (usize, usize) {
         self.held.last().map_or((0, 0), |last| (last.end, last.executed))
     }
 
-    /// Like [`on_request`](Pipeline::on_request), with a shortcut for the usual request.
+    /// Like [`on_request`](Pipeline::on_request), with a fast path for ordinary requests.
     fn on_new_request(&mut self, at: Time) {
         let ((begin, executed), end) = (self.held_sizes(), self.bytes.len());
         let Some(command) = self.admission.usual(&self.transactions, &self.bytes[begin..]) else {
@@ -221,7 +222,7 @@ impl Pipeline {
         self.take_in();
     }
 
-    /// Handles the complete request after those that are held.
+    /// Admits or parks the complete request that follows the pending ones.
     pub fn on_request(&mut self, at: Time, told: Told) {
         let (begin, executed) = self.held_sizes();
         if self.has_waits && !waits::may_follow_a_wait(&self.bytes[begin..]) {
@@ -283,7 +284,7 @@ impl Pipeline {
         }
     }
 
-    /// Returns the batch's requests, each with the part that answers it.
+    /// Iterates over the batch's requests, each with its route target.
     pub fn slots(&self) -> impl Iterator<Item = (Slot, &[u8])> + Clone {
         let (bytes, mut begin) = (self.encoded(), 0);
         self.held[..self.batch].iter().map(move |held| {
@@ -293,7 +294,7 @@ impl Pipeline {
         })
     }
 
-    /// Returns the database of each of them.
+    /// Iterates over the databases of the batch's requests.
     pub fn databases(&self) -> impl Iterator<Item = u8> {
         self.held[..self.batch].iter().map(|held| held.scope.unwrap_or_default().database)
     }
@@ -313,9 +314,9 @@ impl Pipeline {
         self.held[..self.batch].iter().all(is_stored)
     }
 
-    /// Returns whether the batch is one command for the store that needs no entry of its own. At
-    /// level 13 a deferred script is not submitted again, and point-in-time recovery may have to
-    /// stop right before a `FLUSHALL`.
+    /// Returns whether the batch is one store command that may share a log entry with others.
+    /// Scripts and dangerous commands may not: at level 13 a deferred script is not resubmitted,
+    /// and point-in-time recovery may have to stop right before a `FLUSHALL`.
     #[inline]
     pub fn is_one_plain_command(&self) -> bool {
         matches!(self.held[..self.batch], [Held { slot: Slot::Store(command), ends_batch: false, may_wait: false, .. }]
@@ -326,12 +327,12 @@ impl Pipeline {
     pub fn needs(&self) -> Vec<Fetch> {
         let needs = |(slot, _)| match slot {
             Slot::Own(Command { kind: commands::Kind::Fetch(fetch), .. }) => Some(*fetch),
-            // The node catches up for that, and so tells of no earlier change.
+            // This read makes the node catch up, so it sends no invalidation for earlier changes.
             Slot::Own(Command { name: "client|tracking", .. }) => Some(Fetch::Limit),
             _ => None,
         };
         let queued = self.executed().flat_map(Transaction::queued).filter_map(needs);
-        // A transaction can set a parameter of the cluster only to the value that it has.
+        // Inside a transaction, a cluster parameter can only be set to its current value.
         let queued = queued.map(|need| if need == Fetch::NewLimit { Fetch::Limit } else { need });
         self.slots().filter_map(needs).chain(queued).collect()
     }
@@ -375,7 +376,8 @@ impl Pipeline {
         (!operations.is_empty()).then_some(Batch { arrived, operations, stale })
     }
 
-    /// Returns whether the memory of `bytes` holds hardly more than one write, as the log needs it.
+    /// Returns whether `bytes` holds one large write with little spare capacity, so that the log
+    /// can keep the buffer without copying it.
     fn is_one_long_write(&self) -> bool {
         let [Held { slot: Slot::Store(command), scope: None, end, may_wait: false, .. }] =
             self.held[..]
@@ -437,7 +439,7 @@ impl Pipeline {
         bytes.into()
     }
 
-    /// Removes the batch. Requests that were held beyond it begin the next one.
+    /// Removes the batch's requests. Any further pending requests begin the next batch.
     pub fn clear(&mut self) {
         let executed = self.executed().count();
         self.transactions.answered(executed);

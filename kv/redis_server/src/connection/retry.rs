@@ -25,7 +25,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Time without an eviction after which a write stops waiting, and gets `OOM`.
 const STALL_TIMEOUT: Micros = Micros(30_000_000);
 
-/// The least that a write is assumed to add once its own size has proved too low an estimate.
+/// Minimum estimate of the memory that a write adds, once its own size has proved too low, in
+/// bytes.
 const LEAST_ESTIMATE: usize = 1 << 20;
 
 impl<B: Backend> Connection<B> {
@@ -52,7 +53,8 @@ impl<B: Backend> Connection<B> {
                 Postponed::Deferred(Deferral::BatchSpent) if batching == Batching::MayMerge => {}
                 Postponed::Deferred(Deferral::BatchSpent) => return Ok(()),
                 Postponed::Deferred(Deferral::EvictionBehind) => {
-                    // This node's connections take turns, so that they do not compete for the room.
+                    // This node's connections take turns, so that they do not compete for the freed
+                    // memory.
                     if turn.is_none() {
                         self.expect_change(None);
                         turn =

@@ -1,5 +1,5 @@
-//! Decides which part of the server answers a request, given the connection's transaction, and
-//! updates that.
+//! Routes a request to the part of the server that answers it, taking the connection's transaction
+//! into account, and updates the transaction state.
 
 use store::arguments::Arguments;
 use store::databases;
@@ -18,8 +18,8 @@ const DISCARD_ALONE: &[u8] = b"-ERR DISCARD without MULTI\r\n";
 const ABORTED_BY_ARITY: &[u8] = b"-EXECABORT Transaction discarded because of: \
     wrong number of arguments for 'exec' command\r\n";
 
-/// Returns the part that answers a request, which was classified as `slot`. Applies the request's
-/// effect on transactions at once.
+/// Returns the final route target of a request that was classified as `target`. Applies the
+/// request's effect on the transaction state at once.
 pub fn route(transactions: &mut Transactions, slot: Slot, request: &[u8]) -> Slot {
     let mut arguments = Arguments::again(request);
     let name = arguments.shift();
@@ -84,7 +84,8 @@ pub fn route(transactions: &mut Transactions, slot: Slot, request: &[u8]) -> Slo
     slot
 }
 
-/// Applies the effect on transactions of a request that is not let in, and completes its error.
+/// Updates the transaction state for a request that was denied, and adapts its error reply if it is
+/// an `EXEC`.
 pub fn deny(
     transactions: &mut Transactions,
     slot: Slot,

@@ -1,5 +1,5 @@
-//! Learns what the scripts of a batch call, while the client tracks keys or another one monitors. The
-//! calls come with the replies, since a follower's requests may run at the leader.
+//! Traces the commands that a batch's scripts call, for client tracking and `MONITOR`. The traces
+//! are returned with the replies, since a follower's requests may run on the leader.
 
 use messages::Operation;
 use servers::group::api::Outcome;
@@ -13,7 +13,7 @@ use super::requests::Pipeline;
 use crate::backend::Backend;
 use crate::route_target::Slot;
 
-/// Iterates over the places of the requests that have an operation.
+/// Iterates over the indexes of the requests that have an operation in the batch.
 fn places(requests: &Pipeline) -> impl Iterator<Item = usize> {
     let mut executed = requests.executed();
     requests.slots().enumerate().filter_map(move |(place, (slot, _))| {

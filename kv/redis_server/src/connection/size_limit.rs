@@ -1,4 +1,4 @@
-//! The maximum size of a request, and what decides it.
+//! The maximum size of a request, and the setting or resource that imposes it.
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ use store::{MAX_UNSTAGED, reply};
 
 use crate::server::RedisServer;
 
-/// A limit on requests and transactions.
+/// A size limit for requests and transactions, with its cause for the error message.
 pub struct SizeLimit {
     pub bytes: usize,
     cause: Cause,
@@ -18,7 +18,7 @@ pub struct SizeLimit {
 
 enum Cause {
     Fixed(&'static str),
-    /// The memory of the node that this describes.
+    /// The limit derives from the memory of the named node.
     Memory(Box<str>),
 }
 
@@ -47,7 +47,8 @@ impl SizeLimit {
         }
     }
 
-    /// Returns the limit on what enters the log, or describes a data node whose memory is unknown.
+    /// Returns the limit on requests that enter the log. The error names a data node whose memory
+    /// is unknown.
     pub fn of_cluster(
         server: &RedisServer,
         status: &Status,
@@ -64,7 +65,7 @@ impl SizeLimit {
         })
     }
 
-    /// Returns the error reply for what is too large.
+    /// Returns the error reply saying that `subject` exceeds the limit.
     pub fn refusal(&self, subject: &str) -> Vec<u8> {
         let mut error = Vec::new();
         reply::error(&mut error, &format!("ERR {subject} exceeds {self}"));

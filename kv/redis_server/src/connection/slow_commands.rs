@@ -1,4 +1,4 @@
-//! A connection's part in the slow log: it names itself as the sender of its slow commands.
+//! Attributes slow log entries to the connection that sent the commands.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::server::client_list::Client;
 use crate::server::runtime_config::SLOWLOG_THRESHOLD;
 use crate::server::traffic::LARGE;
 
-/// Looks at a batch that was answered after `took`.
+/// Updates the slow log for a batch that was answered after `took`.
 pub fn note(server: &RedisServer, client: &Client, requests: &Pipeline, took: Micros) {
     let threshold = server.adjustable.get(SLOWLOG_THRESHOLD);
     if !(0..=took.0 as i64).contains(&threshold) {

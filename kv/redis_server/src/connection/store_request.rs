@@ -5,7 +5,7 @@ use store::scope::Scope;
 
 use crate::route_target::Slot;
 
-/// What the store executes for a request.
+/// The part of a request that the store executes, with its scope.
 pub struct Part<'a> {
     request: Arguments<'a>,
     scope: Option<Scope>,

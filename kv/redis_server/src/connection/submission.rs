@@ -1,4 +1,4 @@
-//! Chooses how a batch gets its outcome, and submits it to the node.
+//! Chooses how a batch is executed, and submits it to the node.
 
 use std::future::poll_fn;
 use std::io;
@@ -12,7 +12,7 @@ use super::audit::Audit;
 use super::{Connection, CounterGuard, large_requests, monitors};
 use crate::backend::{Backend, Batching};
 
-/// How a batch gets its outcome.
+/// How a batch is executed.
 pub enum Submission {
     /// The node executes the batch as it is.
     Ordinary(Batch),
@@ -21,13 +21,13 @@ pub enum Submission {
     Special(SpecialBatch),
 }
 
-/// A batch that needs more than being submitted.
+/// A batch that needs extra handling around its submission.
 pub enum SpecialBatch {
-    /// Its request blocks, or changes subscriptions.
+    /// The batch blocks or changes subscriptions, so the hub executes it.
     ForHub,
     /// The client tracks the keys that it reads, or the calls of its scripts are traced.
     Observed { batch: Batch, is_traced: bool },
-    /// It only reads, and blocked clients may be about to change its keys.
+    /// The batch only reads, and blocked clients may be about to change its keys.
     BehindWaiters(Batch),
 }
 
@@ -64,7 +64,7 @@ impl<B: Backend> Connection<B> {
         }
     }
 
-    /// Like [`plan_submission`](Self::plan_submission), for requests that monitors have seen.
+    /// Like [`plan_submission`](Self::plan_submission), but does not show the requests to monitors.
     #[inline]
     pub(super) fn plan_again(&mut self, is_traced: bool) -> Submission {
         let stale = self.staleness();
@@ -124,7 +124,8 @@ impl<B: Backend> Connection<B> {
             audit.finish_for(&self.requests, &mut outcome, &server);
         }
         if writes {
-            // A client that has left sees no error, so its later writes must not overtake these.
+            // A client that has disconnected never sees the error, so drop its later writes, which
+            // would otherwise overtake the refused ones.
             self.client_session.ends |= outcome == Outcome::Busy && self.input.is_closed();
             (self.client_session.written, self.client_session.expects_master) = (None, true);
         }

@@ -1,5 +1,5 @@
-//! From when a batch's timeout counts, and how long its client has waited for it, without the
-//! blocking that the client asked for. Must read no clock.
+//! Tracks when a batch's timeout starts, and the latency that its client sees, excluding any
+//! blocking that the client asked for. Must not read a clock.
 
 use servers::group::api::Outcome;
 use states::{Micros, Time};
@@ -7,7 +7,7 @@ use states::{Micros, Time};
 use super::Connection;
 use crate::server::client_list::Client;
 
-/// The waits of a connection's batch that its time of arrival does not show.
+/// Adjustments to a batch's arrival time, for computing its timeout and latency.
 #[derive(Default)]
 pub struct Timing {
     /// Earliest time from which a batch's timeout is counted. Until then, requests that were read
@@ -22,14 +22,14 @@ pub struct Timing {
 }
 
 impl Timing {
-    /// Notes a read from the socket. If the thread is late, the bytes may have been there since it
-    /// was `due` to look, but hardly before the last reply.
+    /// Records a socket read. If the thread polled late, the bytes may have been waiting since the
+    /// poll was `due`, but are unlikely to predate the last reply.
     #[inline]
     pub fn note_read(&mut self, now: Time, due: Time) {
         self.earlier_latency = self.earlier_latency.max(now - due.max(self.answered));
     }
 
-    /// Returns from when the timeout of a batch counts.
+    /// Returns when the timeout starts for a batch that `arrived` at the given time.
     #[inline]
     pub fn start_of_timeout(&self, arrived: Time) -> Time {
         arrived.max(self.restarted)
@@ -41,7 +41,8 @@ impl Timing {
         self.restarted = now;
     }
 
-    /// Restarts it after a wait that the client has not asked for, which still counts as latency.
+    /// Restarts the timeout after a delay that the client did not ask for. The delay still counts
+    /// as latency.
     pub fn restart_after_delay(&mut self, client: &Client, now: Time) {
         self.earlier_latency.0 += (now - self.start_of_timeout(client.active.get())).0;
         self.restart(now);
@@ -57,11 +58,12 @@ impl Timing {
 }
 
 impl<B> Connection<B> {
-    /// Counts a batch of this many requests, whose replies are composed `now`.
+    /// Records the latency of a batch of `count` requests, whose replies are composed `now`.
     #[inline]
     pub(super) fn count_latency(&mut self, now: Time, count: usize, outcome: Option<&Outcome>) {
         let took = self.timing.end_batch(&self.client_session.client, now);
-        // Of the commands that the server answers itself, only this one is used to measure latency.
+        // Of the commands that the server answers itself, clients use only `PING` to measure
+        // latency.
         if outcome.is_none() && self.client_session.client.command.get() != "ping" {
             return;
         }

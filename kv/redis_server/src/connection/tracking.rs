@@ -1,5 +1,6 @@
-//! A connection's part in `CLIENT TRACKING`. Must tell the hub a key before its read is submitted,
-//! or else [as one of a script](hub::Hub::extend_batch), since a change can come between the two.
+//! A connection's part in `CLIENT TRACKING`. A key can change right after it is read, so the hub
+//! must learn of it before the read is submitted, or else [as a key read by a
+//! script](hub::Hub::extend_batch).
 
 use std::collections::BTreeSet;
 use std::io;
@@ -19,15 +20,15 @@ use crate::backend::Backend;
 use crate::route_target::Slot;
 use crate::server::tracking::{Choice, Tracking};
 
-/// What the requests of a batch mean for tracking.
+/// The keys and scripts of a batch that must be tracked.
 struct Reads<'a> {
     choice: Choice,
-    /// Whether `CLIENT CACHING` has made the next command an exception.
+    /// Whether `CLIENT CACHING` overrides the default for the next command.
     is_excepted: bool,
     keys: Vec<&'a [u8]>,
     /// Whether traces will tell what scripts read. If not, the keys that they declare count.
     is_traced: bool,
-    /// The places of the requests whose traces count.
+    /// The indexes of the script requests whose traced reads are tracked.
     scripts: BTreeSet<usize>,
     /// Number of operations before the first that reads a tracked key.
     before: usize,
@@ -46,7 +47,7 @@ impl<'a> Reads<'a> {
                 .chain([(slot, request)])
                 .for_each(|(slot, request)| reads.add(place, slot, request));
             reads.before += usize::from(reads.is_empty() && Kind::of(slot, transaction).is_some());
-            // An exception holds for a whole transaction.
+            // A `CLIENT CACHING` applies to a whole transaction.
             reads.is_excepted &= matches!(slot, Slot::Said(QUEUED))
                 || slot.name().is_some_and(|name| name == "multi" || name.starts_with("client|"));
         }
@@ -86,7 +87,7 @@ impl<B: Backend> Connection<B> {
         self.client_session.client.tracking.borrow().is_some()
     }
 
-    /// Has a batch executed, the keys that it reads tracked, and its scripts' calls shown.
+    /// Executes a batch, tracks the keys that it reads, and shows its scripts' calls to monitors.
     pub(super) async fn submit_observed(
         &mut self,
         mut batch: Batch,
@@ -136,9 +137,9 @@ impl<B: Backend> Connection<B> {
         }
     }
 
-    /// Tells the hub the keys, and signs the writes of which the client wants to hear nothing. Returns
-    /// the place at which to ask the store for its revision, so that a follower does not tell of
-    /// changes that the reads have seen.
+    /// Registers the batch's keys with the hub, and marks the client's writes if it has set
+    /// `NOLOOP`. Returns the index at which to insert a query for the store's revision, so that a
+    /// follower sends no invalidations for changes that the reads have already seen.
     fn prepare_tracked(&self, operations: &mut [Operation], is_traced: bool) -> Option<usize> {
         let (server, client) = (&self.permit.server, &self.client_session.client);
         let (listeners, tracking) = (server.listeners.as_ref()?, client.tracking.borrow());
@@ -146,7 +147,7 @@ impl<B: Backend> Connection<B> {
         if tracking.interest.ignores_own
             && operations.iter().any(Operation::is_command)
             && !self.requests.changes_users()
-        // a node that starts looks for these in its log
+        // A starting node scans its log for user changes, so they must not be wrapped.
         {
             let mark = listeners.hub.borrow().mark_of(client.id);
             for operation in operations.iter_mut() {

@@ -20,18 +20,18 @@ use crate::route_target::Slot;
 /// Bytes counted for each queued request and each watched key, in addition to its own size.
 const OVERHEAD: usize = 32;
 
-/// Bytes that a watched key takes beyond that.
+/// Additional memory used by each watched key, in bytes.
 const OF_WATCHED: usize = 128;
 
 pub const QUEUED: &[u8] = b"+QUEUED\r\n";
 const EXEC_ALONE: &[u8] = b"-ERR EXEC without MULTI\r\n";
 const ABORTED: &[u8] = b"-EXECABORT Transaction discarded because of previous errors.\r\n";
-/// Stands for the error that names the limit.
+/// A placeholder, which admission replaces with an error that names the limit.
 pub const TOO_LONG: &[u8] = b"-ERR transaction is too long\r\n";
 const TOO_MANY: &[u8] = b"-ERR watched keys exceed the limit of a request (client.max_request)\r\n";
 pub const NO_DATABASE: &[u8] = b"-ERR DB index is out of range\r\n";
 
-/// Replies of the store to a transaction in which it has no part.
+/// Takes the place of the store's reply for a transaction that does not involve the store.
 const NO_REPLIES: &[u8] = b"*0\r\n";
 
 /// State of a connection's transactions and watched keys.
@@ -42,7 +42,7 @@ pub struct Transactions {
     open: Option<Transaction>,
     /// Keys watched for the next `EXEC`.
     watched: Watched,
-    /// A level that the log has reached when it executes a request. It may be higher.
+    /// A lower bound on the level that the log will have when a request is executed.
     level: Level,
     /// The scope of the next request outside a transaction.
     pub scope: Scope,
@@ -58,7 +58,7 @@ pub struct Transactions {
 pub struct Transaction {
     /// The requests, as encoded in the log, one after the other.
     bytes: Vec<u8>,
-    /// End of each request in `bytes`, the part that answers it, and its scope.
+    /// For each request: its end offset in `bytes`, its route target, and its scope.
     queued: Vec<(usize, Slot, Scope)>,
     /// The connection's scope before the requests.
     pub before: Scope,
@@ -104,7 +104,8 @@ impl Transactions {
             .filter(|scope| scope.level > self.level || self.scope != Scope::default())
     }
 
-    /// Returns whether a command is neither queued nor refused, and states no scope.
+    /// Returns whether a command goes straight to the store: it is neither queued nor refused, and
+    /// needs no explicit scope.
     pub fn passes_on(&self, command: &Row) -> bool {
         !self.is_open()
             && !self.elsewhere
@@ -147,7 +148,7 @@ impl Transactions {
         self.watched = Watched::default();
     }
 
-    /// Lets the next `EXEC` fail, since a `WATCH` was refused.
+    /// Makes the next `EXEC` fail, because a `WATCH` was refused.
     pub fn lose_watched(&mut self) {
         self.watched.lost = true;
     }
@@ -208,8 +209,8 @@ impl Transactions {
         }
     }
 
-    /// Queues a request if a transaction is open, and returns the part that answers it now. An
-    /// invalid request aborts the transaction.
+    /// Queues a request if a transaction is open, and returns the route target for its immediate
+    /// reply. An invalid request aborts the transaction.
     pub fn queue(&mut self, request: &[u8], slot: Slot) -> Slot {
         let Some(open) = &mut self.open else { return slot };
         if let Slot::Invalid = slot {
@@ -255,7 +256,7 @@ impl Watched {
         self.versions.contains_key(&(database, Bytes::copy_from_slice(key)))
     }
 
-    /// Adds a key. One that is watched already keeps its first version.
+    /// Adds a key. A key that is already watched keeps its first version.
     fn add(&mut self, database: u8, key: &[u8], version: &[u8]) {
         self.versions.entry((database, Bytes::copy_from_slice(key))).or_insert_with(|| {
             self.bytes += key.len() + OVERHEAD;
@@ -275,7 +276,7 @@ impl Transaction {
         self.watched.bytes + self.bytes.len() + self.queued.len() * OVERHEAD
     }
 
-    /// Returns the queued requests, each with the part that answers it.
+    /// Iterates over the queued requests, each with its route target.
     pub fn queued(&self) -> impl Iterator<Item = (Slot, &[u8])> {
         let mut begin = 0;
         self.queued.iter().map(move |&(end, slot, _)| {
@@ -285,7 +286,7 @@ impl Transaction {
         })
     }
 
-    /// Returns the database of each of them.
+    /// Iterates over the databases of the queued requests.
     pub fn databases(&self) -> impl Iterator<Item = u8> {
         self.queued.iter().map(|(.., scope)| scope.database)
     }
@@ -312,7 +313,7 @@ impl Transaction {
         !self.watched.versions.is_empty()
     }
 
-    /// Returns whether the store has a part in the transaction.
+    /// Returns whether the transaction must be sent to the store.
     pub fn asks(&self) -> bool {
         !self.watched.lost && (self.watches() || self.commands().next().is_some())
     }
@@ -332,7 +333,7 @@ impl Transaction {
         let mut encoded = transactions::encode(watched, commands.iter().map(AsRef::as_ref));
         drop(commands);
         let of_user = Slot::Exec.stated(Scope { user: self.after.user, ..Scope::default() });
-        // So a cluster whose level is too low for one command executes none.
+        // State the highest level, so that a cluster too old for one command executes none.
         let scopes = self.commands().filter_map(|(.., scope)| scope);
         if let Some(scope) = scopes.max_by_key(|scope| scope.level).or(of_user) {
             encoded = scope.around(&encoded);

@@ -11,7 +11,8 @@ impl<B: Backend> Connection<B> {
     /// one, it becomes the batch, and waits as it would without a pipeline.
     pub(super) fn limit_waits_in_batch(&mut self) {
         let requests = &self.requests;
-        // A look finds an empty key without a write to the log.
+        // Send a lone blocking command to the hub, whose probe finds an empty key without writing
+        // to the log.
         let is_alone = requests.slots().nth(1).is_none();
         let first = if is_alone { Some(0) } else { self.first_untried_command() };
         let guaranteed = self.guaranteed_copies();
@@ -21,7 +22,7 @@ impl<B: Backend> Connection<B> {
         self.requests.limit_waits(first);
     }
 
-    /// Returns the place of the first blocking command that only the hub may try.
+    /// Returns the index of the first blocking command that only the hub may try.
     fn first_untried_command(&self) -> Option<usize> {
         let server = &self.permit.server;
         // Monitors would be shown the requests after an empty attempt twice, and the

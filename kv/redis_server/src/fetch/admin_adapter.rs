@@ -1,4 +1,5 @@
-//! Presents a [`Backend`] to the dispatcher of the `RAFT.*` commands, which embedded nodes share.
+//! Presents a [`Backend`] to the dispatcher of the `RAFT.*` commands, which is shared with embedded
+//! nodes.
 
 use admin::server::audit;
 use admin::server::commands::{
@@ -18,7 +19,7 @@ use crate::route_target::classify;
 use crate::server::RedisServer;
 use crate::server::login::Login;
 
-/// A node of the key-value store.
+/// Implements [`AdministeredNode`] for a node of the key-value store.
 pub struct StoreNode<'a, B> {
     pub server: &'a RedisServer,
     pub backend: &'a B,
@@ -37,7 +38,8 @@ impl<B: Backend> StoreNode<'_, B> {
         audit::admin_request(login.actor(), name, &arguments, execute).await
     }
 
-    /// The leader trusts this node, so the permission is checked again by the leader's present users.
+    /// Forwards an admin request to the leader. The leader trusts this node, so the client's
+    /// permissions are first checked again against the leader's current users.
     async fn forward(&self, words: Vec<Vec<u8>>, login: &Login) -> Option<Reply> {
         let (guard, now) = (&self.server.guard, (self.server.settings.clock)());
         if login.caller() != Caller::KnowsSecret {

@@ -1,5 +1,5 @@
-//! Fetches a backup: a snapshot of this node, part by part. The snapshot must have everything that
-//! any node had acknowledged before the command came, also on a follower.
+//! Fetches a backup: a snapshot of this node, chunk by chunk. Even on a follower, the snapshot must
+//! include every write that any node had acknowledged before the command arrived.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use crate::server::RedisServer;
 
 /// Maximum time that a node waits until it has applied what the leader had.
 const TIMEOUT: Micros = Micros(10_000_000);
-/// Interval at which it looks.
+/// Interval at which the applied index is checked while catching up.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Result of beginning a backup.
@@ -30,9 +30,10 @@ pub type Begun = Result<HeldSnapshot, NoBackup>;
 /// Reason why no backup was begun.
 #[derive(Clone, Debug)]
 pub enum NoBackup {
-    /// Nobody told how far the log must be applied. The outcome of the question says why.
+    /// The index up to which the log must be applied could not be read. The query's outcome says
+    /// why.
     Unread(Outcome),
-    /// This node has not applied the log that far in time.
+    /// This node did not catch up with the leader in time.
     Behind,
     /// There is no snapshot.
     NoSnapshot(SnapshotError),
@@ -81,8 +82,8 @@ fn optional_index(mut arguments: Arguments<'_>) -> Result<Option<LogIndex>, Repl
     Ok(index.flatten())
 }
 
-/// Returns the reply to `RAFT.BACKUP LOG [index]`. A node that is cut off refuses, so that it does
-/// not pass for one of an idle cluster.
+/// Returns the reply to `RAFT.BACKUP LOG [index]`. A partitioned node refuses, so that it is not
+/// mistaken for a node of an idle cluster.
 pub async fn read_log<B: Backend>(
     arguments: Arguments<'_>,
     backend: &B,
@@ -94,7 +95,7 @@ pub async fn read_log<B: Backend>(
     };
     let asked = (server.settings.clock)();
     match catch_up(backend, server).await {
-        // A witness explains there why it has no log to give.
+        // On a witness, `read_log` returns an error that explains why it has no log to give.
         Ok(()) | Err(NoBackup::Unread(Outcome::Refused(NodeRefusal::Witness))) => {
             backend.read_log(index, asked).await
         }
@@ -116,8 +117,8 @@ pub async fn catch_up<B: Backend>(backend: &B, server: &RedisServer) -> Result<(
     Ok(())
 }
 
-/// Returns the index of the last command that the leader had applied at some moment after `now`.
-/// The leader tells it with the version of an absent key.
+/// Returns the index of the last command that the leader had applied at some moment after `now`. It
+/// is derived from the version that the leader reports for a key that does not exist.
 pub async fn acknowledged<B: Backend>(backend: &B, now: Time) -> Result<LogIndex, Outcome> {
     let absent = format!("\0no key of anybody {}", now.0);
     let scope = Scope { user: UserId::OPERATOR, ..Scope::default() };

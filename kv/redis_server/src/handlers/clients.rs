@@ -43,8 +43,8 @@ pub fn set_replying(state: &mut ConnectionState, mut call: Call) {
     reply::ok(call.out);
 }
 
-/// `CLIENT CAPA` of Valkey. Its only capability lets a replica redirect writes, which every node here
-/// executes itself. Valkey, too, ignores those that it does not know.
+/// Executes Valkey's `CLIENT CAPA`, which has no effect here. The only capability lets a replica
+/// redirect writes, but every node here accepts writes. Valkey also ignores unknown capabilities.
 pub fn accept_capabilities(_: &mut ConnectionState, call: Call) {
     reply::ok(call.out);
 }
@@ -65,11 +65,12 @@ fn switch(setting: &Cell<bool>, mut call: Call) {
     reply::ok(call.out);
 }
 
-/// Parses a time-out in milliseconds.
+/// Parses a timeout in milliseconds.
 pub fn timeout(word: &[u8]) -> Result<Micros, &'static str> {
-    /// Redis refuses what it cannot add to the time of day.
+    /// Redis refuses a timeout that overflows when added to the current Unix time.
     const HIGHEST: i64 = i64::MAX - (1 << 41);
-    /// As good as for ever, and clocks can add it.
+    /// Longer timeouts are clamped to this, which is practically infinite but cannot overflow a
+    /// clock.
     const LONGEST: u64 = 1 << 42;
     match parse_decimal(word).ok_or("ERR timeout is not an integer or out of range")? {
         ..0 => Err("ERR timeout is negative"),
@@ -78,7 +79,7 @@ pub fn timeout(word: &[u8]) -> Result<Micros, &'static str> {
     }
 }
 
-/// Executes `CLIENT PAUSE`. As in Redis, a pause that runs gets neither shorter nor milder.
+/// Executes `CLIENT PAUSE`. As in Redis, a pause in progress is never shortened or relaxed.
 pub fn pause(_: &mut ConnectionState, mut call: Call) {
     let (server, span) = (call.node.server, timeout(call.arguments.shift()));
     let spares_reads = match call.arguments.next().map(<[u8]>::to_ascii_lowercase).as_deref() {
@@ -141,7 +142,8 @@ fn listed(server: &RedisServer, mut arguments: Arguments) -> Result<Vec<Rc<Clien
     }
 }
 
-/// Parses a type of client. Other nodes are no clients.
+/// Parses a client type into a predicate. No client has the type `master`, since other nodes do not
+/// connect as clients.
 fn of_type(kind: &[u8]) -> Result<fn(&Client) -> bool, String> {
     match &kind.to_ascii_lowercase()[..] {
         b"normal" => Ok(|client| !client.inbox.is_subscribed() && !client.is_replica()),
@@ -186,7 +188,7 @@ struct Filter<'a> {
     local_address: Option<&'a [u8]>,
     user: Option<&'a [u8]>,
     is_of_type: Option<fn(&Client) -> bool>,
-    /// In seconds.
+    /// Minimum age of the connection, in seconds.
     least_age: u64,
     includes_caller: bool,
 }

@@ -29,14 +29,14 @@ const HELP: &[&str] = &[
     "KEYSLOT <key>: the slot that clients compute for a key.",
 ];
 
-/// The one shard.
+/// The cluster, described as the only shard of a Redis Cluster.
 struct Shard {
     topology: Topology,
     master: TopologyMember,
     epoch: Term,
 }
 
-/// Returns whether `CLUSTER` is answered. If not, appends the error.
+/// Returns whether the server is in cluster mode. If not, appends the error.
 fn is_enabled(call: &mut Call) -> bool {
     let is_enabled = call.node.server.mode == ClientMode::Cluster;
     if !is_enabled {
@@ -46,14 +46,14 @@ fn is_enabled(call: &mut Call) -> bool {
 }
 
 impl Shard {
-    /// Returns `None` and appends the error if there is no shard to describe.
+    /// Describes the shard, or appends an error and returns `None` if there is none to describe.
     fn of(call: &mut Call) -> Option<Shard> {
         if !is_enabled(call) {
             return None;
         }
         let status = (call.node.status)();
-        // As in Redis, an empty host stands for the one that the client has used. Unlike this end of
-        // the connection, that is also right behind a forwarded port.
+        // As in Redis, an empty host tells the client to reuse the host that it connected to.
+        // Unlike the socket's local address, that also works behind a forwarded port.
         let own_ip = call.node.server.own_ip_for(call.node.local_ip);
         let topology =
             call.node.server.topology(&status).with_own_host(own_ip.map(|_| String::new()));
@@ -72,7 +72,7 @@ impl Shard {
         [&self.master].into_iter().chain(self.replicas())
     }
 
-    /// Returns a node's line of `CLUSTER NODES`, without its end.
+    /// Returns a node's line of `CLUSTER NODES`, without the line ending.
     fn line(&self, host: &TopologyMember) -> String {
         let TopologyMember { address: (ip, port), peer_port, .. } = host;
         let myself = if host.id == self.topology.own { "myself," } else { "" };
@@ -88,8 +88,9 @@ impl Shard {
     }
 }
 
-/// Returns the node that is named while no leader is known. That is another one if possible, since
-/// this one may be cut off; and then the majority is among those that it takes for down.
+/// Returns the node to name as master while no leader is known. Prefers another node, since this
+/// one may be partitioned. If this node sees no majority, prefers a node that it considers down,
+/// since the majority is then among those.
 fn keep_alive(topology: &Topology) -> Option<&TopologyMember> {
     let rank =
         |host: &&TopologyMember| (host.id == topology.own, host.is_down == topology.has_majority);
@@ -219,7 +220,8 @@ pub fn myshardid(_: &mut ConnectionState, mut call: Call) {
     }
 }
 
-/// Executes `CLUSTER KEYSLOT key`. If the key has a text in braces, only the first such counts.
+/// Executes `CLUSTER KEYSLOT key`. If the key has a hash tag in braces, only the first tag is
+/// hashed.
 pub fn keyslot(_: &mut ConnectionState, mut call: Call) {
     if !is_enabled(&mut call) {
         return;
@@ -237,8 +239,9 @@ pub fn help(_: &mut ConnectionState, mut call: Call) {
     }
 }
 
-/// Returns a follower's share of the store's reply to `PUBSUB`, if that is not all of it. Clients add
-/// up the replies of all nodes, or of all masters, so only the leader counts the subscribers.
+/// Returns a follower's version of a `PUBSUB` reply, with no subscribers, or `None` if the store's
+/// reply applies unchanged. Cluster clients add up the replies of all nodes or of all masters, so
+/// only the leader may count the subscribers.
 pub fn share_of_subscribers(
     command: &str,
     whole: &[u8],
@@ -247,7 +250,7 @@ pub fn share_of_subscribers(
 ) -> Option<Vec<u8>> {
     let subcommand =
         command.strip_prefix("pubsub|").filter(|_| node.server.mode == ClientMode::Cluster)?;
-    // node-redis asks only its master, and keeps that after a leadership transfer.
+    // node-redis asks only its master, and keeps using that node after a leadership transfer.
     let asks_no_other =
         state.client.library[0].borrow().starts_with("node-redis") && state.reads_stale.is_none();
     if asks_no_other || whole.starts_with(b"-") || (node.status)().role == Role::Leader {

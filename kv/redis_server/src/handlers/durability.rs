@@ -1,5 +1,5 @@
-//! The commands by which clients of Redis make sure of their data: `WAIT` and `WAITAOF` count the
-//! nodes that hold it, `BGSAVE` and `LASTSAVE` stand for snapshots.
+//! Redis's durability commands: `WAIT` and `WAITAOF` count the nodes that have a write, and
+//! `BGSAVE` and `LASTSAVE` map to snapshots.
 
 use states::Micros;
 use store::arguments::Arguments;
@@ -12,14 +12,14 @@ use crate::server::client_list::HeldUp;
 
 /// What a `WAIT` or `WAITAOF` asks for.
 pub struct Wanted {
-    /// The number of nodes, with the one that stands for Redis's master.
+    /// The required number of nodes, including the one that plays the role of Redis's master.
     pub holders: usize,
-    /// Zero if there is no limit.
+    /// How long to wait, or zero for no limit.
     pub timeout: Micros,
 }
 
 impl Wanted {
-    /// Parses the arguments of either command, which differ in their number.
+    /// Parses the arguments of `WAIT` or `WAITAOF`, which are told apart by their number.
     pub fn parse(mut arguments: Arguments) -> Result<Wanted, &'static str> {
         let followers = if arguments.len() == 3 {
             if !matches!(parse_decimal(arguments.shift()).ok_or(NOT_AN_INTEGER)?, 0 | 1) {
@@ -35,8 +35,8 @@ impl Wanted {
     }
 }
 
-/// Executes `WAIT` and `WAITAOF`, when the connection has waited. A node holds only what is on its
-/// disk, so both count the same.
+/// Writes the reply to `WAIT` or `WAITAOF`, after the connection has waited. A node counts as
+/// having a write only once it is on disk, so both commands count the same nodes.
 pub fn wait(state: &mut ConnectionState, call: Call) {
     let is_waitaof = call.arguments.len() == 3;
     if let Err(text) = Wanted::parse(call.arguments) {

@@ -129,8 +129,9 @@ fn human(bytes: u64) -> String {
     }
 }
 
-/// The log is always loaded on a node that answers, so only a link loads. It stands for the
-/// append-only file, and is never rewritten: snapshots replace its beginning.
+/// Writes the `Persistence` section. A node that answers has already loaded its log, so `loading`
+/// refers only to a migration link. The log stands in for the append-only file. It is never
+/// rewritten: snapshots replace its beginning.
 fn persistence(node: &NodeAccess, status: &Status, text: &mut String) -> std::fmt::Result {
     let saves = &node.server.saves;
     let link = node.server.memory.gauge().link;
@@ -185,7 +186,8 @@ fn stats(node: &NodeAccess, _: &Status, text: &mut String) -> std::fmt::Result {
     write!(text, "total_error_replies:{}\r\n", statistics.errors)
 }
 
-/// A Redis that replicates this node has no line `slave`, by which clients look for nodes.
+/// Writes the `Replication` section. Redis replicas of this node get no `slaveN` line, since
+/// clients use those lines to discover nodes.
 fn replication(node: &NodeAccess, status: &Status, text: &mut String) -> std::fmt::Result {
     among_nodes(node, status, text)?;
     let (replicas, now) = (&node.server.replicas, (node.server.settings.clock)());

@@ -1,4 +1,4 @@
-//! `LATENCY`: the seconds in which a request took long at this node, and how long commands take.
+//! `LATENCY`: this node's latency spikes, and latency histograms of commands.
 
 use std::collections::BTreeSet;
 

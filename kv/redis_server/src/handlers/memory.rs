@@ -1,4 +1,5 @@
-//! `MEMORY STATS`: those of Redis's figures that a node measures. The store executes `MEMORY USAGE`.
+//! `MEMORY STATS`: the subset of Redis's fields that a node measures. The store executes `MEMORY
+//! USAGE`.
 
 use admin::server::metrics::process;
 use store::reply;
@@ -51,7 +52,8 @@ fn put_size(name: &str, size: u64, out: &mut Vec<u8>) {
     reply::integer(out, size as i64);
 }
 
-/// Parses a line of `INFO keyspace`: the database, its keys, and those of them that expire.
+/// Parses a line of `INFO keyspace` into the database, its number of keys, and its number of keys
+/// with an expiry.
 fn keys_of_database(line: &str) -> Option<(&str, [u64; 2])> {
     let (number, fields) = line.strip_prefix("db")?.split_once(':')?;
     let mut counts = fields.split(',').map(|field| field.split_once('=')?.1.parse().ok());

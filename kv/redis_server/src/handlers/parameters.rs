@@ -36,7 +36,7 @@ pub(crate) const HELP: &[&str] = &[
 
 /// Parameters whose values never change.
 const FIXED: &[(&str, &str)] = &[
-    // Every write is on the disks of a majority before it is answered.
+    // Every write is on the disks of a majority before it is acknowledged.
     ("appendfsync", "always"),
     ("appendonly", "yes"),
     ("cluster-enabled", "no"),
@@ -48,7 +48,7 @@ const FIXED: &[(&str, &str)] = &[
     ("save", ""),
     ("stream-node-max-bytes", "4096"),
     ("stream-node-max-entries", "100"),
-    // `notice_vanished` of the program sets it.
+    // The program configures this interval on its listening sockets.
     ("tcp-keepalive", "60"),
 ];
 
@@ -67,7 +67,7 @@ const POLICY: &str = "maxmemory-policy";
 const NOTIFIED: &str = "notify-keyspace-events";
 const FEED: &str = "changes-max-bytes";
 
-/// Size below which a feed would hold hardly a change, in bytes.
+/// Minimum size of the change feed, in bytes. A smaller one could hardly hold a single change.
 const LEAST_FEED: u64 = 1000;
 
 fn of_telling(Telling { notified, feed_bytes }: Telling) -> [(&'static str, String); 2] {
@@ -77,14 +77,14 @@ fn of_telling(Telling { notified, feed_bytes }: Telling) -> [(&'static str, Stri
     ]
 }
 
-/// Returns the parameters of the memory limit, as somebody has set them.
+/// Returns the names and values of `maxmemory` and `maxmemory-policy`, as they were explicitly set.
 fn of_memory(setting: Setting) -> [(&'static str, String); 2] {
     let policy = setting.policy.unwrap_or_default().name();
     [(LIMIT, setting.bytes.unwrap_or(0).to_string()), (POLICY, policy.to_owned())]
 }
 
-/// Returns the parameters that match any of the names or patterns. One that is requested by name is
-/// returned with the name as it was written, as in Redis.
+/// Returns the parameters that match any of the names or patterns. As in Redis, a parameter
+/// requested by name is returned with the name spelled as in the request.
 fn matching(all: &[(&str, String)], asked: Arguments) -> BTreeMap<Vec<u8>, String> {
     let mut found = BTreeMap::new();
     for asked in asked {
@@ -131,7 +131,7 @@ pub(crate) fn config_get(state: &mut ConnectionState, call: Call) {
     }
 }
 
-/// Executes `CONFIG SET name value...`, wholly or not at all.
+/// Executes `CONFIG SET name value...`, atomically.
 pub(crate) fn config_set(state: &mut ConnectionState, call: Call) {
     let server = call.node.server;
     let Changes { of_server, of_cluster, telling } = match changes(&server.settings, call.arguments)
@@ -164,7 +164,8 @@ pub(crate) fn config_set(state: &mut ConnectionState, call: Call) {
         let error = format!("ERR CONFIG SET failed - {what} cannot be changed inside MULTI");
         return reply::error(call.out, &error);
     }
-    // Only inside `MULTI` has the connection neither submitted the change nor found a reason not to.
+    // If the connection has neither submitted the change nor found a reason not to, the command is
+    // inside `MULTI`.
     let not_shared = not_shared.or(new_limit.is_none().then_some(NotShared::InTransaction));
     let mut of_node = of_server;
     of_node.retain(|(parameter, _)| !parameter.is_shared() || not_shared.is_some());
@@ -204,7 +205,7 @@ fn set_at_node(
 pub(crate) struct ForTheLog {
     /// The commands that set parameters of the store.
     of_store: Vec<Vec<u8>>,
-    /// The names of those parameters.
+    /// The names of the store parameters that are set.
     names: Vec<&'static str>,
     /// The parameters that the nodes' servers share from level 14 on.
     pub shared: Values,
@@ -234,7 +235,8 @@ impl ForTheLog {
         !self.of_store.is_empty()
     }
 
-    /// Returns the commands of the entry, and its record for the audit trail, unless there are none.
+    /// Returns the commands for the log entry and their audit record, or `None` if there is nothing
+    /// to submit.
     pub fn begin(self, login: &Login) -> Option<(Vec<Vec<u8>>, Change)> {
         let ForTheLog { of_store: mut commands, names, shared } = self;
         commands.extend((!shared.is_empty()).then(|| parameter_commands::set(&shared)));
@@ -267,7 +269,8 @@ fn changes(settings: &Settings, mut words: Arguments) -> Result<Changes, String>
                 true => units::duration_in(Duration::from_secs(1), given),
                 false => units::size_in_redis(given),
             };
-            // Tools set Redis's default, and probing sooner serves the same purpose.
+            // Accept Redis's default of 300 seconds, which tools set: probing sooner serves the
+            // same purpose.
             if (is_it("tcp-keepalive") && (given == b"300" || number == Some(300)))
                 || given.eq_ignore_ascii_case(value.as_bytes())
                 || number.is_some_and(|number| number.to_string() == *value)

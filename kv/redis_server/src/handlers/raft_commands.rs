@@ -67,7 +67,8 @@ pub fn verify(_: &mut ConnectionState, call: Call) {
     call.node.fetched.verified.as_ref().expect("the batch has waited for it").encode(call.out);
 }
 
-/// Executes `RAFT.TRANSFER`, `RAFT.MEMBER`, `RAFT.SET`, `RAFT.TAKEOVER` and `RAFT.BACKUP LOG`.
+/// Writes the already fetched reply to an admin request: `RAFT.TRANSFER`, `RAFT.MEMBER`,
+/// `RAFT.SET`, `RAFT.TAKEOVER`, `RAFT.BACKUP LOG` and the like.
 pub fn carried_out(_: &mut ConnectionState, call: Call) {
     match &call.node.fetched.order {
         Some(result) => result.encode(call.out),

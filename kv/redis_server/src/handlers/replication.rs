@@ -1,12 +1,13 @@
-//! The handshake of a Redis that replicates this node: `REPLCONF`, and then `PSYNC` or `SYNC`. After
-//! these, `connection::replica` has the connection.
+//! The handshake of a Redis replica of this node: `REPLCONF`, and then `PSYNC` or `SYNC`.
+//! Afterwards, `connection::replica` takes over the connection.
 
 use store::export::Target;
 use store::reply::{self, NOT_AN_INTEGER, SYNTAX_ERROR};
 
 use crate::connection_state::{Call, ConnectionState, quoted};
 
-/// A capability that Redis has from version 8 on. It tells nothing else about its version.
+/// A capability that replicas announce from Redis 8 on. Redis reveals nothing else about its
+/// version.
 const SINCE_REDIS_8: &str = "rdb-channel-repl";
 
 pub fn replconf(state: &mut ConnectionState, mut call: Call) {
@@ -42,7 +43,7 @@ pub fn replconf(state: &mut ConnectionState, mut call: Call) {
     reply::ok(call.out);
 }
 
-/// Executes `SYNC`, and `PSYNC`, which also gets a whole copy whatever it asks for.
+/// Executes `SYNC` and `PSYNC`. Both get a full copy, whatever offset `PSYNC` asks for.
 pub fn sync(state: &mut ConnectionState, call: Call) {
     let command = if call.arguments.len() == 0 { "sync" } else { "psync" };
     state.handshake.get_or_insert_default().command = Some(command);

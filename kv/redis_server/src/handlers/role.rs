@@ -11,9 +11,9 @@ use crate::server::RedisServer;
 use crate::server::replicas::ReplicaStage;
 use crate::server::topology::{Topology, TopologyMember};
 
-/// Executes `ROLE` as Redis does: a leader replies with the followers that it hears, a follower
-/// with its leader, each by its address for clients. The offsets of nodes are constant. A master
-/// also lists each Redis that replicates it.
+/// Executes `ROLE` as Redis does: a leader lists the followers that it has recently heard from, and
+/// a follower names its leader, each by its client address. The offsets of nodes are constant. A
+/// master also lists its Redis replicas.
 pub fn role(_: &mut ConnectionState, call: Call) {
     let (server, out) = (call.node.server, call.out);
     let status = (call.node.status)();
@@ -52,12 +52,12 @@ pub(super) fn is_master(server: &RedisServer, status: &Status) -> bool {
     status.role == Role::Leader || (server.mode == ClientMode::Master && server.kind().holds_data())
 }
 
-/// Returns what kind of Redis this node says that it is.
+/// Returns the Redis mode that this node reports: `cluster` or `standalone`.
 pub(super) fn mode(server: &RedisServer) -> &'static str {
     if server.mode == ClientMode::Cluster { "cluster" } else { "standalone" }
 }
 
-/// Returns the replicas that this node hears, if it leads.
+/// Returns the followers that this node has recently heard from, if it is the leader.
 pub(super) fn followers<'a>(
     server: &RedisServer,
     status: &Status,

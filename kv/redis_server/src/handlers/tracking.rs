@@ -1,5 +1,5 @@
-//! `CLIENT TRACKING` with its kin, and `MONITOR`: the commands after which a connection gets messages
-//! that no entry of the log has counted it for.
+//! `CLIENT TRACKING`, its related subcommands, and `MONITOR`. After these commands a connection
+//! receives push messages, but unlike subscriptions they are not recorded in the log.
 
 use std::ops::Bound::{Included, Unbounded};
 use std::rc::Rc;
@@ -16,7 +16,7 @@ use crate::server::RedisServer;
 use crate::server::shared_hub::NO_HUB;
 use crate::server::tracking::{Choice, Tracking};
 
-/// Maximum size of one client's prefixes, in bytes, and what each counts for besides its own.
+/// Maximum total size of one client's tracking prefixes, in bytes.
 const MOST_PREFIXES: usize = 1 << 20;
 const OF_PREFIX: usize = 32;
 
@@ -56,7 +56,7 @@ impl<'a> Options<'a> {
         Ok(options)
     }
 
-    /// Returns what holds once these are added to what the client has chosen before.
+    /// Validates the options, and merges them into the client's existing tracking state.
     fn after(mut self, before: Option<&Tracking>) -> Result<Tracking, String> {
         let choice = match (self.opts_in, self.opts_out) {
             (true, _) => Choice::OptIn,
@@ -119,7 +119,7 @@ impl<'a> Options<'a> {
     }
 }
 
-/// Returns a prefix that begins with this one, or with which this one begins.
+/// Returns a registered prefix that overlaps with `prefix`, meaning that one begins with the other.
 fn overlapping<'a>(interest: &'a Interest, prefix: &[u8]) -> Option<&'a [u8]> {
     let next = interest.prefixes.range::<[u8], _>((Included(prefix), Unbounded)).next();
     interest
@@ -157,7 +157,8 @@ pub fn tracking(state: &mut ConnectionState, mut call: Call) {
     reply::ok(call.out);
 }
 
-/// Only answers: the connection has heeded the request before it submitted the reads behind it.
+/// Writes the reply to `CLIENT CACHING`. The connection has already applied the request, before
+/// submitting the reads that follow it.
 pub fn caching(state: &mut ConnectionState, mut call: Call) {
     let (word, choice) =
         (call.arguments.shift(), state.client.tracking.borrow().as_ref().map(|it| it.choice));

@@ -1,4 +1,4 @@
-//! `RAFT.TRAFFIC`. Must name no key and no client that the user could not learn of otherwise.
+//! `RAFT.TRAFFIC`. Must not reveal any key or client that the user could not otherwise see.
 
 use admin::protocol::traffic::{self, BusyClient, HotKey, LargeValues, Second, SlowCommand};
 use console::text::quoted;

@@ -1,4 +1,4 @@
-//! The metrics of the store and its clients, among those that every node has.
+//! Adds the metrics of the store and its clients to those that every node has.
 
 use admin::protocol::exposition::Page;
 use admin::protocol::exposition::seconds;

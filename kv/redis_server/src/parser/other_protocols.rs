@@ -5,7 +5,7 @@
 
 use crate::commands;
 
-/// Maximum number of bytes of such a request that are logged.
+/// Maximum number of bytes of a non-Redis request that are logged.
 pub const SHOWN: usize = 100;
 
 /// First words of conversations in other protocols, none of which is a command of Redis.

@@ -1,5 +1,5 @@
-//! The last known addresses of the members. A host that is down may have no name, as a pending pod
-//! has none, and Redisson gives up a sentinel that lists a name which does not resolve.
+//! Caches the last known IP addresses of the members. The name of a host that is down may not
+//! resolve, as with a pending pod, and Redisson abandons a sentinel that lists such a name.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -28,7 +28,7 @@ impl Addresses {
         }
     }
 
-    /// Returns what clients are told for an endpoint of a member; `None` if it has to be left out.
+    /// Returns the endpoint to report to clients for a member, or `None` if it must be omitted.
     pub fn of(&self, host: &TopologyMember, (name, port): &Endpoint) -> Option<Endpoint> {
         if !host.is_down || name.parse::<IpAddr>().is_ok() {
             return Some((name.clone(), *port));

@@ -10,12 +10,12 @@ use crate::server::topology::{Endpoint, Topology};
 /// Maximum number of channels, and of patterns, of a client, which needs no password here.
 const MOST: usize = 64;
 
-/// The subscriptions of one client, and what it has been told.
+/// One client's subscriptions, and the topology that was last announced to it.
 pub struct Channels {
     channels: Vec<Vec<u8>>,
     patterns: Vec<Vec<u8>>,
     known: Topology,
-    /// The last master since the client came.
+    /// The most recent master since the client connected.
     master: Option<Endpoint>,
 }
 
@@ -33,7 +33,7 @@ impl Channels {
         self.channels.len() + self.patterns.len()
     }
 
-    /// Returns their size, in bytes.
+    /// Returns the memory used by the subscriptions, in bytes.
     pub fn size(&self) -> usize {
         self.channels.iter().chain(&self.patterns).map(|name| name.len() + size_of_val(name)).sum()
     }
@@ -42,7 +42,7 @@ impl Channels {
         if kind.starts_with('p') { &mut self.patterns } else { &mut self.channels }
     }
 
-    /// Executes the command that `kind` names.
+    /// Executes `SUBSCRIBE` or `PSUBSCRIBE`, as `kind` says.
     pub fn subscribe(
         &mut self,
         kind: &str,
@@ -62,7 +62,7 @@ impl Channels {
         }
     }
 
-    /// Executes the command that `kind` names.
+    /// Executes `UNSUBSCRIBE` or `PUNSUBSCRIBE`, as `kind` says.
     pub fn unsubscribe(
         &mut self,
         kind: &str,
@@ -111,15 +111,15 @@ impl Channels {
         };
         let (new, mut news) = (words(&master.address), Vec::new());
         if last.as_ref() != Some(&new) {
-            // A client that came while nobody led must hear of the new leader too: Jedis does not
-            // ask again. The new address then stands in for the old one.
+            // A client that connected while there was no leader must be told of the new one too,
+            // since Jedis does not ask again. The new address then stands in for the old one.
             let old = last.as_ref().unwrap_or(&new);
             news.push(("+switch-master", format!("{name} {old} {new}")));
         } else if !was_led {
             news.push(("-sdown", format!("master {name} {new}")));
         }
         for host in now.replicas() {
-            // What happened to replicas while there was no master is told now.
+            // Changes to replicas while there was no master are announced now.
             let is_known = was_led && last.as_ref() == Some(&new);
             let before = self.known.host(host.id).filter(|_| is_known);
             let channel = match (before.map(|before| before.is_down), host.is_down) {
@@ -148,7 +148,7 @@ impl Channels {
     }
 }
 
-/// Appends the header of a message that answers no request.
+/// Appends the header of a push message.
 fn put_push(length: usize, protocol: Protocol, out: &mut Vec<u8>) {
     match protocol {
         Protocol::Resp2 => reply::array(out, length),

@@ -1,6 +1,6 @@
 //! Sentinel's descriptions of the master, its replicas and the other sentinels. They have all of
-//! Redis's fields in Redis's order: some clients take a field by its place, and others without
-//! asking whether it is there. Counts and times of Sentinel's own pings are zero.
+//! Redis's fields in Redis's order, since some clients read fields by position, and others assume
+//! that every field exists. Counts and times of Sentinel's own pings are zero.
 
 use std::time::Duration;
 
@@ -101,7 +101,7 @@ impl Description<'_> {
 
     pub fn put_replicas(&self, out: &mut Vec<u8>) {
         let master = self.topology.master();
-        // As Redis writes an unknown master.
+        // Redis reports an unknown master as `?` with port 0.
         let (ip, port) = master.map_or(("?", 0), |it| (it.address.0.as_str(), it.address.1));
         reply::array(out, self.replicas().count());
         for (host, address) in self.replicas() {
@@ -112,7 +112,7 @@ impl Description<'_> {
                 ("master-link-status", if is_linked { "ok" } else { "err" }.to_owned()),
                 ("master-host", ip.to_owned()),
                 ("master-port", port.to_string()),
-                // Redis's default, and its value for a replica that never becomes master.
+                // 100 is Redis's default, and 0 marks a replica that never becomes master.
                 ("slave-priority", if host.votes { "100" } else { "0" }.to_owned()),
                 ("slave-repl-offset", host.offset.to_string()),
                 ("replica-announced", "1".to_owned()),

@@ -18,10 +18,10 @@ use crate::server::RedisServer;
 use crate::server::access::PROTECTED;
 use crate::server::login::Login;
 
-/// Time that a leadership transfer may take besides an election.
+/// Time allowed for a leadership transfer, in addition to the time of an election.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What a client has given in `AUTH`. It is checked only when it is needed.
+/// The credentials that a client has sent with `AUTH`. They are checked only when needed.
 pub struct Credentials {
     user: Vec<u8>,
     password: Vec<u8>,
@@ -40,7 +40,7 @@ impl Credentials {
     }
 }
 
-/// Checks that a client may let another node lead. The error is the reply.
+/// Checks that a client may transfer leadership. The error is the encoded reply.
 pub async fn check_permissions(
     server: &RedisServer,
     backend: &impl Backend,

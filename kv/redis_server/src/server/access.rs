@@ -1,5 +1,6 @@
-//! What all connections share to decide who gets in: this node's password, and what it knows of the
-//! users. That may be old, so the cluster is asked where it matters (docs/security.md).
+//! Access control state that all connections share: this node's password, and its copy of the ACL
+//! users. The copy may be stale, so it is fetched from the cluster where that matters
+//! (docs/security.md).
 
 use std::cell::{Cell, RefCell};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -23,7 +24,7 @@ pub const PROTECTED: &[u8] =
     serves only clients at 127.0.0.1 and ::1. Set client.password (RAFT_CLIENT_PASSWORD), or \
     client.protected = false (RAFT_CLIENT_PROTECTED=false) if only trusted hosts can reach it\r\n";
 
-/// Says why a node serves no data although its own settings ask for no login.
+/// Explains why a node refuses clients although its own settings require no login.
 pub const PASSWORD_IS_MISSING: &str = "this node has no password, but its cluster requires one. Set \
     client.password (RAFT_CLIENT_PASSWORD), and restart it. To do without, log in with the \
     cluster's secret or at a node that has a password, and run: raft cli acl setuser default nopass";
@@ -31,7 +32,7 @@ pub const PASSWORD_IS_MISSING: &str = "this node has no password, but its cluste
 const PASSWORD_IS_REVOKED: &str = "client.password no longer logs clients in, because ACL SETUSER has \
     removed it from the user default. Replace it with a password of that user, or add it again";
 
-/// Settings that decide who gets in.
+/// Settings for authentication, protected mode and encryption.
 #[derive(Clone, Debug, Default)]
 pub struct Access {
     /// This node's own password.
@@ -47,12 +48,12 @@ pub struct Access {
     pub users: Option<Mirror>,
 }
 
-/// When the cluster is asked for its users before a request is checked.
+/// When the ACL users are fetched from the cluster before a request is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ask {
-    /// As long as a leader is known. Without an answer, this node's knowledge decides.
+    /// Only while a leader is known. If the fetch fails, this node's copy decides.
     IfLed,
-    /// Always. Without an answer, the request is refused.
+    /// Always. If the fetch fails, the request is refused.
     Always,
     /// Like `Always`, unless no leader is known and nothing suggests that the users have changed.
     UnlessAlone,
@@ -60,7 +61,7 @@ pub enum Ask {
     BeforeAdminRequest,
 }
 
-/// This node's knowledge of who gets in.
+/// Authenticates clients against this node's password and its copy of the ACL users.
 pub struct Guard {
     password: Option<PasswordHash>,
     protected: bool,
@@ -108,8 +109,8 @@ impl Guard {
         is_among(self.password.as_slice(), given)
     }
 
-    /// Returns whether the nodes' settings ask for a login: this node's own, or those that all
-    /// members have had.
+    /// Returns whether a node password requires clients to log in: this node's own, or the
+    /// passwords that all members have reported.
     pub fn needs_node_password(&self) -> bool {
         self.has_password() || (!self.is_witness && self.mirror.requires_password())
     }
@@ -143,7 +144,7 @@ impl Guard {
         Some(Trouble { kind, about: None, lasts: 0, text: text.to_owned() })
     }
 
-    /// Appends the error for a request that is not let in.
+    /// Appends the error reply for a request that is denied.
     pub fn put_refusal(&self, refusal: Refusal, out: &mut Vec<u8>) {
         match refusal {
             Refusal::Stranger if self.is_password_missing() => {
@@ -177,12 +178,13 @@ impl Guard {
         (is_right || self.takes_any_password(&users, name)).then_some(id)
     }
 
-    /// Returns whether the cluster has not told its users since this node started.
+    /// Returns whether the users have not been fetched from the cluster since this node started.
     pub fn is_unsure(&self) -> bool {
         self.is_mirrored && !self.was_answered.get()
     }
 
-    /// Returns whether a request must be refused unless the cluster tells its users.
+    /// Returns whether, under this policy, a request must be refused unless the users can be
+    /// fetched.
     pub fn needs_answer(&self, ask: Ask, status: &Status) -> bool {
         match ask {
             Ask::IfLed => false,
@@ -206,7 +208,8 @@ impl Guard {
         }
     }
 
-    /// Takes the outcome of a [`question`](Guard::question). The error says why there is no answer.
+    /// Updates the users from the outcome of a [`users_query`](AccessControl::users_query). The
+    /// error says why the query failed.
     pub fn learn(&self, outcome: Outcome) -> Result<(), Outcome> {
         let Outcome::Done { replies, .. } = outcome else { return Err(outcome) };
         if !replies.first().is_some_and(|answer| self.mirror.learn(answer)) {

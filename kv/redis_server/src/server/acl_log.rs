@@ -1,5 +1,5 @@
-//! Logins and requests that this node has refused, for `ACL LOG` and its own log. Strangers cause
-//! them, so neither may grow with their number.
+//! The logins and requests that this node has denied, for `ACL LOG` and the server log.
+//! Unauthenticated clients can cause them, so neither log may grow with their number.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -11,7 +11,8 @@ use store::reply;
 const MOST: usize = 128;
 /// Maximum size of a name or a key in an entry, in bytes.
 const LONGEST: usize = 256;
-/// Time within which equal refusals are one entry, and between two warnings.
+/// Window within which identical denials are merged into one entry. Also the minimum time between
+/// two warnings.
 const SPAN: Micros = Micros(60_000_000);
 
 /// The fields that describe a refusal, by their names in Redis.
@@ -70,7 +71,8 @@ impl Denials {
         self.entries.truncate(MOST);
     }
 
-    /// Records a failed login. The warning names no user: people type passwords there, too.
+    /// Records a failed login. The warning omits the user name, since people type passwords there
+    /// by mistake.
     pub fn note_login(&mut self, user: &[u8], client: Option<SocketAddr>, now: Time) {
         self.note([b"auth", b"toplevel", b"AUTH", user], client, now);
         self.failed_logins += 1;

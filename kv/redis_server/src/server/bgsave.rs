@@ -1,15 +1,15 @@
-//! A node's snapshots, as `BGSAVE` and `LASTSAVE` see them.
+//! The state of a node's snapshots, as `BGSAVE` and `LASTSAVE` report it.
 
 use std::cell::Cell;
 
 use tokio::sync::Notify;
 
-/// The snapshot that a client has asked for, and the last one.
+/// The state of the current `BGSAVE`, and the time of the last snapshot.
 #[derive(Default)]
 pub struct Saves {
     pub wanted: Notify,
     pub is_running: Cell<bool>,
     pub has_failed: Cell<bool>,
-    /// When the last snapshot was in place, or else the node started, in seconds since 1970.
+    /// When the last snapshot completed, or else when the node started, in Unix seconds.
     pub last: Cell<i64>,
 }

@@ -23,7 +23,7 @@ use super::tracking::Tracking;
 /// Maximum number of bytes of a client's name that are kept after it has gone.
 const MAX_KEPT_NAME: usize = 256;
 
-/// The connections by their ids, each with its task.
+/// The open connections by client ID, each with a handle to abort its task.
 #[derive(Default)]
 pub struct Roster(RefCell<BTreeMap<u64, (Rc<Client>, AbortHandle)>>);
 
@@ -47,28 +47,28 @@ impl Roster {
     }
 }
 
-/// A time in which this node begins no requests of its clients.
+/// A `CLIENT PAUSE`, during which this node starts no client requests.
 #[derive(Clone, Copy)]
 pub struct Pause {
     pub until: Time,
-    /// Whether only writes are held up.
+    /// Whether only writes are paused.
     pub spares_reads: bool,
 }
 
-/// What holds a connection up, besides the hub and the node.
+/// Why a connection is suspended, other than by waiting for the hub or the node.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub enum HeldUp {
     #[default]
     No,
     ByPause,
     ByWait,
-    /// `CLIENT UNBLOCK` has ended its `WAIT`, which is not answered yet.
+    /// `CLIENT UNBLOCK` has ended the connection's `WAIT`, which has no reply yet.
     Unblocked {
         with_error: bool,
     },
 }
 
-/// One connection.
+/// The state of a connection that is visible to other connections, as in `CLIENT LIST`.
 pub struct Client {
     pub id: u64,
     pub login: Rc<Login>,
@@ -99,15 +99,15 @@ pub struct Client {
     pub traffic: RefCell<Traffic>,
 }
 
-/// What a connection has exchanged.
+/// A connection's traffic counters.
 #[derive(Default)]
 pub struct Traffic {
     pub received: u64,
     pub sent: u64,
     commands: u64,
-    /// These three at the last sample.
+    /// The values of `received`, `sent` and `commands` at the last sample.
     sampled: [u64; 3],
-    /// The batches since then, and their time in microseconds.
+    /// Number of batches since the last sample.
     batches: u64,
     waited: u64,
 }
@@ -129,13 +129,14 @@ impl Traffic {
     }
 }
 
-/// A copy of what a connection's task owns.
+/// A copy of state that the connection's task owns, published for `CLIENT LIST` and memory
+/// accounting.
 #[derive(Clone, Copy, Default)]
 pub struct Holding {
     pub database: u8,
     pub is_resp3: bool,
     pub reads_stale: bool,
-    /// Whether a whole request is not answered yet.
+    /// Whether a complete request is still waiting for its reply to be sent.
     pub is_served: bool,
     pub watched_keys: usize,
     /// Number and size of the requests that are queued after `MULTI`.
@@ -143,12 +144,13 @@ pub struct Holding {
     pub unparsed_bytes: usize,
     pub request_bytes: usize,
     pub reply_bytes: usize,
-    /// For its names, subscriptions and prefixes, and the keys that it waits for.
+    /// Memory for the client's names, subscriptions, tracking prefixes, blocking keys and spare
+    /// buffers, in bytes.
     pub kept_bytes: usize,
 }
 
 impl Holding {
-    /// Returns all that it is charged for.
+    /// Returns the total memory charged to the connection, in bytes.
     pub fn bytes(self) -> usize {
         let queued = self.queued.map_or(0, |(_, bytes)| bytes);
         self.unparsed_bytes + self.request_bytes + queued + self.reply_bytes + self.kept_bytes
@@ -191,13 +193,14 @@ impl Client {
         Sender { address: self.address.clone(), name }
     }
 
-    /// Returns whether it is a replica or one of this program's tools, such as a backup.
+    /// Returns whether the client is a Redis replica or one of this program's tools, such as a
+    /// backup.
     pub fn copies_data(&self) -> bool {
         self.is_replica() || self.command.get().strip_prefix("raft.").is_some_and(|it| it != "do")
     }
 
-    /// Returns whether it is a node or a subcommand that may pause between its requests, as a backup
-    /// does while it stores a part.
+    /// Returns whether the client is a node or a subcommand that may pause between requests, as a
+    /// backup does while it stores a chunk.
     pub fn is_own_tool(&self) -> bool {
         let command = self.command.get();
         self.login.stated() == UserId::OPERATOR
@@ -212,7 +215,8 @@ impl Client {
         self.replica.borrow().strong_count() > 0
     }
 
-    /// Returns the size of the changes that wait for it, if it is a replica.
+    /// Returns the size of the changes not yet sent to the client, if it is a Redis replica, in
+    /// bytes.
     pub fn unsent_changes(&self) -> usize {
         self.replica.borrow().upgrade().map_or(0, |it| it.outlet.waiting())
     }

@@ -22,7 +22,8 @@ const MAX_WARNED_HOSTS: usize = 16;
 pub enum Tls {
     Yes,
     No,
-    /// Only by the cluster's secret, as nodes and subcommands do unless they need certificates.
+    /// Encrypted only with the cluster's secret, which nodes and subcommands use unless they need
+    /// certificates.
     Secret,
     /// The client has sent nothing yet, or is in its handshake.
     #[default]
@@ -55,7 +56,7 @@ impl Tls {
 pub struct RefusedHosts(RefCell<BTreeMap<IpAddr, Time>>);
 
 impl RefusedHosts {
-    /// Returns whether this refusal is to be logged.
+    /// Records a refused handshake, and returns whether it should be logged.
     fn note(&self, host: IpAddr, now: Time) -> bool {
         let mut hosts = self.0.borrow_mut();
         hosts.retain(|_, logged| now < *logged + WARNING_PAUSE);

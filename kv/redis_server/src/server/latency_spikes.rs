@@ -1,4 +1,4 @@
-//! The seconds in which a request took long at this node.
+//! The history of latency spikes, for `LATENCY`.
 
 use std::collections::VecDeque;
 
@@ -7,7 +7,7 @@ const MOST_SPIKES: usize = 160;
 /// Times in milliseconds that reached `latency-monitor-threshold`.
 #[derive(Default)]
 pub struct Spikes {
-    /// Seconds since 1970, each with its longest time; oldest first.
+    /// Pairs of a Unix second and the highest latency in it, in milliseconds; oldest first.
     pub latest: VecDeque<(i64, i64)>,
     pub highest: i64,
 }

@@ -1,4 +1,5 @@
-//! What a node tells people of the store's link, so that nobody wonders why requests are refused.
+//! Logs and warns about the state of the store's migration link, so that operators know why
+//! requests are refused.
 
 use std::cell::Cell;
 
@@ -12,16 +13,16 @@ use store::memory_commands::Gauge;
 /// the source is idle.
 const STALLED: u64 = 20;
 
-/// The link at the last look.
+/// The state of the migration link when it was last polled.
 #[derive(Default)]
 pub struct Seen {
-    /// Its phase, and since when it is so.
+    /// The link's phase, and when it entered that phase.
     phase: Cell<Option<(Phase, Time)>>,
     silence: Cell<Option<u64>>,
 }
 
 impl Seen {
-    /// Logs what has changed.
+    /// Updates the state from a gauge, and logs any change.
     pub fn note(&self, Gauge { link, fed_at, .. }: &Gauge, now: Time, wall: WallTime) {
         let silence = fed_at
             .filter(|_| link.phase.has_source())

@@ -1,6 +1,6 @@
 //! The user of a connection, and whether it has the permissions for a request. The store checks its
-//! own commands again. A password that only this node's old knowledge accepts must never reach new
-//! data.
+//! own commands again. A password that only this node's stale copy of the users accepts must never
+//! give access to newer data.
 
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
@@ -19,14 +19,15 @@ pub struct Login {
     pub guard: Rc<Guard>,
     pub client: Option<SocketAddr>,
     who: RefCell<Who>,
-    /// Whether the cluster has told its users since the last request arrived.
+    /// Whether the users have been fetched from the cluster since the last request arrived.
     is_current: Cell<bool>,
 }
 
 #[derive(PartialEq, Eq)]
 enum Who {
     Anonymous,
-    /// A name and a password that were right while the cluster could not be asked.
+    /// A name and a password that this node's copy of the users accepted while the cluster could
+    /// not be asked.
     Unconfirmed(Vec<u8>, PasswordHash),
     User(UserId),
 }
@@ -36,7 +37,7 @@ impl Login {
         Login { guard, client, who: RefCell::new(Who::Anonymous), is_current: Cell::new(false) }
     }
 
-    /// Logs in, and returns whether the password is right. If not, the client stays who it was.
+    /// Logs in, and returns whether the password is correct. If not, the client keeps its identity.
     pub fn log_in(&self, name: &[u8], password: &[u8]) -> bool {
         let given = access::hash(password);
         self.who.replace(match self.guard.verify(name, &given) {
@@ -56,14 +57,16 @@ impl Login {
         self.who.replace(Who::Anonymous);
     }
 
-    /// Keeps a client in that was let in without a password, even if it sets one now.
+    /// Logs an anonymous client in as `default`, so that it keeps its access even if it now sets a
+    /// password.
     pub fn stay(&self) {
         if self.is_anonymous() {
             self.who.replace(Who::User(UserId::DEFAULT));
         }
     }
 
-    /// Records whether the cluster has told its users for the next request.
+    /// Records whether the users were fetched for the next request. If so, confirms a login that
+    /// was unconfirmed and is still valid.
     pub fn set_current(&self, is_current: bool) {
         self.is_current.set(is_current);
         if is_current
@@ -136,7 +139,7 @@ impl Login {
         }
     }
 
-    /// Returns the user that requests state.
+    /// Returns the user ID that the client's requests carry to the store.
     pub fn stated(&self) -> UserId {
         self.user().unwrap_or_default()
     }
@@ -145,7 +148,7 @@ impl Login {
         Some(self.guard.mirror.users().get(self.user()?)?.name.clone())
     }
 
-    /// Checks what a request attempts, by what this node knows.
+    /// Checks the permissions that a request needs against this node's copy of the users.
     pub fn check<'a, A>(&self, attempts: impl FnOnce() -> A) -> Result<(), Refusal<'a>>
     where
         A: Iterator<Item = Claim<'a>>,
@@ -172,8 +175,8 @@ impl Login {
         self.guard.denials.borrow_mut().note(fields, self.client, now);
     }
 
-    /// Returns whether the cluster is asked before a request is refused, which newer users may
-    /// allow.
+    /// Returns whether and how the users are fetched before a request is denied, since newer rules
+    /// may allow it.
     pub fn ask_before_refusal(&self) -> Option<Ask> {
         (!self.is_anonymous() || !self.guard.has_password()).then_some(Ask::IfLed)
     }

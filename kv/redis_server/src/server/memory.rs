@@ -1,4 +1,4 @@
-//! What a node knows of the cluster's memory limit, and what it tells people of it.
+//! A node's view of the cluster's memory limit, and its warnings about it.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -18,20 +18,20 @@ use super::RedisServer;
 use super::memory_pressure::Pressure;
 use super::replicas::MOST_REPLICAS;
 
-/// The percentage of the limit from which on a node warns, and that below which it stops.
+/// A node warns when the data exceeds this percentage of the limit.
 const WARNS_FROM: u64 = 80;
 const CALM_BELOW: u64 = 75;
 
-/// The buffers of all clients get this part of a node's memory, but at least so many bytes.
+/// The buffers of all clients together may use a node's memory divided by this.
 const PART_FOR_CLIENTS: u64 = 8;
 const LEAST_FOR_CLIENTS: u64 = 32 << 20;
-/// Under pressure they get this part of that.
+/// Under memory pressure, the budget for clients is further divided by this.
 const PART_UNDER_PRESSURE: u64 = 8;
 
-/// A node's memory, and how full its store was at the last look.
+/// This node's memory size, and its store's memory usage when it was last polled.
 #[derive(Default)]
 pub struct Memory {
-    /// `None` if nobody has told the server.
+    /// This node's memory size and configured limit; `None` if the server was not given them.
     pub host: Cell<Option<VoterReport>>,
     /// The data may date from a level that had no memory limit.
     pub predates_limits: Cell<bool>,
@@ -41,12 +41,13 @@ pub struct Memory {
     seen: RefCell<Gauge>,
     /// Since when the store is nearly full.
     tight_since: RefCell<Option<Time>>,
-    /// Since when this node is too small for the data, and the limit that it allows.
+    /// Since when this node has had too little memory for the data, and the limit that its memory
+    /// allows.
     shortfall: Cell<Option<(Time, u64)>>,
 }
 
 impl Memory {
-    /// Returns how many bytes all clients may take.
+    /// Returns the memory budget of all clients together, in bytes.
     pub fn for_clients(&self) -> usize {
         let bytes = self.host.get().map_or(u64::MAX, |host| host.memory) / PART_FOR_CLIENTS;
         let parts = if self.pressure.is_on() { PART_UNDER_PRESSURE } else { 1 };
@@ -69,7 +70,8 @@ impl Memory {
         capacity.smallest().map_or(0, |(_, host)| (host.safe_limit() / 10 * 9).min(*used))
     }
 
-    /// Makes the reads of a batch count for nothing in eviction, except those of `TOUCH`.
+    /// Keeps a batch's reads, except `TOUCH`, from affecting the eviction order, for `CLIENT
+    /// NO-TOUCH`.
     pub fn leave_untouched(&self, batch: &mut Batch) {
         if !self.seen.borrow().capacity.policy().follows_reads() {
             return;
@@ -84,7 +86,7 @@ impl Memory {
         }
     }
 
-    /// Notes how full the store is, and logs what has changed.
+    /// Stores a new gauge, and logs changes of the limit and of the warning.
     pub fn note(&self, gauge: Gauge, now: Time) {
         let terms = |capacity: &Capacity| (capacity.limit(), capacity.policy());
         if terms(&gauge.capacity) != terms(&self.seen.borrow().capacity) {
@@ -153,7 +155,7 @@ impl Memory {
         Some(Trouble { kind: "small-node", about: None, lasts: (now - since).0, text })
     }
 
-    /// Returns the rows for `raft status`, if the clients' buffers hold so many bytes.
+    /// Returns the rows for `raft status`, given the bytes that the clients' buffers currently use.
     pub fn limits(&self, of_clients: usize) -> [Limit; 2] {
         let Gauge { used, capacity, .. } = &*self.seen.borrow();
         let row = |name: &str, used, limit, key: &str, then: &str| Limit {
@@ -196,17 +198,17 @@ fn announce(capacity: &Capacity) {
 }
 
 impl RedisServer {
-    /// Tells it that the memory may have changed.
+    /// Updates this node's memory size.
     pub fn set_host_memory(&self, memory: u64) {
         self.memory.host.update(|host| host.map(|host| VoterReport { memory, ..host }));
     }
 
-    /// Returns `used_memory` at the last look.
+    /// Returns `used_memory` as it was last polled.
     pub fn used_memory(&self) -> u64 {
         self.memory.gauge().used
     }
 
-    /// Returns whether the process is near the end of its memory.
+    /// Returns whether the process is close to running out of memory.
     pub fn is_short_of_memory(&self) -> bool {
         self.memory.pressure.is_on()
     }

@@ -1,5 +1,5 @@
-//! The backstop on the memory that the process really uses. Must never decide what an entry does:
-//! the store learns of pressure only through the log.
+//! A backstop on the process's resident memory. Must never decide the effect of a log entry: the
+//! store learns of memory pressure only through the log.
 
 use std::cell::Cell;
 
@@ -9,20 +9,20 @@ use servers::group::api::Trouble;
 use states::Time;
 use tokio::sync::Notify;
 
-/// The percentage of a node's memory at which pressure begins, and that below which it ends. A
-/// snapshot may take the process to seven eighths by itself.
+/// Memory pressure begins above this percentage of a node's memory. A snapshot alone may take the
+/// process to seven eighths.
 const BEGINS: u64 = 88;
 const ENDS: u64 = 82;
 
-/// Number of further clients that get in under pressure, so that somebody can delete data.
+/// Number of additional clients that are admitted under pressure, so that someone can delete data.
 const FURTHER_CLIENTS: usize = 64;
 
-/// One look at the process.
+/// A sample of the process's memory usage.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Measured {
-    /// The bytes that it uses.
+    /// The resident memory, in bytes.
     pub resident: u64,
-    /// The bytes that it may use.
+    /// The memory limit of the process, in bytes.
     pub allowed: u64,
 }
 
@@ -40,11 +40,11 @@ impl Measured {
 #[derive(Default)]
 pub struct Pressure {
     last: Cell<Measured>,
-    /// Since when it lasts, and how many clients may be connected meanwhile.
+    /// While under pressure: when it began, and how many clients may be connected.
     onset: Cell<Option<(Time, usize)>>,
     /// The log says that some voter is under pressure.
     pub is_logged: Cell<bool>,
-    /// Wakes the task that tells the log.
+    /// Wakes the task that reports memory pressure through the log.
     pub changed: Notify,
 }
 

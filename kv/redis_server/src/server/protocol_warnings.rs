@@ -1,20 +1,20 @@
-//! The log of connections that spoke another protocol.
+//! Rate-limited warnings about connections that spoke a protocol other than RESP.
 
 use std::cell::Cell;
 use std::net::SocketAddr;
 
 use states::{Micros, Time};
 
-/// Maximum number of connections that are logged in each [`SPAN`]. The others are counted.
+/// Maximum number of connections that are logged in each [`WINDOW`]. The others are counted.
 const LOGGED: u64 = 10;
 const SPAN: Micros = Micros(60_000_000);
 
-/// Logs closed connections that spoke another protocol, but no more than people can read.
+/// Logs connections that were closed for speaking another protocol, at a limited rate.
 #[derive(Debug, Default)]
 pub struct Strangers {
-    /// Start of the present span.
+    /// Start of the current window.
     since: Cell<Option<Time>>,
-    /// Number of such connections in the present span.
+    /// Number of such connections in the current window.
     met: Cell<u64>,
 }
 

@@ -1,5 +1,5 @@
-//! The servers of Redis that replicate this node. They are no members: no majority and no `WAIT`
-//! counts them, and clients are never sent to them.
+//! The Redis servers that replicate this node. They are not cluster members: they count towards no
+//! majority and no `WAIT`, and clients are never sent to them.
 
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
@@ -8,33 +8,34 @@ use std::sync::Arc;
 use states::Time;
 use store::export::{CloseReason, Outlet};
 
-/// Maximum number of replicas and copies at one node. Each holds data that has changed meanwhile.
+/// Maximum number of replicas and full copies at one node. Each pins the data that has changed
+/// since it began.
 pub const MOST_REPLICAS: usize = 4;
 
-/// How far a replica is.
+/// The progress of a replica's synchronization.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum ReplicaStage {
     Copying,
-    /// It was sent the copy, and has not acknowledged that.
+    /// The replica was sent the full copy, and has not acknowledged it yet.
     Loading,
     Online,
 }
 
-/// One link. Its outlet closes when this is dropped.
+/// The replication link to one Redis replica. Its outlet closes when this is dropped.
 pub struct Replica {
     pub outlet: Arc<Outlet>,
-    /// Differs for each link, since none can be resumed.
+    /// The replication ID. It differs for each link, since no link can be resumed.
     pub id: String,
-    /// Where the replica takes its clients, as it says.
+    /// The address at which the replica says that it accepts clients.
     pub address: (String, u16),
     pub stage: Cell<ReplicaStage>,
     pub acknowledged: Cell<u64>,
-    /// When it acknowledged last, or else when the link began.
+    /// When the replica last sent an acknowledgement, or else when the link began.
     pub heard: Cell<Time>,
 }
 
 impl Replica {
-    /// Returns its fields in `INFO`.
+    /// Returns the replica's fields for `INFO`.
     pub fn line(&self, now: Time) -> String {
         let Replica { id, address: (ip, port), outlet, .. } = self;
         let state = ["copying", "loading", "online"][self.stage.get() as usize];
@@ -54,7 +55,7 @@ impl Drop for Replica {
     }
 }
 
-/// All links of a node.
+/// All replication links of a node.
 #[derive(Default)]
 pub struct Replicas {
     links: RefCell<Vec<Weak<Replica>>>,
@@ -74,7 +75,8 @@ impl Replicas {
         links.push(Rc::downgrade(replica));
     }
 
-    /// Notes why a link ends, and logs that unless it is known: a replica tries again each second.
+    /// Records why a link ends. Logs the reason only if it is new, since a replica retries every
+    /// second.
     pub fn note_problem(&self, address: &str, why: &str) {
         if self.problem.replace(why.to_owned()) != why {
             log::warn!("cannot replicate to the replica at {address}: {why}");

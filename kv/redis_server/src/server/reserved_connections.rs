@@ -1,5 +1,5 @@
-//! The connections beyond `max_clients`, through which members and operators still reach a full
-//! node. Without a secret, only its requests tell these from an application.
+//! The connections beyond `max_clients`, through which members and operators can still reach a full
+//! node. Without a secret, only their requests distinguish them from an application's.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -18,7 +18,7 @@ pub const LIFETIME: Duration = Duration::from_secs(10);
 #[derive(Default)]
 pub struct Reserve(Rc<Cell<usize>>);
 
-/// One reserved connection. Free again when dropped.
+/// One reserved connection. Released when dropped.
 pub struct Reserved(Rc<Cell<usize>>);
 
 impl Reserve {

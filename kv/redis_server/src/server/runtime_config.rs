@@ -10,7 +10,7 @@ use log::LevelFilter;
 use store::export::Target;
 use store::reply::parse_decimal;
 
-/// The place of a parameter in [`ROWS`].
+/// A runtime parameter, identified by its index in [`DEFINITIONS`].
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Parameter(usize);
 
@@ -18,17 +18,17 @@ pub const SLOWLOG_THRESHOLD: Parameter = Parameter(0);
 pub const SLOWLOG_LENGTH: Parameter = Parameter(1);
 pub const LATENCY_THRESHOLD: Parameter = Parameter(2);
 pub const TIMEOUT: Parameter = Parameter(3);
-/// A place in [`LOG_LEVELS`].
+/// The value is an index into [`LOG_LEVELS`].
 pub const LOG_LEVEL: Parameter = Parameter(4);
 pub const MAX_CLIENTS: Parameter = Parameter(5);
-/// A place in [`Target::ALL`].
+/// The value is an index into [`Target::ALL`].
 pub const REPLICA_TARGET: Parameter = Parameter(6);
 pub const REPLICA_DROPS: Parameter = Parameter(7);
 
 /// Number of parameters, from the first on, that are set for the whole cluster.
 const SHARED: usize = 6;
 
-/// The names in Redis, and then the others that `log.level` takes.
+/// The names of log levels in Redis, followed by the others that `log.level` accepts.
 pub const LOG_LEVELS: [(&str, LevelFilter); 10] = [
     ("notice", LevelFilter::Info),
     ("verbose", LevelFilter::Info),
@@ -44,7 +44,7 @@ pub const LOG_LEVELS: [(&str, LevelFilter); 10] = [
 
 enum Takes {
     Integer(RangeInclusive<i64>),
-    /// A number of this unit, or a duration with its own.
+    /// A number in this unit, or a duration with an explicit unit.
     Time(Duration, RangeInclusive<i64>),
     Size,
     Server,
@@ -58,7 +58,7 @@ const COUNT: Takes = Integer(0..=i64::MAX);
 const NO_AND_YES: [&str; 2] = ["no", "yes"];
 const INT: i64 = i32::MAX as i64;
 
-/// Names, default and values of each parameter.
+/// The names, the default and the value type of each parameter.
 const ROWS: &[(&[&str], i64, Takes)] = &[
     (&["slowlog-log-slower-than"], 10_000, Time(Duration::from_micros(1), -1..=i64::MAX)),
     (&["slowlog-max-len"], 128, COUNT),
@@ -144,7 +144,7 @@ impl Parameter {
     }
 }
 
-/// The values in force.
+/// The current values of the runtime parameters.
 pub struct Adjustable([Cell<i64>; ROWS.len()]);
 
 impl Default for Adjustable {

@@ -1,4 +1,4 @@
-//! The node's hub, as its connections and its task share it.
+//! The node's hub, shared between the connections and the task that drives it.
 
 use std::cell::RefCell;
 
@@ -15,9 +15,9 @@ pub struct Listeners {
     pub events: Events,
     /// Wakes the hub's task.
     pub work: Notify,
-    /// Wakes those who wait for the outcome of any errand.
+    /// Notified whenever one of the hub's requests to the node completes.
     pub progress: Notify,
-    /// Wakes those who wait at a barrier.
+    /// Notified after each step of the hub, for batches that wait at a barrier.
     pub stepped: Notify,
 }
 
@@ -42,7 +42,7 @@ impl Listeners {
         hub.is_astir()
     }
 
-    /// Does something with the hub that gives its task work.
+    /// Calls `act` on the hub, and wakes the hub's task to handle the resulting work.
     pub fn tell<T>(&self, act: impl FnOnce(&mut Hub) -> T) -> T {
         self.work.notify_one();
         act(&mut self.hub.borrow_mut())

@@ -16,7 +16,8 @@ pub struct Process {
     pub log_level: LevelFilter,
     /// Changes the level of the process's logger.
     pub set_log_level: fn(LevelFilter),
-    /// Returns for how many of these clients the process can get file descriptors.
+    /// Returns how many of the requested number of clients the process can get file descriptors
+    /// for.
     pub fit_clients: fn(u64) -> u64,
 }
 
@@ -75,8 +76,7 @@ impl RedisServer {
         }
     }
 
-    /// Returns the shared parameters for which the configuration states something else than the
-    /// default.
+    /// Returns the shared parameters whose configured value differs from the default.
     pub(crate) fn configured_parameters(&self) -> Values {
         let stated = Parameter::shared().filter(|it| self.configured(*it) != it.default_value());
         stated.map(|it| (it.name().to_owned(), it.text(self.configured(it)))).collect()
@@ -99,8 +99,8 @@ impl RedisServer {
         }
     }
 
-    /// Puts into effect what has changed in the cluster's parameters. Ignores them if they are older
-    /// than those seen before, as the node's own store may be.
+    /// Applies changes in the cluster's parameters. Ignores a version older than the last one seen,
+    /// which this node's own store may return.
     pub(crate) fn adopt(&self, new: &Parameters) {
         if new.version <= self.shared.adopted.borrow().version {
             return;

@@ -9,11 +9,11 @@ use std::time::{Duration, Instant};
 use console::text::quoted;
 use store::events::command_timer::Timed;
 
-/// Maximum number of commands that this node is expected to apply, and for how long.
+/// Maximum number of acknowledged commands whose sender is remembered until this node applies them.
 const MAX_EXPECTED: usize = 1024;
 const EXPECTED_FOR: Duration = Duration::from_secs(5);
-/// A command with fewer steps has more likely waited for a processor than worked, unless it took
-/// this many microseconds.
+/// Minimum number of steps for a command to count as heavy. With fewer, it has more likely waited
+/// for a CPU than worked.
 const HEAVY_STEPS: usize = 100_000;
 const SURELY_HEAVY: u64 = 500_000;
 
@@ -40,7 +40,8 @@ pub struct Entry {
     pub sender: OnceCell<Sender>,
 }
 
-/// The commands that have held the node up by their work, whether they were logged or not.
+/// The commands that have kept the node busy with real work, whether or not they entered the slow
+/// log.
 #[derive(Clone, Default)]
 pub struct Heavy {
     pub slowest: Option<Rc<Entry>>,
@@ -51,7 +52,7 @@ pub struct Heavy {
 pub struct SlowLog {
     /// Newest first.
     pub entries: VecDeque<Rc<Entry>>,
-    /// Those of the present second.
+    /// The heavy commands of the current second.
     pub heavy: Heavy,
     /// The fingerprints of commands that the leader has answered, newest first.
     expected: VecDeque<(u64, Instant, Sender)>,
@@ -59,7 +60,8 @@ pub struct SlowLog {
 }
 
 impl SlowLog {
-    /// Notes a command. If there is a `capacity`, it is logged, and that many entries are kept.
+    /// Records a command. If `capacity` is given, the command enters the slow log, which is
+    /// truncated to that length.
     pub fn add(
         &mut self,
         command: Timed,

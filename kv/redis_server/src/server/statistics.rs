@@ -31,20 +31,20 @@ pub struct Statistics {
     pub rates: [u64; 3],
     sampled: Option<(Time, [u64; 3])>,
     commands: Vec<(&'static str, Calls)>,
-    /// Places in `commands` by the address and length of the name, which compare faster than its
-    /// letters.
+    /// Indexes into `commands`, keyed by the address and length of the name, which are faster to
+    /// compare than its text.
     places: BTreeMap<(usize, usize), usize>,
-    /// The place of the last command, which is often the next one's.
+    /// The index of the last command counted, which is often also the next one.
     last: usize,
 }
 
-/// The requests of one command.
+/// The statistics of one command.
 #[derive(Default)]
 pub struct Calls {
     pub count: u64,
-    /// Those of `count` that were answered with an error.
+    /// Number of the requests in `count` that got an error reply.
     pub failed: u64,
-    /// Further ones that were malformed or forbidden.
+    /// Number of requests that were malformed or denied. These are not included in `count`.
     pub rejected: u64,
     /// The times from arrival to reply.
     pub times: Histogram,
@@ -123,7 +123,7 @@ impl Statistics {
 
     /// Returns the commands that were used.
     pub fn commands(&self) -> BTreeMap<&'static str, Calls> {
-        // A name may have several addresses.
+        // The same name may be stored at several addresses, so merge by text.
         let mut by_name = BTreeMap::<_, Calls>::new();
         for (name, calls) in &self.commands {
             by_name.entry(*name).or_default().add(calls);

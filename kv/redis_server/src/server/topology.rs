@@ -1,4 +1,5 @@
-//! The members as Redis clients are told of them, by `ROLE`, `INFO`, `CLUSTER` and Sentinel alike.
+//! The cluster's members as they are presented to Redis clients by `ROLE`, `INFO`, `CLUSTER` and
+//! Sentinel.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -16,32 +17,33 @@ use super::settings::Member;
 /// A host and a port. An IPv6 address has no brackets.
 pub type Endpoint = (String, u16);
 
-/// One member.
+/// One member of the cluster, as clients see it.
 #[derive(Clone, Debug)]
 pub struct TopologyMember {
     pub id: NodeId,
-    /// Its address for clients.
+    /// The member's address for clients.
     pub address: Endpoint,
-    /// Its port for other nodes.
+    /// The member's port for other nodes.
     pub peer_port: u16,
-    /// Where it answers as a sentinel, if it does and that is known.
+    /// The member's Sentinel endpoint, if it has one and that is known.
     pub sentinel: Option<Endpoint>,
-    /// Whether that is not known yet.
+    /// Whether the member has yet to report its Sentinel endpoint.
     pub has_to_tell: bool,
     pub votes: bool,
     pub kind: NodeKind,
     pub is_down: bool,
-    /// Time since it was last heard; zero if it never was.
+    /// Time since the member was last heard from; zero if it never was.
     pub silence: Duration,
-    /// How far its log reaches. Only a leader knows that of others; the rest give their commit index.
+    /// The last index of the member's log. Only a leader knows it for other members; any other node
+    /// reports its own commit index for them.
     pub offset: LogIndex,
 }
 
-/// All members whose addresses are known, at one moment. Only a standby tells of standbys.
+/// A snapshot of all members whose addresses are known. Standbys are included only on a standby.
 #[derive(Clone, Debug)]
 pub struct Topology {
     pub hosts: Vec<TopologyMember>,
-    /// This node, which may be no member.
+    /// This node, which may not be a member.
     pub own: NodeId,
     own_kind: NodeKind,
     leader: Option<NodeId>,
@@ -97,7 +99,8 @@ impl RedisServer {
 }
 
 impl Topology {
-    /// `is_silent` stands in for members that `presence` lacks.
+    /// Builds the topology. `is_silent` decides whether a member is down if `presence` has no entry
+    /// for it.
     pub fn new(
         status: &Status,
         mode: ClientMode,
@@ -107,7 +110,8 @@ impl Topology {
     ) -> Topology {
         let is_down = |id| presence.get(&id).map_or_else(|| is_silent(id), |seen| seen.is_down);
         let told = |id| presence.get(&id).and_then(|seen| seen.sentinel.as_deref());
-        // Of a node that has not told it, the usual port is assumed only if this one has it, too.
+        // For a node that has not reported its Sentinel port, assume the default only if this node
+        // uses the default too.
         let assumed = Some("").filter(|_| told(status.id).is_none_or(str::is_empty));
         let kind_of = |id| presence.get(&id).map_or(NodeKind::Data, |seen| seen.kind);
         let own_kind = kind_of(status.id);
@@ -150,7 +154,7 @@ impl Topology {
         }
     }
 
-    /// Returns the topology with another host for this node, if there is one.
+    /// Replaces this node's host in the topology, if `host` is given.
     pub fn with_own_host(mut self, host: Option<String>) -> Topology {
         if let Some((own, host)) = self.hosts.iter_mut().find(|it| it.id == self.own).zip(host) {
             own.address.0 = host;
@@ -167,24 +171,24 @@ impl Topology {
         self.host(self.leader?)
     }
 
-    /// Returns the leader to which clients are sent. A node sees that its leader has ended some
-    /// milliseconds before it gives it up.
+    /// Returns the leader to which clients are sent, unless it is down. A node notices that its
+    /// leader has failed some milliseconds before it stops following it.
     pub fn master(&self) -> Option<&TopologyMember> {
         self.leader().filter(|leader| !leader.is_down)
     }
 
-    /// Returns the members that call themselves replicas. Clients check that.
+    /// Returns the members that report the role of replica, which clients verify.
     pub fn replicas(&self) -> impl Iterator<Item = &TopologyMember> + Clone {
         self.data_nodes(self.master().map(|master| master.id))
             .filter(|_| self.mode != ClientMode::Master)
     }
 
-    /// Returns the members to which clients may be sent, but one.
+    /// Returns the members to which clients may be sent, except `but`.
     pub fn data_nodes(&self, but: Option<NodeId>) -> impl Iterator<Item = &TopologyMember> + Clone {
         self.others(but).filter(|host| host.kind.accepts_redirects_from(self.own_kind))
     }
 
-    /// Returns all members but one.
+    /// Returns all members except `but`.
     pub fn others(&self, but: Option<NodeId>) -> impl Iterator<Item = &TopologyMember> + Clone {
         self.hosts.iter().filter(move |host| Some(host.id) != but)
     }

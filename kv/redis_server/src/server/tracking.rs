@@ -1,20 +1,20 @@
-//! What a connection has chosen with `CLIENT TRACKING` and `CLIENT CACHING`.
+//! A connection's `CLIENT TRACKING` and `CLIENT CACHING` settings.
 
 use hub::Interest;
 
-/// The reads whose keys are tracked.
+/// Which of a client's reads are tracked.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub enum Choice {
     #[default]
     All,
-    /// Those behind `CLIENT CACHING YES`.
+    /// Only reads that follow `CLIENT CACHING YES`.
     OptIn,
-    /// All but those behind `CLIENT CACHING NO`.
+    /// All reads except those that follow `CLIENT CACHING NO`.
     OptOut,
 }
 
 impl Choice {
-    /// Returns whether `CLIENT CACHING` takes this word.
+    /// Returns whether `CLIENT CACHING` accepts this argument in this mode.
     pub fn takes(self, word: &[u8]) -> bool {
         match self {
             Choice::All => false,
@@ -30,14 +30,14 @@ pub struct Tracking {
     pub choice: Choice,
     /// The size of the prefixes, as it counts towards their limit.
     pub prefix_bytes: usize,
-    /// Whether `CLIENT CACHING` has made the next command an exception.
+    /// Whether `CLIENT CACHING` overrides the default for the next command.
     pub is_excepted: bool,
     /// The reads of the batch in flight have seen all changes up to this revision.
     pub read_at: u64,
 }
 
 impl Tracking {
-    /// Returns the bytes that it takes here and in the hub.
+    /// Returns the memory that the prefixes use here and in the hub, in bytes.
     pub fn memory(&self) -> usize {
         3 * self.prefix_bytes
     }

@@ -22,12 +22,13 @@ use crate::route_target::Slot;
 
 /// Size from which a request can be slow although its command is quick, in bytes.
 pub const LARGE: usize = 64 << 10;
-/// Commands of this many microseconds are noted even if the slow log does not want them.
+/// Commands that take at least this many microseconds are timed even if the slow log's threshold is
+/// higher.
 const ALWAYS_NOTED: u64 = 10_000;
-/// Number of bytes that weigh as much as a command.
+/// Number of bytes of traffic that count as much as one command when clients are ranked.
 const BYTES_PER_COMMAND: u64 = 256;
 
-/// One second.
+/// The traffic of one second.
 #[derive(Default)]
 pub struct Sample {
     pub ended: Time,
@@ -44,11 +45,11 @@ pub struct Sample {
 #[derive(Default)]
 pub struct Large {
     pub values: LargeValues,
-    /// The first key of the largest.
+    /// The first key of the request with the largest size or reply.
     pub key: Option<Box<[u8]>>,
 }
 
-/// Newest first.
+/// The traffic samples of the last seconds, newest first.
 pub type Samples = VecDeque<Sample>;
 
 impl RedisServer {
@@ -57,12 +58,14 @@ impl RedisServer {
         self.client_latency.take()
     }
 
-    /// Lets requests that are read after this time count as having waited since then.
+    /// Sets when the thread should next poll its sockets. Requests that are read later count as
+    /// having waited since then.
     pub fn expect_poll_by(&self, due: Time) {
         self.poll_due.set(due);
     }
 
-    /// Notes a request that is [`LARGE`], or whose reply of `sent` bytes is.
+    /// Records a request that reaches [`LARGE_VALUE_BYTES`], or whose reply of `sent` bytes does.
+    /// `name` is the executed command, and `is_for_store` says whether the store executes it.
     #[cold]
     pub(crate) fn note_large(&self, client: &Client, slot: Slot, request: &[u8], sent: usize) {
         if client.copies_data() {
@@ -120,7 +123,8 @@ impl RedisServer {
         self.adjustable.get(SLOWLOG_LENGTH) as usize
     }
 
-    /// Ends a second. The first call makes the store begin to measure.
+    /// Completes the traffic sample of the second that has just ended. The first call makes the
+    /// store start measuring.
     pub(crate) fn sample_traffic(&self, ended: Time) {
         let mut samples = self.traffic.borrow_mut();
         let span = ended - samples.front().map_or(self.started, |last| last.ended);

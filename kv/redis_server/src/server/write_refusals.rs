@@ -5,7 +5,7 @@ use admin::protocol::health::Obstacle;
 use super::RedisServer;
 
 impl RedisServer {
-    /// Returns why the store refuses writes, as of the last look at it.
+    /// Returns why the store refuses writes, according to the last polled gauge.
     pub fn obstacle(&self) -> Option<Obstacle> {
         let gauge = self.memory.gauge();
         if gauge.link.phase.is_open() {

@@ -8,11 +8,11 @@ use super::{Held, Pipeline};
 use crate::connection::request_kinds::Kind;
 use crate::route_target::Slot;
 
-/// Why a request of a batch has had no effect, and must be submitted again.
+/// Why a request in a batch has had no effect, and must be submitted again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Postponed {
     Deferred(Deferral),
-    /// It is a blocking command that has found nothing.
+    /// The request is a blocking command that found nothing.
     MustWait,
 }
 
@@ -36,7 +36,8 @@ impl Pipeline {
         }
         let (place, reason) = self.first_postponed(replies)?;
         if reason == Postponed::MustWait {
-            // Trying the others again after each wait could send them a thousand times.
+            // Give each remaining blocking command its own batch. Otherwise the rest of the
+            // pipeline would be resent after each wait, up to a thousand times.
             self.held[place..].iter_mut().for_each(Held::isolate_wait);
         }
         match (place, reason) {
@@ -47,7 +48,8 @@ impl Pipeline {
         (place == 0).then_some(reason)
     }
 
-    /// Returns the place of the first postponed request, unless a later write has been applied.
+    /// Returns the index of the first postponed request and the reason, unless a later write has
+    /// been applied.
     fn first_postponed(&self, replies: &[Bytes]) -> Option<(usize, Postponed)> {
         let asked = self.held[..self.batch].iter().enumerate().filter(|(_, it)| it.kind.is_some());
         let mut results =
@@ -65,8 +67,9 @@ impl Held {
         self.kind != Some(Kind::Read)
     }
 
-    /// A session remembers a deferral as the command's outcome, and the hub repeats its own
-    /// requests, so for those every reply is final.
+    /// Returns why this request must be submitted again, given its reply. Replies to session
+    /// commands and hub requests are always final: a session records a deferral as the command's
+    /// outcome, and the hub retries its own requests.
     fn postponed(&self, reply: &[u8]) -> Option<Postponed> {
         self.kind.filter(|kind| matches!(kind, Kind::Plain | Kind::Read))?;
         if self.may_wait && blocking_queries::is_nil(reply) {

@@ -1,4 +1,4 @@
-//! Makes a batch longer or shorter for the sake of the hub.
+//! Extends or shortens a batch, as subscriptions and blocked clients require.
 
 use messages::Level;
 use states::Time;
@@ -13,7 +13,7 @@ use crate::route_target::{Slot, classify};
 
 /// A command for the store, which may be a part of a transaction or of `RAFT.DO`.
 pub struct Stored<'a> {
-    /// The place of its request in the batch.
+    /// The index of the command's request in the batch.
     pub place: usize,
     pub row: &'static Row,
     database: u8,
@@ -21,7 +21,7 @@ pub struct Stored<'a> {
 }
 
 impl<'a> Stored<'a> {
-    /// Iterates over the keys that it names.
+    /// Iterates over the keys that the command names.
     pub fn keys(&self) -> impl Iterator<Item = Key> + use<'a> {
         let (found, database) = (rows::resolve(self.request.clone(), Level::NEWEST), self.database);
         let names = found.into_iter().flat_map(|(row, arguments)| row.keys.named(arguments));
@@ -56,18 +56,19 @@ impl Pipeline {
         self.batch > 0 && self.held[..self.batch].iter().all(is_own) && self.needs().is_empty()
     }
 
-    /// Leaves the requests from this place on to the next batch.
+    /// Ends the batch before the request at `index`, which then begins the next batch.
     pub fn cut(&mut self, place: usize) {
         self.batch = place;
     }
 
-    /// Returns when a change of subscriptions arrived that is the batch, or comes right after it.
+    /// Returns the arrival time of a subscription change that is in the batch or directly follows
+    /// it.
     #[inline]
     pub fn next_subscription(&self) -> Option<Time> {
         self.held.last().filter(|held| held.slot.changes_subscriptions()).map(|held| held.at)
     }
 
-    /// Returns whether the request after those that are held, which must be complete, changes
+    /// Returns whether the request after the pending ones, which must be complete, changes
     /// subscriptions.
     pub fn is_subscription_parked(&self) -> bool {
         classify(&self.bytes[self.held_sizes().0..]).changes_subscriptions()
@@ -83,8 +84,9 @@ impl Pipeline {
             && self.for_the_hub().is_some_and(|(.., request)| request.len() > 1)
     }
 
-    /// Reads on, and adds the next request to such a batch if it is the same command. Whether any
-    /// other is allowed depends on the batch's outcome.
+    /// Parses the next request, and adds it to a batch of subscription changes if it is the same
+    /// command. Any other request is parked, since whether it is allowed depends on the batch's
+    /// outcome.
     pub fn read_subscription(&mut self, input: &mut &[u8], at: Time) {
         match self.parser.read(input, &mut self.bytes) {
             Ok(Progress::Request) => {

@@ -1,5 +1,6 @@
-//! The requests of a batch that may have to wait: blocking commands and `WAIT`. Until one finds that
-//! it must, it shares its batch like any other request. No later write may overtake it.
+//! Handles the requests in a batch that may block: blocking commands and `WAIT`. Such a request
+//! shares its batch like any other until it turns out that it must block. No later write may
+//! overtake it.
 
 use messages::Operation;
 use store::arguments::Arguments;
@@ -10,7 +11,7 @@ use super::{Held, Pipeline};
 use crate::connection::request_kinds::{Holds, Kind};
 use crate::route_target::{Slot, classify};
 
-/// Returns whether a request may be admitted before the wait in front of it has ended. That can take
+/// Returns whether a request may be admitted while an earlier one is still blocked. That can last
 /// hours, and only the store checks a user's permissions again when it executes a command.
 pub(super) fn may_follow_a_wait(request: &[u8]) -> bool {
     match classify(request) {
@@ -27,7 +28,8 @@ pub(super) fn classify_blocking(request: &[u8]) -> (bool, bool) {
     let Some(wait) = Wait::within(1, Scope::default(), request.clone()) else {
         return (false, false);
     };
-    // The feed never replies with nil, and `$` must become an id before other clients add entries.
+    // The change feed never replies with nil, and `$` must be resolved to an ID before other
+    // clients add entries.
     let is_for_hub = wait.is_for_feed() || (!wait.writes() && request.any(|word| word == b"$"));
     (is_for_hub, !is_for_hub)
 }
@@ -38,7 +40,7 @@ impl Held {
         self.may_wait && self.kind == Some(Kind::Plain)
     }
 
-    /// Makes the request wait in a batch of its own, if it is one that may wait.
+    /// If the request may block, gives it a batch of its own.
     pub(super) fn isolate_wait(&mut self) {
         if std::mem::take(&mut self.may_wait) {
             (self.kind, self.ends_batch) = (Some(Kind::Alone), true);
@@ -62,9 +64,9 @@ impl Pipeline {
         self.held[..self.batch].iter().any(Held::tries_pop)
     }
 
-    /// Ends the batch before the request at `untried`, or makes the first request the whole batch.
-    /// Also ends it before a write that follows a blocking read, since only after a blocking write
-    /// does the store hold later ones back.
+    /// Ends the batch before the request at index `untried`; if that is 0, the first request
+    /// becomes the whole batch. Also ends the batch before a write that follows a blocking read,
+    /// since the store defers later writes only after a blocking write.
     pub fn limit_waits(&mut self, untried: Option<usize>) {
         if untried == Some(0) {
             return self.isolate_first_wait();
