@@ -5,6 +5,7 @@
 //! of a batch is unknown, unless the client is in a blocking command or is subscribed to messages.
 
 pub mod acl_rules;
+mod admin_requests;
 mod admission;
 mod audit;
 mod blocking;

@@ -116,7 +116,8 @@ impl<B: Backend> Connection<B> {
             if request.len().max(self.output.buffer.len() - begin) >= LARGE {
                 server.note_large(
                     &self.client_session.client,
-                    slot,
+                    slot.name(),
+                    matches!(slot, Slot::Store(_)),
                     request,
                     self.output.buffer.len() - begin,
                 );

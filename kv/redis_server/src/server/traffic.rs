@@ -18,7 +18,6 @@ use super::RedisServer;
 use super::client_list::Client;
 use super::runtime_config::{SLOWLOG_LENGTH, SLOWLOG_THRESHOLD};
 use super::slowlog::{Heavy, Sender, SlowLog};
-use crate::route_target::Slot;
 
 /// Size from which a request can be slow although its command is quick, in bytes.
 pub const LARGE: usize = 64 << 10;
@@ -67,7 +66,14 @@ impl RedisServer {
     /// Records a request that reaches [`LARGE_VALUE_BYTES`], or whose reply of `sent` bytes does.
     /// `name` is the executed command, and `is_for_store` says whether the store executes it.
     #[cold]
-    pub(crate) fn note_large(&self, client: &Client, slot: Slot, request: &[u8], sent: usize) {
+    pub(crate) fn note_large(
+        &self,
+        client: &Client,
+        name: Option<&str>,
+        is_for_store: bool,
+        request: &[u8],
+        sent: usize,
+    ) {
         if client.copies_data() {
             return;
         }
@@ -77,11 +83,11 @@ impl RedisServer {
         values.sent += sent as u64;
         let size = request.len().max(sent) as u64;
         if size > values.largest {
-            let is_stored = matches!(slot, Slot::Store(_));
-            let found = is_stored.then(|| rows::resolve(Arguments::again(request), Level::NEWEST));
+            let found =
+                is_for_store.then(|| rows::resolve(Arguments::again(request), Level::NEWEST));
             let first = found.and_then(Result::ok).and_then(|(row, it)| row.keys.named(it).next());
             *key = first.filter(|name| name.len() <= MAX_NAME).map(Box::from);
-            slot.name().unwrap_or("multi").clone_into(&mut values.command);
+            name.unwrap_or("multi").clone_into(&mut values.command);
             (values.largest, values.client) = (size, Some(client.sender().label()));
         }
     }
