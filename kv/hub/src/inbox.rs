@@ -1,4 +1,4 @@
-//! What the hub has for one client: messages, and the outcome of its request.
+//! The hub's queue for one client: push messages, and the outcome of its request.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -11,65 +11,68 @@ use store::users::UserId;
 
 use crate::node_requests::Outbox;
 
-/// Size of the messages that may wait for one client, in bytes.
-pub const MOST_WAITING: usize = 32 << 20;
+/// Maximum size of the messages queued for one client, in bytes.
+pub const MAX_QUEUED_BYTES: usize = 32 << 20;
 
-/// While the messages of all take too much memory, no more than this may wait for a client that
-/// tracks or monitors.
-const FEW_WAITING: usize = 64 << 10;
+/// The lower limit for a tracking or monitoring client, which applies while the messages of all
+/// such clients exceed their budget.
+const MAX_QUEUED_BYTES_OVER_BUDGET: usize = 64 << 10;
 
 pub const TOO_SLOW: &str = "it does not read its messages";
 
-/// The mail of one client.
+/// The push messages and the request outcome that the hub has queued for one client.
 #[derive(Default)]
 pub struct Inbox {
     pub(crate) client: u64,
-    /// Its user, and the version of the users that let its last request in.
+    /// The client's user, and the version of the ACL users that admitted its last request.
     pub(crate) login: Cell<(UserId, u64)>,
-    /// Size of the names that it has subscribed to, in bytes.
-    pub(crate) named: Cell<usize>,
+    /// Total size of the names that the client has subscribed to, in bytes.
+    pub(crate) subscribed_name_bytes: Cell<usize>,
     outcome: Cell<Option<Box<Outcome>>>,
     pushes: RefCell<VecDeque<Push>>,
     bytes: Cell<usize>,
     pub(crate) counts: Cell<[usize; 3]>,
     pub(crate) is_asleep: Cell<bool>,
-    /// A hash of the stream consumer for which it last made an attempt, and when.
+    /// A hash of the stream consumer for which the client last made an attempt, and when.
     pub(crate) last_seen: Cell<Option<(u64, Time)>>,
     pub(crate) is_resp3: Cell<bool>,
-    /// Whether the connection is about to be closed, and gets nothing more.
-    is_shut: Cell<bool>,
+    /// Whether the connection is about to be closed, and gets no more messages.
+    is_closing: Cell<bool>,
     waker: Cell<Option<Waker>>,
 }
 
-/// Sends messages that together may take so many bytes.
-pub struct Post {
-    waiting: Rc<Cell<usize>>,
-    pub most: usize,
+/// Sends push messages, and limits the total size of those that are still queued.
+pub struct PushSender {
+    queued_bytes: Rc<Cell<usize>>,
+    pub max_bytes: usize,
 }
 
-impl Post {
-    pub fn new(most: usize) -> Post {
-        Post { waiting: Rc::default(), most }
+impl PushSender {
+    pub fn new(max_bytes: usize) -> PushSender {
+        PushSender { queued_bytes: Rc::default(), max_bytes }
     }
 
     pub fn is_full(&self) -> bool {
-        self.waiting.get() > self.most
+        self.queued_bytes.get() > self.max_bytes
     }
 
     pub fn wrap(&self, bytes: Vec<u8>) -> Push {
-        Push::new(bytes, &self.waiting)
+        Push::new(bytes, &self.queued_bytes)
     }
 
-    /// Gives a client a message, and has it closed if too many wait.
+    /// Queues a message for a client, and closes the client if it has too many queued.
     pub fn send(&self, inbox: &Inbox, push: Push, outbox: &mut Outbox) {
         inbox.push(push);
-        if inbox.bytes() > if self.is_full() { FEW_WAITING } else { MOST_WAITING } {
-            inbox.shut(TOO_SLOW, outbox);
+        if inbox.bytes()
+            > if self.is_full() { MAX_QUEUED_BYTES_OVER_BUDGET } else { MAX_QUEUED_BYTES }
+        {
+            inbox.close_with_reason(TOO_SLOW, outbox);
         }
     }
 }
 
-/// A share of a message. It counts towards a sum of the node for as long as it lives.
+/// A shared reference to a push message. It counts towards a node-wide byte total until it is
+/// dropped.
 pub struct Push(Rc<(Vec<u8>, Rc<Cell<usize>>)>);
 
 impl Push {
@@ -94,31 +97,32 @@ impl Drop for Push {
 }
 
 impl Inbox {
-    /// Creates the inbox of the client with this number.
+    /// Creates the inbox of the client with this ID.
     pub fn new(client: u64) -> Inbox {
         Inbox { client, ..Inbox::default() }
     }
 
-    /// Wakes this task at the next message or outcome.
-    pub fn on_mail(&self, waker: &Waker) {
+    /// Registers the task to wake at the next message or outcome.
+    pub fn register_waker(&self, waker: &Waker) {
         let known = self.waker.take().filter(|known| known.will_wake(waker));
         self.waker.set(known.or_else(|| Some(waker.clone())));
     }
 
-    /// Says whether the client can tell an invalidation from a reply.
+    /// Records whether the client uses RESP3, and so can tell an invalidation from a reply.
     pub fn set_resp3(&self, is_resp3: bool) {
         self.is_resp3.set(is_resp3);
     }
 
-    /// Takes the outcome of the client's wait, or of its change of subscriptions.
+    /// Takes the outcome of the client's blocking command or subscription change.
     pub fn take_outcome(&self) -> Option<Outcome> {
         self.outcome.take().map(|outcome| *outcome)
     }
 
-    /// Takes the oldest messages, about `most` bytes of them. They are encoded as the store's
+    /// Takes the oldest messages, about `max_bytes` bytes of them. They are encoded as the store's
     /// replies are.
-    pub fn take_pushes(&self, most: usize, mut take: impl FnMut(&[u8])) {
-        let (mut pushes, left) = (self.pushes.borrow_mut(), self.bytes.get().saturating_sub(most));
+    pub fn take_pushes(&self, max_bytes: usize, mut take: impl FnMut(&[u8])) {
+        let (mut pushes, left) =
+            (self.pushes.borrow_mut(), self.bytes.get().saturating_sub(max_bytes));
         while let Some(push) = pushes.pop_front_if(|_| self.bytes.get() > left) {
             self.bytes.update(|bytes| bytes - push.0.0.len());
             take(&push.0.0);
@@ -128,22 +132,22 @@ impl Inbox {
         }
     }
 
-    /// Returns the size of the messages that wait, in bytes.
+    /// Returns the size of the queued messages, in bytes.
     pub fn bytes(&self) -> usize {
         self.bytes.get()
     }
 
-    /// Returns the numbers of the client's channels, patterns and channels of shards.
+    /// Returns the numbers of the client's channel, pattern and shard channel subscriptions.
     pub fn subscriptions(&self) -> [usize; 3] {
         self.counts.get()
     }
 
-    /// Returns the size of their names, in bytes.
-    pub fn named(&self) -> usize {
-        self.named.get()
+    /// Returns the total size of the names that the client has subscribed to, in bytes.
+    pub fn subscribed_name_bytes(&self) -> usize {
+        self.subscribed_name_bytes.get()
     }
 
-    /// Returns whether the hub knows this login.
+    /// Returns whether the hub already has this user and ACL version for the client.
     pub fn has_login(&self, user: UserId, version: u64) -> bool {
         self.login.get() == (user, version)
     }
@@ -157,7 +161,7 @@ impl Inbox {
         self.counts.get() != [0; 3]
     }
 
-    /// Returns whether the client waits, and has found nothing so far.
+    /// Returns whether the client is blocked, having found nothing so far.
     pub fn is_asleep(&self) -> bool {
         self.is_asleep.get()
     }
@@ -168,25 +172,25 @@ impl Inbox {
     }
 
     pub(crate) fn push(&self, push: Push) {
-        if !self.is_shut.get() {
+        if !self.is_closing.get() {
             self.bytes.update(|bytes| bytes + push.0.0.len());
             self.pushes.borrow_mut().push_back(push);
             self.wake();
         }
     }
 
-    /// Notes that the connection is closing.
-    pub fn end(&self) {
-        self.is_shut.set(true);
+    /// Marks the connection as closing, so that it gets no more messages.
+    pub fn mark_closing(&self) {
+        self.is_closing.set(true);
     }
 
-    /// Returns whether the client may get more.
+    /// Returns whether the client may still get messages.
     pub fn is_open(&self) -> bool {
-        !self.is_shut.get()
+        !self.is_closing.get()
     }
 
-    pub(crate) fn shut(&self, reason: &'static str, outbox: &mut Outbox) {
-        if !self.is_shut.replace(true) {
+    pub(crate) fn close_with_reason(&self, reason: &'static str, outbox: &mut Outbox) {
+        if !self.is_closing.replace(true) {
             outbox.closed.push((self.client, reason));
         }
     }

@@ -1,12 +1,17 @@
-//! A node's clients that wait for an element, listen to channels, track keys or monitor requests
-//! ("Waiting and listening" in `docs/internals/design.md`). The hub learns from the store's events, and asks the cluster by *errands*. It
-//! has no clock, socket or task, so the Redis server and the simulator drive the same code.
+//! The hub manages a node's clients that block on keys, subscribe to channels, track keys or
+//! monitor requests (see `docs/internals/design.md`). It learns of changes from the store's events,
+//! and has the node submit [requests](Errand) to the cluster. It has no clock, socket or task, so
+//! the Redis server and the simulator drive the same code.
 //!
-//! - `inbox`: what a client gets; `node_requests`: what the node is to submit;
-//! - `waiter_priority`: which node's waiters go first; `waiter`, `waiters`: the lines of this node;
-//! - `subscribers`: its subscriptions, and their epoch; `stale_epochs`: the epochs of nodes that are gone;
-//! - `tracking_clients`: its clients with caches; `tracked_keys`: the keys that they have read;
-//! - `permissions`: who may go on listening; `order`: which requests must not overtake all this.
+//! A *waiter* is a blocked client, and a *line* is the queue of waiters that want the same thing
+//! from one key. A *probe* is a linearizable read of what some lines could take, and a *peek* is
+//! the same read from the node's local state. An *attempt* executes a waiter's command.
+//!
+//! - `inbox`: what is queued for a client; `node_requests`: what the node is to submit;
+//! - `waiter`, `waiters`: this node's blocked clients; `waiter_priority`: fairness between nodes;
+//! - `subscribers`: subscriptions and their epoch; `stale_epochs`: ends the epochs of failed nodes;
+//! - `tracking_clients`: clients with caches; `tracked_keys`: the keys that they have read;
+//! - `permissions`: closes clients that lose a permission; `order`: barriers for later requests.
 
 mod inbox;
 mod node_requests;
@@ -38,94 +43,96 @@ pub use stale_epochs::Lead;
 pub use subscribers::{Wish, is_temporary};
 pub use tracking_clients::Interest;
 
-use inbox::Post;
-use node_requests::{Look, Outbox, Reason};
-use permissions::Permit;
-use stale_epochs::Silent;
+use inbox::PushSender;
+use node_requests::{Outbox, Probe, RequestKind};
+use permissions::RequiredPermissions;
+use stale_epochs::StaleEpochs;
 use subscribers::Subscribers;
-use tracking_clients::Trackers;
+use tracking_clients::TrackingClients;
 use waiters::Waiters;
 
-/// While the node has listeners, it asks the leader at least this often how far the log is. So it
-/// notices that it is cut off, and the leader tells it of each commit at once.
-const PULSE: Micros = Micros(250_000);
+/// While the hub has clients, it probes the leader at least this often. That way the node notices
+/// when it is partitioned, and the leader tells it of each commit at once.
+const PROBE_INTERVAL: Micros = Micros(250_000);
 
-/// Pause before the next errand of a kind, after one was refused.
-const PAUSE: Micros = Micros(50_000);
+/// Delay before a request to the node is retried after a refusal.
+const RETRY_DELAY: Micros = Micros(50_000);
 
-/// The waiters, subscribers, trackers and monitors of one node.
+/// The blocked, subscribed, tracking and monitoring clients of one node.
 pub struct Hub {
     events: Events,
     timeout: Micros,
     waiters: Waiters,
     subscribers: Subscribers,
-    /// The clients that have sent a change of subscriptions, and when it arrived.
-    changing: BTreeMap<u64, Time>,
-    trackers: Trackers,
-    /// The trackers have heard of all that was acknowledged before this moment.
-    heard_until: Time,
+    /// The clients with a pending subscription change, and when each change arrived.
+    pending_changes: BTreeMap<u64, Time>,
+    trackers: TrackingClients,
+    /// Tracking clients have been notified of every write that was acknowledged before this time.
+    invalidated_until: Time,
     monitors: BTreeMap<u64, Rc<Inbox>>,
-    to_monitors: Post,
-    permits: BTreeMap<u64, Permit>,
-    silent: Silent,
+    monitor_sender: PushSender,
+    required_permissions: BTreeMap<u64, RequiredPermissions>,
+    stale_epochs: StaleEpochs,
     outbox: Outbox,
     is_peeking: bool,
-    /// A peek has ended since the last step. A look waits for one peek, which may make it needless.
+    /// Whether a peek has completed since the last step. A probe waits for one peek, which may make
+    /// it unnecessary.
     has_peeked: bool,
-    is_looking: bool,
-    /// Number of looks that have ended.
-    looks: u64,
-    /// When the last look began, or was refused.
-    looked: Time,
-    /// The earliest time of the next one.
-    next_look: Time,
-    /// A revision that a look has seen and this node had not applied, and when.
+    is_probing: bool,
+    /// Number of probes that have completed.
+    completed_probes: u64,
+    /// When the last probe began.
+    last_probe_at: Time,
+    /// The earliest time of the next probe.
+    earliest_next_probe: Time,
+    /// A revision that a probe has seen but this node had not applied, and when it was seen.
     behind: Option<(u64, Time)>,
 }
 
 impl Hub {
-    /// Creates a hub without clients. Listeners are closed when the node has not followed the log
-    /// for `timeout`, or when their messages take more than `most_bytes`. `seed` must differ at
-    /// each start.
-    pub fn new(node: NodeId, events: Events, timeout: Micros, most_bytes: usize, seed: u64) -> Hub {
+    /// Creates a hub without clients. Subscribers and tracking clients are closed when the node has
+    /// not followed the log for `timeout`, or when their queued messages exceed `max_bytes`. `seed`
+    /// must differ in each incarnation.
+    pub fn new(node: NodeId, events: Events, timeout: Micros, max_bytes: usize, seed: u64) -> Hub {
         let epoch = Epoch { node, number: seed, timeout: timeout.0 };
         Hub {
             waiters: Waiters::new(node, events.clone()),
-            subscribers: Subscribers::new(epoch, most_bytes),
-            changing: BTreeMap::new(),
-            trackers: Trackers::new(most_bytes, seed),
-            heard_until: Time(0),
+            subscribers: Subscribers::new(epoch, max_bytes),
+            pending_changes: BTreeMap::new(),
+            trackers: TrackingClients::new(max_bytes, seed),
+            invalidated_until: Time(0),
             monitors: BTreeMap::new(),
-            to_monitors: Post::new(most_bytes / 2),
-            permits: BTreeMap::new(),
-            silent: Silent::default(),
+            monitor_sender: PushSender::new(max_bytes / 2),
+            required_permissions: BTreeMap::new(),
+            stale_epochs: StaleEpochs::default(),
             events,
             timeout,
             outbox: Outbox::default(),
             is_peeking: false,
             has_peeked: false,
-            is_looking: false,
-            looks: 0,
-            looked: Time(0),
-            next_look: Time(0),
+            is_probing: false,
+            completed_probes: 0,
+            last_probe_at: Time(0),
+            earliest_next_probe: Time(0),
             behind: None,
         }
     }
 
-    /// Changes `most_bytes`. To be called repeatedly, since each call forgets only some tracked keys.
-    pub fn set_budget(&mut self, most_bytes: usize) {
-        self.subscribers.most_waiting = most_bytes;
-        self.to_monitors.most = most_bytes / 2;
-        self.trackers.set_budget(most_bytes, &mut self.outbox);
+    /// Changes the memory budget. Must be called repeatedly, since each call evicts only a limited
+    /// number of tracked keys.
+    pub fn set_budget(&mut self, max_bytes: usize) {
+        self.subscribers.max_queued_bytes = max_bytes;
+        self.monitor_sender.max_bytes = max_bytes / 2;
+        self.trackers.set_budget(max_bytes, &mut self.outbox);
     }
 
-    /// Lets a client wait, until its inbox gets an outcome.
+    /// Blocks a client until its inbox gets an outcome.
     pub fn wait(&mut self, inbox: Rc<Inbox>, wait: Wait, now: Time) {
         self.waiters.add(inbox, wait, now);
-        self.tell_store(now);
+        self.update_event_filters(now);
     }
 
-    /// Ends a client's wait as if its time were over, or with an error. Returns whether it waits.
+    /// Unblocks a client as if it had timed out, or with an error. Returns whether it was blocked.
     pub fn unblock(&mut self, client: u64, with_error: bool) -> bool {
         self.waiters.unblock(client, with_error)
     }
@@ -133,45 +140,46 @@ impl Hub {
     /// Changes a client's subscriptions. Its inbox gets the confirmations, and then an outcome.
     pub fn listen(&mut self, inbox: &Rc<Inbox>, wish: Wish, now: Time) {
         self.subscribers.change(inbox, wish);
-        self.tell_store(now);
+        self.update_event_filters(now);
     }
 
-    /// Returns the numbers of channels, patterns and channels of shards that have subscribers here.
+    /// Returns the numbers of channels, patterns and shard channels that have subscribers on this
+    /// node.
     pub fn subscribed_names(&self) -> [usize; 3] {
         self.subscribers.count_names()
     }
 
-    /// Begins to tell a client of changes, or goes on with another interest.
+    /// Starts sending invalidations to a client, or replaces its tracking options.
     pub fn track(&mut self, inbox: &Rc<Inbox>, interest: Interest, now: Time) {
         self.take_events(now);
         if self.trackers.len() == 0 {
-            self.heard_until = now;
+            self.invalidated_until = now;
         }
         self.trackers.add(inbox, interest);
-        self.tell_store(now);
+        self.update_event_filters(now);
     }
 
-    /// Ends that.
+    /// Stops sending invalidations to a client.
     pub fn untrack(&mut self, client: u64) {
         self.trackers.leave(client);
     }
 
-    /// Returns the number of clients that track.
-    pub fn tracking(&self) -> usize {
+    /// Returns the number of tracking clients.
+    pub fn tracking_client_count(&self) -> usize {
         self.trackers.len()
     }
 
-    /// Returns the number of keys that they track.
+    /// Returns the number of tracked keys.
     pub fn tracked_keys(&self) -> usize {
         self.trackers.keys()
     }
 
-    /// Returns the mark with which a client that tracks signs its writes.
-    pub fn mark_of(&self, client: u64) -> u64 {
-        self.trackers.mark_of(client)
+    /// Returns the mark that identifies a tracking client's own writes, for `NOLOOP`.
+    pub fn write_mark_of(&self, client: u64) -> u64 {
+        self.trackers.write_mark_of(client)
     }
 
-    /// Notes the keys that such a client is about to read, before its batch is submitted.
+    /// Registers the keys that a tracking client is about to read, before its batch is submitted.
     pub fn begin_batch(&mut self, client: u64, keys: &[&[u8]], now: Time) {
         self.take_events(now);
         self.trackers.begin_batch(client, keys, &mut self.outbox);
@@ -183,47 +191,48 @@ impl Hub {
         self.trackers.extend_batch(client, keys, &mut self.outbox);
     }
 
-    /// Notes that the replies have left, and that the reads saw all changes up to a revision.
+    /// Records that a batch's replies have been sent, and that its reads saw all changes up to
+    /// `revision`.
     pub fn end_batch(&mut self, client: u64, revision: u64, now: Time) {
         self.take_events(now);
         self.trackers.end_batch(client, revision, &mut self.outbox);
     }
 
-    /// Lets a client get all that is [shown](Hub::show).
+    /// Registers a client for the lines that are [sent to monitors](Hub::send_to_monitors).
     pub fn monitor(&mut self, inbox: &Rc<Inbox>) {
         self.monitors.insert(inbox.client, Rc::clone(inbox));
     }
 
-    /// Returns whether any client monitors.
+    /// Returns whether any client has sent `MONITOR`.
     pub fn has_monitors(&self) -> bool {
         !self.monitors.is_empty()
     }
 
-    /// Sends a reply to all that monitor.
-    pub fn show(&mut self, reply: Vec<u8>, now: Time) {
+    /// Sends an encoded line to all monitors.
+    pub fn send_to_monitors(&mut self, reply: Vec<u8>, now: Time) {
         self.take_events(now); // a monitor may have lost its permission
-        let push = self.to_monitors.wrap(reply);
+        let push = self.monitor_sender.wrap(reply);
         for inbox in self.monitors.values() {
-            self.to_monitors.send(inbox, push.clone(), &mut self.outbox);
+            self.monitor_sender.send(inbox, push.clone(), &mut self.outbox);
         }
     }
 
-    /// Forgets a client that has gone or was reset.
+    /// Removes a client that has disconnected or was reset.
     pub fn leave(&mut self, client: u64) {
         self.waiters.leave(client);
         self.subscribers.leave(client);
-        self.changing.remove(&client);
+        self.pending_changes.remove(&client);
         self.trackers.leave(client);
         self.monitors.remove(&client);
-        self.permits.remove(&client);
+        self.required_permissions.remove(&client);
     }
 
-    /// Ends all waits, since the node stops.
+    /// Unblocks all clients, because the node is stopping.
     pub fn stop(&mut self) {
         self.waiters.end_all(&Outcome::Stopped);
     }
 
-    /// Returns whether any client waits.
+    /// Returns whether any client is in a blocking command.
     pub fn has_waiters(&self) -> bool {
         !self.waiters.is_empty()
     }
@@ -233,27 +242,27 @@ impl Hub {
         self.subscribers.subscribed
     }
 
-    /// Returns the number of clients that sleep.
+    /// Returns the number of blocked clients that have found nothing so far.
     pub fn sleeping(&self) -> usize {
         self.waiters.sleeping()
     }
 
-    /// Returns whether an element is left to another node for the moment.
+    /// Returns whether an element is being left to another node's waiters for the moment.
     pub fn is_yielding(&self) -> bool {
         self.waiters.is_yielding()
     }
 
-    /// Returns whether a waiter is about to be served, as far as the events are taken.
-    pub fn is_astir(&self) -> bool {
-        self.waiters.is_astir()
+    /// Returns whether a waiter is about to be served, according to the events handled so far.
+    pub fn is_serving_waiters(&self) -> bool {
+        self.waiters.is_serving_waiters()
     }
 
-    /// Returns whether such a waiter may change one of these keys.
+    /// Returns whether a waiter that is about to be served may change one of these keys.
     pub fn may_change(&self, keys: &[Key]) -> bool {
         self.waiters.may_change(keys)
     }
 
-    /// Handles what the store has applied.
+    /// Handles the events that the store has produced since the last call.
     pub fn take_events(&mut self, now: Time) {
         for event in self.events.take() {
             if matches!(event, Event::AllChanged | Event::Gap) {
@@ -261,7 +270,7 @@ impl Hub {
             }
             match event {
                 Event::Changed(key) => self.waiters.on_change(&key),
-                Event::AllChanged => self.waiters.doubt_all(),
+                Event::AllChanged => self.waiters.mark_all_stale(),
                 Event::Noted { notes, classes, users } => {
                     self.trackers.on_notes(&notes, &users, &mut self.outbox);
                     self.subscribers.notify(&notes, classes, &mut self.outbox);
@@ -274,20 +283,21 @@ impl Hub {
                 Event::Listened { epoch, ticket, users } => {
                     self.subscribers.on_listened(epoch, ticket, &users, &mut self.outbox);
                 }
-                Event::Users(users) => self.review_all(&users),
+                Event::Users(users) => self.check_all_permissions(&users),
                 Event::Epochs(epochs) => {
                     self.subscribers.on_epochs(&epochs, &mut self.outbox);
-                    self.silent.epochs = epochs;
+                    self.stale_epochs.epochs = epochs;
                 }
                 Event::Gap => {
-                    self.waiters.doubt_all();
-                    self.subscribers.repair(&mut self.outbox);
+                    self.waiters.mark_all_stale();
+                    self.subscribers.reset(&mut self.outbox);
                 }
             }
         }
     }
 
-    /// Does what is due. To be called after events, after any other call, and at the deadline.
+    /// Does all work that is due. Must be called after new events, after any other call, and at the
+    /// deadline.
     pub fn step(&mut self, now: Time, lead: impl FnOnce() -> Option<Lead>) {
         self.take_events(now);
         self.waiters.step(now, &mut self.outbox);
@@ -300,30 +310,30 @@ impl Hub {
             && !lines.is_empty()
         {
             let query = Operation::Query(blocking_queries::question(&lines).into());
-            self.outbox.send(Reason::Peek(lines), vec![query], now);
+            self.outbox.send(RequestKind::Peek(lines), vec![query], now);
             self.is_peeking = true;
         }
-        if self.look_at().is_some_and(|due| due <= now) {
-            let look = self.waiters.begin_look();
-            let query = Operation::Query(blocking_queries::question(&look.lines).into());
-            self.outbox.send(Reason::Look(look), vec![query], now);
-            (self.is_looking, self.looked) = (true, now);
+        if self.next_probe_due().is_some_and(|due| due <= now) {
+            let probe = self.waiters.begin_probe();
+            let query = Operation::Query(blocking_queries::question(&probe.lines).into());
+            self.outbox.send(RequestKind::Probe(probe), vec![query], now);
+            (self.is_probing, self.last_probe_at) = (true, now);
         }
         self.has_peeked = false;
-        for epoch in self.silent.find(self.subscribers.epoch(), now, lead) {
+        for epoch in self.stale_epochs.find_expired(self.subscribers.epoch(), now, lead) {
             self.outbox.send(
-                Reason::Gone,
+                RequestKind::EndEpoch,
                 vec![Operation::Command(subscriber_counts::gone(epoch).into())],
                 now,
             );
         }
-        self.tell_store(now);
+        self.update_event_filters(now);
     }
 
     /// Returns when [`step`](Hub::step) is due even if nothing happens.
     pub fn deadline(&self) -> Option<Time> {
-        let others = self.silent.deadline(self.subscribers.epoch());
-        [self.look_at(), self.waiters.deadline(), self.subscribers.deadline(), others]
+        let others = self.stale_epochs.deadline(self.subscribers.epoch());
+        [self.next_probe_due(), self.waiters.deadline(), self.subscribers.deadline(), others]
             .into_iter()
             .chain([self.caches_expire_at()])
             .flatten()
@@ -335,17 +345,18 @@ impl Hub {
         std::mem::take(&mut self.outbox.errands)
     }
 
-    /// Takes the clients whose connections must be closed. They get nothing more.
+    /// Takes the clients whose connections must be closed, each with the reason. They get no more
+    /// messages.
     pub fn take_closed(&mut self) -> Vec<(u64, &'static str)> {
         std::mem::take(&mut self.outbox.closed)
     }
 
-    /// Handles the outcome of an errand.
+    /// Handles the outcome of a request that the node has submitted for the hub.
     pub fn on_outcome(&mut self, Purpose(reason): Purpose, outcome: &Outcome, now: Time) {
         self.take_events(now);
         match reason {
-            Reason::Look(look) => self.on_look(look, outcome, now),
-            Reason::Peek(lines) => {
+            RequestKind::Probe(probe) => self.on_probe(probe, outcome, now),
+            RequestKind::Peek(lines) => {
                 (self.is_peeking, self.has_peeked) = (false, true);
                 if let Some((_, sights)) =
                     node_requests::reply(outcome, 0).and_then(|it| blocking_queries::sights(it))
@@ -353,42 +364,43 @@ impl Hub {
                     self.waiters.on_peek(&lines, sights, now);
                 }
             }
-            Reason::Attempts(waiters, begun) => {
+            RequestKind::Attempts(waiters, begun) => {
                 self.waiters.on_attempts(&waiters, outcome, now - begun, &mut self.outbox)
             }
-            Reason::Changes(tickets) => {
+            RequestKind::SubscriptionChanges(tickets) => {
                 self.subscribers.on_outcome(&tickets, outcome, now, &mut self.outbox)
             }
-            Reason::Gone => self.silent.on_outcome(),
+            RequestKind::EndEpoch => self.stale_epochs.on_outcome(),
         }
     }
 
     fn caches_expire_at(&self) -> Option<Time> {
-        (self.trackers.len() > 0).then(|| self.heard_until + PULSE + self.timeout)
+        (self.trackers.len() > 0).then(|| self.invalidated_until + PROBE_INTERVAL + self.timeout)
     }
 
-    fn look_at(&self) -> Option<Time> {
+    fn next_probe_due(&self) -> Option<Time> {
         let has_listeners =
             !self.waiters.is_empty() || !self.subscribers.is_empty() || self.trackers.len() > 0;
-        let is_wanted = self.waiters.wants_look() && (self.has_peeked || !self.is_peeking);
-        let due = if is_wanted { self.next_look } else { self.looked + PULSE };
-        (has_listeners && !self.is_looking).then_some(due)
+        let is_wanted = self.waiters.needs_probe() && (self.has_peeked || !self.is_peeking);
+        let due =
+            if is_wanted { self.earliest_next_probe } else { self.last_probe_at + PROBE_INTERVAL };
+        (has_listeners && !self.is_probing).then_some(due)
     }
 
-    fn on_look(&mut self, look: Look, outcome: &Outcome, now: Time) {
-        self.is_looking = false;
-        self.looks += 1;
+    fn on_probe(&mut self, probe: Probe, outcome: &Outcome, now: Time) {
+        self.is_probing = false;
+        self.completed_probes += 1;
         let reply = node_requests::reply(outcome, 0);
-        // Even an error shows that this node follows.
+        // Even an error reply shows that this node is in contact with the leader.
         let seen =
             reply.map(|reply| blocking_queries::sights(reply).map_or(0, |(revision, _)| revision));
         if seen.is_some_and(|revision| revision <= self.events.revision()) {
-            self.heard_until = self.heard_until.max(self.looked);
+            self.invalidated_until = self.invalidated_until.max(self.last_probe_at);
         }
         let Some((revision, sights)) = reply.and_then(|reply| blocking_queries::sights(reply))
         else {
-            self.next_look = now + PAUSE;
-            self.waiters.on_no_look(look, outcome);
+            self.earliest_next_probe = now + RETRY_DELAY;
+            self.waiters.on_probe_failed(probe, outcome);
             if matches!(outcome, Outcome::NoLeader { .. } | Outcome::Refused(_) | Outcome::Stopped)
             {
                 self.waiters.end_all(outcome);
@@ -396,24 +408,25 @@ impl Hub {
             }
             return;
         };
-        self.waiters.on_look(&look, sights, now);
-        self.waiters.leave_with_store(&look.newcomers, revision);
-        // The leader runs the reads of a node that cannot apply its log. That node has no events.
+        self.waiters.on_probe(&probe, sights, now);
+        self.waiters.register_stream_readers(&probe.new_waiters, revision);
+        // If this node cannot apply its log, the leader runs its reads and the node gets no events,
+        // so it must keep probing.
         let applied = self.events.revision();
         let earlier = self.behind.filter(|(awaited, _)| *awaited > applied);
         self.behind = earlier.or((revision > applied).then_some((revision, now)));
         if let Some((_, since)) = self.behind {
-            self.waiters.doubt_all();
-            self.next_look = now + PAUSE;
+            self.waiters.mark_all_stale();
+            self.earliest_next_probe = now + RETRY_DELAY;
             if now - since > self.timeout {
                 self.subscribers.on_stale(&mut self.outbox);
             }
         }
     }
 
-    fn tell_store(&mut self, now: Time) {
-        let has_listeners = !(self.subscribers.is_empty() && self.permits.is_empty());
-        self.events.set_listeners(self.waiters.follows_turns(now), has_listeners);
+    fn update_event_filters(&mut self, now: Time) {
+        let has_listeners = !(self.subscribers.is_empty() && self.required_permissions.is_empty());
+        self.events.set_listeners(self.waiters.needs_store_events(now), has_listeners);
         self.events.set_trackers(self.trackers.len() > 0);
     }
 }

@@ -1,4 +1,4 @@
-//! What the hub has its node do.
+//! The requests that the hub has its node submit, and the clients that it wants closed.
 
 use bytes::Bytes;
 use messages::Operation;
@@ -6,41 +6,45 @@ use servers::group::api::{ANY_STALENESS_WITH_LEADER, Batch, Outcome};
 use states::Time;
 use store::events::Line;
 
-/// Maximum number of operations in a batch, and their size unless there is only one.
-const MOST_OPERATIONS: usize = 1024;
-pub const MOST_BYTES: usize = 256 << 10;
+/// Maximum number of operations in a batch.
+const MAX_BATCH_OPERATIONS: usize = 1024;
+/// Maximum size of a batch with more than one operation, in bytes.
+pub const MAX_BATCH_BYTES: usize = 256 << 10;
 
-/// A batch that the node is to submit.
+/// A batch that the node is to submit on behalf of the hub.
 #[derive(Debug)]
 pub struct Errand {
-    /// The batch.
+    /// The batch to submit.
     pub batch: Batch,
-    /// Goes back to the hub with the outcome.
+    /// Must be passed back to the hub with the batch's outcome.
     pub purpose: Purpose,
 }
 
-/// What an errand is for.
+/// An opaque token that tells the hub which request an outcome belongs to.
 #[derive(Debug)]
-pub struct Purpose(pub(crate) Reason);
+pub struct Purpose(pub(crate) RequestKind);
 
+/// What a request to the node is for.
 #[derive(Debug)]
-pub enum Reason {
-    Look(Look),
+pub enum RequestKind {
+    Probe(Probe),
     Peek(Vec<Line>),
-    /// The numbers of the waiters, and when their attempts began.
+    /// The IDs of the waiters that make an attempt, and when the attempts began.
     Attempts(Vec<u64>, Time),
-    /// The tickets of changes of subscriptions.
-    Changes(Vec<u64>),
-    Gone,
+    /// The tickets of subscription changes.
+    SubscriptionChanges(Vec<u64>),
+    EndEpoch,
 }
 
+/// A linearizable read of how much some lines can take.
 #[derive(Debug, Default)]
-pub struct Look {
+pub struct Probe {
     pub lines: Vec<Line>,
-    /// The waiters for which it is the first. It has all their lines.
-    pub newcomers: Vec<u64>,
+    /// The waiters for which this is the first probe. `lines` includes all of their lines.
+    pub new_waiters: Vec<u64>,
 }
 
+/// The hub's output, until its driver takes it.
 #[derive(Debug, Default)]
 pub struct Outbox {
     pub errands: Vec<Errand>,
@@ -49,22 +53,23 @@ pub struct Outbox {
 }
 
 impl Outbox {
-    pub fn send(&mut self, reason: Reason, operations: Vec<Operation>, now: Time) {
-        // A node that is cut off must make no attempt, since it would not learn the outcome.
-        let stale = matches!(reason, Reason::Peek(_)).then_some(ANY_STALENESS_WITH_LEADER);
+    pub fn send(&mut self, reason: RequestKind, operations: Vec<Operation>, now: Time) {
+        // A peek may be stale, but needs a known leader: it starts attempts, and a partitioned node
+        // would never learn their outcome.
+        let stale = matches!(reason, RequestKind::Peek(_)).then_some(ANY_STALENESS_WITH_LEADER);
         let batch = Batch { arrived: now, operations, stale };
         self.errands.push(Errand { batch, purpose: Purpose(reason) });
     }
 }
 
-/// Returns how many of the first operations of these sizes fit into a batch.
-pub fn fitting(sizes: impl Iterator<Item = usize>) -> usize {
+/// Returns how many operations of these sizes, counted from the first, fit into a batch.
+pub fn count_fitting_in_batch(sizes: impl Iterator<Item = usize>) -> usize {
     let mut sum = 0;
     let fits = |(at, size): &(usize, usize)| {
         sum += size;
-        *at == 0 || sum <= MOST_BYTES
+        *at == 0 || sum <= MAX_BATCH_BYTES
     };
-    sizes.take(MOST_OPERATIONS).enumerate().take_while(fits).count()
+    sizes.take(MAX_BATCH_OPERATIONS).enumerate().take_while(fits).count()
 }
 
 /// Returns the reply to one operation of a batch.
@@ -73,7 +78,7 @@ pub fn reply(outcome: &Outcome, at: usize) -> Option<&Bytes> {
 }
 
 /// Returns the outcome of one operation of a batch.
-pub fn part(outcome: &Outcome, at: usize) -> Outcome {
+pub fn operation_outcome(outcome: &Outcome, at: usize) -> Outcome {
     match (outcome, reply(outcome, at)) {
         (&Outcome::Done { position, .. }, Some(reply)) => {
             Outcome::Done { replies: vec![reply.clone()], position }
@@ -83,7 +88,7 @@ pub fn part(outcome: &Outcome, at: usize) -> Outcome {
     }
 }
 
-/// Returns an outcome with a reply of the hub's own.
-pub fn said(reply: impl Into<Bytes>) -> Outcome {
+/// Returns an outcome with a reply that the hub itself has produced.
+pub fn local_reply(reply: impl Into<Bytes>) -> Outcome {
     Outcome::Done { replies: vec![reply.into()], position: None }
 }

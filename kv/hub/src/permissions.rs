@@ -1,5 +1,5 @@
-//! Permissions follow the user. Every client that listens is checked again when it logs in as
-//! somebody else, and where the log changes the users.
+//! Enforces ACL changes on clients that receive push messages. Such a client is checked again when
+//! it logs in as another user, and whenever the log changes the users.
 
 use std::rc::Rc;
 
@@ -8,53 +8,57 @@ use store::users::{Claim, UserId, Users};
 
 use crate::{Hub, Inbox};
 
+/// The reason for closing a client that has lost a permission.
 pub const REVOKED: &str = "its user may no longer listen";
 
-/// A client with the requests that it must still be allowed to make.
-pub struct Permit {
+/// A client, with the permissions that it must keep in order to stay connected.
+pub struct RequiredPermissions {
     inbox: Rc<Inbox>,
     claims: Vec<Claim<'static>>,
 }
 
 impl Hub {
-    /// Closes a client as soon as its user may no longer make this request.
-    pub fn require(&mut self, inbox: &Rc<Inbox>, claim: Claim<'static>, now: Time) {
-        self.release(inbox.client, claim.name);
-        let new = || Permit { inbox: Rc::clone(inbox), claims: Vec::new() };
-        self.permits.entry(inbox.client).or_insert_with(new).claims.push(claim);
-        self.tell_store(now);
+    /// Closes a client as soon as its user loses this permission.
+    pub fn require_permission(&mut self, inbox: &Rc<Inbox>, claim: Claim<'static>, now: Time) {
+        self.release_permission(inbox.client, claim.name);
+        let new = || RequiredPermissions { inbox: Rc::clone(inbox), claims: Vec::new() };
+        self.required_permissions.entry(inbox.client).or_insert_with(new).claims.push(claim);
+        self.update_event_filters(now);
     }
 
-    /// Ends that for the command with this name.
-    pub fn release(&mut self, client: u64, command: &str) {
-        if let Some(permit) = self.permits.get_mut(&client) {
+    /// Undoes [`require_permission`](Hub::require_permission) for the command with this name.
+    pub fn release_permission(&mut self, client: u64, command: &str) {
+        if let Some(permit) = self.required_permissions.get_mut(&client) {
             permit.claims.retain(|claim| claim.name != command);
         }
     }
 
-    /// Notes as whom a client is logged in, and by which users its requests were let in.
-    pub fn log_in(&mut self, inbox: &Inbox, user: UserId, users: &Users) {
+    /// Records a client's user and the ACL version that admitted its requests, and checks its
+    /// permissions.
+    pub fn set_user(&mut self, inbox: &Inbox, user: UserId, users: &Users) {
         inbox.login.set((user, users.version()));
-        self.review(inbox, users);
+        self.check_permissions(inbox, users);
     }
 
-    pub(crate) fn review_all(&mut self, users: &Users) {
-        let permitted = self.permits.values().map(|permit| Rc::clone(&permit.inbox));
+    pub(crate) fn check_all_permissions(&mut self, users: &Users) {
+        let permitted = self.required_permissions.values().map(|permit| Rc::clone(&permit.inbox));
         for inbox in Vec::from_iter(permitted.chain(self.subscribers.inboxes())) {
-            // The node may have learnt newer users from its leader than it has applied.
+            // Skip a client admitted by newer users, which the node fetched from its leader but has
+            // not applied yet.
             if users.version() >= inbox.login.get().1 {
-                self.review(&inbox, users);
+                self.check_permissions(&inbox, users);
             }
         }
     }
 
-    fn review(&mut self, inbox: &Inbox, users: &Users) {
-        let mut claims = self.permits.get(&inbox.client).into_iter().flat_map(|it| &it.claims);
+    fn check_permissions(&mut self, inbox: &Inbox, users: &Users) {
+        let mut claims =
+            self.required_permissions.get(&inbox.client).into_iter().flat_map(|it| &it.claims);
         let is_allowed = claims.all(|claim| users.admit(inbox.user(), claim.clone()).is_ok())
             && self.subscribers.are_allowed(inbox.client, users);
-        self.trackers.review(inbox.client, is_allowed, users, &mut self.outbox);
+        self.trackers.check_permissions(inbox.client, is_allowed, users, &mut self.outbox);
         if !is_allowed {
-            inbox.shut(REVOKED, &mut self.outbox);
+            inbox.close_with_reason(REVOKED, &mut self.outbox);
             self.leave(inbox.client);
         }
     }

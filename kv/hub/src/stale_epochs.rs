@@ -1,17 +1,17 @@
-//! Ends the epochs that nobody keeps up: this node's own earlier one, and at the leader those of
-//! nodes that are silent. A node closes its subscribers after its timeout, so twice that passes
-//! before they are no longer counted. Locks rest on that.
+//! Ends the subscription epochs that no node maintains: this node's own earlier one, and on the
+//! leader those of unreachable nodes. A node closes its subscribers after its timeout, and twice
+//! that time passes before they are no longer counted. Clients' locks rely on this.
 
 use messages::Term;
 use servers::group::api::{PeerStatus, Status};
 use states::{Role, Time};
 use store::subscriptions::Epoch;
 
-use crate::PULSE;
+use crate::PROBE_INTERVAL;
 
 /// What a leader knows of the other nodes.
 pub struct Lead {
-    /// Its term.
+    /// The leader's term.
     pub term: Term,
     /// The other members.
     pub peers: Vec<PeerStatus>,
@@ -24,23 +24,25 @@ impl Lead {
     }
 }
 
+/// Detects the subscription epochs that their node no longer maintains.
 #[derive(Default)]
-pub struct Silent {
-    /// The epochs that the log counts.
+pub struct StaleEpochs {
+    /// The epochs whose subscriptions the log currently counts.
     pub epochs: Vec<Epoch>,
     /// The term in which this node leads, and when that was first seen.
-    leads: Option<(Term, Time)>,
-    next: Time,
-    under_way: usize,
+    leading_since: Option<(Term, Time)>,
+    next_check: Time,
+    in_flight: usize,
 }
 
-impl Silent {
+impl StaleEpochs {
     pub fn deadline(&self, own: Epoch) -> Option<Time> {
-        (self.under_way == 0 && self.epochs.iter().any(|epoch| *epoch != own)).then_some(self.next)
+        (self.in_flight == 0 && self.epochs.iter().any(|epoch| *epoch != own))
+            .then_some(self.next_check)
     }
 
     /// Returns the epochs to end now.
-    pub fn find(
+    pub fn find_expired(
         &mut self,
         own: Epoch,
         now: Time,
@@ -50,9 +52,9 @@ impl Silent {
             return Vec::new();
         }
         let (term, peers) = lead().map(|Lead { term, peers }| (term, peers)).unzip();
-        let before = self.leads.filter(|(known, _)| Some(*known) == term);
-        self.leads = before.or(term.map(|term| (term, now)));
-        let led = self.leads.map_or(0, |(_, since)| (now - since).0);
+        let before = self.leading_since.filter(|(known, _)| Some(*known) == term);
+        self.leading_since = before.or(term.map(|term| (term, now)));
+        let led = self.leading_since.map_or(0, |(_, since)| (now - since).0);
         let silence = |node| {
             let peer = peers.iter().flatten().find(|peer| peer.id == node);
             peer.and_then(|peer| peer.heard_ago).map_or(led, |ago| ago.min(led))
@@ -62,11 +64,11 @@ impl Silent {
             false => silence(epoch.node) / 2 > epoch.timeout,
         };
         let gone = Vec::from_iter(self.epochs.iter().filter(is_gone).copied());
-        (self.next, self.under_way) = (now + PULSE, gone.len());
+        (self.next_check, self.in_flight) = (now + PROBE_INTERVAL, gone.len());
         gone
     }
 
     pub fn on_outcome(&mut self) {
-        self.under_way -= 1;
+        self.in_flight -= 1;
     }
 }

@@ -1,6 +1,8 @@
-//! The subscribers of this node. A subscription begins and ends where this node applies its entry,
-//! so a subscriber gets exactly the messages that have counted it. Must never drop a single message:
-//! whoever may have missed one is closed.
+//! The subscribers of this node. A subscription begins and ends when this node applies its log
+//! entry, so a subscriber gets exactly the messages whose `PUBLISH` counted it. Must never drop a
+//! single message: a client that may have missed one is closed.
+
+mod notifications;
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,35 +14,28 @@ use messages::Operation;
 use servers::group::api::{NodeRefusal, Outcome};
 use states::Time;
 use store::events::Message;
-use store::events::keys::{Classes, Notes};
 use store::subscriptions::{Audience, Epoch};
 use store::users::{UserId, Users};
-use store::{Deferral, glob, reply, subscriber_counts};
+use store::{Deferral, reply, subscriber_counts};
 
-use crate::PAUSE;
-use crate::inbox::{Inbox, MOST_WAITING, Push, TOO_SLOW};
-use crate::node_requests::{self, Outbox, Reason, said};
+use crate::RETRY_DELAY;
+use crate::inbox::{Inbox, MAX_QUEUED_BYTES, Push, TOO_SLOW};
+use crate::node_requests::{self, Outbox, RequestKind, local_reply};
 use crate::permissions::REVOKED;
 
-/// Steps that a pattern may take for the channel of a key's event, besides a few for each byte.
-/// These have no meter, since only this node matches them.
-const MOST_STEPS: usize = 1 << 22;
-
-/// Steps that all patterns may take for the events that have gathered in one turn.
-const MOST_STEPS_OF_ALL: usize = 1 << 27;
-
-/// Maximum size of one client's names, in bytes, so that one entry can remove them.
-const MOST_NAMED: usize = 8 << 20;
+/// Maximum size of one client's subscribed names, in bytes, so that one log entry can remove them
+/// all.
+const MAX_NAME_BYTES: usize = 8 << 20;
 
 type Name = Rc<[u8]>;
 
 /// A request to subscribe or unsubscribe.
 pub struct Wish<'a> {
-    /// The kind of the names.
+    /// Whether the names are channels, patterns or shard channels.
     pub audience: Audience,
-    /// Whether it subscribes.
+    /// True to subscribe, false to unsubscribe.
     pub adds: bool,
-    /// To unsubscribe from none means from all.
+    /// The names. Unsubscribing with no names means from all.
     pub names: Vec<&'a [u8]>,
 }
 
@@ -49,14 +44,15 @@ struct Subscriber {
     names: [BTreeSet<Name>; 3],
 }
 
-/// A change of the counts that has not taken effect here.
+/// A change of the subscriber counts in the log that has not taken effect on this node yet.
 struct Change {
-    /// `None` if the client has gone.
+    /// `None` if the client has disconnected.
     client: Option<u64>,
     audience: Audience,
     adds: bool,
-    /// The names that get a confirmation, and those of them whose count changes.
-    asked: Vec<Name>,
+    /// The names that get a confirmation.
+    requested: Vec<Name>,
+    /// The requested names whose subscriber count changes.
     changed: BTreeSet<Name>,
     is_sent: bool,
 }
@@ -66,22 +62,22 @@ pub struct Subscribers {
     /// Whether this node has applied the beginning of the epoch.
     is_established: bool,
     all: BTreeMap<u64, Subscriber>,
-    /// Number of those that have a subscription.
+    /// Number of clients that have at least one subscription.
     pub subscribed: usize,
     by_name: [BTreeMap<Name, BTreeMap<u64, Rc<Inbox>>>; 3],
-    /// By a ticket that rises.
+    /// The pending changes, by an increasing ticket number.
     changes: BTreeMap<u64, Change>,
     last_ticket: u64,
-    /// When the next changes may be sent; `None` while some are under way, since they keep their order.
+    /// When the next changes may be sent. `None` while some are in flight, to keep them in order.
     next: Option<Time>,
-    /// Size of all messages that wait, and its limit, in bytes.
-    waiting: Rc<Cell<usize>>,
-    pub most_waiting: usize,
+    /// Total size of all queued messages, in bytes.
+    queued_bytes: Rc<Cell<usize>>,
+    pub max_queued_bytes: usize,
 }
 
-/// Returns whether a change of subscriptions that has failed with this outcome may succeed later.
-/// Its client must then be closed. Redis gives no such error, so client libraries subscribe again
-/// only on a new connection.
+/// Returns whether a subscription change that has failed with this outcome may succeed later. Its
+/// client must then be closed: Redis has no such error, so client libraries subscribe again only on
+/// a new connection.
 pub fn is_temporary(failure: &Outcome) -> bool {
     match failure {
         Outcome::Done { replies, .. } => replies.iter().any(|it| Deferral::of(it, false).is_some()),
@@ -89,14 +85,8 @@ pub fn is_temporary(failure: &Outcome) -> bool {
     }
 }
 
-fn size_of<'a>(names: impl IntoIterator<Item = &'a Name>) -> usize {
+fn names_size<'a>(names: impl IntoIterator<Item = &'a Name>) -> usize {
     names.into_iter().map(|name| name.len() + 8).sum()
-}
-
-/// Returns false for a pattern that begins otherwise than the channels of keys' events.
-fn may_hear_of_keys(pattern: &[u8]) -> bool {
-    let literal = pattern.iter().take_while(|byte| !br"*?[\".contains(byte));
-    literal.zip(b"__key").all(|(own, wanted)| own == wanted)
 }
 
 fn may_use<'a>(
@@ -110,7 +100,7 @@ fn may_use<'a>(
 }
 
 impl Subscribers {
-    pub fn new(epoch: Epoch, most_waiting: usize) -> Subscribers {
+    pub fn new(epoch: Epoch, max_queued_bytes: usize) -> Subscribers {
         Subscribers {
             epoch,
             is_established: false,
@@ -120,8 +110,8 @@ impl Subscribers {
             changes: BTreeMap::new(),
             last_ticket: 0,
             next: Some(Time(0)),
-            waiting: Rc::default(),
-            most_waiting,
+            queued_bytes: Rc::default(),
+            max_queued_bytes,
         }
     }
 
@@ -133,7 +123,7 @@ impl Subscribers {
         self.all.is_empty() && self.changes.is_empty()
     }
 
-    /// Returns the tickets from the oldest change on that has not taken effect.
+    /// Returns the range of tickets from the oldest pending change on.
     pub fn open_tickets(&self) -> Range<u64> {
         let next = self.last_ticket + 1;
         self.changes.keys().next().copied().unwrap_or(next)..next
@@ -147,24 +137,33 @@ impl Subscribers {
         self.next.filter(|_| self.changes.values().any(|change| !change.is_sent))
     }
 
+    /// Starts a client's subscription change, or completes it at once if no count changes.
     pub fn change(&mut self, inbox: &Rc<Inbox>, Wish { audience, adds, names }: Wish) {
         let new = || Subscriber { inbox: Rc::clone(inbox), names: Default::default() };
         let subscriber = self.all.entry(inbox.client).or_insert_with(new);
         let own = &subscriber.names[audience as usize];
-        let asked = if names.is_empty() {
+        let requested = if names.is_empty() {
             own.iter().cloned().collect()
         } else {
             Vec::from_iter(names.into_iter().map(Name::from))
         };
-        let changed =
-            BTreeSet::from_iter(asked.iter().filter(|name| own.contains(*name) != adds).cloned());
-        let is_too_much = adds && inbox.named() + size_of(&changed) > MOST_NAMED;
-        let change =
-            Change { client: Some(inbox.client), audience, adds, asked, changed, is_sent: false };
+        let changed = BTreeSet::from_iter(
+            requested.iter().filter(|name| own.contains(*name) != adds).cloned(),
+        );
+        let is_too_much =
+            adds && inbox.subscribed_name_bytes() + names_size(&changed) > MAX_NAME_BYTES;
+        let change = Change {
+            client: Some(inbox.client),
+            audience,
+            adds,
+            requested,
+            changed,
+            is_sent: false,
+        };
         if is_too_much {
-            self.conclude(
+            self.finish_request(
                 inbox.client,
-                said(&b"-ERR the subscriptions of one client would exceed 8 MiB\r\n"[..]),
+                local_reply(&b"-ERR the subscriptions of one client would exceed 8 MiB\r\n"[..]),
             );
         } else if change.changed.is_empty() {
             self.confirm(inbox.client, change);
@@ -178,13 +177,14 @@ impl Subscribers {
         self.changes.insert(self.last_ticket, change);
     }
 
-    fn uncount(&mut self, audience: Audience, changed: BTreeSet<Name>) {
+    /// Queues the removal of a disconnected client's names from the counts in the log.
+    fn remove_counts(&mut self, audience: Audience, changed: BTreeSet<Name>) {
         if !changed.is_empty() {
             self.add(Change {
                 client: None,
                 audience,
                 adds: false,
-                asked: Vec::new(),
+                requested: Vec::new(),
                 changed,
                 is_sent: false,
             });
@@ -194,7 +194,7 @@ impl Subscribers {
     pub fn leave(&mut self, client: u64) {
         let Some(Subscriber { inbox, mut names }) = self.all.remove(&client) else { return };
         self.subscribed -= usize::from(inbox.counts.take() != [0; 3]);
-        inbox.named.set(0);
+        inbox.subscribed_name_bytes.set(0);
         inbox.clear();
         for (audience, names) in Audience::ALL.into_iter().zip(&names) {
             names.iter().for_each(|name| self.detach(audience, name, client));
@@ -206,9 +206,10 @@ impl Subscribers {
         Audience::ALL
             .into_iter()
             .zip(names)
-            .for_each(|(audience, names)| self.uncount(audience, names));
+            .for_each(|(audience, names)| self.remove_counts(audience, names));
     }
 
+    /// Removes a client from the subscribers of one name.
     fn detach(&mut self, audience: Audience, name: &[u8], client: u64) {
         let by_name = &mut self.by_name[audience as usize];
         if by_name
@@ -224,8 +225,8 @@ impl Subscribers {
         outbox.closed.push((client, reason));
     }
 
-    /// The one answer to every doubt: closes all subscribers, and begins an epoch without counts.
-    pub fn repair(&mut self, outbox: &mut Outbox) {
+    /// Closes all subscribers and begins a new epoch, because a message may have been missed.
+    pub fn reset(&mut self, outbox: &mut Outbox) {
         if self.is_established || !self.is_empty() {
             for client in Vec::from_iter(self.all.keys().copied()) {
                 self.close(client, "it may have missed a message", outbox);
@@ -235,17 +236,18 @@ impl Subscribers {
         }
     }
 
-    /// The node does not follow the log. A change under way gets its errand's outcome, which may be final.
+    /// Handles the node no longer following the log. A first change that is still in flight is left
+    /// to get its own outcome, which may be final.
     pub fn on_stale(&mut self, outbox: &mut Outbox) {
         if self.is_established || self.next.is_some() {
-            self.repair(outbox);
+            self.reset(outbox);
         }
     }
 
     pub fn on_epochs(&mut self, epochs: &[Epoch], outbox: &mut Outbox) {
         let is_counted = epochs.contains(&self.epoch);
         if self.is_established && !is_counted {
-            self.repair(outbox);
+            self.reset(outbox);
         }
         self.is_established = is_counted;
     }
@@ -270,8 +272,8 @@ impl Subscribers {
             .changes
             .values()
             .filter(|change| !change.is_sent)
-            .map(|change| size_of(&change.changed));
-        let count = node_requests::fitting(sizes);
+            .map(|change| names_size(&change.changed));
+        let count = node_requests::count_fitting_in_batch(sizes);
         let unsent = self.changes.iter_mut().filter(|(_, change)| !change.is_sent);
         let (tickets, operations) = unsent
             .take(count)
@@ -289,10 +291,11 @@ impl Subscribers {
             })
             .unzip();
         self.next = None;
-        outbox.send(Reason::Changes(tickets), operations, now);
+        outbox.send(RequestKind::SubscriptionChanges(tickets), operations, now);
     }
 
-    /// A change that was made counts only by its event, which may come before this or after.
+    /// Handles the outcome of some changes. A successful change takes effect only through its
+    /// event, which may arrive before or after the outcome.
     pub fn on_outcome(
         &mut self,
         tickets: &[u64],
@@ -303,11 +306,11 @@ impl Subscribers {
         self.next = Some(now);
         for (at, ticket) in tickets.iter().enumerate() {
             let Some(change) = self.changes.get_mut(ticket) else { continue };
-            match (node_requests::part(outcome, at), change.client) {
+            match (node_requests::operation_outcome(outcome, at), change.client) {
                 (Outcome::Done { replies, .. }, _) if replies[0].starts_with(b"+") => {}
-                (Outcome::Uncertain { .. }, _) => return self.repair(outbox),
+                (Outcome::Uncertain { .. }, _) => return self.reset(outbox),
                 (_, None) if !change.adds => {
-                    (change.is_sent, self.next) = (false, Some(now + PAUSE))
+                    (change.is_sent, self.next) = (false, Some(now + RETRY_DELAY))
                 }
                 (refusal, client) => {
                     self.changes.remove(ticket);
@@ -315,7 +318,7 @@ impl Subscribers {
                         Some(client) if is_temporary(&refusal) => {
                             self.close(client, "its subscriptions cannot be changed now", outbox)
                         }
-                        Some(client) => self.conclude(client, refusal),
+                        Some(client) => self.finish_request(client, refusal),
                         None => {}
                     }
                 }
@@ -331,7 +334,7 @@ impl Subscribers {
         let Some((client, user)) =
             change.client.and_then(|client| Some((client, self.all.get(&client)?.inbox.user())))
         else {
-            return self.uncount(
+            return self.remove_counts(
                 change.audience,
                 if change.adds { change.changed } else { BTreeSet::new() },
             );
@@ -344,25 +347,31 @@ impl Subscribers {
         }
     }
 
-    /// Lets a change take effect, and confirms each of its names.
-    fn confirm(&mut self, client: u64, Change { audience, adds, asked, .. }: Change) {
+    /// Applies a change, and queues a confirmation for each of its names.
+    fn confirm(&mut self, client: u64, Change { audience, adds, requested, .. }: Change) {
         let Some(mut subscriber) = self.all.remove(&client) else { return };
         let kind = [
             ["unsubscribe", "subscribe"],
             ["punsubscribe", "psubscribe"],
             ["sunsubscribe", "ssubscribe"],
         ];
-        for name in asked.iter().map(Some).chain(asked.is_empty().then_some(None)) {
+        for name in requested.iter().map(Some).chain(requested.is_empty().then_some(None)) {
             let own = &mut subscriber.names[audience as usize];
             match name {
                 Some(name) if adds && own.insert(Rc::clone(name)) => {
-                    subscriber.inbox.named.update(|bytes| bytes + size_of([name]));
+                    subscriber
+                        .inbox
+                        .subscribed_name_bytes
+                        .update(|bytes| bytes + names_size([name]));
                     let clients =
                         self.by_name[audience as usize].entry(Rc::clone(name)).or_default();
                     clients.insert(client, Rc::clone(&subscriber.inbox));
                 }
                 Some(name) if !adds && own.remove(name) => {
-                    subscriber.inbox.named.update(|bytes| bytes - size_of([name]));
+                    subscriber
+                        .inbox
+                        .subscribed_name_bytes
+                        .update(|bytes| bytes - names_size([name]));
                     self.detach(audience, name, client);
                 }
                 _ => {}
@@ -379,13 +388,13 @@ impl Subscribers {
             );
             self.subscribed += usize::from(counts != [0; 3]);
             self.subscribed -= usize::from(subscriber.inbox.counts.replace(counts) != [0; 3]);
-            subscriber.inbox.push(Push::new(bytes, &self.waiting));
+            subscriber.inbox.push(Push::new(bytes, &self.queued_bytes));
         }
         self.all.insert(client, subscriber);
-        self.conclude(client, said(Bytes::new()));
+        self.finish_request(client, local_reply(Bytes::new()));
     }
 
-    fn conclude(&mut self, client: u64, outcome: Outcome) {
+    fn finish_request(&mut self, client: u64, outcome: Outcome) {
         let Some(Subscriber { inbox, .. }) = self.all.get(&client) else { return };
         inbox.answer(outcome);
         if !inbox.is_subscribed() {
@@ -402,75 +411,21 @@ impl Subscribers {
         }
     }
 
-    /// Delivers the keyspace notifications of these classes. Each node makes its own of what it
-    /// applies, so they are counted nowhere.
-    pub fn notify(&mut self, notes: &Notes, classes: Classes, outbox: &mut Outbox) {
-        let patterns = self.by_name[Audience::Pattern as usize].keys();
-        let mut patterns = Vec::from_iter(patterns.filter(|it| may_hear_of_keys(it)).cloned());
-        let (mut channel, mut digits) = (Vec::new(), [0; reply::DECIMAL]);
-        let mut steps = MOST_STEPS_OF_ALL;
-        for (note, key) in notes.iter().filter(|(note, _)| classes.meets(note.event.class)) {
-            let (name, database) =
-                (note.event.name.as_bytes(), reply::decimal(note.database.into(), &mut digits));
-            let kinds = [
-                (Classes::BY_KEY, b"__keyspace@", key, name),
-                (Classes::BY_EVENT, b"__keyevent@", name, key),
-            ];
-            for (_, prefix, subject, text) in kinds.into_iter().filter(|kind| classes.meets(kind.0))
-            {
-                channel.clear();
-                [prefix, database, b"__:", subject]
-                    .iter()
-                    .for_each(|part| channel.extend_from_slice(part));
-                self.send(Audience::Channel, &[b"message", &channel, text], outbox);
-                patterns
-                    .retain(|it| self.send_if_matched([it, &channel, text], &mut steps, outbox));
-            }
-        }
-    }
-
-    /// Returns false if matching has taken too long, and the pattern's subscribers are closed.
-    fn send_if_matched(
-        &mut self,
-        [pattern, channel, text]: [&[u8]; 3],
-        steps: &mut usize,
-        outbox: &mut Outbox,
-    ) -> bool {
-        let granted = (MOST_STEPS + 8 * channel.len()).min(*steps);
-        let mut left = granted;
-        let matches = glob::matches_within(pattern, channel, &mut left);
-        *steps -= granted - left;
-        match matches {
-            Some(true) => {
-                self.send(Audience::Pattern, &[b"pmessage", pattern, channel, text], outbox)
-            }
-            Some(false) => {}
-            None => {
-                let clients = self.by_name[Audience::Pattern as usize].get(pattern);
-                for client in Vec::from_iter(clients.into_iter().flat_map(BTreeMap::keys).copied())
-                {
-                    self.close(client, "patterns take too long to match", outbox);
-                }
-            }
-        }
-        matches.is_some()
-    }
-
-    /// Sends a message to the subscribers of its second word.
+    /// Sends a message to the subscribers of `words[1]`, which is a channel or a pattern.
     fn send(&mut self, audience: Audience, words: &[&[u8]], outbox: &mut Outbox) {
         let Some(clients) = self.by_name[audience as usize].get(words[1]) else { return };
         let mut bytes = Vec::with_capacity(words.iter().map(|word| word.len() + 16).sum());
         reply::push(&mut bytes, words.len());
         words.iter().for_each(|word| reply::bulk(&mut bytes, word));
-        let push = Push::new(bytes, &self.waiting);
+        let push = Push::new(bytes, &self.queued_bytes);
         clients.values().for_each(|inbox| inbox.push(push.clone()));
-        let slow = clients.values().filter(|inbox| inbox.bytes() > MOST_WAITING);
+        let slow = clients.values().filter(|inbox| inbox.bytes() > MAX_QUEUED_BYTES);
         let mut slow = Vec::from_iter(slow.map(|inbox| inbox.client));
         drop(push);
         loop {
             let longest =
                 || self.all.values().map(|each| &each.inbox).max_by_key(|inbox| inbox.bytes());
-            let is_full = self.waiting.get() > self.most_waiting;
+            let is_full = self.queued_bytes.get() > self.max_queued_bytes;
             let longest = is_full.then(longest).flatten().filter(|inbox| inbox.bytes() > 0);
             let Some(client) = slow.pop().or(longest.map(|inbox| inbox.client)) else { break };
             self.close(client, TOO_SLOW, outbox);

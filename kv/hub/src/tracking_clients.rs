@@ -1,6 +1,6 @@
-//! The clients of this node that keep a cache, and hear when a key of it changes. Must never let an
-//! invalidation overtake the reply that it is about, and never keep a client that may have missed
-//! one.
+//! The clients of this node that keep a cache, and get an invalidation when a cached key changes.
+//! Must never let an invalidation overtake the reply that it refers to, and never keep a client
+//! that may have missed one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -11,23 +11,23 @@ use store::events::keys::Notes;
 use store::reply;
 use store::users::Users;
 
-use crate::inbox::{Inbox, Post, Push, TOO_SLOW};
+use crate::inbox::{Inbox, Push, PushSender, TOO_SLOW};
 use crate::node_requests::Outbox;
 use crate::permissions::REVOKED;
-use crate::tracked_keys::{Changes, Readers};
+use crate::tracked_keys::{RecentChanges, TrackedKeys};
 
 /// Maximum size of the table of keys and their readers, in bytes: room for a million short keys.
-const MOST_TRACKED: usize = 160 << 20;
-/// Number of keys that are forgotten at a time after that size was lowered.
-const FORGOTTEN_AT_ONCE: usize = 8_192;
+const MAX_TABLE_BYTES: usize = 160 << 20;
+/// Maximum number of keys that are evicted per call after the budget was lowered.
+const MAX_EVICTIONS_PER_CALL: usize = 8_192;
 
-/// What a client has asked for with `CLIENT TRACKING ON`.
+/// The options that a client has set with `CLIENT TRACKING ON`.
 #[derive(Clone, Default)]
 pub struct Interest {
-    /// If there are any, the client hears of all keys that begin with one, whatever it has read.
-    /// None begins with another.
+    /// The prefixes of broadcast mode. If there are any, the client is notified of all keys that
+    /// begin with one, whatever it has read. No prefix begins with another.
     pub prefixes: BTreeSet<Box<[u8]>>,
-    /// Whether it hears nothing of the writes that bear its mark.
+    /// Whether the client gets no invalidations for its own writes (`NOLOOP`).
     pub ignores_own: bool,
     /// The client that gets the invalidations instead.
     pub redirect: Option<(u64, Weak<Inbox>)>,
@@ -40,43 +40,44 @@ impl Interest {
         before.map(|prefix| &prefix[..]).filter(|prefix| key.starts_with(prefix))
     }
 
-    /// Returns whether the client that was to get the invalidations has gone.
-    pub fn is_broken(&self) -> bool {
-        self.redirect.is_some() && self.other().is_none()
+    /// Returns whether the client to which invalidations are redirected has disconnected.
+    pub fn is_redirect_broken(&self) -> bool {
+        self.redirect.is_some() && self.redirect_target().is_none()
     }
 
-    fn other(&self) -> Option<Rc<Inbox>> {
+    fn redirect_target(&self) -> Option<Rc<Inbox>> {
         self.redirect.as_ref()?.1.upgrade().filter(|target| target.is_open())
     }
 }
 
-struct Tracker {
+struct TrackingClient {
     inbox: Rc<Inbox>,
     interest: Interest,
     /// The keys that the batch in flight reads for the first time.
     reading: Vec<Box<[u8]>>,
-    /// While a batch is in flight, the invalidations that wait for its replies to leave. Only those
-    /// for another connection need to.
+    /// While a batch is in flight, the invalidations that are held back until its replies are sent.
+    /// This is needed only if they are redirected to another connection.
     held: Option<Vec<Push>>,
-    /// A hash of the rules for the keys that it may read.
+    /// A hash of the ACL rules for the keys that the client may read.
     rules: Option<u64>,
 }
 
-impl Tracker {
+impl TrackingClient {
+    /// Returns the inbox that receives this client's invalidations, unless it is closed.
     fn target(&self) -> Option<Rc<Inbox>> {
         let own = self.interest.redirect.is_none().then(|| Rc::clone(&self.inbox));
-        own.or_else(|| self.interest.other())
+        own.or_else(|| self.interest.redirect_target())
     }
 
-    /// Tells of some keys; without any, of all.
-    fn invalidate(&mut self, keys: &[&[u8]], post: &Post, outbox: &mut Outbox) {
+    /// Sends an invalidation for these keys, or for all keys if `keys` is empty.
+    fn invalidate(&mut self, keys: &[&[u8]], sender: &PushSender, outbox: &mut Outbox) {
         let (mut bytes, redirect) = (Vec::new(), self.interest.redirect.as_ref());
         let Some(target) = self.target() else {
             if let Some((client, _)) = redirect.filter(|_| self.inbox.is_resp3.get()) {
                 reply::push(&mut bytes, 2);
                 reply::bulk(&mut bytes, b"tracking-redir-broken");
                 reply::integer(&mut bytes, *client as i64);
-                post.send(&self.inbox, post.wrap(bytes), outbox);
+                sender.send(&self.inbox, sender.wrap(bytes), outbox);
             }
             return;
         };
@@ -96,35 +97,35 @@ impl Tracker {
         }
         keys.iter().for_each(|key| reply::bulk(&mut bytes, key));
         match &mut self.held {
-            Some(_) if post.is_full() => self.inbox.shut(TOO_SLOW, outbox),
-            Some(held) => held.push(post.wrap(bytes)),
-            None => post.send(&target, post.wrap(bytes), outbox),
+            Some(_) if sender.is_full() => self.inbox.close_with_reason(TOO_SLOW, outbox),
+            Some(held) => held.push(sender.wrap(bytes)),
+            None => sender.send(&target, sender.wrap(bytes), outbox),
         }
     }
 }
 
-pub struct Trackers {
-    all: BTreeMap<u64, Tracker>,
-    /// Those of them that have prefixes.
+pub struct TrackingClients {
+    all: BTreeMap<u64, TrackingClient>,
+    /// The clients in broadcast mode.
     broadcast: BTreeSet<u64>,
-    readers: Readers,
-    changes: Changes,
-    most_tracked: usize,
-    post: Post,
-    /// Added to a client's number, it is the mark of its writes. Other nodes have other ones.
+    readers: TrackedKeys,
+    changes: RecentChanges,
+    max_table_bytes: usize,
+    sender: PushSender,
+    /// Added to a client's ID, this gives the mark of its writes. It differs between nodes.
     first_mark: u64,
 }
 
-impl Trackers {
-    /// Half of `most_bytes` is for the table, and half for invalidations that wait.
-    pub fn new(most_bytes: usize, first_mark: u64) -> Trackers {
-        Trackers {
+impl TrackingClients {
+    /// Half of `max_bytes` is for the table of keys, and half for queued invalidations.
+    pub fn new(max_bytes: usize, first_mark: u64) -> TrackingClients {
+        TrackingClients {
             all: BTreeMap::new(),
             broadcast: BTreeSet::new(),
-            readers: Readers::default(),
-            changes: Changes::default(),
-            most_tracked: MOST_TRACKED.min(most_bytes / 2),
-            post: Post::new(most_bytes / 2),
+            readers: TrackedKeys::default(),
+            changes: RecentChanges::default(),
+            max_table_bytes: MAX_TABLE_BYTES.min(max_bytes / 2),
+            sender: PushSender::new(max_bytes / 2),
             first_mark,
         }
     }
@@ -137,13 +138,13 @@ impl Trackers {
         self.readers.keys()
     }
 
-    pub fn mark_of(&self, client: u64) -> u64 {
+    pub fn write_mark_of(&self, client: u64) -> u64 {
         self.first_mark.wrapping_add(client)
     }
 
     pub fn add(&mut self, inbox: &Rc<Inbox>, interest: Interest) {
         self.broadcast.extend((!interest.prefixes.is_empty()).then_some(inbox.client));
-        let new = || Tracker {
+        let new = || TrackingClient {
             inbox: Rc::clone(inbox),
             interest: Interest::default(),
             reading: Vec::new(),
@@ -155,35 +156,42 @@ impl Trackers {
 
     pub fn leave(&mut self, client: u64) {
         self.broadcast.remove(&client);
-        let Some(Tracker { reading, .. }) = self.all.remove(&client) else { return };
-        // Its batch ends here, or it would not hear of these keys if it tracks again.
-        reading.iter().for_each(|key| _ = self.readers.end(client, key, 0));
+        let Some(TrackingClient { reading, .. }) = self.all.remove(&client) else { return };
+        // End the reads in flight, or the client would miss these keys if it tracks again.
+        reading.iter().for_each(|key| _ = self.readers.end_read(client, key, 0));
         if self.all.is_empty() {
-            self.readers = Readers::default();
+            self.readers = TrackedKeys::default();
         }
     }
 
-    /// Empties a client's cache if it may now read other keys, since it hears only of those. The
-    /// connection that listens for it is closed with it, or when its own user is gone.
-    pub fn review(&mut self, client: u64, is_allowed: bool, users: &Users, outbox: &mut Outbox) {
+    /// Flushes a client's cache if its key permissions have changed, since it is notified only of
+    /// keys that it may read. Closes the connection that receives its invalidations if the client
+    /// is no longer allowed, or if that connection's own user was deleted.
+    pub fn check_permissions(
+        &mut self,
+        client: u64,
+        is_allowed: bool,
+        users: &Users,
+        outbox: &mut Outbox,
+    ) {
         let Some(tracker) = self.all.get_mut(&client) else { return };
         let is_gone =
             |it: &Inbox| users.version() >= it.login.get().1 && users.get(it.user()).is_none();
         if let Some(target) = tracker.target().filter(|target| !is_allowed || is_gone(target)) {
-            target.shut(REVOKED, outbox);
+            target.close_with_reason(REVOKED, outbox);
         }
         let rules = BuildHasherDefault::<DefaultHasher>::new()
             .hash_one(users.key_rules(tracker.inbox.user()));
         if tracker.rules.replace(rules).is_some_and(|old| old != rules) {
-            tracker.invalidate(&[], &self.post, outbox);
+            tracker.invalidate(&[], &self.sender, outbox);
         }
     }
 
-    /// Closes all, with the connections that listen for them.
+    /// Closes all tracking clients, and the connections that receive their invalidations.
     pub fn close_all(&mut self, outbox: &mut Outbox) {
         for tracker in std::mem::take(&mut self.all).into_values() {
             for inbox in tracker.target().iter().chain([&tracker.inbox]) {
-                inbox.shut("its cache may be out of date", outbox);
+                inbox.close_with_reason("its cache may be out of date", outbox);
             }
         }
         (self.broadcast, self.readers) = Default::default();
@@ -192,31 +200,32 @@ impl Trackers {
     pub fn begin_batch(&mut self, client: u64, keys: &[&[u8]], outbox: &mut Outbox) {
         let Some(tracker) = self.all.get_mut(&client) else { return };
         tracker.held = tracker.interest.redirect.is_some().then(Vec::new);
-        let new = keys.iter().filter(|key| self.readers.begin(client, key, 0));
+        let new = keys.iter().filter(|key| self.readers.begin_read(client, key, 0));
         tracker.reading.extend(new.map(|key| Box::from(*key)));
-        self.forget(usize::MAX, outbox);
+        self.evict(usize::MAX, outbox);
     }
 
     pub fn extend_batch(&mut self, client: u64, keys: Option<&[&[u8]]>, outbox: &mut Outbox) {
         let Some(tracker) = self.all.get_mut(&client) else { return };
-        let Some(keys) = keys else { return tracker.invalidate(&[], &self.post, outbox) };
+        let Some(keys) = keys else { return tracker.invalidate(&[], &self.sender, outbox) };
         let new = keys
             .iter()
-            .filter(|key| self.readers.begin(client, key, self.changes.last(key, client)));
+            .filter(|key| self.readers.begin_read(client, key, self.changes.last(key, client)));
         tracker.reading.extend(new.map(|key| Box::from(*key)));
-        self.forget(usize::MAX, outbox);
+        self.evict(usize::MAX, outbox);
     }
 
-    pub fn set_budget(&mut self, most_bytes: usize, outbox: &mut Outbox) {
-        (self.most_tracked, self.post.most) = (MOST_TRACKED.min(most_bytes / 2), most_bytes / 2);
-        self.forget(FORGOTTEN_AT_ONCE, outbox);
+    pub fn set_budget(&mut self, max_bytes: usize, outbox: &mut Outbox) {
+        (self.max_table_bytes, self.sender.max_bytes) =
+            (MAX_TABLE_BYTES.min(max_bytes / 2), max_bytes / 2);
+        self.evict(MAX_EVICTIONS_PER_CALL, outbox);
     }
 
-    /// Invalidates at most so many keys, until the table fits.
-    fn forget(&mut self, most: usize, outbox: &mut Outbox) {
-        for _ in 0..most {
-            let is_full = self.readers.bytes() > self.most_tracked;
-            let Some((key, clients)) = is_full.then(|| self.readers.forget()).flatten() else {
+    /// Evicts and invalidates at most `max` keys, until the table fits its budget.
+    fn evict(&mut self, max: usize, outbox: &mut Outbox) {
+        for _ in 0..max {
+            let is_full = self.readers.bytes() > self.max_table_bytes;
+            let Some((key, clients)) = is_full.then(|| self.readers.evict()).flatten() else {
                 return;
             };
             self.invalidate(&clients, &key, outbox);
@@ -226,27 +235,27 @@ impl Trackers {
     pub fn end_batch(&mut self, client: u64, revision: u64, outbox: &mut Outbox) {
         let Some(tracker) = self.all.get_mut(&client) else { return };
         if let (Some(held), Some(target)) = (tracker.held.take(), tracker.target()) {
-            held.into_iter().for_each(|push| self.post.send(&target, push, outbox));
+            held.into_iter().for_each(|push| self.sender.send(&target, push, outbox));
         }
         for key in std::mem::take(&mut tracker.reading) {
-            if self.readers.end(client, &key, revision) {
-                tracker.invalidate(&[&key], &self.post, outbox);
+            if self.readers.end_read(client, &key, revision) {
+                tracker.invalidate(&[&key], &self.sender, outbox);
             }
         }
     }
 
     fn invalidate(&mut self, clients: &[u64], key: &[u8], outbox: &mut Outbox) {
-        // One that has gone over to prefixes may still be in the table.
+        // A client that has switched to broadcast mode may still be in the table.
         for client in clients.iter().filter(|client| !self.broadcast.contains(client)) {
             if let Some(tracker) = self.all.get_mut(client) {
-                tracker.invalidate(&[key], &self.post, outbox);
+                tracker.invalidate(&[key], &self.sender, outbox);
             }
         }
     }
 
     pub fn invalidate_all(&mut self, outbox: &mut Outbox) {
-        self.readers = Readers::default();
-        self.all.values_mut().for_each(|tracker| tracker.invalidate(&[], &self.post, outbox));
+        self.readers = TrackedKeys::default();
+        self.all.values_mut().for_each(|tracker| tracker.invalidate(&[], &self.sender, outbox));
     }
 
     pub fn on_notes(&mut self, notes: &Notes, users: &Users, outbox: &mut Outbox) {
@@ -277,7 +286,7 @@ impl Trackers {
             let groups =
                 keys.chunk_by(|one, other| interest.prefix_of(one) == interest.prefix_of(other));
             for group in Vec::from_iter(groups) {
-                tracker.invalidate(group, &self.post, outbox);
+                tracker.invalidate(group, &self.sender, outbox);
             }
         }
     }

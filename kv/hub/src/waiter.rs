@@ -1,4 +1,4 @@
-//! One client that waits.
+//! The state of one blocked client.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::rc::Rc;
@@ -10,29 +10,31 @@ use store::events::Key;
 
 use crate::inbox::Inbox;
 
-/// Time after which a consumer that asks again enters the log even if there is nothing for it.
-const SEEN_FOR: Micros = Micros(1_000_000);
+/// Time after which a stream consumer that blocks again makes an attempt even if there is nothing
+/// to read, to reset its idle time.
+const CONSUMER_REFRESH_INTERVAL: Micros = Micros(1_000_000);
 
+/// A client in a blocking command.
 pub struct Waiter {
     pub inbox: Rc<Inbox>,
     pub wait: Wait,
     pub since: Time,
     pub deadline: Option<Time>,
     pub stage: WaiterStage,
-    /// Whether a look or an attempt has found all its keys empty.
+    /// Whether a probe or an attempt has found all of the waiter's keys empty.
     pub has_found_nothing: bool,
-    /// The outcome with which it ends as soon as it may.
-    pub ending: Option<Box<Outcome>>,
-    /// The numbers of its lines, in the order of their keys.
+    /// The outcome with which the waiter is unblocked as soon as that is safe.
+    pub pending_outcome: Option<Box<Outcome>>,
+    /// The indexes of the waiter's lines, sorted by key.
     by_key: Vec<usize>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum WaiterStage {
-    /// Waits for its first look.
+    /// Waiting for its first probe.
     New,
     Asleep,
-    /// Makes an attempt, for the sake of its line with this number.
+    /// Making an attempt, prompted by its line with this index.
     Trying(usize),
 }
 
@@ -47,19 +49,25 @@ impl Waiter {
             deadline,
             stage: WaiterStage::New,
             has_found_nothing: false,
-            ending: None,
+            pending_outcome: None,
             by_key,
         }
     }
 
+    /// Returns a hash of the waiter's stream consumer and lines, if it reads as part of a group.
     fn consumer(&self) -> Option<u64> {
         let names = (self.wait.consumer()?, &self.wait.lines);
         Some(BuildHasherDefault::<DefaultHasher>::new().hash_one(names))
     }
 
-    /// Returns whether it needs an attempt to create its consumer, or to reset the idle time.
-    pub fn is_unseen(&self) -> bool {
-        let recent = self.inbox.last_seen.get().filter(|(_, at)| self.since < *at + SEEN_FOR);
+    /// Returns whether the waiter needs an attempt to create its stream consumer, or to reset the
+    /// consumer's idle time.
+    pub fn needs_consumer_refresh(&self) -> bool {
+        let recent = self
+            .inbox
+            .last_seen
+            .get()
+            .filter(|(_, at)| self.since < *at + CONSUMER_REFRESH_INTERVAL);
         self.consumer().is_some_and(|own| recent.is_none_or(|(seen, _)| seen != own))
     }
 
@@ -73,12 +81,13 @@ impl Waiter {
         self.by_key[first..].iter().copied().take_while(move |line| key_of(line) == key)
     }
 
-    /// Iterates over the ids after which it reads a stream.
-    pub fn after(&self, key: &Key) -> impl Iterator<Item = Option<Id>> {
+    /// Iterates over the IDs after which the waiter reads this stream; `None` for an unresolved
+    /// `$`.
+    pub fn stream_ids(&self, key: &Key) -> impl Iterator<Item = Option<Id>> {
         self.lines_of(key).map(|line| *self.wait.after.get(line)?)
     }
 
-    /// Returns whether its next attempt may change a key.
+    /// Returns whether the waiter's next attempt may change this key.
     pub fn may_change(&self, key: &Key) -> bool {
         let names_it =
             self.wait.target.as_ref() == Some(key) || self.lines_of(key).next().is_some();

@@ -1,6 +1,7 @@
-//! Which node's waiters go first. The leader learns of each commit before the others, so its waiters
-//! would get every element that is contended. But all nodes see all attempts in the log: those whose
-//! attempt has found nothing go first in that line, in their order. This is only a hint.
+//! Decides which node's waiters go first. The leader learns of each commit before the others, so
+//! its waiters would win every contended element. But all nodes see all attempts in the log, so the
+//! nodes whose attempt has found nothing go first in that line, in the order of those attempts.
+//! This is only a hint.
 
 use std::collections::BTreeMap;
 
@@ -9,40 +10,47 @@ use states::Micros;
 use store::blocking_queries::size_in_look;
 use store::events::{Key, Line, Want};
 
-/// Maximum number of lines with a hint, and size of each in bytes.
-const MOST_LINES: usize = 4096;
-const LONGEST_LINE: usize = 1024 + 64;
+/// Maximum number of lines that have a priority hint.
+const MAX_LINES: usize = 4096;
+/// Maximum size of a line that gets a hint, in bytes.
+const MAX_LINE_BYTES: usize = 1024 + 64;
 
-/// Least and greatest time for which an element is left to the nodes whose turn it is. They may be
-/// dead.
-const GRACE: (u64, u64) = (10_000, 1_000_000);
+/// Minimum and maximum time for which an element is left to the nodes whose turn it is, in
+/// microseconds. The time is limited because those nodes may have failed.
+const GRACE_RANGE_MICROS: (u64, u64) = (10_000, 1_000_000);
 
+/// For each line, the nodes whose attempts have found nothing, in the order in which they go first.
 #[derive(Default)]
-pub struct Turns {
+pub struct NodePriorities {
     lines: BTreeMap<Line, Vec<NodeId>>,
-    /// How long this node's last two attempts took. One of them may have met an election.
+    /// How long this node's last two attempts took. Two are kept, since one may have been delayed
+    /// by an election.
     attempts: [u64; 2],
 }
 
-impl Turns {
+impl NodePriorities {
     pub fn note_attempt(&mut self, took: Micros) {
         self.attempts = [self.attempts[1], took.0];
     }
 
-    /// Returns the time that another node gets for its attempt. It needs a round trip, as this one
-    /// does.
+    /// Returns the time that another node gets for its attempt, estimated from this node's own
+    /// round trip.
     pub fn grace(&self) -> Micros {
-        Micros(GRACE.1.min(GRACE.0 + self.attempts[0].min(self.attempts[1])))
+        Micros(
+            GRACE_RANGE_MICROS.1.min(GRACE_RANGE_MICROS.0 + self.attempts[0].min(self.attempts[1])),
+        )
     }
 
+    /// Records a node's attempt. The node joins the line's order if it found nothing, and leaves it
+    /// if it was served.
     pub fn note(&mut self, line: &Line, node: NodeId, is_served: bool) {
         if is_served {
-            return self.strike(line, |other| other == node);
+            return self.remove_nodes(line, |other| other == node);
         }
-        if self.lines.len() >= MOST_LINES {
+        if self.lines.len() >= MAX_LINES {
             self.lines.pop_first();
         }
-        if !self.has(line, node) && size_in_look(line) <= LONGEST_LINE {
+        if !self.has(line, node) && size_in_look(line) <= MAX_LINE_BYTES {
             self.lines.entry(line.clone()).or_default().push(node);
         }
     }
@@ -51,7 +59,7 @@ impl Turns {
         self.lines.get(line).is_some_and(|nodes| nodes.contains(&node))
     }
 
-    pub fn exist_for(&self, key: &Key) -> bool {
+    pub fn has_hints_for(&self, key: &Key) -> bool {
         self.lines
             .range((key.clone(), Want::Element)..)
             .next()
@@ -66,7 +74,7 @@ impl Turns {
             .unwrap_or_default()
     }
 
-    pub fn strike(&mut self, line: &Line, goes: impl Fn(NodeId) -> bool) {
+    pub fn remove_nodes(&mut self, line: &Line, goes: impl Fn(NodeId) -> bool) {
         let Some(nodes) = self.lines.get_mut(line) else { return };
         nodes.retain(|node| !goes(*node));
         if nodes.is_empty() {

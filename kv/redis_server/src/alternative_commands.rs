@@ -4,7 +4,7 @@
 use store::reply;
 
 /// Command names in lower case, each with the advice that its error reply gives.
-const COUNTERPARTS: [(&[&str], &str); 6] = [
+const ALTERNATIVES: [(&[&str], &str); 6] = [
     (&["save"], "every acknowledged write is on disk already; `raft backup FILE` makes a copy"),
     (&["bgrewriteaof"], "the log is compacted automatically; `raft snapshot` does it now"),
     (&["migrate"], "`raft backup FILE --keys PATTERN --format redis` copies keys"),
@@ -17,9 +17,10 @@ const COUNTERPARTS: [(&[&str], &str); 6] = [
 ];
 
 /// If the command has an alternative, appends the error that names it and returns true.
-pub fn refuse(name: &[u8], out: &mut Vec<u8>) -> bool {
-    let is_it = |known: &&str| name.eq_ignore_ascii_case(known.as_bytes());
-    let Some((_, instead)) = COUNTERPARTS.iter().find(|(names, _)| names.iter().any(is_it)) else {
+pub fn put_error_with_alternative(name: &[u8], out: &mut Vec<u8>) -> bool {
+    let is_match = |known: &&str| name.eq_ignore_ascii_case(known.as_bytes());
+    let Some((_, instead)) = ALTERNATIVES.iter().find(|(names, _)| names.iter().any(is_match))
+    else {
         return false;
     };
     // Clients recognize the error by its first words.

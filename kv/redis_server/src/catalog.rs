@@ -13,10 +13,10 @@ use store::commands::takes;
 use store::{glob, reply};
 
 use crate::connection_state::{Call, ConnectionState};
-use crate::protocol::{MAX_PATTERNS, PATTERNS_TOO_LONG};
+use crate::protocol::{MAX_PATTERN_BYTES, PATTERNS_TOO_LONG};
 use crate::replies;
 use key_specs::put_words;
-use rows::Row;
+use rows::CommandInfo;
 
 pub const HELP: &[&str] = &[
     "COMMAND [<subcommand> [<argument> ...]]",
@@ -29,7 +29,7 @@ pub const HELP: &[&str] = &[
 ];
 
 /// Maximum number of names in a request. A description is a hundred times as long as its name.
-const MOST_NAMES: usize = 1024;
+const MAX_NAMES: usize = 1024;
 
 /// The groups of Redis's documentation, by category.
 const GROUPS: [(&str, &str); 14] = [
@@ -55,12 +55,12 @@ pub fn count(call: Call) {
 
 /// Returns the commands that a request names, or all commands if it names none. If it names too
 /// many, appends the error and returns `None`.
-fn asked(call: &mut Call) -> Option<Vec<Option<&'static Row>>> {
+fn requested_commands(call: &mut Call) -> Option<Vec<Option<&'static CommandInfo>>> {
     match call.arguments.len() {
         0 => Some(rows::all().iter().map(Some).collect()),
-        1..=MOST_NAMES => Some(call.arguments.clone().map(rows::find).collect()),
+        1..=MAX_NAMES => Some(call.arguments.clone().map(rows::find).collect()),
         _ => {
-            reply::error(call.out, &format!("ERR COMMAND takes at most {MOST_NAMES} names"));
+            reply::error(call.out, &format!("ERR COMMAND takes at most {MAX_NAMES} names"));
             None
         }
     }
@@ -68,7 +68,7 @@ fn asked(call: &mut Call) -> Option<Vec<Option<&'static Row>>> {
 
 /// Executes `COMMAND` and `COMMAND INFO [name...]`.
 pub fn info(state: &ConnectionState, mut call: Call) {
-    let Some(rows) = asked(&mut call) else { return };
+    let Some(rows) = requested_commands(&mut call) else { return };
     let mut out = Vec::new();
     reply::array(&mut out, rows.len());
     for row in rows {
@@ -80,15 +80,18 @@ pub fn info(state: &ConnectionState, mut call: Call) {
     replies::put(&out, state.protocol, call.out);
 }
 
-fn put_info(row: &Row, out: &mut Vec<u8>) {
+fn put_info(row: &CommandInfo, out: &mut Vec<u8>) {
     let specs = key_specs::of(row);
     reply::array(out, 10);
     reply::bulk(out, row.name.as_bytes());
     reply::integer(out, row.arity.into());
     put_words(flags::of(row, &specs), out);
     key_specs::fixed_range(&specs).into_iter().for_each(|number| reply::integer(out, number));
-    put_words(NAMES.iter().filter(|name| row.is_in(name)).map(|name| format!("@{name}")), out);
-    reply::set(out, 0); // tips are for clusters with shards
+    put_words(
+        NAMES.iter().filter(|name| row.is_in_category(name)).map(|name| format!("@{name}")),
+        out,
+    );
+    reply::set(out, 0); // no command tips: they are for sharded clusters
     reply::set(out, specs.len());
     specs.iter().for_each(|spec| spec.put(out));
     match row.subcommands.len() {
@@ -100,17 +103,17 @@ fn put_info(row: &Row, out: &mut Vec<u8>) {
 
 /// Executes `COMMAND DOCS [name...]`.
 pub fn docs(state: &ConnectionState, mut call: Call) {
-    let Some(rows) = asked(&mut call) else { return };
+    let Some(rows) = requested_commands(&mut call) else { return };
     let mut out = Vec::new();
     put_docs(rows.into_iter().flatten().collect(), &mut out);
     replies::put(&out, state.protocol, call.out);
 }
 
-fn put_docs(rows: Vec<&Row>, out: &mut Vec<u8>) {
+fn put_docs(rows: Vec<&CommandInfo>, out: &mut Vec<u8>) {
     reply::map(out, rows.len());
     for row in rows {
         let typical = row.subcommands.first().unwrap_or(row);
-        let group = GROUPS.iter().find(|(category, _)| typical.is_in(category));
+        let group = GROUPS.iter().find(|(category, _)| typical.is_in_category(category));
         let group = group.map_or("server", |(_, group)| group);
         reply::bulk(out, row.name.as_bytes());
         reply::map(out, if row.subcommands.is_empty() { 2 } else { 3 });
@@ -127,7 +130,7 @@ fn put_docs(rows: Vec<&Row>, out: &mut Vec<u8>) {
 /// Executes `COMMAND LIST [FILTERBY kind value]`.
 pub fn list(call: Call) {
     let words: Vec<Vec<u8>> = call.arguments.take(4).map(<[u8]>::to_ascii_lowercase).collect();
-    let mut rows: Vec<&Row> = rows::with_subcommands().collect();
+    let mut rows: Vec<&CommandInfo> = rows::with_subcommands().collect();
     match words.iter().map(Vec::as_slice).collect::<Vec<_>>()[..] {
         [] => {}
         [b"filterby", b"module", _] => rows.clear(),
@@ -135,7 +138,7 @@ pub fn list(call: Call) {
             let category = Categories::named(name);
             rows.retain(|row| category.is_some_and(|category| row.categories.meets(category)));
         }
-        [b"filterby", b"pattern", pattern] if pattern.len() > MAX_PATTERNS => {
+        [b"filterby", b"pattern", pattern] if pattern.len() > MAX_PATTERN_BYTES => {
             return reply::error(call.out, PATTERNS_TOO_LONG);
         }
         [b"filterby", b"pattern", pattern] => {
@@ -149,10 +152,12 @@ pub fn list(call: Call) {
 
 /// Returns the command and the keys of the request that `COMMAND GETKEYS` asks about. Advances
 /// `call.arguments` past the command's name.
-fn keys<'a>(call: &mut Call<'a>) -> Result<(&'static Row, Vec<&'a [u8]>), &'static str> {
+fn parse_getkeys<'a>(
+    call: &mut Call<'a>,
+) -> Result<(&'static CommandInfo, Vec<&'a [u8]>), &'static str> {
     let count = call.arguments.len();
-    let row = rows::take(&mut call.arguments).ok_or("ERR Invalid command specified")?;
-    if key_specs::of(row).is_empty() || row.is_in("pubsub") {
+    let row = rows::take_command(&mut call.arguments).ok_or("ERR Invalid command specified")?;
+    if key_specs::of(row).is_empty() || row.is_in_category("pubsub") {
         return Err("ERR The command has no key arguments");
     }
     if !takes(row.arity, count) {
@@ -166,7 +171,7 @@ fn keys<'a>(call: &mut Call<'a>) -> Result<(&'static Row, Vec<&'a [u8]>), &'stat
 }
 
 pub fn getkeys(mut call: Call) {
-    match keys(&mut call) {
+    match parse_getkeys(&mut call) {
         Ok((_, keys)) => {
             reply::array(call.out, keys.len());
             keys.iter().for_each(|key| reply::bulk(call.out, key));
@@ -176,7 +181,7 @@ pub fn getkeys(mut call: Call) {
 }
 
 pub fn getkeysandflags(state: &ConnectionState, mut call: Call) {
-    let (row, keys) = match keys(&mut call) {
+    let (row, keys) = match parse_getkeys(&mut call) {
         Ok(found) => found,
         Err(text) => return reply::error(call.out, text),
     };
@@ -193,5 +198,5 @@ pub fn getkeysandflags(state: &ConnectionState, mut call: Call) {
 
 /// Returns the name of the command or subcommand of a request, valid or not.
 pub fn name_of(request: &[u8]) -> Option<&'static str> {
-    rows::take(&mut Arguments::decode(request)?).map(|row| row.name)
+    rows::take_command(&mut Arguments::decode(request)?).map(|row| row.name)
 }

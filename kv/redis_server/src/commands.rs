@@ -12,6 +12,7 @@ use store::users::Claim;
 
 use crate::connection_state::{Call, ConnectionState};
 use crate::fetch::Fetch;
+use crate::handlers::raft_commands::admin_reply;
 use crate::handlers::{
     acl, backup, clients, cluster, durability, info, latency, memory, parameters, raft_commands,
     replication, role, slowlog, tracking, traffic,
@@ -25,7 +26,7 @@ pub struct Command {
     /// Number of words in a request, in the notation of Redis. The container's name counts, too.
     pub arity: i32,
     /// The ACL categories, without those that are implied by others.
-    pub marks: Categories,
+    pub categories: Categories,
     pub kind: Kind,
     pub handler: Handler,
 }
@@ -36,12 +37,12 @@ pub enum Handler {
     /// Appends the reply, and may change the connection's state.
     Function(fn(&mut ConnectionState, Call)),
     /// A function of `catalog`. It reads this table, so the table does not refer to it.
-    Catalog(Lookup),
+    Catalog(CatalogCommand),
 }
 
 /// A command that asks about other commands, and is executed by `catalog`.
 #[derive(Clone, Copy, Debug)]
-pub enum Lookup {
+pub enum CatalogCommand {
     Count,
     Info,
     Docs,
@@ -67,18 +68,18 @@ pub enum Kind {
     /// The command reports on the ACL users.
     Users,
     /// The command inspects, pauses or closes client connections.
-    Others,
+    Clients,
     /// The reply may be a thousand times as long as the request.
-    Report,
+    LargeReply,
     /// The command has subcommands.
     Container(&'static [Command]),
     /// The command belongs to a session, and the log determines its reply.
     Session(SessionCommand),
     /// The command subscribes (`true`) or unsubscribes (`false`). The hub produces the reply.
-    Listen(Audience, bool),
+    Subscription(Audience, bool),
     /// The command starts or stops a stream of messages from this node, such as `MONITOR` or
     /// replication. It is not allowed in a transaction.
-    Flow,
+    MessageStream,
     // `connection::routing` applies the effects of these on transactions as soon as it reads them.
     Select,
     Multi,
@@ -99,7 +100,10 @@ pub enum SessionCommand {
     Outcome,
 }
 
-use Kind::{Container, Listen, Mode, Others, Plain, Report, Session};
+use Kind::{Clients, Container, LargeReply, Mode, Plain, Session, Subscription};
+
+const ADMIN_REQUEST: Kind = Kind::Fetch(Fetch::AdminRequest);
+const REPLY_OK: fn(&mut ConnectionState, Call) = ConnectionState::reply_ok;
 
 /// The commands that the server answers itself.
 pub static COMMANDS: &[Command] = &[
@@ -110,73 +114,85 @@ pub static COMMANDS: &[Command] = &[
     command("time", 1, FAST, Plain, ConnectionState::time),
     command("hello", -1, CONNECTION.and(FAST), Kind::Login, ConnectionState::hello),
     command("auth", -2, CONNECTION.and(FAST), Kind::Login, ConnectionState::auth),
-    command("acl", -2, NONE, Container(ACL), ConnectionState::done),
-    command("client", -2, NONE, Container(CLIENT), ConnectionState::done),
-    lookup("command", -1, CONNECTION, Container(COMMAND), Lookup::Info),
-    command("slowlog", -2, NONE, Container(SLOWLOG), ConnectionState::done),
-    command("latency", -2, NONE, Container(LATENCY), ConnectionState::done),
-    command("config", -2, NONE, Container(CONFIG), ConnectionState::done),
+    command("acl", -2, NONE, Container(ACL), REPLY_OK),
+    command("client", -2, NONE, Container(CLIENT), REPLY_OK),
+    lookup("command", -1, CONNECTION, Container(COMMAND), CatalogCommand::Info),
+    command("slowlog", -2, NONE, Container(SLOWLOG), REPLY_OK),
+    command("latency", -2, NONE, Container(LATENCY), REPLY_OK),
+    command("config", -2, NONE, Container(CONFIG), REPLY_OK),
     command("info", -1, DANGEROUS, Kind::Fetch(Fetch::Keyspace), info::info),
-    command("memory", -2, NONE, Container(MEMORY), ConnectionState::done),
-    command("module", -2, NONE, Container(MODULE), ConnectionState::done),
-    command("wait", 3, CONNECTION.and(BLOCKING), Kind::Fetch(Fetch::Holders), durability::wait),
-    command("waitaof", 4, CONNECTION.and(BLOCKING), Kind::Fetch(Fetch::Holders), durability::wait),
+    command("memory", -2, NONE, Container(MEMORY), REPLY_OK),
+    command("module", -2, NONE, Container(MODULE), REPLY_OK),
+    command(
+        "wait",
+        3,
+        CONNECTION.and(BLOCKING),
+        Kind::Fetch(Fetch::ReplicationCount),
+        durability::wait,
+    ),
+    command(
+        "waitaof",
+        4,
+        CONNECTION.and(BLOCKING),
+        Kind::Fetch(Fetch::ReplicationCount),
+        durability::wait,
+    ),
     command("bgsave", -1, ADMIN, Plain, durability::bgsave),
     command("lastsave", 1, ADMIN.and(FAST), Plain, durability::lastsave),
     command("role", 1, ADMIN.and(FAST), Plain, role::role),
-    command("cluster", -2, NONE, Container(CLUSTER), ConnectionState::done),
+    command("cluster", -2, NONE, Container(CLUSTER), REPLY_OK),
     command("asking", 1, CONNECTION.and(FAST), Plain, cluster::asking),
     command("readonly", 1, CONNECTION.and(FAST), Mode, ConnectionState::readonly),
     command("readwrite", 1, CONNECTION.and(FAST), Mode, ConnectionState::readwrite),
     command("select", 2, CONNECTION.and(FAST), Kind::Select, ConnectionState::select),
-    command("multi", 1, TRANSACTION.and(FAST), Kind::Multi, ConnectionState::done),
-    command("exec", 1, TRANSACTION, Kind::Exec, ConnectionState::done),
-    command("discard", 1, TRANSACTION.and(FAST), Kind::Discard, ConnectionState::done),
-    command("watch", -2, TRANSACTION.and(FAST), Kind::Watch, ConnectionState::done),
-    command("unwatch", 1, TRANSACTION.and(FAST), Kind::Unwatch, ConnectionState::done),
+    command("multi", 1, TRANSACTION.and(FAST), Kind::Multi, REPLY_OK),
+    command("exec", 1, TRANSACTION, Kind::Exec, REPLY_OK),
+    command("discard", 1, TRANSACTION.and(FAST), Kind::Discard, REPLY_OK),
+    command("watch", -2, TRANSACTION.and(FAST), Kind::Watch, REPLY_OK),
+    command("unwatch", 1, TRANSACTION.and(FAST), Kind::Unwatch, REPLY_OK),
     command("reset", 1, CONNECTION.and(FAST), Kind::Reset, ConnectionState::reset),
     command("quit", -1, CONNECTION.and(FAST), Kind::Quit, ConnectionState::quit),
-    command("subscribe", -2, PUBSUB, Listen(Channel, true), ConnectionState::done),
-    command("unsubscribe", -1, PUBSUB, Listen(Channel, false), ConnectionState::done),
-    command("psubscribe", -2, PUBSUB, Listen(Pattern, true), ConnectionState::done),
-    command("punsubscribe", -1, PUBSUB, Listen(Pattern, false), ConnectionState::done),
-    command("ssubscribe", -2, PUBSUB, Listen(Shard, true), ConnectionState::done),
-    command("sunsubscribe", -1, PUBSUB, Listen(Shard, false), ConnectionState::done),
-    command("monitor", 1, ADMIN, Kind::Flow, tracking::monitor),
-    command("replconf", -1, ADMIN, Kind::Flow, replication::replconf),
-    command("sync", 1, ADMIN, Kind::Flow, replication::sync),
-    command("psync", -3, ADMIN, Kind::Flow, replication::sync),
+    command("subscribe", -2, PUBSUB, Subscription(Channel, true), REPLY_OK),
+    command("unsubscribe", -1, PUBSUB, Subscription(Channel, false), REPLY_OK),
+    command("psubscribe", -2, PUBSUB, Subscription(Pattern, true), REPLY_OK),
+    command("punsubscribe", -1, PUBSUB, Subscription(Pattern, false), REPLY_OK),
+    command("ssubscribe", -2, PUBSUB, Subscription(Shard, true), REPLY_OK),
+    command("sunsubscribe", -1, PUBSUB, Subscription(Shard, false), REPLY_OK),
+    command("monitor", 1, ADMIN, Kind::MessageStream, tracking::monitor),
+    command("replconf", -1, ADMIN, Kind::MessageStream, replication::replconf),
+    command("sync", 1, ADMIN, Kind::MessageStream, replication::sync),
+    command("psync", -3, ADMIN, Kind::MessageStream, replication::sync),
     command("raft.status", -1, ADMIN, Kind::Fetch(Fetch::Files), raft_commands::status),
     command("raft.history", 1, ADMIN, Plain, raft_commands::history),
     command("raft.record", 2, ADMIN, Plain, raft_commands::record),
-    command("raft.traffic", 2, ADMIN, Others, traffic::traffic),
+    command("raft.traffic", 2, ADMIN, Clients, traffic::traffic),
     command("raft.staleness", 2, CONNECTION.and(FAST), Mode, ConnectionState::staleness),
     command("raft.position", 1, CONNECTION.and(FAST), Plain, raft_commands::position),
     command("raft.log", 2, ADMIN, Kind::Fetch(Fetch::Log), raft_commands::log),
     command("raft.snapshot", 1, ADMIN, Kind::Fetch(Fetch::Snapshot), raft_commands::snapshot),
-    command("raft.verify", 1, ADMIN, Kind::Fetch(Fetch::Verified), raft_commands::verify),
-    command("raft.backup", -2, NONE, Container(BACKUP), ConnectionState::done),
-    command("raft.upgrade", 1, ADMIN, Kind::Fetch(Fetch::Level), raft_commands::upgrade),
-    command("raft.transfer", -1, ADMIN, Kind::Fetch(Fetch::Order), raft_commands::carried_out),
-    command("raft.takeover", -1, ADMIN, Kind::Fetch(Fetch::Takeover), raft_commands::carried_out),
-    command("raft.set", 3, ADMIN, Kind::Fetch(Fetch::Order), raft_commands::carried_out),
-    command("raft.member", -2, NONE, Container(MEMBER), ConnectionState::done),
-    command("raft.session", -2, NONE, Container(SESSION), ConnectionState::done),
-    command("raft.do", -4, DANGEROUS, Session(SessionCommand::Do), ConnectionState::done),
-    command("raft.outcome", 3, DANGEROUS, Session(SessionCommand::Outcome), ConnectionState::done),
+    command("raft.verify", 1, ADMIN, Kind::Fetch(Fetch::Verification), raft_commands::verify),
+    command("raft.backup", -2, NONE, Container(BACKUP), REPLY_OK),
+    command("raft.upgrade", 1, ADMIN, Kind::Fetch(Fetch::Upgrade), raft_commands::upgrade),
+    command("raft.transfer", -1, ADMIN, ADMIN_REQUEST, admin_reply),
+    command("raft.takeover", -1, ADMIN, Kind::Fetch(Fetch::Takeover), admin_reply),
+    command("raft.set", 3, ADMIN, ADMIN_REQUEST, admin_reply),
+    command("raft.member", -2, NONE, Container(MEMBER), REPLY_OK),
+    command("raft.session", -2, NONE, Container(SESSION), REPLY_OK),
+    command("raft.do", -4, DANGEROUS, Session(SessionCommand::Do), REPLY_OK),
+    command("raft.outcome", 3, DANGEROUS, Session(SessionCommand::Outcome), REPLY_OK),
 ];
 
 const ACL: &[Command] = &[
     command("acl|whoami", 2, NONE, Plain, acl::whoami),
-    lookup("acl|cat", -2, NONE, Plain, Lookup::Category),
+    lookup("acl|cat", -2, NONE, Plain, CatalogCommand::Category),
     command("acl|genpass", -2, NONE, Plain, acl::genpass),
     command("acl|help", 2, NONE, Plain, |_, call| reply::lines(call.out, acl::HELP)),
     command("acl|users", 2, ADMIN, Kind::Users, acl::users),
     command("acl|list", 2, ADMIN, Kind::Users, acl::list),
     command("acl|getuser", 3, ADMIN, Kind::Users, acl::getuser),
-    lookup("acl|dryrun", -4, ADMIN, Kind::Users, Lookup::DryRun),
+    lookup("acl|dryrun", -4, ADMIN, Kind::Users, CatalogCommand::DryRun),
     command("acl|log", -2, ADMIN, Plain, acl::log),
-    command("acl|save", 2, ADMIN, Plain, ConnectionState::done),
+    command("acl|save", 2, ADMIN, Plain, REPLY_OK),
 ];
 
 const CLIENT: &[Command] = &[
@@ -186,20 +202,20 @@ const CLIENT: &[Command] = &[
         reply::integer(call.out, state.client.id as i64)
     }),
     command("client|setinfo", 4, CONNECTION, Plain, ConnectionState::client_setinfo),
-    command("client|info", 2, CONNECTION, Others, clients::info),
-    command("client|list", -2, CONNECTION.and(ADMIN), Others, clients::list),
-    command("client|kill", -3, CONNECTION.and(ADMIN), Others, clients::kill),
-    command("client|unblock", -3, CONNECTION.and(ADMIN), Others, clients::unblock),
+    command("client|info", 2, CONNECTION, Clients, clients::info),
+    command("client|list", -2, CONNECTION.and(ADMIN), Clients, clients::list),
+    command("client|kill", -3, CONNECTION.and(ADMIN), Clients, clients::kill),
+    command("client|unblock", -3, CONNECTION.and(ADMIN), Clients, clients::unblock),
     command("client|capa", -3, CONNECTION, Plain, clients::accept_capabilities),
     command("client|no-evict", 3, CONNECTION.and(ADMIN), Plain, clients::no_evict),
     command("client|no-touch", 3, CONNECTION, Mode, clients::no_touch),
-    command("client|pause", -3, CONNECTION.and(ADMIN), Others, clients::pause),
-    command("client|unpause", 2, CONNECTION.and(ADMIN), Others, clients::unpause),
-    command("client|tracking", -3, CONNECTION, Kind::Flow, tracking::tracking),
+    command("client|pause", -3, CONNECTION.and(ADMIN), Clients, clients::pause),
+    command("client|unpause", 2, CONNECTION.and(ADMIN), Clients, clients::unpause),
+    command("client|tracking", -3, CONNECTION, Kind::MessageStream, tracking::tracking),
     command("client|caching", 3, CONNECTION, Plain, tracking::caching),
     command("client|getredir", 2, CONNECTION, Plain, tracking::getredir),
-    command("client|trackinginfo", 2, CONNECTION, Report, tracking::trackinginfo),
-    command("client|reply", 3, CONNECTION, Plain, clients::set_replying),
+    command("client|trackinginfo", 2, CONNECTION, LargeReply, tracking::trackinginfo),
+    command("client|reply", 3, CONNECTION, Plain, clients::set_reply_mode),
     command("client|help", 2, CONNECTION, Plain, |_, call| reply::lines(call.out, clients::HELP)),
 ];
 
@@ -217,18 +233,24 @@ const CLUSTER: &[Command] = &[
 ];
 
 const COMMAND: &[Command] = &[
-    lookup("command|count", 2, CONNECTION, Plain, Lookup::Count),
-    lookup("command|info", -2, CONNECTION, Report, Lookup::Info),
-    lookup("command|docs", -2, CONNECTION, Report, Lookup::Docs),
-    lookup("command|list", -2, CONNECTION, Report, Lookup::List),
-    lookup("command|getkeys", -4, CONNECTION, Plain, Lookup::Keys),
-    lookup("command|getkeysandflags", -4, CONNECTION, Plain, Lookup::KeysAndFlags),
-    lookup("command|help", 2, CONNECTION, Plain, Lookup::Help),
+    lookup("command|count", 2, CONNECTION, Plain, CatalogCommand::Count),
+    lookup("command|info", -2, CONNECTION, LargeReply, CatalogCommand::Info),
+    lookup("command|docs", -2, CONNECTION, LargeReply, CatalogCommand::Docs),
+    lookup("command|list", -2, CONNECTION, LargeReply, CatalogCommand::List),
+    lookup("command|getkeys", -4, CONNECTION, Plain, CatalogCommand::Keys),
+    lookup("command|getkeysandflags", -4, CONNECTION, Plain, CatalogCommand::KeysAndFlags),
+    lookup("command|help", 2, CONNECTION, Plain, CatalogCommand::Help),
 ];
 
 const CONFIG: &[Command] = &[
-    command("config|get", -3, ADMIN, Kind::Fetch(Fetch::Limit), parameters::config_get),
-    command("config|set", -4, ADMIN, Kind::Fetch(Fetch::NewLimit), parameters::config_set),
+    command("config|get", -3, ADMIN, Kind::Fetch(Fetch::ClusterConfig), parameters::config_get),
+    command(
+        "config|set",
+        -4,
+        ADMIN,
+        Kind::Fetch(Fetch::ClusterConfigChange),
+        parameters::config_set,
+    ),
     command("config|resetstat", 2, ADMIN, Plain, parameters::config_resetstat),
     command("config|help", 2, NONE, Plain, |_, call| reply::lines(call.out, parameters::HELP)),
 ];
@@ -244,7 +266,7 @@ const MODULE: &[Command] = &[
 ];
 
 const SLOWLOG: &[Command] = &[
-    command("slowlog|get", -2, ADMIN, Others, slowlog::get),
+    command("slowlog|get", -2, ADMIN, Clients, slowlog::get),
     command("slowlog|len", 2, ADMIN, Plain, slowlog::len),
     command("slowlog|reset", 2, ADMIN, Plain, slowlog::reset),
     command("slowlog|help", 2, NONE, Plain, |_, call| reply::lines(call.out, slowlog::HELP)),
@@ -252,85 +274,56 @@ const SLOWLOG: &[Command] = &[
 
 const LATENCY: &[Command] = &[
     command("latency|latest", 2, ADMIN, Plain, latency::latest),
-    command("latency|history", 3, ADMIN, Report, latency::history),
-    command("latency|graph", 3, ADMIN, Report, latency::graph),
+    command("latency|history", 3, ADMIN, LargeReply, latency::history),
+    command("latency|graph", 3, ADMIN, LargeReply, latency::graph),
     command("latency|doctor", 2, ADMIN, Kind::Fetch(Fetch::Stages), latency::doctor),
     command("latency|reset", -2, ADMIN, Plain, latency::reset),
-    command("latency|histogram", -2, ADMIN, Report, latency::histogram),
+    command("latency|histogram", -2, ADMIN, LargeReply, latency::histogram),
     command("latency|help", 2, NONE, Plain, |_, call| reply::lines(call.out, latency::HELP)),
 ];
 
 const BACKUP: &[Command] = &[
     command("raft.backup|begin", -2, ADMIN, Kind::Fetch(Fetch::Backup), backup::on_begin),
     command("raft.backup|stale", 2, ADMIN, Kind::Fetch(Fetch::StaleBackup), backup::on_begin),
-    command(
-        "raft.backup|digests",
-        -2,
-        ADMIN,
-        Kind::Fetch(Fetch::Digests),
-        raft_commands::carried_out,
-    ),
-    command("raft.backup|read", 2, ADMIN, Kind::Fetch(Fetch::Part), backup::on_read),
-    command("raft.backup|log", -2, ADMIN, Kind::Fetch(Fetch::Archive), raft_commands::carried_out),
-    command(
-        "raft.backup|report",
-        3,
-        ADMIN,
-        Kind::Fetch(Fetch::Archive),
-        raft_commands::carried_out,
-    ),
-    command(
-        "raft.backup|forget",
-        2,
-        ADMIN,
-        Kind::Fetch(Fetch::Archive),
-        raft_commands::carried_out,
-    ),
+    command("raft.backup|digests", -2, ADMIN, Kind::Fetch(Fetch::Digests), admin_reply),
+    command("raft.backup|read", 2, ADMIN, Kind::Fetch(Fetch::BackupChunk), backup::on_read),
+    command("raft.backup|log", -2, ADMIN, Kind::Fetch(Fetch::Archive), admin_reply),
+    command("raft.backup|report", 3, ADMIN, Kind::Fetch(Fetch::Archive), admin_reply),
+    command("raft.backup|forget", 2, ADMIN, Kind::Fetch(Fetch::Archive), admin_reply),
 ];
 
 const SESSION: &[Command] = &[
-    command(
-        "raft.session|open",
-        2,
-        DANGEROUS,
-        Session(SessionCommand::Open),
-        ConnectionState::done,
-    ),
-    command(
-        "raft.session|close",
-        3,
-        DANGEROUS,
-        Session(SessionCommand::Close),
-        ConnectionState::done,
-    ),
+    command("raft.session|open", 2, DANGEROUS, Session(SessionCommand::Open), REPLY_OK),
+    command("raft.session|close", 3, DANGEROUS, Session(SessionCommand::Close), REPLY_OK),
 ];
 
 const MEMBER: &[Command] = &[
-    command("raft.member|add", -8, ADMIN, Kind::Fetch(Fetch::Order), raft_commands::carried_out),
-    command("raft.member|remove", -4, ADMIN, Kind::Fetch(Fetch::Order), raft_commands::carried_out),
-    command("raft.member|promote", 4, ADMIN, Kind::Fetch(Fetch::Order), raft_commands::carried_out),
-    command("raft.member|swap", 3, ADMIN, Kind::Fetch(Fetch::Order), raft_commands::carried_out),
-    command("raft.member|move", 6, ADMIN, Kind::Fetch(Fetch::Order), raft_commands::carried_out),
+    command("raft.member|add", -8, ADMIN, ADMIN_REQUEST, admin_reply),
+    command("raft.member|remove", -4, ADMIN, ADMIN_REQUEST, admin_reply),
+    command("raft.member|promote", 4, ADMIN, ADMIN_REQUEST, admin_reply),
+    command("raft.member|swap", 3, ADMIN, ADMIN_REQUEST, admin_reply),
+    command("raft.member|move", 6, ADMIN, ADMIN_REQUEST, admin_reply),
 ];
 
 const fn command(
     name: &'static str,
     arity: i32,
-    marks: Categories,
+    categories: Categories,
     kind: Kind,
     function: fn(&mut ConnectionState, Call),
 ) -> Command {
-    Command { name, arity, marks, kind, handler: Handler::Function(function) }
+    Command { name, arity, categories, kind, handler: Handler::Function(function) }
 }
 
+/// Builds the table row of a command that `catalog` executes.
 const fn lookup(
     name: &'static str,
     arity: i32,
-    marks: Categories,
+    categories: Categories,
     kind: Kind,
-    lookup: Lookup,
+    lookup: CatalogCommand,
 ) -> Command {
-    Command { name, arity, marks, kind, handler: Handler::Catalog(lookup) }
+    Command { name, arity, categories, kind, handler: Handler::Catalog(lookup) }
 }
 
 /// Finds a command by its name, in any case.
@@ -346,48 +339,52 @@ pub fn runnable() -> impl Iterator<Item = (&'static str, Categories)> {
         rows.iter().chain((rows.is_empty() || takes(command.arity, 1)).then_some(command))
     });
     let stored = store::rows::runnable().map(|row| (row.name, row.categories()));
-    stored.chain(own.map(|command| (command.name, command.marks.completed())))
+    stored.chain(own.map(|command| (command.name, command.categories.completed())))
 }
 
 impl Command {
     pub fn keys(&self) -> KeyUses {
         match self.kind {
             Kind::Watch => WATCHED,
-            Listen(Shard, _) => keys(Keys::All, NO_KEY),
+            Subscription(Shard, _) => keys(Keys::All, NO_KEY),
             _ => NO_KEYS,
         }
     }
 
     /// Returns whether a client may send the command without authenticating.
-    pub fn is_free(&self) -> bool {
+    pub fn is_allowed_without_auth(&self) -> bool {
         matches!(self.kind, Kind::Login | Kind::Reset | Kind::Quit)
     }
 
     /// Returns the permissions that a request needs, or `None` if it needs no authentication.
     pub fn claim<'a>(&self, request: Arguments<'a>) -> Option<Claim<'a>> {
-        let (categories, arguments) = (self.marks.completed(), self.arguments(request));
-        (!self.is_free()).then(|| Claim::new(self.name, categories, &self.keys(), arguments))
+        let (categories, arguments) = (self.categories.completed(), self.arguments(request));
+        (!self.is_allowed_without_auth())
+            .then(|| Claim::new(self.name, categories, &self.keys(), arguments))
     }
 
     /// Returns the subcommand that a request names, or else the command itself. The error is the
     /// name of an unknown subcommand.
-    fn named<'a>(&'static self, request: &Arguments<'a>) -> Result<&'static Command, &'a [u8]> {
+    fn find_subcommand<'a>(
+        &'static self,
+        request: &Arguments<'a>,
+    ) -> Result<&'static Command, &'a [u8]> {
         let Container(subcommands) = self.kind else { return Ok(self) };
         let Some(name) = request.clone().nth(1) else { return Ok(self) };
         let begin = self.name.len() + 1;
-        let is_it = |each: &&Command| name.eq_ignore_ascii_case(&each.name.as_bytes()[begin..]);
-        subcommands.iter().find(is_it).ok_or(name)
+        let is_match = |each: &&Command| name.eq_ignore_ascii_case(&each.name.as_bytes()[begin..]);
+        subcommands.iter().find(is_match).ok_or(name)
     }
 
     /// Returns the command or subcommand that executes a request, or `None` if the subcommand is
     /// unknown or the number of arguments is wrong.
     pub fn resolve(&'static self, request: &Arguments) -> Option<&'static Command> {
-        self.named(request).ok().filter(|command| takes(command.arity, request.len()))
+        self.find_subcommand(request).ok().filter(|command| takes(command.arity, request.len()))
     }
 
     /// Appends the error for a request that [`resolve`](Command::resolve) does not accept.
     pub fn refuse(&'static self, request: &Arguments, out: &mut Vec<u8>) {
-        match self.named(request) {
+        match self.find_subcommand(request) {
             Ok(command) => reply::wrong_arity(out, command.name),
             Err(name) => reply::unknown_subcommand(out, &self.name.to_uppercase(), name),
         }
@@ -403,28 +400,32 @@ impl Command {
 
     /// Returns whether a pipeline of such requests could fill the memory with replies. The only
     /// container that is ever executed itself is `COMMAND`.
-    pub fn may_be_long(&self) -> bool {
-        matches!(self.kind, Others | Report | Container(_) | Kind::Fetch(Fetch::Leader))
+    pub fn may_have_large_reply(&self) -> bool {
+        matches!(self.kind, Clients | LargeReply | Container(_) | Kind::Fetch(Fetch::Leader))
     }
 
     /// Returns whether the command has had no effect before its reply is built, so that it can
     /// still be refused. All other commands have short replies.
     pub fn may_be_skipped(&self) -> bool {
         match self.kind {
-            Kind::Fetch(fetch) => {
-                !matches!(fetch, Fetch::Order | Fetch::Takeover | Fetch::Level | Fetch::NewLimit)
-            }
+            Kind::Fetch(fetch) => !matches!(
+                fetch,
+                Fetch::AdminRequest | Fetch::Takeover | Fetch::Upgrade | Fetch::ClusterConfigChange
+            ),
             kind => {
-                matches!(kind, Plain | Kind::Login | Kind::Users | Others | Report | Container(_))
+                matches!(
+                    kind,
+                    Plain | Kind::Login | Kind::Users | Clients | LargeReply | Container(_)
+                )
             }
         }
     }
 
     /// Returns whether the command or one of its subcommands belongs to sessions.
-    pub fn is_of_sessions(&self) -> bool {
+    pub fn is_session_command(&self) -> bool {
         match self.kind {
             Session(_) => true,
-            Container(subcommands) => subcommands.iter().any(Command::is_of_sessions),
+            Container(subcommands) => subcommands.iter().any(Command::is_session_command),
             _ => false,
         }
     }
@@ -435,43 +436,47 @@ impl Command {
         let is_last = matches!(
             self.kind,
             Mode | Kind::Login
-                | Kind::Flow
+                | Kind::MessageStream
                 | Kind::Reset
                 | Kind::Quit
-                | Kind::Fetch(Fetch::Backup | Fetch::StaleBackup | Fetch::Part)
+                | Kind::Fetch(Fetch::Backup | Fetch::StaleBackup | Fetch::BackupChunk)
                 | Kind::Fetch(Fetch::Archive | Fetch::Digests | Fetch::Files)
-                | Kind::Fetch(Fetch::NewLimit | Fetch::Holders | Fetch::Takeover)
+                | Kind::Fetch(
+                    Fetch::ClusterConfigChange | Fetch::ReplicationCount | Fetch::Takeover
+                )
         );
-        is_last || self.may_be_long() || self.is_admin_request()
+        is_last || self.may_have_large_reply() || self.is_admin_request()
     }
 
     /// Returns whether the command or its subcommands are admin requests to the leader.
     pub fn is_admin_request(&self) -> bool {
         match self.kind {
-            Kind::Fetch(fetch) => fetch == Fetch::Order,
+            Kind::Fetch(fetch) => fetch == Fetch::AdminRequest,
             Container(subcommands) => subcommands.iter().any(Command::is_admin_request),
             _ => false,
         }
     }
 
     /// Returns whether the command is `WAIT` or `WAITAOF`, which wait until followers have a write.
-    pub fn awaits_holders(&self) -> bool {
-        matches!(self.kind, Kind::Fetch(Fetch::Holders))
+    pub fn is_wait_command(&self) -> bool {
+        matches!(self.kind, Kind::Fetch(Fetch::ReplicationCount))
     }
 
     /// Returns whether the command is executed during a `CLIENT PAUSE`, because other nodes and
     /// `raft status` need it, or because it ends the pause.
     pub fn ignores_pauses(&self) -> bool {
-        self.is_free() || self.name.starts_with("raft.") || self.name == "client|unpause"
+        self.is_allowed_without_auth()
+            || self.name.starts_with("raft.")
+            || self.name == "client|unpause"
     }
 
     /// Returns whether a subscriber may send the command in RESP2.
-    pub fn is_for_subscribers(&self) -> bool {
-        self.name == "ping" || matches!(self.kind, Listen(..) | Kind::Reset | Kind::Quit)
+    pub fn is_allowed_for_subscribers(&self) -> bool {
+        self.name == "ping" || matches!(self.kind, Subscription(..) | Kind::Reset | Kind::Quit)
     }
 
     /// Returns whether the command is allowed after a failed `SELECT`, when all others are refused.
-    pub fn leaves_database(&self) -> bool {
+    pub fn is_allowed_after_failed_select(&self) -> bool {
         matches!(self.kind, Kind::Select | Kind::Reset | Kind::Quit)
     }
 }

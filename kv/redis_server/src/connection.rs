@@ -8,24 +8,24 @@ pub mod acl_rules;
 mod admin_requests;
 mod admission;
 mod audit;
+mod barriers;
 mod blocking;
 pub mod buffer_pool;
 mod fetching;
+mod hub_accounting;
 mod input;
 mod interruptions;
 mod large_requests;
-mod listening;
 mod local_reads;
 mod monitors;
-mod order;
 mod outage;
 mod output;
 mod pauses;
+mod pipeline;
 mod reading;
 mod replica;
 mod reply_assembly;
 mod request_kinds;
-mod requests;
 mod retry;
 mod routing;
 mod script_traces;
@@ -56,15 +56,15 @@ use crate::connection_state::ConnectionState;
 use crate::fetch::NOTHING_FETCHED;
 use crate::prefetch;
 use crate::protocol::{Protocol, ProtocolError};
-use crate::server::access::PROTECTED;
-use crate::server::client_list::{Client, Holding};
+use crate::server::access::PROTECTED_MODE_ERROR;
+use crate::server::client_list::{Client, ConnectionSnapshot};
 use buffer_pool::PooledBuffers;
+use hub_accounting::HubAccounting;
 use input::Input;
 use interruptions::Resume;
-use listening::Listening;
 use outage::Outage;
 use output::Output;
-use requests::Pipeline;
+use pipeline::Pipeline;
 use size_limit::SizeLimit;
 use submission::Submission;
 use timing::Timing;
@@ -93,7 +93,7 @@ pub struct Connection<B> {
     buffers: PooledBuffers,
     timing: Timing,
     outage: Outage,
-    listening: Listening,
+    hub_accounting: HubAccounting,
 }
 
 /// A guard that adds an amount to a server-wide counter, and subtracts it again when dropped. This
@@ -115,8 +115,8 @@ impl Drop for CounterGuard<'_> {
 
 impl<B> Drop for Connection<B> {
     fn drop(&mut self) {
-        let watches = self.client_session.client.holding.get().watched_keys > 0;
-        self.permit.server.watching.update(|count| count - usize::from(watches));
+        let watches = self.client_session.client.snapshot.get().watched_keys > 0;
+        self.permit.server.watching_clients.update(|count| count - usize::from(watches));
     }
 }
 
@@ -145,7 +145,7 @@ impl<B: Backend> Connection<B> {
             buffers: PooledBuffers::default(),
             timing: Timing::default(),
             outage: Outage::default(),
-            listening: Listening::default(),
+            hub_accounting: HubAccounting::default(),
         }
     }
 
@@ -157,7 +157,7 @@ impl<B: Backend> Connection<B> {
     /// request does not await are boxed.
     pub async fn serve(&mut self) -> io::Result<()> {
         if !self.admit_under_protected_mode() {
-            return self.refuse_with_error_and_close(PROTECTED).await;
+            return self.refuse_with_error_and_close(PROTECTED_MODE_ERROR).await;
         }
         // Poll the stop signal once to register this task's waker. The task is then woken when the
         // server stops, without the cost of polling the signal for every request.
@@ -166,8 +166,8 @@ impl<B: Backend> Connection<B> {
         let _ = poll_fn(|cx| Poll::Ready(stopped.as_mut().poll(cx))).await;
         loop {
             self.input.parse(&mut self.requests);
-            let mut has_slept = false;
-            poll_fn(|cx| self.poll_collect_batch(cx, std::mem::replace(&mut has_slept, true)))
+            let mut is_repoll = false;
+            poll_fn(|cx| self.poll_collect_batch(cx, std::mem::replace(&mut is_repoll, true)))
                 .await?;
             if !self.is_batch_next() {
                 match self.handle_interruption().await? {
@@ -179,13 +179,13 @@ impl<B: Backend> Connection<B> {
 
             self.begin_batch();
             if server.pause.get().is_some() {
-                Box::pin(self.sit_out_pause()).await?;
+                Box::pin(self.wait_out_pause()).await?;
             }
             if self.requests.has_waits() {
                 self.limit_waits_in_batch();
             }
             if let Some(barrier) = self.find_barrier() {
-                Box::pin(self.wait_at(barrier)).await?;
+                Box::pin(self.wait_at_barrier(barrier)).await?;
             }
             let batching = self.batching();
             let mut outcome = match self.plan_submission() {
@@ -197,31 +197,33 @@ impl<B: Backend> Connection<B> {
                 Box::pin(self.retry(deferral, batching, &mut outcome)).await?;
             }
 
-            if matches!(outcome, Some(Outcome::Uncertain { .. })) && self.requests.tries_pop() {
+            if matches!(outcome, Some(Outcome::Uncertain { .. }))
+                && self.requests.attempts_blocking_write()
+            {
                 // Close the connection, as the hub does: worker libraries exit on an error reply
                 // that they do not know.
                 return Err(io::ErrorKind::ConnectionAborted.into());
             }
 
             self.update_session_after_batch(outcome.as_ref());
-            if self.requests.are_for_the_store() {
-                self.compose(outcome.as_ref(), &NOTHING_FETCHED);
+            if self.requests.has_only_store_commands() {
+                self.compose_replies(outcome.as_ref(), &NOTHING_FETCHED);
             } else {
                 Box::pin(self.fetch_and_compose(outcome.as_ref())).await?;
             }
-            let is_served = matches!(outcome, None | Some(Outcome::Done { .. }));
-            let is_broken = self.end_batch_and_report_protocol_error();
-            if outcome.is_none() && !is_broken && self.may_hold_replies_back() {
+            let was_executed = matches!(outcome, None | Some(Outcome::Done { .. }));
+            let has_protocol_error = self.end_batch_and_report_protocol_error();
+            if outcome.is_none() && !has_protocol_error && self.may_delay_flush() {
                 continue;
             }
             drop(outcome);
 
             let has_waited = self.write().await?;
             self.release_invalidations();
-            if is_broken || self.client_session.ends {
+            if has_protocol_error || self.client_session.should_close {
                 return self.close_or_serve_redis_replica().await;
             }
-            if is_served || has_waited {
+            if was_executed || has_waited {
                 self.restart_queued_request_timeouts();
             }
         }
@@ -236,7 +238,11 @@ impl<B: Backend> Connection<B> {
             self.client_session.login.log_in_as_node();
             return true;
         }
-        !self.permit.server.guard.shuts_out(self.client_session.login.client)
+        !self
+            .permit
+            .server
+            .access_control
+            .is_refused_by_protected_mode(self.client_session.login.peer_address)
     }
 
     /// Prepares a batch for submission: tells the pub/sub hub about any pending change of
@@ -244,7 +250,7 @@ impl<B: Backend> Connection<B> {
     #[inline]
     fn begin_batch(&mut self) {
         self.expect_change(self.requests.next_subscription());
-        if self.requests.may_affect_listening() {
+        if self.requests.may_change_subscriptions_or_users() {
             self.refresh_memory_and_login();
             self.input.parse_subscriptions(&mut self.requests);
         }
@@ -267,15 +273,15 @@ impl<B: Backend> Connection<B> {
     /// protocol, reports that error and returns true; the caller must then close the connection.
     #[inline]
     fn end_batch_and_report_protocol_error(&mut self) -> bool {
-        self.requests.admission.reads_locally = self.surely_reads_locally();
-        self.requests.admission.only_listens = self.client_session.only_listens();
+        self.requests.admission.reads_locally = self.always_reads_locally();
+        self.requests.admission.is_resp2_subscriber = self.client_session.is_resp2_subscriber();
         self.requests.clear();
         self.output.end_batch();
-        let is_broken = self.requests.is_empty() && self.requests.broken.is_some();
-        if is_broken {
+        let has_protocol_error = self.requests.is_empty() && self.requests.protocol_error.is_some();
+        if has_protocol_error {
             self.report_protocol_error();
         }
-        is_broken
+        has_protocol_error
     }
 
     /// Restarts the timeout of the requests that have been received but not yet submitted, so that
@@ -300,29 +306,35 @@ impl<B: Backend> Connection<B> {
     /// memory budget for clients. Disconnects the client if it may not hold that much memory.
     fn publish_info_and_charge_memory(&self) {
         let client = &self.client_session.client;
-        if let Some((slot, arrived)) = self.requests.last() {
-            client.active.set(arrived);
-            client.command.update(|before| slot.name().unwrap_or(before));
+        if let Some((target, arrived)) = self.requests.last() {
+            client.last_request_at.set(arrived);
+            client.command.update(|before| target.name().unwrap_or(before));
         }
-        let before = client.holding.replace(Holding {
+        let before = client.snapshot.replace(ConnectionSnapshot {
             database: self.requests.transactions.scope.database,
             is_resp3: self.client_session.protocol == Protocol::Resp3,
-            reads_stale: self.client_session.reads_stale.is_some(),
-            is_served: !self.requests.is_empty() || !self.output.buffer.is_empty(),
+            reads_stale: self.client_session.max_staleness.is_some(),
+            has_unanswered_request: !self.requests.is_empty() || !self.output.buffer.is_empty(),
             watched_keys: self.requests.transactions.watched_keys(),
             queued: self.requests.transactions.queued(),
             unparsed_bytes: self.input.unparsed_bytes() + self.requests.parser.buffered(),
             request_bytes: self.requests.size() + self.requests.transactions.held_bytes(),
             reply_bytes: self.output.buffer.len(),
-            kept_bytes: self.listening.memory_bytes
-                + buffer_pool::retained(&self.requests, &self.output.buffer),
+            other_bytes: self.hub_accounting.memory_bytes
+                + buffer_pool::retained_bytes(&self.requests, &self.output.buffer),
         });
-        let [did_watch, watches] = [before, client.holding.get()].map(|it| it.watched_keys > 0);
+        let [did_watch, watches] = [before, client.snapshot.get()].map(|it| it.watched_keys > 0);
         if watches != did_watch {
-            self.permit.server.watching.update(|count| if watches { count + 1 } else { count - 1 });
+            self.permit
+                .server
+                .watching_clients
+                .update(|count| if watches { count + 1 } else { count - 1 });
         }
         client.inbox.set_resp3(self.client_session.protocol == Protocol::Resp3);
-        if !self.permit.hold(client.holding.get().bytes(), || client.login.is_stranger()) {
+        if !self
+            .permit
+            .charge_memory(client.snapshot.get().bytes(), || client.login.is_unauthenticated())
+        {
             self.permit.server.disconnect(client.id);
         }
     }
@@ -348,12 +360,12 @@ impl<B: Backend> Connection<B> {
     /// reply, unless it speaks a protocol other than RESP; that is noted for the server log
     /// instead.
     fn report_protocol_error(&mut self) {
-        let Some(error) = self.requests.broken else { return };
+        let Some(error) = self.requests.protocol_error else { return };
         let server = &self.permit.server;
         server.count_refused();
         if let ProtocolError::Foreign(protocol) = error {
             let (now, from) = ((server.settings.clock)(), self.stream.tcp().peer_addr().ok());
-            server.strangers.note(now, from, protocol, self.requests.parser.foreign());
+            server.protocol_warnings.note(now, from, protocol, self.requests.parser.foreign());
         } else if self.requests.parser.is_oversized() {
             let subject = format!("Protocol error: {error}: it");
             self.output.buffer.extend(self.requests.admission.limit.refusal(&subject));

@@ -20,7 +20,7 @@ use crate::server::client_list::Client;
 use crate::server::login::Login;
 
 /// The highest staleness bound that a client may set, in milliseconds: one day.
-const LONGEST_STALENESS: i64 = 86_400_000;
+const MAX_STALENESS_MILLIS: i64 = 86_400_000;
 
 /// State that a connection keeps between its requests.
 pub struct ConnectionState {
@@ -29,28 +29,28 @@ pub struct ConnectionState {
     /// The client's login.
     pub login: Rc<Login>,
     /// Which replies the client wants.
-    pub replying: Replying,
+    pub reply_mode: ReplyMode,
     /// Version of RESP that the client uses.
     pub protocol: Protocol,
     /// If set, reads may be served from this node's own state as long as it is at most this stale.
-    pub reads_stale: Option<Micros>,
+    pub max_staleness: Option<Micros>,
     /// Whether the client has written, or has used `READONLY` while this node led.
     pub expects_master: bool,
     /// Whether the connection closes after its replies are sent.
-    pub ends: bool,
+    pub should_close: bool,
     /// Position of the last write in the log, if this node knows it.
     pub position: Option<LogPosition>,
     /// A committed log index at or after the client's last write, if this node knows one.
-    pub written: Option<LogIndex>,
+    pub last_write_index: Option<LogIndex>,
     /// The backup that the client reads.
     pub backup: Option<Backup>,
-    pub handshake: Option<Box<Handshake>>,
+    pub handshake: Option<Box<ReplicaHandshake>>,
 }
 
 /// The options that a Redis replica has sent with `REPLCONF` before it starts to replicate this
 /// node.
 #[derive(Default)]
-pub struct Handshake {
+pub struct ReplicaHandshake {
     pub host: Option<String>,
     pub port: u16,
     /// The data format that the replica can read, if its handshake revealed its version.
@@ -62,21 +62,21 @@ pub struct Handshake {
 
 /// The mode set by `CLIENT REPLY`.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Replying {
+pub enum ReplyMode {
     On,
     Off,
     SkipThisAndNext,
     SkipThis,
 }
 
-impl Replying {
+impl ReplyMode {
     /// Goes on to the next request. Returns whether the reply to this one is sent.
     pub fn advance(&mut self) -> bool {
         match self {
-            Replying::On => return true,
-            Replying::Off => {}
-            Replying::SkipThisAndNext => *self = Replying::SkipThis,
-            Replying::SkipThis => *self = Replying::On,
+            ReplyMode::On => return true,
+            ReplyMode::Off => {}
+            ReplyMode::SkipThisAndNext => *self = ReplyMode::SkipThis,
+            ReplyMode::SkipThis => *self = ReplyMode::On,
         }
         false
     }
@@ -101,7 +101,7 @@ pub struct NodeAccess<'a> {
     /// Time from the batch's arrival to its outcome.
     pub took: Micros,
     /// Size of the replies that the server itself has made for the batch, in bytes.
-    pub replied: Cell<usize>,
+    pub server_reply_bytes: Cell<usize>,
 }
 
 /// A request that the server answers itself.
@@ -123,13 +123,13 @@ impl ConnectionState {
         ConnectionState {
             login: Rc::clone(&client.login),
             client,
-            replying: Replying::On,
+            reply_mode: ReplyMode::On,
             protocol: Protocol::Resp2,
-            reads_stale: None,
+            max_staleness: None,
             expects_master: false,
-            ends: false,
+            should_close: false,
             position: None,
-            written: None,
+            last_write_index: None,
             backup: None,
             handshake: None,
         }
@@ -137,13 +137,13 @@ impl ConnectionState {
 
     /// Returns whether the client is subscribed under RESP2, where it cannot tell a reply from a
     /// message.
-    pub fn only_listens(&self) -> bool {
+    pub fn is_resp2_subscriber(&self) -> bool {
         self.protocol == Protocol::Resp2 && self.client.inbox.is_subscribed()
     }
 
     pub fn ping(&mut self, mut call: Call) {
         match call.arguments.len() {
-            0 | 1 if self.only_listens() => {
+            0 | 1 if self.is_resp2_subscriber() => {
                 reply::array(call.out, 2);
                 [b"pong", call.arguments.shift()]
                     .into_iter()
@@ -163,7 +163,7 @@ impl ConnectionState {
     }
 
     pub fn quit(&mut self, call: Call) {
-        self.ends = true;
+        self.should_close = true;
         reply::ok(call.out);
     }
 
@@ -183,12 +183,12 @@ impl ConnectionState {
     }
 
     /// Replies `OK`, for commands whose effect is complete before the reply.
-    pub fn done(&mut self, call: Call) {
+    pub fn reply_ok(&mut self, call: Call) {
         reply::ok(call.out);
     }
 
     pub fn readonly(&mut self, call: Call) {
-        self.reads_stale = Some(ANY_STALENESS);
+        self.max_staleness = Some(ANY_STALENESS);
         self.expects_master |= (call.node.status)().role == Role::Leader;
         reply::ok(call.out);
     }
@@ -197,20 +197,20 @@ impl ConnectionState {
     /// milliseconds.
     pub fn staleness(&mut self, mut call: Call) {
         match reply::parse_decimal(call.arguments.shift()) {
-            Some(milliseconds @ 1..=LONGEST_STALENESS) => {
-                self.reads_stale = Some(Micros(1_000 * milliseconds.unsigned_abs()));
+            Some(milliseconds @ 1..=MAX_STALENESS_MILLIS) => {
+                self.max_staleness = Some(Micros(1_000 * milliseconds.unsigned_abs()));
                 reply::ok(call.out);
             }
             Some(_) | None => {
                 let error =
-                    format!("ERR staleness is in milliseconds, from 1 to {LONGEST_STALENESS}");
+                    format!("ERR staleness is in milliseconds, from 1 to {MAX_STALENESS_MILLIS}");
                 reply::error(call.out, &error);
             }
         }
     }
 
     pub fn readwrite(&mut self, call: Call) {
-        self.reads_stale = None;
+        self.max_staleness = None;
         reply::ok(call.out);
     }
 

@@ -7,9 +7,9 @@ use store::events::command_timer::Timed;
 use store::{MAX_REPLY, reply};
 
 use crate::catalog::{self, permissions};
-use crate::commands::{Command, Handler, Lookup};
+use crate::commands::{CatalogCommand, Command, Handler};
 use crate::connection_state::{Call, ConnectionState, NodeAccess};
-use crate::route_target::Slot;
+use crate::route_target::RouteTarget;
 use crate::server::RedisServer;
 use crate::server::client_list::Client;
 
@@ -21,9 +21,9 @@ pub fn run(
     request: &[u8],
     out: &mut Vec<u8>,
 ) {
-    let (begin, most) = (out.len(), MAX_REPLY.min(node.server.memory.for_clients() / 2));
-    if (begin > MAX_REPLY && command.may_be_long())
-        || (node.replied.get() > most && command.may_be_skipped())
+    let (begin, most) = (out.len(), MAX_REPLY.min(node.server.memory.client_budget() / 2));
+    if (begin > MAX_REPLY && command.may_have_large_reply())
+        || (node.server_reply_bytes.get() > most && command.may_be_skipped())
     {
         let error =
             format!("ERR the replies before this one exceed {} MiB; not executed", most >> 20);
@@ -31,16 +31,16 @@ pub fn run(
     }
     let call = Call { node, arguments: command.arguments(Arguments::again(request)), out };
     let clock = node.server.settings.clock;
-    let begun = (!command.marks.meets(FAST)).then(clock);
+    let begun = (!command.categories.meets(FAST)).then(clock);
     match command.handler {
         Handler::Function(function) => function(state, call),
-        Handler::Catalog(lookup) => look_up(lookup, state, call),
+        Handler::Catalog(lookup) => run_catalog_command(lookup, state, call),
     }
-    node.replied.update(|bytes| bytes + out.len() - begin);
+    node.server_reply_bytes.update(|bytes| bytes + out.len() - begin);
     if let Some(took) = begun.map(|begun| clock() - begun)
         && took.0 >= node.server.slow_threshold()
     {
-        log_slow(node.server, &state.client, (Slot::Own(command), request), took);
+        log_slow(node.server, &state.client, (RouteTarget::Server(command), request), took);
     }
 }
 
@@ -48,36 +48,37 @@ pub fn run(
 pub fn log_slow(
     server: &RedisServer,
     client: &Client,
-    (slot, request): (Slot, &[u8]),
+    (target, request): (RouteTarget, &[u8]),
     took: Micros,
 ) {
-    if let Some(name) = slot.name() {
-        let command = Timed::new(name, Arguments::again(request), slot.harmless_words(), took.0);
+    if let Some(name) = target.name() {
+        let command =
+            Timed::new(name, Arguments::again(request), target.non_secret_word_count(), took.0);
         server.log_slow(command, client.sender());
     }
 }
 
-fn look_up(lookup: Lookup, state: &ConnectionState, call: Call) {
+fn run_catalog_command(lookup: CatalogCommand, state: &ConnectionState, call: Call) {
     match lookup {
-        Lookup::Count => catalog::count(call),
-        Lookup::Info => catalog::info(state, call),
-        Lookup::Docs => catalog::docs(state, call),
-        Lookup::List => catalog::list(call),
-        Lookup::Keys => catalog::getkeys(call),
-        Lookup::KeysAndFlags => catalog::getkeysandflags(state, call),
-        Lookup::Help => reply::lines(call.out, catalog::HELP),
-        Lookup::Category => permissions::cat(call),
-        Lookup::DryRun => permissions::dryrun(state, call),
+        CatalogCommand::Count => catalog::count(call),
+        CatalogCommand::Info => catalog::info(state, call),
+        CatalogCommand::Docs => catalog::docs(state, call),
+        CatalogCommand::List => catalog::list(call),
+        CatalogCommand::Keys => catalog::getkeys(call),
+        CatalogCommand::KeysAndFlags => catalog::getkeysandflags(state, call),
+        CatalogCommand::Help => reply::lines(call.out, catalog::HELP),
+        CatalogCommand::Category => permissions::cat(call),
+        CatalogCommand::DryRun => permissions::dryrun(state, call),
     }
 }
 
 /// Adds a request and its reply to the command and error statistics.
 #[inline]
-pub fn count(node: &NodeAccess, slot: Slot, request: &[u8], reply: &[u8]) {
-    let rejected = || match slot {
-        Slot::Denied { name, .. } => name,
-        Slot::Invalid | Slot::Said(_) => catalog::name_of(request),
+pub fn count(node: &NodeAccess, target: RouteTarget, request: &[u8], reply: &[u8]) {
+    let rejected = || match target {
+        RouteTarget::Denied { name, .. } => name,
+        RouteTarget::Invalid | RouteTarget::FixedReply(_) => catalog::name_of(request),
         _ => None,
     };
-    node.server.statistics.borrow_mut().count(slot.name(), rejected, reply, node.took);
+    node.server.statistics.borrow_mut().count(target.name(), rejected, reply, node.took);
 }

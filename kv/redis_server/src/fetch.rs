@@ -18,8 +18,8 @@ use store::memory_commands::Gauge;
 use crate::backend::Backend;
 use crate::replies;
 use crate::server::RedisServer;
-use admin_adapter::StoreNode;
-use backup::Begun;
+use admin_adapter::AdminAdapter;
+use backup::BeginResult;
 
 /// Information that must be fetched, or an action that must complete, before a command can reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,9 +35,9 @@ pub enum Fetch {
     /// The number of keys in each database and their size, as far as this node has applied the log.
     Keyspace,
     /// The cluster's current memory limit and parameters, read linearizably.
-    Limit,
+    ClusterConfig,
     /// The outcome of a `CONFIG SET` that changes cluster-wide settings.
-    NewLimit,
+    ClusterConfigChange,
     /// A snapshot with everything that was acknowledged so far.
     Backup,
     /// A snapshot of what this node has applied, for which no leader is asked.
@@ -45,39 +45,39 @@ pub enum Fetch {
     /// The digests of a deep check.
     Digests,
     /// The next chunk of the connection's backup.
-    Part,
+    BackupChunk,
     /// The reply to an archiver's command.
     Archive,
     /// The log's level, after it was raised to the newest.
-    Level,
+    Upgrade,
     /// The result of all nodes comparing their data and scrubbing their files.
-    Verified,
+    Verification,
     /// The number of nodes that hold the connection's last write. The connection waits for it.
-    Holders,
+    ReplicationCount,
     /// The end of an election that is in progress, so that the reply can name a leader.
     Leader,
     /// The result of an admin request to the leader.
-    Order,
+    AdminRequest,
     /// The result of a step of a forced takeover.
     Takeover,
 }
 
 /// Why `CONFIG SET` changes a parameter of the whole cluster at this node only.
 #[derive(Clone, Copy, Debug)]
-pub enum NotShared {
+pub enum LocalOnlyReason {
     LevelTooLow,
     NoLeader,
     Witness,
     InTransaction,
 }
 
-impl fmt::Display for NotShared {
+impl fmt::Display for LocalOnlyReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            NotShared::LevelTooLow => "the cluster is below level 14; see `raft upgrade`",
-            NotShared::NoLeader => "this node has no leader",
-            NotShared::Witness => "it was set at a witness",
-            NotShared::InTransaction => "it was set inside MULTI",
+            LocalOnlyReason::LevelTooLow => "the cluster is below level 14; see `raft upgrade`",
+            LocalOnlyReason::NoLeader => "this node has no leader",
+            LocalOnlyReason::Witness => "it was set at a witness",
+            LocalOnlyReason::InTransaction => "it was set inside MULTI",
         })
     }
 }
@@ -92,13 +92,13 @@ pub struct Fetched {
     pub keyspace: Option<String>,
     pub level: Option<Reply>,
     pub verified: Option<Reply>,
-    pub order: Option<Reply>,
+    pub admin_reply: Option<Reply>,
     /// The cluster's parameters, if a leader has confirmed them.
     pub gauge: Option<Gauge>,
-    pub new_limit: Option<Outcome>,
-    pub not_shared: Option<NotShared>,
-    pub backup: Option<Begun>,
-    pub part: Option<Part>,
+    pub config_outcome: Option<Outcome>,
+    pub local_only_reason: Option<LocalOnlyReason>,
+    pub backup: Option<BeginResult>,
+    pub backup_chunk: Option<Part>,
     /// The number of nodes that have the connection's last write. The error says why that write's
     /// log index could not be determined.
     pub holders: Option<Result<usize, Outcome>>,
@@ -117,7 +117,7 @@ impl Fetched {
         server: &RedisServer,
         backup: Option<&Backup>,
     ) -> Fetched {
-        let (mut fetched, node) = (Fetched::default(), StoreNode { server, backend });
+        let (mut fetched, node) = (Fetched::default(), AdminAdapter { server, backend });
         if needs.contains(&Fetch::Log) {
             fetched.log = backend.log_tail(MOST_ENTRIES).await;
         }
@@ -132,23 +132,25 @@ impl Fetched {
         }
         if needs.contains(&Fetch::Keyspace) {
             fetched.keyspace = keyspace(backend, server).await;
-            crate::background::memory_limit::look(server, backend).await;
+            crate::background::memory_limit::refresh_local_gauge(server, backend).await;
         }
-        if needs.contains(&Fetch::Limit) {
-            fetched.gauge = crate::background::memory_limit::current(server, backend).await;
+        if needs.contains(&Fetch::ClusterConfig) {
+            fetched.gauge =
+                crate::background::memory_limit::read_gauge_if_leader_known(server, backend).await;
         }
         if needs.contains(&Fetch::Leader) {
             server.await_election(|| backend.status()).await;
         }
-        if needs.contains(&Fetch::Part) {
-            fetched.part = backup::read(backend, backup).await;
+        if needs.contains(&Fetch::BackupChunk) {
+            fetched.backup_chunk = backup::read(backend, backup).await;
         }
         fetched
     }
 }
 
+/// Returns the text of `INFO keyspace`, from this node's own store.
 async fn keyspace<B: Backend>(backend: &B, server: &RedisServer) -> Option<String> {
-    let reply = crate::background::memory_limit::ask(
+    let reply = crate::background::memory_limit::run_query(
         store::databases::KEYSPACE,
         Some(ANY_STALENESS),
         server,

@@ -42,16 +42,20 @@ impl<B: Backend> Monitored for Http<B> {
     async fn metrics(&self) -> String {
         let needs = [Fetch::Keyspace, Fetch::Files, Fetch::Stages];
         let fetched = Fetched::new(&needs, &*self.backend, &self.server, None).await;
-        let (seen, ends) = (self.leaders_seen.get(), self.backend.certificate_ends());
-        metrics::page(&self.server, self.backend.status(), &fetched, seen, ends)
+        let (seen, certificate_ends) = (self.leaders_seen.get(), self.backend.certificate_ends());
+        metrics::page(&self.server, self.backend.status(), &fetched, seen, certificate_ends)
             + &admin::protocol::disk::metrics(self.backend.disk_usage())
             + &self.backend.cluster_metrics()
     }
 
     /// Performs a linearizable read. Fetching the users is the only one that needs no permissions.
     async fn read(&self) -> bool {
-        user_sync::ask_if_led(&self.server.guard, &*self.backend, (self.server.settings.clock)())
-            .await
+        user_sync::fetch_if_leader_known(
+            &self.server.access_control,
+            &*self.backend,
+            (self.server.settings.clock)(),
+        )
+        .await
     }
 
     fn is_stopping(&self) -> bool {

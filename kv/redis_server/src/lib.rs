@@ -25,7 +25,6 @@ mod client_quota;
 mod commands;
 mod connection;
 mod connection_state;
-mod exactly_once;
 mod execute;
 mod fetch;
 mod handlers;
@@ -38,6 +37,7 @@ pub mod replies;
 mod route_target;
 pub mod sentinel;
 mod server;
+mod session_request;
 
 use std::collections::BTreeSet;
 
@@ -66,7 +66,7 @@ pub use connection::acl_rules::KEEP_NODE_PASSWORD;
 
 /// Checks an `ACL SETUSER` as the server does, and hashes its passwords. The error is the reply.
 pub fn users_for_the_log(request: &[u8]) -> Result<Vec<u8>, Vec<u8>> {
-    connection::acl_rules::for_the_log(route_target::classify(request), request, None)
+    connection::acl_rules::rewrite_for_log(route_target::classify(request), request, None)
         .map(|it| it.request)
 }
 

@@ -14,7 +14,7 @@ use crate::prefetch::Prefetching;
 use crate::server::client_list::Client;
 use crate::server::encryption::Tls;
 use crate::server::memory_pressure::Measured;
-use crate::server::{ACCEPT_PAUSE, RedisServer, reserved_connections};
+use crate::server::{ACCEPT_RETRY_DELAY, RedisServer, reserved_connections};
 
 /// Accepts client connections until the server stops, and spawns a task for each. Also spawns the
 /// server's background tasks: the initial fetch of ACL users, closing idle clients, sampling rates,
@@ -32,12 +32,12 @@ pub async fn serve<B: Backend>(
     tokio::task::spawn_local(async move {
         let chores = async {
             tokio::join!(
-                user_sync::keep_current(&task_server, &*task_backend),
-                parameter_sync::follow_as_witness(&task_server, &*task_backend),
-                maintenance::close_idle(&task_server),
+                user_sync::keep_users_synced(&task_server, &*task_backend),
+                parameter_sync::sync_on_witness(&task_server, &*task_backend),
+                maintenance::close_idle_connections(&task_server),
                 maintenance::sample_rates(&task_server),
                 maintenance::log_script_flushes(&task_server, &*task_backend),
-                maintenance::save_in_background(&task_server, &*task_backend),
+                maintenance::run_background_saves(&task_server, &*task_backend),
             )
         };
         tokio::select! {
@@ -57,7 +57,7 @@ pub async fn serve<B: Backend>(
                 if !has_logged_error {
                     log::warn!("cannot accept clients, retrying: {error}");
                 }
-                tokio::time::sleep(ACCEPT_PAUSE).await;
+                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 has_logged_error = true;
                 continue;
             }
@@ -70,13 +70,13 @@ pub async fn serve<B: Backend>(
 /// If memory is short, frees the pooled connection buffers, and disconnects the clients that use
 /// the most memory until the others fit the budget.
 pub fn on_memory_sample(server: &RedisServer, measured: Measured) {
-    server.memory.pressure.note(measured, server.connected(), (server.settings.clock)());
-    if let Some(listeners) = &server.listeners {
-        listeners.tell(|hub| hub.set_budget(server.memory.for_clients()));
+    server.memory.pressure.record_sample(measured, server.connected(), (server.settings.clock)());
+    if let Some(shared_hub) = &server.shared_hub {
+        shared_hub.with_hub(|hub| hub.set_budget(server.memory.client_budget()));
     }
     if server.is_short_of_memory() {
         buffer_pool::free();
-        server.shed();
+        server.evict_largest_clients();
     }
 }
 
@@ -88,15 +88,15 @@ pub fn on_memory_sample(server: &RedisServer, measured: Measured) {
 fn spawn_client_task<B: Backend>(stream: TcpStream, server: &Rc<RedisServer>, backend: &Rc<B>) {
     // All replies of a batch are written together, so Nagle's algorithm could only delay them.
     let _ = stream.set_nodelay(true);
-    let Some(permit) = server.admit().or_else(|| server.admit_to_reserve()) else {
+    let Some(permit) = server.admit().or_else(|| server.admit_to_reserved_slot()) else {
         return reject_over_max_clients(&stream);
     };
     let now = (server.settings.clock)();
-    let roster_entry = Rc::new(Client::new(permit.id, &stream, &server.guard, now));
-    let (client, backend) = (Rc::clone(&roster_entry), Rc::clone(backend));
+    let list_entry = Rc::new(Client::new(permit.id, &stream, &server.access_control, now));
+    let (client, backend) = (Rc::clone(&list_entry), Rc::clone(backend));
     let task = if permit.is_reserved() {
         tokio::task::spawn_local(async move {
-            match timeout(reserved_connections::FIRST_BYTE, stream.peek(&mut [0])).await {
+            match timeout(reserved_connections::FIRST_BYTE_TIMEOUT, stream.peek(&mut [0])).await {
                 Ok(_) => {
                     _ = timeout(
                         reserved_connections::LIFETIME,
@@ -112,7 +112,7 @@ fn spawn_client_task<B: Backend>(stream: TcpStream, server: &Rc<RedisServer>, ba
             future: serve_client(stream, permit, client, backend),
         })
     };
-    server.roster.add(roster_entry, task.abort_handle());
+    server.clients.add(list_entry, task.abort_handle());
 }
 
 /// Performs the TLS handshake, if one is needed, and then serves the client until the connection
@@ -123,7 +123,7 @@ async fn serve_client<B: Backend>(
     client: Rc<Client>,
     backend: Rc<B>,
 ) {
-    if let Some(socket) = permit.server.secure(stream).await {
+    if let Some(socket) = permit.server.set_up_encryption(stream).await {
         client.tls.set(Tls::of(&socket));
         // A socket error affects only this client, whose connection is closed anyway.
         let _ = Connection::new(socket, permit, client, backend).serve().await;
@@ -133,5 +133,5 @@ async fn serve_client<B: Backend>(
 /// Sends the error "max number of clients reached", if the socket accepts it without blocking. The
 /// caller then closes the connection.
 fn reject_over_max_clients(stream: &TcpStream) {
-    let _ = stream.try_write(reserved_connections::FULL);
+    let _ = stream.try_write(reserved_connections::MAX_CLIENTS_ERROR);
 }

@@ -22,7 +22,7 @@ pub const MAX_LINE: usize = 64 << 10;
 pub const MAX_ARGUMENTS: i64 = 1 << 22;
 
 /// Maximum size of an argument in Redis, in bytes. A longer one counts as malformed.
-const LONGEST_OF_REDIS: usize = 512 << 20;
+const REDIS_MAX_ARGUMENT_BYTES: usize = 512 << 20;
 
 /// Maximum number of arguments before a client has logged in, as in Redis.
 const UNAUTHENTICATED_ARGUMENTS: i64 = 10;
@@ -31,9 +31,9 @@ const UNAUTHENTICATED_ARGUMENTS: i64 = 10;
 const UNAUTHENTICATED_LENGTH: usize = 16 << 10;
 
 /// Number of arguments that may follow a long value, as in `SET key value NX GET EX 60`.
-const OPTIONS: usize = 4;
+const MAX_TRAILING_ARGUMENTS: usize = 4;
 /// Memory reserved for each of those trailing arguments, in bytes.
-const OPTION_SIZE: usize = 8;
+const TRAILING_ARGUMENT_BYTES: usize = 8;
 
 /// Maximum number of digits in a valid count or length.
 const MAX_DIGITS: usize = 20;
@@ -41,12 +41,12 @@ const MAX_DIGITS: usize = 20;
 /// Parser of one connection's requests. Resumes an incomplete request when the next chunk arrives.
 #[derive(Debug)]
 pub struct Parser {
-    expects: Expects,
+    state: ParserState,
     /// Maximum size of a request in bytes, as encoded in the log.
     max_request: usize,
     is_unauthenticated: bool,
     /// Number of arguments of the current request that are not complete yet.
-    left: usize,
+    remaining_arguments: usize,
     /// Size of the current request so far, including the announced length of the argument being
     /// read.
     size: usize,
@@ -59,7 +59,7 @@ pub struct Parser {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Expects {
+enum ParserState {
     /// The first byte of a request.
     Request,
     /// The rest of an inline request.
@@ -115,10 +115,10 @@ impl Parser {
     /// Creates a parser for requests of up to `max_request` bytes.
     pub fn new(max_request: usize) -> Parser {
         Parser {
-            expects: Expects::Request,
+            state: ParserState::Request,
             max_request,
             is_unauthenticated: false,
-            left: 0,
+            remaining_arguments: 0,
             size: 0,
             line: Vec::new(),
             number: Number::default(),
@@ -143,7 +143,7 @@ impl Parser {
 
     /// Returns whether the parser is between two requests.
     pub fn is_between_requests(&self) -> bool {
-        self.expects == Expects::Request
+        self.state == ParserState::Request
     }
 
     /// Returns the beginning of the request that caused [`ProtocolError::Foreign`].
@@ -161,8 +161,8 @@ impl Parser {
     ) -> Result<Progress, ProtocolError> {
         while let Some(&first) = input.first() {
             let before = input.len();
-            self.read_whole_count(input, output);
-            while let Some(ended) = self.read_whole(input, output) {
+            self.try_read_count(input, output);
+            while let Some(ended) = self.try_read_argument(input, output) {
                 if ended {
                     return self.end(output);
                 }
@@ -170,23 +170,23 @@ impl Parser {
             if input.len() < before {
                 continue;
             }
-            let ended = match self.expects {
-                Expects::Request => {
+            let ended = match self.state {
+                ParserState::Request => {
                     self.begin(first, input)?;
                     false
                 }
-                Expects::Line => self.on_line(input, output)?,
-                Expects::Count => {
-                    self.on_number(input, Expects::CountEnd, ProtocolError::CountTooLong)?
+                ParserState::Line => self.on_line(input, output)?,
+                ParserState::Count => {
+                    self.on_number(input, ParserState::CountEnd, ProtocolError::CountTooLong)?
                 }
-                Expects::CountEnd => self.on_count(input, output)?,
-                Expects::Dollar => self.on_dollar(first, input)?,
-                Expects::Length => {
-                    self.on_number(input, Expects::LengthEnd, ProtocolError::LengthTooLong)?
+                ParserState::CountEnd => self.on_count(input, output)?,
+                ParserState::Dollar => self.on_dollar(first, input)?,
+                ParserState::Length => {
+                    self.on_number(input, ParserState::LengthEnd, ProtocolError::LengthTooLong)?
                 }
-                Expects::LengthEnd => self.on_length(input, output)?,
-                Expects::Body(left) => self.on_body(left, input, output),
-                Expects::BodyEnd(left) => self.on_body_end(left, input),
+                ParserState::LengthEnd => self.on_length(input, output)?,
+                ParserState::Body(left) => self.on_body(left, input, output),
+                ParserState::BodyEnd(left) => self.on_body_end(left, input),
             };
             if ended {
                 return self.end(output);
@@ -197,27 +197,29 @@ impl Parser {
 
     /// Ends a request, whose encoding is at the end of `output`.
     fn end(&mut self, output: &[u8]) -> Result<Progress, ProtocolError> {
-        self.expects = Expects::Request;
+        self.state = ParserState::Request;
         let name = Arguments::again(&output[output.len() - self.size..]).shift();
-        if other_protocols::is_name(name) {
+        if other_protocols::is_http_keyword(name) {
             return Err(self.refuse("HTTP", name));
         }
         Ok(Progress::Request)
     }
 
+    /// Saves the start of a request in another protocol for the log, and returns its error.
     fn refuse(&mut self, protocol: &'static str, request: &[u8]) -> ProtocolError {
-        self.foreign = request[..request.len().min(other_protocols::SHOWN)].to_vec();
+        self.foreign = request[..request.len().min(other_protocols::MAX_LOGGED_BYTES)].to_vec();
         ProtocolError::Foreign(protocol)
     }
 
     /// Fast path: reads a request's argument count in one step, if it comes next, is short, and is
     /// complete in `input`.
-    fn read_whole_count(&mut self, input: &mut &[u8], output: &mut Vec<u8>) {
-        if self.expects == Expects::Request
+    fn try_read_count(&mut self, input: &mut &[u8], output: &mut Vec<u8>) {
+        if self.state == ParserState::Request
             && !self.is_unauthenticated
-            && let Some((count, rest)) = short_line(input, b'*')
+            && let Some((count, rest)) = parse_short_number_line(input, b'*')
         {
-            (self.expects, self.left, self.size) = (Expects::Dollar, count, number_size(count));
+            (self.state, self.remaining_arguments, self.size) =
+                (ParserState::Dollar, count, number_size(count));
             put_number(output, count);
             *input = rest;
         }
@@ -226,11 +228,11 @@ impl Parser {
     /// Fast path: reads an argument in one step, if it comes next and `input` contains all of it.
     /// Returns whether it was the last argument. Returns `None` in all other cases, including
     /// errors, which the state machine in `read` handles.
-    fn read_whole(&mut self, input: &mut &[u8], output: &mut Vec<u8>) -> Option<bool> {
-        if self.expects != Expects::Dollar {
+    fn try_read_argument(&mut self, input: &mut &[u8], output: &mut Vec<u8>) -> Option<bool> {
+        if self.state != ParserState::Dollar {
             return None;
         }
-        let (length, rest) = short_line(input, b'$')?;
+        let (length, rest) = parse_short_number_line(input, b'$')?;
         let (argument, rest) = rest.split_at_checked(length)?;
         let rest = rest.get(2..)?; // like Redis, ignores the content of the line end
         let size = self.size + number_size(length) + length;
@@ -241,20 +243,21 @@ impl Parser {
         put_number(output, length);
         output.extend_from_slice(argument);
         *input = rest;
-        self.left -= 1;
-        Some(self.left == 0)
+        self.remaining_arguments -= 1;
+        Some(self.remaining_arguments == 0)
     }
 
+    /// Starts a request, whose first byte tells an array from an inline request.
     fn begin(&mut self, first: u8, input: &mut &[u8]) -> Result<(), ProtocolError> {
         self.size = 0;
-        if let Some(protocol) = other_protocols::by_first_byte(first) {
+        if let Some(protocol) = other_protocols::detect_by_first_byte(first) {
             return Err(self.refuse(protocol, input));
         }
         if first == b'*' {
             skip(input, 1);
-            self.expects = Expects::Count;
+            self.state = ParserState::Count;
         } else {
-            self.expects = Expects::Line;
+            self.state = ParserState::Line;
         }
         Ok(())
     }
@@ -274,17 +277,17 @@ impl Parser {
         };
         let part = &input[..end];
         skip(input, end + 1);
-        self.expects = Expects::Request;
+        self.state = ParserState::Request;
         if self.line.is_empty() {
-            return self.inline(part, output);
+            return self.parse_inline(part, output);
         }
         self.line.extend_from_slice(part);
         let line = std::mem::take(&mut self.line);
-        self.inline(&line, output)
+        self.parse_inline(&line, output)
     }
 
-    fn inline(&mut self, line: &[u8], output: &mut Vec<u8>) -> Result<bool, ProtocolError> {
-        if let Some(protocol) = other_protocols::by_line(line) {
+    fn parse_inline(&mut self, line: &[u8], output: &mut Vec<u8>) -> Result<bool, ProtocolError> {
+        if let Some(protocol) = other_protocols::detect_by_line(line) {
             return Err(self.refuse(protocol, line));
         }
         let begin = output.len();
@@ -297,7 +300,7 @@ impl Parser {
     fn on_number(
         &mut self,
         input: &mut &[u8],
-        then: Expects,
+        then: ParserState,
         too_long: ProtocolError,
     ) -> Result<bool, ProtocolError> {
         let window = &input[..input.len().min(MAX_LINE + 1 - self.number.length)];
@@ -307,7 +310,7 @@ impl Parser {
         skip(input, digits.len());
         if end.is_some() {
             skip(input, 1);
-            self.expects = then;
+            self.state = then;
         } else if self.number.length > MAX_LINE {
             return Err(too_long);
         }
@@ -324,11 +327,11 @@ impl Parser {
             return Err(ProtocolError::UnauthenticatedCount);
         }
         // As in Redis, an array without arguments, or with a negative count, is ignored.
-        self.expects = if count > 0 { Expects::Dollar } else { Expects::Request };
-        self.left = usize::try_from(count).unwrap_or(0);
-        if self.left > 0 {
-            self.size = number_size(self.left);
-            put_number(output, self.left);
+        self.state = if count > 0 { ParserState::Dollar } else { ParserState::Request };
+        self.remaining_arguments = usize::try_from(count).unwrap_or(0);
+        if self.remaining_arguments > 0 {
+            self.size = number_size(self.remaining_arguments);
+            put_number(output, self.remaining_arguments);
         }
         Ok(false)
     }
@@ -338,7 +341,7 @@ impl Parser {
             return Err(ProtocolError::ExpectedDollar(first));
         }
         skip(input, 1);
-        self.expects = Expects::Length;
+        self.state = ParserState::Length;
         Ok(false)
     }
 
@@ -353,7 +356,7 @@ impl Parser {
             return Err(ProtocolError::UnauthenticatedLength);
         }
         let length = length
-            .filter(|&length| length <= self.max_request.max(LONGEST_OF_REDIS))
+            .filter(|&length| length <= self.max_request.max(REDIS_MAX_ARGUMENT_BYTES))
             .ok_or(ProtocolError::InvalidLength)?;
         self.size += number_size(length) + length;
         if length > self.max_request {
@@ -362,7 +365,7 @@ impl Parser {
             return Err(ProtocolError::RequestTooLong);
         }
         put_number(output, length);
-        self.expects = if length > 0 { Expects::Body(length) } else { Expects::BodyEnd(2) };
+        self.state = if length > 0 { ParserState::Body(length) } else { ParserState::BodyEnd(2) };
         Ok(false)
     }
 
@@ -371,15 +374,16 @@ impl Parser {
         // The buffer doubles as bytes arrive. The last growth reserves only what is needed, so that
         // the log can keep the buffer without wasting memory.
         let is_last_step = left <= output.len() + 2 * part.len();
-        let is_only_value = self.left <= 1 + OPTIONS && output.len() < self.size;
+        let is_only_value =
+            self.remaining_arguments <= 1 + MAX_TRAILING_ARGUMENTS && output.len() < self.size;
         if output.capacity() - output.len() < part.len() && is_last_step && is_only_value {
-            output.reserve_exact(left + OPTIONS * OPTION_SIZE);
+            output.reserve_exact(left + MAX_TRAILING_ARGUMENTS * TRAILING_ARGUMENT_BYTES);
         }
         output.extend_from_slice(part);
         skip(input, part.len());
-        self.expects = match left - part.len() {
-            0 => Expects::BodyEnd(2),
-            left => Expects::Body(left),
+        self.state = match left - part.len() {
+            0 => ParserState::BodyEnd(2),
+            left => ParserState::Body(left),
         };
         false
     }
@@ -389,18 +393,18 @@ impl Parser {
         let skipped = input.len().min(left);
         skip(input, skipped);
         if skipped < left {
-            self.expects = Expects::BodyEnd(left - skipped);
+            self.state = ParserState::BodyEnd(left - skipped);
             return false;
         }
-        self.left -= 1;
-        self.expects = Expects::Dollar;
-        self.left == 0
+        self.remaining_arguments -= 1;
+        self.state = ParserState::Dollar;
+        self.remaining_arguments == 0
     }
 }
 
 /// Returns the number on a line that begins with `sign`, and the bytes after the line. Returns
 /// `None` if the line is incomplete, or is not a number from 1 to 9,999 in its usual form.
-fn short_line(input: &[u8], sign: u8) -> Option<(usize, &[u8])> {
+fn parse_short_number_line(input: &[u8], sign: u8) -> Option<(usize, &[u8])> {
     let digits = input.strip_prefix(&[sign])?;
     let mut number = 0;
     for (place, byte) in digits.iter().take(5).enumerate() {

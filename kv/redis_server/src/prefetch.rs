@@ -8,32 +8,36 @@ use std::task::{Context, Poll};
 use pin_project_lite::pin_project;
 
 /// Size of a CPU cache line, in bytes.
-const LINE: usize = 64;
+const CACHE_LINE_BYTES: usize = 64;
 /// Maximum number of bytes of a buffer to prefetch. The hardware prefetcher handles the rest, since
 /// buffers are read sequentially.
-const MOST: usize = 32 * LINE;
+const MAX_BUFFER_BYTES: usize = 32 * CACHE_LINE_BYTES;
 /// The L1 cache, in the numbering of the `branches` crate.
-const NEAREST: i32 = 0;
+const L1_CACHE: i32 = 0;
 
 /// Prefetches all cache lines of a value, without waiting for them.
 #[inline]
 pub fn value<T>(value: &T) {
-    lines(std::ptr::from_ref(value).cast(), size_of::<T>());
+    prefetch_lines(std::ptr::from_ref(value).cast(), size_of::<T>());
 }
 
 /// Prefetches the beginning of a buffer, where short requests or replies are or will be.
 #[inline]
 pub fn buffer<T>(buffer: &[T]) {
-    lines(buffer.as_ptr().cast(), size_of_val(buffer).clamp(LINE, MOST));
+    prefetch_lines(
+        buffer.as_ptr().cast(),
+        size_of_val(buffer).clamp(CACHE_LINE_BYTES, MAX_BUFFER_BYTES),
+    );
 }
 
 #[inline]
-fn lines(start: *const u8, size: usize) {
-    let ask = |offset| branches::prefetch_read_data::<u8, NEAREST>(start.wrapping_add(offset));
-    for line in 0..size.div_ceil(LINE) {
-        ask(line * LINE);
+fn prefetch_lines(start: *const u8, size: usize) {
+    let prefetch =
+        |offset| branches::prefetch_read_data::<u8, L1_CACHE>(start.wrapping_add(offset));
+    for line in 0..size.div_ceil(CACHE_LINE_BYTES) {
+        prefetch(line * CACHE_LINE_BYTES);
     }
-    ask(size.saturating_sub(1)); // the start may be within a line
+    prefetch(size.saturating_sub(1)); // the start may be within a line
 }
 
 pin_project! {

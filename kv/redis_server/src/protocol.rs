@@ -82,7 +82,7 @@ pub enum ProtocolError {
 }
 
 impl ProtocolError {
-    fn words(self) -> &'static str {
+    fn description(self) -> &'static str {
         match self {
             ProtocolError::InvalidCount => "invalid multibulk length",
             ProtocolError::CountTooLong => "too big mbulk count string",
@@ -100,7 +100,7 @@ impl ProtocolError {
 
     /// Returns the text of the error reply, without its `-` and line end. May contain any byte.
     pub fn text(self) -> Vec<u8> {
-        let mut text = format!("ERR Protocol error: {}", self.words()).into_bytes();
+        let mut text = format!("ERR Protocol error: {}", self.description()).into_bytes();
         match self {
             ProtocolError::ExpectedDollar(byte) => text.extend_from_slice(&[byte, b'\'']),
             ProtocolError::Foreign(protocol) => text.extend_from_slice(protocol.as_bytes()),
@@ -112,7 +112,7 @@ impl ProtocolError {
 
 impl fmt::Display for ProtocolError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.words())?;
+        f.write_str(self.description())?;
         match self {
             ProtocolError::ExpectedDollar(byte) => write!(f, "{}'", byte.escape_ascii()),
             ProtocolError::Foreign(protocol) => f.write_str(protocol),
@@ -125,5 +125,5 @@ impl std::error::Error for ProtocolError {}
 
 /// Maximum size of the glob patterns for command or parameter names in one request, in bytes. Each
 /// pattern is tried at every position of every name.
-pub const MAX_PATTERNS: usize = 4096;
+pub const MAX_PATTERN_BYTES: usize = 4096;
 pub const PATTERNS_TOO_LONG: &str = "ERR the patterns exceed 4096 bytes";

@@ -28,7 +28,7 @@ pub struct Replies<'a> {
 }
 
 /// Result of one operation.
-pub enum Next<'a> {
+pub enum OperationResult<'a> {
     /// The operation was executed, with this reply.
     Reply(&'a Bytes),
     /// The operation may have been executed, at this position if it is known.
@@ -52,24 +52,24 @@ impl<'a> Replies<'a> {
 
     /// Returns the reply to the next operation, which `info` describes. If there is none, returns
     /// `None` and appends the error that says whether the operation was executed.
-    pub fn next(&mut self, asked: Asked, out: &mut Vec<u8>) -> Option<&'a Bytes> {
+    pub fn next(&mut self, info: OperationInfo, out: &mut Vec<u8>) -> Option<&'a Bytes> {
         match self.take(out) {
-            Next::Reply(reply) => return Some(reply),
-            Next::Unknown(position) => uncertain(asked, position, out),
-            Next::Refused => {}
+            OperationResult::Reply(reply) => return Some(reply),
+            OperationResult::Unknown(position) => put_uncertain(info, position, out),
+            OperationResult::Refused => {}
         }
         None
     }
 
     /// Returns the result of the next operation. Appends the error if it was refused.
-    pub fn take(&mut self, out: &mut Vec<u8>) -> Next<'a> {
+    pub fn take(&mut self, out: &mut Vec<u8>) -> OperationResult<'a> {
         match *self.outcome.expect("a batch with operations has an outcome") {
             Outcome::Done { position, .. } => match self.done.next() {
-                Some(reply) => return Next::Reply(reply),
+                Some(reply) => return OperationResult::Reply(reply),
                 // The reply came from another node and is incomplete.
-                None => return Next::Unknown(position),
+                None => return OperationResult::Unknown(position),
             },
-            Outcome::Uncertain { position } => return Next::Unknown(position),
+            Outcome::Uncertain { position } => return OperationResult::Unknown(position),
             Outcome::Refused(_) if let Some(why) = &self.explanation => {
                 reply::error(out, &format!("{} {why}; not applied", self.unavailable.word()));
             }
@@ -77,7 +77,10 @@ impl<'a> Replies<'a> {
                 reply::error(out, &format!("TRYAGAIN {why}; not applied, safe to repeat"));
             }
             Outcome::Refused(why) => {
-                reply::error(out, &format!("{} {}", self.unavailable.word(), describe(why)));
+                reply::error(
+                    out,
+                    &format!("{} {}", self.unavailable.word(), describe_refusal(why)),
+                );
             }
             Outcome::NoLeader { waited, heard, members } => {
                 let (word, waited) = (self.unavailable.word(), waited as f64 / 1e6);
@@ -101,36 +104,36 @@ impl<'a> Replies<'a> {
                 reply::error(out, &text);
             }
         }
-        Next::Refused
+        OperationResult::Refused
     }
 
     /// Appends the error for a reply of unexpected form, as from a node of another version.
-    pub fn misread(&self, asked: Asked, out: &mut Vec<u8>) {
+    pub fn put_malformed_reply_error(&self, info: OperationInfo, out: &mut Vec<u8>) {
         let position = match self.outcome {
             Some(Outcome::Done { position, .. }) => *position,
             _ => None,
         };
-        uncertain(asked, position, out);
+        put_uncertain(info, position, out);
     }
 }
 
 /// Description of an operation, for errors.
 #[derive(Clone, Copy, Debug)]
-pub struct Asked {
+pub struct OperationInfo {
     /// The command's name in lower case.
     pub name: &'static str,
     /// Whether the operation enters the log.
     pub writes: bool,
 }
 
-fn uncertain(asked: Asked, position: Option<LogPosition>, out: &mut Vec<u8>) {
-    if !asked.writes {
+fn put_uncertain(info: OperationInfo, position: Option<LogPosition>, out: &mut Vec<u8>) {
+    if !info.writes {
         return reply::error(
             out,
             "TRYAGAIN not read, safe to repeat; the writes sent with it may or may not be applied",
         );
     }
-    let name = asked.name.to_uppercase();
+    let name = info.name.to_uppercase();
     let at = position.map(|position| format!(" at {position}")).unwrap_or_default();
     let text =
         format!("UNCERTAIN {name}{at} may or may not be applied; read the key before repeating");
@@ -145,7 +148,7 @@ pub fn parts(array: &[u8]) -> Option<Vec<&[u8]>> {
     let mut rest = &array[end..];
     let mut parts = Vec::with_capacity(count.min(1024));
     for _ in 0..count {
-        let (part, after) = rest.split_at(whole(rest)?);
+        let (part, after) = rest.split_at(first_reply_size(rest)?);
         parts.push(part);
         rest = after;
     }
@@ -165,7 +168,7 @@ fn line_end(bytes: &[u8]) -> Option<usize> {
 }
 
 /// Returns the size of the first reply, nested ones included, or `None` if it is incomplete.
-fn whole(bytes: &[u8]) -> Option<usize> {
+fn first_reply_size(bytes: &[u8]) -> Option<usize> {
     let (mut left, mut at) = (1usize, 0);
     while left > 0 {
         let rest = bytes.get(at..)?;
@@ -192,11 +195,11 @@ fn whole(bytes: &[u8]) -> Option<usize> {
 pub fn put(reply: &[u8], protocol: Protocol, out: &mut Vec<u8>) {
     match reply {
         [b'+' | b':', ..] | [b'$', b'0'..=b'9', ..] => out.extend_from_slice(reply),
-        _ => translate(reply, protocol, out),
+        _ => put_translated(reply, protocol, out),
     }
 }
 
-fn translate(reply: &[u8], protocol: Protocol, out: &mut Vec<u8>) {
+fn put_translated(reply: &[u8], protocol: Protocol, out: &mut Vec<u8>) {
     if scope::is_unknown(reply) {
         return reply::error(out, LEVEL_TOO_LOW);
     }
@@ -219,8 +222,8 @@ fn translate(reply: &[u8], protocol: Protocol, out: &mut Vec<u8>) {
             (Protocol::Resp3, b'^') => {
                 protocol.put_map(count(), out);
                 for _ in 0..count() {
-                    let pair = whole(after).and_then(|size| after.split_off(..size));
-                    translate(
+                    let pair = first_reply_size(after).and_then(|size| after.split_off(..size));
+                    put_translated(
                         pair.and_then(|pair| pair.strip_prefix(b"*2\r\n")).unwrap_or_default(),
                         protocol,
                         out,
@@ -236,7 +239,8 @@ fn translate(reply: &[u8], protocol: Protocol, out: &mut Vec<u8>) {
             }
             _ => out.extend_from_slice(item),
         }
-        let (strings, after) = after.split_at(if paired == 0 { short_strings(after) } else { 0 });
+        let (strings, after) =
+            after.split_at(if paired == 0 { leading_short_strings_size(after) } else { 0 });
         out.extend_from_slice(strings);
         rest = after;
     }
@@ -245,7 +249,7 @@ fn translate(reply: &[u8], protocol: Protocol, out: &mut Vec<u8>) {
 
 /// Returns the size of the short bulk strings at the front. Most replies of collections consist of
 /// them, and both protocols take them as they are.
-fn short_strings(replies: &[u8]) -> usize {
+fn leading_short_strings_size(replies: &[u8]) -> usize {
     let mut rest = replies;
     loop {
         let size = match *rest {
@@ -266,7 +270,7 @@ fn body_length(line: &[u8]) -> usize {
 }
 
 /// Returns the text of a refusal, after its error code.
-fn describe(refusal: NodeRefusal) -> &'static str {
+fn describe_refusal(refusal: NodeRefusal) -> &'static str {
     match refusal {
         NodeRefusal::WrongData => {
             "this node's data differs from another's; not applied, safe to repeat. See `raft status`"

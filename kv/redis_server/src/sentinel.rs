@@ -30,18 +30,18 @@ use crate::client_quota::ClientPermit;
 use crate::parser::{Parser, Progress};
 use crate::protocol::{Protocol, REDIS_VERSION};
 use crate::server::topology::{Topology, redis_id};
-use crate::server::{ACCEPT_PAUSE, RedisServer};
-use addresses::Addresses;
+use crate::server::{ACCEPT_RETRY_DELAY, RedisServer};
+use addresses::AddressCache;
 use channels::Channels;
 use descriptions::Description;
 use failover::Credentials;
 
 /// Maximum size of a request, in bytes.
-const MOST: usize = 16 << 10;
+const MAX_REQUEST_BYTES: usize = 16 << 10;
 
 /// Time after startup within which the nodes should have elected a leader and reported their ports
 /// to each other.
-const FIRST_REPORTS: Duration = Duration::from_secs(3);
+const STARTUP_WINDOW: Duration = Duration::from_secs(3);
 
 /// Interval between DNS lookups of the members' host names, unless a member goes up or down.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
@@ -82,12 +82,12 @@ pub struct Sentinel<B> {
     name: String,
     server: Rc<RedisServer>,
     backend: Rc<B>,
-    begun: Instant,
-    addresses: Addresses,
+    started_at: Instant,
+    addresses: AddressCache,
 }
 
 /// One client's connection.
-struct Talk<B> {
+struct SentinelConnection<B> {
     sentinel: Rc<Sentinel<B>>,
     leadership: watch::Receiver<Leadership>,
     client: Option<SocketAddr>,
@@ -97,15 +97,21 @@ struct Talk<B> {
     id: u64,
     channels: Channels,
     credentials: Option<Credentials>,
-    has_said_hello: bool,
-    ends: bool,
+    has_sent_hello: bool,
+    should_close: bool,
     out: Vec<u8>,
 }
 
 impl<B: Backend> Sentinel<B> {
     /// Creates the sentinel of a node, for the cluster that clients call `name`.
     pub fn new(name: String, server: Rc<RedisServer>, backend: Rc<B>) -> Sentinel<B> {
-        Sentinel { name, server, backend, begun: Instant::now(), addresses: Addresses::default() }
+        Sentinel {
+            name,
+            server,
+            backend,
+            started_at: Instant::now(),
+            addresses: AddressCache::default(),
+        }
     }
 
     /// Answers clients until the server stops. Must run where local tasks can be spawned.
@@ -120,27 +126,27 @@ impl<B: Backend> Sentinel<B> {
                 () = &mut resolving => return,
             };
             let Ok(stream) = accepted else {
-                tokio::time::sleep(ACCEPT_PAUSE).await;
+                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 continue;
             };
-            let Some(place) = server.admit() else { continue };
+            let Some(permit) = server.admit() else { continue };
             let own_host = server
                 .own_ip_for(stream.local_addr().ok().map(|at| at.ip()))
                 .map(|ip| ip.to_string());
-            let talk = Talk {
+            let connection = SentinelConnection {
                 sentinel: Rc::clone(&sentinel),
                 leadership: leadership.clone(),
                 client: stream.peer_addr().ok(),
                 protocol: Protocol::Resp2,
-                id: place.id,
+                id: permit.id,
                 channels: Channels::new(sentinel.topology().with_own_host(own_host.clone())),
                 own_host,
                 credentials: None,
-                has_said_hello: false,
-                ends: false,
+                has_sent_hello: false,
+                should_close: false,
                 out: Vec::new(),
             };
-            tokio::task::spawn_local(talk.run(stream, place));
+            tokio::task::spawn_local(connection.run(stream, permit));
         }
     }
 
@@ -164,9 +170,10 @@ impl<B: Backend> Sentinel<B> {
     /// some clients ask for them only once.
     async fn await_ports(&self) {
         let mut presence = self.server.presence.clone();
-        let lacks_one = || self.topology().hosts.iter().any(|it| it.has_to_tell && !it.is_down);
-        let told = async { while lacks_one() && presence.changed().await.is_ok() {} };
-        let _ = tokio::time::timeout_at(self.begun + FIRST_REPORTS, told).await;
+        let is_any_port_unknown =
+            || self.topology().hosts.iter().any(|it| it.is_sentinel_port_unknown && !it.is_down);
+        let told = async { while is_any_port_unknown() && presence.changed().await.is_ok() {} };
+        let _ = tokio::time::timeout_at(self.started_at + STARTUP_WINDOW, told).await;
     }
 
     /// Describes the cluster, after waiting briefly for any election in progress.
@@ -185,35 +192,39 @@ impl<B: Backend> Sentinel<B> {
     }
 }
 
-impl<B: Backend> Talk<B> {
-    async fn run(mut self, stream: TcpStream, place: ClientPermit) {
-        let Some(stream) = place.server.secure(stream).await else { return };
+impl<B: Backend> SentinelConnection<B> {
+    async fn run(mut self, stream: TcpStream, permit: ClientPermit) {
+        let Some(stream) = permit.server.set_up_encryption(stream).await else { return };
         // An error on the socket concerns only this client, which is gone.
-        let _ = self.talk(stream, &place).await;
+        let _ = self.serve_requests(stream, &permit).await;
     }
 
-    async fn talk(&mut self, mut stream: Socket, place: &ClientPermit) -> io::Result<()> {
-        let (server, mut parser) = (&place.server, Parser::new(MOST));
+    async fn serve_requests(
+        &mut self,
+        mut stream: Socket,
+        permit: &ClientPermit,
+    ) -> io::Result<()> {
+        let (server, mut parser) = (&permit.server, Parser::new(MAX_REQUEST_BYTES));
         let (mut request, mut buffer) = (Vec::new(), [0; 1 << 10]);
         let mut presence = server.presence.clone();
-        while !self.ends {
+        while !self.should_close {
             tokio::select! {
                 biased;
                 () = server.stopped() => return Ok(()),
                 changed = self.leadership.changed() => {
-                    self.ends = changed.is_err();
+                    self.should_close = changed.is_err();
                     self.announce();
                 }
                 Ok(()) = presence.changed() => self.announce(),
                 read = stream.read(&mut buffer) => {
                     let count = read?;
-                    self.ends = count == 0;
+                    self.should_close = count == 0;
                     self.read(&mut parser, &mut request, &buffer[..count]).await;
                 }
             }
             let credentials = self.credentials.as_ref().map_or(0, Credentials::size);
             let kept = request.len() + parser.buffered() + self.channels.size() + credentials;
-            if !place.hold(kept + self.out.len(), || true) {
+            if !permit.charge_memory(kept + self.out.len(), || true) {
                 server.count_refused();
                 return Ok(());
             }
@@ -221,24 +232,25 @@ impl<B: Backend> Talk<B> {
             tokio::time::timeout(stall, stream.write_all(&self.out)).await??;
             tokio::time::timeout(stall, stream.flush()).await??;
             self.out = Vec::new();
-            self.ends |= !place.hold(kept, || true);
+            self.should_close |= !permit.charge_memory(kept, || true);
         }
         Ok(())
     }
 
+    /// Queues messages about topology changes for the client's subscriptions.
     fn announce(&mut self) {
         let now = self.sentinel.topology().with_own_host(self.own_host.clone());
         self.channels.announce(&self.sentinel.name, now, self.protocol, &mut self.out);
     }
 
     async fn read(&mut self, parser: &mut Parser, request: &mut Vec<u8>, mut input: &[u8]) {
-        while !self.ends {
+        while !self.should_close {
             match parser.read(&mut input, request) {
                 Ok(Progress::Request) => self.answer(Arguments::again(request)).await,
                 Ok(Progress::Partial) => return,
                 Err(error) => {
                     reply::error_bytes(&mut self.out, &error.text());
-                    self.ends = true;
+                    self.should_close = true;
                 }
             }
             *request = Vec::new();
@@ -274,7 +286,7 @@ impl<B: Backend> Talk<B> {
             b"client" => reply::ok(out),
             b"quit" => {
                 reply::ok(out);
-                self.ends = true;
+                self.should_close = true;
             }
             b"subscribe" => self.channels.subscribe("subscribe", arguments, protocol, out),
             b"psubscribe" => self.channels.subscribe("psubscribe", arguments, protocol, out),
@@ -285,7 +297,7 @@ impl<B: Backend> Talk<B> {
     }
 
     fn hello(&mut self, mut arguments: Arguments) {
-        self.has_said_hello = true;
+        self.has_sent_hello = true;
         match arguments.next() {
             None => {}
             Some(b"2") => self.protocol = Protocol::Resp2,
@@ -322,15 +334,15 @@ impl<B: Backend> Talk<B> {
     async fn answer_sentinel(&mut self, command: &[u8], mut arguments: Arguments<'_>) {
         let (sentinel, out) = (&*self.sentinel, &mut self.out);
         let Some(word) = arguments.next() else { return reply::wrong_arity(out, "sentinel") };
-        let is_it = |(name, _): &(&str, usize)| word.eq_ignore_ascii_case(name.as_bytes());
-        let Some((question, arity)) = SUBCOMMANDS.into_iter().find(is_it) else {
+        let is_match = |(name, _): &(&str, usize)| word.eq_ignore_ascii_case(name.as_bytes());
+        let Some((subcommand, arity)) = SUBCOMMANDS.into_iter().find(is_match) else {
             return reply::unknown_subcommand(out, "SENTINEL", word);
         };
         if arguments.len() != arity {
-            return reply::wrong_arity(out, &format!("sentinel|{question}"));
+            return reply::wrong_arity(out, &format!("sentinel|{subcommand}"));
         }
         let is_ours = arguments.next().is_none_or(|name| name == sentinel.name.as_bytes());
-        match question {
+        match subcommand {
             "help" => return reply::lines(out, HELP),
             "myid" => return reply::bulk(out, redis_id(sentinel.server.settings.node).as_bytes()),
             "get-master-addr-by-name" if !is_ours => return self.protocol.put_null_array(out),
@@ -342,8 +354,8 @@ impl<B: Backend> Talk<B> {
         // redis-rb 4 asks the next sentinel after nil, but not after an error. go-redis 9 takes nil
         // for "no such key", and Predis for an address. Of these, only the first writes in lower
         // case without having said `HELLO`.
-        let needs_nil = command == b"sentinel" && !self.has_said_hello;
-        match (question, described.topology.master()) {
+        let needs_nil = command == b"sentinel" && !self.has_sent_hello;
+        match (subcommand, described.topology.master()) {
             ("get-master-addr-by-name", Some(master)) => {
                 let (host, port) = &master.address;
                 reply::array(out, 2);
@@ -365,7 +377,8 @@ impl<B: Backend> Talk<B> {
                 let (client, credentials) = (self.client, self.credentials.as_ref());
                 match failover::check_permissions(server, backend, client, credentials).await {
                     Ok(()) => {
-                        failover::carry_out(server, backend, self.leadership.clone(), out).await
+                        failover::transfer_leadership(server, backend, self.leadership.clone(), out)
+                            .await
                     }
                     Err(error) => out.extend_from_slice(&error),
                 }

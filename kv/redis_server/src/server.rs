@@ -47,26 +47,26 @@ use store::users::Claim;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-use access::Guard;
-use bgsave::Saves;
-use client_list::{Client, Pause, Roster};
-use latency_spikes::Spikes;
+use access::AccessControl;
+use bgsave::BgsaveState;
+use client_list::{Client, ClientList, Pause};
+use latency_spikes::LatencySpikes;
 use memory::Memory;
-use protocol_warnings::Strangers;
+use protocol_warnings::ProtocolWarnings;
 use replicas::Replicas;
-use runtime_config::{Adjustable, LATENCY_THRESHOLD};
+use runtime_config::{LATENCY_THRESHOLD, RuntimeConfig};
 use settings::{Member, Settings};
-use shared_hub::Listeners;
+use shared_hub::SharedHub;
 use shared_parameters::SharedParameters;
 use slowlog::SlowLog;
 use statistics::Statistics;
 use topology::Topology;
 
 /// Maximum number of bytes of one read. All connections share one buffer of this size.
-const READ: usize = 64 << 10;
+const READ_BUFFER_BYTES: usize = 64 << 10;
 
 /// Pause after a connection could not be accepted, for example because no file descriptor is free.
-pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+pub const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// How long a request for the leader's address waits for an election. Most elections take
 /// milliseconds, while a client that finds no leader fails its command or sleeps for a second.
@@ -82,65 +82,70 @@ pub struct RedisServer {
     lacks_address: bool,
     /// The other members' liveness and kinds. Empty if the node does not provide them.
     pub(crate) presence: watch::Receiver<Presence>,
-    pub(crate) guard: Rc<Guard>,
+    pub(crate) access_control: Rc<AccessControl>,
     pub(crate) started: Time,
     pub(crate) started_at: WallTime,
     /// A random ID that differs after each restart, so that tools can detect restarts.
     pub(crate) run_id: String,
-    pub(crate) roster: Roster,
+    pub(crate) clients: ClientList,
     pub(crate) replicas: Replicas,
-    pub(crate) adjustable: Adjustable,
+    pub(crate) runtime_config: RuntimeConfig,
     shared: SharedParameters,
     pub(crate) statistics: RefCell<Statistics>,
     slowlog: RefCell<SlowLog>,
     pub(crate) traffic: RefCell<traffic::Samples>,
-    pub(crate) spikes: RefCell<Spikes>,
+    pub(crate) spikes: RefCell<LatencySpikes>,
     pub(crate) client_latency: RefCell<ClientLatency>,
     /// The latest time at which the thread should next poll its sockets.
     pub(crate) poll_due: Cell<Time>,
-    large: RefCell<Option<traffic::Large>>,
-    pub(crate) saves: Saves,
+    large: RefCell<Option<traffic::LargeTraffic>>,
+    pub(crate) bgsave_state: BgsaveState,
     /// The last `CLIENT PAUSE`, until a connection finds it ended.
     pub(crate) pause: Cell<Option<Pause>>,
     /// Wakes the connections that are suspended by a pause or in `WAIT`.
-    pub(crate) release: Notify,
+    pub(crate) resume_suspended: Notify,
     pub(crate) connected: Cell<usize>,
-    pub(crate) reserve: reserved_connections::Reserve,
-    pub(crate) waiting: Cell<usize>,
-    pub(crate) unsent: Cell<usize>,
+    pub(crate) reserved_slots: reserved_connections::ReservedSlots,
+    /// Number of connections that wait for the outcome of a batch.
+    pub(crate) batches_in_flight: Cell<usize>,
+    pub(crate) unsent_reply_bytes: Cell<usize>,
     /// Number of connections that are suspended by a pause or in `WAIT`.
-    pub(crate) held_up: Cell<usize>,
-    pub(crate) watching: Cell<usize>,
+    pub(crate) suspended_clients: Cell<usize>,
+    /// Number of connections that watch keys.
+    pub(crate) watching_clients: Cell<usize>,
     /// The memory charged to all connections, in bytes.
-    pub(crate) held: Cell<usize>,
-    pub(crate) held_by_strangers: Cell<usize>,
+    pub(crate) client_bytes: Cell<usize>,
+    /// The part of `client_bytes` that is charged to unauthenticated clients.
+    pub(crate) unauthenticated_client_bytes: Cell<usize>,
     pub(crate) memory: Memory,
-    pub(crate) link: link::Seen,
+    pub(crate) link: link::LinkMonitor,
     /// `None` if the server does not get the events of its node's store.
-    pub(crate) listeners: Option<Listeners>,
-    pub(crate) last_id: Cell<u64>,
+    pub(crate) shared_hub: Option<SharedHub>,
+    /// The ID of the most recently accepted client.
+    pub(crate) last_client_id: Cell<u64>,
     refused: Cell<u64>,
-    pub(crate) strangers: Strangers,
+    pub(crate) protocol_warnings: ProtocolWarnings,
     refused_hosts: encryption::RefusedHosts,
     /// Time since which no leader is known; `None` while one is known.
-    leaderless: Cell<Option<Time>>,
+    leaderless_since: Cell<Option<Time>>,
     /// The last known leader was another node.
     pub(crate) is_replica: Cell<bool>,
     /// Whether the node was seen to [have data](RedisServer::has_data).
     had_data: Cell<bool>,
     /// Wakes the requests that wait for a leader.
-    elected: Notify,
+    leader_elected: Notify,
     /// When those requests stop waiting. Set by the first one that finds no leader, so that a node
     /// that stays leaderless delays no request after that.
-    waits_until: Cell<Option<Instant>>,
+    election_wait_deadline: Cell<Option<Instant>>,
     pub(crate) stopping: Cell<bool>,
     stop: Notify,
-    pub(crate) buffer: RefCell<Box<[u8]>>,
-    pub(crate) explain: Box<Explain>,
+    /// The buffer that all connections use for reading from their sockets.
+    pub(crate) read_buffer: RefCell<Box<[u8]>>,
+    pub(crate) explain: Box<ExplainRefusal>,
 }
 
 /// A callback that returns the node's detailed explanation of a refusal.
-type Explain = dyn Fn(&Outcome) -> Option<String>;
+type ExplainRefusal = dyn Fn(&Outcome) -> Option<String>;
 
 /// Returns 40 random hex digits, the format of Redis's run IDs and replication IDs.
 pub fn random_id() -> String {
@@ -152,7 +157,7 @@ impl RedisServer {
     pub fn new(settings: impl Into<Settings>) -> RedisServer {
         let settings: Settings = settings.into();
         RedisServer {
-            guard: Rc::new(Guard::new(&settings.access)),
+            access_control: Rc::new(AccessControl::new(&settings.access)),
             mode: ClientMode::default(),
             listed: settings.members.len(),
             lacks_address: false,
@@ -160,9 +165,9 @@ impl RedisServer {
             started: (settings.clock)(),
             started_at: (settings.wall)(),
             run_id: random_id(),
-            roster: Roster::default(),
+            clients: ClientList::default(),
             replicas: Replicas::default(),
-            adjustable: Adjustable::default(),
+            runtime_config: RuntimeConfig::default(),
             shared: SharedParameters::new(settings.max_clients),
             statistics: RefCell::default(),
             slowlog: RefCell::default(),
@@ -171,36 +176,36 @@ impl RedisServer {
             client_latency: RefCell::default(),
             poll_due: Cell::new(Time(u64::MAX)),
             large: RefCell::default(),
-            saves: Saves {
+            bgsave_state: BgsaveState {
                 last: Cell::new(((settings.wall)().0 / 1_000_000) as i64),
-                ..Saves::default()
+                ..BgsaveState::default()
             },
             pause: Cell::new(None),
-            release: Notify::new(),
+            resume_suspended: Notify::new(),
             settings,
             connected: Cell::new(0),
-            reserve: reserved_connections::Reserve::default(),
-            waiting: Cell::new(0),
-            unsent: Cell::new(0),
-            held_up: Cell::new(0),
-            watching: Cell::new(0),
-            held: Cell::new(0),
-            held_by_strangers: Cell::new(0),
+            reserved_slots: reserved_connections::ReservedSlots::default(),
+            batches_in_flight: Cell::new(0),
+            unsent_reply_bytes: Cell::new(0),
+            suspended_clients: Cell::new(0),
+            watching_clients: Cell::new(0),
+            client_bytes: Cell::new(0),
+            unauthenticated_client_bytes: Cell::new(0),
             memory: Memory::default(),
-            link: link::Seen::default(),
-            listeners: None,
-            last_id: Cell::new(0),
+            link: link::LinkMonitor::default(),
+            shared_hub: None,
+            last_client_id: Cell::new(0),
             refused: Cell::new(0),
-            strangers: Strangers::default(),
+            protocol_warnings: ProtocolWarnings::default(),
             refused_hosts: encryption::RefusedHosts::default(),
-            leaderless: Cell::new(None),
+            leaderless_since: Cell::new(None),
             is_replica: Cell::new(false),
             had_data: Cell::new(false),
-            elected: Notify::new(),
-            waits_until: Cell::new(None),
+            leader_elected: Notify::new(),
+            election_wait_deadline: Cell::new(None),
             stopping: Cell::new(false),
             stop: Notify::new(),
-            buffer: RefCell::new(vec![0; READ].into_boxed_slice()),
+            read_buffer: RefCell::new(vec![0; READ_BUFFER_BYTES].into_boxed_slice()),
             explain: Box::new(|_| None),
         }
     }
@@ -216,7 +221,7 @@ impl RedisServer {
 
     /// Returns whether a batch is the server's own read of the users, which logins need.
     pub fn asks_for_users(&self, batch: &Batch) -> bool {
-        batch.operations == self.guard.question(batch.arrived).operations
+        batch.operations == self.access_control.users_query(batch.arrived).operations
     }
 
     /// Sets this node's memory size and configured memory limit.
@@ -243,7 +248,7 @@ impl RedisServer {
     /// REDIRECT` ID from another node or an earlier incarnation does not match an unrelated client.
     #[must_use]
     pub fn with_unique_ids(self) -> RedisServer {
-        self.last_id.set(rand::random_range(1..1_000_000) * 1_000_000);
+        self.last_client_id.set(rand::random_range(1..1_000_000) * 1_000_000);
         self
     }
 
@@ -251,9 +256,9 @@ impl RedisServer {
     /// subscriptions need. `timeout` is the request timeout.
     #[must_use]
     pub fn with_events(mut self, events: Events, timeout: Duration) -> RedisServer {
-        let (node, most) = (self.settings.node, self.memory.for_clients());
+        let (node, most) = (self.settings.node, self.memory.client_budget());
         let hub = Hub::new(node, events.clone(), Micros::from(timeout), most, rand::random());
-        self.listeners = Some(Listeners::new(hub, events));
+        self.shared_hub = Some(SharedHub::new(hub, events));
         self
     }
 
@@ -265,33 +270,43 @@ impl RedisServer {
 
     /// Returns the number of clients that are in a blocking command, a pause or a `WAIT`.
     pub(crate) fn blocked(&self) -> usize {
-        self.held_up.get() + self.listeners.as_ref().map_or(0, |it| it.hub.borrow().sleeping())
+        self.suspended_clients.get()
+            + self.shared_hub.as_ref().map_or(0, |it| it.hub.borrow().sleeping())
     }
 
     /// Makes the hub disconnect a client as soon as its user may no longer run `command`.
-    pub(crate) fn require(&self, client: &Client, command: &'static str, marks: Categories) {
-        let claim = Claim::new(command, marks.completed(), &NO_KEYS, Arguments::none());
-        if let Some(listeners) = &self.listeners {
-            listeners.tell(|hub| {
-                hub.require(&client.inbox, claim, (self.settings.clock)());
-                hub.log_in(&client.inbox, client.login.stated(), &self.guard.mirror.users());
+    pub(crate) fn require_permission(
+        &self,
+        client: &Client,
+        command: &'static str,
+        categories: Categories,
+    ) {
+        let claim = Claim::new(command, categories.completed(), &NO_KEYS, Arguments::none());
+        if let Some(shared_hub) = &self.shared_hub {
+            shared_hub.with_hub(|hub| {
+                hub.require_permission(&client.inbox, claim, (self.settings.clock)());
+                hub.set_user(
+                    &client.inbox,
+                    client.login.user_id(),
+                    &self.access_control.mirror.users(),
+                );
             });
         }
     }
 
     /// Removes a client's blocking command, subscriptions, tracking and monitoring from the hub.
     pub(crate) fn leave_hub(&self, client: u64) {
-        self.listeners.iter().for_each(|listeners| listeners.tell(|hub| hub.leave(client)));
+        self.shared_hub.iter().for_each(|shared_hub| shared_hub.with_hub(|hub| hub.leave(client)));
     }
 
     /// Returns whether the user `default` has a password, or is off.
     pub fn is_locked_by_users(&self) -> bool {
-        self.guard.is_locked_by_users()
+        self.access_control.is_locked_by_users()
     }
 
     /// Returns whether the node refuses clients because it lacks the password of its cluster.
     pub fn is_password_missing(&self) -> bool {
-        self.guard.is_password_missing()
+        self.access_control.is_password_missing()
     }
 
     /// Returns the warnings about memory, an open link and the node's password.
@@ -299,7 +314,13 @@ impl RedisServer {
         let (memory, now) = (&self.memory, (self.settings.clock)());
         let link = self.link.warning(|| memory.gauge().link, now);
         let shortfall = memory.shortfall_warning(now);
-        [memory.pressure.warning(now), memory.warning(now), shortfall, link, self.guard.warning()]
+        [
+            memory.pressure.warning(now),
+            memory.warning(now),
+            shortfall,
+            link,
+            self.access_control.warning(),
+        ]
     }
 
     /// Returns a node's name and addresses: as the log states them, or as configured.
@@ -318,7 +339,7 @@ impl RedisServer {
         let is_silent = |node| {
             status.leader == Some(status.id)
                 && node != status.id
-                && !self.heard(&status.peers).any(|peer| peer.id == node)
+                && !self.reachable_peers(&status.peers).any(|peer| peer.id == node)
         };
         Topology::new(
             status,
@@ -336,12 +357,12 @@ impl RedisServer {
 
     /// Returns the number of connections that wait for the outcome of a batch.
     pub fn waiting(&self) -> usize {
-        self.waiting.get()
+        self.batches_in_flight.get()
     }
 
     /// Returns the size of all replies that are being sent, in bytes.
     pub fn unsent(&self) -> usize {
-        self.unsent.get()
+        self.unsent_reply_bytes.get()
     }
 
     /// Returns the settings.
@@ -357,23 +378,24 @@ impl RedisServer {
 
     /// Returns the refusal for a client whose last request failed at `gave_up`. Returns `None` if a
     /// leader has been known since then, or if a reachable majority may soon elect one.
-    pub(crate) fn no_leader(
+    pub(crate) fn no_leader_refusal(
         &self,
         gave_up: Time,
         status: impl FnOnce() -> Status,
     ) -> Option<Outcome> {
-        let since = self.leaderless.get().filter(|since| gave_up >= *since)?;
+        let since = self.leaderless_since.get().filter(|since| gave_up >= *since)?;
         let mut peers = status().peers;
         peers.retain(|peer| self.kind_of(peer.id).can_vote());
         let own = usize::from(self.kind().can_vote());
         // The count includes this node, so it is at least one, also on a node that does not vote.
-        let (heard, members) = ((own + self.heard(&peers).count()).max(1), own + peers.len());
+        let (heard, members) =
+            ((own + self.reachable_peers(&peers).count()).max(1), own + peers.len());
         let Micros(waited) = (self.settings.clock)() - since;
         (2 * heard <= members).then_some(Outcome::NoLeader { waited, heard, members })
     }
 
     /// Iterates over the peers that this node has recently heard from.
-    pub(crate) fn heard<'a>(
+    pub(crate) fn reachable_peers<'a>(
         &self,
         peers: &'a [PeerStatus],
     ) -> impl Iterator<Item = &'a PeerStatus> {
@@ -389,10 +411,12 @@ impl RedisServer {
         self.had_data.get()
     }
 
-    pub(crate) fn not_caught_up(&self) -> String {
+    /// Returns the error for a request that needs data which this node has not received yet.
+    pub(crate) fn not_caught_up_error(&self) -> String {
         commands::not_caught_up(self.settings.unavailable)
     }
 
+    /// Returns the node's state as the admin commands see it.
     pub(crate) fn view(&self, status: Status) -> View {
         let name = |(id, Member { name, client, peer })| Name { id, name, client, peer };
         let configured = self.settings.members.clone().into_iter().map(name).collect();
@@ -400,8 +424,8 @@ impl RedisServer {
         View { status, configured, unavailable: self.settings.unavailable, has_data }
     }
 
-    pub(crate) fn is_led(&self) -> bool {
-        self.leaderless.get().is_none()
+    pub(crate) fn is_leader_known(&self) -> bool {
+        self.leaderless_since.get().is_none()
     }
 
     /// Records whether the leader is another node.
@@ -411,27 +435,28 @@ impl RedisServer {
 
     /// Records whether a leader is known.
     pub fn set_led(&self, led: bool) {
-        let since = self.leaderless.get().unwrap_or_else(self.settings.clock);
-        self.leaderless.set((!led).then_some(since));
+        let since = self.leaderless_since.get().unwrap_or_else(self.settings.clock);
+        self.leaderless_since.set((!led).then_some(since));
         if led {
-            self.waits_until.set(None);
-            self.elected.notify_waiters();
+            self.election_wait_deadline.set(None);
+            self.leader_elected.notify_waiters();
         }
     }
 
     /// Waits briefly for an election if there is no leader to send clients to.
     pub(crate) async fn await_election(&self, status: impl Fn() -> Status) {
-        let until = self.waits_until.get().unwrap_or_else(|| Instant::now() + ELECTION_WAIT);
+        let until =
+            self.election_wait_deadline.get().unwrap_or_else(|| Instant::now() + ELECTION_WAIT);
         let mut presence = self.presence.clone();
         while self.topology(&status()).master().is_none() {
-            self.waits_until.set(Some(until));
+            self.election_wait_deadline.set(Some(until));
             tokio::select! {
-                () = self.elected.notified() => {}
+                () = self.leader_elected.notified() => {}
                 Ok(()) = presence.changed() => {}
                 () = tokio::time::sleep_until(until) => return,
             }
         }
-        self.waits_until.set(None);
+        self.election_wait_deadline.set(None);
     }
 
     /// Accepts no more connections, and closes each one as soon as its batch in flight is answered.
@@ -453,9 +478,9 @@ impl RedisServer {
     }
 
     /// Records a batch's latency if it reaches `latency-monitor-threshold`.
-    pub(crate) fn note_latency(&self, took: Micros) {
+    pub(crate) fn record_latency_spike(&self, took: Micros) {
         let took = (took.0 / 1_000) as i64;
-        if (1..=took).contains(&self.adjustable.get(LATENCY_THRESHOLD)) {
+        if (1..=took).contains(&self.runtime_config.get(LATENCY_THRESHOLD)) {
             self.spikes.borrow_mut().add(self.unix_seconds(), took);
         }
     }

@@ -1,5 +1,5 @@
-//! Wakes a blocked `XREADGROUP CLAIM` when a pending entry has been idle long enough, of which no
-//! change of the stream tells.
+//! Wakes a blocked `XREADGROUP CLAIM` when a pending entry has been idle long enough. No change of
+//! the stream signals that.
 
 use states::Time;
 use store::blocking_queries::Sight;
@@ -8,7 +8,8 @@ use store::events::{Line, Want};
 use super::Waiters;
 
 impl Waiters {
-    /// Notes when a line needs another look, according to this one.
+    /// Schedules the line's next probe for when an entry becomes claimable, according to this
+    /// probe.
     pub(super) fn note_claimable(&mut self, line: &Line, sight: Sight, now: Time) {
         if !matches!(line.1, Want::Claim(..)) || !self.lines.contains_key(line) {
             return;
@@ -20,9 +21,9 @@ impl Waiters {
         };
     }
 
-    /// Asks for a look at the lines whose time has come.
-    pub(super) fn doubt_claimable(&mut self, now: Time) {
+    /// Requests a probe of the lines in which an entry has become claimable.
+    pub(super) fn mark_claimable_stale(&mut self, now: Time) {
         let due = self.claimable_at.extract_if(.., |_, due| *due <= now);
-        self.doubted.extend(due.map(|(line, _)| line));
+        self.stale_lines.extend(due.map(|(line, _)| line));
     }
 }

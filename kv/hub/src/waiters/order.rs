@@ -1,5 +1,5 @@
-//! Which waiters a later write of this node could overtake. Only those count that came `before` it,
-//! so new ones cannot starve it.
+//! Finds the waiters that a later write on this node could overtake. Only waiters that arrived
+//! `before` the write count, so new ones cannot starve it.
 
 use states::Time;
 use store::events::{Key, Line, Want};
@@ -8,7 +8,7 @@ use super::{Queue, Waiters};
 use crate::waiter::{Waiter, WaiterStage};
 
 impl Waiters {
-    /// Iterates over the readers of a stream that have not had their first look.
+    /// Iterates over the readers of a stream that have not had their first probe.
     fn new_readers(&self, key: &Key, before: Time) -> impl Iterator<Item = &Waiter> {
         let idle = self.lines.get(&(key.clone(), Want::Entry)).into_iter().flat_map(|it| &it.idle);
         let newest = idle.rev().map(|number| &self.all[number]);
@@ -21,7 +21,7 @@ impl Waiters {
         })
     }
 
-    fn is_tried(&self, key: &Key, before: Time) -> bool {
+    fn has_attempt_in_flight(&self, key: &Key, before: Time) -> bool {
         let mut trying = self.trying.iter().map(|number| &self.all[number]);
         self.lines_of(key).any(|(_, queue)| queue.trying > 0)
             && trying.any(|it| it.since <= before && it.lines_of(key).next().is_some())
@@ -29,28 +29,29 @@ impl Waiters {
 
     /// Returns whether a client of this node waits for a key, or one of another node is known to.
     pub fn is_awaited(&self, key: &Key) -> bool {
-        self.lines_of(key).next().is_some() || self.turns.exist_for(key)
+        self.lines_of(key).next().is_some() || self.priorities.has_hints_for(key)
     }
 
-    /// Returns whether a reader would take an entry that is added now for an old one.
-    pub fn lacks_last_id(&self, key: &Key, before: Time) -> bool {
-        self.new_readers(key, before).any(|reader| reader.after(key).any(|id| id.is_none()))
+    /// Returns whether a reader has yet to resolve its `$`, and so would mistake an entry added now
+    /// for an old one.
+    pub fn has_unresolved_last_id(&self, key: &Key, before: Time) -> bool {
+        self.new_readers(key, before).any(|reader| reader.stream_ids(key).any(|id| id.is_none()))
     }
 
-    /// Returns whether a removal could take what is due to a waiter. The store itself serves readers
-    /// that sleep.
+    /// Returns whether a removal could take data that is due to a waiter. Sleeping stream readers
+    /// do not count, since the store itself serves them.
     pub fn is_contested(&self, key: &Key, before: Time) -> bool {
         let is_open = |line: &Line| {
-            line.1 != Want::Entry || self.doubted.contains(line) || self.looked_at.contains(line)
+            line.1 != Want::Entry || self.stale_lines.contains(line) || self.probing.contains(line)
         };
         self.lines_before(key, before).any(|(line, _)| is_open(line))
             || self.new_readers(key, before).next().is_some()
-            || self.is_tried(key, before)
+            || self.has_attempt_in_flight(key, before)
     }
 
     /// Returns whether the waiters of a key may still take something.
-    pub fn is_serving(&self, key: &Key, before: Time, has_looked: bool) -> bool {
-        self.lines_before(key, before).any(|(_, queue)| !has_looked || queue.held_until.is_some())
-            || self.is_tried(key, before)
+    pub fn is_serving(&self, key: &Key, before: Time, has_probed: bool) -> bool {
+        self.lines_before(key, before).any(|(_, queue)| !has_probed || queue.held_until.is_some())
+            || self.has_attempt_in_flight(key, before)
     }
 }

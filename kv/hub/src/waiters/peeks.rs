@@ -1,6 +1,6 @@
-//! A *peek* asks this node's own state what a line can take, which spares a pop the round trip of a
-//! look. That state may be behind, so a peek must never do more than start attempts: it proves no
-//! emptiness, and resolves no `$`.
+//! A *peek* reads from this node's own state how much a line can take, which saves a pop the round
+//! trip of a probe. That state may be stale, so a peek must never do more than start attempts: it
+//! never proves that a key is empty, and never resolves `$`.
 
 use states::Time;
 use store::blocking_queries::{Sight, size_in_look};
@@ -11,7 +11,7 @@ use crate::node_requests;
 use crate::waiter::WaiterStage;
 
 impl Waiters {
-    /// Returns the lines to peek at. Those that do not fit are left to their look.
+    /// Returns the lines to peek at. Lines that do not fit into the batch are left to their probe.
     pub fn begin_peek(&mut self) -> Vec<Line> {
         let is_worth = |line: &Line| {
             let queue = self.lines.get(line).filter(|_| line.1 != Want::Entry);
@@ -19,7 +19,7 @@ impl Waiters {
         };
         let mut lines =
             Vec::from_iter(std::mem::take(&mut self.unpeeked).into_iter().filter(is_worth));
-        lines.truncate(node_requests::fitting(lines.iter().map(size_in_look)));
+        lines.truncate(node_requests::count_fitting_in_batch(lines.iter().map(size_in_look)));
         lines
     }
 
@@ -31,11 +31,11 @@ impl Waiters {
             queue.available = queue.available.max(queue.unpromised(sight));
             self.serve(line, now);
             if self.lines[line].idle.is_empty() {
-                self.doubted.remove(line);
+                self.stale_lines.remove(line);
             }
         }
         let is_new =
             |number: &u64| self.all.get(number).is_some_and(|it| it.stage == WaiterStage::New);
-        while self.newcomers.pop_back_if(|number| !is_new(number)).is_some() {}
+        while self.new_waiters.pop_back_if(|number| !is_new(number)).is_some() {}
     }
 }

@@ -1,13 +1,14 @@
-//! Leaves each blocked `XREAD` with the store, which answers it where an entry is added. Looks and
-//! attempts remain for a node that does not apply the log, or has too many replies at once.
+//! Registers each blocked `XREAD` with the store, which answers it when an entry is added. Probes
+//! and attempts remain as a fallback for a node that does not apply the log, or has too many
+//! replies at once.
 
 use super::Waiters;
-use crate::node_requests::said;
+use crate::node_requests::local_reply;
 
 impl Waiters {
-    /// Hands over the readers among the waiters whose first look has seen this revision.
-    pub fn leave_with_store(&self, newcomers: &[u64], revision: u64) {
-        for number in newcomers {
+    /// Registers the stream readers among these waiters, whose first probe has seen `revision`.
+    pub fn register_stream_readers(&self, new_waiters: &[u64], revision: u64) {
+        for number in new_waiters {
             if let Some(reader) =
                 self.all.get(number).and_then(|it| it.wait.reader(self.node, revision))
             {
@@ -16,9 +17,10 @@ impl Waiters {
         }
     }
 
-    /// Ends a wait with the store's reply. An attempt that is under way only reads.
+    /// Unblocks a reader with the store's reply. Any attempt in flight only reads, so it can be
+    /// abandoned.
     pub fn on_read(&mut self, number: u64, reply: Vec<u8>) {
         self.withdraw(number);
-        self.finish(number, said(reply));
+        self.finish(number, local_reply(reply));
     }
 }

@@ -13,22 +13,26 @@ use crate::server::RedisServer;
 /// Drives the hub for as long as the node runs, since blocked clients still get replies during
 /// shutdown.
 pub async fn drive_hub<B: Backend>(server: Rc<RedisServer>, backend: Rc<B>) {
-    let Some(listeners) = &server.listeners else { return };
+    let Some(shared_hub) = &server.shared_hub else { return };
     let mut stopped = std::pin::pin!(async {
         server.stopped().await;
-        listeners.tell(Hub::stop);
+        shared_hub.with_hub(Hub::stop);
         pending::<()>().await;
     });
     loop {
         let now = (server.settings.clock)();
         let (errands, closed, deadline) = {
-            let mut hub = listeners.hub.borrow_mut();
+            let mut hub = shared_hub.hub.borrow_mut();
             hub.step(now, || Lead::of(backend.status()));
             (hub.take_errands(), hub.take_closed(), hub.deadline())
         };
-        listeners.stepped.notify_waiters();
+        shared_hub.stepped.notify_waiters();
         for errand in errands {
-            tokio::task::spawn_local(run(errand, Rc::clone(&server), Rc::clone(&backend)));
+            tokio::task::spawn_local(submit_hub_request(
+                errand,
+                Rc::clone(&server),
+                Rc::clone(&backend),
+            ));
         }
         if let Some((_, reason)) = closed.first() {
             log::warn!(
@@ -49,22 +53,23 @@ pub async fn drive_hub<B: Backend>(server: Rc<RedisServer>, backend: Rc<B>) {
         };
         tokio::select! {
             biased;
-            () = listeners.work.notified() => {}
-            () = poll_fn(|cx| listeners.events.poll(cx)) => {}
+            () = shared_hub.work.notified() => {}
+            () = poll_fn(|cx| shared_hub.events.poll(cx)) => {}
             () = &mut stopped => {}
             () = due => {}
         }
     }
 }
 
-async fn run<B: Backend>(
+/// Submits one of the hub's requests to the node, and passes the outcome back to the hub.
+async fn submit_hub_request<B: Backend>(
     Errand { batch, purpose }: Errand,
     server: Rc<RedisServer>,
     backend: Rc<B>,
 ) {
     let outcome = backend.submit(batch).await;
-    if let Some(listeners) = &server.listeners {
-        listeners.tell(|hub| hub.on_outcome(purpose, &outcome, (server.settings.clock)()));
-        listeners.progress.notify_waiters();
+    if let Some(shared_hub) = &server.shared_hub {
+        shared_hub.with_hub(|hub| hub.on_outcome(purpose, &outcome, (server.settings.clock)()));
+        shared_hub.progress.notify_waiters();
     }
 }

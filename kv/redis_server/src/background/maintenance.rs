@@ -11,29 +11,31 @@ use tokio::task::AbortHandle;
 
 use crate::backend::Backend;
 use crate::server::RedisServer;
-use crate::server::runtime_config::TIMEOUT;
+use crate::server::runtime_config::IDLE_TIMEOUT;
 
 /// Interval of the maintenance tasks. Redis measures both idle times and rates in seconds.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Closes the connections that were idle for longer than `timeout`. Never returns.
-pub async fn close_idle(server: &RedisServer) {
+pub async fn close_idle_connections(server: &RedisServer) {
     loop {
         lazy_timer::sleep(POLL_INTERVAL).await;
-        let (seconds @ 1.., now) = (server.adjustable.get(TIMEOUT), (server.settings.clock)())
+        let (seconds @ 1.., now) =
+            (server.runtime_config.get(IDLE_TIMEOUT), (server.settings.clock)())
         else {
             continue;
         };
-        for client in server.roster.all() {
-            if client.holding.get().is_served
+        for client in server.clients.all() {
+            if client.snapshot.get().has_unanswered_request
                 || client.inbox.is_subscribed()
                 || client.is_monitor.get()
                 || client.is_replica()
-                || client.is_own_tool()
+                || client.is_internal_client()
             {
-                client.idle_since.set(now + Micros::from(POLL_INTERVAL)); // it may be until the next look
+                // The client may stay busy until the next check, so its idle time starts then.
+                client.idle_since.set(now + Micros::from(POLL_INTERVAL));
             } else if now > client.idle_since.get() + Micros(1_000_000 * seconds.unsigned_abs()) {
-                server.roster.remove(client.id).inspect(AbortHandle::abort);
+                server.clients.remove(client.id).inspect(AbortHandle::abort);
             }
         }
     }
@@ -55,7 +57,7 @@ pub async fn log_script_flushes(server: &RedisServer, backend: &impl Backend) {
     let replayed = backend.status().last.index;
     loop {
         lazy_timer::sleep(POLL_INTERVAL).await;
-        let flushes = server.listeners.iter().flat_map(|it| it.events.script_flushes().take());
+        let flushes = server.shared_hub.iter().flat_map(|it| it.events.script_flushes().take());
         for ScriptFlush { index, user, databases } in flushes.filter(|it| it.index > replayed) {
             let actor = Actor { user: user.map_or(User::Secret, User::Named), address: None };
             let databases = Vec::from_iter(databases.iter().map(u8::to_string));
@@ -67,24 +69,24 @@ pub async fn log_script_flushes(server: &RedisServer, backend: &impl Backend) {
 
 /// Takes a snapshot whenever `BGSAVE` requests one, and records the time of every snapshot for
 /// `LASTSAVE`. Never returns.
-pub async fn save_in_background(server: &RedisServer, backend: &impl Backend) {
-    let (saves, mut newest) = (&server.saves, backend.status().snapshot);
+pub async fn run_background_saves(server: &RedisServer, backend: &impl Backend) {
+    let (bgsave_state, mut newest) = (&server.bgsave_state, backend.status().snapshot);
     loop {
         let is_wanted = tokio::select! {
             biased;
-            () = saves.wanted.notified() => true,
+            () = bgsave_state.wanted.notified() => true,
             () = lazy_timer::sleep(POLL_INTERVAL) => false,
         };
         let mut is_saved = false;
         if is_wanted {
             let taken = backend.snapshot().await;
             is_saved = taken.inspect_err(|why| log::warn!("BGSAVE has failed: {why}")).is_ok();
-            saves.is_running.set(false);
-            saves.has_failed.set(!is_saved);
+            bgsave_state.is_running.set(false);
+            bgsave_state.has_failed.set(!is_saved);
         }
         let before = std::mem::replace(&mut newest, backend.status().snapshot);
         if is_saved || before != newest {
-            saves.last.set(server.unix_seconds());
+            bgsave_state.last.set(server.unix_seconds());
         }
     }
 }

@@ -19,8 +19,9 @@ use crate::backend::Backend;
 use crate::server::RedisServer;
 
 /// Polling interval while there is nothing to report.
-const CALM: Duration = Duration::from_millis(250);
-const EAGER: Duration = Duration::from_millis(25);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Polling interval while there may be something to report.
+const BUSY_POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 async fn submit(
     operation: Operation,
@@ -35,7 +36,7 @@ async fn submit(
 
 /// Runs a query and returns its reply. `stale` bounds the reply's age; `None` makes it
 /// linearizable.
-pub async fn ask(
+pub async fn run_query(
     query: &'static [u8],
     stale: Option<Micros>,
     server: &RedisServer,
@@ -49,33 +50,40 @@ pub async fn ask(
 
 /// Updates the server's cached gauge, parameters and link state from this node's own store, which
 /// may be behind the leader.
-pub async fn look(server: &RedisServer, backend: &impl Backend) {
-    let reply = ask(memory_commands::GAUGE, Some(ANY_STALENESS), server, backend).await;
+pub async fn refresh_local_gauge(server: &RedisServer, backend: &impl Backend) {
+    let reply = run_query(memory_commands::GAUGE, Some(ANY_STALENESS), server, backend).await;
     if let Some(gauge) = reply.and_then(|reply| Gauge::decode(&reply)) {
-        gauge.parameters.iter().for_each(|parameters| server.adopt(parameters));
-        server.link.note(&gauge, (server.settings.clock)(), (server.settings.wall)());
-        server.memory.note(gauge, (server.settings.clock)());
+        gauge.parameters.iter().for_each(|parameters| server.apply_cluster_parameters(parameters));
+        server.link.update(&gauge, (server.settings.clock)(), (server.settings.wall)());
+        server.memory.update_gauge(gauge, (server.settings.clock)());
     }
 }
 
 /// Reads the gauge linearizably. Returns `None` if no leader is known, or it does not answer.
-pub async fn current(server: &RedisServer, backend: &impl Backend) -> Option<Gauge> {
+pub async fn read_gauge_if_leader_known(
+    server: &RedisServer,
+    backend: &impl Backend,
+) -> Option<Gauge> {
     backend.status().leader?;
-    confirmed(server, backend).await.ok()
+    read_gauge(server, backend).await.ok()
 }
 
 /// Like [`read_gauge_if_leader_known`], but waits for a leader as any request does.
-pub async fn confirmed(server: &RedisServer, backend: &impl Backend) -> Result<Gauge, Outcome> {
+pub async fn read_gauge(server: &RedisServer, backend: &impl Backend) -> Result<Gauge, Outcome> {
     let outcome =
         submit(Operation::Query(memory_commands::GAUGE.into()), None, server, backend).await;
     let Outcome::Done { replies, .. } = &outcome else { return Err(outcome) };
     let gauge = replies.first().and_then(|reply| Gauge::decode(reply)).ok_or(Outcome::Busy)?;
-    gauge.parameters.iter().for_each(|parameters| server.adopt(parameters));
+    gauge.parameters.iter().for_each(|parameters| server.apply_cluster_parameters(parameters));
     Ok(gauge)
 }
 
 /// Changes the limit, or other parameters of the whole cluster, in one entry.
-pub async fn set(commands: Vec<Vec<u8>>, server: &RedisServer, backend: &impl Backend) -> Outcome {
+pub async fn submit_commands(
+    commands: Vec<Vec<u8>>,
+    server: &RedisServer,
+    backend: &impl Backend,
+) -> Outcome {
     let operations = commands.into_iter().map(|each| Operation::Command(each.into())).collect();
     backend.submit(Batch { arrived: (server.settings.clock)(), operations, stale: None }).await
 }
@@ -86,26 +94,42 @@ pub async fn keep_memory_limit<B: Backend>(server: Rc<RedisServer>, backend: Rc<
     let (server, backend) = (&*server, &*backend);
     let is_replacement = backend.status().forgetful;
     while !server.stopping.get() {
-        look(server, backend).await;
+        refresh_local_gauge(server, backend).await;
         let (status, Gauge { capacity, .. }) = (backend.status(), server.memory.gauge());
-        server.memory.note_shortfall(status.id, (server.settings.clock)());
+        server.memory.update_shortfall(status.id, (server.settings.clock)());
         let follows_reads = capacity.policy().follows_reads();
         if status.leader.is_some() {
-            let news = match own_news(server, backend, &status, is_replacement).await {
-                None => own_memory(server, backend, &status).await,
-                news => news,
-            };
-            let mut news = news.or_else(|| departure(&status, &capacity));
-            let report = own_parameters(server, backend, &status, is_replacement, news.is_some());
+            let memory_report =
+                match voter_report_update(server, backend, &status, is_replacement).await {
+                    None => member_memory_update(server, backend, &status).await,
+                    memory_report => memory_report,
+                };
+            let mut memory_report =
+                memory_report.or_else(|| departed_node_cleanup(&status, &capacity));
+            let report = parameter_report_update(
+                server,
+                backend,
+                &status,
+                is_replacement,
+                memory_report.is_some(),
+            );
             if let Some(report) = report.await {
-                set([report].into_iter().chain(news.take()).collect(), server, backend).await;
+                submit_commands(
+                    [report].into_iter().chain(memory_report.take()).collect(),
+                    server,
+                    backend,
+                )
+                .await;
             }
             let mut commands = Vec::from_iter(
-                pressure(server, &status, &capacity).into_iter().chain(news).map(Bytes::from),
+                pressure_update(server, &status, &capacity)
+                    .into_iter()
+                    .chain(memory_report)
+                    .map(Bytes::from),
             );
             if follows_reads {
                 commands.extend(
-                    ask(memory_commands::READS, Some(ANY_STALENESS), server, backend).await,
+                    run_query(memory_commands::READS, Some(ANY_STALENESS), server, backend).await,
                 );
             }
             // Failures can be ignored, since the next iteration reports the current state again.
@@ -113,35 +137,36 @@ pub async fn keep_memory_limit<B: Backend>(server: Rc<RedisServer>, backend: Rc<
                 submit(Operation::Command(command), None, server, backend).await;
             }
         }
-        let is_untold = status.leader.is_some() && capacity.limit().is_none();
-        let is_eager = follows_reads || is_untold || !capacity.pressed.is_empty();
+        let is_limit_unknown = status.leader.is_some() && capacity.limit().is_none();
+        let is_busy = follows_reads || is_limit_unknown || !capacity.pressed.is_empty();
         tokio::select! {
             biased;
             () = server.memory.pressure.changed.notified() => {}
-            () = lazy_timer::sleep(if is_eager { EAGER } else { CALM }) => {}
+            () = lazy_timer::sleep(if is_busy { BUSY_POLL_INTERVAL } else { IDLE_POLL_INTERVAL }) => {}
         }
     }
 }
 
 /// Returns the command that updates this voter's memory report in the log, if the report is out of
 /// date and the update would not lower the limit below the size of the data.
-async fn own_news(
+async fn voter_report_update(
     server: &RedisServer,
     backend: &impl Backend,
     status: &Status,
     is_replacement: bool,
 ) -> Option<Vec<u8>> {
     let (node, own) = (status.id, server.memory.host.get());
-    let is_due = |Gauge { capacity, used, .. }: &Gauge| {
+    let is_outdated = |Gauge { capacity, used, .. }: &Gauge| {
         capacity.hosts.get(&node).copied() != own
             && own.is_none_or(|host| capacity.shortfall(node, host, *used).is_none())
     };
-    if !status.membership.is_voter(node) || !is_due(&server.memory.gauge()) {
+    if !status.membership.is_voter(node) || !is_outdated(&server.memory.gauge()) {
         return None;
     }
     // Check again with a linearizable read, since a node that is catching up has only part of the
     // data.
-    let Gauge { capacity, used, .. } = current(server, backend).await.filter(is_due)?;
+    let Gauge { capacity, used, .. } =
+        read_gauge_if_leader_known(server, backend).await.filter(is_outdated)?;
     // `maxmemory` had no effect before level 10. The leader raises the level automatically, and
     // that must neither evict keys nor stop writes. The setting made here takes precedence over a
     // node's first report.
@@ -165,54 +190,64 @@ async fn own_news(
 
 /// Returns the command that updates the memory size from which this member's request size limit is
 /// derived. Needed only if [`voter_report_update`] returns nothing.
-async fn own_memory(
+async fn member_memory_update(
     server: &RedisServer,
     backend: &impl Backend,
     status: &Status,
 ) -> Option<Vec<u8>> {
     let memory = Some(server.memory.host.get()?.memory);
-    let is_due = |gauge: &Gauge| gauge.capacity.memory_of(status.id) != memory;
-    let may_tell = status.membership.is_member(status.id);
-    (may_tell && is_due(&server.memory.gauge()) && is_due(&current(server, backend).await?))
-        .then(|| memory_commands::tell_memory(status.id, memory))
+    let is_outdated = |gauge: &Gauge| gauge.capacity.memory_of(status.id) != memory;
+    let may_report = status.membership.is_member(status.id);
+    (may_report
+        && is_outdated(&server.memory.gauge())
+        && is_outdated(&read_gauge_if_leader_known(server, backend).await?))
+    .then(|| memory_commands::tell_memory(status.id, memory))
 }
 
 /// Returns the command that updates the log's record of this member's configured parameters. A new
 /// member has a memory report to send (`has_report`) before its store knows the level, and one
 /// entry carries both.
-async fn own_parameters(
+async fn parameter_report_update(
     server: &RedisServer,
     backend: &impl Backend,
     status: &Status,
     is_replacement: bool,
-    has_news: bool,
+    has_report: bool,
 ) -> Option<Vec<u8>> {
     let (node, own) = (status.id, server.configured_parameters());
-    let is_due =
+    let is_outdated =
         |gauge: Gauge| gauge.parameters.is_some_and(|it| it.configured.get(&node) != Some(&own));
-    let may_be_due =
-        status.membership.is_member(node) && (has_news || is_due(server.memory.gauge()));
-    (may_be_due && is_due(current(server, backend).await?)).then(|| {
-        parameter_commands::report(node, &own, is_replacement, &status.membership.all().collect())
-    })
+    let may_be_outdated =
+        status.membership.is_member(node) && (has_report || is_outdated(server.memory.gauge()));
+    (may_be_outdated && is_outdated(read_gauge_if_leader_known(server, backend).await?)).then(
+        || {
+            parameter_commands::report(
+                node,
+                &own,
+                is_replacement,
+                &status.membership.all().collect(),
+            )
+        },
+    )
 }
 
 /// Returns the command that updates whether this voter is under memory pressure. A leader also
 /// clears the pressure of nodes that cannot do so themselves, because they are unreachable or no
 /// longer vote.
-fn pressure(server: &RedisServer, status: &Status, capacity: &Capacity) -> Option<Vec<u8>> {
+fn pressure_update(server: &RedisServer, status: &Status, capacity: &Capacity) -> Option<Vec<u8>> {
     let is_voter = |node| status.membership.is_voter(node);
     let is_short = server.is_short_of_memory() && is_voter(status.id);
     if is_short != capacity.pressed.contains(&status.id) {
         return Some(memory_commands::pressure(status.id, is_short));
     }
-    let is_heard = |node| node == status.id || server.heard(&status.peers).any(|it| it.id == node);
+    let is_heard =
+        |node| node == status.id || server.reachable_peers(&status.peers).any(|it| it.id == node);
     let gone = capacity.pressed.iter().find(|node| !(is_voter(**node) && is_heard(**node)))?;
     (status.role == Role::Leader).then(|| memory_commands::pressure(*gone, false))
 }
 
 /// At the leader, returns the command that forgets the memory of a former voter or member.
-fn departure(status: &Status, capacity: &Capacity) -> Option<Vec<u8>> {
+fn departed_node_cleanup(status: &Status, capacity: &Capacity) -> Option<Vec<u8>> {
     let voter = capacity.hosts.keys().find(|node| !status.membership.is_voter(**node));
     let member = capacity.uncounted.keys().find(|node| !status.membership.is_member(**node));
     voter

@@ -14,7 +14,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// On a witness, polls the leader for the cluster's parameters forever. Returns at once on a node
 /// that holds data.
-pub async fn follow_as_witness(server: &RedisServer, backend: &impl Backend) {
+pub async fn sync_on_witness(server: &RedisServer, backend: &impl Backend) {
     if !server.settings.access.is_witness {
         return;
     }
@@ -22,11 +22,11 @@ pub async fn follow_as_witness(server: &RedisServer, backend: &impl Backend) {
         lazy_timer::sleep(POLL_INTERVAL).await;
         let operations = vec![Operation::Query(GAUGE.into())];
         let batch = Batch { arrived: (server.settings.clock)(), operations, stale: None };
-        if server.is_led()
+        if server.is_leader_known()
             && let Outcome::Done { replies, .. } = backend.ask_leader(batch).await
             && let Some(parameters) = replies.first().and_then(|it| Gauge::decode(it)?.parameters)
         {
-            server.adopt(&parameters);
+            server.apply_cluster_parameters(&parameters);
         }
     }
 }

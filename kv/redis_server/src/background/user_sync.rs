@@ -8,7 +8,7 @@ use states::Time;
 use super::password_report;
 use crate::backend::Backend;
 use crate::server::RedisServer;
-use crate::server::access::Guard;
+use crate::server::access::AccessControl;
 
 /// Interval at which a node checks whether it knows a leader to ask.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -17,7 +17,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const WITNESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Fetches the users, but waits only as long as a leader is known. Returns whether it succeeded.
-pub async fn ask_if_led(guard: &Guard, backend: &impl Backend, now: Time) -> bool {
+pub async fn fetch_if_leader_known(
+    access_control: &AccessControl,
+    backend: &impl Backend,
+    now: Time,
+) -> bool {
     let leaderless = async {
         while backend.status().leader.is_some() {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -26,23 +30,27 @@ pub async fn ask_if_led(guard: &Guard, backend: &impl Backend, now: Time) -> boo
     tokio::select! {
         biased;
         () = leaderless => false,
-        outcome = async { backend.submit(guard.question(now)).await } => guard.learn(outcome).is_ok(),
+        outcome = async { backend.submit(access_control.users_query(now)).await } => {
+            access_control.update_users(outcome).is_ok()
+        }
     }
 }
 
 /// Fetches the users until that succeeds once, since a node may take long to receive them through
 /// the log. A witness never receives them that way, so it keeps polling. Any other node goes on to
 /// report its password.
-pub async fn keep_current(server: &RedisServer, backend: &impl Backend) {
-    let (guard, clock) = (&server.guard, server.settings.clock);
-    while guard.is_unsure() && !ask_if_led(guard, backend, clock()).await {
+pub async fn keep_users_synced(server: &RedisServer, backend: &impl Backend) {
+    let (access_control, clock) = (&server.access_control, server.settings.clock);
+    while access_control.has_never_fetched_users()
+        && !fetch_if_leader_known(access_control, backend, clock()).await
+    {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     while !server.kind().holds_data() {
         lazy_timer::sleep(WITNESS_INTERVAL).await;
-        ask_if_led(guard, backend, clock()).await;
+        fetch_if_leader_known(access_control, backend, clock()).await;
     }
-    if guard.is_mirrored {
-        password_report::keep_current(server, backend).await;
+    if access_control.is_mirrored {
+        password_report::keep_password_reported(server, backend).await;
     }
 }

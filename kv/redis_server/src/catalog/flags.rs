@@ -4,10 +4,10 @@ use store::categories::{ADMIN, BLOCKING, FAST, PUBSUB, READ, SCRIPTING, WRITE};
 use store::commands::takes;
 
 use super::key_specs::KeySpec;
-use super::rows::Row;
+use super::rows::CommandInfo;
 
 /// Returns the flags in the order of Redis.
-pub fn of(row: &Row, specs: &[KeySpec]) -> impl Iterator<Item = &'static str> {
+pub fn of(row: &CommandInfo, specs: &[KeySpec]) -> impl Iterator<Item = &'static str> {
     let is = |category| row.categories.meets(category);
     let is_runnable = row.subcommands.is_empty() || takes(row.arity, 1);
     let runs_script = is(SCRIPTING) && !specs.is_empty();
@@ -16,8 +16,9 @@ pub fn of(row: &Row, specs: &[KeySpec]) -> impl Iterator<Item = &'static str> {
     // send `PING` to find out whether the data is available.
     let waits_for_data =
         ["ping", "wait", "waitaof", "bgsave", "sync", "psync", "memory|stats", "module|list"];
-    let needs_no_data = (!row.is_stored || is(ADMIN.and(PUBSUB)) || row.name.ends_with("|help"))
-        && !waits_for_data.contains(&row.name);
+    let needs_no_data =
+        (!row.is_store_command || is(ADMIN.and(PUBSUB)) || row.name.ends_with("|help"))
+            && !waits_for_data.contains(&row.name);
     let is_of_cluster =
         row.name == "asking" || (row.name.starts_with("cluster|") && !row.name.ends_with("|help"));
     let flags = [
@@ -32,7 +33,7 @@ pub fn of(row: &Row, specs: &[KeySpec]) -> impl Iterator<Item = &'static str> {
         ("stale", (needs_no_data && row.name != "asking") || runs_script || keeps_script),
         ("asking", row.name == "restore-asking"),
         ("fast", is(FAST)),
-        ("no_auth", row.is_free),
+        ("no_auth", row.is_allowed_without_auth),
         ("no_mandatory_keys", runs_script),
         ("no_multi", matches!(row.name, "sync" | "psync")),
         ("movablekeys", specs.iter().any(KeySpec::is_movable)),

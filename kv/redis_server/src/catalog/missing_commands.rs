@@ -4,11 +4,11 @@ use super::rows;
 
 /// Returns the names of all commands and subcommands of Redis 8.8. To renew them:
 /// `redis-cli command list | tr A-Z a-z | LC_ALL=C sort > redis_commands.txt`.
-pub fn of_redis() -> impl Iterator<Item = &'static str> {
+pub fn redis_command_names() -> impl Iterator<Item = &'static str> {
     include_str!("redis_commands.txt").lines()
 }
 
 /// Returns the Redis commands that this server does not implement, in alphabetical order.
 pub fn absent_commands() -> impl Iterator<Item = &'static str> {
-    of_redis().filter(|name| rows::find(name.as_bytes()).is_none())
+    redis_command_names().filter(|name| rows::find(name.as_bytes()).is_none())
 }

@@ -10,29 +10,35 @@ use store::users::rule::{self, Grant, MOST_WORDS, Rule, UNKNOWN_NAME};
 
 use crate::catalog::missing_commands;
 use crate::commands;
-use crate::handlers::acl::quoting;
-use crate::route_target::Slot;
-use crate::server::access::{self, Guard};
+use crate::handlers::acl::error_with_quoted;
+use crate::route_target::RouteTarget;
+use crate::server::access::{self, AccessControl};
 
 /// The rule with which an `ACL SETUSER default` leaves the nodes' `client.password` as it is.
 pub const KEEP_NODE_PASSWORD: &[u8] = b"keepnodepass";
 
 /// A request that changes users, in the form in which it is written to the log.
-pub struct Prepared {
+pub struct RewrittenRequest {
     pub request: Vec<u8>,
     /// The cluster level that the request's rules need.
     pub level: Level,
 }
 
 /// Hashes the passwords in a request that changes users, and appends its effect on the password of
-/// the node with this `guard`. The error is the encoded reply.
-pub fn for_the_log(slot: Slot, request: &[u8], guard: Option<&Guard>) -> Result<Prepared, Vec<u8>> {
-    let Some(setuser) = slot.attempts(request).find(|attempt| attempt.name == "acl|setuser") else {
-        return Ok(Prepared { request: request.to_vec(), level: Level::FIRST });
+/// the node with this `access_control`. The error is the encoded reply.
+pub fn rewrite_for_log(
+    target: RouteTarget,
+    request: &[u8],
+    access_control: Option<&AccessControl>,
+) -> Result<RewrittenRequest, Vec<u8>> {
+    let Some(setuser) =
+        target.required_claims(request).find(|attempt| attempt.name == "acl|setuser")
+    else {
+        return Ok(RewrittenRequest { request: request.to_vec(), level: Level::FIRST });
     };
     let (all, mut rules, mut error) = (Arguments::again(request), setuser.arguments, Vec::new());
     let name = rules.shift();
-    let mut guard = guard.filter(|_| name == DEFAULT_NAME);
+    let mut access_control = access_control.filter(|_| name == DEFAULT_NAME);
     if let Err(text) = rule::check_name(name) {
         reply::error(&mut error, text);
         return Err(error);
@@ -42,12 +48,12 @@ pub fn for_the_log(slot: Slot, request: &[u8], guard: Option<&Guard>) -> Result<
         (all.take(before).map(Vec::from).collect(), 0);
     while let Some(first) = rules.next() {
         if first.eq_ignore_ascii_case(KEEP_NODE_PASSWORD) {
-            guard = None;
+            access_control = None;
             continue;
         }
-        let Some(word) = whole(first, &mut rules) else {
+        let Some(word) = take_rule(first, &mut rules) else {
             let begin = "ERR Unmatched parenthesis in acl selector starting at";
-            reply::error_bytes(&mut error, &quoting(begin, first, "."));
+            reply::error_bytes(&mut error, &error_with_quoted(begin, first, "."));
             return Err(error);
         };
         match Rule::parse(&word, Level::NEWEST).and_then(check_commands) {
@@ -65,18 +71,22 @@ pub fn for_the_log(slot: Slot, request: &[u8], guard: Option<&Guard>) -> Result<
         words.push(word);
     }
     let mut rules = words.split_off(before);
-    let addition = guard.and_then(|guard| effect_on_node_passwords(&mut rules, guard));
+    let addition = access_control
+        .and_then(|access_control| effect_on_node_passwords(&mut rules, access_control));
     let level = if addition.is_some() { Level::FOURTEENTH } else { Level::FIRST };
     let words = words.iter().chain(&rules).map(Vec::as_slice).chain(addition);
-    Ok(Prepared { request: arguments::encode(Vec::from_iter(words)), level })
+    Ok(RewrittenRequest { request: arguments::encode(Vec::from_iter(words)), level })
 }
 
 /// Returns the extra word that tells the store how rules for `default` affect the nodes' passwords.
 /// Redis keeps `requirepass` among that user's passwords, so rules that remove the passwords remove
 /// it too. Also rewrites a removal of this node's password so that the store, which does not know
 /// that password, accepts it.
-fn effect_on_node_passwords(rules: &mut Vec<Vec<u8>>, guard: &Guard) -> Option<&'static [u8]> {
-    let users = guard.mirror.users();
+fn effect_on_node_passwords(
+    rules: &mut Vec<Vec<u8>>,
+    access_control: &AccessControl,
+) -> Option<&'static [u8]> {
+    let users = access_control.mirror.users();
     let recorded = users.node_passwords();
     let mut effect = None;
     for word in std::mem::take(rules) {
@@ -84,7 +94,7 @@ fn effect_on_node_passwords(rules: &mut Vec<Vec<u8>>, guard: &Guard) -> Option<&
             Ok(Rule::AnyPassword(true)) => effect = Some(FORGET),
             Ok(Rule::Reset | Rule::AnyPassword(false)) => effect = Some(REVOKE),
             Ok(Rule::AddPassword(_)) if effect.is_some() => effect = Some(REVOKE),
-            Ok(Rule::RemovePassword(hash)) if guard.is_own_password(&hash) => {
+            Ok(Rule::RemovePassword(hash)) if access_control.is_own_password(&hash) => {
                 if effect.is_none() && !recorded.are_revoked {
                     rules.push([&b"#"[..], &hash].concat());
                 }
@@ -95,13 +105,14 @@ fn effect_on_node_passwords(rules: &mut Vec<Vec<u8>>, guard: &Guard) -> Option<&
         rules.push(word);
     }
     // A cluster that uses no node passwords records nothing, so that later ones are unaffected.
-    effect.filter(|word| recorded.are_in_use() || (*word == REVOKE && guard.has_password()))
+    effect
+        .filter(|word| recorded.are_in_use() || (*word == REVOKE && access_control.has_password()))
 }
 
 /// Returns the rule that begins with `first`, with its password hashed. A selector may span several
 /// arguments, which are joined; returns `None` if its parenthesis is never closed.
-fn whole(first: &[u8], rest: &mut Arguments) -> Option<Vec<u8>> {
-    let mut word = hashed(first);
+fn take_rule(first: &[u8], rest: &mut Arguments) -> Option<Vec<u8>> {
+    let mut word = hash_password_rule(first);
     while word.starts_with(b"(") && !word.ends_with(b")") {
         word.push(b' ');
         word.extend_from_slice(rest.next()?);
@@ -109,10 +120,11 @@ fn whole(first: &[u8], rest: &mut Arguments) -> Option<Vec<u8>> {
     Some(word)
 }
 
-fn hashed(word: &[u8]) -> Vec<u8> {
+/// Replaces the password in a `>` or `<` rule by its hash. Returns any other rule unchanged.
+fn hash_password_rule(word: &[u8]) -> Vec<u8> {
     match word {
-        [b'>', password @ ..] => [&b"#"[..], &access::hash(password)].concat(),
-        [b'<', password @ ..] => [&b"!"[..], &access::hash(password)].concat(),
+        [b'>', password @ ..] => [&b"#"[..], &access::hash_password(password)].concat(),
+        [b'<', password @ ..] => [&b"!"[..], &access::hash_password(password)].concat(),
         _ => word.to_vec(),
     }
 }
@@ -131,7 +143,9 @@ fn check_commands(word: Rule) -> Result<usize, &'static str> {
 /// Fails if a rule names a command that exists neither here nor in Redis.
 fn check_command(rule: Rule) -> Result<(), &'static str> {
     let Rule::Commands(Grant { allows, name, category: None }) = rule else { return Ok(()) };
-    let names = || commands::runnable().map(|(name, _)| name).chain(missing_commands::of_redis());
+    let names = || {
+        commands::runnable().map(|(name, _)| name).chain(missing_commands::redis_command_names())
+    };
     let exists = |name: &str| names().any(|known| known == name);
     let is_container = |name: &str| {
         names().any(|known| known.split_once('|').is_some_and(|(outer, _)| outer == name))

@@ -7,11 +7,11 @@ use store::arguments;
 
 use crate::backend::Backend;
 use crate::background::user_sync;
-use crate::fetch::admin_adapter::StoreNode;
+use crate::fetch::admin_adapter::AdminAdapter;
 use crate::route_target::classify;
 use crate::server::login::Login;
 
-impl<B: Backend> StoreNode<'_, B> {
+impl<B: Backend> AdminAdapter<'_, B> {
     /// Executes a client's admin request, here or at the leader.
     pub async fn execute_at_leader<'a>(
         &self,
@@ -27,16 +27,16 @@ impl<B: Backend> StoreNode<'_, B> {
     /// Forwards an admin request to the leader. The leader trusts this node, so the client's
     /// permissions are first checked again against the leader's current users.
     async fn forward(&self, words: Vec<Vec<u8>>, login: &Login) -> Option<Reply> {
-        let (guard, now) = (&self.server.guard, (self.server.settings.clock)());
+        let (access_control, now) = (&self.server.access_control, (self.server.settings.clock)());
         if login.caller() != Caller::KnowsSecret {
-            if !user_sync::ask_if_led(guard, self.backend, now).await {
+            if !user_sync::fetch_if_leader_known(access_control, self.backend, now).await {
                 return None;
             }
             let request = arguments::encode(Vec::from_iter(words.iter().map(Vec::as_slice)));
-            if let Err(refusal) = login.check(|| classify(&request).attempts(&request)) {
+            if let Err(refusal) = login.check(|| classify(&request).required_claims(&request)) {
                 let mut error = Vec::new();
-                login.note(refusal, false, now);
-                guard.put_refusal(refusal, &mut error);
+                login.record_denial(refusal, false, now);
+                access_control.put_refusal(refusal, &mut error);
                 return admin::protocol::resp::read(&mut &error[..]).ok();
             }
         }

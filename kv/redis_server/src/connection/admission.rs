@@ -9,50 +9,50 @@ use store::arguments::Arguments;
 use store::users::Refusal;
 use store::{MAX_UNSTAGED, OUT_OF_MEMORY, rows as stored};
 
-use super::acl_rules::{self, Prepared};
+use super::acl_rules::{self, RewrittenRequest};
 use super::size_limit::SizeLimit;
-use super::transactions::{TOO_LONG, Transactions};
+use super::transactions::{TRANSACTION_TOO_LONG, Transactions};
 use super::{audit, routing};
 use crate::commands::{Command, Kind};
-use crate::exactly_once::Once;
 use crate::fetch::Fetch;
-use crate::route_target::{Slot, classify};
-use crate::server::access::Ask;
+use crate::route_target::{RouteTarget, classify};
+use crate::server::access::FetchPolicy;
 use crate::server::login::Login;
-use crate::server::memory_pressure::Pressure;
+use crate::server::memory_pressure::MemoryPressure;
 use crate::server::reserved_connections;
+use crate::session_request::SessionRequest;
 
 /// The result of fetching the ACL users from the cluster after a request arrived.
 #[derive(PartialEq, Eq)]
-pub enum Told {
+pub enum UsersFetch {
     /// No fetch has been attempted yet.
-    NotAsked,
+    NotAttempted,
     /// The users were not fetched, which this policy allows.
-    Nothing(Ask),
+    Skipped(FetchPolicy),
     /// The users were fetched.
-    Users,
+    Succeeded,
     /// The fetch failed, so the request gets this error reply.
-    Failure(Vec<u8>),
+    Failed(Vec<u8>),
 }
 
 /// The state that a connection needs to admit or refuse requests.
 pub struct Admission {
     pub login: Rc<Login>,
-    pub pressure: Rc<Pressure>,
+    pub pressure: Rc<MemoryPressure>,
     pub limit: SizeLimit,
     /// Whether reads are answered from this node's state, however old it is.
     pub reads_locally: bool,
     /// Whether the client is subscribed under RESP2, which allows only a few commands.
-    pub only_listens: bool,
+    pub is_resp2_subscriber: bool,
     /// Whether the connection is one of the [`reserved_connections`].
     pub is_reserved: bool,
-    pub audit: audit::Watch,
+    pub audit: audit::AuditState,
 }
 
-fn refusal_for_subscribers(slot: Slot) -> Option<Vec<u8>> {
-    let name = slot
-        .name()
-        .filter(|_| !matches!(slot, Slot::Own(command) if command.is_for_subscribers()))?;
+fn refusal_for_subscribers(target: RouteTarget) -> Option<Vec<u8>> {
+    let name = target.name().filter(
+        |_| !matches!(target, RouteTarget::Server(command) if command.is_allowed_for_subscribers()),
+    )?;
     let allowed =
         "only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context";
     Some(format!("-ERR Can't execute '{name}': {allowed}\r\n").into())
@@ -62,19 +62,19 @@ impl Admission {
     /// The fast path: returns the command of an ordinary request, which goes to the store unchanged
     /// and for which [`admit`](Admission::admit) would do nothing. Returns `None` for any other.
     #[inline]
-    pub fn usual(
+    pub fn fast_path_command(
         &self,
         transactions: &Transactions,
         request: &[u8],
     ) -> Option<&'static stored::Row> {
         let (command, _) = stored::resolve(Arguments::again(request), Level::NEWEST).ok()?;
-        let is_usual = transactions.passes_on(command)
-            && !(command.stated.meets(audit::CANDIDATES)
+        let is_ordinary = transactions.passes_through(command)
+            && !(command.stated.meets(audit::AUDITED_CATEGORIES)
                 || command.may_wait()
-                || self.only_listens)
+                || self.is_resp2_subscriber)
             && !(self.is_reserved || self.pressure.refuses_growth())
             && self.login.is_unrestricted();
-        is_usual.then_some(command)
+        is_ordinary.then_some(command)
     }
 
     /// Checks and routes the request in `bytes[begin..]`, which may be replaced by a rewritten
@@ -85,98 +85,105 @@ impl Admission {
         transactions: &mut Transactions,
         (bytes, begin): (&mut Vec<u8>, usize),
         at: Time,
-        told: Told,
-    ) -> Result<Slot, Ask> {
+        users: UsersFetch,
+    ) -> Result<RouteTarget, FetchPolicy> {
         let (login, request) = (&self.login, &bytes[begin..]);
-        let mut slot = classify(request);
+        let mut target = classify(request);
         if self.is_reserved
-            && !slot
+            && !target
                 .name()
-                .is_some_and(|it| reserved_connections::allows(it, self.pressure.is_on()))
+                .is_some_and(|it| reserved_connections::allows(it, self.pressure.is_active()))
         {
-            bytes.splice(begin.., reserved_connections::FULL.iter().copied());
+            bytes.splice(begin.., reserved_connections::MAX_CLIENTS_ERROR.iter().copied());
             // Over TLS, members begin with a `PING` and continue after this error, so stay open.
-            return Ok(Slot::Denied { ends: slot.name() != Some("ping"), name: slot.name() });
+            return Ok(RouteTarget::Denied {
+                should_close: target.name() != Some("ping"),
+                name: target.name(),
+            });
         }
-        if matches!(slot, Slot::Invalid) && login.is_stranger() {
+        if matches!(target, RouteTarget::Invalid) && login.is_unauthenticated() {
             // If a malformed `SELECT` were routed, the `AUTH` after it would be refused.
-            return Ok(transactions.queue(request, slot));
+            return Ok(transactions.queue(request, target));
         }
-        login.set_current(told == Told::Users);
-        let checked = login.check(|| slot.attempts(request));
-        let ask = match checked {
-            Ok(()) => self.ask_before(slot, request),
-            Err(_) => login.ask_before_refusal(),
+        login.set_users_fetched(users == UsersFetch::Succeeded);
+        let checked = login.check(|| target.required_claims(request));
+        let policy = match checked {
+            Ok(()) => self.fetch_policy_for(target, request),
+            Err(_) => login.fetch_policy_before_denial(),
         };
-        let replacement = match (told, ask, checked) {
-            (Told::NotAsked, Some(ask), _) => return Err(ask),
-            (Told::Nothing(asked), Some(ask), Ok(())) if asked != ask => return Err(ask),
-            (Told::Failure(error), ..) => Err(error),
+        let replacement = match (users, policy, checked) {
+            (UsersFetch::NotAttempted, Some(policy), _) => return Err(policy),
+            (UsersFetch::Skipped(earlier), Some(policy), Ok(())) if earlier != policy => {
+                return Err(policy);
+            }
+            (UsersFetch::Failed(error), ..) => Err(error),
             (.., Err(denial)) => {
-                login.note(denial, transactions.is_open(), at);
+                login.record_denial(denial, transactions.is_open(), at);
                 let mut error = Vec::new();
-                login.guard.put_refusal(denial, &mut error);
+                login.access_control.put_refusal(denial, &mut error);
                 Err(error)
             }
-            _ if self.only_listens
-                && let Some(error) = refusal_for_subscribers(slot) =>
+            _ if self.is_resp2_subscriber
+                && let Some(error) = refusal_for_subscribers(target) =>
             {
                 Err(error)
             }
-            _ if self.pressure.refuses_growth() && slot.needs_memory() => {
+            _ if self.pressure.refuses_growth() && target.needs_memory() => {
                 Err(format!("-{OUT_OF_MEMORY}\r\n").into())
             }
-            _ if request.len() > MAX_UNSTAGED && !slot.may_be_large() => {
-                Err(SizeLimit::OF_COMMAND.refusal("request"))
+            _ if request.len() > MAX_UNSTAGED && !target.may_be_large() => {
+                Err(SizeLimit::UNSTAGED.refusal("request"))
             }
-            _ if slot.changes_users() => {
-                acl_rules::for_the_log(slot, request, Some(&login.guard)).map(Some)
+            _ if target.changes_users() => {
+                acl_rules::rewrite_for_log(target, request, Some(&login.access_control)).map(Some)
             }
             _ => Ok(None),
         };
         transactions.scope.level = Level::FIRST;
         match replacement {
             Ok(None) => {}
-            Ok(Some(Prepared { request, level })) => {
-                login.stay();
-                (slot, transactions.scope.level) = (classify(&request), level);
+            Ok(Some(RewrittenRequest { request, level })) => {
+                login.keep_anonymous_access();
+                (target, transactions.scope.level) = (classify(&request), level);
                 bytes.splice(begin.., request);
             }
             Err(mut error) => {
-                let is_stranger = checked == Err(Refusal::Stranger);
-                routing::deny(transactions, slot, request, is_stranger, &mut error);
+                let is_unauthenticated = checked == Err(Refusal::Stranger);
+                routing::deny(transactions, target, request, is_unauthenticated, &mut error);
                 bytes.splice(begin.., error);
-                let ends = is_stranger && !login.is_anonymous();
-                return Ok(Slot::Denied { ends, name: slot.name() });
+                let should_close = is_unauthenticated && !login.is_anonymous();
+                return Ok(RouteTarget::Denied { should_close, name: target.name() });
             }
         }
-        transactions.scope.user = login.stated();
-        self.audit.note(slot);
-        match routing::route(transactions, slot, &bytes[begin..]) {
-            Slot::Said(TOO_LONG) => {
+        transactions.scope.user = login.user_id();
+        self.audit.note(target);
+        match routing::route(transactions, target, &bytes[begin..]) {
+            RouteTarget::FixedReply(TRANSACTION_TOO_LONG) => {
                 bytes.splice(begin.., self.limit.refusal("transaction"));
-                Ok(Slot::Denied { ends: false, name: slot.name() })
+                Ok(RouteTarget::Denied { should_close: false, name: target.name() })
             }
             routed => Ok(routed),
         }
     }
 
     /// Returns whether and how the users must be fetched before a request is admitted.
-    fn ask_before(&self, slot: Slot, request: &[u8]) -> Option<Ask> {
-        let (login, guard) = (&self.login, &self.login.guard);
-        let in_doubt = guard.is_unsure() || login.is_unconfirmed();
-        match slot {
-            Slot::Own(command) if !matches!(command.kind, Kind::Watch) => match command.kind {
-                Kind::Login => has_password(command, request).then_some(Ask::IfLed),
-                Kind::Users => Some(Ask::Always),
+    fn fetch_policy_for(&self, target: RouteTarget, request: &[u8]) -> Option<FetchPolicy> {
+        let (login, access_control) = (&self.login, &self.login.access_control);
+        let may_be_stale = access_control.has_never_fetched_users() || login.is_unconfirmed();
+        match target {
+            RouteTarget::Server(command) if !matches!(command.kind, Kind::Watch) => match command
+                .kind
+            {
+                Kind::Login => has_password(command, request).then_some(FetchPolicy::IfLeaderKnown),
+                Kind::Users => Some(FetchPolicy::Always),
                 Kind::Fetch(Fetch::Backup | Fetch::Archive) => {
-                    guard.is_mirrored.then_some(Ask::Always)
+                    access_control.is_mirrored.then_some(FetchPolicy::Always)
                 }
-                Kind::Fetch(Fetch::Order | Fetch::Level) if login.is_unconfirmed() => {
-                    Some(Ask::Always)
+                Kind::Fetch(Fetch::AdminRequest | Fetch::Upgrade) if login.is_unconfirmed() => {
+                    Some(FetchPolicy::Always)
                 }
-                Kind::Fetch(Fetch::Order | Fetch::Level) => {
-                    guard.is_mirrored.then_some(Ask::BeforeAdminRequest)
+                Kind::Fetch(Fetch::AdminRequest | Fetch::Upgrade) => {
+                    access_control.is_mirrored.then_some(FetchPolicy::BeforeAdminRequest)
                 }
                 // These commands are for disaster recovery, when no leader can be asked.
                 Kind::Fetch(Fetch::Takeover | Fetch::StaleBackup | Fetch::Digests)
@@ -184,22 +191,24 @@ impl Admission {
                 {
                     None
                 }
-                Kind::Fetch(Fetch::Snapshot | Fetch::Verified | Fetch::Takeover)
+                Kind::Fetch(Fetch::Snapshot | Fetch::Verification | Fetch::Takeover)
                 | Kind::Fetch(Fetch::StaleBackup | Fetch::Digests)
-                | Kind::Others
-                | Kind::Flow
-                | Kind::Listen(..) => in_doubt.then_some(Ask::UnlessAlone),
+                | Kind::Clients
+                | Kind::MessageStream
+                | Kind::Subscription(..) => may_be_stale.then_some(FetchPolicy::UnlessLeaderless),
                 _ => None,
             },
-            _ if slot.changes_users() && login.is_anonymous() => Some(Ask::Always),
-            _ if !in_doubt => None,
-            Slot::Invalid => None,
-            Slot::Store(command) if self.reads_locally && !command.is_write() => {
-                Some(Ask::UnlessAlone)
+            _ if target.changes_users() && login.is_anonymous() => Some(FetchPolicy::Always),
+            _ if !may_be_stale => None,
+            RouteTarget::Invalid => None,
+            RouteTarget::Store(command) if self.reads_locally && !command.is_write() => {
+                Some(FetchPolicy::UnlessLeaderless)
             }
-            _ if !login.is_anonymous() => Some(Ask::Always),
+            _ if !login.is_anonymous() => Some(FetchPolicy::Always),
             // The store checks the permissions of all other requests, but never sees these.
-            Slot::Once(Once::Outcome { .. } | Once::Close(_)) => Some(Ask::UnlessAlone),
+            RouteTarget::Session(SessionRequest::Outcome { .. } | SessionRequest::Close(_)) => {
+                Some(FetchPolicy::UnlessLeaderless)
+            }
             _ => None,
         }
     }

@@ -16,32 +16,33 @@ use store::reply::parse_decimal;
 use store::rows::Row;
 use store::users::UserId;
 
-use super::request_kinds::Kind;
-use super::requests::Pipeline;
-use crate::exactly_once::Once;
+use super::pipeline::Pipeline;
+use super::request_kinds::RequestKind;
 use crate::protocol::Protocol;
 use crate::replies::{self, Replies};
-use crate::route_target::Slot;
+use crate::route_target::RouteTarget;
 use crate::server::RedisServer;
+use crate::session_request::SessionRequest;
 
 /// Every audited command outside a transaction is in one of these categories.
-pub const CANDIDATES: Categories = ADMIN.and(DANGEROUS);
+pub const AUDITED_CATEGORIES: Categories = ADMIN.and(DANGEROUS);
 
 /// What a connection remembers for the audit trail.
 #[derive(Default)]
-pub struct Watch {
+pub struct AuditState {
     /// Whether a request that is not answered yet may have to be logged.
     has_candidate: Cell<bool>,
     /// Whether an import was logged. Only the first of its many commands is logged.
     has_imported: Cell<bool>,
 }
 
-impl Watch {
+impl AuditState {
     /// Records whether an admitted request may need auditing.
     #[inline]
-    pub fn note(&self, slot: Slot) {
-        if let Slot::Store(row) | Slot::Once(Once::Do { command: row, .. }) = slot
-            && (row.stated.meets(CANDIDATES) || row.name.starts_with("rename"))
+    pub fn note(&self, target: RouteTarget) {
+        if let RouteTarget::Store(row)
+        | RouteTarget::Session(SessionRequest::Do { command: row, .. }) = target
+            && (row.stated.meets(AUDITED_CATEGORIES) || row.name.starts_with("rename"))
         {
             self.has_candidate.set(true);
         }
@@ -54,64 +55,65 @@ impl Watch {
 }
 
 /// Where the reply to an audited command is, within the reply to its operation.
-enum Part {
+enum ReplyLocation {
     Whole,
     /// At this index among the replies of a transaction.
-    OfTransaction(usize),
-    OfSession(Once, UserId),
+    InTransaction(usize),
+    InSession(SessionRequest, UserId),
 }
 
 /// The audited commands of a batch in flight.
 pub struct Audit {
     /// Each change, with the index of its operation in the batch and the location of its reply.
-    changes: Vec<(Change, usize, Part)>,
+    changes: Vec<(Change, usize, ReplyLocation)>,
 }
 
 impl Audit {
     /// Begins the audit of a batch whose last command makes this change.
     pub fn of_last_command(change: Change, batch: &mut Batch) -> Audit {
-        Audit::new(vec![(change, batch.operations.len() - 1, Part::Whole)], batch)
+        Audit::new(vec![(change, batch.operations.len() - 1, ReplyLocation::Whole)], batch)
     }
 
     /// Begins the audit of a connection's batch. Returns `None` if it has no audited command.
     #[cold]
     pub fn of(requests: &Pipeline, batch: &mut Batch) -> Option<Box<Audit>> {
-        let (login, watch) = (&requests.admission.login, &requests.admission.audit);
-        let (mut changes, mut executed) = (Vec::new(), requests.executed());
-        let places = batch.operations.iter().enumerate();
-        let mut writes = places.filter(|(_, it)| !matches!(it, Operation::Query(_)));
-        let mut is_importing = watch.has_imported.get();
-        for ((slot, request), database) in requests.slots().zip(requests.databases()) {
-            let transaction = matches!(slot, Slot::Exec).then(|| executed.next()).flatten();
-            if matches!(Kind::of(slot, transaction), None | Some(Kind::Read)) {
+        let (login, audit_state) = (&requests.admission.login, &requests.admission.audit);
+        let (mut changes, mut executed) = (Vec::new(), requests.transactions_in_batch());
+        let operations = batch.operations.iter().enumerate();
+        let mut writes = operations.filter(|(_, it)| !matches!(it, Operation::Query(_)));
+        let mut is_importing = audit_state.has_imported.get();
+        for ((target, request), database) in requests.iter_batch().zip(requests.databases()) {
+            let transaction =
+                matches!(target, RouteTarget::Exec).then(|| executed.next()).flatten();
+            if matches!(RequestKind::of(target, transaction), None | Some(RequestKind::Read)) {
                 continue;
             }
-            let Some((place, _)) = writes.next() else { break };
+            let Some((position_in_batch, _)) = writes.next() else { break };
             let mut examine = |row, request, database, part| {
-                if let Some((name, arguments)) = logged(row, request, database)
+                if let Some((name, arguments)) = audit_entry(row, request, database)
                     && !(name == IMPORT && std::mem::replace(&mut is_importing, true))
                 {
                     let change =
                         Change::new(login.actor(), name, arguments.iter().map(Vec::as_slice));
-                    changes.push((change, place, part));
+                    changes.push((change, position_in_batch, part));
                 }
             };
-            match (slot, transaction) {
-                (Slot::Store(row), _) => {
-                    examine(row, Arguments::again(request), database, Part::Whole)
+            match (target, transaction) {
+                (RouteTarget::Store(row), _) => {
+                    examine(row, Arguments::again(request), database, ReplyLocation::Whole)
                 }
-                (Slot::Once(once @ Once::Do { command, .. }), _) => {
-                    let part = Part::OfSession(once, login.stated());
-                    examine(command, once.command(request)?, database, part);
+                (RouteTarget::Session(session_request @ SessionRequest::Do { command, .. }), _) => {
+                    let part = ReplyLocation::InSession(session_request, login.user_id());
+                    examine(command, session_request.command(request)?, database, part);
                 }
                 (_, Some(transaction)) => {
                     let queued = transaction.queued().zip(transaction.databases());
-                    let stored = queued.filter_map(|((slot, request), database)| match slot {
-                        Slot::Store(row) => Some((row, Arguments::again(request), database)),
+                    let stored = queued.filter_map(|((target, request), database)| match target {
+                        RouteTarget::Store(row) => Some((row, Arguments::again(request), database)),
                         _ => None,
                     });
                     for (at, (row, request, database)) in stored.enumerate() {
-                        examine(row, request, database, Part::OfTransaction(at));
+                        examine(row, request, database, ReplyLocation::InTransaction(at));
                     }
                 }
                 _ => {}
@@ -120,14 +122,14 @@ impl Audit {
         if !changes.is_empty() {
             return Some(Box::new(Audit::new(changes, batch)));
         }
-        let size: usize = requests.slots().map(|(_, request)| request.len()).sum();
-        watch.has_candidate.set(size < requests.size() || requests.transactions.is_open());
+        let size: usize = requests.iter_batch().map(|(_, request)| request.len()).sum();
+        audit_state.has_candidate.set(size < requests.size() || requests.transactions.is_open());
         None
     }
 
     /// Appends a query for the store's revision to the batch. A follower needs it to learn the
     /// entry's index, which the leader does not report.
-    fn new(changes: Vec<(Change, usize, Part)>, batch: &mut Batch) -> Audit {
+    fn new(changes: Vec<(Change, usize, ReplyLocation)>, batch: &mut Batch) -> Audit {
         batch.operations.push(Operation::Query(store::REVISION.into()));
         Audit { changes }
     }
@@ -146,10 +148,10 @@ impl Audit {
         let revision = replies
             .pop()
             .and_then(|reply| parse_decimal(reply.strip_prefix(b":")?.strip_suffix(b"\r\n")?));
-        let told = revision.map(|revision| Applied::index_of(revision as u64));
-        let (index, mut has_imported) = (position.map(|it| it.index).or(told), false);
-        for (change, place, part) in self.changes {
-            match replies.get(place).map(|reply| part.has_succeeded(reply, server)) {
+        let revision_index = revision.map(|revision| Applied::index_of(revision as u64));
+        let (index, mut has_imported) = (position.map(|it| it.index).or(revision_index), false);
+        for (change, position_in_batch, part) in self.changes {
+            match replies.get(position_in_batch).map(|reply| part.has_succeeded(reply, server)) {
                 Some(true) => {
                     has_imported |= change.is(IMPORT);
                     change.done(index);
@@ -170,19 +172,19 @@ impl Audit {
     }
 }
 
-impl Part {
+impl ReplyLocation {
     fn has_succeeded(&self, reply: &bytes::Bytes, server: &RedisServer) -> bool {
         let is_success = |reply: &[u8]| !reply.starts_with(b"-");
         match *self {
-            Part::Whole => is_success(reply),
-            Part::OfTransaction(at) => {
+            ReplyLocation::Whole => is_success(reply),
+            ReplyLocation::InTransaction(at) => {
                 let parts = replies::parts(Trace::split(reply).map_or(reply, |(_, rest)| rest));
                 parts.is_some_and(|parts| parts.get(at).is_some_and(|part| is_success(part)))
             }
-            Part::OfSession(once, user) => {
+            ReplyLocation::InSession(session_request, user) => {
                 let (outcome, mut answer) =
                     (Outcome::Done { replies: vec![reply.clone()], position: None }, Vec::new());
-                once.answer(
+                session_request.answer(
                     &mut Replies::of(Some(&outcome), server),
                     user,
                     Protocol::Resp2,
@@ -198,7 +200,7 @@ impl Part {
 const IMPORT: &str = "import";
 
 /// Returns the name and the arguments under which a request is audited, or `None` if it is not.
-fn logged(
+fn audit_entry(
     row: &'static Row,
     request: Arguments,
     database: u8,

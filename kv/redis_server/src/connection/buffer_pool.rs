@@ -3,15 +3,15 @@
 
 use std::cell::RefCell;
 
-use super::requests::{Buffers, Pipeline};
+use super::pipeline::{Pipeline, PipelineBuffers};
 
 /// Buffer capacity that a connection keeps instead of returning it to the pool, in bytes.
-const OWN: usize = 2 << 10;
+const MAX_UNPOOLED_BYTES: usize = 2 << 10;
 /// Maximum number of connections whose buffers the pool holds.
-const POOLED: usize = 64;
+const POOL_CAPACITY: usize = 64;
 
 thread_local! {
-    static POOL: RefCell<Vec<(Buffers, Vec<u8>)>> = const { RefCell::new(Vec::new()) };
+    static POOL: RefCell<Vec<(PipelineBuffers, Vec<u8>)>> = const { RefCell::new(Vec::new()) };
 }
 
 /// A connection's use of the pool.
@@ -25,17 +25,19 @@ pub struct PooledBuffers {
 impl PooledBuffers {
     /// Leaves the buffers, which must be empty, in the pool if they are large.
     #[inline]
-    pub fn put_back(&mut self, requests: &mut Pipeline, out: &mut Vec<u8>) {
-        if requests.capacity() + out.capacity() > OWN {
-            let buffers = (requests.swap_buffers(Buffers::default()), std::mem::take(out));
-            POOL.with_borrow_mut(|pool| pool.extend((pool.len() < POOLED).then_some(buffers)));
+    pub fn return_to_pool(&mut self, requests: &mut Pipeline, out: &mut Vec<u8>) {
+        if requests.capacity() + out.capacity() > MAX_UNPOOLED_BYTES {
+            let buffers = (requests.swap_buffers(PipelineBuffers::default()), std::mem::take(out));
+            POOL.with_borrow_mut(|pool| {
+                pool.extend((pool.len() < POOL_CAPACITY).then_some(buffers))
+            });
             self.are_in_pool = true;
         }
     }
 
     /// Takes large buffers from the pool, if the connection has returned some earlier.
     #[inline]
-    pub fn take_back(&mut self, requests: &mut Pipeline, out: &mut Vec<u8>) {
+    pub fn take_from_pool(&mut self, requests: &mut Pipeline, out: &mut Vec<u8>) {
         if std::mem::take(&mut self.are_in_pool)
             && requests.size() == 0
             && let Some((buffers, replies)) = POOL.with_borrow_mut(Vec::pop)
@@ -48,7 +50,7 @@ impl PooledBuffers {
 
 /// Returns the unused bytes of the buffers that a connection must keep for an incomplete request.
 #[inline]
-pub fn retained(requests: &Pipeline, out: &Vec<u8>) -> usize {
+pub fn retained_bytes(requests: &Pipeline, out: &Vec<u8>) -> usize {
     if !requests.is_empty() || requests.size() == 0 {
         return 0;
     }

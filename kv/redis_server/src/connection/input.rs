@@ -10,7 +10,7 @@ use servers::node::request_batching::HangUp;
 use states::{Micros, Time};
 use tokio::io::{AsyncRead, ReadBuf};
 
-use super::requests::Pipeline;
+use super::pipeline::Pipeline;
 use crate::server::RedisServer;
 use crate::server::client_list::Client;
 
@@ -18,7 +18,7 @@ use crate::server::client_list::Client;
 const MAX_UNAUTHENTICATED_READ: usize = 1 << 10;
 
 /// Time after the first read of a chunk within which further reads count as the same arrival.
-const SAME_ARRIVAL: Micros = Micros(1000);
+const COALESCE_WINDOW: Micros = Micros(1000);
 
 /// What a client has sent beyond the parsed requests.
 #[derive(Default)]
@@ -31,6 +31,7 @@ pub struct Input {
     hang_up: HangUp,
 }
 
+/// Bytes that arrived at about the same time, of which the first `read` have been parsed.
 struct Chunk {
     at: Time,
     bytes: Vec<u8>,
@@ -66,9 +67,9 @@ impl Input {
         (server, client): (&RedisServer, &Client),
         parse: impl FnOnce(&mut &[u8], Time),
     ) -> Poll<io::Result<usize>> {
-        let mut buffer = server.buffer.borrow_mut();
+        let mut buffer = server.read_buffer.borrow_mut();
         let limit =
-            if client.login.is_stranger() { MAX_UNAUTHENTICATED_READ } else { buffer.len() };
+            if client.login.is_unauthenticated() { MAX_UNAUTHENTICATED_READ } else { buffer.len() };
         let mut buffer = ReadBuf::new(&mut buffer[..limit]);
         ready!(Pin::new(socket).poll_read(cx, &mut buffer))?;
         let mut bytes = buffer.filled();
@@ -90,7 +91,7 @@ impl Input {
     fn push(&mut self, at: Time, bytes: &[u8]) {
         self.bytes += bytes.len();
         match self.chunks.back_mut() {
-            Some(last) if at - last.at < SAME_ARRIVAL => last.bytes.extend_from_slice(bytes),
+            Some(last) if at - last.at < COALESCE_WINDOW => last.bytes.extend_from_slice(bytes),
             _ => self.chunks.push_back(Chunk { at, bytes: bytes.to_vec(), read: 0 }),
         }
     }
@@ -102,9 +103,10 @@ impl Input {
 
     /// Adds pipelined subscription changes to the batch, so that they share one log entry.
     pub fn parse_subscriptions(&mut self, requests: &mut Pipeline) {
-        self.feed(requests, Pipeline::takes_subscriptions, Pipeline::read_subscription);
+        self.feed(requests, Pipeline::has_room_for_subscription, Pipeline::read_subscription);
     }
 
+    /// Passes buffered bytes to `read`, as long as `has_room` holds.
     fn feed(
         &mut self,
         requests: &mut Pipeline,

@@ -8,11 +8,11 @@ use servers::group::api::{NodeRefusal, Outcome, Status};
 use states::Time;
 
 use super::Connection;
-use super::admission::Told;
+use super::admission::UsersFetch;
 use crate::backend::Backend;
 use crate::background::user_sync;
-use crate::replies::{Asked, Replies};
-use crate::server::access::Ask;
+use crate::replies::{OperationInfo, Replies};
+use crate::server::access::FetchPolicy;
 
 /// How a connection continues after an interruption.
 pub enum Resume {
@@ -38,46 +38,53 @@ impl<B: Backend> Connection<B> {
                 return Ok(Resume::Collect);
             }
         }
-        if let Some((ask, arrived)) = self.requests.take_parked() {
+        if let Some((policy, arrived)) = self.requests.take_parked() {
             if self.input.unparsed_bytes() > 0 {
                 self.expect_change(Some(arrived)); // a subscription may follow the login
             }
-            let told = match ask {
-                Some(ask) => Box::pin(self.ask_for_users(ask, arrived)).await?,
-                None => Told::NotAsked,
+            let users = match policy {
+                Some(policy) => Box::pin(self.fetch_users(policy, arrived)).await?,
+                None => UsersFetch::NotAttempted,
             };
-            self.requests.on_request(arrived, told);
+            self.requests.on_request(arrived, users);
             return Ok(Resume::Collect);
         }
-        let has_nothing = self.requests.is_empty() && self.requests.broken.is_none();
+        let has_nothing = self.requests.is_empty() && self.requests.protocol_error.is_none();
         Ok(if has_nothing { Resume::Close } else { Resume::Execute })
     }
 
     /// Fetches the ACL users as the policy requires. Fails if the connection must be closed instead
     /// of getting an error reply.
-    async fn ask_for_users(&mut self, ask: Ask, arrived: Time) -> io::Result<Told> {
-        let guard = Rc::clone(&self.permit.server.guard);
-        if !guard.needs_answer(ask, &self.backend.status()) {
-            let is_told =
-                ask == Ask::IfLed && user_sync::ask_if_led(&guard, &*self.backend, arrived).await;
-            return Ok(if is_told { Told::Users } else { Told::Nothing(ask) });
+    async fn fetch_users(&mut self, policy: FetchPolicy, arrived: Time) -> io::Result<UsersFetch> {
+        let access_control = Rc::clone(&self.permit.server.access_control);
+        if !access_control.requires_fetch(policy, &self.backend.status()) {
+            let is_fetched = policy == FetchPolicy::IfLeaderKnown
+                && user_sync::fetch_if_leader_known(&access_control, &*self.backend, arrived).await;
+            return Ok(if is_fetched {
+                UsersFetch::Succeeded
+            } else {
+                UsersFetch::Skipped(policy)
+            });
         }
-        let Err(outcome) = guard.learn(self.submit(guard.question(arrived)).await?) else {
-            return Ok(Told::Users);
+        let Err(outcome) =
+            access_control.update_users(self.submit(access_control.users_query(arrived)).await?)
+        else {
+            return Ok(UsersFetch::Succeeded);
         };
         // A node that withholds its data gets no answer from any leader. It must still admit the
         // commands that compare its data, as it would without one.
         if matches!(outcome, Outcome::Refused(NodeRefusal::WrongData))
-            && !guard.needs_answer(ask, &Status { leader: None, ..self.backend.status() })
+            && !access_control
+                .requires_fetch(policy, &Status { leader: None, ..self.backend.status() })
         {
-            return Ok(Told::Nothing(ask));
+            return Ok(UsersFetch::Skipped(policy));
         }
         if self.requests.is_subscription_parked() && hub::is_temporary(&outcome) {
             return Err(io::ErrorKind::ConnectionAborted.into());
         }
         let mut error = Vec::new();
         let mut replies = Replies::of(Some(&outcome), &self.permit.server);
-        replies.next(Asked { name: "acl", writes: false }, &mut error);
-        Ok(Told::Failure(error))
+        replies.next(OperationInfo { name: "acl", writes: false }, &mut error);
+        Ok(UsersFetch::Failed(error))
     }
 }

@@ -24,26 +24,26 @@ use crate::server::RedisServer;
 
 /// Size of a chunk, in bytes. Only one is in flight at a time, which bounds the delay for other
 /// clients.
-const PART: usize = 2 << 20;
+const CHUNK_BYTES: usize = 2 << 20;
 
 /// How long a step waits for staging space. This outlasts the reservation of a request whose node
 /// has crashed.
-const TIMEOUT: Duration = Duration::from_secs(IDLE_SECONDS + 5);
+const ROOM_TIMEOUT: Duration = Duration::from_secs(IDLE_SECONDS + 5);
 /// How long a request waits for a new member to report its memory.
-const INTRODUCTION: Duration = Duration::from_secs(2);
-const RETRY: Duration = Duration::from_millis(100);
+const MEMORY_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Returns the index and the bytes of the batch's large request, if it has one. No other request
 /// shares that batch. A server without a memory report is embedded in an application, whose backend
 /// gets all requests unsplit.
 #[inline]
 pub fn find(batch: &Batch, server: &RedisServer) -> Option<(usize, Bytes)> {
-    let place = batch.operations.iter().position(|it| it.size() > MAX_UNSTAGED + ENVELOPE)?;
+    let index = batch.operations.iter().position(|it| it.size() > MAX_UNSTAGED + ENVELOPE)?;
     server.memory.host.get()?;
-    match &batch.operations[place] {
+    match &batch.operations[index] {
         Operation::Command(bytes)
         | Operation::Query(bytes)
-        | Operation::Session { command: bytes, .. } => Some((place, bytes.clone())),
+        | Operation::Session { command: bytes, .. } => Some((index, bytes.clone())),
         _ => None,
     }
 }
@@ -61,11 +61,11 @@ impl<B: Backend> Connection<B> {
             (self.requests.changes_users(), oneshot::channel());
         let transfer = Transfer { server, backend, changes_users, client, reserved: None };
         tokio::task::spawn_local(transfer.run(batch.operations, large));
-        Ok(self.read_ahead_until(outcome).await?.unwrap_or(UNKNOWN))
+        Ok(self.read_ahead_until(outcome).await?.unwrap_or(UNKNOWN_OUTCOME))
     }
 }
 
-const UNKNOWN: Outcome = Outcome::Uncertain { position: None };
+const UNKNOWN_OUTCOME: Outcome = Outcome::Uncertain { position: None };
 
 /// A failure after which this attempt has certainly had no effect.
 enum Refusal {
@@ -105,13 +105,14 @@ impl<B: Backend> Transfer<B> {
         }
     }
 
+    /// Runs the transfer, and turns any refusal into the outcome that the client gets.
     async fn outcome(
         &mut self,
         operations: Vec<Operation>,
-        (place, request): (usize, Bytes),
+        (index, request): (usize, Bytes),
     ) -> Outcome {
         let count = operations.len();
-        let lookup = match operations[place] {
+        let lookup = match operations[index] {
             Operation::Session { session, number, .. } => {
                 Some(Operation::Outcome { session, number })
             }
@@ -119,15 +120,16 @@ impl<B: Backend> Transfer<B> {
         };
         let refused =
             |error: Vec<u8>| Outcome::Done { replies: vec![error.into(); count], position: None };
-        match (self.submit(operations.clone(), place, request).await, lookup) {
+        match (self.submit(operations.clone(), index, request).await, lookup) {
             (Ok(outcome @ (Outcome::Done { .. } | Outcome::Uncertain { .. })), _) => outcome,
             (Ok(outcome) | Err(Refusal::Outcome(outcome)), None) => outcome,
             (Err(Refusal::Error(error)), None) => refused(error),
-            (Err(Refusal::Error(error)), Some(lookup)) if !error.starts_with(b"-TRYAGAIN") => {
-                self.look_up(operations, place, lookup).await.unwrap_or_else(|| refused(error))
-            }
+            (Err(Refusal::Error(error)), Some(lookup)) if !error.starts_with(b"-TRYAGAIN") => self
+                .look_up_outcome(operations, index, lookup)
+                .await
+                .unwrap_or_else(|| refused(error)),
             // A lookup would close the command number, which the client needs for its retry.
-            (_, Some(_)) => UNKNOWN,
+            (_, Some(_)) => UNKNOWN_OUTCOME,
         }
     }
 
@@ -136,24 +138,24 @@ impl<B: Backend> Transfer<B> {
     async fn submit(
         &mut self,
         mut operations: Vec<Operation>,
-        place: usize,
+        index: usize,
         request: Bytes,
     ) -> Result<Outcome, Refusal> {
-        self.check(request.len()).await?;
-        let begun = self.step(staging::begin(request.len())).await?;
+        self.check_size(request.len()).await?;
+        let begun = self.submit_step(staging::begin(request.len())).await?;
         let id = begun.strip_prefix(b":").and_then(|id| parse_decimal(id.trim_ascii_end()));
         let id = *self.reserved.insert(id.ok_or_else(interrupted)? as u64);
         let run = staging::run(id, &request).into();
-        let is_numbered = matches!(operations[place], Operation::Session { .. });
-        match &mut operations[place] {
+        let is_session_command = matches!(operations[index], Operation::Session { .. });
+        match &mut operations[index] {
             Operation::Session { command, .. } => *command = run,
             plain => *plain = Operation::Command(run),
         }
-        self.send_parts(id, request).await?;
-        let outcome = self.ask(operations).await;
+        self.send_chunks(id, request).await?;
+        let outcome = self.submit_when_room(operations).await;
         // A session skips a command that it has run before, which would leave the reservation in
         // place.
-        if !is_numbered && matches!(outcome, Outcome::Done { .. }) {
+        if !is_session_command && matches!(outcome, Outcome::Done { .. }) {
             self.reserved = None;
         }
         Ok(outcome)
@@ -161,33 +163,33 @@ impl<B: Backend> Transfer<B> {
 
     /// Looks up the outcome of a session command that cannot be sent. Returns `None` if it was
     /// never applied.
-    async fn look_up(
+    async fn look_up_outcome(
         &self,
         mut operations: Vec<Operation>,
-        place: usize,
+        index: usize,
         lookup: Operation,
     ) -> Option<Outcome> {
-        operations[place] = lookup;
-        let outcome = self.ask(operations).await;
-        let Outcome::Done { replies, .. } = &outcome else { return Some(UNKNOWN) };
-        let answer = replies.get(place).and_then(|reply| SessionAnswer::read(reply));
+        operations[index] = lookup;
+        let outcome = self.submit_when_room(operations).await;
+        let Outcome::Done { replies, .. } = &outcome else { return Some(UNKNOWN_OUTCOME) };
+        let answer = replies.get(index).and_then(|reply| SessionAnswer::read(reply));
         (answer != Some(SessionAnswer::Closed)).then_some(outcome)
     }
 
     /// Checks the request's size against the members' memory, as committed by the leader.
-    async fn check(&self, size: usize) -> Result<(), Refusal> {
-        let questions = vec![Operation::Query(GAUGE.into())];
-        let deadline = Instant::now() + INTRODUCTION;
+    async fn check_size(&self, size: usize) -> Result<(), Refusal> {
+        let queries = vec![Operation::Query(GAUGE.into())];
+        let deadline = Instant::now() + MEMORY_REPORT_TIMEOUT;
         let limit = loop {
-            let replies = replies_of(self.ask(questions.clone()).await)?;
+            let replies = replies_of(self.submit_when_room(queries.clone()).await)?;
             if self.changes_users {
-                break SizeLimit::OF_COMMAND;
+                break SizeLimit::UNSTAGED;
             }
             let Gauge { capacity, .. } = Gauge::decode(&replies[0]).ok_or_else(interrupted)?;
             match SizeLimit::of_cluster(&self.server, &self.backend.status(), &capacity) {
                 _ if !capacity.pressed.is_empty() => return Err(error(OUT_OF_MEMORY)),
                 Ok(limit) => break limit,
-                Err(_) if Instant::now() < deadline => sleep(RETRY).await,
+                Err(_) if Instant::now() < deadline => sleep(RETRY_INTERVAL).await,
                 Err(node) => {
                     return Err(error(&format!(
                         "TRYAGAIN requests are limited to {} MiB until {node} has reported its \
@@ -203,16 +205,18 @@ impl<B: Backend> Transfer<B> {
         Ok(())
     }
 
-    async fn send_parts(&self, id: u64, request: Bytes) -> Result<(), Refusal> {
-        for (number, part) in request.chunks(PART).enumerate() {
-            self.step(staging::part(id, number * PART, part)).await?;
+    async fn send_chunks(&self, id: u64, request: Bytes) -> Result<(), Refusal> {
+        for (number, part) in request.chunks(CHUNK_BYTES).enumerate() {
+            self.submit_step(staging::part(id, number * CHUNK_BYTES, part)).await?;
         }
         Ok(())
     }
 
     /// Submits a staging command, which changes no data, and returns its reply.
-    async fn step(&self, command: Vec<u8>) -> Result<Bytes, Refusal> {
-        match replies_of(self.ask(vec![Operation::Command(command.into())]).await)?.remove(0) {
+    async fn submit_step(&self, command: Vec<u8>) -> Result<Bytes, Refusal> {
+        match replies_of(self.submit_when_room(vec![Operation::Command(command.into())]).await)?
+            .remove(0)
+        {
             error if error.starts_with(b"-") => Err(Refusal::Error(error.into())),
             reply => Ok(reply),
         }
@@ -220,8 +224,8 @@ impl<B: Backend> Transfer<B> {
 
     /// Submits a batch, and retries while there is no room for it, until `ROOM_TIMEOUT` passes or
     /// the client disconnects. Each attempt gets its own request timeout.
-    async fn ask(&self, operations: Vec<Operation>) -> Outcome {
-        let deadline = Instant::now() + TIMEOUT;
+    async fn submit_when_room(&self, operations: Vec<Operation>) -> Outcome {
+        let deadline = Instant::now() + ROOM_TIMEOUT;
         while !self.client.is_closed() {
             let outcome = submit(&self.server, &*self.backend, operations.clone()).await;
             let lacks_room = match &outcome {
@@ -231,7 +235,7 @@ impl<B: Backend> Transfer<B> {
             if !lacks_room || deadline <= Instant::now() {
                 return outcome;
             }
-            sleep(RETRY).await;
+            sleep(RETRY_INTERVAL).await;
         }
         Outcome::Stopped
     }
@@ -248,11 +252,11 @@ async fn submit(
 /// Releases a request's staging reservation. Retries until the store would have expired it anyway.
 async fn release(server: &RedisServer, backend: &impl Backend, id: u64) {
     let (deadline, discard) =
-        (Instant::now() + TIMEOUT, Operation::Command(staging::discard(id).into()));
+        (Instant::now() + ROOM_TIMEOUT, Operation::Command(staging::discard(id).into()));
     while Instant::now() < deadline {
         match submit(server, backend, vec![discard.clone()]).await {
             Outcome::Done { .. } | Outcome::Stopped => return,
-            _ => sleep(RETRY).await,
+            _ => sleep(RETRY_INTERVAL).await,
         }
     }
 }

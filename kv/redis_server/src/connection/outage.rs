@@ -40,9 +40,10 @@ impl Outage {
         backend: &'a B,
         server: &'a RedisServer,
     ) -> Option<Pin<Box<impl Future<Output = Option<Outcome>> + use<'a, B>>>> {
-        let failed = self.last_failure.filter(|_| batch.stale.is_none() && !server.is_led())?;
+        let failed =
+            self.last_failure.filter(|_| batch.stale.is_none() && !server.is_leader_known())?;
         Some(Box::pin(async move {
-            let refusal = || server.no_leader(failed, || backend.status());
+            let refusal = || server.no_leader_refusal(failed, || backend.status());
             refusal()?;
             tokio::time::sleep(REPLY_DELAY).await;
             refusal()

@@ -14,19 +14,19 @@ use super::{Connection, CounterGuard, MAX_READ_AHEAD_WHILE_STALLED};
 use crate::backend::Backend;
 
 /// Capacity of the reply buffer that is kept for the next batch, in bytes.
-const KEPT: usize = 16 << 10;
+const RETAINED_BUFFER_BYTES: usize = 16 << 10;
 
 /// Size up to which the replies to a batch count as small, in bytes.
-const SMALL_REPLIES: usize = 4 << 10;
+const SMALL_REPLY_BYTES: usize = 4 << 10;
 
 /// Maximum time that a connection is still read after its last reply. Closing at once could discard
 /// that reply, which says why the connection closes.
-const LINGER: Duration = Duration::from_secs(1);
+const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of bytes that are still read after the last reply.
 const LINGER_BYTES: usize = 64 << 20;
-/// Multiplies `LINGER` and `LINGER_BYTES` after an oversized request, whose client reads the error
+/// Multiplies `LINGER_TIMEOUT` and `LINGER_BYTES` after an oversized request, whose client reads the error
 /// only once it has sent everything.
-const AFTER_OVERSIZED: u8 = 8;
+const OVERSIZED_LINGER_FACTOR: u8 = 8;
 
 /// The replies that a connection has not sent yet.
 #[derive(Default)]
@@ -35,7 +35,7 @@ pub struct Output {
     pub buffer: Vec<u8>,
     /// Number of bytes of `buffer` that have been written to the socket.
     written: usize,
-    /// Whether the replies to the last batch were larger than `SMALL_REPLIES`.
+    /// Whether the replies to the last batch were larger than `SMALL_REPLY_BYTES`.
     was_large: bool,
 }
 
@@ -43,7 +43,7 @@ impl Output {
     /// Notes that the buffer holds the replies to a whole batch.
     #[inline]
     pub fn end_batch(&mut self) {
-        self.was_large = self.buffer.len() > SMALL_REPLIES;
+        self.was_large = self.buffer.len() > SMALL_REPLY_BYTES;
     }
 
     /// Returns whether the next replies are likely to be large, as the last ones were.
@@ -67,7 +67,7 @@ impl Output {
     #[inline]
     fn clear(&mut self) {
         self.buffer.clear();
-        self.buffer.shrink_to(KEPT);
+        self.buffer.shrink_to(RETAINED_BUFFER_BYTES);
         self.written = 0;
     }
 }
@@ -77,7 +77,7 @@ impl<B: Backend> Connection<B> {
     pub(super) async fn write(&mut self) -> io::Result<bool> {
         let server = Rc::clone(&self.permit.server);
         let stall = server.settings.write_stall;
-        let _counted = CounterGuard::new(&server.unsent, self.output.buffer.len());
+        let _counted = CounterGuard::new(&server.unsent_reply_bytes, self.output.buffer.len());
         let mut has_waited = false;
         loop {
             // Try without a timer first, since most writes do not block.
@@ -105,18 +105,19 @@ impl<B: Backend> Connection<B> {
     /// Returns whether the replies can be sent together with those of the next batch: they are
     /// small, and the next request has arrived and needs nothing from the node. This saves a system
     /// call per request in a pipeline of commands that each end a batch.
-    pub(super) fn may_hold_replies_back(&mut self) -> bool {
-        let is_free = !self.client_session.ends && self.permit.server.pause.get().is_none();
-        is_free && self.output.buffer.len() < KEPT / 2 && {
+    pub(super) fn may_delay_flush(&mut self) -> bool {
+        let may_continue =
+            !self.client_session.should_close && self.permit.server.pause.get().is_none();
+        may_continue && self.output.buffer.len() < RETAINED_BUFFER_BYTES / 2 && {
             self.input.parse(&mut self.requests);
-            self.requests.is_answered_at_once()
+            self.requests.needs_only_server()
         }
     }
 
     /// Like [`Output::poll_write`], but reads ahead while the socket is not writable.
     fn poll_write(&mut self, cx: &mut Context) -> Poll<io::Result<usize>> {
         let wrote = self.output.poll_write(cx, &mut self.stream);
-        if wrote.is_pending() && !self.client_session.login.is_stranger() {
+        if wrote.is_pending() && !self.client_session.login.is_unauthenticated() {
             let limit = MAX_READ_AHEAD_WHILE_STALLED.max(self.requests.admission.limit.bytes);
             ready!(self.poll_read_ahead(cx, limit))?;
         }
@@ -126,14 +127,14 @@ impl<B: Backend> Connection<B> {
     /// Closes the connection, but reads on for a moment, so that the client can still get the last
     /// reply.
     pub(super) async fn linger(&mut self) -> io::Result<()> {
-        self.client_session.client.inbox.end();
+        self.client_session.client.inbox.mark_closing();
         self.permit.server.leave_hub(self.client_session.client.id);
-        tokio::time::timeout(LINGER, self.stream.shutdown()).await??;
-        let factor = if self.requests.parser.is_oversized() { AFTER_OVERSIZED } else { 1 };
+        tokio::time::timeout(LINGER_TIMEOUT, self.stream.shutdown()).await??;
+        let factor = if self.requests.parser.is_oversized() { OVERSIZED_LINGER_FACTOR } else { 1 };
         let mut discarded = 0;
         let drain = poll_fn(|cx| {
             while discarded < LINGER_BYTES * usize::from(factor) {
-                let mut buffer = self.permit.server.buffer.borrow_mut();
+                let mut buffer = self.permit.server.read_buffer.borrow_mut();
                 let mut buffer = ReadBuf::new(&mut buffer);
                 ready!(Pin::new(&mut self.stream).poll_read(cx, &mut buffer))?;
                 match buffer.filled().len() {
@@ -143,6 +144,6 @@ impl<B: Backend> Connection<B> {
             }
             Poll::Ready(Ok(()))
         });
-        tokio::time::timeout(LINGER * u32::from(factor), drain).await?
+        tokio::time::timeout(LINGER_TIMEOUT * u32::from(factor), drain).await?
     }
 }

@@ -23,14 +23,14 @@ impl<B: Backend> Connection<B> {
     /// request arrives, the client closes the connection, the server stops, or a push message is
     /// queued for the client.
     ///
-    /// `has_slept` is true on every poll but the first. Other tasks have run in between, so the
+    /// `is_repoll` is true on every poll but the first. Other tasks have run in between, so the
     /// connection's data is prefetched into the CPU cache again.
     pub(super) fn poll_collect_batch(
         &mut self,
         cx: &mut Context,
-        has_slept: bool,
+        is_repoll: bool,
     ) -> Poll<io::Result<()>> {
-        if has_slept {
+        if is_repoll {
             self.prefetch_cpu_cache();
         }
         while !self.permit.server.stopping.get()
@@ -41,13 +41,13 @@ impl<B: Backend> Connection<B> {
                 Poll::Pending if self.requests.is_empty() => {
                     self.expect_change(None);
                     if self.requests.size() == 0 {
-                        self.buffers.put_back(&mut self.requests, &mut self.output.buffer);
+                        self.buffers.return_to_pool(&mut self.requests, &mut self.output.buffer);
                     }
                     if self.requests.size() + self.requests.parser.buffered() > 0 {
                         self.publish_info_and_charge_memory();
                     }
                     let inbox = &self.client_session.client.inbox;
-                    inbox.on_mail(cx.waker());
+                    inbox.register_waker(cx.waker());
                     return if inbox.bytes() > 0 { Poll::Ready(Ok(())) } else { Poll::Pending };
                 }
                 Poll::Ready(count)
@@ -63,7 +63,7 @@ impl<B: Backend> Connection<B> {
     fn poll_read_requests(&mut self, cx: &mut Context) -> Poll<io::Result<usize>> {
         let (server, client) = (&*self.permit.server, &*self.client_session.client);
         self.input.poll_read(cx, &mut self.stream, (server, client), |bytes, now| {
-            self.buffers.take_back(&mut self.requests, &mut self.output.buffer);
+            self.buffers.take_from_pool(&mut self.requests, &mut self.output.buffer);
             self.timing.note_read(now, server.poll_due.get());
             self.requests.read(bytes, now);
         })
@@ -94,7 +94,7 @@ impl<B: Backend> Connection<B> {
         if let Poll::Ready(output) = awaited.poll(cx) {
             return Poll::Ready(Ok(output));
         }
-        if !self.client_session.login.is_stranger() {
+        if !self.client_session.login.is_unauthenticated() {
             ready!(self.poll_read_ahead(cx, MAX_READ_AHEAD_BYTES))?;
         }
         Poll::Pending

@@ -23,43 +23,46 @@ use tokio::time::{sleep, timeout};
 
 use super::Connection;
 use crate::backend::Backend;
-use crate::connection_state::Handshake;
+use crate::connection_state::ReplicaHandshake;
 use crate::fetch::backup::catch_up;
 use crate::parser::{Parser, Progress};
 use crate::server::RedisServer;
 use crate::server::client_list::Client;
-use crate::server::replicas::{MOST_REPLICAS, Replica, ReplicaStage};
+use crate::server::replicas::{MAX_REPLICAS, Replica, ReplicaStage};
 use crate::server::runtime_config::{REPLICA_DROPS, REPLICA_TARGET};
 
 /// Maximum time until this node has applied the entry at which the copy is made.
-const TIMEOUT: Duration = Duration::from_secs(10);
+const COPY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Interval between keep-alive messages, without which a replica times out.
-const BEAT: Duration = Duration::from_secs(1);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 const PING: &[u8] = b"*1\r\n$4\r\nPING\r\n";
 
 /// Time between two checks of the memory while a copy is sent.
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
+const MEMORY_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Number of chunks of a full copy that are encoded ahead of the socket.
-const AHEAD: usize = 4;
+const BUFFERED_CHUNKS: usize = 4;
 
 /// Maximum size of a replica's request, in bytes. A replica sends only acknowledgements.
-const MAX_REQUEST: usize = 1 << 10;
+const MAX_REQUEST_BYTES: usize = 1 << 10;
 
 impl<B: Backend> Connection<B> {
     /// Serves the replica until either side ends the link.
-    pub(super) async fn serve_replica(&mut self, handshake: Box<Handshake>) -> io::Result<()> {
+    pub(super) async fn serve_replica(
+        &mut self,
+        handshake: Box<ReplicaHandshake>,
+    ) -> io::Result<()> {
         let (server, client) =
             (Rc::clone(&self.permit.server), Rc::clone(&self.client_session.client));
         let begun = match server.kind().holds_data() {
-            true => self.begin_link(&handshake).await,
+            true => self.start_replication(&handshake).await,
             false => Err(admin::protocol::witness::HAS_NO_DATA.into()),
         };
         let (replica, copy) = match begun {
             Ok(begun) => begun,
             Err(why) => {
-                server.replicas.note_problem(&client.address, &why);
+                server.replicas.record_problem(&client.address, &why);
                 reply::error(&mut self.output.buffer, &format!("ERR no copy: {why}"));
                 self.write().await?;
                 return self.linger().await;
@@ -96,38 +99,40 @@ impl<B: Backend> Connection<B> {
         };
         let why = tokio::select! {
             failed = sending => return failed,
-            ended = take_acknowledgements(reading, &replica, &server) => return ended,
+            ended = read_acknowledgements(reading, &replica, &server) => return ended,
             () = server.stopped() => return Ok(()),
-            closed = poll_fn(|cx| replica.outlet.poll_closed(cx)) => reason(&closed, &replica),
-            never = beat(&replica) => match never {},
+            closed = poll_fn(|cx| replica.outlet.poll_closed(cx)) => {
+                describe_close_reason(&closed, &replica)
+            }
+            never = send_keep_alives(&replica) => match never {},
         };
-        server.replicas.note_problem(&client.address, &why);
+        server.replicas.record_problem(&client.address, &why);
         Ok(())
     }
 
     /// Makes the store take a full copy at a new log entry, so that the copy includes every write
     /// that any node has acknowledged. The error says why there is no copy.
-    async fn begin_link(
+    async fn start_replication(
         &mut self,
-        handshake: &Handshake,
+        handshake: &ReplicaHandshake,
     ) -> Result<(Rc<Replica>, mpsc::Receiver<Vec<u8>>), String> {
         let server = Rc::clone(&self.permit.server);
-        let listeners =
-            server.listeners.as_ref().ok_or("this server gets no events of its store")?;
-        if server.replicas.all().len() >= MOST_REPLICAS {
-            return Err(format!("this node serves {MOST_REPLICAS} replicas already; ask another"));
+        let shared_hub =
+            server.shared_hub.as_ref().ok_or("this server gets no events of its store")?;
+        if server.replicas.all().len() >= MAX_REPLICAS {
+            return Err(format!("this node serves {MAX_REPLICAS} replicas already; ask another"));
         }
-        let configured = Target::ALL[server.adjustable.get(REPLICA_TARGET) as usize];
+        let configured = Target::ALL[server.runtime_config.get(REPLICA_TARGET) as usize];
         let terms = Terms {
             ticket: rand::random(),
             target: handshake.target.unwrap_or(configured),
-            drops: server.adjustable.get(REPLICA_DROPS) > 0,
-            most: server.memory.for_a_replica(),
+            drops: server.runtime_config.get(REPLICA_DROPS) > 0,
+            most: server.memory.replica_budget(),
         };
-        let (now, peer) = ((server.settings.clock)(), self.client_session.login.client);
+        let (now, peer) = ((server.settings.clock)(), self.client_session.login.peer_address);
         let host = handshake.host.clone().or(peer.map(|peer| peer.ip().to_string()));
         let replica = Rc::new(Replica {
-            outlet: listeners.events.open_outlet(terms),
+            outlet: shared_hub.events.open_outlet(terms),
             id: crate::server::random_id(),
             address: (host.unwrap_or_default(), handshake.port),
             stage: Cell::new(ReplicaStage::Copying),
@@ -135,21 +140,25 @@ impl<B: Backend> Connection<B> {
             heard: Cell::new(now),
         });
         server.replicas.add(&replica);
-        server.require(&self.client_session.client, handshake.command.unwrap_or("sync"), ADMIN);
+        server.require_permission(
+            &self.client_session.client,
+            handshake.command.unwrap_or("sync"),
+            ADMIN,
+        );
         let operations = vec![Operation::Command(export::copy(terms.ticket).into())];
         match self.backend.submit(Batch { arrived: now, operations, stale: None }).await {
             Outcome::Done { replies, .. } if replies[0].starts_with(b"+") => {}
             Outcome::Full | Outcome::Busy if self.copy_without_entry(terms.ticket).await => {}
             _ => return Err("the cluster accepts no writes at the moment".into()),
         }
-        let copies = timeout(TIMEOUT, poll_fn(|cx| replica.outlet.poll_copies(cx))).await;
+        let copies = timeout(COPY_TIMEOUT, poll_fn(|cx| replica.outlet.poll_copies(cx))).await;
         let copies = copies.or(Err("this node is behind the leader; ask another"))?;
-        let copies = copies.map_err(|closed| reason(&closed, &replica))?;
+        let copies = copies.map_err(|closed| describe_close_reason(&closed, &replica))?;
         // Check permissions only now, when this node has applied all user changes up to the copy.
         if !is_permitted(&server, &self.client_session.client) {
             return Err("its user may no longer replicate".into());
         }
-        let copy = write_aside(copies).map_err(|error| refusal(&error))?;
+        let copy = spawn_encoder(copies).map_err(|error| refusal(&error))?;
         Ok((replica, copy))
     }
 
@@ -164,13 +173,13 @@ impl<B: Backend> Connection<B> {
 /// Returns whether the client's user may replicate, according to everything that this node has
 /// applied.
 fn is_permitted(server: &RedisServer, client: &Client) -> bool {
-    if let Some(listeners) = server.listeners.as_ref().filter(|it| !it.events.is_empty()) {
-        listeners.tell(|hub| hub.take_events((server.settings.clock)()));
+    if let Some(shared_hub) = server.shared_hub.as_ref().filter(|it| !it.events.is_empty()) {
+        shared_hub.with_hub(|hub| hub.take_events((server.settings.clock)()));
     }
     client.inbox.is_open()
 }
 
-fn reason(closed: &CloseReason, replica: &Replica) -> String {
+fn describe_close_reason(closed: &CloseReason, replica: &Replica) -> String {
     let Terms { target, most, .. } = replica.outlet.terms;
     match closed {
         CloseReason::Left => "it has disconnected".into(),
@@ -187,8 +196,8 @@ fn reason(closed: &CloseReason, replica: &Replica) -> String {
 
 /// Spawns the thread that encodes a copy. It makes one pass to compute the size, and then sends the
 /// size followed by the data. The thread ends when the receiver is dropped.
-fn write_aside([counted, sent]: [Parts; 2]) -> io::Result<mpsc::Receiver<Vec<u8>>> {
-    let (sender, receiver) = mpsc::channel(AHEAD);
+fn spawn_encoder([counted, sent]: [Parts; 2]) -> io::Result<mpsc::Receiver<Vec<u8>>> {
+    let (sender, receiver) = mpsc::channel(BUFFERED_CHUNKS);
     named("copy").spawn(move || {
         let size: usize = counted.take_while(|_| !sender.is_closed()).map(|it| it.len()).sum();
         let mut parts = iter::once(format!("${size}\r\n").into()).chain(sent);
@@ -208,20 +217,20 @@ async fn send_copy(
     let ceiling = Ceiling::now();
     let watching = async {
         while !ceiling.is_reached() {
-            sleep(POLL_INTERVAL).await;
+            sleep(MEMORY_POLL_INTERVAL).await;
         }
         server
             .replicas
-            .note_problem(&client.address, "this node has too little memory for the copy");
+            .record_problem(&client.address, "this node has too little memory for the copy");
         Err(io::ErrorKind::OutOfMemory.into())
     };
     tokio::select! {
-        sent = send_parts(stream, parts, server, client) => sent,
+        sent = send_chunks(stream, parts, server, client) => sent,
         failed = watching => failed,
     }
 }
 
-async fn send_parts(
+async fn send_chunks(
     stream: &mut (impl AsyncWrite + Unpin),
     mut parts: mpsc::Receiver<Vec<u8>>,
     server: &RedisServer,
@@ -229,7 +238,7 @@ async fn send_parts(
 ) -> io::Result<()> {
     let stall = server.settings.write_stall;
     let mut next = loop {
-        match timeout(BEAT, parts.recv()).await {
+        match timeout(KEEP_ALIVE_INTERVAL, parts.recv()).await {
             Ok(first) => break first,
             Err(_) => send(stream, b"\n", stall, server, client).await?,
         }
@@ -260,21 +269,22 @@ async fn send(
 }
 
 /// Sends the replica a `PING` at every keep-alive interval.
-async fn beat(replica: &Replica) -> Infallible {
+async fn send_keep_alives(replica: &Replica) -> Infallible {
     loop {
-        sleep(BEAT).await;
+        sleep(KEEP_ALIVE_INTERVAL).await;
         replica.outlet.push(&[PING]);
     }
 }
 
 /// Reads `REPLCONF ACK` requests until the replica closes the connection. They must never get a
 /// reply.
-async fn take_acknowledgements(
+async fn read_acknowledgements(
     mut stream: impl AsyncRead + Unpin,
     replica: &Replica,
     server: &RedisServer,
 ) -> io::Result<()> {
-    let (mut parser, mut request, mut buffer) = (Parser::new(MAX_REQUEST), Vec::new(), [0; 256]);
+    let (mut parser, mut request, mut buffer) =
+        (Parser::new(MAX_REQUEST_BYTES), Vec::new(), [0; 256]);
     while let count @ 1.. = stream.read(&mut buffer).await? {
         let mut input = &buffer[..count];
         while !input.is_empty() {
@@ -283,9 +293,9 @@ async fn take_acknowledgements(
                 continue;
             }
             let mut words = Arguments::again(&request).skip(1);
-            let is_one = words.next().is_some_and(|word| word.eq_ignore_ascii_case(b"ack"));
+            let is_ack = words.next().is_some_and(|word| word.eq_ignore_ascii_case(b"ack"));
             if let Some(offset @ 0..) =
-                words.next().and_then(reply::parse_decimal).filter(|_| is_one)
+                words.next().and_then(reply::parse_decimal).filter(|_| is_ack)
             {
                 replica.acknowledged.set(offset.unsigned_abs());
                 replica.heard.set((server.settings.clock)());

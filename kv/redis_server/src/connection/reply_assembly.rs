@@ -10,21 +10,21 @@ use crate::commands::Kind;
 use crate::connection_state::NodeAccess;
 use crate::execute;
 use crate::fetch::Fetched;
-use crate::handlers::cluster::share_of_subscribers;
-use crate::replies::{self, Asked, Replies};
-use crate::route_target::{self, Slot};
-use crate::server::traffic::LARGE;
+use crate::handlers::cluster::follower_pubsub_reply;
+use crate::replies::{self, OperationInfo, Replies};
+use crate::route_target::{self, RouteTarget};
+use crate::server::traffic::LARGE_VALUE_BYTES;
 
 impl<B: Backend> Connection<B> {
     /// Appends the replies to all requests of the batch to the output, in order.
-    pub(super) fn compose(&mut self, outcome: Option<&Outcome>, fetched: &Fetched) {
+    pub(super) fn compose_replies(&mut self, outcome: Option<&Outcome>, fetched: &Fetched) {
         let server = &self.permit.server;
         let status = || self.backend.status();
         let describe = |files| self.backend.describe(server, files);
         let history = || self.backend.history();
         let record = |from| self.backend.record(from);
         let now = (server.settings.clock)();
-        let took = now - self.client_session.client.active.get();
+        let took = now - self.client_session.client.last_request_at.get();
         let (status, describe, history, record) = (&status, &describe, &history, &record);
         let node = NodeAccess {
             local_ip: self.client_session.client.local_ip,
@@ -35,19 +35,19 @@ impl<B: Backend> Connection<B> {
             record,
             fetched,
             took,
-            replied: 0.into(),
+            server_reply_bytes: 0.into(),
         };
         let mut replies = Replies::of(outcome, server);
-        let mut executed = self.requests.executed();
+        let mut executed = self.requests.transactions_in_batch();
         let (mut watched, mut unselected) = (None, None);
-        for (slot, request) in self.requests.slots() {
+        for (target, request) in self.requests.iter_batch() {
             let begin = self.output.buffer.len();
-            match slot {
-                Slot::Store(command) => {
-                    let asked = Asked { name: command.name, writes: command.is_write() };
-                    if let Some(reply) = replies.next(asked, &mut self.output.buffer) {
+            match target {
+                RouteTarget::Store(command) => {
+                    let info = OperationInfo { name: command.name, writes: command.is_write() };
+                    if let Some(reply) = replies.next(info, &mut self.output.buffer) {
                         let share = || {
-                            share_of_subscribers(command.name, reply, &self.client_session, &node)
+                            follower_pubsub_reply(command.name, reply, &self.client_session, &node)
                         };
                         let share = command.stated.meets(PUBSUB).then(share).flatten();
                         replies::put(
@@ -57,13 +57,13 @@ impl<B: Backend> Connection<B> {
                         );
                     }
                 }
-                Slot::Own(command) if matches!(command.kind, Kind::Listen(..)) => {
-                    let asked = Asked { name: command.name, writes: true };
-                    replies.next(asked, &mut self.output.buffer).inspect(|it| {
+                RouteTarget::Server(command) if matches!(command.kind, Kind::Subscription(..)) => {
+                    let info = OperationInfo { name: command.name, writes: true };
+                    replies.next(info, &mut self.output.buffer).inspect(|it| {
                         replies::put(it, self.client_session.protocol, &mut self.output.buffer)
                     });
                 }
-                Slot::Own(command) => {
+                RouteTarget::Server(command) => {
                     execute::run(
                         command,
                         &mut self.client_session,
@@ -72,15 +72,15 @@ impl<B: Backend> Connection<B> {
                         &mut self.output.buffer,
                     );
                 }
-                Slot::Invalid => route_target::refuse(request, &mut self.output.buffer),
-                Slot::Denied { ends, .. } => {
+                RouteTarget::Invalid => route_target::refuse(request, &mut self.output.buffer),
+                RouteTarget::Denied { should_close, .. } => {
                     self.output.buffer.extend_from_slice(request);
-                    self.client_session.ends |= ends;
+                    self.client_session.should_close |= should_close;
                 }
-                Slot::Said(reply) => self.output.buffer.extend_from_slice(reply),
-                Slot::Watch => {
-                    let asked = Asked { name: "watch", writes: false };
-                    let versions = replies.next(asked, &mut self.output.buffer);
+                RouteTarget::FixedReply(reply) => self.output.buffer.extend_from_slice(reply),
+                RouteTarget::Watch => {
+                    let info = OperationInfo { name: "watch", writes: false };
+                    let versions = replies.next(info, &mut self.output.buffer);
                     match versions.map(|reply| &reply[..]) {
                         Some(error @ [b'-', ..]) => replies::put(
                             error,
@@ -92,7 +92,7 @@ impl<B: Backend> Connection<B> {
                     }
                     watched = Some((request.to_vec(), versions));
                 }
-                Slot::Exec => {
+                RouteTarget::Exec => {
                     let transaction = executed.next().expect("one for each EXEC");
                     let failed = transaction.answer(
                         &mut replies,
@@ -102,9 +102,9 @@ impl<B: Backend> Connection<B> {
                     );
                     unselected = (failed && transaction.ends_batch).then_some(transaction.before);
                 }
-                Slot::Once(once) => {
-                    let user = self.client_session.login.stated();
-                    once.answer(
+                RouteTarget::Session(session_request) => {
+                    let user = self.client_session.login.user_id();
+                    session_request.answer(
                         &mut replies,
                         user,
                         self.client_session.protocol,
@@ -112,24 +112,24 @@ impl<B: Backend> Connection<B> {
                     );
                 }
             }
-            execute::count(&node, slot, request, &self.output.buffer[begin..]);
-            if request.len().max(self.output.buffer.len() - begin) >= LARGE {
-                server.note_large(
+            execute::count(&node, target, request, &self.output.buffer[begin..]);
+            if request.len().max(self.output.buffer.len() - begin) >= LARGE_VALUE_BYTES {
+                server.record_large_value(
                     &self.client_session.client,
-                    slot.name(),
-                    matches!(slot, Slot::Store(_)),
+                    target.name(),
+                    matches!(target, RouteTarget::Store(_)),
                     request,
                     self.output.buffer.len() - begin,
                 );
             }
-            if !self.client_session.replying.advance() {
+            if !self.client_session.reply_mode.advance() {
                 self.output.buffer.truncate(begin);
             }
         }
         drop(executed);
-        slow_commands::note(server, &self.client_session.client, &self.requests, took);
-        server.note_latency(took);
-        let count = self.requests.slots().count();
+        slow_commands::update_slowlog(server, &self.client_session.client, &self.requests, took);
+        server.record_latency_spike(took);
+        let count = self.requests.iter_batch().count();
         self.client_session.client.traffic.borrow_mut().note_batch(count, took);
         self.count_latency(now, count, outcome);
         if let Some(scope) = unselected {

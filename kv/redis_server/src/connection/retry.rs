@@ -13,7 +13,7 @@ use states::Micros;
 use store::Deferral;
 
 use super::Connection;
-use super::requests::Postponed;
+use super::pipeline::Postponed;
 use super::submission::Submission;
 use crate::backend::{Backend, Batching};
 use crate::background::memory_limit;
@@ -27,7 +27,7 @@ const STALL_TIMEOUT: Micros = Micros(30_000_000);
 
 /// Minimum estimate of the memory that a write adds, once its own size has proved too low, in
 /// bytes.
-const LEAST_ESTIMATE: usize = 1 << 20;
+const MIN_ESTIMATE_BYTES: usize = 1 << 20;
 
 impl<B: Backend> Connection<B> {
     /// Returns why the whole batch must be submitted again. If only its later requests were
@@ -63,12 +63,12 @@ impl<B: Backend> Connection<B> {
                     if !self.read_ahead_until(wait_for_room(estimate, &server, &*backend)).await? {
                         return Ok(());
                     }
-                    estimate = estimate.saturating_mul(2).max(LEAST_ESTIMATE);
+                    estimate = estimate.saturating_mul(2).max(MIN_ESTIMATE_BYTES);
                 }
             }
             batching = Batching::Fixed;
             self.timing.restart_after_delay(&self.client_session.client, (server.settings.clock)());
-            *outcome = match self.plan_again(self.needs_traces()) {
+            *outcome = match self.plan_without_monitors(self.needs_traces()) {
                 Submission::Ordinary(batch) => Some(self.submit(batch).await?),
                 Submission::Special(special) => Some(self.submit_special(special).await?),
                 Submission::NotNeeded => None,
@@ -86,7 +86,9 @@ async fn wait_for_room(bytes: usize, server: &RedisServer, backend: &impl Backen
     let (mut evicted, mut progressed) = (0, clock());
     while !server.stopping.get() && clock() < progressed + STALL_TIMEOUT {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let Some(gauge) = memory_limit::current(server, backend).await else { continue };
+        let Some(gauge) = memory_limit::read_gauge_if_leader_known(server, backend).await else {
+            continue;
+        };
         if gauge.capacity.has_evicted_enough_for(bytes, backend.status().level) {
             return true;
         }

@@ -8,17 +8,17 @@ use store::event_commands::{self, Trace};
 
 use super::Connection;
 use super::monitors::{self, Traces};
-use super::request_kinds::Kind;
-use super::requests::Pipeline;
+use super::pipeline::Pipeline;
+use super::request_kinds::RequestKind;
 use crate::backend::Backend;
-use crate::route_target::Slot;
+use crate::route_target::RouteTarget;
 
 /// Iterates over the indexes of the requests that have an operation in the batch.
-fn places(requests: &Pipeline) -> impl Iterator<Item = usize> {
-    let mut executed = requests.executed();
-    requests.slots().enumerate().filter_map(move |(place, (slot, _))| {
-        let transaction = matches!(slot, Slot::Exec).then(|| executed.next()).flatten();
-        Kind::of(slot, transaction).map(|_| place)
+fn operation_indexes(requests: &Pipeline) -> impl Iterator<Item = usize> {
+    let mut executed = requests.transactions_in_batch();
+    requests.iter_batch().enumerate().filter_map(move |(index, (target, _))| {
+        let transaction = matches!(target, RouteTarget::Exec).then(|| executed.next()).flatten();
+        RequestKind::of(target, transaction).map(|_| index)
     })
 }
 
@@ -33,20 +33,23 @@ impl<B: Backend> Connection<B> {
             .borrow()
             .as_ref()
             .is_some_and(|it| !it.is_broadcast());
-        (tracks_reads || monitors::exist(&self.permit.server))
-            && self.scripts().next().is_some()
-            && !self.requests.changes_users() // a node that starts looks for these in its log
+        (tracks_reads || monitors::any_connected(&self.permit.server))
+            && self.script_indexes().next().is_some()
+            && !self.requests.changes_users() // a starting node scans its log for these
     }
 
-    fn scripts(&self) -> impl Iterator<Item = usize> {
-        self.requests.stored().filter(|it| it.row.stated.meets(SCRIPTING)).map(|it| it.place)
+    fn script_indexes(&self) -> impl Iterator<Item = usize> {
+        self.requests
+            .store_commands()
+            .filter(|it| it.row.stated.meets(SCRIPTING))
+            .map(|it| it.index)
     }
 
-    pub(super) fn ask_for_traces(&self, operations: &mut [Operation]) {
-        let scripts = Vec::from_iter(self.scripts());
-        for (place, operation) in places(&self.requests).zip(operations) {
+    pub(super) fn request_traces(&self, operations: &mut [Operation]) {
+        let scripts = Vec::from_iter(self.script_indexes());
+        for (index, operation) in operation_indexes(&self.requests).zip(operations) {
             if let Operation::Command(request) | Operation::Query(request) = operation
-                && scripts.binary_search(&place).is_ok()
+                && scripts.binary_search(&index).is_ok()
             {
                 *request = event_commands::traced(request).into();
             }
@@ -56,10 +59,10 @@ impl<B: Backend> Connection<B> {
     /// Removes the traces from the replies.
     pub(super) fn take_traces(&self, outcome: &mut Outcome) -> Traces {
         let Outcome::Done { replies, .. } = outcome else { return Traces::new() };
-        let traces = places(&self.requests).zip(replies).filter_map(|(place, reply)| {
+        let traces = operation_indexes(&self.requests).zip(replies).filter_map(|(index, reply)| {
             let (trace, rest) = Trace::split(reply)?;
             *reply = reply.slice_ref(rest);
-            Some((place, trace))
+            Some((index, trace))
         });
         traces.collect()
     }

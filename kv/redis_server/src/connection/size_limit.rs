@@ -23,13 +23,14 @@ enum Cause {
 }
 
 impl SizeLimit {
-    pub const OF_COMMAND: SizeLimit = SizeLimit::fixed(MAX_UNSTAGED, "for this command");
+    /// The limit for commands that must fit into one log entry.
+    pub const UNSTAGED: SizeLimit = SizeLimit::fixed(MAX_UNSTAGED, "for this command");
 
     const fn fixed(bytes: usize, cause: &'static str) -> SizeLimit {
         SizeLimit { bytes, cause: Cause::Fixed(cause) }
     }
 
-    fn within(self, memory: u64, node: &str) -> SizeLimit {
+    fn capped_by_memory(self, memory: u64, node: &str) -> SizeLimit {
         let bytes = largest_request(memory);
         if bytes < self.bytes {
             SizeLimit { bytes, cause: Cause::Memory(node.into()) }
@@ -42,7 +43,7 @@ impl SizeLimit {
     pub fn of_node(server: &RedisServer) -> SizeLimit {
         let configured = SizeLimit::fixed(server.settings.max_request, "client.max_request");
         match server.memory.host.get() {
-            Some(host) => configured.within(host.memory, "this node"),
+            Some(host) => configured.capped_by_memory(host.memory, "this node"),
             None => configured,
         }
     }
@@ -59,7 +60,7 @@ impl SizeLimit {
             let name = server.member(status, node).map_or_else(|| node.to_string(), |it| it.name);
             let name = format!("node {name}");
             match capacity.memory_of(node) {
-                Some(memory) => Ok(limit.within(memory, &name)),
+                Some(memory) => Ok(limit.capped_by_memory(memory, &name)),
                 None => Err(name),
             }
         })

@@ -3,26 +3,34 @@
 use store::arguments::Arguments;
 use store::scope::Scope;
 
-use crate::route_target::Slot;
+use crate::route_target::RouteTarget;
 
 /// The part of a request that the store executes, with its scope.
-pub struct Part<'a> {
+pub struct StoreRequest<'a> {
     request: Arguments<'a>,
     scope: Option<Scope>,
     pub is_command: bool,
 }
 
-impl Part<'_> {
-    pub fn of(slot: Slot, request: &[u8], scope: Option<Scope>) -> Option<Part<'_>> {
-        let (request, is_command) = match slot {
-            Slot::Store(command) => (Arguments::again(request), command.is_write()),
-            Slot::Watch => (Arguments::again(request), false),
-            Slot::Once(once) => (once.command(request)?, true),
-            Slot::Own(_) | Slot::Invalid | Slot::Denied { .. } | Slot::Said(_) | Slot::Exec => {
+impl StoreRequest<'_> {
+    pub fn of(
+        target: RouteTarget,
+        request: &[u8],
+        scope: Option<Scope>,
+    ) -> Option<StoreRequest<'_>> {
+        let (request, is_command) = match target {
+            RouteTarget::Store(command) => (Arguments::again(request), command.is_write()),
+            RouteTarget::Watch => (Arguments::again(request), false),
+            RouteTarget::Session(session_request) => (session_request.command(request)?, true),
+            RouteTarget::Server(_)
+            | RouteTarget::Invalid
+            | RouteTarget::Denied { .. }
+            | RouteTarget::FixedReply(_)
+            | RouteTarget::Exec => {
                 return None;
             }
         };
-        Some(Part { request, scope, is_command })
+        Some(StoreRequest { request, scope, is_command })
     }
 
     pub fn size(&self) -> usize {

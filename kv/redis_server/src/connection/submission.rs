@@ -28,7 +28,7 @@ pub enum SpecialBatch {
     /// The client tracks the keys that it reads, or the calls of its scripts are traced.
     Observed { batch: Batch, is_traced: bool },
     /// The batch only reads, and blocked clients may be about to change its keys.
-    BehindWaiters(Batch),
+    AfterBlockedClients(Batch),
 }
 
 impl<B: Backend> Connection<B> {
@@ -37,7 +37,7 @@ impl<B: Backend> Connection<B> {
     #[inline]
     pub(super) fn plan_submission(&mut self) -> Submission {
         let (server, is_traced) = (&self.permit.server, self.needs_traces());
-        if !is_traced && monitors::exist(server) {
+        if !is_traced && monitors::any_connected(server) {
             monitors::show(
                 server,
                 &self.client_session.client,
@@ -45,7 +45,7 @@ impl<B: Backend> Connection<B> {
                 &monitors::Traces::new(),
             );
         }
-        self.plan_again(is_traced)
+        self.plan_without_monitors(is_traced)
     }
 
     /// Returns what the node may do with the batch.
@@ -55,9 +55,10 @@ impl<B: Backend> Connection<B> {
     /// the rest twice.
     #[inline]
     pub(super) fn batching(&self) -> Batching {
-        if !self.output.expects_large_replies() && self.requests.is_one_plain_command() {
+        if !self.output.expects_large_replies() && self.requests.is_mergeable() {
             Batching::MayMerge
-        } else if self.requests.are_several_reads() && !monitors::exist(&self.permit.server) {
+        } else if self.requests.are_several_reads() && !monitors::any_connected(&self.permit.server)
+        {
             Batching::MayDivide
         } else {
             Batching::Fixed
@@ -66,16 +67,16 @@ impl<B: Backend> Connection<B> {
 
     /// Like [`plan_submission`](Self::plan_submission), but does not show the requests to monitors.
     #[inline]
-    pub(super) fn plan_again(&mut self, is_traced: bool) -> Submission {
+    pub(super) fn plan_without_monitors(&mut self, is_traced: bool) -> Submission {
         let stale = self.staleness();
-        if self.requests.for_the_hub().is_some() {
+        if self.requests.hub_request().is_some() {
             return Submission::Special(SpecialBatch::ForHub);
         }
         let Some(batch) = self.requests.batch(stale) else { return Submission::NotNeeded };
         if is_traced || self.is_tracking() {
             Submission::Special(SpecialBatch::Observed { batch, is_traced })
-        } else if self.reads_beside_waiters(&batch) {
-            Submission::Special(SpecialBatch::BehindWaiters(batch))
+        } else if self.is_read_with_blocked_clients(&batch) {
+            Submission::Special(SpecialBatch::AfterBlockedClients(batch))
         } else {
             Submission::Ordinary(batch)
         }
@@ -98,13 +99,13 @@ impl<B: Backend> Connection<B> {
         let server = Rc::clone(&self.permit.server);
         let writes = batch.operations.iter().any(Operation::is_command);
         if self.client_session.client.no_touch.get() {
-            server.memory.leave_untouched(&mut batch);
+            server.memory.apply_no_touch(&mut batch);
         }
         let mut audit = None;
         if writes && self.requests.admission.audit.has_candidate() {
             (audit, batching) = (Audit::of(&self.requests, &mut batch), Batching::Fixed);
         }
-        let _counted = CounterGuard::new(&server.waiting, 1);
+        let _counted = CounterGuard::new(&server.batches_in_flight, 1);
         let mut refusal = None;
         if let Some(mut check) = self.outage.fail_fast(&batch, &*backend, &server) {
             refusal = poll_fn(|cx| self.poll_while_reading_ahead(cx, check.as_mut())).await?;
@@ -126,12 +127,13 @@ impl<B: Backend> Connection<B> {
         if writes {
             // A client that has disconnected never sees the error, so drop its later writes, which
             // would otherwise overtake the refused ones.
-            self.client_session.ends |= outcome == Outcome::Busy && self.input.is_closed();
-            (self.client_session.written, self.client_session.expects_master) = (None, true);
+            self.client_session.should_close |= outcome == Outcome::Busy && self.input.is_closed();
+            (self.client_session.last_write_index, self.client_session.expects_master) =
+                (None, true);
         }
         match outcome {
             Outcome::Done { position: Some(position), .. } if writes => {
-                self.client_session.written = Some(position.index);
+                self.client_session.last_write_index = Some(position.index);
             }
             Outcome::Done { .. } => {}
             _ if writes => server.statistics.borrow_mut().failed_proposals += 1,
@@ -143,11 +145,13 @@ impl<B: Backend> Connection<B> {
 
     pub(super) async fn submit_special(&mut self, special: SpecialBatch) -> io::Result<Outcome> {
         match special {
-            SpecialBatch::ForHub => Box::pin(self.ask_hub()).await,
+            SpecialBatch::ForHub => Box::pin(self.submit_to_hub()).await,
             SpecialBatch::Observed { batch, is_traced } => {
                 Box::pin(self.submit_observed(batch, is_traced)).await
             }
-            SpecialBatch::BehindWaiters(batch) => Box::pin(self.read_behind_waiters(batch)).await,
+            SpecialBatch::AfterBlockedClients(batch) => {
+                Box::pin(self.read_after_blocked_clients(batch)).await
+            }
         }
     }
 }

@@ -44,7 +44,7 @@ impl Timing {
     /// Restarts the timeout after a delay that the client did not ask for. The delay still counts
     /// as latency.
     pub fn restart_after_delay(&mut self, client: &Client, now: Time) {
-        self.earlier_latency.0 += (now - self.start_of_timeout(client.active.get())).0;
+        self.earlier_latency.0 += (now - self.start_of_timeout(client.last_request_at.get())).0;
         self.restart(now);
     }
 
@@ -53,7 +53,7 @@ impl Timing {
     fn end_batch(&mut self, client: &Client, now: Time) -> Micros {
         self.answered = now;
         let Micros(earlier) = std::mem::take(&mut self.earlier_latency);
-        Micros((now - self.start_of_timeout(client.active.get())).0 + earlier)
+        Micros((now - self.start_of_timeout(client.last_request_at.get())).0 + earlier)
     }
 }
 

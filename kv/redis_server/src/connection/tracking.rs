@@ -13,43 +13,52 @@ use store::{blocking_queries, event_commands, rows};
 
 use super::Connection;
 use super::monitors::{self, Traces};
-use super::request_kinds::Kind;
-use super::requests::{MAX_REQUESTS, Pipeline};
+use super::pipeline::{MAX_REQUESTS, Pipeline};
+use super::request_kinds::RequestKind;
 use super::transactions::QUEUED;
 use crate::backend::Backend;
-use crate::route_target::Slot;
-use crate::server::tracking::{Choice, Tracking};
+use crate::route_target::RouteTarget;
+use crate::server::tracking::{Tracking, TrackingMode};
 
 /// The keys and scripts of a batch that must be tracked.
-struct Reads<'a> {
-    choice: Choice,
+struct TrackedReads<'a> {
+    mode: TrackingMode,
     /// Whether `CLIENT CACHING` overrides the default for the next command.
-    is_excepted: bool,
+    is_overridden: bool,
     keys: Vec<&'a [u8]>,
     /// Whether traces will tell what scripts read. If not, the keys that they declare count.
     is_traced: bool,
     /// The indexes of the script requests whose traced reads are tracked.
     scripts: BTreeSet<usize>,
     /// Number of operations before the first that reads a tracked key.
-    before: usize,
+    first_tracked_operation: usize,
 }
 
-impl<'a> Reads<'a> {
-    fn of(requests: &'a Pipeline, tracking: &Tracking, is_traced: bool) -> Reads<'a> {
-        let &Tracking { choice, is_excepted, .. } = tracking;
+impl<'a> TrackedReads<'a> {
+    fn of(requests: &'a Pipeline, tracking: &Tracking, is_traced: bool) -> TrackedReads<'a> {
+        let &Tracking { mode, is_overridden, .. } = tracking;
         let (keys, scripts) = Default::default();
-        let mut reads = Reads { choice, is_excepted, keys, is_traced, scripts, before: 0 };
-        let mut executed = requests.executed();
-        for (place, (slot, request)) in requests.slots().enumerate() {
-            let transaction = matches!(slot, Slot::Exec).then(|| executed.next()).flatten();
+        let mut reads = TrackedReads {
+            mode,
+            is_overridden,
+            keys,
+            is_traced,
+            scripts,
+            first_tracked_operation: 0,
+        };
+        let mut executed = requests.transactions_in_batch();
+        for (index, (target, request)) in requests.iter_batch().enumerate() {
+            let transaction =
+                matches!(target, RouteTarget::Exec).then(|| executed.next()).flatten();
             let queued = transaction.into_iter().flat_map(|transaction| transaction.queued());
             queued
-                .chain([(slot, request)])
-                .for_each(|(slot, request)| reads.add(place, slot, request));
-            reads.before += usize::from(reads.is_empty() && Kind::of(slot, transaction).is_some());
+                .chain([(target, request)])
+                .for_each(|(target, request)| reads.add(index, target, request));
+            reads.first_tracked_operation +=
+                usize::from(reads.is_empty() && RequestKind::of(target, transaction).is_some());
             // A `CLIENT CACHING` applies to a whole transaction.
-            reads.is_excepted &= matches!(slot, Slot::Said(QUEUED))
-                || slot.name().is_some_and(|name| name == "multi" || name.starts_with("client|"));
+            reads.is_overridden &= matches!(target, RouteTarget::FixedReply(QUEUED))
+                || target.name().is_some_and(|name| name == "multi" || name.starts_with("client|"));
         }
         reads
     }
@@ -58,17 +67,18 @@ impl<'a> Reads<'a> {
         self.keys.is_empty() && self.scripts.is_empty()
     }
 
-    fn add(&mut self, place: usize, slot: Slot, request: &'a [u8]) {
+    fn add(&mut self, index: usize, target: RouteTarget, request: &'a [u8]) {
         let request = Arguments::again(request);
-        match slot {
-            Slot::Own(command) if command.name == "client|caching" => {
-                self.is_excepted |= self.choice.takes(command.arguments(request).shift());
+        match target {
+            RouteTarget::Server(command) if command.name == "client|caching" => {
+                self.is_overridden |=
+                    self.mode.accepts_caching_argument(command.arguments(request).shift());
             }
-            _ if self.is_excepted != (self.choice == Choice::OptIn) => {}
-            Slot::Store(row) if self.is_traced && row.stated.meets(SCRIPTING) => {
-                self.scripts.insert(place);
+            _ if self.is_overridden != (self.mode == TrackingMode::OptIn) => {}
+            RouteTarget::Store(row) if self.is_traced && row.stated.meets(SCRIPTING) => {
+                self.scripts.insert(index);
             }
-            Slot::Store(_) => self.keys.extend(keys_read(request)),
+            RouteTarget::Store(_) => self.keys.extend(keys_read(request)),
             _ => {}
         }
     }
@@ -93,18 +103,18 @@ impl<B: Backend> Connection<B> {
         mut batch: Batch,
         is_traced: bool,
     ) -> io::Result<Outcome> {
-        let question = self.prepare_tracked(&mut batch.operations, is_traced);
+        let revision_query_index = self.prepare_tracked_batch(&mut batch.operations, is_traced);
         if is_traced {
-            self.ask_for_traces(&mut batch.operations);
+            self.request_traces(&mut batch.operations);
         }
-        if let Some(at) = question {
+        if let Some(at) = revision_query_index {
             batch.operations.insert(at, Operation::Query(blocking_queries::question(&[]).into()));
         }
-        let mut outcome = match self.reads_beside_waiters(&batch) {
-            true => self.read_behind_waiters(batch).await?,
+        let mut outcome = match self.is_read_with_blocked_clients(&batch) {
+            true => self.read_after_blocked_clients(batch).await?,
             false => self.submit(batch).await?,
         };
-        if let (Some(at), Outcome::Done { replies, .. }) = (question, &mut outcome)
+        if let (Some(at), Outcome::Done { replies, .. }) = (revision_query_index, &mut outcome)
             && at < replies.len()
             && let Some((revision, _)) = blocking_queries::sights(&replies.remove(at))
             && let Some(tracking) = &mut *self.client_session.client.tracking.borrow_mut()
@@ -128,56 +138,63 @@ impl<B: Backend> Connection<B> {
         let (server, client) = (&self.permit.server, &self.client_session.client);
         let tracking = client.tracking.borrow();
         let tracking = tracking.as_deref().filter(|it| !it.is_broadcast());
-        let (Some(listeners), Some(tracking)) = (&server.listeners, tracking) else { return };
-        let Reads { scripts, .. } = Reads::of(&self.requests, tracking, true);
-        for trace in scripts.iter().filter_map(|place| traces.get(place)) {
+        let (Some(shared_hub), Some(tracking)) = (&server.shared_hub, tracking) else { return };
+        let TrackedReads { scripts, .. } = TrackedReads::of(&self.requests, tracking, true);
+        for trace in scripts.iter().filter_map(|index| traces.get(index)) {
             let keys = Vec::from_iter(trace.calls().flat_map(|(_, call)| keys_read(call)));
             let keys = (!trace.is_partial).then_some(&keys[..]);
-            listeners.tell(|hub| hub.extend_batch(client.id, keys, (server.settings.clock)()));
+            shared_hub.with_hub(|hub| hub.extend_batch(client.id, keys, (server.settings.clock)()));
         }
     }
 
     /// Registers the batch's keys with the hub, and marks the client's writes if it has set
     /// `NOLOOP`. Returns the index at which to insert a query for the store's revision, so that a
     /// follower sends no invalidations for changes that the reads have already seen.
-    fn prepare_tracked(&self, operations: &mut [Operation], is_traced: bool) -> Option<usize> {
+    fn prepare_tracked_batch(
+        &self,
+        operations: &mut [Operation],
+        is_traced: bool,
+    ) -> Option<usize> {
         let (server, client) = (&self.permit.server, &self.client_session.client);
-        let (listeners, tracking) = (server.listeners.as_ref()?, client.tracking.borrow());
+        let (shared_hub, tracking) = (server.shared_hub.as_ref()?, client.tracking.borrow());
         let tracking = tracking.as_deref()?;
         if tracking.interest.ignores_own
             && operations.iter().any(Operation::is_command)
             && !self.requests.changes_users()
         // A starting node scans its log for user changes, so they must not be wrapped.
         {
-            let mark = listeners.hub.borrow().mark_of(client.id);
+            let mark = shared_hub.hub.borrow().write_mark_of(client.id);
             for operation in operations.iter_mut() {
                 if let Operation::Command(command) = operation {
                     *command = event_commands::signed(mark, command).into();
                 }
             }
         }
-        let reads = Reads::of(&self.requests, tracking, is_traced);
+        let reads = TrackedReads::of(&self.requests, tracking, is_traced);
         let keys = if tracking.is_broadcast() { &[] } else { &reads.keys[..] };
-        listeners.tell(|hub| hub.begin_batch(client.id, keys, (server.settings.clock)()));
-        let fits = reads.before < operations.len() && operations.len() < MAX_REQUESTS;
-        (fits && !reads.is_empty() && !tracking.is_broadcast()).then_some(reads.before)
+        shared_hub.with_hub(|hub| hub.begin_batch(client.id, keys, (server.settings.clock)()));
+        let fits =
+            reads.first_tracked_operation < operations.len() && operations.len() < MAX_REQUESTS;
+        (fits && !reads.is_empty() && !tracking.is_broadcast())
+            .then_some(reads.first_tracked_operation)
     }
 
     /// Lets a `CLIENT CACHING` apply to the next batch, if no command has followed it in this one.
     pub(super) fn carry_over_client_caching(&self) {
         if let Some(tracking) = &mut *self.client_session.client.tracking.borrow_mut() {
-            tracking.is_excepted = Reads::of(&self.requests, tracking, true).is_excepted;
+            tracking.is_overridden = TrackedReads::of(&self.requests, tracking, true).is_overridden;
         }
     }
 
     /// Releases the invalidations that have waited for the batch's replies.
     pub(super) fn release_invalidations(&self) {
         let (server, client) = (&self.permit.server, &self.client_session.client);
-        if let (Some(tracking), Some(listeners)) =
-            (&mut *client.tracking.borrow_mut(), &server.listeners)
+        if let (Some(tracking), Some(shared_hub)) =
+            (&mut *client.tracking.borrow_mut(), &server.shared_hub)
         {
             let revision = std::mem::take(&mut tracking.read_at);
-            listeners.tell(|hub| hub.end_batch(client.id, revision, (server.settings.clock)()));
+            shared_hub
+                .with_hub(|hub| hub.end_batch(client.id, revision, (server.settings.clock)()));
         }
     }
 }

@@ -14,21 +14,22 @@ use store::{reply, transactions};
 
 use crate::connection_state::{ConnectionState, NodeAccess};
 use crate::execute;
-use crate::replies::{self, Asked, Replies};
-use crate::route_target::Slot;
+use crate::replies::{self, OperationInfo, Replies};
+use crate::route_target::RouteTarget;
 
 /// Bytes counted for each queued request and each watched key, in addition to its own size.
-const OVERHEAD: usize = 32;
+const ENTRY_OVERHEAD_BYTES: usize = 32;
 
 /// Additional memory used by each watched key, in bytes.
-const OF_WATCHED: usize = 128;
+const WATCHED_KEY_OVERHEAD_BYTES: usize = 128;
 
 pub const QUEUED: &[u8] = b"+QUEUED\r\n";
-const EXEC_ALONE: &[u8] = b"-ERR EXEC without MULTI\r\n";
+const EXEC_WITHOUT_MULTI: &[u8] = b"-ERR EXEC without MULTI\r\n";
 const ABORTED: &[u8] = b"-EXECABORT Transaction discarded because of previous errors.\r\n";
 /// A placeholder, which admission replaces with an error that names the limit.
-pub const TOO_LONG: &[u8] = b"-ERR transaction is too long\r\n";
-const TOO_MANY: &[u8] = b"-ERR watched keys exceed the limit of a request (client.max_request)\r\n";
+pub const TRANSACTION_TOO_LONG: &[u8] = b"-ERR transaction is too long\r\n";
+const TOO_MANY_WATCHED_KEYS: &[u8] =
+    b"-ERR watched keys exceed the limit of a request (client.max_request)\r\n";
 pub const NO_DATABASE: &[u8] = b"-ERR DB index is out of range\r\n";
 
 /// Takes the place of the store's reply for a transaction that does not involve the store.
@@ -48,7 +49,7 @@ pub struct Transactions {
     pub scope: Scope,
     /// Whether the last `SELECT` was refused. Then further requests are meant for a database that
     /// does not exist.
-    pub elsewhere: bool,
+    pub has_invalid_database: bool,
     /// Transactions whose `EXEC` is not answered yet, oldest first.
     closed: VecDeque<Transaction>,
 }
@@ -59,7 +60,7 @@ pub struct Transaction {
     /// The requests, as encoded in the log, one after the other.
     bytes: Vec<u8>,
     /// For each request: its end offset in `bytes`, its route target, and its scope.
-    queued: Vec<(usize, Slot, Scope)>,
+    queued: Vec<(usize, RouteTarget, Scope)>,
     /// The connection's scope before the requests.
     pub before: Scope,
     /// The connection's scope after the requests.
@@ -69,7 +70,7 @@ pub struct Transaction {
     /// Whether later requests depend on one of these, so that the batch must end with the `EXEC`.
     pub ends_batch: bool,
     /// Whether the last `SELECT` among the requests will be refused.
-    elsewhere: bool,
+    has_invalid_database: bool,
     watched: Watched,
 }
 
@@ -79,7 +80,7 @@ struct Watched {
     versions: BTreeMap<(u8, Bytes), Bytes>,
     bytes: usize,
     /// Whether the version of a key is unknown. Then the key may have changed.
-    lost: bool,
+    is_invalidated: bool,
 }
 
 impl Transactions {
@@ -92,23 +93,24 @@ impl Transactions {
             scope: Scope::default(),
             open: None,
             watched: Watched::default(),
-            elsewhere: false,
+            has_invalid_database: false,
             closed: VecDeque::new(),
         }
     }
 
     /// Returns the scope that a single request must state. A level that the log has reached needs
     /// none.
-    pub fn scope_of(&self, slot: Slot) -> Option<Scope> {
-        slot.stated(self.scope)
+    pub fn scope_of(&self, target: RouteTarget) -> Option<Scope> {
+        target
+            .explicit_scope(self.scope)
             .filter(|scope| scope.level > self.level || self.scope != Scope::default())
     }
 
     /// Returns whether a command goes straight to the store: it is neither queued nor refused, and
     /// needs no explicit scope.
-    pub fn passes_on(&self, command: &Row) -> bool {
+    pub fn passes_through(&self, command: &Row) -> bool {
         !self.is_open()
-            && !self.elsewhere
+            && !self.has_invalid_database
             && self.scope == Scope::default()
             && command.level <= self.level
     }
@@ -122,7 +124,7 @@ impl Transactions {
     /// Those before it are small, or they would have filled the batch.
     pub fn held_bytes(&self) -> usize {
         self.watched.bytes
-            + self.watched_keys() * OF_WATCHED
+            + self.watched_keys() * WATCHED_KEY_OVERHEAD_BYTES
             + self.last().map_or(0, Transaction::size)
     }
 
@@ -143,56 +145,65 @@ impl Transactions {
     }
 
     /// Discards the queued requests and the watched keys.
-    pub fn forget(&mut self) {
+    pub fn discard(&mut self) {
         self.open = None;
         self.watched = Watched::default();
     }
 
     /// Makes the next `EXEC` fail, because a `WATCH` was refused.
-    pub fn lose_watched(&mut self) {
-        self.watched.lost = true;
+    pub fn invalidate_watches(&mut self) {
+        self.watched.is_invalidated = true;
     }
 
     /// Handles `SELECT`. If there is no such database, all further requests are refused: many
     /// clients ignore the error, and would go on with the data of others.
-    pub fn select(&mut self, request: &[u8], slot: Slot, database: Option<u8>) -> Slot {
+    pub fn select(
+        &mut self,
+        request: &[u8],
+        target: RouteTarget,
+        database: Option<u8>,
+    ) -> RouteTarget {
         let Some(open) = &mut self.open else {
-            (self.scope.database, self.elsewhere) = (database.unwrap_or(0), database.is_none());
-            return slot;
+            (self.scope.database, self.has_invalid_database) =
+                (database.unwrap_or(0), database.is_none());
+            return target;
         };
         open.after.database = database.unwrap_or(0);
-        open.ends_batch = true; // a watched key decides whether it counts
-        open.elsewhere = false; // the `SELECT` itself must be executed
-        let slot = self.queue(request, slot);
-        self.open.iter_mut().for_each(|open| open.elsewhere = database.is_none());
-        slot
+        open.ends_batch = true; // a changed watched key would cancel the `SELECT`
+        open.has_invalid_database = false; // the `SELECT` itself must be executed
+        let target = self.queue(request, target);
+        self.open.iter_mut().for_each(|open| open.has_invalid_database = database.is_none());
+        target
     }
 
     /// Handles `EXEC`: closes the transaction, so that it can be executed.
-    pub fn exec(&mut self) -> Slot {
-        let Some(mut open) = self.open.take() else { return Slot::Said(EXEC_ALONE) };
+    pub fn exec(&mut self) -> RouteTarget {
+        let Some(mut open) = self.open.take() else {
+            return RouteTarget::FixedReply(EXEC_WITHOUT_MULTI);
+        };
         let watched = std::mem::take(&mut self.watched);
         if open.aborted {
-            return Slot::Said(ABORTED);
+            return RouteTarget::FixedReply(ABORTED);
         }
         // This holds even if a watched key has changed, so that the `SELECT` has no effect: a
         // client that wanted a database that does not exist must not use another one.
-        self.elsewhere = open.elsewhere;
+        self.has_invalid_database = open.has_invalid_database;
         open.after.user = self.scope.user;
         self.scope = open.after;
         self.closed.push_back(Transaction { watched, ..open });
-        Slot::Exec
+        RouteTarget::Exec
     }
 
     /// Handles `WATCH`: has the store return the keys' versions, unless too many keys are watched.
-    pub fn watch(&mut self, keys: Arguments) -> Slot {
+    pub fn watch(&mut self, keys: Arguments) -> RouteTarget {
         let more = keys.filter(|key| !self.watched.contains(self.scope.database, key));
-        let bytes = self.watched.bytes + more.map(|key| key.len() + OVERHEAD).sum::<usize>();
+        let bytes =
+            self.watched.bytes + more.map(|key| key.len() + ENTRY_OVERHEAD_BYTES).sum::<usize>();
         if bytes > self.limit {
-            self.lose_watched();
-            return Slot::Said(TOO_MANY);
+            self.invalidate_watches();
+            return RouteTarget::FixedReply(TOO_MANY_WATCHED_KEYS);
         }
-        Slot::Watch
+        RouteTarget::Watch
     }
 
     /// Records the versions of the keys that `request` watches. `versions` is the store's reply, or
@@ -204,34 +215,35 @@ impl Transactions {
         for key in keys {
             match versions.next().and_then(replies::body) {
                 Some(version) => self.watched.add(self.scope.database, key, version),
-                None => self.watched.lost = true,
+                None => self.watched.is_invalidated = true,
             }
         }
     }
 
     /// Queues a request if a transaction is open, and returns the route target for its immediate
     /// reply. An invalid request aborts the transaction.
-    pub fn queue(&mut self, request: &[u8], slot: Slot) -> Slot {
-        let Some(open) = &mut self.open else { return slot };
-        if let Slot::Invalid = slot {
+    pub fn queue(&mut self, request: &[u8], target: RouteTarget) -> RouteTarget {
+        let Some(open) = &mut self.open else { return target };
+        if let RouteTarget::Invalid = target {
             open.abort();
-            return slot;
+            return target;
         }
         if open.aborted {
-            return Slot::Said(QUEUED);
+            return RouteTarget::FixedReply(QUEUED);
         }
-        let size = self.watched.bytes + open.size() + request.len() + OVERHEAD;
+        let size = self.watched.bytes + open.size() + request.len() + ENTRY_OVERHEAD_BYTES;
         if size > self.limit {
             open.abort();
-            return Slot::Said(TOO_LONG);
+            return RouteTarget::FixedReply(TRANSACTION_TOO_LONG);
         }
-        open.ends_batch |=
-            slot.changes_users() || matches!(slot, Slot::Own(command) if command.ends_batch());
-        let slot = if open.elsewhere { Slot::Said(NO_DATABASE) } else { slot };
+        open.ends_batch |= target.changes_users()
+            || matches!(target, RouteTarget::Server(command) if command.ends_batch());
+        let target =
+            if open.has_invalid_database { RouteTarget::FixedReply(NO_DATABASE) } else { target };
         (open.after.user, open.after.level) = (self.scope.user, self.scope.level);
         open.bytes.extend_from_slice(request);
-        open.queued.push((open.bytes.len(), slot, open.after));
-        Slot::Said(QUEUED)
+        open.queued.push((open.bytes.len(), target, open.after));
+        RouteTarget::FixedReply(QUEUED)
     }
 
     /// Returns the transactions whose `EXEC` is not answered yet, oldest first.
@@ -245,7 +257,7 @@ impl Transactions {
     }
 
     /// Removes the oldest transactions, after their `EXEC` was answered.
-    pub fn answered(&mut self, count: usize) {
+    pub fn remove_answered(&mut self, count: usize) {
         self.closed.drain(..count);
         self.closed.shrink_to(4);
     }
@@ -259,7 +271,7 @@ impl Watched {
     /// Adds a key. A key that is already watched keeps its first version.
     fn add(&mut self, database: u8, key: &[u8], version: &[u8]) {
         self.versions.entry((database, Bytes::copy_from_slice(key))).or_insert_with(|| {
-            self.bytes += key.len() + OVERHEAD;
+            self.bytes += key.len() + ENTRY_OVERHEAD_BYTES;
             Bytes::copy_from_slice(version)
         });
     }
@@ -273,16 +285,16 @@ impl Transaction {
 
     /// Returns the size of the transaction, in bytes.
     pub fn size(&self) -> usize {
-        self.watched.bytes + self.bytes.len() + self.queued.len() * OVERHEAD
+        self.watched.bytes + self.bytes.len() + self.queued.len() * ENTRY_OVERHEAD_BYTES
     }
 
     /// Iterates over the queued requests, each with its route target.
-    pub fn queued(&self) -> impl Iterator<Item = (Slot, &[u8])> {
+    pub fn queued(&self) -> impl Iterator<Item = (RouteTarget, &[u8])> {
         let mut begin = 0;
-        self.queued.iter().map(move |&(end, slot, _)| {
+        self.queued.iter().map(move |&(end, target, _)| {
             let request = &self.bytes[begin..end];
             begin = end;
-            (slot, request)
+            (target, request)
         })
     }
 
@@ -293,15 +305,19 @@ impl Transaction {
 
     /// Returns the requests that the store executes, each with the scope that it must state.
     fn commands(&self) -> impl Iterator<Item = (&'static Row, &[u8], Option<Scope>)> {
-        self.queued().zip(&self.queued).filter_map(|((slot, request), (.., scope))| match slot {
-            Slot::Store(command) => Some((command, request, slot.stated(*scope))),
-            _ => None,
-        })
+        self.queued().zip(&self.queued).filter_map(
+            |((target, request), (.., scope))| match target {
+                RouteTarget::Store(command) => {
+                    Some((command, request, target.explicit_scope(*scope)))
+                }
+                _ => None,
+            },
+        )
     }
 
     /// Returns whether the transaction enters the log.
     pub fn writes(&self) -> bool {
-        self.asks() && self.is_write()
+        self.involves_store() && self.is_write()
     }
 
     /// Returns whether the store can execute the transaction only as a command, not as a query.
@@ -314,13 +330,13 @@ impl Transaction {
     }
 
     /// Returns whether the transaction must be sent to the store.
-    pub fn asks(&self) -> bool {
-        !self.watched.lost && (self.watches() || self.commands().next().is_some())
+    pub fn involves_store(&self) -> bool {
+        !self.watched.is_invalidated && (self.watches() || self.commands().next().is_some())
     }
 
     /// Returns the operation for the node, or `None` if the server can answer the `EXEC` itself.
     pub fn operation(&self) -> Option<Operation> {
-        if !self.asks() {
+        if !self.involves_store() {
             return None;
         }
         let versions = self.watched.versions.iter();
@@ -332,7 +348,8 @@ impl Transaction {
         let commands: Vec<Cow<[u8]>> = commands.collect();
         let mut encoded = transactions::encode(watched, commands.iter().map(AsRef::as_ref));
         drop(commands);
-        let of_user = Slot::Exec.stated(Scope { user: self.after.user, ..Scope::default() });
+        let of_user =
+            RouteTarget::Exec.explicit_scope(Scope { user: self.after.user, ..Scope::default() });
         // State the highest level, so that a cluster too old for one command executes none.
         let scopes = self.commands().filter_map(|(.., scope)| scope);
         if let Some(scope) = scopes.max_by_key(|scope| scope.level).or(of_user) {
@@ -352,11 +369,11 @@ impl Transaction {
         node: &NodeAccess,
         out: &mut Vec<u8>,
     ) -> bool {
-        let asked = Asked { name: "exec", writes: self.is_write() };
-        let reply = if self.asks() {
-            let Some(reply) = replies.next(asked, out) else { return false };
+        let info = OperationInfo { name: "exec", writes: self.is_write() };
+        let reply = if self.involves_store() {
+            let Some(reply) = replies.next(info, out) else { return false };
             &reply[..]
-        } else if self.watched.lost {
+        } else if self.watched.is_invalidated {
             transactions::CHANGED
         } else {
             NO_REPLIES
@@ -367,7 +384,7 @@ impl Transaction {
             reply => {
                 match replies::parts(reply).filter(|parts| parts.len() == self.commands().count()) {
                     Some(parts) => self.put_replies(&parts, state, node, out),
-                    None => replies.misread(asked, out),
+                    None => replies.put_malformed_reply_error(info, out),
                 }
             }
         }
@@ -383,23 +400,29 @@ impl Transaction {
     ) {
         let mut parts = parts.iter();
         reply::array(out, self.queued.len());
-        for (slot, request) in self.queued() {
+        for (target, request) in self.queued() {
             let begin = out.len();
-            match slot {
-                Slot::Store(_) => {
+            match target {
+                RouteTarget::Store(_) => {
                     let part = parts.next().expect("as many as commands");
                     replies::put(part, state.protocol, out);
                 }
-                Slot::Said(reply) => out.extend_from_slice(reply),
-                Slot::Own(command) => match state.login.check(|| slot.attempts(request)) {
-                    Ok(()) => execute::run(command, state, node, request, out),
-                    Err(denial) => denial.put(out),
-                },
-                Slot::Invalid | Slot::Denied { .. } | Slot::Once(_) | Slot::Watch | Slot::Exec => {
+                RouteTarget::FixedReply(reply) => out.extend_from_slice(reply),
+                RouteTarget::Server(command) => {
+                    match state.login.check(|| target.required_claims(request)) {
+                        Ok(()) => execute::run(command, state, node, request, out),
+                        Err(denial) => denial.put(out),
+                    }
+                }
+                RouteTarget::Invalid
+                | RouteTarget::Denied { .. }
+                | RouteTarget::Session(_)
+                | RouteTarget::Watch
+                | RouteTarget::Exec => {
                     unreachable!("never queued")
                 }
             }
-            execute::count(node, slot, request, &out[begin..]);
+            execute::count(node, target, request, &out[begin..]);
         }
     }
 }

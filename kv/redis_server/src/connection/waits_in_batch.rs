@@ -13,12 +13,12 @@ impl<B: Backend> Connection<B> {
         let requests = &self.requests;
         // Send a lone blocking command to the hub, whose probe finds an empty key without writing
         // to the log.
-        let is_alone = requests.slots().nth(1).is_none();
+        let is_alone = requests.iter_batch().nth(1).is_none();
         let first = if is_alone { Some(0) } else { self.first_untried_command() };
         let guaranteed = self.guaranteed_copies();
         let waits_longer =
-            |request| pauses::wanted_by(request).is_some_and(|it| it.holders > guaranteed);
-        let first = first.into_iter().chain(requests.slots().position(waits_longer)).min();
+            |request| pauses::parse_wait_request(request).is_some_and(|it| it.holders > guaranteed);
+        let first = first.into_iter().chain(requests.iter_batch().position(waits_longer)).min();
         self.requests.limit_waits(first);
     }
 
@@ -28,15 +28,16 @@ impl<B: Backend> Connection<B> {
         // Monitors would be shown the requests after an empty attempt twice, and the
         // invalidations for a client that tracks keys would be held back for the whole wait.
         let may_try = self.backend.status().level >= Level::FOURTEENTH
-            && !monitors::exist(server)
+            && !monitors::any_connected(server)
             && !self.is_tracking()
             && !self.input.is_closed();
-        let hub = server.listeners.as_ref().filter(|_| may_try).map(|it| it.hub.borrow());
-        let mut commands = self.requests.stored().filter(|it| self.requests.may_wait_at(it.place));
+        let hub = server.shared_hub.as_ref().filter(|_| may_try).map(|it| it.hub.borrow());
+        let mut commands =
+            self.requests.store_commands().filter(|it| self.requests.may_wait_at(it.index));
         let untried = commands.find(|command| {
             let Some(hub) = &hub else { return true };
             command.row.is_write() && command.keys().any(|key| hub.is_awaited(&key))
         });
-        untried.map(|command| command.place)
+        untried.map(|command| command.index)
     }
 }

@@ -12,12 +12,12 @@ use crate::backend::Backend;
 use crate::server::RedisServer;
 
 /// Implements [`AdministeredNode`] for a node of the key-value store.
-pub struct StoreNode<'a, B> {
+pub struct AdminAdapter<'a, B> {
     pub server: &'a RedisServer,
     pub backend: &'a B,
 }
 
-impl<B: Backend> AdministeredNode for StoreNode<'_, B> {
+impl<B: Backend> AdministeredNode for AdminAdapter<'_, B> {
     fn view(&self) -> View {
         self.server.view(self.backend.status())
     }

@@ -20,19 +20,19 @@ use crate::replies;
 use crate::server::RedisServer;
 
 /// Maximum time that a node waits until it has applied what the leader had.
-const TIMEOUT: Micros = Micros(10_000_000);
+const CATCH_UP_TIMEOUT: Micros = Micros(10_000_000);
 /// Interval at which the applied index is checked while catching up.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Result of beginning a backup.
-pub type Begun = Result<HeldSnapshot, NoBackup>;
+pub type BeginResult = Result<HeldSnapshot, BeginError>;
 
 /// Reason why no backup was begun.
 #[derive(Clone, Debug)]
-pub enum NoBackup {
+pub enum BeginError {
     /// The index up to which the log must be applied could not be read. The query's outcome says
     /// why.
-    Unread(Outcome),
+    IndexUnknown(Outcome),
     /// This node did not catch up with the leader in time.
     Behind,
     /// There is no snapshot.
@@ -47,23 +47,23 @@ pub async fn begin<B: Backend>(
     mut arguments: Arguments<'_>,
     backend: &B,
     server: &RedisServer,
-) -> Begun {
+) -> BeginResult {
     let compares = match (arguments.next(), arguments.next()) {
         (None, _) => false,
         (Some(word), None) if word.eq_ignore_ascii_case(b"compare") => true,
-        _ => return Err(NoBackup::Refused("ERR syntax error".into())),
+        _ => return Err(BeginError::Refused("ERR syntax error".into())),
     };
     catch_up(backend, server).await?;
     let taken = if compares { backend.checked_backup().await } else { backend.backup().await };
-    taken.map_err(NoBackup::NoSnapshot)
+    taken.map_err(BeginError::NoSnapshot)
 }
 
 /// Takes a snapshot of what this node has applied, which may lack acknowledged writes.
-pub async fn begin_stale<B: Backend>(backend: &B) -> Begun {
+pub async fn begin_stale<B: Backend>(backend: &B) -> BeginResult {
     if let Some(refusal) = backend.refusal_of_stale_backup() {
-        return Err(NoBackup::Refused(refusal));
+        return Err(BeginError::Refused(refusal));
     }
-    backend.backup().await.map_err(NoBackup::NoSnapshot)
+    backend.backup().await.map_err(BeginError::NoSnapshot)
 }
 
 /// Returns the reply to `RAFT.BACKUP DIGESTS [index]`.
@@ -96,7 +96,7 @@ pub async fn read_log<B: Backend>(
     let asked = (server.settings.clock)();
     match catch_up(backend, server).await {
         // On a witness, `read_log` returns an error that explains why it has no log to give.
-        Ok(()) | Err(NoBackup::Unread(Outcome::Refused(NodeRefusal::Witness))) => {
+        Ok(()) | Err(BeginError::IndexUnknown(Outcome::Refused(NodeRefusal::Witness))) => {
             backend.read_log(index, asked).await
         }
         Err(_) => Reply::Error("TRYAGAIN this node has no leader, or is behind it".into()),
@@ -104,13 +104,13 @@ pub async fn read_log<B: Backend>(
 }
 
 /// Waits until this node has applied everything that was acknowledged before this call.
-pub async fn catch_up<B: Backend>(backend: &B, server: &RedisServer) -> Result<(), NoBackup> {
+pub async fn catch_up<B: Backend>(backend: &B, server: &RedisServer) -> Result<(), BeginError> {
     let clock = server.settings.clock;
     let begin = clock();
-    let index = acknowledged(backend, begin).await.map_err(NoBackup::Unread)?;
+    let index = last_acknowledged_index(backend, begin).await.map_err(BeginError::IndexUnknown)?;
     while backend.status().applied_index < index {
-        if clock() - begin > TIMEOUT {
-            return Err(NoBackup::Behind);
+        if clock() - begin > CATCH_UP_TIMEOUT {
+            return Err(BeginError::Behind);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -119,7 +119,10 @@ pub async fn catch_up<B: Backend>(backend: &B, server: &RedisServer) -> Result<(
 
 /// Returns the index of the last command that the leader had applied at some moment after `now`. It
 /// is derived from the version that the leader reports for a key that does not exist.
-pub async fn acknowledged<B: Backend>(backend: &B, now: Time) -> Result<LogIndex, Outcome> {
+pub async fn last_acknowledged_index<B: Backend>(
+    backend: &B,
+    now: Time,
+) -> Result<LogIndex, Outcome> {
     let absent = format!("\0no key of anybody {}", now.0);
     let scope = Scope { user: UserId::OPERATOR, ..Scope::default() };
     let query = scope.around(&ask_versions(&[absent.as_bytes()]));
@@ -133,7 +136,7 @@ pub async fn acknowledged<B: Backend>(backend: &B, now: Time) -> Result<LogIndex
     revision.map(Applied::index_of).ok_or(Outcome::Uncertain { position: None })
 }
 
-/// Reads the next part of a connection's backup, if it has one.
+/// Reads the next chunk of a connection's backup, if one is in progress.
 pub async fn read<B: Backend>(backend: &B, backup: Option<&Backup>) -> Option<Part> {
     let Backup { held, next } = backup?;
     Some((*next, backend.read_snapshot(held, *next).await))

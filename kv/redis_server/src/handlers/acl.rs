@@ -21,13 +21,16 @@ pub const HELP: &[&str] = &[
     "SAVE: does nothing, since users are on disk already.",
 ];
 
-pub fn put_all<W: AsRef<[u8]>>(words: impl IntoIterator<Item = W>, out: &mut Vec<u8>) {
+/// Appends an array of bulk strings.
+pub fn put_bulk_array<W: AsRef<[u8]>>(words: impl IntoIterator<Item = W>, out: &mut Vec<u8>) {
     let words: Vec<W> = words.into_iter().collect();
     reply::array(out, words.len());
     words.iter().for_each(|word| reply::bulk(out, word.as_ref()));
 }
 
-pub fn quoting(before: &str, word: &[u8], after: &str) -> Vec<u8> {
+/// Returns an error text with the beginning of a client's `word` in quotes between `before` and
+/// `after`.
+pub fn error_with_quoted(before: &str, word: &[u8], after: &str) -> Vec<u8> {
     [before.as_bytes(), b" '", reply::quotable(word, 128), b"'", after.as_bytes()].concat()
 }
 
@@ -45,20 +48,23 @@ pub fn whoami(state: &mut ConnectionState, call: Call) {
 }
 
 pub fn users(state: &mut ConnectionState, call: Call) {
-    put_all(state.login.guard.mirror.users().sorted().iter().map(|user| &user.name), call.out);
+    put_bulk_array(
+        state.login.access_control.mirror.users().sorted().iter().map(|user| &user.name),
+        call.out,
+    );
 }
 
 pub fn list(state: &mut ConnectionState, call: Call) {
-    let users = state.login.guard.mirror.users();
+    let users = state.login.access_control.mirror.users();
     let lines = users.sorted().into_iter();
-    put_all(
+    put_bulk_array(
         lines.map(|user| [&b"user"[..], &user.name, &user.rules().join(&b' ')].join(&b' ')),
         call.out,
     );
 }
 
 pub fn getuser(state: &mut ConnectionState, mut call: Call) {
-    let (users, out) = (state.login.guard.mirror.users(), call.out);
+    let (users, out) = (state.login.access_control.mirror.users(), call.out);
     let Some((_, user)) = users.named(call.arguments.shift()) else {
         return state.protocol.put_null(out);
     };
@@ -67,7 +73,7 @@ pub fn getuser(state: &mut ConnectionState, mut call: Call) {
     replies::put(format!("~{}\r\n", user.flags().len()).as_bytes(), state.protocol, out);
     user.flags().iter().for_each(|flag| reply::bulk(out, flag));
     reply::bulk(out, b"passwords");
-    put_all(&user.passwords, out);
+    put_bulk_array(&user.passwords, out);
     let mut all = user.permissions();
     all.next().inspect(|own| put_permissions(own, out));
     reply::bulk(out, b"selectors");
@@ -106,17 +112,17 @@ pub fn genpass(_: &mut ConnectionState, mut call: Call) {
 }
 
 pub fn log(state: &mut ConnectionState, mut call: Call) {
-    let mut denials = state.login.guard.denials.borrow_mut();
+    let mut acl_log = state.login.access_control.acl_log.borrow_mut();
     let word = call.arguments.next().unwrap_or(b"10");
     match reply::parse_decimal(word) {
         _ if call.arguments.len() > 0 => too_many_arguments("LOG", call.out),
         Some(count) => {
             let (count, settings) = (count.try_into().unwrap_or(0), &call.node.server.settings);
-            let newest = denials.newest(count, (settings.clock)(), (settings.wall)());
+            let newest = acl_log.newest(count, (settings.clock)(), (settings.wall)());
             replies::put(&newest, state.protocol, call.out);
         }
         None if word.eq_ignore_ascii_case(b"reset") => {
-            denials.clear();
+            acl_log.clear();
             reply::ok(call.out);
         }
         None => reply::error(call.out, NOT_AN_INTEGER),

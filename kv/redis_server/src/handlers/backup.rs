@@ -5,8 +5,8 @@ use store::reply;
 
 use super::raft_commands::view;
 use crate::connection_state::{Call, ConnectionState};
-use crate::fetch::backup::NoBackup;
-use crate::replies::{Asked, Replies};
+use crate::fetch::backup::BeginError;
+use crate::replies::{OperationInfo, Replies};
 
 /// Executes `RAFT.BACKUP BEGIN` or `STALE`: replies as `RAFT.SNAPSHOT` does.
 pub fn on_begin(state: &mut ConnectionState, call: Call) {
@@ -18,22 +18,22 @@ pub fn on_begin(state: &mut ConnectionState, call: Call) {
             state.backup = Some(Backup { held: held.clone(), next: 0 });
             view(&call).snapshot(Ok(held.snapshot)).encode(call.out);
         }
-        Err(NoBackup::NoSnapshot(why)) => view(&call).snapshot(Err(why.clone())).encode(call.out),
-        Err(NoBackup::Refused(error)) => reply::error(call.out, error),
-        Err(NoBackup::Behind) => {
+        Err(BeginError::NoSnapshot(why)) => view(&call).snapshot(Err(why.clone())).encode(call.out),
+        Err(BeginError::Refused(error)) => reply::error(call.out, error),
+        Err(BeginError::Behind) => {
             reply::error(
                 call.out,
                 "TRYAGAIN no backup: this node is behind the leader; ask another",
             );
         }
-        Err(NoBackup::Unread(outcome)) => {
-            let asked = Asked { name: "raft.backup", writes: false };
-            Replies::of(Some(outcome), call.node.server).next(asked, call.out);
+        Err(BeginError::IndexUnknown(outcome)) => {
+            let info = OperationInfo { name: "raft.backup", writes: false };
+            Replies::of(Some(outcome), call.node.server).next(info, call.out);
         }
     }
 }
 
 /// Executes `RAFT.BACKUP READ`.
 pub fn on_read(state: &mut ConnectionState, call: Call) {
-    backup::advance(&mut state.backup, call.node.fetched.part.clone()).encode(call.out);
+    backup::advance(&mut state.backup, call.node.fetched.backup_chunk.clone()).encode(call.out);
 }

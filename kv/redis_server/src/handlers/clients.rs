@@ -8,9 +8,9 @@ use states::{Micros, Time};
 use store::arguments::Arguments;
 use store::reply::{self, SYNTAX_ERROR, parse_decimal};
 
-use crate::connection_state::{Call, ConnectionState, Replying, quoted};
+use crate::connection_state::{Call, ConnectionState, ReplyMode, quoted};
 use crate::server::RedisServer;
-use crate::server::client_list::{Client, HeldUp, Pause};
+use crate::server::client_list::{Client, Pause, Suspension};
 
 pub const HELP: &[&str] = &[
     "CLIENT <subcommand> [<argument> ...]",
@@ -33,11 +33,11 @@ pub const HELP: &[&str] = &[
     "SETINFO LIB-NAME | LIB-VER <value>: its library, for LIST.",
 ];
 
-pub fn set_replying(state: &mut ConnectionState, mut call: Call) {
-    state.replying = match &call.arguments.shift().to_ascii_lowercase()[..] {
-        b"on" => Replying::On,
-        b"skip" if state.replying != Replying::Off => Replying::SkipThisAndNext,
-        b"off" | b"skip" => Replying::Off,
+pub fn set_reply_mode(state: &mut ConnectionState, mut call: Call) {
+    state.reply_mode = match &call.arguments.shift().to_ascii_lowercase()[..] {
+        b"on" => ReplyMode::On,
+        b"skip" if state.reply_mode != ReplyMode::Off => ReplyMode::SkipThisAndNext,
+        b"off" | b"skip" => ReplyMode::Off,
         _ => return reply::error(call.out, SYNTAX_ERROR),
     };
     reply::ok(call.out);
@@ -50,14 +50,14 @@ pub fn accept_capabilities(_: &mut ConnectionState, call: Call) {
 }
 
 pub fn no_evict(state: &mut ConnectionState, call: Call) {
-    switch(&state.client.no_evict, call);
+    set_on_off(&state.client.no_evict, call);
 }
 
 pub fn no_touch(state: &mut ConnectionState, call: Call) {
-    switch(&state.client.no_touch, call);
+    set_on_off(&state.client.no_touch, call);
 }
 
-fn switch(setting: &Cell<bool>, mut call: Call) {
+fn set_on_off(setting: &Cell<bool>, mut call: Call) {
     match &call.arguments.shift().to_ascii_lowercase()[..] {
         word @ (b"on" | b"off") => setting.set(word == b"on"),
         _ => return reply::error(call.out, SYNTAX_ERROR),
@@ -66,23 +66,23 @@ fn switch(setting: &Cell<bool>, mut call: Call) {
 }
 
 /// Parses a timeout in milliseconds.
-pub fn timeout(word: &[u8]) -> Result<Micros, &'static str> {
+pub fn parse_timeout(word: &[u8]) -> Result<Micros, &'static str> {
     /// Redis refuses a timeout that overflows when added to the current Unix time.
-    const HIGHEST: i64 = i64::MAX - (1 << 41);
+    const MAX_ACCEPTED_MILLIS: i64 = i64::MAX - (1 << 41);
     /// Longer timeouts are clamped to this, which is practically infinite but cannot overflow a
     /// clock.
-    const LONGEST: u64 = 1 << 42;
+    const MAX_EFFECTIVE_MILLIS: u64 = 1 << 42;
     match parse_decimal(word).ok_or("ERR timeout is not an integer or out of range")? {
         ..0 => Err("ERR timeout is negative"),
-        HIGHEST.. => Err("ERR timeout is out of range"),
-        milliseconds => Ok(Micros(1_000 * milliseconds.unsigned_abs().min(LONGEST))),
+        MAX_ACCEPTED_MILLIS.. => Err("ERR timeout is out of range"),
+        milliseconds => Ok(Micros(1_000 * milliseconds.unsigned_abs().min(MAX_EFFECTIVE_MILLIS))),
     }
 }
 
 /// Executes `CLIENT PAUSE`. As in Redis, a pause in progress is never shortened or relaxed.
 pub fn pause(_: &mut ConnectionState, mut call: Call) {
-    let (server, span) = (call.node.server, timeout(call.arguments.shift()));
-    let spares_reads = match call.arguments.next().map(<[u8]>::to_ascii_lowercase).as_deref() {
+    let (server, span) = (call.node.server, parse_timeout(call.arguments.shift()));
+    let writes_only = match call.arguments.next().map(<[u8]>::to_ascii_lowercase).as_deref() {
         _ if call.arguments.len() > 0 => {
             let text =
                 "ERR unknown subcommand or wrong number of arguments for 'pause'. Try CLIENT HELP.";
@@ -94,12 +94,12 @@ pub fn pause(_: &mut ConnectionState, mut call: Call) {
     };
     let now = (server.settings.clock)();
     let mut new = match span {
-        Ok(span) => Pause { until: now + span, spares_reads },
+        Ok(span) => Pause { until: now + span, writes_only },
         Err(text) => return reply::error(call.out, text),
     };
     if let Some(old) = server.pause.get().filter(|old| now < old.until) {
         new.until = new.until.max(old.until);
-        new.spares_reads &= old.spares_reads;
+        new.writes_only &= old.writes_only;
     }
     server.pause.set(Some(new));
     reply::ok(call.out);
@@ -107,7 +107,7 @@ pub fn pause(_: &mut ConnectionState, mut call: Call) {
 
 pub fn unpause(_: &mut ConnectionState, call: Call) {
     call.node.server.pause.set(None);
-    call.node.server.release.notify_waiters();
+    call.node.server.resume_suspended.notify_waiters();
     reply::ok(call.out);
 }
 
@@ -116,7 +116,7 @@ pub fn info(state: &mut ConnectionState, call: Call) {
 }
 
 pub fn list(state: &mut ConnectionState, call: Call) {
-    match listed(call.node.server, call.arguments) {
+    match select_clients(call.node.server, call.arguments) {
         Ok(clients) => {
             let now = (call.node.server.settings.clock)();
             let lines: String = clients.iter().map(|client| client.line(now)).collect();
@@ -126,17 +126,20 @@ pub fn list(state: &mut ConnectionState, call: Call) {
     }
 }
 
-fn listed(server: &RedisServer, mut arguments: Arguments) -> Result<Vec<Rc<Client>>, String> {
+fn select_clients(
+    server: &RedisServer,
+    mut arguments: Arguments,
+) -> Result<Vec<Rc<Client>>, String> {
     match (arguments.next().map(<[u8]>::to_ascii_lowercase).as_deref(), arguments.len()) {
-        (None, _) => Ok(server.roster.all()),
+        (None, _) => Ok(server.clients.all()),
         (Some(b"type"), 1) => {
-            let is_of_type = of_type(arguments.shift())?;
-            Ok(server.roster.all().into_iter().filter(|client| is_of_type(client)).collect())
+            let is_of_type = parse_client_type(arguments.shift())?;
+            Ok(server.clients.all().into_iter().filter(|client| is_of_type(client)).collect())
         }
         (Some(b"id"), 1..) => {
             let ids: Option<BTreeSet<i64>> = arguments.map(parse_decimal).collect();
             let ids = ids.ok_or("ERR Invalid client ID")?;
-            Ok(ids.into_iter().filter_map(|id| server.roster.get(id as u64)).collect())
+            Ok(ids.into_iter().filter_map(|id| server.clients.get(id as u64)).collect())
         }
         _ => Err(SYNTAX_ERROR.into()),
     }
@@ -144,7 +147,7 @@ fn listed(server: &RedisServer, mut arguments: Arguments) -> Result<Vec<Rc<Clien
 
 /// Parses a client type into a predicate. No client has the type `master`, since other nodes do not
 /// connect as clients.
-fn of_type(kind: &[u8]) -> Result<fn(&Client) -> bool, String> {
+fn parse_client_type(kind: &[u8]) -> Result<fn(&Client) -> bool, String> {
     match &kind.to_ascii_lowercase()[..] {
         b"normal" => Ok(|client| !client.inbox.is_subscribed() && !client.is_replica()),
         b"pubsub" => Ok(|client| client.inbox.is_subscribed()),
@@ -167,37 +170,37 @@ pub fn unblock(_: &mut ConnectionState, mut call: Call) {
     let Some(id) = id else { return reply::error(call.out, reply::NOT_AN_INTEGER) };
     let server = call.node.server;
     if let Some(client) =
-        server.roster.get(id as u64).filter(|it| it.held_up.get() == HeldUp::ByWait)
+        server.clients.get(id as u64).filter(|it| it.suspension.get() == Suspension::ByWait)
     {
-        client.held_up.set(HeldUp::Unblocked { with_error });
-        server.release.notify_waiters();
+        client.suspension.set(Suspension::Unblocked { with_error });
+        server.resume_suspended.notify_waiters();
         return reply::boolean(call.out, true);
     }
-    let listeners = server.listeners.as_ref();
+    let shared_hub = server.shared_hub.as_ref();
     reply::boolean(
         call.out,
-        listeners.is_some_and(|it| it.tell(|hub| hub.unblock(id as u64, with_error))),
+        shared_hub.is_some_and(|it| it.with_hub(|hub| hub.unblock(id as u64, with_error))),
     );
 }
 
 /// The connections that `CLIENT KILL` closes.
 #[derive(Default)]
-struct Filter<'a> {
+struct KillFilter<'a> {
     id: Option<u64>,
     address: Option<&'a [u8]>,
     local_address: Option<&'a [u8]>,
     user: Option<&'a [u8]>,
     is_of_type: Option<fn(&Client) -> bool>,
     /// Minimum age of the connection, in seconds.
-    least_age: u64,
+    min_age_seconds: u64,
     includes_caller: bool,
 }
 
-impl<'a> Filter<'a> {
-    fn parse(server: &RedisServer, mut arguments: Arguments<'a>) -> Result<Filter<'a>, String> {
-        let mut filter = Filter::default();
+impl<'a> KillFilter<'a> {
+    fn parse(server: &RedisServer, mut arguments: Arguments<'a>) -> Result<KillFilter<'a>, String> {
+        let mut filter = KillFilter::default();
         if arguments.len() == 1 {
-            return Ok(Filter { address: arguments.next(), includes_caller: true, ..filter });
+            return Ok(KillFilter { address: arguments.next(), includes_caller: true, ..filter });
         }
         while let Some(name) = arguments.next() {
             let value = arguments.next().ok_or(SYNTAX_ERROR)?;
@@ -207,17 +210,17 @@ impl<'a> Filter<'a> {
                     filter.id = Some(id.ok_or("ERR client-id should be greater than 0")? as u64);
                 }
                 b"maxage" => match parse_decimal(value) {
-                    Some(seconds @ 1..) => filter.least_age = seconds.unsigned_abs(),
+                    Some(seconds @ 1..) => filter.min_age_seconds = seconds.unsigned_abs(),
                     Some(_) => return Err("ERR maxage should be greater than 0".into()),
                     None => return Err("ERR maxage is not an integer or out of range".into()),
                 },
                 b"addr" => filter.address = Some(value),
                 b"laddr" => filter.local_address = Some(value),
-                b"user" if server.guard.mirror.users().named(value).is_none() => {
+                b"user" if server.access_control.mirror.users().named(value).is_none() => {
                     return Err(format!("ERR No such user {}", quoted(value)));
                 }
                 b"user" => filter.user = Some(value),
-                b"type" => filter.is_of_type = Some(of_type(value)?),
+                b"type" => filter.is_of_type = Some(parse_client_type(value)?),
                 b"skipme" if value.eq_ignore_ascii_case(b"yes") => filter.includes_caller = false,
                 b"skipme" if value.eq_ignore_ascii_case(b"no") => filter.includes_caller = true,
                 _ => return Err(SYNTAX_ERROR.into()),
@@ -229,7 +232,7 @@ impl<'a> Filter<'a> {
     fn matches(&self, client: &Client, caller: &Client, now: Time) -> bool {
         self.is_of_type.is_none_or(|is_of_type| is_of_type(client))
             && (self.includes_caller || client.id != caller.id)
-            && (now - client.opened).0 / 1_000_000 >= self.least_age
+            && (now - client.opened).0 / 1_000_000 >= self.min_age_seconds
             && self.id.is_none_or(|id| id == client.id)
             && self.address.is_none_or(|address| address == client.address.as_bytes())
             && self.local_address.is_none_or(|address| address == client.local_address.as_bytes())
@@ -239,19 +242,19 @@ impl<'a> Filter<'a> {
 
 pub fn kill(state: &mut ConnectionState, call: Call) {
     let server = call.node.server;
-    let filter = match Filter::parse(server, call.arguments.clone()) {
+    let filter = match KillFilter::parse(server, call.arguments.clone()) {
         Ok(filter) => filter,
         Err(text) => return reply::error(call.out, &text),
     };
     let mut clients = match filter.id {
-        Some(id) => Vec::from_iter(server.roster.get(id)),
-        None => server.roster.all(),
+        Some(id) => Vec::from_iter(server.clients.get(id)),
+        None => server.clients.all(),
     };
     clients.retain(|client| filter.matches(client, &state.client, (server.settings.clock)()));
     for client in &clients {
         if client.id == state.client.id {
-            state.ends = true;
-        } else if let Some(task) = server.roster.remove(client.id) {
+            state.should_close = true;
+        } else if let Some(task) = server.clients.remove(client.id) {
             task.abort();
         }
     }

@@ -57,7 +57,8 @@ impl Shard {
         let own_ip = call.node.server.own_ip_for(call.node.local_ip);
         let topology =
             call.node.server.topology(&status).with_own_host(own_ip.map(|_| String::new()));
-        let Some(master) = topology.master().or_else(|| keep_alive(&topology)).cloned() else {
+        let Some(master) = topology.master().or_else(|| provisional_master(&topology)).cloned()
+        else {
             reply::error(call.out, "CLUSTERDOWN this node does not know the members yet");
             return None;
         };
@@ -91,13 +92,13 @@ impl Shard {
 /// Returns the node to name as master while no leader is known. Prefers another node, since this
 /// one may be partitioned. If this node sees no majority, prefers a node that it considers down,
 /// since the majority is then among those.
-fn keep_alive(topology: &Topology) -> Option<&TopologyMember> {
+fn provisional_master(topology: &Topology) -> Option<&TopologyMember> {
     let rank =
         |host: &&TopologyMember| (host.id == topology.own, host.is_down == topology.has_majority);
     topology.data_nodes(None).min_by_key(rank)
 }
 
-fn put_range(out: &mut Vec<u8>) {
+fn put_slot_range(out: &mut Vec<u8>) {
     reply::integer(out, 0);
     reply::integer(out, (SLOTS - 1).into());
 }
@@ -108,7 +109,7 @@ pub fn slots(state: &mut ConnectionState, mut call: Call) {
     let (out, replicas) = (call.out, shard.replicas().filter(|host| !host.is_down));
     reply::array(out, 1);
     reply::array(out, 3 + replicas.clone().count());
-    put_range(out);
+    put_slot_range(out);
     for TopologyMember { id, address: (ip, port), .. } in
         [&shard.master].into_iter().chain(replicas)
     {
@@ -128,15 +129,15 @@ pub fn shards(state: &mut ConnectionState, mut call: Call) {
     state.protocol.put_map(2, out);
     reply::bulk(out, b"slots");
     reply::array(out, 2);
-    put_range(out);
+    put_slot_range(out);
     reply::bulk(out, b"nodes");
     reply::array(out, shard.all().count());
     for host in shard.all() {
-        put_of_shard(host, host.id == shard.master.id, is_encrypted, state.protocol, out);
+        put_shard_node(host, host.id == shard.master.id, is_encrypted, state.protocol, out);
     }
 }
 
-fn put_of_shard(
+fn put_shard_node(
     host: &TopologyMember,
     is_master: bool,
     tls: bool,
@@ -242,7 +243,7 @@ pub fn help(_: &mut ConnectionState, mut call: Call) {
 /// Returns a follower's version of a `PUBSUB` reply, with no subscribers, or `None` if the store's
 /// reply applies unchanged. Cluster clients add up the replies of all nodes or of all masters, so
 /// only the leader may count the subscribers.
-pub fn share_of_subscribers(
+pub fn follower_pubsub_reply(
     command: &str,
     whole: &[u8],
     state: &ConnectionState,
@@ -252,7 +253,7 @@ pub fn share_of_subscribers(
         command.strip_prefix("pubsub|").filter(|_| node.server.mode == ClientMode::Cluster)?;
     // node-redis asks only its master, and keeps using that node after a leadership transfer.
     let asks_no_other =
-        state.client.library[0].borrow().starts_with("node-redis") && state.reads_stale.is_none();
+        state.client.library[0].borrow().starts_with("node-redis") && state.max_staleness.is_none();
     if asks_no_other || whole.starts_with(b"-") || (node.status)().role == Role::Leader {
         return None;
     }

@@ -9,9 +9,9 @@ use crate::connection_state::{Call, ConnectionState};
 use crate::protocol::{Protocol, REDIS_VERSION};
 
 /// Maximum length of a connection's name, in bytes.
-const MAX_NAME: usize = 1024;
+const MAX_NAME_BYTES: usize = 1024;
 
-const HELLO_OF_STRANGER: &str = "NOAUTH HELLO must be called with the client already authenticated, \
+const HELLO_WITHOUT_AUTH: &str = "NOAUTH HELLO must be called with the client already authenticated, \
     otherwise the HELLO AUTH <user> <pass> option can be used to authenticate the client and select \
     the RESP protocol version at the same time";
 
@@ -27,11 +27,11 @@ impl ConnectionState {
                 return reply::error(call.out, text);
             }
         };
-        if !self.hello_options(&mut call) {
+        if !self.apply_hello_options(&mut call) {
             return;
         }
-        if self.login.is_stranger() {
-            return reply::error(call.out, HELLO_OF_STRANGER);
+        if self.login.is_unauthenticated() {
+            return reply::error(call.out, HELLO_WITHOUT_AUTH);
         }
         self.protocol = protocol;
         self.put_hello(call);
@@ -43,15 +43,19 @@ impl ConnectionState {
         if self.login.log_in(user, call.arguments.shift()) {
             return true;
         }
-        let (guard, settings) = (&self.login.guard, &call.node.server.settings);
+        let (access_control, settings) = (&self.login.access_control, &call.node.server.settings);
         let is_new = |status: Status| status.forgetful || !status.membership.is_member(status.id);
-        if guard.is_unsure() && is_new((call.node.status)()) {
+        if access_control.has_never_fetched_users() && is_new((call.node.status)()) {
             let word = settings.unavailable.word();
             reply::error(call.out, &format!("{word} this node does not know the users yet"));
-        } else if user == DEFAULT_NAME && guard.is_password_missing() {
-            guard.put_refusal(Refusal::Stranger, call.out);
+        } else if user == DEFAULT_NAME && access_control.is_password_missing() {
+            access_control.put_refusal(Refusal::Stranger, call.out);
         } else {
-            guard.denials.borrow_mut().note_login(user, self.login.client, (settings.clock)());
+            access_control.acl_log.borrow_mut().record_failed_login(
+                user,
+                self.login.peer_address,
+                (settings.clock)(),
+            );
             reply::error(call.out, "WRONGPASS invalid username-password pair or user is disabled.");
         }
         false
@@ -59,7 +63,7 @@ impl ConnectionState {
 
     /// Applies the options `AUTH user password` and `SETNAME name`. Returns `false` and appends the
     /// error if one is invalid.
-    fn hello_options(&mut self, call: &mut Call) -> bool {
+    fn apply_hello_options(&mut self, call: &mut Call) -> bool {
         while let Some(option) = call.arguments.next() {
             let more = call.arguments.len();
             if option.eq_ignore_ascii_case(b"AUTH") && more >= 2 {
@@ -105,13 +109,17 @@ impl ConnectionState {
 
     /// Executes `AUTH [user] password`.
     pub fn auth(&mut self, mut call: Call) {
-        let guard = &self.login.guard;
+        let access_control = &self.login.access_control;
         match call.arguments.len() {
-            1 if guard.takes_any_password(&guard.mirror.users(), DEFAULT_NAME) => reply::error(
-                call.out,
-                "ERR AUTH <password> called without any password configured for the default user. \
+            1 if access_control
+                .takes_any_password(&access_control.mirror.users(), DEFAULT_NAME) =>
+            {
+                reply::error(
+                    call.out,
+                    "ERR AUTH <password> called without any password configured for the default user. \
                  Are you sure your configuration is correct?",
-            ),
+                )
+            }
             count @ (1 | 2) => {
                 let user = if count == 2 { call.arguments.shift() } else { DEFAULT_NAME };
                 if self.log_in(user, &mut call) {
@@ -135,8 +143,8 @@ impl ConnectionState {
             reply::error(out, text);
             return false;
         }
-        if name.len() > MAX_NAME {
-            reply::error(out, &format!("ERR Client names cannot be over {MAX_NAME} bytes."));
+        if name.len() > MAX_NAME_BYTES {
+            reply::error(out, &format!("ERR Client names cannot be over {MAX_NAME_BYTES} bytes."));
             return false;
         }
         self.client.name.replace(String::from_utf8_lossy(name).into_owned());
@@ -164,7 +172,9 @@ impl ConnectionState {
             return reply::error_bytes(call.out, &text);
         };
         if value.iter().all(u8::is_ascii_graphic) {
-            kept.replace(String::from_utf8_lossy(&value[..value.len().min(MAX_NAME)]).into_owned());
+            kept.replace(
+                String::from_utf8_lossy(&value[..value.len().min(MAX_NAME_BYTES)]).into_owned(),
+            );
             reply::ok(call.out);
         } else {
             let text = format!("ERR {name} cannot contain spaces, newlines or special characters.");

@@ -17,7 +17,7 @@ use super::role;
 use crate::connection_state::{Call, ConnectionState, NodeAccess};
 use crate::protocol::REDIS_VERSION;
 use crate::server::acl_log::REASONS;
-use crate::server::statistics::Calls;
+use crate::server::statistics::CommandStats;
 use crate::server::topology::TopologyMember;
 
 /// Function that appends the lines of one section.
@@ -81,11 +81,15 @@ fn server(node: &NodeAccess, _: &Status, text: &mut String) -> std::fmt::Result 
 fn clients(node: &NodeAccess, _: &Status, text: &mut String) -> std::fmt::Result {
     write!(text, "connected_clients:{}\r\n", node.server.connected())?;
     write!(text, "blocked_clients:{}\r\n", node.server.blocked())?;
-    let listeners = node.server.listeners.as_ref();
-    write!(text, "tracking_clients:{}\r\n", listeners.map_or(0, |it| it.hub.borrow().tracking()))?;
-    let subscribed = listeners.map_or(0, |it| it.hub.borrow().subscribed_clients());
+    let shared_hub = node.server.shared_hub.as_ref();
+    write!(
+        text,
+        "tracking_clients:{}\r\n",
+        shared_hub.map_or(0, |it| it.hub.borrow().tracking_client_count())
+    )?;
+    let subscribed = shared_hub.map_or(0, |it| it.hub.borrow().subscribed_clients());
     write!(text, "pubsub_clients:{subscribed}\r\n")?;
-    write!(text, "watching_clients:{}\r\n", node.server.watching.get())?;
+    write!(text, "watching_clients:{}\r\n", node.server.watching_clients.get())?;
     write!(text, "maxclients:{}\r\n", node.server.max_clients())
 }
 
@@ -102,26 +106,26 @@ fn memory(node: &NodeAccess, status: &Status, text: &mut String) -> std::fmt::Re
     let of_host = node.server.memory.host.get().map(|host| ("total_system_memory", host.memory));
     for (name, bytes) in sizes.into_iter().chain(of_host) {
         write!(text, "{name}:{bytes}\r\n")?;
-        write!(text, "{name}_human:{}\r\n", human(bytes))?;
+        write!(text, "{name}_human:{}\r\n", human_readable_size(bytes))?;
     }
     write!(text, "maxmemory_policy:{}\r\n", capacity.policy().name())?;
     write!(text, "used_memory_dataset:{used}\r\n")?;
     write!(text, "mem_fragmentation_ratio:{:.2}\r\n", resident as f64 / used.max(1) as f64)?;
     write!(text, "mem_fragmentation_bytes:{}\r\n", resident as i64 - used as i64)?;
-    write!(text, "mem_clients_normal:{}\r\n", node.server.held.get())?;
+    write!(text, "mem_clients_normal:{}\r\n", node.server.client_bytes.get())?;
     write!(text, "mem_replication_backlog:{}\r\n", status.log_bytes)?;
     let smallest = capacity.smallest().map_or(0, |(_, host)| host.memory);
     write!(text, "raft_memory_of_smallest_voter:{smallest}\r\n")?;
     write!(text, "raft_memory_unevictable:{unevictable}\r\n")?;
     write!(text, "raft_memory_pressure:{}\r\n", capacity.pressed.len())?;
-    let untold = node.server.members(status).data_voters().filter(|voter| {
+    let unreported = node.server.members(status).data_voters().filter(|voter| {
         status.membership.voters.contains(voter) && !capacity.hosts.contains_key(voter)
     });
-    write!(text, "raft_memory_untold:{}\r\n", untold.count())
+    write!(text, "raft_memory_untold:{}\r\n", unreported.count())
 }
 
 /// Returns a size as Redis prints it, such as `1.50M`.
-fn human(bytes: u64) -> String {
+fn human_readable_size(bytes: u64) -> String {
     let units = [(40, 'T'), (30, 'G'), (20, 'M'), (10, 'K')];
     match units.into_iter().find(|(bits, _)| bytes >> bits > 0) {
         Some((bits, unit)) => format!("{:.2}{unit}", bytes as f64 / (1u64 << bits) as f64),
@@ -133,7 +137,7 @@ fn human(bytes: u64) -> String {
 /// refers only to a migration link. The log stands in for the append-only file. It is never
 /// rewritten: snapshots replace its beginning.
 fn persistence(node: &NodeAccess, status: &Status, text: &mut String) -> std::fmt::Result {
-    let saves = &node.server.saves;
+    let bgsave_state = &node.server.bgsave_state;
     let link = node.server.memory.gauge().link;
     write!(text, "loading:{}\r\n", u8::from(link.is_partial))?;
     write!(text, "async_loading:0\r\n")?;
@@ -143,11 +147,15 @@ fn persistence(node: &NodeAccess, status: &Status, text: &mut String) -> std::fm
         "rdb_changes_since_last_save:{}\r\n",
         status.applied_index.0.saturating_sub(saved)
     )?;
-    write!(text, "rdb_bgsave_in_progress:{}\r\n", u8::from(saves.is_running.get()))?;
-    write!(text, "rdb_last_save_time:{}\r\n", saves.last.get())?;
+    write!(text, "rdb_bgsave_in_progress:{}\r\n", u8::from(bgsave_state.is_running.get()))?;
+    write!(text, "rdb_last_save_time:{}\r\n", bgsave_state.last.get())?;
     let verdict = |has_failed| if has_failed { "err" } else { "ok" };
     let is_failing = status.troubles.iter().any(|it| it.kind == "snapshot-failed");
-    write!(text, "rdb_last_bgsave_status:{}\r\n", verdict(is_failing || saves.has_failed.get()))?;
+    write!(
+        text,
+        "rdb_last_bgsave_status:{}\r\n",
+        verdict(is_failing || bgsave_state.has_failed.get())
+    )?;
     write!(text, "aof_enabled:1\r\naof_rewrite_in_progress:0\r\naof_rewrite_scheduled:0\r\n")?;
     write!(text, "aof_last_bgrewrite_status:{}\r\n", verdict(is_failing))?;
     write!(text, "aof_last_write_status:{}\r\n", verdict(status.space != Space::Enough))?;
@@ -168,19 +176,21 @@ fn stats(node: &NodeAccess, _: &Status, text: &mut String) -> std::fmt::Result {
     write!(text, "instantaneous_output_kbps:{:.2}\r\n", sent as f64 / 1024.0)?;
     write!(text, "rejected_connections:{}\r\n", statistics.rejected_connections)?;
     write!(text, "evicted_keys:{}\r\n", node.server.memory.gauge().capacity.evicted)?;
-    let listeners = node.server.listeners.as_ref();
-    if let Some(counts) = listeners.map(|it| it.events.counts()) {
+    let shared_hub = node.server.shared_hub.as_ref();
+    if let Some(counts) = shared_hub.map(|it| it.events.counts()) {
         write!(text, "expired_keys:{}\r\n", counts.expired.get())?;
         write!(text, "keyspace_hits:{}\r\n", counts.hits.get())?;
         write!(text, "keyspace_misses:{}\r\n", counts.misses.get())?;
     }
     let [channels, patterns, shards] =
-        listeners.map_or([0; 3], |it| it.hub.borrow().subscribed_names());
+        shared_hub.map_or([0; 3], |it| it.hub.borrow().subscribed_names());
     write!(text, "pubsub_channels:{channels}\r\npubsub_patterns:{patterns}\r\n")?;
     write!(text, "pubsubshard_channels:{shards}\r\n")?;
-    let tracked = listeners.map_or(0, |it| it.hub.borrow().tracked_keys());
+    let tracked = shared_hub.map_or(0, |it| it.hub.borrow().tracked_keys());
     write!(text, "tracking_total_keys:{tracked}\r\n")?;
-    for ((_, reason), count) in REASONS.iter().zip(node.server.guard.denials.borrow().counts) {
+    for ((_, reason), count) in
+        REASONS.iter().zip(node.server.access_control.acl_log.borrow().counts)
+    {
         write!(text, "acl_access_denied_{reason}:{count}\r\n")?;
     }
     write!(text, "total_error_replies:{}\r\n", statistics.errors)
@@ -189,7 +199,7 @@ fn stats(node: &NodeAccess, _: &Status, text: &mut String) -> std::fmt::Result {
 /// Writes the `Replication` section. Redis replicas of this node get no `slaveN` line, since
 /// clients use those lines to discover nodes.
 fn replication(node: &NodeAccess, status: &Status, text: &mut String) -> std::fmt::Result {
-    among_nodes(node, status, text)?;
+    raft_replication(node, status, text)?;
     let (replicas, now) = (&node.server.replicas, (node.server.settings.clock)());
     write!(text, "redis_replicas:{}\r\n", replicas.all().len())?;
     for (number, replica) in replicas.all().iter().enumerate() {
@@ -198,7 +208,7 @@ fn replication(node: &NodeAccess, status: &Status, text: &mut String) -> std::fm
     write!(text, "redis_replica_trouble:{}\r\n", replicas.problem.borrow())
 }
 
-fn among_nodes(node: &NodeAccess, status: &Status, text: &mut String) -> std::fmt::Result {
+fn raft_replication(node: &NodeAccess, status: &Status, text: &mut String) -> std::fmt::Result {
     let topology = node.server.topology(status);
     if role::is_master(node.server, status) {
         let followers = role::followers(node.server, status, &topology);
@@ -238,7 +248,7 @@ fn cpu(_: &NodeAccess, _: &Status, text: &mut String) -> std::fmt::Result {
 
 fn commandstats(node: &NodeAccess, _: &Status, text: &mut String) -> std::fmt::Result {
     for (name, calls) in node.server.statistics.borrow().commands() {
-        let Calls { count, times, rejected, failed } = calls;
+        let CommandStats { count, times, rejected, failed } = calls;
         let micros = times.sum;
         let each = micros as f64 / count.max(1) as f64;
         write!(text, "cmdstat_{name}:calls={count},usec={micros},usec_per_call={each:.2},")?;

@@ -16,21 +16,21 @@ pub const HELP: &[&str] = &[
     "HISTOGRAM [<command> ...]: how many calls took how long.",
 ];
 
-const EVENT: &[u8] = b"command";
+const EVENT_NAME: &[u8] = b"command";
 /// Length of the longest bar of a graph.
-const BAR: i64 = 40;
+const MAX_BAR_LENGTH: i64 = 40;
 
 pub fn latest(_: &mut ConnectionState, call: Call) {
     let spikes = call.node.server.spikes.borrow();
     let Some(&(second, took)) = spikes.latest.back() else { return reply::array(call.out, 0) };
     reply::array(call.out, 1);
     reply::array(call.out, 4);
-    reply::bulk(call.out, EVENT);
+    reply::bulk(call.out, EVENT_NAME);
     [second, took, spikes.highest].into_iter().for_each(|number| reply::integer(call.out, number));
 }
 
 pub fn history(_: &mut ConnectionState, mut call: Call) {
-    if call.arguments.shift() != EVENT {
+    if call.arguments.shift() != EVENT_NAME {
         return reply::array(call.out, 0);
     }
     let spikes = call.node.server.spikes.borrow();
@@ -45,12 +45,12 @@ pub fn history(_: &mut ConnectionState, mut call: Call) {
 pub fn graph(state: &mut ConnectionState, mut call: Call) {
     let (server, event) = (call.node.server, call.arguments.shift());
     let (spikes, now) = (server.spikes.borrow(), server.unix_seconds());
-    if event != EVENT || spikes.latest.is_empty() {
+    if event != EVENT_NAME || spikes.latest.is_empty() {
         let text = format!("ERR No samples available for event {}", quoted(event));
         return reply::error(call.out, &text);
     }
     let line = |&(second, took): &(i64, i64)| {
-        let bar = "#".repeat((took * BAR / spikes.highest).max(1) as usize);
+        let bar = "#".repeat((took * MAX_BAR_LENGTH / spikes.highest).max(1) as usize);
         format!("{:>6} s ago {took:>6} ms {bar}\n", now - second)
     };
     state.protocol.put_text(&spikes.latest.iter().map(line).collect::<String>(), call.out);
@@ -58,11 +58,14 @@ pub fn graph(state: &mut ConnectionState, mut call: Call) {
 
 pub fn doctor(state: &mut ConnectionState, call: Call) {
     let spikes = call.node.server.spikes.borrow();
-    let mut text = match (spikes.latest.len(), call.node.server.adjustable.get(LATENCY_THRESHOLD)) {
-        (0, 0) => "To record spikes: CONFIG SET latency-monitor-threshold <milliseconds>\n".into(),
-        (0, threshold) => format!("No request took {threshold} ms or more.\n"),
-        (count, _) => format!("Spikes: {count}, the highest of {} ms.\n", spikes.highest),
-    };
+    let mut text =
+        match (spikes.latest.len(), call.node.server.runtime_config.get(LATENCY_THRESHOLD)) {
+            (0, 0) => {
+                "To record spikes: CONFIG SET latency-monitor-threshold <milliseconds>\n".into()
+            }
+            (0, threshold) => format!("No request took {threshold} ms or more.\n"),
+            (count, _) => format!("Spikes: {count}, the highest of {} ms.\n", spikes.highest),
+        };
     let millis = |micros: u64| format!("{:.2} ms", micros as f64 / 1e3);
     for (name, times) in call.node.fetched.stages.iter().flat_map(|stages| stages.named()) {
         if let Some(mean) = times.mean() {
@@ -83,7 +86,7 @@ pub fn doctor(state: &mut ConnectionState, call: Call) {
 }
 
 pub fn reset(_: &mut ConnectionState, mut call: Call) {
-    let is_meant = call.arguments.len() == 0 || call.arguments.any(|event| event == EVENT);
+    let is_meant = call.arguments.len() == 0 || call.arguments.any(|event| event == EVENT_NAME);
     reply::boolean(call.out, is_meant && !call.node.server.spikes.take().latest.is_empty());
 }
 

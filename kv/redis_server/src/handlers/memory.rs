@@ -18,7 +18,7 @@ pub fn stats(state: &mut ConnectionState, call: Call) {
         ("peak.allocated", peak),
         ("total.allocated", resident),
         ("replication.backlog", status.log_bytes as u64),
-        ("clients.normal", server.held.get() as u64),
+        ("clients.normal", server.client_bytes.get() as u64),
         ("overhead.total", resident.saturating_sub(data)),
         ("keys.count", keys),
         ("keys.bytes-per-key", data.checked_div(keys).unwrap_or(0)),

@@ -17,9 +17,9 @@ use store::parameters::Values;
 use store::{glob, memory_commands, parameter_commands, reply};
 
 use crate::connection_state::{Call, ConnectionState, quoted};
-use crate::fetch::{Fetched, NotShared};
-use crate::protocol::{MAX_PATTERNS, PATTERNS_TOO_LONG};
-use crate::replies::{Asked, Replies};
+use crate::fetch::{Fetched, LocalOnlyReason};
+use crate::protocol::{MAX_PATTERN_BYTES, PATTERNS_TOO_LONG};
+use crate::replies::{OperationInfo, Replies};
 use crate::server::RedisServer;
 use crate::server::login::Login;
 use crate::server::runtime_config::Parameter;
@@ -35,7 +35,7 @@ pub(crate) const HELP: &[&str] = &[
 ];
 
 /// Parameters whose values never change.
-const FIXED: &[(&str, &str)] = &[
+const FIXED_PARAMETERS: &[(&str, &str)] = &[
     // Every write is on the disks of a majority before it is acknowledged.
     ("appendfsync", "always"),
     ("appendonly", "yes"),
@@ -52,8 +52,8 @@ const FIXED: &[(&str, &str)] = &[
     ("tcp-keepalive", "60"),
 ];
 
-fn all(settings: &Settings) -> Vec<(&'static str, String)> {
-    let fixed = FIXED.iter().map(|&(name, value)| (name, value.to_string()));
+fn read_only_parameters(settings: &Settings) -> Vec<(&'static str, String)> {
+    let fixed = FIXED_PARAMETERS.iter().map(|&(name, value)| (name, value.to_string()));
     let own = [
         ("port", settings.port.to_string()),
         ("proto-max-bulk-len", settings.max_request.to_string()),
@@ -61,31 +61,31 @@ fn all(settings: &Settings) -> Vec<(&'static str, String)> {
     fixed.chain(own).collect()
 }
 
-const LIMIT: &str = "maxmemory";
-const POLICY: &str = "maxmemory-policy";
+const MAXMEMORY: &str = "maxmemory";
+const MAXMEMORY_POLICY: &str = "maxmemory-policy";
 
-const NOTIFIED: &str = "notify-keyspace-events";
-const FEED: &str = "changes-max-bytes";
+const NOTIFY_KEYSPACE_EVENTS: &str = "notify-keyspace-events";
+const CHANGES_MAX_BYTES: &str = "changes-max-bytes";
 
 /// Minimum size of the change feed, in bytes. A smaller one could hardly hold a single change.
-const LEAST_FEED: u64 = 1000;
+const MIN_FEED_BYTES: u64 = 1000;
 
-fn of_telling(Telling { notified, feed_bytes }: Telling) -> [(&'static str, String); 2] {
+fn event_parameters(Telling { notified, feed_bytes }: Telling) -> [(&'static str, String); 2] {
     [
-        (NOTIFIED, notified.unwrap_or_default().to_string()),
-        (FEED, feed_bytes.unwrap_or(0).to_string()),
+        (NOTIFY_KEYSPACE_EVENTS, notified.unwrap_or_default().to_string()),
+        (CHANGES_MAX_BYTES, feed_bytes.unwrap_or(0).to_string()),
     ]
 }
 
 /// Returns the names and values of `maxmemory` and `maxmemory-policy`, as they were explicitly set.
-fn of_memory(setting: Setting) -> [(&'static str, String); 2] {
+fn memory_parameters(setting: Setting) -> [(&'static str, String); 2] {
     let policy = setting.policy.unwrap_or_default().name();
-    [(LIMIT, setting.bytes.unwrap_or(0).to_string()), (POLICY, policy.to_owned())]
+    [(MAXMEMORY, setting.bytes.unwrap_or(0).to_string()), (MAXMEMORY_POLICY, policy.to_owned())]
 }
 
 /// Returns the parameters that match any of the names or patterns. As in Redis, a parameter
 /// requested by name is returned with the name spelled as in the request.
-fn matching(all: &[(&str, String)], asked: Arguments) -> BTreeMap<Vec<u8>, String> {
+fn matching_parameters(all: &[(&str, String)], asked: Arguments) -> BTreeMap<Vec<u8>, String> {
     let mut found = BTreeMap::new();
     for asked in asked {
         let is_pattern = asked.iter().any(|byte| b"*?[".contains(byte));
@@ -104,26 +104,26 @@ fn matching(all: &[(&str, String)], asked: Arguments) -> BTreeMap<Vec<u8>, Strin
 /// Executes `CONFIG GET name...`.
 pub(crate) fn config_get(state: &mut ConnectionState, call: Call) {
     let server = call.node.server;
-    if call.arguments.size() > MAX_PATTERNS {
+    if call.arguments.size() > MAX_PATTERN_BYTES {
         return reply::error(call.out, PATTERNS_TOO_LONG);
     }
     let confirmed = call.node.fetched.gauge.clone();
     let is_known = confirmed.is_some() || server.has_data(call.node.status);
     let Gauge { capacity, telling, .. } = confirmed.unwrap_or_else(|| server.memory.gauge());
     // These settings are part of the replicated state, which a witness does not have.
-    let of_cluster = match server.kind().holds_data() {
-        true => [of_memory(capacity.setting), of_telling(telling)].concat(),
+    let replicated = match server.kind().holds_data() {
+        true => [memory_parameters(capacity.setting), event_parameters(telling)].concat(),
         false => Vec::new(),
     };
-    if !is_known && !matching(&of_cluster, call.arguments.clone()).is_empty() {
-        return reply::error(call.out, &server.not_caught_up());
+    if !is_known && !matching_parameters(&replicated, call.arguments.clone()).is_empty() {
+        return reply::error(call.out, &server.not_caught_up_error());
     }
-    let mut all = [all(&server.settings), of_cluster].concat();
+    let mut all = [read_only_parameters(&server.settings), replicated].concat();
     all.extend(Parameter::all().map(|(name, each)| (name, server.parameter_text(each))));
     if server.mode == ClientMode::Cluster {
         all.push(("cluster-enabled", "yes".to_owned())); // the last value of a name counts
     }
-    let found = matching(&all, call.arguments);
+    let found = matching_parameters(&all, call.arguments);
     state.protocol.put_map(found.len(), call.out);
     for (name, value) in found {
         reply::bulk(call.out, &name);
@@ -134,50 +134,54 @@ pub(crate) fn config_get(state: &mut ConnectionState, call: Call) {
 /// Executes `CONFIG SET name value...`, atomically.
 pub(crate) fn config_set(state: &mut ConnectionState, call: Call) {
     let server = call.node.server;
-    let Changes { of_server, of_cluster, telling } = match changes(&server.settings, call.arguments)
-    {
-        Ok(changes) => changes,
-        Err(text) => return reply::error(call.out, &text),
-    };
-    let Fetched { gauge, new_limit, not_shared, .. } = call.node.fetched;
+    let Changes { server_parameters, memory_setting, telling } =
+        match parse_changes(&server.settings, call.arguments) {
+            Ok(changes) => changes,
+            Err(text) => return reply::error(call.out, &text),
+        };
+    let Fetched { gauge, config_outcome, local_only_reason, .. } = call.node.fetched;
     let (in_force, told) =
         gauge.as_ref().map(|it| (it.capacity.setting, it.telling)).unwrap_or_default();
     let changed = [
-        ("the memory limit", of_memory(of_cluster.or(in_force)) != of_memory(in_force)),
+        (
+            "the memory limit",
+            memory_parameters(memory_setting.or(in_force)) != memory_parameters(in_force),
+        ),
         (
             "the setting for notifications or the change feed",
-            of_telling(telling.or(told)) != of_telling(told),
+            event_parameters(telling.or(told)) != event_parameters(told),
         ),
     ];
-    if let Some(outcome) = new_limit {
+    if let Some(outcome) = config_outcome {
         let mut replies = Replies::of(Some(outcome), server);
-        match replies.next(Asked { name: "config", writes: true }, call.out) {
+        match replies.next(OperationInfo { name: "config", writes: true }, call.out) {
             Some(error) if error.starts_with(b"-") => {
                 return call.out.extend_from_slice(Deferral::split(error).1);
             }
             Some(_) => {}
             None => return,
         }
-    } else if gauge.is_none() && (of_cluster, telling) != Default::default() {
-        return reply::error(call.out, &server.not_caught_up());
+    } else if gauge.is_none() && (memory_setting, telling) != Default::default() {
+        return reply::error(call.out, &server.not_caught_up_error());
     } else if let Some((what, _)) = changed.iter().find(|(_, differs)| *differs) {
         let error = format!("ERR CONFIG SET failed - {what} cannot be changed inside MULTI");
         return reply::error(call.out, &error);
     }
     // If the connection has neither submitted the change nor found a reason not to, the command is
     // inside `MULTI`.
-    let not_shared = not_shared.or(new_limit.is_none().then_some(NotShared::InTransaction));
-    let mut of_node = of_server;
-    of_node.retain(|(parameter, _)| !parameter.is_shared() || not_shared.is_some());
-    set_at_node(server, &state.login, &of_node, not_shared);
+    let local_only_reason =
+        local_only_reason.or(config_outcome.is_none().then_some(LocalOnlyReason::InTransaction));
+    let mut local_changes = server_parameters;
+    local_changes.retain(|(parameter, _)| !parameter.is_shared() || local_only_reason.is_some());
+    set_on_this_node(server, &state.login, &local_changes, local_only_reason);
     reply::ok(call.out);
 }
 
-fn set_at_node(
+fn set_on_this_node(
     server: &RedisServer,
     login: &Login,
     values: &[(Parameter, i64)],
-    not_shared: Option<NotShared>,
+    local_only_reason: Option<LocalOnlyReason>,
 ) {
     if values.is_empty() {
         return;
@@ -188,7 +192,7 @@ fn set_at_node(
         // Of the old and the new log level, the more verbose one decides whether this is logged.
         let was_logged = log::log_enabled!(log::Level::Warn);
         let warn = || {
-            if let Some(why) = not_shared.filter(|_| parameter.is_shared()) {
+            if let Some(why) = local_only_reason.filter(|_| parameter.is_shared()) {
                 let (name, value) = (parameter.name(), parameter.text(value));
                 log::warn!(
                     "{name} is {value} on this node only, and until it restarts, because {why}"
@@ -202,76 +206,81 @@ fn set_at_node(
 }
 
 /// What a valid `CONFIG SET` changes for the whole cluster.
-pub(crate) struct ForTheLog {
+pub(crate) struct ClusterChanges {
     /// The commands that set parameters of the store.
-    of_store: Vec<Vec<u8>>,
+    store_commands: Vec<Vec<u8>>,
     /// The names of the store parameters that are set.
     names: Vec<&'static str>,
     /// The parameters that the nodes' servers share from level 14 on.
     pub shared: Values,
 }
 
-impl ForTheLog {
+impl ClusterChanges {
     /// Returns `None` if the request is invalid.
-    pub fn of(server: &RedisServer, words: Arguments) -> Option<ForTheLog> {
-        let Changes { of_server, of_cluster, telling } = changes(&server.settings, words).ok()?;
+    pub fn of(server: &RedisServer, words: Arguments) -> Option<ClusterChanges> {
+        let Changes { server_parameters, memory_setting, telling } =
+            parse_changes(&server.settings, words).ok()?;
         let stated = [
-            (LIMIT, of_cluster.bytes.is_some()),
-            (POLICY, of_cluster.policy.is_some()),
-            (NOTIFIED, telling.notified.is_some()),
-            (FEED, telling.feed_bytes.is_some()),
+            (MAXMEMORY, memory_setting.bytes.is_some()),
+            (MAXMEMORY_POLICY, memory_setting.policy.is_some()),
+            (NOTIFY_KEYSPACE_EVENTS, telling.notified.is_some()),
+            (CHANGES_MAX_BYTES, telling.feed_bytes.is_some()),
         ];
-        let limit = (of_cluster != Setting::default()).then(|| memory_commands::set(of_cluster));
+        let limit =
+            (memory_setting != Setting::default()).then(|| memory_commands::set(memory_setting));
         let telling = (telling != Telling::default()).then(|| telling.command());
-        let shared = of_server.into_iter().filter(|(parameter, _)| parameter.is_shared());
-        Some(ForTheLog {
-            of_store: telling.into_iter().chain(limit).collect(),
+        let shared = server_parameters.into_iter().filter(|(parameter, _)| parameter.is_shared());
+        Some(ClusterChanges {
+            store_commands: telling.into_iter().chain(limit).collect(),
             names: stated.into_iter().filter_map(|(name, is_set)| is_set.then_some(name)).collect(),
             shared: shared.map(|(it, value)| (it.name().to_owned(), it.text(value))).collect(),
         })
     }
 
     pub fn changes_store(&self) -> bool {
-        !self.of_store.is_empty()
+        !self.store_commands.is_empty()
     }
 
     /// Returns the commands for the log entry and their audit record, or `None` if there is nothing
     /// to submit.
-    pub fn begin(self, login: &Login) -> Option<(Vec<Vec<u8>>, Change)> {
-        let ForTheLog { of_store: mut commands, names, shared } = self;
+    pub fn into_commands(self, login: &Login) -> Option<(Vec<Vec<u8>>, Change)> {
+        let ClusterChanges { store_commands: mut commands, names, shared } = self;
         commands.extend((!shared.is_empty()).then(|| parameter_commands::set(&shared)));
         let names = names.into_iter().chain(shared.keys().map(|name| &name[..])).map(str::as_bytes);
         (!commands.is_empty()).then(|| (commands, Change::new(login.actor(), "config|set", names)))
     }
 }
 
+/// The changes that a `CONFIG SET` requests, grouped by where they are applied.
 #[derive(Default)]
 struct Changes {
-    of_server: Vec<(Parameter, i64)>,
-    of_cluster: Setting,
+    server_parameters: Vec<(Parameter, i64)>,
+    memory_setting: Setting,
     telling: Telling,
 }
 
-fn changes(settings: &Settings, mut words: Arguments) -> Result<Changes, String> {
+fn parse_changes(settings: &Settings, mut words: Arguments) -> Result<Changes, String> {
     if !words.len().is_multiple_of(2) {
         return Err(reply::SYNTAX_ERROR.into());
     }
     let mut changes = Changes::default();
     while let Some(word) = words.next() {
-        let is_it = |name: &str| word.eq_ignore_ascii_case(name.as_bytes());
+        let is_named = |name: &str| word.eq_ignore_ascii_case(name.as_bytes());
         let name = quoted(word);
         let failed = |why: &str| {
             format!("ERR CONFIG SET failed (possibly related to argument {name}) - {why}")
         };
-        if let Some((_, value)) = all(settings).iter().find(|(name, _)| is_it(name)) {
+        if let Some((_, value)) =
+            read_only_parameters(settings).iter().find(|(name, _)| is_named(name))
+        {
             let given = words.shift();
-            let number = match is_it("tcp-keepalive") {
+            let number = match is_named("tcp-keepalive") {
                 true => units::duration_in(Duration::from_secs(1), given),
                 false => units::size_in_redis(given),
             };
             // Accept Redis's default of 300 seconds, which tools set: probing sooner serves the
             // same purpose.
-            if (is_it("tcp-keepalive") && (given == b"300" || number == Some(300)))
+            if (is_named("tcp-keepalive") && (given == b"300" || number == Some(300)))
                 || given.eq_ignore_ascii_case(value.as_bytes())
                 || number.is_some_and(|number| number.to_string() == *value)
             {
@@ -279,13 +288,13 @@ fn changes(settings: &Settings, mut words: Arguments) -> Result<Changes, String>
             }
             return Err(failed("can't set immutable config"));
         }
-        if is_it(NOTIFIED) || is_it(FEED) {
+        if is_named(NOTIFY_KEYSPACE_EVENTS) || is_named(CHANGES_MAX_BYTES) {
             let Telling { notified, feed_bytes } = &mut changes.telling;
-            let is_repeated = if is_it(NOTIFIED) {
+            let is_repeated = if is_named(NOTIFY_KEYSPACE_EVENTS) {
                 notified.replace(Classes::parse(words.shift()).map_err(failed)?).is_some()
             } else {
                 let size = units::size_in_redis(words.shift()).map(|size| size as u64);
-                let size = size.filter(|size| !(1..LEAST_FEED).contains(size));
+                let size = size.filter(|size| !(1..MIN_FEED_BYTES).contains(size));
                 let wrong = || failed("argument must be 0, or a memory value of at least 1kb");
                 feed_bytes.replace(size.ok_or_else(wrong)?).is_some()
             };
@@ -294,9 +303,9 @@ fn changes(settings: &Settings, mut words: Arguments) -> Result<Changes, String>
             }
             continue;
         }
-        if is_it(LIMIT) || is_it(POLICY) {
-            let Setting { bytes, policy } = &mut changes.of_cluster;
-            let is_repeated = if is_it(LIMIT) {
+        if is_named(MAXMEMORY) || is_named(MAXMEMORY_POLICY) {
+            let Setting { bytes, policy } = &mut changes.memory_setting;
+            let is_repeated = if is_named(MAXMEMORY) {
                 let size = units::size_in_redis(words.shift());
                 bytes
                     .replace(size.ok_or_else(|| failed("argument must be a memory value"))? as u64)
@@ -312,16 +321,16 @@ fn changes(settings: &Settings, mut words: Arguments) -> Result<Changes, String>
             }
             continue;
         }
-        let Some((_, parameter)) = Parameter::all().find(|(name, _)| is_it(name)) else {
+        let Some((_, parameter)) = Parameter::all().find(|(name, _)| is_named(name)) else {
             return Err(format!(
                 "ERR Unknown option or number of arguments for CONFIG SET - {name}"
             ));
         };
-        if changes.of_server.iter().any(|(earlier, _)| *earlier == parameter) {
+        if changes.server_parameters.iter().any(|(earlier, _)| *earlier == parameter) {
             return Err(failed("duplicate parameter"));
         }
         changes
-            .of_server
+            .server_parameters
             .push((parameter, parameter.parse(words.shift()).map_err(|why| failed(&why))?));
     }
     Ok(changes)
@@ -330,7 +339,7 @@ fn changes(settings: &Settings, mut words: Arguments) -> Result<Changes, String>
 pub(crate) fn config_resetstat(_: &mut ConnectionState, call: Call) {
     let server = call.node.server;
     server.statistics.take();
-    server.guard.denials.borrow_mut().counts = Default::default();
-    server.listeners.iter().for_each(|listeners| listeners.events.counts().reset());
+    server.access_control.acl_log.borrow_mut().counts = Default::default();
+    server.shared_hub.iter().for_each(|shared_hub| shared_hub.events.counts().reset());
     reply::ok(call.out);
 }

@@ -10,15 +10,15 @@ use crate::connection_state::{Call, ConnectionState};
 pub fn status(state: &mut ConnectionState, call: Call) {
     if call.arguments.len() == 0 {
         put_json((call.node.describe)(call.node.fetched.files), call.out);
-    } else if names_leader(call.arguments.clone()) {
-        carried_out(state, call);
+    } else if asks_for_leader_status(call.arguments.clone()) {
+        admin_reply(state, call);
     } else {
         reply::error(call.out, reply::SYNTAX_ERROR);
     }
 }
 
 /// Returns whether these arguments of `RAFT.STATUS` ask for the leader's status.
-pub fn names_leader(mut arguments: Arguments) -> bool {
+pub fn asks_for_leader_status(mut arguments: Arguments) -> bool {
     arguments.len() == 1 && arguments.shift().eq_ignore_ascii_case(b"leader")
 }
 
@@ -69,8 +69,8 @@ pub fn verify(_: &mut ConnectionState, call: Call) {
 
 /// Writes the already fetched reply to an admin request: `RAFT.TRANSFER`, `RAFT.MEMBER`,
 /// `RAFT.SET`, `RAFT.TAKEOVER`, `RAFT.BACKUP LOG` and the like.
-pub fn carried_out(_: &mut ConnectionState, call: Call) {
-    match &call.node.fetched.order {
+pub fn admin_reply(_: &mut ConnectionState, call: Call) {
+    match &call.node.fetched.admin_reply {
         Some(result) => result.encode(call.out),
         None => reply::error(call.out, "ERR not allowed inside MULTI"),
     }

@@ -8,7 +8,7 @@ use crate::connection_state::{Call, ConnectionState, quoted};
 
 /// A capability that replicas announce from Redis 8 on. Redis reveals nothing else about its
 /// version.
-const SINCE_REDIS_8: &str = "rdb-channel-repl";
+const REDIS_8_CAPABILITY: &str = "rdb-channel-repl";
 
 pub fn replconf(state: &mut ConnectionState, mut call: Call) {
     if !call.arguments.len().is_multiple_of(2) {
@@ -30,7 +30,7 @@ pub fn replconf(state: &mut ConnectionState, mut call: Call) {
             b"ip-address" => {
                 return reply::error(call.out, "ERR REPLCONF ip-address is not a host");
             }
-            b"capa" if value == SINCE_REDIS_8 => handshake.target = Some(Target::Redis74),
+            b"capa" if value == REDIS_8_CAPABILITY => handshake.target = Some(Target::Redis74),
             b"capa" => {}
             b"version" => handshake.target = format!("valkey-{value}").parse().ok(),
             b"rdb-only" => handshake.wants_only_copy = value != "0",
@@ -47,5 +47,5 @@ pub fn replconf(state: &mut ConnectionState, mut call: Call) {
 pub fn sync(state: &mut ConnectionState, call: Call) {
     let command = if call.arguments.len() == 0 { "sync" } else { "psync" };
     state.handshake.get_or_insert_default().command = Some(command);
-    state.ends = true;
+    state.should_close = true;
 }

@@ -63,6 +63,6 @@ pub(super) fn followers<'a>(
     status: &Status,
     topology: &'a Topology,
 ) -> Vec<&'a TopologyMember> {
-    let heard = server.heard(&status.peers).filter(|_| status.role == Role::Leader);
+    let heard = server.reachable_peers(&status.peers).filter(|_| status.role == Role::Leader);
     heard.filter_map(|peer| topology.replicas().find(|host| host.id == peer.id)).collect()
 }

@@ -14,11 +14,12 @@ use crate::connection_state::{Call, ConnectionState, quoted};
 use crate::replies;
 use crate::server::RedisServer;
 use crate::server::shared_hub::NO_HUB;
-use crate::server::tracking::{Choice, Tracking};
+use crate::server::tracking::{Tracking, TrackingMode};
 
 /// Maximum total size of one client's tracking prefixes, in bytes.
-const MOST_PREFIXES: usize = 1 << 20;
-const OF_PREFIX: usize = 32;
+const MAX_PREFIX_BYTES: usize = 1 << 20;
+/// Bytes that each prefix counts for in addition to its length.
+const PREFIX_OVERHEAD_BYTES: usize = 32;
 
 /// The options of `CLIENT TRACKING`.
 #[derive(Default)]
@@ -40,7 +41,7 @@ impl<'a> Options<'a> {
                 }
                 (b"redirect", 1..) => {
                     let id = parse_decimal(words.shift()).ok_or(NOT_AN_INTEGER)? as u64;
-                    let target = server.roster.get(id);
+                    let target = server.clients.get(id);
                     let target =
                         target.ok_or("ERR The client ID you want redirect to does not exist")?;
                     options.interest.redirect = Some((id, Rc::downgrade(&target.inbox)));
@@ -57,13 +58,13 @@ impl<'a> Options<'a> {
     }
 
     /// Validates the options, and merges them into the client's existing tracking state.
-    fn after(mut self, before: Option<&Tracking>) -> Result<Tracking, String> {
-        let choice = match (self.opts_in, self.opts_out) {
-            (true, _) => Choice::OptIn,
-            (_, true) => Choice::OptOut,
-            _ => Choice::All,
+    fn merge_into(mut self, before: Option<&Tracking>) -> Result<Tracking, String> {
+        let mode = match (self.opts_in, self.opts_out) {
+            (true, _) => TrackingMode::OptIn,
+            (_, true) => TrackingMode::OptOut,
+            _ => TrackingMode::All,
         };
-        let is_other = |old: Choice| old != choice && ![old, choice].contains(&Choice::All);
+        let is_other = |old: TrackingMode| old != mode && ![old, mode].contains(&TrackingMode::All);
         let switches = |what| {
             Err(format!(
                 "ERR You can't switch {what} before disabling tracking for this client, and then \
@@ -74,18 +75,19 @@ impl<'a> Options<'a> {
             return Err("ERR PREFIX option requires BCAST mode to be enabled".into());
         } else if before.is_some_and(|before| before.is_broadcast() != self.is_broadcast) {
             return switches("BCAST mode on/off");
-        } else if self.is_broadcast && choice != Choice::All {
+        } else if self.is_broadcast && mode != TrackingMode::All {
             return Err("ERR OPTIN and OPTOUT are not compatible with BCAST".into());
         } else if self.opts_in && self.opts_out {
             return Err("ERR You can't specify both OPTIN mode and OPTOUT mode".into());
-        } else if before.is_some_and(|before| is_other(before.choice)) {
+        } else if before.is_some_and(|before| is_other(before.mode)) {
             return switches("OPTIN/OPTOUT mode");
         }
         if self.is_broadcast {
             self.add_prefixes(before.map(|before| &before.interest))?;
         }
-        let prefix_bytes = self.interest.prefixes.iter().map(|it| it.len() + OF_PREFIX).sum();
-        Ok(Tracking { interest: self.interest, choice, prefix_bytes, ..Tracking::default() })
+        let prefix_bytes =
+            self.interest.prefixes.iter().map(|it| it.len() + PREFIX_OVERHEAD_BYTES).sum();
+        Ok(Tracking { interest: self.interest, mode, prefix_bytes, ..Tracking::default() })
     }
 
     fn add_prefixes(&mut self, before: Option<&Interest>) -> Result<(), String> {
@@ -99,7 +101,8 @@ impl<'a> Options<'a> {
         };
         let old = before.into_iter().flat_map(|before| &before.prefixes);
         let all = old.clone().map(|prefix| &prefix[..]).chain(self.prefixes.iter().copied());
-        if all.map(|prefix| prefix.len() + OF_PREFIX).sum::<usize>() > MOST_PREFIXES {
+        if all.map(|prefix| prefix.len() + PREFIX_OVERHEAD_BYTES).sum::<usize>() > MAX_PREFIX_BYTES
+        {
             return Err("ERR the prefixes of one client would exceed 1 MiB".into());
         }
         if self.prefixes.is_empty() {
@@ -107,9 +110,9 @@ impl<'a> Options<'a> {
             return Ok(());
         }
         for &prefix in &self.prefixes {
-            if let Some(other) = before.and_then(|before| overlapping(before, prefix)) {
+            if let Some(other) = before.and_then(|before| find_overlapping_prefix(before, prefix)) {
                 return overlap(prefix, "an existing", other);
-            } else if let Some(earlier) = overlapping(&self.interest, prefix) {
+            } else if let Some(earlier) = find_overlapping_prefix(&self.interest, prefix) {
                 return overlap(earlier, "another provided", prefix);
             }
             self.interest.prefixes.insert(prefix.into());
@@ -120,7 +123,7 @@ impl<'a> Options<'a> {
 }
 
 /// Returns a registered prefix that overlaps with `prefix`, meaning that one begins with the other.
-fn overlapping<'a>(interest: &'a Interest, prefix: &[u8]) -> Option<&'a [u8]> {
+fn find_overlapping_prefix<'a>(interest: &'a Interest, prefix: &[u8]) -> Option<&'a [u8]> {
     let next = interest.prefixes.range::<[u8], _>((Included(prefix), Unbounded)).next();
     interest
         .prefix_of(prefix)
@@ -129,10 +132,10 @@ fn overlapping<'a>(interest: &'a Interest, prefix: &[u8]) -> Option<&'a [u8]> {
 
 pub fn tracking(state: &mut ConnectionState, mut call: Call) {
     let (server, client, switch) = (call.node.server, &state.client, call.arguments.shift());
-    let Some(listeners) = &server.listeners else { return call.out.extend_from_slice(NO_HUB) };
+    let Some(shared_hub) = &server.shared_hub else { return call.out.extend_from_slice(NO_HUB) };
     let chosen = Options::parse(server, call.arguments).and_then(|options| {
         match &switch.to_ascii_lowercase()[..] {
-            b"on" => options.after(client.tracking.borrow().as_deref()).map(Some),
+            b"on" => options.merge_into(client.tracking.borrow().as_deref()).map(Some),
             b"off" => Ok(None),
             _ => Err(SYNTAX_ERROR.into()),
         }
@@ -145,12 +148,13 @@ pub fn tracking(state: &mut ConnectionState, mut call: Call) {
         Err(text) => return reply::error(call.out, &text),
     };
     if let Some(Tracking { interest, .. }) = &chosen {
-        listeners.tell(|hub| hub.track(&client.inbox, interest.clone(), (server.settings.clock)()));
-        server.require(client, "client|tracking", CONNECTION);
+        shared_hub
+            .with_hub(|hub| hub.track(&client.inbox, interest.clone(), (server.settings.clock)()));
+        server.require_permission(client, "client|tracking", CONNECTION);
     } else {
-        listeners.tell(|hub| {
+        shared_hub.with_hub(|hub| {
             hub.untrack(client.id);
-            hub.release(client.id, "client|tracking");
+            hub.release_permission(client.id, "client|tracking");
         });
     }
     client.tracking.replace(chosen.map(Box::new));
@@ -160,10 +164,10 @@ pub fn tracking(state: &mut ConnectionState, mut call: Call) {
 /// Writes the reply to `CLIENT CACHING`. The connection has already applied the request, before
 /// submitting the reads that follow it.
 pub fn caching(state: &mut ConnectionState, mut call: Call) {
-    let (word, choice) =
-        (call.arguments.shift(), state.client.tracking.borrow().as_ref().map(|it| it.choice));
-    let error = match (choice, &word.to_ascii_lowercase()[..]) {
-        (Some(choice), _) if choice.takes(word) => return reply::ok(call.out),
+    let (word, mode) =
+        (call.arguments.shift(), state.client.tracking.borrow().as_ref().map(|it| it.mode));
+    let error = match (mode, &word.to_ascii_lowercase()[..]) {
+        (Some(mode), _) if mode.accepts_caching_argument(word) => return reply::ok(call.out),
         (None, _) => {
             "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN \
              or OPTOUT mode enabled"
@@ -185,17 +189,17 @@ pub fn getredir(state: &mut ConnectionState, call: Call) {
 
 pub fn trackinginfo(state: &mut ConnectionState, call: Call) {
     let (tracking, off) = (state.client.tracking.borrow(), Tracking::default());
-    let it @ Tracking { interest, choice, is_excepted, .. } = tracking.as_deref().unwrap_or(&off);
+    let it @ Tracking { interest, mode, is_overridden, .. } = tracking.as_deref().unwrap_or(&off);
     let flags = [
         ("off", tracking.is_none()),
         ("on", tracking.is_some()),
         ("bcast", it.is_broadcast()),
-        ("optin", *choice == Choice::OptIn),
-        ("caching-yes", *choice == Choice::OptIn && *is_excepted),
-        ("optout", *choice == Choice::OptOut),
-        ("caching-no", *choice == Choice::OptOut && *is_excepted),
+        ("optin", *mode == TrackingMode::OptIn),
+        ("caching-yes", *mode == TrackingMode::OptIn && *is_overridden),
+        ("optout", *mode == TrackingMode::OptOut),
+        ("caching-no", *mode == TrackingMode::OptOut && *is_overridden),
         ("noloop", interest.ignores_own),
-        ("broken_redirect", interest.is_broken()),
+        ("broken_redirect", interest.is_redirect_broken()),
     ];
     let flags = Vec::from_iter(flags.into_iter().filter_map(|(flag, on)| on.then_some(flag)));
     let mut info = Vec::new();
@@ -212,11 +216,11 @@ pub fn trackinginfo(state: &mut ConnectionState, call: Call) {
 }
 
 pub fn monitor(state: &mut ConnectionState, call: Call) {
-    let Some(listeners) = &call.node.server.listeners else {
+    let Some(shared_hub) = &call.node.server.shared_hub else {
         return call.out.extend_from_slice(NO_HUB);
     };
-    listeners.tell(|hub| hub.monitor(&state.client.inbox));
-    call.node.server.require(&state.client, "monitor", ADMIN);
+    shared_hub.with_hub(|hub| hub.monitor(&state.client.inbox));
+    call.node.server.require_permission(&state.client, "monitor", ADMIN);
     state.client.is_monitor.set(true);
     reply::ok(call.out);
 }

@@ -17,11 +17,11 @@ pub fn traffic(state: &mut ConnectionState, mut call: Call) {
         return reply::error(call.out, "ERR the number of seconds must be a positive integer");
     };
     let server = call.node.server;
-    let (now, users) = ((server.settings.clock)(), server.guard.mirror.users());
+    let (now, users) = ((server.settings.clock)(), server.access_control.mirror.users());
     let marks = ADMIN.and(CONNECTION).completed();
     let listing = Claim::new("client|list", marks, &NO_KEYS, Arguments::none());
     let sees_clients = state.login.check(|| [listing].into_iter()).is_ok();
-    let sees_key = |key: &&[u8]| users.may_inspect(state.login.stated(), key);
+    let sees_key = |key: &&[u8]| users.may_inspect(state.login.user_id(), key);
     let second = |sample: &Sample| Second {
         ago: (now - sample.ended).0,
         span: sample.span.0,

@@ -21,16 +21,16 @@ pub fn page(
 ) -> String {
     let view = server.view(status);
     let mut page = metrics::node(&view, leaders_seen, server.listed, fetched.files);
-    data(&mut page, server, fetched);
-    limits(&mut page, server, &view.status);
-    clients(&mut page, server);
-    requests(&mut page, &server.statistics.borrow());
+    add_data_metrics(&mut page, server, fetched);
+    add_limit_metrics(&mut page, server, &view.status);
+    add_client_metrics(&mut page, server);
+    add_request_metrics(&mut page, &server.statistics.borrow());
     fetched.stages.iter().for_each(|stages| metrics::stages(&mut page, stages));
     metrics::resources(&mut page, server.started_at, certificate_ends);
     page.text
 }
 
-fn data(page: &mut Page, server: &RedisServer, fetched: &Fetched) {
+fn add_data_metrics(page: &mut Page, server: &RedisServer, fetched: &Fetched) {
     if let Some(keyspace) = &fetched.keyspace {
         let counts = keyspace.lines().filter_map(|line| {
             let (database, fields) = line.strip_prefix("db")?.split_once(":keys=")?;
@@ -38,7 +38,7 @@ fn data(page: &mut Page, server: &RedisServer, fetched: &Fetched) {
         });
         page.gauge("raft_keys", "Keys in a database.").by("db", counts);
     }
-    if let Some(counts) = server.listeners.as_ref().map(|it| it.events.counts()) {
+    if let Some(counts) = server.shared_hub.as_ref().map(|it| it.events.counts()) {
         page.counter("raft_keyspace_hits_total", "Keys that reads found.").is(counts.hits.get());
         page.counter("raft_keyspace_misses_total", "Keys that reads did not find.")
             .is(counts.misses.get());
@@ -51,7 +51,7 @@ fn data(page: &mut Page, server: &RedisServer, fetched: &Fetched) {
     }
 }
 
-fn limits(page: &mut Page, server: &RedisServer, status: &Status) {
+fn add_limit_metrics(page: &mut Page, server: &RedisServer, status: &Status) {
     let [data, clients] = server
         .memory_limits()
         .map(|row| Filled { used: row.used.unwrap_or(0), limit: row.limit.unwrap_or(0) });
@@ -62,11 +62,11 @@ fn limits(page: &mut Page, server: &RedisServer, status: &Status) {
     metrics::limits(page, status, &[("data", data), ("buffers_of_clients", clients)]);
 }
 
-fn clients(page: &mut Page, server: &RedisServer) {
+fn add_client_metrics(page: &mut Page, server: &RedisServer) {
     let statistics = server.statistics.borrow();
     page.gauge("raft_clients", "Open connections of clients.").is(server.connected());
     page.gauge("raft_clients_limit", "The limit of raft_clients.").is(server.max_clients());
-    let all = server.roster.all();
+    let all = server.clients.all();
     let count = |tls: Tls| (tls.name(), all.iter().filter(|it| it.tls.get() == tls).count());
     page.gauge("raft_clients_by_tls", "Open connections of clients, by their encryption.")
         .by("tls", Tls::ALL.map(count));
@@ -79,7 +79,7 @@ fn clients(page: &mut Page, server: &RedisServer) {
     page.counter("raft_client_sent_bytes_total", "Bytes to clients.").is(statistics.sent_bytes);
 }
 
-fn requests(page: &mut Page, statistics: &Statistics) {
+fn add_request_metrics(page: &mut Page, statistics: &Statistics) {
     metrics::failures(page, statistics.failed_proposals, statistics.failed_reads);
     let (commands, total) = (statistics.commands(), statistics.total());
     page.counter("raft_commands_total", "Requests that were answered.")

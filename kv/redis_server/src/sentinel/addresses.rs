@@ -10,9 +10,9 @@ use servers::net::dns;
 use crate::server::topology::{Endpoint, Topology, TopologyMember};
 
 #[derive(Default)]
-pub struct Addresses(RefCell<BTreeMap<String, IpAddr>>);
+pub struct AddressCache(RefCell<BTreeMap<String, IpAddr>>);
 
-impl Addresses {
+impl AddressCache {
     /// Looks up the names of all members.
     pub async fn refresh(&self, Topology { hosts, .. }: Topology) {
         let endpoints = hosts.iter().flat_map(|host| host.sentinel.iter().chain([&host.address]));

@@ -3,12 +3,12 @@
 use store::arguments::Arguments;
 use store::{glob, reply};
 
-use super::descriptions::joined;
+use super::descriptions::host_and_port;
 use crate::protocol::Protocol;
 use crate::server::topology::{Endpoint, Topology};
 
 /// Maximum number of channels, and of patterns, of a client, which needs no password here.
-const MOST: usize = 64;
+const MAX_SUBSCRIPTIONS: usize = 64;
 
 /// One client's subscriptions, and the topology that was last announced to it.
 pub struct Channels {
@@ -38,7 +38,7 @@ impl Channels {
         self.channels.iter().chain(&self.patterns).map(|name| name.len() + size_of_val(name)).sum()
     }
 
-    fn of_kind(&mut self, kind: &str) -> &mut Vec<Vec<u8>> {
+    fn subscriptions_of_kind(&mut self, kind: &str) -> &mut Vec<Vec<u8>> {
         if kind.starts_with('p') { &mut self.patterns } else { &mut self.channels }
     }
 
@@ -51,9 +51,9 @@ impl Channels {
         out: &mut Vec<u8>,
     ) {
         for name in names {
-            let of_kind = self.of_kind(kind);
+            let of_kind = self.subscriptions_of_kind(kind);
             if !of_kind.iter().any(|known| known == name) {
-                if of_kind.len() == MOST {
+                if of_kind.len() == MAX_SUBSCRIPTIONS {
                     return reply::error(out, "ERR too many subscriptions");
                 }
                 of_kind.push(name.to_vec());
@@ -72,13 +72,13 @@ impl Channels {
     ) {
         let mut named: Vec<Vec<u8>> = names.map(<[u8]>::to_vec).collect();
         if named.is_empty() {
-            named.clone_from(self.of_kind(kind));
+            named.clone_from(self.subscriptions_of_kind(kind));
         }
         if named.is_empty() {
             self.confirm(kind, None, protocol, out);
         }
         for name in named {
-            self.of_kind(kind).retain(|known| *known != name);
+            self.subscriptions_of_kind(kind).retain(|known| *known != name);
             self.confirm(kind, Some(&name), protocol, out);
         }
     }
@@ -95,32 +95,36 @@ impl Channels {
 
     /// Tells the client what has changed since the last call. `name` is the cluster's.
     pub fn announce(&mut self, name: &str, now: Topology, protocol: Protocol, out: &mut Vec<u8>) {
-        for (channel, text) in self.news(name, &now) {
+        for (channel, text) in self.changes_since_last_announcement(name, &now) {
             self.publish(channel.as_bytes(), text.as_bytes(), protocol, out);
         }
         self.master = master_of(&now).or(self.master.take());
         self.known = now;
     }
 
-    fn news(&self, name: &str, now: &Topology) -> Vec<(&'static str, String)> {
+    fn changes_since_last_announcement(
+        &self,
+        name: &str,
+        now: &Topology,
+    ) -> Vec<(&'static str, String)> {
         let words = |(host, port): &Endpoint| format!("{host} {port}");
-        let (was_led, last) = (self.known.master().is_some(), self.master.as_ref().map(words));
+        let (had_master, last) = (self.known.master().is_some(), self.master.as_ref().map(words));
         let Some(master) = now.master() else {
-            let gone = last.filter(|_| was_led);
+            let gone = last.filter(|_| had_master);
             return Vec::from_iter(gone.map(|old| ("+sdown", format!("master {name} {old}"))));
         };
-        let (new, mut news) = (words(&master.address), Vec::new());
+        let (new, mut events) = (words(&master.address), Vec::new());
         if last.as_ref() != Some(&new) {
             // A client that connected while there was no leader must be told of the new one too,
             // since Jedis does not ask again. The new address then stands in for the old one.
             let old = last.as_ref().unwrap_or(&new);
-            news.push(("+switch-master", format!("{name} {old} {new}")));
-        } else if !was_led {
-            news.push(("-sdown", format!("master {name} {new}")));
+            events.push(("+switch-master", format!("{name} {old} {new}")));
+        } else if !had_master {
+            events.push(("-sdown", format!("master {name} {new}")));
         }
         for host in now.replicas() {
             // Changes to replicas while there was no master are announced now.
-            let is_known = was_led && last.as_ref() == Some(&new);
+            let is_known = had_master && last.as_ref() == Some(&new);
             let before = self.known.host(host.id).filter(|_| is_known);
             let channel = match (before.map(|before| before.is_down), host.is_down) {
                 (None | Some(false), true) => "+sdown",
@@ -128,10 +132,10 @@ impl Channels {
                 (None, false) => "+slave",
                 (Some(false), false) | (Some(true), true) => continue,
             };
-            let (replica, address) = (joined(&host.address), words(&host.address));
-            news.push((channel, format!("slave {replica} {address} @ {name} {new}")));
+            let (replica, address) = (host_and_port(&host.address), words(&host.address));
+            events.push((channel, format!("slave {replica} {address} @ {name} {new}")));
         }
-        news
+        events
     }
 
     fn publish(&self, channel: &[u8], text: &[u8], protocol: Protocol, out: &mut Vec<u8>) {

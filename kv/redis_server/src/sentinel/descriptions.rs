@@ -7,7 +7,7 @@ use std::time::Duration;
 use messages::Term;
 use store::reply;
 
-use super::addresses::Addresses;
+use super::addresses::AddressCache;
 use crate::protocol::{Protocol, REDIS_VERSION};
 use crate::server::topology::{Endpoint, Topology, TopologyMember, redis_id};
 
@@ -18,7 +18,7 @@ pub struct Description<'a> {
     /// The name under which clients know the cluster.
     pub name: &'a str,
     pub topology: Topology,
-    pub addresses: &'a Addresses,
+    pub addresses: &'a AddressCache,
     pub epoch: Term,
     /// Time after which a silent leader is replaced.
     pub down_after: Duration,
@@ -26,7 +26,7 @@ pub struct Description<'a> {
 }
 
 /// Returns the name under which Sentinel knows a replica.
-pub fn joined((host, port): &Endpoint) -> String {
+pub fn host_and_port((host, port): &Endpoint) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
@@ -47,7 +47,7 @@ impl Description<'_> {
     }
 
     /// Returns the fields that all kinds of node begin with.
-    fn common(
+    fn common_fields(
         &self,
         kind: &str,
         name: String,
@@ -87,7 +87,8 @@ impl Description<'_> {
     }
 
     pub fn put_master(&self, master: &TopologyMember, out: &mut Vec<u8>) {
-        let mut fields = self.common("master", self.name.to_owned(), &master.address, master);
+        let mut fields =
+            self.common_fields("master", self.name.to_owned(), &master.address, master);
         fields.extend([
             ("config-epoch", self.epoch.to_string()),
             ("num-slaves", self.replicas().count().to_string()),
@@ -105,7 +106,7 @@ impl Description<'_> {
         let (ip, port) = master.map_or(("?", 0), |it| (it.address.0.as_str(), it.address.1));
         reply::array(out, self.replicas().count());
         for (host, address) in self.replicas() {
-            let mut fields = self.common("slave", joined(&address), &address, host);
+            let mut fields = self.common_fields("slave", host_and_port(&address), &address, host);
             let is_linked = master.is_some() && !host.is_down;
             fields.extend([
                 ("master-link-down-time", "0".to_owned()),
@@ -124,7 +125,7 @@ impl Description<'_> {
     pub fn put_sentinels(&self, out: &mut Vec<u8>) {
         reply::array(out, self.sentinels().count());
         for (host, address) in self.sentinels() {
-            let mut fields = self.common("sentinel", redis_id(host.id), &address, host);
+            let mut fields = self.common_fields("sentinel", redis_id(host.id), &address, host);
             fields.extend([
                 ("last-hello-message", host.silence.as_millis().to_string()),
                 ("voted-leader", "?".to_owned()),

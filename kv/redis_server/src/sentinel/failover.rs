@@ -15,11 +15,11 @@ use crate::backend::Backend;
 use crate::background::user_sync;
 use crate::route_target;
 use crate::server::RedisServer;
-use crate::server::access::PROTECTED;
+use crate::server::access::PROTECTED_MODE_ERROR;
 use crate::server::login::Login;
 
 /// Time allowed for a leadership transfer, in addition to the time of an election.
-const TIMEOUT: Duration = Duration::from_secs(2);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The credentials that a client has sent with `AUTH`. They are checked only when needed.
 pub struct Credentials {
@@ -47,39 +47,39 @@ pub async fn check_permissions(
     client: Option<SocketAddr>,
     credentials: Option<&Credentials>,
 ) -> Result<(), Vec<u8>> {
-    let (guard, now) = (&server.guard, (server.settings.clock)());
-    if !user_sync::ask_if_led(guard, backend, now).await {
+    let (access_control, now) = (&server.access_control, (server.settings.clock)());
+    if !user_sync::fetch_if_leader_known(access_control, backend, now).await {
         return Err(b"-TRYAGAIN the leader does not answer\r\n".into());
     }
-    if guard.shuts_out(client) {
-        return Err(PROTECTED.into());
+    if access_control.is_refused_by_protected_mode(client) {
+        return Err(PROTECTED_MODE_ERROR.into());
     }
-    let login = Login::new(Rc::clone(guard), client);
-    login.set_current(true);
+    let login = Login::new(Rc::clone(access_control), client);
+    login.set_users_fetched(true);
     if let Some(Credentials { user, password }) = credentials
         && !login.log_in(user, password)
     {
-        guard.denials.borrow_mut().note_login(user, client, now);
+        access_control.acl_log.borrow_mut().record_failed_login(user, client, now);
         return Err(b"-WRONGPASS invalid username-password pair or user is disabled.\r\n".into());
     }
     let request = arguments::encode([&b"raft.transfer"[..]]);
-    login.check(|| route_target::classify(&request).attempts(&request)).map_err(|refusal| {
+    login.check(|| route_target::classify(&request).required_claims(&request)).map_err(|refusal| {
         let mut error = Vec::new();
-        login.note(refusal, false, now);
-        guard.put_refusal(refusal, &mut error);
+        login.record_denial(refusal, false, now);
+        access_control.put_refusal(refusal, &mut error);
         error
     })
 }
 
 /// Asks the leader to transfer leadership, and appends the reply when another node leads.
-pub async fn carry_out(
+pub async fn transfer_leadership(
     server: &RedisServer,
     backend: &impl Backend,
     mut leadership: watch::Receiver<Leadership>,
     out: &mut Vec<u8>,
 ) {
     if !server.has_data(|| backend.status()) {
-        return reply::error(out, &server.not_caught_up());
+        return reply::error(out, &server.not_caught_up_error());
     }
     let status = backend.status();
     let topology = server.topology(&status);
@@ -90,7 +90,7 @@ pub async fn carry_out(
         backend.ask_for_transfer();
         let is_over =
             leadership.wait_for(|now| now.leader.is_some() && now.leader != status.leader);
-        let timeout = server.settings.silent_after + TIMEOUT;
+        let timeout = server.settings.silent_after + TRANSFER_TIMEOUT;
         if tokio::time::timeout(timeout, is_over).await.is_ok_and(|led| led.is_ok()) {
             return reply::ok(out);
         }

@@ -16,10 +16,10 @@ use store::users::rule::PasswordHash;
 use store::users::{DEFAULT_NAME, Refusal, UserId, Users};
 use subtle::ConstantTimeEq;
 
-use super::acl_log::Denials;
+use super::acl_log::AclLog;
 
 /// The reply to a client of another host in protected mode.
-pub const PROTECTED: &[u8] =
+pub const PROTECTED_MODE_ERROR: &[u8] =
     b"-DENIED this node runs in protected mode: while no password is set, it \
     serves only clients at 127.0.0.1 and ::1. Set client.password (RAFT_CLIENT_PASSWORD), or \
     client.protected = false (RAFT_CLIENT_PROTECTED=false) if only trusted hosts can reach it\r\n";
@@ -50,31 +50,31 @@ pub struct Access {
 
 /// When the ACL users are fetched from the cluster before a request is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ask {
+pub enum FetchPolicy {
     /// Only while a leader is known. If the fetch fails, this node's copy decides.
-    IfLed,
+    IfLeaderKnown,
     /// Always. If the fetch fails, the request is refused.
     Always,
     /// Like `Always`, unless no leader is known and nothing suggests that the users have changed.
-    UnlessAlone,
+    UnlessLeaderless,
     /// Like `Always`, if this node could carry out an admin request before it has applied its log.
     BeforeAdminRequest,
 }
 
 /// Authenticates clients against this node's password and its copy of the ACL users.
-pub struct Guard {
+pub struct AccessControl {
     password: Option<PasswordHash>,
     protected: bool,
     is_witness: bool,
     pub mirror: Mirror,
     /// Whether the node's store keeps the mirror up to date.
     pub is_mirrored: bool,
-    was_answered: Cell<bool>,
-    pub denials: RefCell<Denials>,
+    has_fetched_users: Cell<bool>,
+    pub acl_log: RefCell<AclLog>,
 }
 
 /// Hashes a password as Redis does.
-pub fn hash(password: &[u8]) -> PasswordHash {
+pub fn hash_password(password: &[u8]) -> PasswordHash {
     let bytes = hmac_sha256::Hash::hash(password);
     std::array::from_fn(|at| hex_digit(bytes[at / 2] >> if at % 2 == 0 { 4 } else { 0 }))
 }
@@ -84,20 +84,21 @@ pub fn hex_digit(bits: u8) -> u8 {
     b"0123456789abcdef"[usize::from(bits & 0xf)]
 }
 
-fn is_among(known: &[PasswordHash], given: &PasswordHash) -> bool {
+/// Returns whether `given` is among the `known` hashes, comparing in constant time.
+fn contains_hash(known: &[PasswordHash], given: &PasswordHash) -> bool {
     known.iter().fold(false, |found, known| found | bool::from(known.ct_eq(given)))
 }
 
-impl Guard {
-    pub fn new(access: &Access) -> Guard {
-        Guard {
-            password: access.password.as_ref().map(|password| hash(password.expose())),
+impl AccessControl {
+    pub fn new(access: &Access) -> AccessControl {
+        AccessControl {
+            password: access.password.as_ref().map(|password| hash_password(password.expose())),
             protected: access.protected,
             is_witness: access.is_witness,
             mirror: access.users.clone().unwrap_or_default(),
             is_mirrored: access.users.is_some(),
-            was_answered: Cell::new(false),
-            denials: RefCell::default(),
+            has_fetched_users: Cell::new(false),
+            acl_log: RefCell::default(),
         }
     }
 
@@ -106,7 +107,7 @@ impl Guard {
     }
 
     pub fn is_own_password(&self, given: &PasswordHash) -> bool {
-        is_among(self.password.as_slice(), given)
+        contains_hash(self.password.as_slice(), given)
     }
 
     /// Returns whether a node password requires clients to log in: this node's own, or the
@@ -155,7 +156,7 @@ impl Guard {
     }
 
     /// Returns whether protected mode refuses a client at this address.
-    pub fn shuts_out(&self, client: Option<SocketAddr>) -> bool {
+    pub fn is_refused_by_protected_mode(&self, client: Option<SocketAddr>) -> bool {
         let host = client.map(|address| address.ip().to_canonical());
         let is_local =
             host.is_some_and(|ip| ip == Ipv4Addr::LOCALHOST || ip == Ipv6Addr::LOCALHOST);
@@ -174,25 +175,25 @@ impl Guard {
         let (id, user) = users.named(name).filter(|(_, user)| user.is_on)?;
         let own_counts = name == DEFAULT_NAME && !users.node_passwords().are_revoked;
         let is_right =
-            is_among(&user.passwords, given) || (own_counts && self.is_own_password(given));
+            contains_hash(&user.passwords, given) || (own_counts && self.is_own_password(given));
         (is_right || self.takes_any_password(&users, name)).then_some(id)
     }
 
     /// Returns whether the users have not been fetched from the cluster since this node started.
-    pub fn is_unsure(&self) -> bool {
-        self.is_mirrored && !self.was_answered.get()
+    pub fn has_never_fetched_users(&self) -> bool {
+        self.is_mirrored && !self.has_fetched_users.get()
     }
 
     /// Returns whether, under this policy, a request must be refused unless the users can be
     /// fetched.
-    pub fn needs_answer(&self, ask: Ask, status: &Status) -> bool {
-        match ask {
-            Ask::IfLed => false,
-            Ask::Always => true,
-            Ask::UnlessAlone => {
+    pub fn requires_fetch(&self, policy: FetchPolicy, status: &Status) -> bool {
+        match policy {
+            FetchPolicy::IfLeaderKnown => false,
+            FetchPolicy::Always => true,
+            FetchPolicy::UnlessLeaderless => {
                 status.leader.is_some() || status.forgetful || self.mirror.is_presumed()
             }
-            Ask::BeforeAdminRequest => {
+            FetchPolicy::BeforeAdminRequest => {
                 matches!(status.role, Role::Leader | Role::Candidate)
                     && status.applied_index < status.last.index
             }
@@ -200,7 +201,7 @@ impl Guard {
     }
 
     /// Returns a linearizable read of the users.
-    pub fn question(&self, arrived: Time) -> Batch {
+    pub fn users_query(&self, arrived: Time) -> Batch {
         Batch {
             arrived,
             operations: vec![Operation::Query(self.mirror.question().into())],
@@ -210,12 +211,12 @@ impl Guard {
 
     /// Updates the users from the outcome of a [`users_query`](AccessControl::users_query). The
     /// error says why the query failed.
-    pub fn learn(&self, outcome: Outcome) -> Result<(), Outcome> {
+    pub fn update_users(&self, outcome: Outcome) -> Result<(), Outcome> {
         let Outcome::Done { replies, .. } = outcome else { return Err(outcome) };
         if !replies.first().is_some_and(|answer| self.mirror.learn(answer)) {
             return Err(Outcome::Busy);
         }
-        self.was_answered.set(true);
+        self.has_fetched_users.set(true);
         Ok(())
     }
 }

@@ -8,12 +8,12 @@ use states::{Micros, Time, WallTime};
 use store::reply;
 
 /// Maximum number of entries.
-const MOST: usize = 128;
+const MAX_ENTRIES: usize = 128;
 /// Maximum size of a name or a key in an entry, in bytes.
-const LONGEST: usize = 256;
+const MAX_FIELD_BYTES: usize = 256;
 /// Window within which identical denials are merged into one entry. Also the minimum time between
 /// two warnings.
-const SPAN: Micros = Micros(60_000_000);
+const MERGE_WINDOW: Micros = Micros(60_000_000);
 
 /// The fields that describe a refusal, by their names in Redis.
 const FIELDS: [&str; 4] = ["reason", "context", "object", "username"];
@@ -24,13 +24,13 @@ pub const REASONS: [(&str, &str); 4] =
 
 /// The latest refusals, newest first.
 #[derive(Default)]
-pub struct Denials {
+pub struct AclLog {
     entries: VecDeque<Entry>,
     /// Number of refusals for each of the [`REASONS`].
     pub counts: [u64; REASONS.len()],
     next_id: usize,
     failed_logins: u64,
-    warned: Option<Time>,
+    last_warning_at: Option<Time>,
 }
 
 struct Entry {
@@ -46,15 +46,17 @@ fn describe(client: Option<SocketAddr>) -> String {
     client.map_or("?".to_owned(), |address| address.to_string())
 }
 
-impl Denials {
+impl AclLog {
     /// Records a refusal with its [`FIELDS`].
-    pub fn note(&mut self, fields: [&[u8]; FIELDS.len()], client: Option<SocketAddr>, now: Time) {
+    pub fn record(&mut self, fields: [&[u8]; FIELDS.len()], client: Option<SocketAddr>, now: Time) {
         for (count, (reason, _)) in self.counts.iter_mut().zip(REASONS) {
             *count += u64::from(fields[0] == reason.as_bytes());
         }
-        let fields = fields.map(|field| field[..field.len().min(LONGEST)].to_vec());
-        let same =
-            self.entries.iter().position(|old| old.fields == fields && now < old.last + SPAN);
+        let fields = fields.map(|field| field[..field.len().min(MAX_FIELD_BYTES)].to_vec());
+        let same = self
+            .entries
+            .iter()
+            .position(|old| old.fields == fields && now < old.last + MERGE_WINDOW);
         let (id, count, first) = match same.and_then(|place| self.entries.remove(place)) {
             Some(old) => (old.id, old.count + 1, old.first),
             None => (self.next_id, 1, now),
@@ -68,16 +70,17 @@ impl Denials {
             last: now,
             client: describe(client),
         });
-        self.entries.truncate(MOST);
+        self.entries.truncate(MAX_ENTRIES);
     }
 
     /// Records a failed login. The warning omits the user name, since people type passwords there
     /// by mistake.
-    pub fn note_login(&mut self, user: &[u8], client: Option<SocketAddr>, now: Time) {
-        self.note([b"auth", b"toplevel", b"AUTH", user], client, now);
+    pub fn record_failed_login(&mut self, user: &[u8], client: Option<SocketAddr>, now: Time) {
+        self.record([b"auth", b"toplevel", b"AUTH", user], client, now);
         self.failed_logins += 1;
-        if self.warned.is_none_or(|warned| now >= warned + SPAN) {
-            self.warned = Some(now);
+        if self.last_warning_at.is_none_or(|last_warning_at| now >= last_warning_at + MERGE_WINDOW)
+        {
+            self.last_warning_at = Some(now);
             let (client, count) = (describe(client), self.failed_logins);
             log::warn!("wrong password from {client}; {count} since this node started");
         }

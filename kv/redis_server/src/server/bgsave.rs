@@ -6,7 +6,7 @@ use tokio::sync::Notify;
 
 /// The state of the current `BGSAVE`, and the time of the last snapshot.
 #[derive(Default)]
-pub struct Saves {
+pub struct BgsaveState {
     pub wanted: Notify,
     pub is_running: Cell<bool>,
     pub has_failed: Cell<bool>,

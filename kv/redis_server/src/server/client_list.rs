@@ -13,21 +13,21 @@ use store::users::{DEFAULT_NAME, UserId};
 use tokio::net::TcpStream;
 use tokio::task::AbortHandle;
 
-use super::access::Guard;
+use super::access::AccessControl;
 use super::encryption::Tls;
 use super::login::Login;
 use super::replicas::Replica;
 use super::slowlog::Sender;
 use super::tracking::Tracking;
 
-/// Maximum number of bytes of a client's name that are kept after it has gone.
-const MAX_KEPT_NAME: usize = 256;
+/// Maximum number of characters of a client's name that the slow log and traffic samples keep.
+const MAX_LOGGED_NAME_CHARS: usize = 256;
 
 /// The open connections by client ID, each with a handle to abort its task.
 #[derive(Default)]
-pub struct Roster(RefCell<BTreeMap<u64, (Rc<Client>, AbortHandle)>>);
+pub struct ClientList(RefCell<BTreeMap<u64, (Rc<Client>, AbortHandle)>>);
 
-impl Roster {
+impl ClientList {
     pub fn add(&self, client: Rc<Client>, task: AbortHandle) {
         self.0.borrow_mut().insert(client.id, (client, task));
     }
@@ -52,12 +52,12 @@ impl Roster {
 pub struct Pause {
     pub until: Time,
     /// Whether only writes are paused.
-    pub spares_reads: bool,
+    pub writes_only: bool,
 }
 
 /// Why a connection is suspended, other than by waiting for the hub or the node.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub enum HeldUp {
+pub enum Suspension {
     #[default]
     No,
     ByPause,
@@ -85,17 +85,17 @@ pub struct Client {
     pub library: [RefCell<String>; 2],
     pub no_evict: Cell<bool>,
     pub no_touch: Cell<bool>,
-    pub held_up: Cell<HeldUp>,
+    pub suspension: Cell<Suspension>,
     /// When the client last sent a byte, or was seen to wait for something.
     pub idle_since: Cell<Time>,
     pub tracking: RefCell<Option<Box<Tracking>>>,
     pub is_monitor: Cell<bool>,
     pub replica: RefCell<Weak<Replica>>,
     /// When the last request arrived.
-    pub active: Cell<Time>,
+    pub last_request_at: Cell<Time>,
     /// The last command that was executed or begun.
     pub command: Cell<&'static str>,
-    pub holding: Cell<Holding>,
+    pub snapshot: Cell<ConnectionSnapshot>,
     pub traffic: RefCell<Traffic>,
 }
 
@@ -109,6 +109,7 @@ pub struct Traffic {
     sampled: [u64; 3],
     /// Number of batches since the last sample.
     batches: u64,
+    /// Total latency of those batches, in microseconds.
     waited: u64,
 }
 
@@ -120,7 +121,7 @@ impl Traffic {
     }
 
     /// Returns the traffic since the last call.
-    pub fn take_new(&mut self) -> BusyClient {
+    pub fn take_since_last_sample(&mut self) -> BusyClient {
         let totals = [self.received, self.sent, self.commands];
         let before = std::mem::replace(&mut self.sampled, totals);
         let [received, sent, commands] = std::array::from_fn(|at| totals[at] - before[at]);
@@ -132,12 +133,12 @@ impl Traffic {
 /// A copy of state that the connection's task owns, published for `CLIENT LIST` and memory
 /// accounting.
 #[derive(Clone, Copy, Default)]
-pub struct Holding {
+pub struct ConnectionSnapshot {
     pub database: u8,
     pub is_resp3: bool,
     pub reads_stale: bool,
     /// Whether a complete request is still waiting for its reply to be sent.
-    pub is_served: bool,
+    pub has_unanswered_request: bool,
     pub watched_keys: usize,
     /// Number and size of the requests that are queued after `MULTI`.
     pub queued: Option<(usize, usize)>,
@@ -146,25 +147,30 @@ pub struct Holding {
     pub reply_bytes: usize,
     /// Memory for the client's names, subscriptions, tracking prefixes, blocking keys and spare
     /// buffers, in bytes.
-    pub kept_bytes: usize,
+    pub other_bytes: usize,
 }
 
-impl Holding {
+impl ConnectionSnapshot {
     /// Returns the total memory charged to the connection, in bytes.
     pub fn bytes(self) -> usize {
         let queued = self.queued.map_or(0, |(_, bytes)| bytes);
-        self.unparsed_bytes + self.request_bytes + queued + self.reply_bytes + self.kept_bytes
+        self.unparsed_bytes + self.request_bytes + queued + self.reply_bytes + self.other_bytes
     }
 }
 
 impl Client {
-    pub fn new(id: u64, stream: &TcpStream, guard: &Rc<Guard>, now: Time) -> Client {
+    pub fn new(
+        id: u64,
+        stream: &TcpStream,
+        access_control: &Rc<AccessControl>,
+        now: Time,
+    ) -> Client {
         let unmapped = |at: SocketAddr| SocketAddr::new(at.ip().to_canonical(), at.port());
         let text = |at: Option<SocketAddr>| at.map_or("?:0".into(), |at| unmapped(at).to_string());
         let (peer, local) = (stream.peer_addr().ok(), stream.local_addr().ok());
         Client {
             id,
-            login: Rc::new(Login::new(Rc::clone(guard), peer)),
+            login: Rc::new(Login::new(Rc::clone(access_control), peer)),
             inbox: Rc::new(Inbox::new(id)),
             address: text(peer),
             local_address: text(local),
@@ -176,39 +182,39 @@ impl Client {
             library: Default::default(),
             no_evict: Cell::new(false),
             no_touch: Cell::new(false),
-            held_up: Cell::default(),
+            suspension: Cell::default(),
             idle_since: Cell::new(now),
             tracking: RefCell::default(),
             is_monitor: Cell::new(false),
             replica: RefCell::default(),
-            active: Cell::new(now),
+            last_request_at: Cell::new(now),
             command: Cell::new("NULL"),
-            holding: Cell::default(),
+            snapshot: Cell::default(),
             traffic: RefCell::default(),
         }
     }
 
     pub fn sender(&self) -> Sender {
-        let name = self.name.borrow().chars().take(MAX_KEPT_NAME).collect();
+        let name = self.name.borrow().chars().take(MAX_LOGGED_NAME_CHARS).collect();
         Sender { address: self.address.clone(), name }
     }
 
     /// Returns whether the client is a Redis replica or one of this program's tools, such as a
     /// backup.
-    pub fn copies_data(&self) -> bool {
+    pub fn is_replica_or_tool(&self) -> bool {
         self.is_replica() || self.command.get().strip_prefix("raft.").is_some_and(|it| it != "do")
     }
 
     /// Returns whether the client is a node or a subcommand that may pause between requests, as a
     /// backup does while it stores a chunk.
-    pub fn is_own_tool(&self) -> bool {
+    pub fn is_internal_client(&self) -> bool {
         let command = self.command.get();
-        self.login.stated() == UserId::OPERATOR
+        self.login.user_id() == UserId::OPERATOR
             || ["raft.backup", "raft.link"].iter().any(|it| command.starts_with(it))
     }
 
-    pub fn is_held_up(&self) -> bool {
-        self.held_up.get() != HeldUp::No
+    pub fn is_suspended(&self) -> bool {
+        self.suspension.get() != Suspension::No
     }
 
     pub fn is_replica(&self) -> bool {
@@ -230,9 +236,12 @@ impl Client {
     /// Returns the line of `CLIENT LIST`. Libraries fail without the fields that are always 0 here.
     pub fn line(&self, now: Time) -> String {
         let Client { id, address, local_address, descriptor, .. } = self;
-        let holding = self.holding.get();
-        let Holding { database, queued, unparsed_bytes, request_bytes, reply_bytes, .. } = holding;
-        let [age, idle] = [self.opened, self.active.get()].map(|then| (now - then).0 / 1_000_000);
+        let snapshot = self.snapshot.get();
+        let ConnectionSnapshot {
+            database, queued, unparsed_bytes, request_bytes, reply_bytes, ..
+        } = snapshot;
+        let [age, idle] =
+            [self.opened, self.last_request_at.get()].map(|then| (now - then).0 / 1_000_000);
         let tracking = self.tracking.borrow();
         let tracking = tracking.as_deref();
         let flags = [
@@ -240,11 +249,11 @@ impl Client {
             ('S', self.is_replica()),
             ('P', self.inbox.is_subscribed()),
             ('x', queued.is_some()),
-            ('b', self.inbox.is_asleep() || self.is_held_up()),
+            ('b', self.inbox.is_asleep() || self.is_suspended()),
             ('t', tracking.is_some()),
-            ('R', tracking.is_some_and(|it| it.interest.is_broken())),
+            ('R', tracking.is_some_and(|it| it.interest.is_redirect_broken())),
             ('B', tracking.is_some_and(Tracking::is_broadcast)),
-            ('r', holding.reads_stale),
+            ('r', snapshot.reads_stale),
             ('e', self.no_evict.get()),
             ('T', self.no_touch.get()),
         ];
@@ -263,17 +272,17 @@ impl Client {
              user={user} redir={redirect} resp={version} lib-name={library} lib-ver={release} \
              tot-net-in={received} tot-net-out={sent} tot-cmds={commands} tls={tls}\n",
             tls = self.tls.get().name(),
-            watched = holding.watched_keys,
+            watched = snapshot.watched_keys,
             library = self.library[0].borrow(),
             release = self.library[1].borrow(),
             name = self.name.borrow(),
             blocks = reply_bytes.min(1),
-            total = holding.bytes(),
+            total = snapshot.bytes(),
             events = if reply_bytes > 0 { "rw" } else { "r" },
             command = self.command.get(),
             user = String::from_utf8_lossy(&self.user()),
             redirect = Tracking::redirect(tracking),
-            version = if holding.is_resp3 { 3 } else { 2 },
+            version = if snapshot.is_resp3 { 3 } else { 2 },
         )
     }
 }

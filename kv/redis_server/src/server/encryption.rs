@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 use super::RedisServer;
 
 /// Minimum time between two warnings about the refused handshakes of one host.
-const WARNING_PAUSE: Micros = Micros(60_000_000);
+const WARNING_INTERVAL: Micros = Micros(60_000_000);
 /// Maximum number of hosts that are named within that time.
 const MAX_WARNED_HOSTS: usize = 16;
 
@@ -57,9 +57,9 @@ pub struct RefusedHosts(RefCell<BTreeMap<IpAddr, Time>>);
 
 impl RefusedHosts {
     /// Records a refused handshake, and returns whether it should be logged.
-    fn note(&self, host: IpAddr, now: Time) -> bool {
+    fn should_log(&self, host: IpAddr, now: Time) -> bool {
         let mut hosts = self.0.borrow_mut();
-        hosts.retain(|_, logged| now < *logged + WARNING_PAUSE);
+        hosts.retain(|_, logged| now < *logged + WARNING_INTERVAL);
         let is_new = hosts.len() < MAX_WARNED_HOSTS && !hosts.contains_key(&host);
         hosts.extend(is_new.then_some((host, now)));
         is_new
@@ -69,15 +69,15 @@ impl RefusedHosts {
 impl RedisServer {
     /// Sets up the encryption of a new connection. Returns `None` if that fails, or the server
     /// stops.
-    pub(crate) async fn secure(&self, stream: TcpStream) -> Option<Socket> {
-        let socket = self.shake_hands(stream).await?;
+    pub(crate) async fn set_up_encryption(&self, stream: TcpStream) -> Option<Socket> {
+        let socket = self.tls_handshake(stream).await?;
         if Tls::of(&socket) == Tls::No && !socket.begins_with(ENCODED_PROBE) {
             self.statistics.borrow_mut().plaintext_connections += 1;
         }
         Some(socket)
     }
 
-    async fn shake_hands(&self, stream: TcpStream) -> Option<Socket> {
+    async fn tls_handshake(&self, stream: TcpStream) -> Option<Socket> {
         let Some(encryption) = &self.settings.access.encryption else { return Some(stream.into()) };
         let from = stream.peer_addr().ok()?.ip().to_canonical();
         let accepted = tokio::select! {
@@ -88,7 +88,7 @@ impl RedisServer {
             && error.kind() == ErrorKind::PermissionDenied
         {
             self.count_refused();
-            if self.refused_hosts.note(from, (self.settings.clock)()) {
+            if self.refused_hosts.should_log(from, (self.settings.clock)()) {
                 log::warn!(
                     "refused a client at {from}: {error}; further refusals of this host are \
                      counted but not logged for one minute"

@@ -11,24 +11,24 @@ use store::memory_commands::Gauge;
 
 /// Seconds without an item after which a link counts as stalled. `raft follow` also feeds it while
 /// the source is idle.
-const STALLED: u64 = 20;
+const STALL_SECONDS: u64 = 20;
 
 /// The state of the migration link when it was last polled.
 #[derive(Default)]
-pub struct Seen {
+pub struct LinkMonitor {
     /// The link's phase, and when it entered that phase.
     phase: Cell<Option<(Phase, Time)>>,
     silence: Cell<Option<u64>>,
 }
 
-impl Seen {
+impl LinkMonitor {
     /// Updates the state from a gauge, and logs any change.
-    pub fn note(&self, Gauge { link, fed_at, .. }: &Gauge, now: Time, wall: WallTime) {
+    pub fn update(&self, Gauge { link, fed_at, .. }: &Gauge, now: Time, wall: WallTime) {
         let silence = fed_at
             .filter(|_| link.phase.has_source())
             .map(|millis| (wall.0 / 1000).saturating_sub(millis) / 1000);
         let [was_stalled, is_stalled] =
-            [self.silence.replace(silence), silence].map(|seconds| seconds >= Some(STALLED));
+            [self.silence.replace(silence), silence].map(|seconds| seconds >= Some(STALL_SECONDS));
         let before = self.phase.get().map_or(Phase::None, |(phase, _)| phase);
         if before != link.phase {
             self.phase.set(Some((link.phase, now)));
@@ -58,8 +58,8 @@ impl Seen {
         let state = describe(link)?;
         Some(match self.silence() {
             None => state,
-            Some(..STALLED) => {
-                format!("{state}. The link was last updated less than {STALLED} s ago")
+            Some(..STALL_SECONDS) => {
+                format!("{state}. The link was last updated less than {STALL_SECONDS} s ago")
             }
             Some(seconds) => format!(
                 "the link was last updated {seconds} s ago, so the data may be stale (check `raft \

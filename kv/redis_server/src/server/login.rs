@@ -12,19 +12,19 @@ use states::Time;
 use store::users::rule::PasswordHash;
 use store::users::{Claim, DEFAULT_NAME, Refusal, UserId};
 
-use super::access::{self, Ask, Guard};
+use super::access::{self, AccessControl, FetchPolicy};
 
 /// The identity of a connection.
 pub struct Login {
-    pub guard: Rc<Guard>,
-    pub client: Option<SocketAddr>,
-    who: RefCell<Who>,
+    pub access_control: Rc<AccessControl>,
+    pub peer_address: Option<SocketAddr>,
+    identity: RefCell<Identity>,
     /// Whether the users have been fetched from the cluster since the last request arrived.
-    is_current: Cell<bool>,
+    are_users_fetched: Cell<bool>,
 }
 
 #[derive(PartialEq, Eq)]
-enum Who {
+enum Identity {
     Anonymous,
     /// A name and a password that this node's copy of the users accepted while the cluster could
     /// not be asked.
@@ -33,16 +33,21 @@ enum Who {
 }
 
 impl Login {
-    pub fn new(guard: Rc<Guard>, client: Option<SocketAddr>) -> Login {
-        Login { guard, client, who: RefCell::new(Who::Anonymous), is_current: Cell::new(false) }
+    pub fn new(access_control: Rc<AccessControl>, peer_address: Option<SocketAddr>) -> Login {
+        Login {
+            access_control,
+            peer_address,
+            identity: RefCell::new(Identity::Anonymous),
+            are_users_fetched: Cell::new(false),
+        }
     }
 
     /// Logs in, and returns whether the password is correct. If not, the client keeps its identity.
     pub fn log_in(&self, name: &[u8], password: &[u8]) -> bool {
-        let given = access::hash(password);
-        self.who.replace(match self.guard.verify(name, &given) {
-            Some(user) if self.is_current.get() => Who::User(user),
-            Some(_) => Who::Unconfirmed(name.to_vec(), given),
+        let given = access::hash_password(password);
+        self.identity.replace(match self.access_control.verify(name, &given) {
+            Some(user) if self.are_users_fetched.get() => Identity::User(user),
+            Some(_) => Identity::Unconfirmed(name.to_vec(), given),
             None => return false,
         });
         true
@@ -50,46 +55,46 @@ impl Login {
 
     /// Logs in a node or a subcommand that has proved the cluster's secret.
     pub fn log_in_as_node(&self) {
-        self.who.replace(Who::User(UserId::OPERATOR));
+        self.identity.replace(Identity::User(UserId::OPERATOR));
     }
 
     pub fn log_out(&self) {
-        self.who.replace(Who::Anonymous);
+        self.identity.replace(Identity::Anonymous);
     }
 
     /// Logs an anonymous client in as `default`, so that it keeps its access even if it now sets a
     /// password.
-    pub fn stay(&self) {
+    pub fn keep_anonymous_access(&self) {
         if self.is_anonymous() {
-            self.who.replace(Who::User(UserId::DEFAULT));
+            self.identity.replace(Identity::User(UserId::DEFAULT));
         }
     }
 
     /// Records whether the users were fetched for the next request. If so, confirms a login that
     /// was unconfirmed and is still valid.
-    pub fn set_current(&self, is_current: bool) {
-        self.is_current.set(is_current);
-        if is_current
+    pub fn set_users_fetched(&self, are_users_fetched: bool) {
+        self.are_users_fetched.set(are_users_fetched);
+        if are_users_fetched
             && self.is_unconfirmed()
             && let Some(user) = self.user()
         {
-            self.who.replace(Who::User(user));
+            self.identity.replace(Identity::User(user));
         }
     }
 
     pub fn is_anonymous(&self) -> bool {
-        *self.who.borrow() == Who::Anonymous
+        *self.identity.borrow() == Identity::Anonymous
     }
 
     /// Returns whether the client needs no leader to vouch for it when the cluster is lost: it has
     /// proved the cluster's secret, or this node's own password while no leader could be asked.
     pub fn is_operator(&self) -> bool {
-        match &*self.who.borrow() {
-            Who::User(user) => *user == UserId::OPERATOR,
-            Who::Unconfirmed(name, given) => {
-                name == DEFAULT_NAME && self.guard.is_own_password(given)
+        match &*self.identity.borrow() {
+            Identity::User(user) => *user == UserId::OPERATOR,
+            Identity::Unconfirmed(name, given) => {
+                name == DEFAULT_NAME && self.access_control.is_own_password(given)
             }
-            Who::Anonymous => false,
+            Identity::Anonymous => false,
         }
     }
 
@@ -109,60 +114,62 @@ impl Login {
             _ if self.is_anonymous() => User::Named(DEFAULT_NAME.to_vec()),
             _ => User::Named(self.name().unwrap_or_default()),
         };
-        Actor { user, address: self.client }
+        Actor { user, address: self.peer_address }
     }
 
     pub fn is_unconfirmed(&self) -> bool {
-        matches!(*self.who.borrow(), Who::Unconfirmed(..))
+        matches!(*self.identity.borrow(), Identity::Unconfirmed(..))
     }
 
     /// Returns whether the client still has to log in.
-    pub fn is_stranger(&self) -> bool {
-        self.is_anonymous() && self.guard.is_locked()
+    pub fn is_unauthenticated(&self) -> bool {
+        self.is_anonymous() && self.access_control.is_locked()
     }
 
     /// Returns whether the cluster is known to have neither users nor a password, so that there is
     /// nothing to check or to ask before a command on data.
     pub fn is_unrestricted(&self) -> bool {
-        let guard = &self.guard;
+        let access_control = &self.access_control;
         self.is_anonymous()
-            && !guard.needs_node_password()
-            && !guard.mirror.has_users()
-            && !guard.is_unsure()
+            && !access_control.needs_node_password()
+            && !access_control.mirror.has_users()
+            && !access_control.has_never_fetched_users()
     }
 
     fn user(&self) -> Option<UserId> {
-        match &*self.who.borrow() {
-            Who::Anonymous => (!self.guard.needs_node_password()).then_some(UserId::ANONYMOUS),
-            Who::Unconfirmed(name, given) => self.guard.verify(name, given),
-            Who::User(user) => Some(*user),
+        match &*self.identity.borrow() {
+            Identity::Anonymous => {
+                (!self.access_control.needs_node_password()).then_some(UserId::ANONYMOUS)
+            }
+            Identity::Unconfirmed(name, given) => self.access_control.verify(name, given),
+            Identity::User(user) => Some(*user),
         }
     }
 
     /// Returns the user ID that the client's requests carry to the store.
-    pub fn stated(&self) -> UserId {
+    pub fn user_id(&self) -> UserId {
         self.user().unwrap_or_default()
     }
 
     pub fn name(&self) -> Option<Vec<u8>> {
-        Some(self.guard.mirror.users().get(self.user()?)?.name.clone())
+        Some(self.access_control.mirror.users().get(self.user()?)?.name.clone())
     }
 
     /// Checks the permissions that a request needs against this node's copy of the users.
-    pub fn check<'a, A>(&self, attempts: impl FnOnce() -> A) -> Result<(), Refusal<'a>>
+    pub fn check<'a, A>(&self, required_claims: impl FnOnce() -> A) -> Result<(), Refusal<'a>>
     where
         A: Iterator<Item = Claim<'a>>,
     {
         let user = self.user();
-        if user.is_some() && !self.guard.mirror.has_users() {
+        if user.is_some() && !self.access_control.mirror.has_users() {
             return Ok(());
         }
-        let users = self.guard.mirror.users();
-        attempts().try_for_each(|each| users.admit(user.ok_or(Refusal::Stranger)?, each))
+        let users = self.access_control.mirror.users();
+        required_claims().try_for_each(|each| users.admit(user.ok_or(Refusal::Stranger)?, each))
     }
 
     /// Records a refusal for `ACL LOG`.
-    pub fn note(&self, denial: Refusal, in_transaction: bool, now: Time) {
+    pub fn record_denial(&self, denial: Refusal, in_transaction: bool, now: Time) {
         let (reason, object) = match denial {
             Refusal::Stranger => return,
             Refusal::Command(name) => ("command", name.as_bytes()),
@@ -172,12 +179,13 @@ impl Login {
         let context = if in_transaction { "multi" } else { "toplevel" };
         let fields =
             [reason.as_bytes(), context.as_bytes(), object, &self.name().unwrap_or_default()];
-        self.guard.denials.borrow_mut().note(fields, self.client, now);
+        self.access_control.acl_log.borrow_mut().record(fields, self.peer_address, now);
     }
 
     /// Returns whether and how the users are fetched before a request is denied, since newer rules
     /// may allow it.
-    pub fn ask_before_refusal(&self) -> Option<Ask> {
-        (!self.is_anonymous() || !self.guard.has_password()).then_some(Ask::IfLed)
+    pub fn fetch_policy_before_denial(&self) -> Option<FetchPolicy> {
+        (!self.is_anonymous() || !self.access_control.has_password())
+            .then_some(FetchPolicy::IfLeaderKnown)
     }
 }

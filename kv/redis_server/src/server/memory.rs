@@ -15,18 +15,20 @@ use store::memory_commands::{self, Gauge};
 use store::scope::Scope;
 
 use super::RedisServer;
-use super::memory_pressure::Pressure;
-use super::replicas::MOST_REPLICAS;
+use super::memory_pressure::MemoryPressure;
+use super::replicas::MAX_REPLICAS;
 
 /// A node warns when the data exceeds this percentage of the limit.
-const WARNS_FROM: u64 = 80;
-const CALM_BELOW: u64 = 75;
+const WARNING_START_PERCENT: u64 = 80;
+/// The warning ends when the data falls below this percentage of the limit.
+const WARNING_END_PERCENT: u64 = 75;
 
 /// The buffers of all clients together may use a node's memory divided by this.
-const PART_FOR_CLIENTS: u64 = 8;
-const LEAST_FOR_CLIENTS: u64 = 32 << 20;
+const CLIENT_BUDGET_DIVISOR: u64 = 8;
+/// Lower bound of the clients' budget while there is no memory pressure.
+const MIN_CLIENT_BUDGET_BYTES: u64 = 32 << 20;
 /// Under memory pressure, the budget for clients is further divided by this.
-const PART_UNDER_PRESSURE: u64 = 8;
+const PRESSURE_DIVISOR: u64 = 8;
 
 /// This node's memory size, and its store's memory usage when it was last polled.
 #[derive(Default)]
@@ -35,12 +37,12 @@ pub struct Memory {
     pub host: Cell<Option<VoterReport>>,
     /// The data may date from a level that had no memory limit.
     pub predates_limits: Cell<bool>,
-    pub pressure: Rc<Pressure>,
+    pub pressure: Rc<MemoryPressure>,
     /// Held by the one connection that may retry a write that waits for eviction. The others queue.
     pub eviction_turn: tokio::sync::Mutex<()>,
-    seen: RefCell<Gauge>,
+    last_gauge: RefCell<Gauge>,
     /// Since when the store is nearly full.
-    tight_since: RefCell<Option<Time>>,
+    nearly_full_since: RefCell<Option<Time>>,
     /// Since when this node has had too little memory for the data, and the limit that its memory
     /// allows.
     shortfall: Cell<Option<(Time, u64)>>,
@@ -48,32 +50,33 @@ pub struct Memory {
 
 impl Memory {
     /// Returns the memory budget of all clients together, in bytes.
-    pub fn for_clients(&self) -> usize {
-        let bytes = self.host.get().map_or(u64::MAX, |host| host.memory) / PART_FOR_CLIENTS;
-        let parts = if self.pressure.is_on() { PART_UNDER_PRESSURE } else { 1 };
-        usize::try_from(bytes.max(LEAST_FOR_CLIENTS) / parts).unwrap_or(usize::MAX)
+    pub fn client_budget(&self) -> usize {
+        let bytes = self.host.get().map_or(u64::MAX, |host| host.memory) / CLIENT_BUDGET_DIVISOR;
+        let parts = if self.pressure.is_active() { PRESSURE_DIVISOR } else { 1 };
+        usize::try_from(bytes.max(MIN_CLIENT_BUDGET_BYTES) / parts).unwrap_or(usize::MAX)
     }
 
     /// Returns how many bytes of changes may wait for one replica.
-    pub fn for_a_replica(&self) -> usize {
-        (self.for_clients() / MOST_REPLICAS).max(LEAST_FOR_CLIENTS as usize)
+    pub fn replica_budget(&self) -> usize {
+        (self.client_budget() / MAX_REPLICAS).max(MIN_CLIENT_BUDGET_BYTES as usize)
     }
 
+    /// Returns the store's memory usage and limits, as they were last polled.
     pub fn gauge(&self) -> Gauge {
-        self.seen.borrow().clone()
+        self.last_gauge.borrow().clone()
     }
 
     /// Returns how many bytes of data a new member must be able to hold: the present data, but
     /// at most nine tenths of what the smallest voter can, since hosts of one kind differ a little.
     pub fn needed_capacity(&self) -> u64 {
-        let Gauge { used, capacity, .. } = &*self.seen.borrow();
+        let Gauge { used, capacity, .. } = &*self.last_gauge.borrow();
         capacity.smallest().map_or(0, |(_, host)| (host.safe_limit() / 10 * 9).min(*used))
     }
 
     /// Keeps a batch's reads, except `TOUCH`, from affecting the eviction order, for `CLIENT
     /// NO-TOUCH`.
-    pub fn leave_untouched(&self, batch: &mut Batch) {
-        if !self.seen.borrow().capacity.policy().follows_reads() {
+    pub fn apply_no_touch(&self, batch: &mut Batch) {
+        if !self.last_gauge.borrow().capacity.policy().follows_reads() {
             return;
         }
         for operation in &mut batch.operations {
@@ -87,20 +90,20 @@ impl Memory {
     }
 
     /// Stores a new gauge, and logs changes of the limit and of the warning.
-    pub fn note(&self, gauge: Gauge, now: Time) {
+    pub fn update_gauge(&self, gauge: Gauge, now: Time) {
         let terms = |capacity: &Capacity| (capacity.limit(), capacity.policy());
-        if terms(&gauge.capacity) != terms(&self.seen.borrow().capacity) {
-            announce(&gauge.capacity);
+        if terms(&gauge.capacity) != terms(&self.last_gauge.borrow().capacity) {
+            log_limit(&gauge.capacity);
         }
-        let was_tight = self.tight_since.borrow().is_some();
-        let percent = if was_tight { CALM_BELOW } else { WARNS_FROM };
+        let was_nearly_full = self.nearly_full_since.borrow().is_some();
+        let percent = if was_nearly_full { WARNING_END_PERCENT } else { WARNING_START_PERCENT };
         // A cache is meant to be at its limit, so only what cannot be evicted counts.
         let is_above = |limit| gauge.unevictable() > limit / 100 * percent;
-        let is_tight = gauge.is_full() || gauge.capacity.limit().is_some_and(is_above);
+        let is_nearly_full = gauge.is_full() || gauge.capacity.limit().is_some_and(is_above);
         self.pressure.is_logged.set(!gauge.capacity.pressed.is_empty());
-        self.seen.replace(gauge);
-        if is_tight != was_tight {
-            self.tight_since.replace(is_tight.then_some(now));
+        self.last_gauge.replace(gauge);
+        if is_nearly_full != was_nearly_full {
+            self.nearly_full_since.replace(is_nearly_full.then_some(now));
             match self.warning(now) {
                 Some(warning) => warn!("{}", warning.text),
                 None => info!("the data is within the memory limit again"),
@@ -110,7 +113,7 @@ impl Memory {
 
     /// Returns the warning of a store that is nearly full.
     pub fn warning(&self, now: Time) -> Option<Trouble> {
-        let (since, gauge) = ((*self.tight_since.borrow())?, self.seen.borrow());
+        let (since, gauge) = ((*self.nearly_full_since.borrow())?, self.last_gauge.borrow());
         let limit = gauge.capacity.limit()?;
         let (policy, kept) = (gauge.capacity.policy(), rounded_size(gauge.unevictable()));
         let state = match (gauge.is_full(), policy.evicts()) {
@@ -131,8 +134,8 @@ impl Memory {
     }
 
     /// Notes whether this node is too small for the data, and logs a change.
-    pub fn note_shortfall(&self, node: NodeId, now: Time) {
-        let Gauge { used, capacity, .. } = &*self.seen.borrow();
+    pub fn update_shortfall(&self, node: NodeId, now: Time) {
+        let Gauge { used, capacity, .. } = &*self.last_gauge.borrow();
         let allowed = self.host.get().and_then(|host| capacity.shortfall(node, host, *used));
         let since = self.shortfall.get().map(|(since, _)| since);
         self.shortfall.set(allowed.map(|allowed| (since.unwrap_or(now), allowed)));
@@ -146,7 +149,7 @@ impl Memory {
     /// Returns the warning of a node that is too small for the data.
     pub fn shortfall_warning(&self, now: Time) -> Option<Trouble> {
         let (since, allowed) = self.shortfall.get()?;
-        let [allowed, used] = [allowed, self.seen.borrow().used].map(rounded_size);
+        let [allowed, used] = [allowed, self.last_gauge.borrow().used].map(rounded_size);
         let text = format!(
             "this node is too small for the data: its memory or storage.maxmemory allows \
              {allowed}, but the data uses {used}. The cluster's limit is unchanged, so this node \
@@ -157,7 +160,7 @@ impl Memory {
 
     /// Returns the rows for `raft status`, given the bytes that the clients' buffers currently use.
     pub fn limits(&self, of_clients: usize) -> [Limit; 2] {
-        let Gauge { used, capacity, .. } = &*self.seen.borrow();
+        let Gauge { used, capacity, .. } = &*self.last_gauge.borrow();
         let row = |name: &str, used, limit, key: &str, then: &str| Limit {
             name: name.into(),
             used: Some(used),
@@ -169,7 +172,7 @@ impl Memory {
         };
         let then = if capacity.policy().evicts() { "keys are evicted" } else { "refused: OOM" };
         let (most, dropped) =
-            (self.for_clients() as u64, "the client with the largest buffers is disconnected");
+            (self.client_budget() as u64, "the client with the largest buffers is disconnected");
         [
             row("data", *used, capacity.limit(), "storage.maxmemory", then),
             row("buffers_of_clients", of_clients as u64, Some(most), "node.memory", dropped),
@@ -178,7 +181,7 @@ impl Memory {
 }
 
 /// Logs the limit in force, and where it comes from.
-fn announce(capacity: &Capacity) {
+fn log_limit(capacity: &Capacity) {
     let (Some(limit), Some((_, smallest))) = (capacity.limit(), capacity.smallest()) else {
         return;
     };
@@ -210,12 +213,12 @@ impl RedisServer {
 
     /// Returns whether the process is close to running out of memory.
     pub fn is_short_of_memory(&self) -> bool {
-        self.memory.pressure.is_on()
+        self.memory.pressure.is_active()
     }
 
     /// Returns the limits of the data and of the clients' buffers.
     pub fn memory_limits(&self) -> [Limit; 2] {
-        self.memory.limits(self.held.get())
+        self.memory.limits(self.client_bytes.get())
     }
 
     /// Returns how many bytes of data a new member must be able to hold.

@@ -11,11 +11,12 @@ use tokio::sync::Notify;
 
 /// Memory pressure begins above this percentage of a node's memory. A snapshot alone may take the
 /// process to seven eighths.
-const BEGINS: u64 = 88;
-const ENDS: u64 = 82;
+const PRESSURE_START_PERCENT: u64 = 88;
+/// Memory pressure ends below this percentage.
+const PRESSURE_END_PERCENT: u64 = 82;
 
 /// Number of additional clients that are admitted under pressure, so that someone can delete data.
-const FURTHER_CLIENTS: usize = 64;
+const EXTRA_CLIENTS_UNDER_PRESSURE: usize = 64;
 
 /// A sample of the process's memory usage.
 #[derive(Clone, Copy, Debug, Default)]
@@ -29,7 +30,7 @@ pub struct Measured {
 impl Measured {
     /// Returns whether the measured memory use is high enough for memory pressure to begin.
     pub fn is_critical(self) -> bool {
-        self.exceeds(BEGINS)
+        self.exceeds(PRESSURE_START_PERCENT)
     }
 
     fn exceeds(self, percent: u64) -> bool {
@@ -37,8 +38,9 @@ impl Measured {
     }
 }
 
+/// Tracks whether this node, or any voter, is short of memory.
 #[derive(Default)]
-pub struct Pressure {
+pub struct MemoryPressure {
     last: Cell<Measured>,
     /// While under pressure: when it began, and how many clients may be connected.
     onset: Cell<Option<(Time, usize)>>,
@@ -48,13 +50,19 @@ pub struct Pressure {
     pub changed: Notify,
 }
 
-impl Pressure {
-    pub fn note(&self, measured: Measured, connected: usize, now: Time) {
+impl MemoryPressure {
+    pub fn record_sample(&self, measured: Measured, connected: usize, now: Time) {
         self.last.set(measured);
-        if measured.exceeds(if self.is_on() { ENDS } else { BEGINS }) == self.is_on() {
+        if measured.exceeds(if self.is_active() {
+            PRESSURE_END_PERCENT
+        } else {
+            PRESSURE_START_PERCENT
+        }) == self.is_active()
+        {
             return;
         }
-        self.onset.set((!self.is_on()).then_some((now, connected + FURTHER_CLIENTS)));
+        self.onset
+            .set((!self.is_active()).then_some((now, connected + EXTRA_CLIENTS_UNDER_PRESSURE)));
         self.changed.notify_one();
         match self.warning(now) {
             Some(warning) => warn!("{}", warning.text),
@@ -62,14 +70,14 @@ impl Pressure {
         }
     }
 
-    pub fn is_on(&self) -> bool {
+    pub fn is_active(&self) -> bool {
         self.onset.get().is_some()
     }
 
     /// Returns whether writes that need memory are kept out of the log.
     #[inline]
     pub fn refuses_growth(&self) -> bool {
-        self.is_on() || self.is_logged.get()
+        self.is_active() || self.is_logged.get()
     }
 
     pub fn max_clients(&self) -> usize {

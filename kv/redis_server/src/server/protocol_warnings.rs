@@ -6,30 +6,32 @@ use std::net::SocketAddr;
 use states::{Micros, Time};
 
 /// Maximum number of connections that are logged in each [`WINDOW`]. The others are counted.
-const LOGGED: u64 = 10;
-const SPAN: Micros = Micros(60_000_000);
+const MAX_LOGGED_PER_WINDOW: u64 = 10;
+const WINDOW: Micros = Micros(60_000_000);
 
 /// Logs connections that were closed for speaking another protocol, at a limited rate.
 #[derive(Debug, Default)]
-pub struct Strangers {
+pub struct ProtocolWarnings {
     /// Start of the current window.
-    since: Cell<Option<Time>>,
+    window_start: Cell<Option<Time>>,
     /// Number of such connections in the current window.
-    met: Cell<u64>,
+    count_in_window: Cell<u64>,
 }
 
-impl Strangers {
+impl ProtocolWarnings {
     /// Logs a connection that is about to be closed, or only counts it if there were too many.
     pub fn note(&self, now: Time, from: Option<SocketAddr>, protocol: &str, request: &[u8]) {
-        if self.since.get().is_none_or(|since| now - since >= SPAN) {
-            let unsaid = self.met.replace(0).saturating_sub(LOGGED);
-            if unsaid > 0 {
-                log::warn!("closed {unsaid} more connections that did not use the Redis protocol");
+        if self.window_start.get().is_none_or(|window_start| now - window_start >= WINDOW) {
+            let unlogged = self.count_in_window.replace(0).saturating_sub(MAX_LOGGED_PER_WINDOW);
+            if unlogged > 0 {
+                log::warn!(
+                    "closed {unlogged} more connections that did not use the Redis protocol"
+                );
             }
-            self.since.set(Some(now));
+            self.window_start.set(Some(now));
         }
-        self.met.update(|met| met + 1);
-        if self.met.get() > LOGGED {
+        self.count_in_window.update(|count_in_window| count_in_window + 1);
+        if self.count_in_window.get() > MAX_LOGGED_PER_WINDOW {
             return;
         }
         let from = from.map_or("a client".to_owned(), |address| {

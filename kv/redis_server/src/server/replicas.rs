@@ -10,7 +10,7 @@ use store::export::{CloseReason, Outlet};
 
 /// Maximum number of replicas and full copies at one node. Each pins the data that has changed
 /// since it began.
-pub const MOST_REPLICAS: usize = 4;
+pub const MAX_REPLICAS: usize = 4;
 
 /// The progress of a replica's synchronization.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -77,7 +77,7 @@ impl Replicas {
 
     /// Records why a link ends. Logs the reason only if it is new, since a replica retries every
     /// second.
-    pub fn note_problem(&self, address: &str, why: &str) {
+    pub fn record_problem(&self, address: &str, why: &str) {
         if self.problem.replace(why.to_owned()) != why {
             log::warn!("cannot replicate to the replica at {address}: {why}");
         }

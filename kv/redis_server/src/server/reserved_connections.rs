@@ -6,31 +6,31 @@ use std::rc::Rc;
 use std::time::Duration;
 
 /// The reply to a client for which there is no room.
-pub const FULL: &[u8] = b"-ERR max number of clients reached\r\n";
+pub const MAX_CLIENTS_ERROR: &[u8] = b"-ERR max number of clients reached\r\n";
 /// Maximum number of reserved connections.
-const CONNECTIONS: usize = 32;
+const MAX_RESERVED: usize = 32;
 /// Maximum time until the first byte. Members send at once, unlike the connections of a pool.
-pub const FIRST_BYTE: Duration = Duration::from_millis(500);
+pub const FIRST_BYTE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Maximum time that a reserved connection stays open.
 pub const LIFETIME: Duration = Duration::from_secs(10);
 
 /// Counts the reserved connections.
 #[derive(Default)]
-pub struct Reserve(Rc<Cell<usize>>);
+pub struct ReservedSlots(Rc<Cell<usize>>);
 
 /// One reserved connection. Released when dropped.
-pub struct Reserved(Rc<Cell<usize>>);
+pub struct ReservedSlot(Rc<Cell<usize>>);
 
-impl Reserve {
-    pub fn take(&self) -> Option<Reserved> {
-        (self.0.get() < CONNECTIONS).then(|| {
+impl ReservedSlots {
+    pub fn take(&self) -> Option<ReservedSlot> {
+        (self.0.get() < MAX_RESERVED).then(|| {
             self.0.update(|taken| taken + 1);
-            Reserved(Rc::clone(&self.0))
+            ReservedSlot(Rc::clone(&self.0))
         })
     }
 }
 
-impl Drop for Reserved {
+impl Drop for ReservedSlot {
     fn drop(&mut self) {
         self.0.update(|taken| taken - 1);
     }

@@ -17,7 +17,7 @@ pub struct Parameter(usize);
 pub const SLOWLOG_THRESHOLD: Parameter = Parameter(0);
 pub const SLOWLOG_LENGTH: Parameter = Parameter(1);
 pub const LATENCY_THRESHOLD: Parameter = Parameter(2);
-pub const TIMEOUT: Parameter = Parameter(3);
+pub const IDLE_TIMEOUT: Parameter = Parameter(3);
 /// The value is an index into [`LOG_LEVELS`].
 pub const LOG_LEVEL: Parameter = Parameter(4);
 pub const MAX_CLIENTS: Parameter = Parameter(5);
@@ -26,7 +26,7 @@ pub const REPLICA_TARGET: Parameter = Parameter(6);
 pub const REPLICA_DROPS: Parameter = Parameter(7);
 
 /// Number of parameters, from the first on, that are set for the whole cluster.
-const SHARED: usize = 6;
+const SHARED_COUNT: usize = 6;
 
 /// The names of log levels in Redis, followed by the others that `log.level` accepts.
 pub const LOG_LEVELS: [(&str, LevelFilter); 10] = [
@@ -42,7 +42,8 @@ pub const LOG_LEVELS: [(&str, LevelFilter); 10] = [
     ("off", LevelFilter::Off),
 ];
 
-enum Takes {
+/// The values that a parameter accepts.
+enum ValueType {
     Integer(RangeInclusive<i64>),
     /// A number in this unit, or a duration with an explicit unit.
     Time(Duration, RangeInclusive<i64>),
@@ -52,62 +53,62 @@ enum Takes {
     LogLevel,
 }
 
-use Takes::{Integer, LogLevel, Server, Size, Time, YesOrNo};
+use ValueType::{Integer, LogLevel, Server, Size, Time, YesOrNo};
 
-const COUNT: Takes = Integer(0..=i64::MAX);
+const NON_NEGATIVE: ValueType = Integer(0..=i64::MAX);
 const NO_AND_YES: [&str; 2] = ["no", "yes"];
-const INT: i64 = i32::MAX as i64;
+const MAX_INT: i64 = i32::MAX as i64;
 
 /// The names, the default and the value type of each parameter.
-const ROWS: &[(&[&str], i64, Takes)] = &[
+const DEFINITIONS: &[(&[&str], i64, ValueType)] = &[
     (&["slowlog-log-slower-than"], 10_000, Time(Duration::from_micros(1), -1..=i64::MAX)),
-    (&["slowlog-max-len"], 128, COUNT),
+    (&["slowlog-max-len"], 128, NON_NEGATIVE),
     (&["latency-monitor-threshold"], 0, Time(Duration::from_millis(1), 0..=i64::MAX)),
-    (&["timeout"], 0, Time(Duration::from_secs(1), 0..=INT)),
+    (&["timeout"], 0, Time(Duration::from_secs(1), 0..=MAX_INT)),
     (&["loglevel"], 0, LogLevel),
     (&["maxclients"], 10_000, Integer(1..=1_000_000)),
     (&["replica-target"], Target::Redis70 as i64, Server),
     (&["replica-drop-unsupported"], 0, YesOrNo),
     // Redis chooses encodings by these. They are only remembered, for the tools that set them.
-    (&["list-max-listpack-size", "list-max-ziplist-size"], -2, Integer(-INT - 1..=INT)),
-    (&["list-compress-depth"], 0, Integer(0..=INT)),
-    (&["hash-max-listpack-entries", "hash-max-ziplist-entries"], 512, COUNT),
+    (&["list-max-listpack-size", "list-max-ziplist-size"], -2, Integer(-MAX_INT - 1..=MAX_INT)),
+    (&["list-compress-depth"], 0, Integer(0..=MAX_INT)),
+    (&["hash-max-listpack-entries", "hash-max-ziplist-entries"], 512, NON_NEGATIVE),
     (&["hash-max-listpack-value", "hash-max-ziplist-value"], 64, Size),
-    (&["zset-max-listpack-entries", "zset-max-ziplist-entries"], 128, COUNT),
+    (&["zset-max-listpack-entries", "zset-max-ziplist-entries"], 128, NON_NEGATIVE),
     (&["zset-max-listpack-value", "zset-max-ziplist-value"], 64, Size),
-    (&["set-max-intset-entries"], 512, COUNT),
-    (&["set-max-listpack-entries"], 128, COUNT),
-    (&["set-max-listpack-value"], 64, COUNT),
+    (&["set-max-intset-entries"], 512, NON_NEGATIVE),
+    (&["set-max-listpack-entries"], 128, NON_NEGATIVE),
+    (&["set-max-listpack-value"], 64, NON_NEGATIVE),
     (&["hll-sparse-max-bytes"], 3_000, Size),
 ];
 
 impl Parameter {
     /// Returns each name with its parameter.
     pub fn all() -> impl Iterator<Item = (&'static str, Parameter)> {
-        let rows = ROWS.iter().enumerate();
+        let rows = DEFINITIONS.iter().enumerate();
         rows.flat_map(|(at, (names, ..))| names.iter().map(move |name| (*name, Parameter(at))))
     }
 
     /// Returns the parameters that are set for the whole cluster.
     pub fn shared() -> impl Iterator<Item = Parameter> {
-        (0..SHARED).map(Parameter)
+        (0..SHARED_COUNT).map(Parameter)
     }
 
     pub fn is_shared(self) -> bool {
-        self.0 < SHARED
+        self.0 < SHARED_COUNT
     }
 
     pub fn name(self) -> &'static str {
-        ROWS[self.0].0[0]
+        DEFINITIONS[self.0].0[0]
     }
 
     pub fn default_value(self) -> i64 {
-        ROWS[self.0].1
+        DEFINITIONS[self.0].1
     }
 
     /// Formats a value as `CONFIG GET` returns it.
     pub fn text(self, value: i64) -> String {
-        match ROWS[self.0].2 {
+        match DEFINITIONS[self.0].2 {
             Integer(_) | Time(..) | Size => value.to_string(),
             Server => Target::ALL[value as usize].to_string(),
             YesOrNo => NO_AND_YES[value as usize].to_owned(),
@@ -117,7 +118,7 @@ impl Parameter {
 
     /// Parses a value. The error is the reason, in the words of Redis.
     pub fn parse(self, text: &[u8]) -> Result<i64, String> {
-        let (value, range) = match &ROWS[self.0].2 {
+        let (value, range) = match &DEFINITIONS[self.0].2 {
             Integer(range) => (parse_decimal(text), range),
             Time(unit, range) => (parse_decimal(text).or_else(|| duration_in(*unit, text)), range),
             Size => {
@@ -145,15 +146,15 @@ impl Parameter {
 }
 
 /// The current values of the runtime parameters.
-pub struct Adjustable([Cell<i64>; ROWS.len()]);
+pub struct RuntimeConfig([Cell<i64>; DEFINITIONS.len()]);
 
-impl Default for Adjustable {
-    fn default() -> Adjustable {
-        Adjustable(std::array::from_fn(|at| Cell::new(ROWS[at].1)))
+impl Default for RuntimeConfig {
+    fn default() -> RuntimeConfig {
+        RuntimeConfig(std::array::from_fn(|at| Cell::new(DEFINITIONS[at].1)))
     }
 }
 
-impl Adjustable {
+impl RuntimeConfig {
     pub fn get(&self, Parameter(at): Parameter) -> i64 {
         self.0[at].get()
     }

@@ -10,7 +10,8 @@ use tokio::sync::Notify;
 pub const NO_HUB: &[u8] =
     b"-ERR this server does not get the events of its store, so nobody can wait or listen\r\n";
 
-pub struct Listeners {
+/// The hub, the store's events that feed it, and the signals between its task and the connections.
+pub struct SharedHub {
     pub hub: RefCell<Hub>,
     pub events: Events,
     /// Wakes the hub's task.
@@ -21,9 +22,9 @@ pub struct Listeners {
     pub stepped: Notify,
 }
 
-impl Listeners {
-    pub fn new(hub: Hub, events: Events) -> Listeners {
-        Listeners {
+impl SharedHub {
+    pub fn new(hub: Hub, events: Events) -> SharedHub {
+        SharedHub {
             hub: RefCell::new(hub),
             events,
             work: Notify::new(),
@@ -33,17 +34,17 @@ impl Listeners {
     }
 
     /// Returns whether a waiter is about to be served.
-    pub fn is_astir(&self, clock: fn() -> Time) -> bool {
+    pub fn is_serving_waiters(&self, clock: fn() -> Time) -> bool {
         let mut hub = self.hub.borrow_mut();
         if hub.has_waiters() && !self.events.is_empty() {
             hub.take_events(clock());
             self.work.notify_one();
         }
-        hub.is_astir()
+        hub.is_serving_waiters()
     }
 
     /// Calls `act` on the hub, and wakes the hub's task to handle the resulting work.
-    pub fn tell<T>(&self, act: impl FnOnce(&mut Hub) -> T) -> T {
+    pub fn with_hub<T>(&self, act: impl FnOnce(&mut Hub) -> T) -> T {
         self.work.notify_one();
         act(&mut self.hub.borrow_mut())
     }

@@ -49,7 +49,7 @@ impl RedisServer {
     pub fn in_process(mut self, process: Process) -> RedisServer {
         self.shared.process = process;
         for parameter in [LOG_LEVEL, MAX_CLIENTS] {
-            self.put_into_effect(parameter, self.configured(parameter));
+            self.put_into_effect(parameter, self.configured_value(parameter));
         }
         self
     }
@@ -63,11 +63,11 @@ impl RedisServer {
     pub(crate) fn parameter_text(&self, parameter: Parameter) -> String {
         match parameter {
             MAX_CLIENTS => self.max_clients().to_string(),
-            _ => parameter.text(self.adjustable.get(parameter)),
+            _ => parameter.text(self.runtime_config.get(parameter)),
         }
     }
 
-    fn configured(&self, parameter: Parameter) -> i64 {
+    fn configured_value(&self, parameter: Parameter) -> i64 {
         let is_configured = |(_, level): &(_, _)| *level == self.shared.process.log_level;
         match parameter {
             LOG_LEVEL => LOG_LEVELS.iter().position(is_configured).unwrap_or(0) as i64,
@@ -78,20 +78,21 @@ impl RedisServer {
 
     /// Returns the shared parameters whose configured value differs from the default.
     pub(crate) fn configured_parameters(&self) -> Values {
-        let stated = Parameter::shared().filter(|it| self.configured(*it) != it.default_value());
-        stated.map(|it| (it.name().to_owned(), it.text(self.configured(it)))).collect()
+        let stated =
+            Parameter::shared().filter(|it| self.configured_value(*it) != it.default_value());
+        stated.map(|it| (it.name().to_owned(), it.text(self.configured_value(it)))).collect()
     }
 
     /// Changes a parameter at this node.
     pub(crate) fn set_parameter(&self, parameter: Parameter, value: i64) {
         drop(self.slowlog()); // earlier commands are judged by the old threshold
         self.put_into_effect(parameter, value);
-        drop(self.slowlog()); // the store learns the new one
+        drop(self.slowlog()); // passes the new threshold to the store
     }
 
     fn put_into_effect(&self, parameter: Parameter, value: i64) {
         let SharedParameters { process, max_clients, .. } = &self.shared;
-        self.adjustable.set(parameter, value);
+        self.runtime_config.set(parameter, value);
         match parameter {
             LOG_LEVEL => (process.set_log_level)(LOG_LEVELS[value as usize].1),
             MAX_CLIENTS => max_clients.set((process.fit_clients)(value as u64) as usize),
@@ -101,7 +102,7 @@ impl RedisServer {
 
     /// Applies changes in the cluster's parameters. Ignores a version older than the last one seen,
     /// which this node's own store may return.
-    pub(crate) fn adopt(&self, new: &Parameters) {
+    pub(crate) fn apply_cluster_parameters(&self, new: &Parameters) {
         if new.version <= self.shared.adopted.borrow().version {
             return;
         }
@@ -112,7 +113,7 @@ impl RedisServer {
                 let set = set.and_then(|value| parameter.parse(value.text.as_bytes()).ok());
                 let source =
                     if set.is_some() { "for the cluster" } else { "in this node's configuration" };
-                let value = set.unwrap_or_else(|| self.configured(parameter));
+                let value = set.unwrap_or_else(|| self.configured_value(parameter));
                 log::info!("{name} is {}, as set {source}", parameter.text(value));
                 self.set_parameter(parameter, value);
             }

@@ -11,12 +11,15 @@ use store::events::command_timer::Timed;
 
 /// Maximum number of acknowledged commands whose sender is remembered until this node applies them.
 const MAX_EXPECTED: usize = 1024;
-const EXPECTED_FOR: Duration = Duration::from_secs(5);
+/// How long the sender of such a command is remembered.
+const EXPECTED_TTL: Duration = Duration::from_secs(5);
 /// Minimum number of steps for a command to count as heavy. With fewer, it has more likely waited
 /// for a CPU than worked.
 const HEAVY_STEPS: usize = 100_000;
-const SURELY_HEAVY: u64 = 500_000;
+/// A command that takes this long counts as heavy, even with few steps.
+const ALWAYS_HEAVY_MICROS: u64 = 500_000;
 
+/// The address and name of the client that sent a command.
 #[derive(Clone, Default)]
 pub struct Sender {
     pub address: String,
@@ -43,7 +46,7 @@ pub struct Entry {
 /// The commands that have kept the node busy with real work, whether or not they entered the slow
 /// log.
 #[derive(Clone, Default)]
-pub struct Heavy {
+pub struct HeavyCommands {
     pub slowest: Option<Rc<Entry>>,
     pub micros: u64,
 }
@@ -53,7 +56,7 @@ pub struct SlowLog {
     /// Newest first.
     pub entries: VecDeque<Rc<Entry>>,
     /// The heavy commands of the current second.
-    pub heavy: Heavy,
+    pub heavy: HeavyCommands,
     /// The fingerprints of commands that the leader has answered, newest first.
     expected: VecDeque<(u64, Instant, Sender)>,
     next_id: i64,
@@ -73,7 +76,7 @@ impl SlowLog {
         let sender = sender.or_else(|| self.take_expected(&command));
         let sender = sender.map_or_else(OnceCell::new, OnceCell::from);
         let entry = Rc::new(Entry { id: self.next_id, unix_seconds, command, sender });
-        if steps >= HEAVY_STEPS || (steps > 0 && took >= SURELY_HEAVY) {
+        if steps >= HEAVY_STEPS || (steps > 0 && took >= ALWAYS_HEAVY_MICROS) {
             self.heavy.micros += took;
             self.heavy.slowest.take_if(|it| it.command.took < took);
             self.heavy.slowest.get_or_insert_with(|| Rc::clone(&entry));
@@ -86,20 +89,20 @@ impl SlowLog {
     }
 
     /// Returns the entries without a sender that are at most this old.
-    pub fn unclaimed(&self, age: Duration) -> Vec<Rc<Entry>> {
+    pub fn unattributed_entries(&self, age: Duration) -> Vec<Rc<Entry>> {
         let now = Instant::now();
         let recent = self.entries.iter().take_while(|it| now - it.command.ended <= age);
         recent.filter(|it| it.sender.get().is_none()).cloned().collect()
     }
 
     /// Remembers who sent a command that this node may not have applied yet.
-    pub fn expect(&mut self, fingerprint: u64, sender: Sender) {
+    pub fn remember_sender(&mut self, fingerprint: u64, sender: Sender) {
         self.expected.truncate(MAX_EXPECTED - 1);
         self.expected.push_front((fingerprint, Instant::now(), sender));
     }
 
     fn take_expected(&mut self, command: &Timed) -> Option<Sender> {
-        let age = EXPECTED_FOR + Duration::from_micros(command.took);
+        let age = EXPECTED_TTL + Duration::from_micros(command.took);
         let mut recent = self.expected.iter().take_while(|(_, at, _)| command.ended - *at <= age);
         let place = recent.position(|(fingerprint, ..)| *fingerprint == command.fingerprint)?;
         self.expected.remove(place).map(|(.., sender)| sender)

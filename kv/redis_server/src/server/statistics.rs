@@ -7,9 +7,9 @@ use servers::histogram::Histogram;
 use states::{Micros, Time};
 
 /// Maximum number of error codes that are told apart, since scripts can invent them.
-const MOST_CODES: usize = 128;
+const MAX_ERROR_CODES: usize = 128;
 /// Maximum size of an error code, in bytes.
-const LONGEST_CODE: usize = 32;
+const MAX_ERROR_CODE_BYTES: usize = 32;
 
 /// Counts since the node's start or the last `CONFIG RESETSTAT`.
 #[derive(Default)]
@@ -30,17 +30,17 @@ pub struct Statistics {
     /// Commands, received bytes and sent bytes per second, between the last two samples.
     pub rates: [u64; 3],
     sampled: Option<(Time, [u64; 3])>,
-    commands: Vec<(&'static str, Calls)>,
+    commands: Vec<(&'static str, CommandStats)>,
     /// Indexes into `commands`, keyed by the address and length of the name, which are faster to
     /// compare than its text.
-    places: BTreeMap<(usize, usize), usize>,
+    indexes: BTreeMap<(usize, usize), usize>,
     /// The index of the last command counted, which is often also the next one.
     last: usize,
 }
 
 /// The statistics of one command.
 #[derive(Default)]
-pub struct Calls {
+pub struct CommandStats {
     pub count: u64,
     /// Number of the requests in `count` that got an error reply.
     pub failed: u64,
@@ -50,8 +50,8 @@ pub struct Calls {
     pub times: Histogram,
 }
 
-impl Calls {
-    pub fn add(&mut self, other: &Calls) {
+impl CommandStats {
+    pub fn add(&mut self, other: &CommandStats) {
         self.count += other.count;
         self.failed += other.failed;
         self.rejected += other.rejected;
@@ -85,16 +85,16 @@ impl Statistics {
         }
     }
 
-    fn calls(&mut self, name: &'static str) -> &mut Calls {
+    fn calls(&mut self, name: &'static str) -> &mut CommandStats {
         if !self.commands.get(self.last).is_some_and(|(last, _)| std::ptr::eq(*last, name)) {
-            self.last = self.place(name);
+            self.last = self.index_of(name);
         }
         &mut self.commands[self.last].1
     }
 
-    fn place(&mut self, name: &'static str) -> usize {
-        *self.places.entry((name.as_ptr().addr(), name.len())).or_insert_with(|| {
-            self.commands.push((name, Calls::default()));
+    fn index_of(&mut self, name: &'static str) -> usize {
+        *self.indexes.entry((name.as_ptr().addr(), name.len())).or_insert_with(|| {
+            self.commands.push((name, CommandStats::default()));
             self.commands.len() - 1
         })
     }
@@ -103,11 +103,12 @@ impl Statistics {
         self.errors += 1;
         let word = error.split(u8::is_ascii_whitespace).next().unwrap_or_default();
         let is_letter = |byte: &u8| matches!(byte, b'A'..=b'Z' | b'0'..=b'9' | b'_');
-        let is_code = (1..=LONGEST_CODE).contains(&word.len()) && word.iter().all(is_letter);
+        let is_code =
+            (1..=MAX_ERROR_CODE_BYTES).contains(&word.len()) && word.iter().all(is_letter);
         let code = str::from_utf8(word).ok().filter(|_| is_code).unwrap_or("ERR");
         if let Some(count) = self.errors_by_code.get_mut(code) {
             *count += 1;
-        } else if self.errors_by_code.len() < MOST_CODES {
+        } else if self.errors_by_code.len() < MAX_ERROR_CODES {
             self.errors_by_code.insert(code.to_owned(), 1);
         }
     }
@@ -122,9 +123,9 @@ impl Statistics {
     }
 
     /// Returns the commands that were used.
-    pub fn commands(&self) -> BTreeMap<&'static str, Calls> {
+    pub fn commands(&self) -> BTreeMap<&'static str, CommandStats> {
         // The same name may be stored at several addresses, so merge by text.
-        let mut by_name = BTreeMap::<_, Calls>::new();
+        let mut by_name = BTreeMap::<_, CommandStats>::new();
         for (name, calls) in &self.commands {
             by_name.entry(*name).or_default().add(calls);
         }
@@ -132,8 +133,8 @@ impl Statistics {
     }
 
     /// Returns the sum of all commands.
-    pub fn total(&self) -> Calls {
-        let mut total = Calls::default();
+    pub fn total(&self) -> CommandStats {
+        let mut total = CommandStats::default();
         self.commands.iter().for_each(|(_, calls)| total.add(calls));
         total
     }

@@ -28,7 +28,7 @@ pub struct TopologyMember {
     /// The member's Sentinel endpoint, if it has one and that is known.
     pub sentinel: Option<Endpoint>,
     /// Whether the member has yet to report its Sentinel endpoint.
-    pub has_to_tell: bool,
+    pub is_sentinel_port_unknown: bool,
     pub votes: bool,
     pub kind: NodeKind,
     pub is_down: bool,
@@ -52,7 +52,7 @@ pub struct Topology {
     pub has_majority: bool,
 }
 
-fn endpoint(address: &str) -> Option<Endpoint> {
+fn parse_endpoint(address: &str) -> Option<Endpoint> {
     let (host, port) = address.rsplit_once(':')?;
     Some((host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?))
 }
@@ -109,28 +109,28 @@ impl Topology {
         is_silent: impl Fn(NodeId) -> bool,
     ) -> Topology {
         let is_down = |id| presence.get(&id).map_or_else(|| is_silent(id), |seen| seen.is_down);
-        let told = |id| presence.get(&id).and_then(|seen| seen.sentinel.as_deref());
+        let reported_sentinel = |id| presence.get(&id).and_then(|seen| seen.sentinel.as_deref());
         // For a node that has not reported its Sentinel port, assume the default only if this node
         // uses the default too.
-        let assumed = Some("").filter(|_| told(status.id).is_none_or(str::is_empty));
+        let assumed = Some("").filter(|_| reported_sentinel(status.id).is_none_or(str::is_empty));
         let kind_of = |id| presence.get(&id).map_or(NodeKind::Data, |seen| seen.kind);
         let own_kind = kind_of(status.id);
         let host = |id| {
             let Member { client, peer, .. } = member(id)?;
-            let address = endpoint(&client)?;
-            let beside = address.1.checked_add(SENTINEL_PORT_OFFSET);
-            let sentinel = match told(id).or(assumed) {
-                Some("") => beside.map(|port| (address.0.clone(), port)),
-                told => told.and_then(endpoint),
+            let address = parse_endpoint(&client)?;
+            let default_port = address.1.checked_add(SENTINEL_PORT_OFFSET);
+            let sentinel = match reported_sentinel(id).or(assumed) {
+                Some("") => default_port.map(|port| (address.0.clone(), port)),
+                reported_sentinel => reported_sentinel.and_then(parse_endpoint),
             };
             let other = status.peers.iter().find(|peer| peer.id == id);
             let offset = other.map(|other| other.matched.unwrap_or(status.commit_index));
             Some(TopologyMember {
                 id,
                 address,
-                peer_port: endpoint(&peer).map_or(0, |(_, port)| port),
+                peer_port: parse_endpoint(&peer).map_or(0, |(_, port)| port),
                 sentinel,
-                has_to_tell: told(id).or(assumed).is_none(),
+                is_sentinel_port_unknown: reported_sentinel(id).or(assumed).is_none(),
                 votes: status.membership.is_voter(id),
                 kind: kind_of(id),
                 is_down: is_down(id),

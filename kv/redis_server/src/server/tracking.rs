@@ -4,7 +4,7 @@ use hub::Interest;
 
 /// Which of a client's reads are tracked.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub enum Choice {
+pub enum TrackingMode {
     #[default]
     All,
     /// Only reads that follow `CLIENT CACHING YES`.
@@ -13,13 +13,13 @@ pub enum Choice {
     OptOut,
 }
 
-impl Choice {
+impl TrackingMode {
     /// Returns whether `CLIENT CACHING` accepts this argument in this mode.
-    pub fn takes(self, word: &[u8]) -> bool {
+    pub fn accepts_caching_argument(self, word: &[u8]) -> bool {
         match self {
-            Choice::All => false,
-            Choice::OptIn => word.eq_ignore_ascii_case(b"yes"),
-            Choice::OptOut => word.eq_ignore_ascii_case(b"no"),
+            TrackingMode::All => false,
+            TrackingMode::OptIn => word.eq_ignore_ascii_case(b"yes"),
+            TrackingMode::OptOut => word.eq_ignore_ascii_case(b"no"),
         }
     }
 }
@@ -27,11 +27,11 @@ impl Choice {
 #[derive(Clone, Default)]
 pub struct Tracking {
     pub interest: Interest,
-    pub choice: Choice,
+    pub mode: TrackingMode,
     /// The size of the prefixes, as it counts towards their limit.
     pub prefix_bytes: usize,
     /// Whether `CLIENT CACHING` overrides the default for the next command.
-    pub is_excepted: bool,
+    pub is_overridden: bool,
     /// The reads of the batch in flight have seen all changes up to this revision.
     pub read_at: u64,
 }

@@ -17,13 +17,13 @@ use store::rows;
 use super::RedisServer;
 use super::client_list::Client;
 use super::runtime_config::{SLOWLOG_LENGTH, SLOWLOG_THRESHOLD};
-use super::slowlog::{Heavy, Sender, SlowLog};
+use super::slowlog::{HeavyCommands, Sender, SlowLog};
 
 /// Size from which a request can be slow although its command is quick, in bytes.
-pub const LARGE: usize = 64 << 10;
+pub const LARGE_VALUE_BYTES: usize = 64 << 10;
 /// Commands that take at least this many microseconds are timed even if the slow log's threshold is
 /// higher.
-const ALWAYS_NOTED: u64 = 10_000;
+const ALWAYS_TIMED_MICROS: u64 = 10_000;
 /// Number of bytes of traffic that count as much as one command when clients are ranked.
 const BYTES_PER_COMMAND: u64 = 256;
 
@@ -36,13 +36,13 @@ pub struct Sample {
     pub accesses: u64,
     pub key: Option<Usage>,
     pub client: Option<BusyClient>,
-    pub heavy: Heavy,
-    pub large: Option<Large>,
+    pub heavy: HeavyCommands,
+    pub large: Option<LargeTraffic>,
 }
 
 /// The large requests and replies of a second.
 #[derive(Default)]
-pub struct Large {
+pub struct LargeTraffic {
     pub values: LargeValues,
     /// The first key of the request with the largest size or reply.
     pub key: Option<Box<[u8]>>,
@@ -66,7 +66,7 @@ impl RedisServer {
     /// Records a request that reaches [`LARGE_VALUE_BYTES`], or whose reply of `sent` bytes does.
     /// `name` is the executed command, and `is_for_store` says whether the store executes it.
     #[cold]
-    pub(crate) fn note_large(
+    pub(crate) fn record_large_value(
         &self,
         client: &Client,
         name: Option<&str>,
@@ -74,11 +74,11 @@ impl RedisServer {
         request: &[u8],
         sent: usize,
     ) {
-        if client.copies_data() {
+        if client.is_replica_or_tool() {
             return;
         }
         let mut large = self.large.borrow_mut();
-        let Large { values, key } = large.get_or_insert_default();
+        let LargeTraffic { values, key } = large.get_or_insert_default();
         values.received += request.len() as u64;
         values.sent += sent as u64;
         let size = request.len().max(sent) as u64;
@@ -95,7 +95,7 @@ impl RedisServer {
     /// Returns the execution time from which a command is logged. At 0, connections log all
     /// requests instead.
     pub(crate) fn slow_threshold(&self) -> u64 {
-        match self.adjustable.get(SLOWLOG_THRESHOLD) {
+        match self.runtime_config.get(SLOWLOG_THRESHOLD) {
             threshold @ 1.. => threshold.unsigned_abs(),
             _ => u64::MAX,
         }
@@ -104,8 +104,8 @@ impl RedisServer {
     /// Returns the slow log, with all that the store has timed so far.
     pub(crate) fn slowlog(&self) -> RefMut<'_, SlowLog> {
         let (mut log, threshold) = (self.slowlog.borrow_mut(), self.slow_threshold());
-        if let Some(stopwatch) = self.listeners.as_ref().map(|it| it.events.stopwatch()) {
-            stopwatch.set_threshold(threshold.min(ALWAYS_NOTED));
+        if let Some(stopwatch) = self.shared_hub.as_ref().map(|it| it.events.stopwatch()) {
+            stopwatch.set_threshold(threshold.min(ALWAYS_TIMED_MICROS));
             for command in stopwatch.take() {
                 let capacity = (command.took >= threshold).then(|| self.slowlog_capacity());
                 let at = self.unix_seconds() - command.ended.elapsed().as_secs() as i64;
@@ -126,7 +126,7 @@ impl RedisServer {
     }
 
     fn slowlog_capacity(&self) -> usize {
-        self.adjustable.get(SLOWLOG_LENGTH) as usize
+        self.runtime_config.get(SLOWLOG_LENGTH) as usize
     }
 
     /// Completes the traffic sample of the second that has just ended. The first call makes the
@@ -134,8 +134,8 @@ impl RedisServer {
     pub(crate) fn sample_traffic(&self, ended: Time) {
         let mut samples = self.traffic.borrow_mut();
         let span = ended - samples.front().map_or(self.started, |last| last.ended);
-        let (commands, client) = busiest(&self.roster.all());
-        let keys = self.listeners.as_ref().map(|it| it.events.hot_keys().end_second());
+        let (commands, client) = busiest(&self.clients.all());
+        let keys = self.shared_hub.as_ref().map(|it| it.events.hot_keys().end_second());
         let (accesses, key) = keys.unwrap_or_default();
         let heavy = std::mem::take(&mut self.slowlog().heavy);
         let large = self.large.take();
@@ -150,12 +150,12 @@ fn busiest(clients: &[Rc<Client>]) -> (u64, Option<BusyClient>) {
     let names = Vec::from_iter(clients.iter().map(|client| client.name.borrow()));
     let (mut commands, mut groups) = (0, BTreeMap::new());
     for (client, name) in clients.iter().zip(&names) {
-        let new = client.traffic.borrow_mut().take_new();
+        let new = client.traffic.borrow_mut().take_since_last_sample();
         commands += new.commands;
-        if new.commands == 0 || client.copies_data() {
+        if new.commands == 0 || client.is_replica_or_tool() {
             continue;
         }
-        let group = (client.login.client.map(|it| it.ip()), name.as_str(), new.pipelines());
+        let group = (client.login.peer_address.map(|it| it.ip()), name.as_str(), new.pipelines());
         let (sum, first, most) = groups.entry(group).or_insert((BusyClient::default(), client, 0));
         sum.add(&new);
         if weight(&new) > *most {

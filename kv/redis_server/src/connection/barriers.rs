@@ -13,9 +13,9 @@ use store::rows::Row;
 
 use super::Connection;
 use crate::backend::Backend;
-use crate::server::shared_hub::Listeners;
+use crate::server::shared_hub::SharedHub;
 
-fn removes(row: &Row) -> bool {
+fn may_remove_data(row: &Row) -> bool {
     row.keys.first.last() == Some(&"delete")
 }
 
@@ -24,45 +24,53 @@ impl<B: Backend> Connection<B> {
     /// that change, so `arrived` must be `None` whenever this connection is waiting for its client.
     #[inline]
     pub(super) fn expect_change(&mut self, arrived: Option<Time>) {
-        self.listening.expect_change(&self.permit.server, &self.client_session.client, arrived);
+        self.hub_accounting.expect_change(
+            &self.permit.server,
+            &self.client_session.client,
+            arrived,
+        );
     }
 
     /// Returns the barrier at which the batch must wait, and may shorten the batch.
     #[inline]
     pub(super) fn find_barrier(&mut self) -> Option<Box<Barrier>> {
-        let listeners = self.permit.server.listeners.as_ref().filter(|it| {
+        let shared_hub = self.permit.server.shared_hub.as_ref().filter(|it| {
             let hub = it.hub.borrow();
-            (hub.has_waiters() || hub.is_changing()) && self.requests.for_the_hub().is_none()
+            (hub.has_waiters() || hub.has_pending_subscription_change())
+                && self.requests.hub_request().is_none()
         })?;
         let (_, arrived) = self.requests.last()?;
-        let conflicts = self.conflicts(listeners, arrived);
+        let conflicts = self.conflicts(shared_hub, arrived);
         if conflicts == Conflicts::default() {
             return None;
         }
-        if let Some(place) = self.removal_after_push(&conflicts.removed) {
-            self.requests.cut(place);
+        if let Some(index) = self.removal_after_push(&conflicts.removed) {
+            self.requests.truncate_batch(index);
             return self.find_barrier();
         }
         Some(Box::new(
-            listeners.tell(|hub| hub.barrier(conflicts, self.client_session.client.id, arrived)),
+            shared_hub
+                .with_hub(|hub| hub.barrier(conflicts, self.client_session.client.id, arrived)),
         ))
     }
 
-    fn conflicts(&self, listeners: &Listeners, arrived: Time) -> Conflicts {
-        let (mut conflicts, hub) = (Conflicts::default(), listeners.hub.borrow());
-        let (is_changing, is_notifying) = (hub.is_changing(), listeners.events.is_notifying());
-        self.requests.stored().for_each(|stored| {
+    /// Finds the effects of the batch that must wait for earlier work of the hub.
+    fn conflicts(&self, shared_hub: &SharedHub, arrived: Time) -> Conflicts {
+        let (mut conflicts, hub) = (Conflicts::default(), shared_hub.hub.borrow());
+        let (has_pending_subscription_change, is_notifying) =
+            (hub.has_pending_subscription_change(), shared_hub.events.is_notifying());
+        self.requests.store_commands().for_each(|stored| {
             let row = stored.row;
-            conflicts.publishes |= is_changing
+            conflicts.publishes |= has_pending_subscription_change
                 && (row.stated.meets(PUBSUB.and(SCRIPTING)) || (is_notifying && row.is_write()));
-            if removes(row) {
+            if may_remove_data(row) {
                 conflicts
                     .removed
                     .extend(stored.keys().filter(|key| hub.is_contested(key, arrived)));
             } else if row.grows && row.stated.meets(STREAM.and(SCRIPTING)) {
                 conflicts
                     .appended
-                    .extend(stored.keys().filter(|key| hub.lacks_last_id(key, arrived)));
+                    .extend(stored.keys().filter(|key| hub.has_unresolved_last_id(key, arrived)));
             }
         });
         conflicts
@@ -72,14 +80,16 @@ impl<B: Backend> Connection<B> {
     /// request has added to it. Blocked clients must be served between the two.
     fn removal_after_push(&self, keys: &[Key]) -> Option<usize> {
         let mut pushes = BTreeMap::from_iter(keys.iter().map(|key| (key.clone(), usize::MAX)));
-        for stored in self.requests.stored() {
+        for stored in self.requests.store_commands() {
             for key in stored.keys() {
                 match pushes.get_mut(&key) {
-                    Some(first) if removes(stored.row) && *first < stored.place => {
-                        return Some(stored.place);
+                    Some(first_push)
+                        if may_remove_data(stored.row) && *first_push < stored.index =>
+                    {
+                        return Some(stored.index);
                     }
-                    Some(first) if stored.row.grows && !removes(stored.row) => {
-                        *first = stored.place.min(*first)
+                    Some(first_push) if stored.row.grows && !may_remove_data(stored.row) => {
+                        *first_push = stored.index.min(*first_push)
                     }
                     _ => {}
                 }
@@ -88,13 +98,13 @@ impl<B: Backend> Connection<B> {
         None
     }
 
-    pub(super) async fn wait_at(&mut self, barrier: Box<Barrier>) -> io::Result<()> {
+    pub(super) async fn wait_at_barrier(&mut self, barrier: Box<Barrier>) -> io::Result<()> {
         let server = Rc::clone(&self.permit.server);
-        let Some(listeners) = &server.listeners else { return Ok(()) };
-        let holds = || listeners.hub.borrow().holds(&barrier);
+        let Some(shared_hub) = &server.shared_hub else { return Ok(()) };
+        let holds = || shared_hub.hub.borrow().must_wait_at(&barrier);
         let passed = tokio::time::timeout(barrier.timeout, async {
             while holds() {
-                listeners.stepped.notified().await;
+                shared_hub.stepped.notified().await;
             }
         });
         self.read_ahead_until(passed).await.map(drop)

@@ -7,16 +7,16 @@ use store::arguments::Arguments;
 use store::blocking_queries::{self, Wait};
 use store::scope::Scope;
 
-use super::{Held, Pipeline};
-use crate::connection::request_kinds::{Holds, Kind};
-use crate::route_target::{Slot, classify};
+use super::{PendingRequest, Pipeline};
+use crate::connection::request_kinds::{BatchContents, RequestKind};
+use crate::route_target::{RouteTarget, classify};
 
 /// Returns whether a request may be admitted while an earlier one is still blocked. That can last
 /// hours, and only the store checks a user's permissions again when it executes a command.
-pub(super) fn may_follow_a_wait(request: &[u8]) -> bool {
+pub(super) fn may_follow_blocked_request(request: &[u8]) -> bool {
     match classify(request) {
-        Slot::Store(_) => true,
-        Slot::Own(command) => command.awaits_holders(),
+        RouteTarget::Store(_) => true,
+        RouteTarget::Server(command) => command.is_wait_command(),
         _ => false,
     }
 }
@@ -34,16 +34,16 @@ pub(super) fn classify_blocking(request: &[u8]) -> (bool, bool) {
     (is_for_hub, !is_for_hub)
 }
 
-impl Held {
+impl PendingRequest {
     /// Returns whether this is a blocking write that is tried within its batch.
-    pub(super) fn tries_pop(&self) -> bool {
-        self.may_wait && self.kind == Some(Kind::Plain)
+    pub(super) fn attempts_blocking_write(&self) -> bool {
+        self.may_wait && self.kind == Some(RequestKind::Plain)
     }
 
     /// If the request may block, gives it a batch of its own.
     pub(super) fn isolate_wait(&mut self) {
         if std::mem::take(&mut self.may_wait) {
-            (self.kind, self.ends_batch) = (Some(Kind::Alone), true);
+            (self.kind, self.ends_batch) = (Some(RequestKind::Alone), true);
         }
     }
 }
@@ -55,13 +55,13 @@ impl Pipeline {
         self.has_waits
     }
 
-    pub fn may_wait_at(&self, place: usize) -> bool {
-        self.held[place].may_wait
+    pub fn may_wait_at(&self, index: usize) -> bool {
+        self.pending[index].may_wait
     }
 
     /// Returns whether the batch tries a blocking write.
-    pub fn tries_pop(&self) -> bool {
-        self.held[..self.batch].iter().any(Held::tries_pop)
+    pub fn attempts_blocking_write(&self) -> bool {
+        self.pending[..self.batch_len].iter().any(PendingRequest::attempts_blocking_write)
     }
 
     /// Ends the batch before the request at index `untried`; if that is 0, the first request
@@ -71,21 +71,23 @@ impl Pipeline {
         if untried == Some(0) {
             return self.isolate_first_wait();
         }
-        let batch = &self.held[..untried.unwrap_or(self.batch)];
-        let reads_and_may_wait = |held: &Held| held.may_wait && held.kind == Some(Kind::Read);
+        let batch = &self.pending[..untried.unwrap_or(self.batch_len)];
+        let reads_and_may_wait =
+            |held: &PendingRequest| held.may_wait && held.kind == Some(RequestKind::Read);
         let after = batch.iter().position(reads_and_may_wait).unwrap_or(batch.len());
-        let writes = |held: &Held| held.kind.is_some_and(|kind| kind != Kind::Read);
-        self.batch =
+        let writes =
+            |held: &PendingRequest| held.kind.is_some_and(|kind| kind != RequestKind::Read);
+        self.batch_len =
             batch[after..].iter().position(writes).map_or(batch.len(), |more| after + more);
     }
 
     pub(super) fn isolate_first_wait(&mut self) {
-        self.held[0].isolate_wait();
-        (self.batch, self.holds, self.full) = (1, Holds::Nothing, true);
+        self.pending[0].isolate_wait();
+        (self.batch_len, self.contents, self.full) = (1, BatchContents::Nothing, true);
     }
 
     /// Returns the command by which the store tries a blocking write.
-    pub(super) fn attempt(&self, held: &Held, request: &[u8]) -> Operation {
+    pub(super) fn attempt(&self, held: &PendingRequest, request: &[u8]) -> Operation {
         let (scope, request) = (held.scope.unwrap_or_default(), Arguments::again(request));
         Operation::Command(blocking_queries::attempt_in_pipeline(self.node, scope, request).into())
     }

@@ -12,11 +12,11 @@ use store::users::{UserId, owner};
 
 use crate::commands::{self, Kind, SessionCommand};
 use crate::protocol::Protocol;
-use crate::replies::{self, Next, Replies};
+use crate::replies::{self, OperationResult, Replies};
 
 /// A parsed `RAFT.SESSION`, `RAFT.DO` or `RAFT.OUTCOME` request.
 #[derive(Clone, Copy, Debug)]
-pub enum Once {
+pub enum SessionRequest {
     /// `RAFT.SESSION OPEN`.
     Open,
     /// `RAFT.SESSION CLOSE session`.
@@ -42,46 +42,54 @@ pub enum Once {
 }
 
 /// Number of words before the command in a `RAFT.DO`.
-const BEFORE_COMMAND: usize = 3;
+const WORDS_BEFORE_COMMAND: usize = 3;
 
-impl Once {
+impl SessionRequest {
     /// Parses a request that `command` accepts. Returns `None` if that is not a session command.
     /// The error is the reply to a request with an invalid argument.
-    pub fn read(command: &commands::Command, request: &Arguments) -> Option<Result<Once, Vec<u8>>> {
+    pub fn read(
+        command: &commands::Command,
+        request: &Arguments,
+    ) -> Option<Result<SessionRequest, Vec<u8>>> {
         let Kind::Session(asked) = command.kind else { return None };
-        Some(Once::parse(asked, command.arguments(request.clone())))
+        Some(SessionRequest::parse(asked, command.arguments(request.clone())))
     }
 
-    fn parse(asked: SessionCommand, mut arguments: Arguments) -> Result<Once, Vec<u8>> {
+    fn parse(asked: SessionCommand, mut arguments: Arguments) -> Result<SessionRequest, Vec<u8>> {
         if let SessionCommand::Open = asked {
-            return Ok(Once::Open);
+            return Ok(SessionRequest::Open);
         }
-        let session = SessionId(positive(arguments.shift(), "a session's id is 1 or more")?);
+        let session = SessionId(parse_positive(arguments.shift(), "a session's id is 1 or more")?);
         if let SessionCommand::Close = asked {
-            return Ok(Once::Close(session));
+            return Ok(SessionRequest::Close(session));
         }
-        let number = CommandNumber(positive(arguments.shift(), "numbers start at 1")?);
+        let number = CommandNumber(parse_positive(arguments.shift(), "numbers start at 1")?);
         if let SessionCommand::Outcome = asked {
-            return Ok(Once::Outcome { session, number });
+            return Ok(SessionRequest::Outcome { session, number });
         }
         let length = arguments.length();
-        inner_command(arguments).map(|command| Once::Do { session, number, command, length })
+        inner_command(arguments).map(|command| SessionRequest::Do {
+            session,
+            number,
+            command,
+            length,
+        })
     }
 
     /// Returns the command for the store, or `None` if there is none. `request` must be the one
     /// that was parsed.
     pub fn command(self, request: &[u8]) -> Option<Arguments<'_>> {
-        let Once::Do { length, .. } = self else { return None };
-        Some(Arguments::again(request).behind(BEFORE_COMMAND, length))
+        let SessionRequest::Do { length, .. } = self else { return None };
+        Some(Arguments::again(request).behind(WORDS_BEFORE_COMMAND, length))
     }
 
     /// Returns the operation for the node. `command` returns the command for the store.
     pub fn operation(self, command: impl FnOnce() -> Bytes) -> Operation {
         match self {
-            Once::Open => Operation::OpenSession,
-            Once::Close(session) => Operation::CloseSession(session),
-            Once::Outcome { session, number } => Operation::Outcome { session, number },
-            Once::Do { session, number, .. } => {
+            SessionRequest::Open => Operation::OpenSession,
+            SessionRequest::Close(session) => Operation::CloseSession(session),
+            SessionRequest::Outcome { session, number } => Operation::Outcome { session, number },
+            SessionRequest::Do { session, number, .. } => {
                 Operation::Session { session, number, command: command() }
             }
         }
@@ -97,10 +105,12 @@ impl Once {
     ) {
         match replies.take(out) {
             // This node has refused a large request, which the session has never applied.
-            Next::Reply(error) if error.starts_with(b"-") => out.extend_from_slice(error),
-            Next::Reply(answer) => self.put(answer, user, protocol, out),
-            Next::Unknown(position) => self.put_uncertain(position, out),
-            Next::Refused => {}
+            OperationResult::Reply(error) if error.starts_with(b"-") => {
+                out.extend_from_slice(error)
+            }
+            OperationResult::Reply(answer) => self.put(answer, user, protocol, out),
+            OperationResult::Unknown(position) => self.put_uncertain(position, out),
+            OperationResult::Refused => {}
         }
     }
 
@@ -116,17 +126,19 @@ impl Once {
             *kept = own;
         }
         match (self, answer) {
-            (Once::Open, Some(SessionAnswer::Opened(SessionId(id)))) => {
+            (SessionRequest::Open, Some(SessionAnswer::Opened(SessionId(id)))) => {
                 reply::integer(out, id as i64)
             }
-            (Once::Do { session, number, .. }, Some(answer)) => {
-                put_done(session, number, answer, protocol, out);
+            (SessionRequest::Do { session, number, .. }, Some(answer)) => {
+                put_do_reply(session, number, answer, protocol, out);
             }
-            (Once::Outcome { session, number }, Some(answer)) => {
+            (SessionRequest::Outcome { session, number }, Some(answer)) => {
                 put_outcome(session, number, answer, protocol, out);
             }
-            (Once::Close(_), Some(SessionAnswer::Ended)) => reply::ok(out),
-            (Once::Open | Once::Close(_), _) | (_, None) => self.put_uncertain(None, out),
+            (SessionRequest::Close(_), Some(SessionAnswer::Ended)) => reply::ok(out),
+            (SessionRequest::Open | SessionRequest::Close(_), _) | (_, None) => {
+                self.put_uncertain(None, out)
+            }
         }
     }
 
@@ -134,22 +146,22 @@ impl Once {
     fn put_uncertain(self, position: Option<LogPosition>, out: &mut Vec<u8>) {
         let at = position.map(|position| format!(" at {position}")).unwrap_or_default();
         let text = match self {
-            Once::Open => format!(
+            SessionRequest::Open => format!(
                 "UNCERTAIN RAFT.SESSION OPEN{at} may have opened a session that nobody uses; \
                  safe to repeat"
             ),
-            Once::Close(session) => format!(
+            SessionRequest::Close(session) => format!(
                 "UNCERTAIN RAFT.SESSION CLOSE{at} may or may not have ended session {session}; safe \
                  to repeat"
             ),
-            Once::Do { session, number, command, .. } => {
+            SessionRequest::Do { session, number, command, .. } => {
                 let name = command.name.to_uppercase();
                 format!(
                     "UNCERTAIN {name}{at} may or may not be applied, as number {number} of session \
                      {session}; repeat it so, or ask RAFT.OUTCOME {session} {number}"
                 )
             }
-            Once::Outcome { session, number } => format!(
+            SessionRequest::Outcome { session, number } => format!(
                 "UNCERTAIN RAFT.OUTCOME{at} of number {number} of session {session} may have \
                  closed it; safe to repeat"
             ),
@@ -158,18 +170,18 @@ impl Once {
     }
 }
 
-fn refusal(put: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
+fn encode_error(put: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     let mut reply = Vec::new();
     put(&mut reply);
     reply
 }
 
-fn positive(argument: &[u8], otherwise: &str) -> Result<u64, Vec<u8>> {
+fn parse_positive(argument: &[u8], otherwise: &str) -> Result<u64, Vec<u8>> {
     let Some(number) = reply::parse_decimal(argument) else {
-        return Err(refusal(|out| reply::error(out, NOT_AN_INTEGER)));
+        return Err(encode_error(|out| reply::error(out, NOT_AN_INTEGER)));
     };
     let positive = u64::try_from(number).ok().filter(|number| *number > 0);
-    positive.ok_or_else(|| refusal(|out| reply::error(out, &format!("ERR {otherwise}"))))
+    positive.ok_or_else(|| encode_error(|out| reply::error(out, &format!("ERR {otherwise}"))))
 }
 
 /// Returns the command inside a `RAFT.DO`, which must be a store command. The error is the reply
@@ -181,13 +193,13 @@ fn inner_command(request: Arguments) -> Result<&'static Row, Vec<u8>> {
         Err(_) if commands::find(name).is_some() => {
             let name = name.to_ascii_uppercase();
             let text = [b"ERR RAFT.DO takes a command of the store, not ", &name[..]].concat();
-            Err(refusal(|out| reply::error_bytes(out, &text)))
+            Err(encode_error(|out| reply::error_bytes(out, &text)))
         }
-        Err(invalid) => Err(refusal(|out| invalid.put(request, out))),
+        Err(invalid) => Err(encode_error(|out| invalid.put(request, out))),
     }
 }
 
-fn put_done(
+fn put_do_reply(
     session: SessionId,
     number: CommandNumber,
     answer: SessionAnswer,
@@ -204,7 +216,7 @@ fn put_done(
             "ERR number {number} of session {session} is closed: RAFT.OUTCOME said that it is not \
              applied, and it never will be"
         ),
-        SessionAnswer::TooHigh { highest } => too_high(session, number, highest),
+        SessionAnswer::TooHigh { highest } => number_too_high_error(session, number, highest),
         SessionAnswer::Forgotten => format!(
             "UNCERTAIN number {number} of session {session} may have been applied before: it is \
              {WINDOW} or more below the highest; it was not applied now"
@@ -233,7 +245,7 @@ fn put_outcome(
         | SessionAnswer::Opened(_)
         | SessionAnswer::Ended => ("unknown", None),
         SessionAnswer::TooHigh { highest } => {
-            return reply::error(out, &too_high(session, number, highest));
+            return reply::error(out, &number_too_high_error(session, number, highest));
         }
     };
     reply::array(out, 1 + usize::from(reply.is_some()));
@@ -243,7 +255,11 @@ fn put_outcome(
     }
 }
 
-fn too_high(session: SessionId, number: CommandNumber, highest: CommandNumber) -> String {
+fn number_too_high_error(
+    session: SessionId,
+    number: CommandNumber,
+    highest: CommandNumber,
+) -> String {
     format!(
         "ERR number {number} is more than {WINDOW} above {highest}, the highest of session \
          {session}; not applied"

@@ -4,9 +4,9 @@ use bytes::Bytes;
 use store::categories::SCRIPTING;
 use store::{Deferral, blocking_queries};
 
-use super::{Held, Pipeline};
-use crate::connection::request_kinds::Kind;
-use crate::route_target::Slot;
+use super::{PendingRequest, Pipeline};
+use crate::connection::request_kinds::RequestKind;
+use crate::route_target::RouteTarget;
 
 /// Why a request in a batch has had no effect, and must be submitted again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +20,7 @@ impl Pipeline {
     /// Returns whether the batch has more than one request, and each is a query of the store.
     #[inline]
     pub fn are_several_reads(&self) -> bool {
-        self.batch > 1 && !self.writes() && self.are_for_the_store()
+        self.batch_len > 1 && !self.writes() && self.has_only_store_commands()
     }
 
     /// Ends the batch before the first request that was deferred, must wait, or has got no reply, so
@@ -28,55 +28,57 @@ impl Pipeline {
     /// batch must be submitted again.
     #[inline]
     pub fn cut_at_deferral(&mut self, replies: &[Bytes]) -> Option<Postponed> {
-        if replies.len() < self.batch && self.are_several_reads() {
-            self.batch = replies.len();
+        if replies.len() < self.batch_len && self.are_several_reads() {
+            self.batch_len = replies.len();
         }
         if !replies.iter().any(|reply| reply.starts_with(b"-")) && !self.has_waits() {
             return None;
         }
-        let (place, reason) = self.first_postponed(replies)?;
+        let (index, reason) = self.first_postponed(replies)?;
         if reason == Postponed::MustWait {
             // Give each remaining blocking command its own batch. Otherwise the rest of the
             // pipeline would be resent after each wait, up to a thousand times.
-            self.held[place..].iter_mut().for_each(Held::isolate_wait);
+            self.pending[index..].iter_mut().for_each(PendingRequest::isolate_wait);
         }
-        match (place, reason) {
+        match (index, reason) {
             (0, Postponed::MustWait) => self.isolate_first_wait(),
             (0, Postponed::Deferred(_)) => {}
-            _ => self.batch = place,
+            _ => self.batch_len = index,
         }
-        (place == 0).then_some(reason)
+        (index == 0).then_some(reason)
     }
 
     /// Returns the index of the first postponed request and the reason, unless a later write has
     /// been applied.
     fn first_postponed(&self, replies: &[Bytes]) -> Option<(usize, Postponed)> {
-        let asked = self.held[..self.batch].iter().enumerate().filter(|(_, it)| it.kind.is_some());
+        let asked =
+            self.pending[..self.batch_len].iter().enumerate().filter(|(_, it)| it.kind.is_some());
         let mut results =
-            asked.zip(replies).map(|((place, held), reply)| (place, held, held.postponed(reply)));
-        let (place, first, reason) = results.find(|(.., reason)| reason.is_some())?;
+            asked.zip(replies).map(|((index, held), reply)| (index, held, held.postponed(reply)));
+        let (index, first, reason) = results.find(|(.., reason)| reason.is_some())?;
         // Once the store has deferred a write, it defers all later ones.
         let is_overtaken = !first.writes()
             && results.find(|(_, held, _)| held.writes()).is_some_and(|(.., it)| it.is_none());
-        reason.filter(|_| !is_overtaken).map(|reason| (place, reason))
+        reason.filter(|_| !is_overtaken).map(|reason| (index, reason))
     }
 }
 
-impl Held {
+impl PendingRequest {
     fn writes(&self) -> bool {
-        self.kind != Some(Kind::Read)
+        self.kind != Some(RequestKind::Read)
     }
 
     /// Returns why this request must be submitted again, given its reply. Replies to session
     /// commands and hub requests are always final: a session records a deferral as the command's
     /// outcome, and the hub retries its own requests.
     fn postponed(&self, reply: &[u8]) -> Option<Postponed> {
-        self.kind.filter(|kind| matches!(kind, Kind::Plain | Kind::Read))?;
+        self.kind.filter(|kind| matches!(kind, RequestKind::Plain | RequestKind::Read))?;
         if self.may_wait && blocking_queries::is_nil(reply) {
             return Some(Postponed::MustWait);
         }
         // In a transaction, what a script returns is an element of the reply.
-        let is_script = matches!(self.slot, Slot::Store(row) if row.stated.meets(SCRIPTING));
+        let is_script =
+            matches!(self.target, RouteTarget::Store(row) if row.stated.meets(SCRIPTING));
         Deferral::of(reply, is_script).map(Postponed::Deferred)
     }
 }
