@@ -1,5 +1,6 @@
-//! The user and the database that were chosen on a connection, for the one that replaces it. A
-//! command must never run in another database, or as another user, because a connection was lost.
+//! Remembers the user and the database that were chosen on a connection, and restores them on its
+//! replacement. A command must never run in another database, or as another user, because a
+//! connection was lost.
 
 use std::{fmt, io};
 
@@ -9,42 +10,44 @@ use crate::{CallError, Reply};
 
 type Words = Vec<Vec<u8>>;
 
-/// The commands that make a choice, in the order in which they are repeated.
-const NAMES: [&str; 2] = ["AUTH", "SELECT"];
+/// The commands whose effect is restored, in the order in which they are replayed.
+const RESTORED_COMMANDS: [&str; 2] = ["AUTH", "SELECT"];
 
-/// The last request with each of the names `AUTH` and `SELECT`.
+/// The last `AUTH` and the last `SELECT` of a connection, to be replayed after reconnecting.
 #[derive(Clone, Default)]
 pub struct Choices {
-    made: [Option<Words>; NAMES.len()],
-    /// Those that wait for an `EXEC`.
-    queued: [Option<Words>; NAMES.len()],
+    made: [Option<Words>; RESTORED_COMMANDS.len()],
+    /// The same commands if they were queued in a transaction, and wait for its `EXEC`.
+    queued: [Option<Words>; RESTORED_COMMANDS.len()],
 }
 
 fn is_named<W: AsRef<[u8]>>(words: &[W], name: &str) -> bool {
     words.first().is_some_and(|first| first.as_ref().eq_ignore_ascii_case(name.as_bytes()))
 }
 
-/// Returns the choice that a request makes, with its place among [`NAMES`].
-fn choice<W: AsRef<[u8]>>(mut words: &[W]) -> Option<(usize, Words)> {
+/// If a request is an `AUTH`, a `SELECT` or a `HELLO` with `AUTH`, returns its index in
+/// [`RESTORED_COMMANDS`] and the command to replay.
+fn parse_choice<W: AsRef<[u8]>>(mut words: &[W]) -> Option<(usize, Words)> {
     if is_named(words, "HELLO") {
         words = words.windows(3).find(|option| is_named(option, "AUTH"))?;
     }
-    let place = NAMES.iter().position(|name| is_named(words, name))?;
-    Some((place, words.iter().map(|word| word.as_ref().to_vec()).collect()))
+    let index = RESTORED_COMMANDS.iter().position(|name| is_named(words, name))?;
+    Some((index, words.iter().map(|word| word.as_ref().to_vec()).collect()))
 }
 
 impl Choices {
-    /// Records a request and its reply. Without a reply, it counts as executed.
+    /// Records a request and its reply. A request without a reply counts as executed.
     pub fn note<W: AsRef<[u8]>>(&mut self, words: &[W], reply: Option<&Reply>) {
-        if let Some((place, words)) = choice(words) {
+        if let Some((index, words)) = parse_choice(words) {
             match reply {
                 Some(Reply::Status(status)) if status == "QUEUED" => {
-                    self.queued[place] = Some(words)
+                    self.queued[index] = Some(words)
                 }
-                // After other errors of `SELECT` a node refuses all commands, and so must the next.
+                // After any other error of `SELECT`, a node refuses all commands. The next
+                // connection must do the same, so that `SELECT` is recorded.
                 Some(Reply::Error(text))
                     if is_named(&words, "AUTH") || text.starts_with("NOAUTH") => {}
-                _ => self.made[place] = Some(words),
+                _ => self.made[index] = Some(words),
             }
         } else if is_named(words, "EXEC") && matches!(reply, None | Some(Reply::Array(_))) {
             for (made, queued) in self.made.iter_mut().zip(&mut self.queued) {
@@ -59,10 +62,11 @@ impl Choices {
         }
     }
 
-    /// Makes the choices again with `call`, on a new connection over which `next` is to be sent.
+    /// Replays the recorded commands through `call`, on a new connection over which `next` is about
+    /// to be sent.
     ///
     /// # Errors
-    /// If one is refused. Then the connection must not be used.
+    /// If one of them is refused. The connection must then not be used.
     pub fn repeat<W: AsRef<[u8]>>(
         &self,
         next: &[W],
@@ -71,7 +75,7 @@ impl Choices {
         if is_named(next, "RESET") && next.len() == 1 {
             return Ok(());
         }
-        for (name, words) in NAMES.iter().zip(&self.made) {
+        for (name, words) in RESTORED_COMMANDS.iter().zip(&self.made) {
             let error = match words.as_deref().map(&mut call) {
                 Some(Ok(Reply::Error(error))) => io::Error::other(format!(
                     "{name} could not be restored on the new connection; use RESET to clear it: {}",
@@ -86,7 +90,7 @@ impl Choices {
     }
 }
 
-/// Shows no password.
+/// Omits the recorded commands, since they may contain a password.
 impl fmt::Debug for Choices {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Choices").finish_non_exhaustive()

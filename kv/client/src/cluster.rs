@@ -1,7 +1,8 @@
-//! How the subcommands reach a cluster: at the given addresses, or else at this host's node and then
-//! at the listed members. If one does not answer, the next is tried, and the one that has answered is
-//! kept. But a command must not be sent again if a node may have received it, and a transaction's
-//! command must not be sent outside of its transaction.
+//! The cluster client of the subcommands. It connects to the given addresses, or else to this
+//! host's node and then to the members listed in its configuration. If one address does not answer,
+//! the next is tried, and the connection that works is kept. A command must not be sent again if a
+//! node may have received it, and a transaction's command must not be sent outside of its
+//! transaction.
 
 use std::time::Duration;
 use std::{fmt, io};
@@ -27,7 +28,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// configurations.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The addresses of a cluster, and at most one connection.
+/// A client that fails over between the addresses of a cluster, with at most one open connection.
 #[derive(Debug)]
 pub struct Cluster {
     addresses: Vec<String>,
@@ -36,8 +37,8 @@ pub struct Cluster {
     client: Option<Client>,
     lost: Lost,
     choices: Choices,
-    /// The commands of the open transaction, from `MULTI` on. A witness queues them, and refuses
-    /// only `EXEC`.
+    /// The commands of the open transaction, from `MULTI` on. A witness queues them and refuses
+    /// only `EXEC`, so they must then be replayed at another node.
     transaction: Vec<Vec<Vec<u8>>>,
     timeout: Duration,
 }
@@ -53,9 +54,9 @@ pub enum ClusterError {
 }
 
 impl Cluster {
-    /// Takes the addresses from `at`, the value of the flag `--at`, else from `$RAFT_AT`, else from
-    /// the settings of this host's node, else the default. What a `redis://` URL among them says of
-    /// user, password and TLS holds for all later connections of this process.
+    /// Takes the addresses from `at` (the `--at` flag), else from `$RAFT_AT`, else from the
+    /// settings of this host's node, else the default. The user, password and TLS of a `redis://`
+    /// URL among them apply to all later connections of this process.
     pub fn new(at: Option<&str>) -> Result<Cluster, Failure> {
         let variable = std::env::var("RAFT_AT").ok().filter(|at| !at.trim().is_empty());
         let (source, (text, host)) = match (at, variable) {
@@ -68,7 +69,7 @@ impl Cluster {
                 .map_err(|wrong| Failure::new(exit::USAGE, format!("{source}: {wrong}")))?;
         login::prefer(user, password);
         if needs_tls {
-            login::insist_on_tls();
+            login::require_tls();
         }
         Ok(Cluster::unconnected(addresses, Fallback::of_host(host)).in_database(database))
     }
@@ -79,31 +80,33 @@ impl Cluster {
         Cluster { addresses, next: 0, fallback, client, lost, choices, transaction, timeout }
     }
 
-    /// Returns another client of the same cluster, which begins at the address that has last answered.
+    /// Returns another client of the same cluster, which starts at the address that answered last.
     pub fn another(&self) -> Cluster {
         let new = Cluster::unconnected(self.addresses.clone(), self.fallback.clone());
         Cluster { next: self.next, ..new }
     }
 
-    /// Returns the addresses that this host's settings have now, or none if addresses were given.
+    /// Reads this host's settings again, and returns the addresses in them. Returns none if
+    /// addresses were given explicitly.
     pub fn configured_addresses(&self) -> Vec<String> {
         let again = self.fallback.has_local_node().then(|| Cluster::new(None).ok()).flatten();
         again.map(|cluster| cluster.candidates()).unwrap_or_default()
     }
 
-    /// Passes over the addresses at which another cluster than the one with this ID answers.
+    /// Skips addresses at which a cluster with a different ID answers.
     pub fn with_id(mut self, cluster: &str) -> Cluster {
-        self.fallback.expect(cluster);
+        self.fallback.expect_cluster(cluster);
         self
     }
 
-    /// Never asks the listed members instead of this host's node, for commands that concern one node.
+    /// Disables falling back from this host's node to the listed members, for commands that concern
+    /// one node.
     pub fn without_listed_members(mut self) -> Cluster {
-        self.fallback.forget_listed();
+        self.fallback.clear_listed_members();
         self
     }
 
-    /// Lets each connection begin in this database, if one is given.
+    /// Makes each connection start in this database, if one is given.
     pub fn in_database(mut self, database: Option<u8>) -> Cluster {
         match database {
             None => {}
@@ -126,18 +129,19 @@ impl Cluster {
         }
     }
 
-    /// All addresses in the order given, and those of the data nodes that a witness has named. The
-    /// listed members follow once this host's node has failed.
+    /// Returns all addresses in the order given, and those of the data nodes that a witness has
+    /// named. The listed members follow once this host's node has failed.
     pub fn addresses(&self) -> &[String] {
         &self.addresses
     }
 
     /// Returns all addresses that may be tried, including those of the listed members.
     pub fn candidates(&self) -> Vec<String> {
-        self.addresses.iter().chain(self.fallback.unused()).cloned().collect()
+        self.addresses.iter().chain(self.fallback.unused_addresses()).cloned().collect()
     }
 
-    /// Asks for a node's status. That can be repeated, so a node that hangs is left for the next.
+    /// Asks for a node's status. The request is safe to repeat, so if a node hangs, the next is
+    /// tried.
     pub(crate) fn call_status(&mut self) -> Result<Reply, ClusterError> {
         let (usual, mut others) = (self.timeout, self.candidates().len() - 1);
         if others > 0 {
@@ -153,10 +157,10 @@ impl Cluster {
         result
     }
 
-    /// Notes the cluster of the node that has just answered.
-    pub(crate) fn note_status(&mut self, status: &ClusterStatus) -> Result<(), String> {
+    /// Records the cluster ID of the node that has just answered. Fails if it is the wrong cluster.
+    pub(crate) fn verify_cluster_of(&mut self, status: &ClusterStatus) -> Result<(), String> {
         let address = self.address().to_owned();
-        self.fallback.admit(&address, status)
+        self.fallback.verify_cluster(&address, status)
     }
 
     /// Returns whether there is a connection, which the node may have closed meanwhile.
@@ -179,7 +183,7 @@ impl Cluster {
 
     /// Sends a command to the first address that takes it, and waits for its reply.
     pub fn call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Result<Reply, ClusterError> {
-        let result = self.deliver(words);
+        let result = self.send_with_failover(words);
         self.choices.note(words, result.as_ref().ok());
         match self.holds() {
             Holds::Queue => {
@@ -190,8 +194,8 @@ impl Cluster {
         result
     }
 
-    /// Like [`call`](Cluster::call), for a command that waits this long.
-    pub(crate) fn call_waiting<W: AsRef<[u8]>>(
+    /// Like [`call`](Cluster::call), for a command that may block for the duration `wait`.
+    pub(crate) fn call_blocking<W: AsRef<[u8]>>(
         &mut self,
         words: &[W],
         wait: Duration,
@@ -208,44 +212,48 @@ impl Cluster {
             return Err(ClusterError::Unreachable(Vec::new()));
         };
         match client.wait_for_ever().and_then(|_| client.receive()) {
-            Ok(message) => Ok(self.keep(client, message)),
-            Err(error) => Err(self.unknown(CallError::NotSent(error))),
+            Ok(message) => Ok(self.keep_connection(client, message)),
+            Err(error) => Err(self.fail_with_unknown_outcome(CallError::NotSent(error))),
         }
     }
 
-    fn deliver<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Result<Reply, ClusterError> {
+    /// Sends a command over the open connection, or else tries each address in turn.
+    fn send_with_failover<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Result<Reply, ClusterError> {
         if let Some(refusal) = self.lost.refuse(words) {
             return Ok(refusal);
         }
         let (mut failures, mut queued) = (Vec::new(), Vec::new());
         if let Some(mut client) = self.client.take() {
             match client.call(words) {
-                Ok(reply) if reply.is_of_outsider() => self.go_on(),
-                Ok(reply) if self.leaves_witness(&mut client, words, &reply) => {
+                Ok(reply) if reply.is_of_outsider() => self.advance_to_next_address(),
+                Ok(reply) if self.redirect_from_witness(&mut client, words, &reply) => {
                     queued = std::mem::take(&mut self.transaction);
-                    self.go_on();
+                    self.advance_to_next_address();
                 }
-                Ok(reply) => return Ok(self.keep(client, reply)),
+                Ok(reply) => return Ok(self.keep_connection(client, reply)),
                 Err(error) => {
                     self.lost.note(client.holds());
                     let refusal = self.lost.refuse(words);
                     match (error, refusal) {
-                        // The connection was closed after the last reply. Connecting again is no
-                        // failure.
+                        // The connection was closed after the last reply, so it is safe to
+                        // reconnect.
                         (CallError::NotSent(_), None) => (),
                         (CallError::NotSent(_), Some(refusal)) => return Ok(refusal),
-                        (error, _) => return Err(self.unknown(error)),
+                        (error, _) => return Err(self.fail_with_unknown_outcome(error)),
                     }
                 }
             }
         }
-        let mut first_waiting = None;
-        while failures.len() < self.addresses.len() || self.turn_to_listed_members(&failures) {
+        let mut first_unbootstrapped = None;
+        while failures.len() < self.addresses.len() || self.fall_back_to_listed_members(&failures) {
             let address = self.addresses[self.next].clone();
             // A reply may take an hour, but a node that hangs must not hold up the login that long.
-            let connected =
-                Client::connect_within(&address, CONNECT_TIMEOUT, self.timeout.min(CALL_TIMEOUT))
-                    .and_then(|client| client.set_timeout(self.timeout).map(|()| client));
+            let connected = Client::connect_with_timeouts(
+                &address,
+                CONNECT_TIMEOUT,
+                self.timeout.min(CALL_TIMEOUT),
+            )
+            .and_then(|client| client.set_timeout(self.timeout).map(|()| client));
             let called = connected.map_err(CallError::NotSent).and_then(|mut client| {
                 self.choices.repeat(words, |choice| client.call(choice))?;
                 self.check_cluster(&mut client).map_err(CallError::NotSent)?;
@@ -255,51 +263,54 @@ impl Cluster {
             match called {
                 Ok((_, reply)) if reply.is_of_outsider() => {
                     failures.push((address, "not a member of the cluster".to_owned()));
-                    self.go_on();
+                    self.advance_to_next_address();
                 }
                 Ok((mut client, reply)) => {
                     if self.candidates().len() > 1
-                        && let Some(why) = why_empty(&mut client, &reply)
+                        && let Some(why) = why_unbootstrapped(&mut client, &reply)
                     {
                         failures.push((address.clone(), why));
-                        first_waiting.get_or_insert((address, client, reply));
-                        self.go_on();
+                        first_unbootstrapped.get_or_insert((address, client, reply));
+                        self.advance_to_next_address();
                         continue;
                     }
-                    if !self.leaves_witness(&mut client, words, &reply) {
+                    if !self.redirect_from_witness(&mut client, words, &reply) {
                         if let Some(own) = failures.iter().find(|it| self.fallback.is_local(&it.0))
-                            && self.fallback.is_adopted(&address)
+                            && self.fallback.is_added_member(&address)
                         {
-                            fallback::announce(&address, own);
+                            fallback::announce_fallback(&address, own);
                         }
                         self.transaction = queued;
-                        return Ok(self.keep(client, reply));
+                        return Ok(self.keep_connection(client, reply));
                     }
                     failures.push((address, "a witness, which has no data".to_owned()));
-                    self.go_on();
+                    self.advance_to_next_address();
                 }
                 Err(CallError::NotSent(error)) => {
                     let mut why = crate::reason(&error);
-                    // That must not end a command which would wait for this host's node.
-                    if self.fallback.is_adopted(&address) && login::is_denial(&why) {
+                    // A denial by a fallback member must not abort a command that would otherwise
+                    // wait for this host's node.
+                    if self.fallback.is_added_member(&address) && login::is_denial(&why) {
                         why = "it refuses this host's credentials".to_owned();
                     }
                     failures.push((address, why));
-                    self.go_on();
+                    self.advance_to_next_address();
                 }
-                Err(error) => return Err(self.unknown(error)),
+                Err(error) => return Err(self.fail_with_unknown_outcome(error)),
             }
         }
-        let (address, client, reply) = first_waiting.ok_or(ClusterError::Unreachable(failures))?;
+        let (address, client, reply) =
+            first_unbootstrapped.ok_or(ClusterError::Unreachable(failures))?;
         self.next = self.addresses.iter().position(|it| *it == address).unwrap_or_default();
-        Ok(self.keep(client, reply))
+        Ok(self.keep_connection(client, reply))
     }
 
-    /// Continues with the listed members, if any are left. A refused login would fail there too.
-    fn turn_to_listed_members(&mut self, failures: &[(String, String)]) -> bool {
+    /// Adds the listed members to the addresses, and returns whether there are new ones to try.
+    /// Adds none after a refused login, which would fail there too.
+    fn fall_back_to_listed_members(&mut self, failures: &[(String, String)]) -> bool {
         let tried = self.addresses.len();
         if !failures.iter().any(|(_, why)| login::is_denial(why)) {
-            self.fallback.adopt_listed(&mut self.addresses);
+            self.fallback.add_listed_members(&mut self.addresses);
         }
         let has_more = self.addresses.len() > tried;
         if has_more {
@@ -308,8 +319,8 @@ impl Cluster {
         has_more
     }
 
-    /// Fails if a new connection leads to another cluster than the other addresses. If the user may not
-    /// ask for the status, only the addresses that were given are trusted.
+    /// Fails if a new connection leads to a different cluster than the other addresses do. If the
+    /// user may not ask for the status, only explicitly given addresses are trusted.
     fn check_cluster(&mut self, client: &mut Client) -> io::Result<()> {
         let address = client.address().to_owned();
         if self.addresses.len() == 1 || self.fallback.is_local(&address) {
@@ -328,26 +339,34 @@ impl Cluster {
             }
             Reply::Bulk(json) => match serde_json::from_slice(json) {
                 Ok(status) => {
-                    return self.fallback.admit(&address, &status).map_err(io::Error::other);
+                    return self
+                        .fallback
+                        .verify_cluster(&address, &status)
+                        .map_err(io::Error::other);
                 }
                 Err(_) => "it has no cluster yet",
             },
             _ if reply.is_unavailable() => "it has no cluster yet",
             _ => "it is not a Raft node",
         };
-        if self.fallback.is_adopted(&address) { Err(io::Error::other(unknown)) } else { Ok(()) }
+        if self.fallback.is_added_member(&address) {
+            Err(io::Error::other(unknown))
+        } else {
+            Ok(())
+        }
     }
 
     /// Returns whether a reply is the refusal of a witness. If so, the data nodes that it names are
     /// tried next, unless they are listed already.
-    fn leaves_witness<W: AsRef<[u8]>>(
+    fn redirect_from_witness<W: AsRef<[u8]>>(
         &mut self,
         client: &mut Client,
         words: &[W],
         reply: &Reply,
     ) -> bool {
         let Some(named) = witness::data_nodes_in(reply) else { return false };
-        // A script can return any error. It must not be run again, nor say where the password is sent.
+        // A script can return any error, so confirm with another command. A script must not cause
+        // itself to run again, or choose where the password is sent.
         let name = words.first().map_or_else(Vec::new, |name| name.as_ref().to_ascii_lowercase());
         let is_script = name.starts_with(b"eval") || name.starts_with(b"fcall");
         if is_script && !client.call(&["DBSIZE"]).is_ok_and(|again| again == *reply) {
@@ -361,15 +380,15 @@ impl Cluster {
         true
     }
 
-    fn keep(&mut self, client: Client, reply: Reply) -> Reply {
+    fn keep_connection(&mut self, client: Client, reply: Reply) -> Reply {
         self.client = Some(client);
         reply
     }
 
-    fn unknown(&mut self, error: CallError) -> ClusterError {
+    fn fail_with_unknown_outcome(&mut self, error: CallError) -> ClusterError {
         let address = self.addresses[self.next].clone();
-        self.fallback.adopt_listed(&mut self.addresses);
-        self.go_on();
+        self.fallback.add_listed_members(&mut self.addresses);
+        self.advance_to_next_address();
         ClusterError::Unknown(address, error)
     }
 
@@ -377,18 +396,19 @@ impl Cluster {
     pub fn leave_node(&mut self) {
         self.lost.note(self.holds());
         self.client = None;
-        self.fallback.adopt_listed(&mut self.addresses);
-        self.go_on();
+        self.fallback.add_listed_members(&mut self.addresses);
+        self.advance_to_next_address();
     }
 
-    fn go_on(&mut self) {
+    fn advance_to_next_address(&mut self) {
         self.next = (self.next + 1) % self.addresses.len();
     }
 }
 
-/// Returns what a node waits for, if its reply shows that it belongs to no cluster yet. Unlike a member
-/// without a leader, such a node refuses even to tell its status, and it cannot have run a script.
-fn why_empty(client: &mut Client, reply: &Reply) -> Option<String> {
+/// If a reply shows that the node belongs to no cluster yet, returns what it is waiting for. Unlike
+/// a member without a leader, such a node refuses even `RAFT.STATUS`, and it cannot have run a
+/// script.
+fn why_unbootstrapped(client: &mut Client, reply: &Reply) -> Option<String> {
     let Reply::Error(text) = reply else { return None };
     let is_empty =
         reply.is_unavailable() && client.call(&["RAFT.STATUS"]).is_ok_and(|it| it.is_unavailable());
@@ -397,7 +417,7 @@ fn why_empty(client: &mut Client, reply: &Reply) -> Option<String> {
 
 /// Returns the addresses to ask first if none are given, and what to fall back on.
 fn local_addresses() -> Result<(String, HostAddresses), Failure> {
-    login::aim_at_local_node();
+    login::set_target_is_local();
     let host = LocalNode::find().and_then(|node| node.addresses());
     let host = host.map_err(|error| Failure::new(exit::CONFIGURATION, error.to_string()))?;
     if !host.own.is_empty() {
@@ -409,18 +429,18 @@ fn local_addresses() -> Result<(String, HostAddresses), Failure> {
 }
 
 impl ClusterError {
-    /// Returns an address that has answered, but has kept this client out, and its reason.
+    /// Returns an address that answered but denied this client access, with its reason.
     fn denial(&self) -> Option<&(String, String)> {
         let ClusterError::Unreachable(failures) = self else { return None };
         failures.iter().find(|(_, reason)| login::is_denial(reason))
     }
 
-    /// Returns whether a node has kept this client out, so that another try is of no use.
+    /// Returns whether a node has denied this client access, so that retrying is pointless.
     pub fn is_denial(&self) -> bool {
         self.denial().is_some()
     }
 
-    /// Returns the failure with which the program ends if it cannot continue.
+    /// Returns the failure with which the program exits if it cannot continue.
     pub fn failure(&self) -> Failure {
         let is_silent = matches!(self, ClusterError::Unreachable(_)) && self.denial().is_none();
         Failure::new(if is_silent { exit::UNAVAILABLE } else { exit::FAILED }, self.to_string())
@@ -438,7 +458,8 @@ impl fmt::Display for ClusterError {
                     failures.iter().map(|(address, reason)| format!("{address} ({reason})"));
                 let tried: Vec<String> = tried.collect();
                 let tried = tried.join(", ");
-                // That port is not tried unasked: a Redis with other data may listen there.
+                // Only suggest that port instead of trying it: a Redis with other data may listen
+                // there.
                 let example = match &failures[..] {
                     [(address, _)] if address == DEFAULT_ADDRESS => {
                         ", such as localhost:6379 for a standalone node"

@@ -1,5 +1,6 @@
-//! Decides whether a client may continue at another address. It must never end up at another cluster
-//! only because a node is down: an address that a member once had may belong to anyone by now.
+//! Decides whether a client may fail over to another address. It must never reach a different
+//! cluster just because a node is down: an address that a member once had may belong to anyone by
+//! now.
 
 use std::sync::Once;
 
@@ -10,16 +11,19 @@ use config::local_node::{HostAddresses, LocalNode};
 use console::{logging, text};
 use servers::storage::{self, DirectoryDisk};
 
-/// What a client knows about the cluster that it means.
+/// What a client knows about the identity of its cluster, and the members that it can fall back to.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Fallback {
-    /// The node of this host, unless addresses were given.
+    /// The addresses from the configuration of this host's node. Empty if addresses were given
+    /// explicitly.
     host: HostAddresses,
-    /// The listed members that have been taken into use, and that nobody has vouched for.
-    adopted: Vec<Member>,
+    /// The listed members that were added to the addresses in use. The user did not name them, so
+    /// their cluster must be verified.
+    added_members: Vec<Member>,
     /// The cluster's ID, once it is known.
     cluster: Option<String>,
-    /// The given address that has told the ID. It may tell another later, as after a restore.
+    /// The explicitly given address that reported the ID. It may report another later, as after a
+    /// restore.
     source: Option<String>,
 }
 
@@ -29,25 +33,25 @@ impl Fallback {
     }
 
     /// Admits only this cluster and its successors.
-    pub fn expect(&mut self, cluster: &str) {
+    pub fn expect_cluster(&mut self, cluster: &str) {
         (self.cluster, self.source) = (Some(cluster.to_owned()), None);
     }
 
-    pub fn forget_listed(&mut self) {
+    pub fn clear_listed_members(&mut self) {
         self.host.others.clear();
     }
 
     /// Returns the addresses of the listed members that are not in use yet.
-    pub fn unused(&self) -> impl Iterator<Item = &String> {
+    pub fn unused_addresses(&self) -> impl Iterator<Item = &String> {
         self.host.others.iter().map(|member| &member.client)
     }
 
     /// Appends the listed members to the addresses in use.
-    pub fn adopt_listed(&mut self, addresses: &mut Vec<String>) {
+    pub fn add_listed_members(&mut self, addresses: &mut Vec<String>) {
         for member in std::mem::take(&mut self.host.others) {
             if !addresses.contains(&member.client) {
                 addresses.push(member.client.clone());
-                self.adopted.push(member);
+                self.added_members.push(member);
             }
         }
     }
@@ -60,13 +64,14 @@ impl Fallback {
         self.host.own.iter().any(|own| own == address)
     }
 
-    pub fn is_adopted(&self, address: &str) -> bool {
-        self.adopted.iter().any(|member| member.client == address)
+    pub fn is_added_member(&self, address: &str) -> bool {
+        self.added_members.iter().any(|member| member.client == address)
     }
 
-    /// Notes the status of the node at an address. The error says why that node must not be used.
-    pub fn admit(&mut self, address: &str, status: &ClusterStatus) -> Result<(), String> {
-        let listed = self.adopted.iter().find(|member| member.client == address);
+    /// Checks the status of the node at an address, and records its cluster ID. The error says why
+    /// that node must not be used.
+    pub fn verify_cluster(&mut self, address: &str, status: &ClusterStatus) -> Result<(), String> {
+        let listed = self.added_members.iter().find(|member| member.client == address);
         let is_source = self.is_local(address) || self.source.as_deref() == Some(address);
         let expected = match listed {
             Some(_) => self.cluster.clone().or_else(cluster_of_local_node),
@@ -77,7 +82,7 @@ impl Fallback {
             (Some(expected), _) if !continues(status, &expected) => {
                 return Err(format!("it belongs to cluster {found}, not to {expected}"));
             }
-            (None, Some(listed)) if !is_as_listed(status, listed, &self.host.name) => {
+            (None, Some(listed)) if !has_listed_members(status, listed, &self.host.name) => {
                 return Err(format!("its cluster, {found}, does not have the listed members"));
             }
             (None, None) => self.source = Some(address.to_owned()),
@@ -94,8 +99,9 @@ pub fn continues(status: &ClusterStatus, cluster: &str) -> bool {
     status.cluster == cluster || superseded.any(|old| format!("{:016x}", old.0) == cluster)
 }
 
-/// Stands in for the ID if this host cannot tell it, because its directory is empty or unreadable.
-fn is_as_listed(status: &ClusterStatus, listed: &Member, own_name: &str) -> bool {
+/// Checks a node by member names. This replaces the check of the cluster ID if this host does not
+/// know the ID, because its data directory is empty or unreadable.
+fn has_listed_members(status: &ClusterStatus, listed: &Member, own_name: &str) -> bool {
     status.node == listed.name && status.members.iter().any(|member| member.name == own_name)
 }
 
@@ -107,8 +113,8 @@ fn cluster_of_local_node() -> Option<String> {
     stored.flatten().or(node.pinned).map(|cluster| format!("{:016x}", cluster.0))
 }
 
-/// Tells the user, once, that another node answers for that of this host.
-pub(crate) fn announce(address: &str, (own, why): &(String, String)) {
+/// Tells the user, once, that another node is used instead of this host's node.
+pub(crate) fn announce_fallback(address: &str, (own, why): &(String, String)) {
     static ANNOUNCED: Once = Once::new();
     let line = format!("raft: using {address} instead of this host's node at {own} ({why})");
     ANNOUNCED.call_once(|| logging::say(&text::plain(&line)));

@@ -1,9 +1,11 @@
 //! A small Redis client with one blocking connection, for the program's own subcommands and for
-//! tests. It never sends a command twice; its errors say whether the command may have an effect.
+//! tests. It never sends a command twice; its errors say whether the command may have had an
+//! effect.
 //!
-//! - [`cluster`]: a client of several nodes; [`numbered`]: writes that take effect once;
-//! - [`fallback`]: which other nodes may answer if one does not;
-//! - [`login`], [`choices`]: what a new connection says first;
+//! - [`cluster`]: a client that fails over between nodes; [`numbered`]: exactly-once writes;
+//! - [`fallback`]: which other nodes may be used if one does not answer;
+//! - [`login`]: authentication and TLS; [`choices`]: restores the user and database after
+//!   reconnecting;
 //! - [`render`]: formatting of replies; [`status`]: the status that a node reports.
 
 pub mod choices;
@@ -30,8 +32,9 @@ use store::blocking_queries::Wait;
 use store::scope::Scope;
 use tls::Stream;
 
-/// The error for a command that was not sent, since its transaction is gone.
-const LOST: &str = "EXECABORT the connection was lost during the transaction; not applied";
+/// The error for a command that was not sent, because its transaction was lost with the connection.
+const TRANSACTION_LOST: &str =
+    "EXECABORT the connection was lost during the transaction; not applied";
 
 /// State that the server keeps for a connection and that is lost with it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -46,8 +49,8 @@ pub enum Holds {
 }
 
 /// Remembers that a connection was lost together with a transaction or watched keys. The rest of
-/// the transaction must not be sent over the next connection, which would execute each command by
-/// itself.
+/// the transaction must not be sent over the next connection, where each command would be executed
+/// on its own.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Lost(bool);
 
@@ -60,11 +63,11 @@ impl Lost {
     /// Returns the error for a command that must not be sent: any command up to the one that ends
     /// the transaction.
     pub fn refuse<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Option<Reply> {
-        const ENDS: [&[u8]; 4] = [b"exec", b"discard", b"unwatch", b"reset"];
+        const TRANSACTION_ENDS: [&[u8]; 4] = [b"exec", b"discard", b"unwatch", b"reset"];
         let lost = self.0;
         let name = words.first().map(AsRef::as_ref).unwrap_or_default();
-        self.0 &= !ENDS.iter().any(|ends| name.eq_ignore_ascii_case(ends));
-        lost.then(|| Reply::Error(LOST.to_owned()))
+        self.0 &= !TRANSACTION_ENDS.iter().any(|ends| name.eq_ignore_ascii_case(ends));
+        lost.then(|| Reply::Error(TRANSACTION_LOST.to_owned()))
     }
 }
 
@@ -81,36 +84,41 @@ impl Client {
     /// the time to connect to each of them, and of each later read and write. Logs in if that is
     /// [enabled](login).
     pub fn connect(address: &str, timeout: Duration) -> io::Result<Client> {
-        Client::logged_in(|tls| Client::open_with(address, timeout, login::encrypt(tls)))
+        Client::connect_and_log_in(|tls| Client::open_with(address, timeout, login::encrypt(tls)))
     }
 
     /// Like [`connect`](Client::connect), with a separate timeout for setting up the connection.
-    fn connect_within(address: &str, set_up: Duration, timeout: Duration) -> io::Result<Client> {
-        Client::logged_in(|tls| {
+    fn connect_with_timeouts(
+        address: &str,
+        set_up: Duration,
+        timeout: Duration,
+    ) -> io::Result<Client> {
+        Client::connect_and_log_in(|tls| {
             let client = Client::open_with(address, set_up, login::encrypt(tls))?;
             client.set_timeout(timeout).map(|()| client)
         })
     }
 
-    /// Like [`connect`](Client::connect), but returns the bare connection.
+    /// Like [`connect`](Client::connect), but returns the underlying stream.
     pub fn socket(address: SocketAddr, timeout: Duration) -> io::Result<Stream> {
-        let client = Client::logged_in(|tls| {
+        let client = Client::connect_and_log_in(|tls| {
             let stream = TcpStream::connect_timeout(&address, timeout)?;
-            Client::over(stream, &address.to_string(), timeout, login::encrypt(tls))
+            Client::from_stream(stream, &address.to_string(), timeout, login::encrypt(tls))
         })?;
         Ok(client.stream.into_inner())
     }
 
-    /// Connects without logging in, and with a TLS of its own: to a server that is none of ours.
+    /// Connects without logging in, and sets up TLS through `encrypt`. This is for servers outside
+    /// the cluster, which must not get its credentials.
     pub fn open_with(
         address: &str,
         timeout: Duration,
         encrypt: impl FnOnce(&str, TcpStream) -> io::Result<Stream>,
     ) -> io::Result<Client> {
-        Client::over(dialer::connect(address, timeout)?, address, timeout, encrypt)
+        Client::from_stream(dialer::connect(address, timeout)?, address, timeout, encrypt)
     }
 
-    fn over(
+    fn from_stream(
         stream: TcpStream,
         address: &str,
         timeout: Duration,
@@ -132,7 +140,8 @@ impl Client {
         set_timeout(self.stream.get_ref().socket(), timeout)
     }
 
-    /// Lets each later read take any time. Returns a handle by which another thread can end that.
+    /// Removes the read timeout. Returns a clone of the socket, which another thread can shut down
+    /// to interrupt a read.
     pub fn wait_for_ever(&self) -> io::Result<TcpStream> {
         let socket = self.stream.get_ref().socket();
         socket.set_read_timeout(None).and_then(|()| socket.try_clone())
@@ -142,21 +151,21 @@ impl Client {
     pub fn call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Result<Reply, CallError> {
         self.check_open().map_err(CallError::NotSent)?;
         let name = words.first().map(AsRef::as_ref).unwrap_or_default();
-        let waits = self.holds == Holds::Queue && !name.eq_ignore_ascii_case(b"exec");
-        let lost = if waits { CallError::NotSent } else { CallError::Unknown };
+        let is_queued = self.holds == Holds::Queue && !name.eq_ignore_ascii_case(b"exec");
+        let lost = if is_queued { CallError::NotSent } else { CallError::Unknown };
         self.send(words).map_err(lost)?;
         let reply = self.receive().map_err(lost)?;
-        self.holds = self.holds_after(name, &reply);
+        self.holds = self.holds_after_reply(name, &reply);
         Ok(reply)
     }
 
-    /// Returns the state that the server keeps for this connection, by the replies to
-    /// [`call`](Client::call).
+    /// Returns the transaction state that the server keeps for this connection, as inferred from
+    /// the replies to [`call`](Client::call).
     pub fn holds(&self) -> Holds {
         self.holds
     }
 
-    fn holds_after(&self, name: &[u8], reply: &Reply) -> Holds {
+    fn holds_after_reply(&self, name: &[u8], reply: &Reply) -> Holds {
         let Reply::Status(status) = reply else {
             // `EXEC` ends the transaction, whatever its result.
             let ends = self.holds == Holds::Queue && name.eq_ignore_ascii_case(b"exec");
@@ -192,7 +201,8 @@ impl Client {
         resp::read(&mut self.stream)
     }
 
-    /// Returns what the server sends, for a connection on which that is no replies.
+    /// Returns the raw input, for a connection on which the server sends something other than
+    /// replies.
     pub fn incoming(&mut self) -> &mut impl BufRead {
         &mut self.stream
     }
@@ -216,13 +226,13 @@ impl Client {
     }
 }
 
-/// Returns whether messages follow the reply to a command.
+/// Returns whether a command subscribes, so that messages follow its reply.
 pub fn subscribes<W: AsRef<[u8]>>(words: &[W]) -> bool {
     let name = words.first().map(|name| name.as_ref().to_ascii_lowercase());
     matches!(name.as_deref(), Some(b"subscribe" | b"psubscribe" | b"ssubscribe"))
 }
 
-/// Returns how long a command waits, if it does.
+/// Returns the timeout of a blocking command, or `None` if the command does not block.
 pub fn wait_of<W: AsRef<[u8]>>(words: &[W]) -> Option<Duration> {
     let request = arguments::encode(words.iter().map(AsRef::as_ref));
     let is = |name: &[u8]| words.first().is_some_and(|it| it.as_ref().eq_ignore_ascii_case(name));

@@ -1,5 +1,5 @@
-//! How this process logs in to the nodes that it connects to. Until [`enable`] is called it does
-//! not, so that a password never goes to a server that the process has started for itself.
+//! How this process logs in to the nodes that it connects to. It does not log in until [`enable`]
+//! is called, so that a password never goes to a server that the process has started for itself.
 
 use std::io;
 use std::net::TcpStream;
@@ -16,26 +16,27 @@ use tls::{Connector, Stream};
 use crate::local_credentials::Credentials;
 use crate::{CallError, Client, Reply};
 
-/// What was read from the environment and its files.
+/// The login and TLS settings that were read from the environment and the files that it names.
 #[derive(Default)]
-struct Enabled {
-    /// Requests `AUTH`, to be tried in this order.
+struct LoginSettings {
+    /// The `AUTH` requests to try, in order.
     logins: OnceLock<Vec<Vec<Vec<u8>>>>,
-    /// Set if they are the operator's choice, rather than the password of this host's node.
-    is_chosen: OnceLock<()>,
-    /// Set if they name a user.
+    /// Set if the credentials were given explicitly, rather than taken from this host's node.
+    is_explicit: OnceLock<()>,
+    /// Set if the credentials name a user.
     has_user: OnceLock<()>,
-    /// The request `AUTH` with the password in the package's settings.
-    packaged: OnceLock<Vec<Vec<u8>>>,
+    /// The `AUTH` request with the password from the installed package's settings.
+    packaged_login: OnceLock<Vec<Vec<u8>>>,
     /// Set if connections are encrypted.
     connector: OnceLock<Connector>,
     local: OnceLock<Option<Credentials>>,
 }
 
-static ENABLED: LazyLock<RwLock<Arc<Enabled>>> = LazyLock::new(RwLock::default);
+static SETTINGS: LazyLock<RwLock<Arc<LoginSettings>>> = LazyLock::new(RwLock::default);
 
-/// The user and the password that a command line or a URL names. They go before all others.
+/// The user named on the command line or in a URL. It takes precedence over the environment.
 static USER: OnceLock<Vec<u8>> = OnceLock::new();
+/// The password named on the command line or in a URL. It takes precedence over the environment.
 static PASSWORD: OnceLock<Vec<u8>> = OnceLock::new();
 
 /// Set if connections must be encrypted.
@@ -53,11 +54,11 @@ static PREFERS_PASSWORD: OnceLock<()> = OnceLock::new();
 /// Set if no address was given. The package's password must not be sent to any other cluster.
 static IS_LOCAL: OnceLock<()> = OnceLock::new();
 
-fn enabled() -> Arc<Enabled> {
-    Arc::clone(&ENABLED.read().unwrap_or_else(PoisonError::into_inner))
+fn settings() -> Arc<LoginSettings> {
+    Arc::clone(&SETTINGS.read().unwrap_or_else(PoisonError::into_inner))
 }
 
-/// Lets all later connections use TLS and log in as the environment says. Fails if it names a file
+/// Makes all later connections use TLS and log in as the environment says. Fails if it names a file
 /// that cannot be used.
 pub fn enable_by_environment() -> Result<(), Failure> {
     enable_as_node(None, None)
@@ -65,19 +66,19 @@ pub fn enable_by_environment() -> Result<(), Failure> {
 
 /// Like [`enable_by_environment`], for a process that has the password or the secret of a node.
 pub fn enable_as_node(own: Option<&Password>, secret: Option<&Password>) -> Result<(), Failure> {
-    read_environment(&enabled(), own, secret)
+    read_environment(&settings(), own, secret)
 }
 
 /// Like [`enable_by_environment`], but reads the files again. After a failure, nothing has changed.
 pub fn reload() -> Result<(), Failure> {
     let new = Arc::default();
     read_environment(&new, None, None)?;
-    *ENABLED.write().unwrap_or_else(PoisonError::into_inner) = new;
+    *SETTINGS.write().unwrap_or_else(PoisonError::into_inner) = new;
     Ok(())
 }
 
 fn read_environment(
-    into: &Enabled,
+    into: &LoginSettings,
     own: Option<&Password>,
     secret: Option<&Password>,
 ) -> Result<(), Failure> {
@@ -99,21 +100,21 @@ fn read_environment(
     if local.is_packaged
         && let Ok(Some(password)) = local.password()
     {
-        into.packaged.get_or_init(|| auth(None, password.expose()));
+        into.packaged_login.get_or_init(|| auth_request(None, password.expose()));
     }
     into.local.get_or_init(|| Credentials::of(local));
     Ok(())
 }
 
-/// Lets all later connections use this TLS, and log in: by the connector's secret, else with the
-/// password of this process's node, or else as the environment says. In the container of a node, its
-/// password is enough for that.
+/// Makes all later connections use this connector and log in: with the connector's secret, else
+/// with the password of this process's node, or else as the environment says. Inside a node's
+/// container, that node's password is enough.
 pub fn enable(own: Option<&Password>, connector: Option<Connector>) {
-    set_logins(&enabled(), own, connector, None);
+    set_logins(&settings(), own, connector, None);
 }
 
 fn set_logins(
-    into: &Enabled,
+    into: &LoginSettings,
     own: Option<&Password>,
     connector: Option<Connector>,
     in_file: Option<Password>,
@@ -128,26 +129,27 @@ fn set_logins(
     let given = variable(PASSWORD_VARIABLE);
     let is_unnamed = own.is_none() && user.is_none() && given.is_none() && in_file.is_none();
     if !is_unnamed {
-        into.is_chosen.get_or_init(|| ());
+        into.is_explicit.get_or_init(|| ());
     }
     if user.is_some() {
         into.has_user.get_or_init(|| ());
     }
     let of_node = is_unnamed.then(|| LocalNode::open().ok()?.password().ok()?).flatten();
-    // Quotes are mostly left over from a file of variables, but may belong to the password.
+    // Quotes are usually left over from an environment file, but may belong to the password, so try
+    // both.
     let readings = [given.as_deref().and_then(config::unquoted), given].into_iter().flatten();
     let given = readings.filter_map(|text| Password::new(&text)).chain(in_file).chain(of_node);
-    let mut logins = Vec::from_iter(own.map(|own| auth(None, own.expose())));
-    logins.extend(given.map(|password| auth(user.as_deref(), password.expose())));
+    let mut logins = Vec::from_iter(own.map(|own| auth_request(None, own.expose())));
+    logins.extend(given.map(|password| auth_request(user.as_deref(), password.expose())));
     if logins.is_empty() && user.is_some() {
-        logins.push(auth(user.as_deref(), b""));
+        logins.push(auth_request(user.as_deref(), b""));
     }
     logins.dedup();
     into.logins.get_or_init(|| logins);
 }
 
-/// Lets all later connections log in with these, unless others were preferred before. What is not
-/// given stays as [`enable`] has it.
+/// Makes all later connections log in with this user and password, unless an earlier call has set
+/// them. Whatever is not given stays as [`enable`] has set it.
 pub fn prefer(user: Option<Vec<u8>>, password: Option<Vec<u8>>) {
     for (preferred, given) in [(&USER, user), (&PASSWORD, password)] {
         if let Some(given) = given {
@@ -156,9 +158,9 @@ pub fn prefer(user: Option<Vec<u8>>, password: Option<Vec<u8>>) {
     }
 }
 
-/// Lets all later connections that prove the secret act as a node does, whichever user or password
-/// was given. This is for commands that must work without a leader: a restarted node needs one to
-/// learn what other clients may do.
+/// Makes all later connections that prove the secret act as a node does, whichever user or password
+/// was given. This is for commands that must work without a leader: a restarted node needs a leader
+/// to learn what other clients may do.
 pub fn prefer_secret() {
     PREFERS_SECRET.get_or_init(|| ());
 }
@@ -169,28 +171,28 @@ pub fn insist_on_secret() {
     NEEDS_SECRET.get_or_init(|| ());
 }
 
-/// Lets all later connections log in with the password in the environment, even if they prove the
+/// Makes all later connections log in with the password in the environment, even if they prove the
 /// secret. This is for commands that act as an application would.
 pub fn prefer_password() {
     PREFERS_PASSWORD.get_or_init(|| ());
 }
 
-pub(crate) fn insist_on_tls() {
+pub(crate) fn require_tls() {
     NEEDS_TLS.get_or_init(|| ());
 }
 
-pub(crate) fn aim_at_local_node() {
+pub(crate) fn set_target_is_local() {
     IS_LOCAL.get_or_init(|| ());
 }
 
-/// Returns the requests `AUTH` that a new connection tries.
+/// Returns the `AUTH` requests that a new connection tries, in order.
 fn logins() -> Vec<Vec<Vec<u8>>> {
-    let mut logins = enabled().logins.get().cloned().unwrap_or_default();
+    let mut logins = settings().logins.get().cloned().unwrap_or_default();
     if logins.is_empty() && USER.get().or(PASSWORD.get()).is_some() {
-        logins.push(auth(None, b""));
+        logins.push(auth_request(None, b""));
     }
     if logins.is_empty() && IS_LOCAL.get().is_some() {
-        logins.extend(enabled().packaged.get().cloned());
+        logins.extend(settings().packaged_login.get().cloned());
     }
     for words in &mut logins {
         let password = words.pop();
@@ -203,6 +205,8 @@ fn logins() -> Vec<Vec<Vec<u8>>> {
     logins
 }
 
+/// Returns a function that sets up TLS on a socket, if there is a connector. Without one, it fails
+/// if TLS is required.
 pub(crate) fn encrypt(
     connector: Option<&Connector>,
 ) -> impl Fn(&str, TcpStream) -> io::Result<Stream> {
@@ -216,23 +220,24 @@ pub(crate) fn encrypt(
     }
 }
 
-fn auth(user: Option<&str>, password: &[u8]) -> Vec<Vec<u8>> {
+fn auth_request(user: Option<&str>, password: &[u8]) -> Vec<Vec<u8>> {
     let words = ["AUTH"].into_iter().chain(user).map(str::as_bytes);
     words.chain([password]).map(Vec::from).collect()
 }
 
-/// Returns whether a text holds an error by which a node keeps a client out.
+/// Returns whether a text contains an error by which a node denies a client access.
 pub fn is_denial(text: &str) -> bool {
-    is_about_password(text) || holds_any(text, &["NOPERM ", "DENIED ", "TLS: "])
+    is_about_password(text) || contains_error_code(text, &["NOPERM ", "DENIED ", "TLS: "])
 }
 
-/// Returns whether a text holds the error for a missing or a wrong password.
+/// Returns whether a text contains the error for a missing or wrong password.
 pub fn is_about_password(text: &str) -> bool {
-    holds_any(text, &["NOAUTH ", "WRONGPASS "])
+    contains_error_code(text, &["NOAUTH ", "WRONGPASS "])
 }
 
-/// Ignores the reason why a node is unavailable, which may quote how its peers have refused it.
-fn holds_any(text: &str, words: &[&str]) -> bool {
+/// Returns whether a text contains one of these error codes. Ignores the reason why a node is
+/// unavailable, which may quote how its peers have refused it.
+fn contains_error_code(text: &str, words: &[&str]) -> bool {
     let starts =
         Unavailable::NAMES.iter().filter_map(|(_, it)| text.find(&format!("{} ", it.word())));
     let own = &text[..starts.min().unwrap_or(text.len())];
@@ -244,7 +249,7 @@ pub fn is_about_tls(error: &str) -> bool {
     error.ends_with("only TLS.")
 }
 
-/// Returns a node's error, with what to do if it is about the password or TLS.
+/// Returns a node's error, with advice appended if it is about the password or TLS.
 pub fn explained(error: &str) -> String {
     let (advice, variable) = match error.split(' ').next() {
         Some("NOAUTH") if error.contains("client.password") => return text::plain(error),
@@ -257,6 +262,7 @@ pub fn explained(error: &str) -> String {
     format!("{} {advice} ${variable}", text::plain(error))
 }
 
+/// Converts a node's denial into an I/O error, with advice.
 pub(crate) fn denied(error: &str) -> io::Error {
     io::Error::new(io::ErrorKind::PermissionDenied, Unanswered::of_reply(error, explained))
 }
@@ -264,22 +270,26 @@ pub(crate) fn denied(error: &str) -> io::Error {
 /// Returns a dialer that logs in as this process does.
 pub fn dialer() -> Dialer {
     Dialer::new(explained, |address, set_up, timeout, words| {
-        Client::connect_within(address, set_up, timeout).map_err(CallError::NotSent)?.call(words)
+        Client::connect_with_timeouts(address, set_up, timeout)
+            .map_err(CallError::NotSent)?
+            .call(words)
     })
 }
 
 impl Client {
-    /// Logs in over a connection of `dial`, which is called again for each layer of encryption that
-    /// the settings of this host's node add. Nothing but `PING` is sent before that.
-    pub(crate) fn logged_in(
+    /// Opens a connection with `dial` and logs in. `dial` is called again for each layer of
+    /// encryption that the settings of this host's node add. Nothing but `PING` is sent until the
+    /// encryption is complete.
+    pub(crate) fn connect_and_log_in(
         dial: impl Fn(Option<&Connector>) -> io::Result<Client>,
     ) -> io::Result<Client> {
-        let enabled = enabled();
+        let settings = settings();
         let (mut connector, local) =
-            (enabled.connector.get(), enabled.local.get().and_then(Option::as_ref));
+            (settings.connector.get(), settings.local.get().and_then(Option::as_ref));
         let open = |connector| {
             let mut client = dial(connector)?;
-            // A certificate is refused with the first reply, which must not be that to a write.
+            // A rejected certificate is only reported with the first reply, so make sure that this
+            // is not the reply to a write.
             let probes = local.is_some() || client.stream.get_ref().is_encrypted();
             let refusal = if probes { client.probe(&config::tls::PROBE)? } else { None };
             io::Result::Ok((client, refusal))
@@ -299,10 +309,11 @@ impl Client {
                     result.or_else(|error| dial(Some(other)).map_err(|_| error))
                 });
                 let error = match proven {
-                    Ok(proven) => return proven.log_in_after_secret(&enabled),
+                    Ok(proven) => return proven.log_in_after_secret(&settings),
                     Err(error) => error,
                 };
-                // This also tells a node that has just stopped from one that refuses the secret.
+                // Reconnecting also distinguishes a node that has just stopped from one that
+                // refuses the secret.
                 (client, refusal) = open(connector)?;
                 if refusal.is_some() || NEEDS_SECRET.get().is_some() {
                     return Err(error);
@@ -319,26 +330,29 @@ impl Client {
     /// The secret has logged this connection in, but a named user or a password on the command line
     /// overrides it. A password in the environment usually does not, since it may be left over from
     /// before `default` was disabled.
-    fn log_in_after_secret(mut self, enabled: &Enabled) -> io::Result<Client> {
+    fn log_in_after_secret(mut self, settings: &LoginSettings) -> io::Result<Client> {
         if PREFERS_SECRET.get().is_some() {
             return self.probe(&["PING"]).map(|_| self);
         }
         self.probe(&PING_AS_CLIENT)?;
-        let is_wanted = enabled.is_chosen.get().and(PREFERS_PASSWORD.get());
-        if is_wanted.or(enabled.has_user.get()).is_some() || USER.get().or(PASSWORD.get()).is_some()
+        let is_wanted = settings.is_explicit.get().and(PREFERS_PASSWORD.get());
+        if is_wanted.or(settings.has_user.get()).is_some()
+            || USER.get().or(PASSWORD.get()).is_some()
         {
             self.log_in()?;
         }
         Ok(self)
     }
 
-    /// Returns the node's refusal, unless a password of this process may answer it.
+    /// Sends `ping`, and returns the node's refusal, unless a password of this process may resolve
+    /// it.
     fn probe(&mut self, ping: &[&str]) -> io::Result<Option<String>> {
         self.send(ping)?;
         let reply = self.receive()?;
         let is_full = reply.is_full();
         Ok(match reply {
-            // The node's reserve of connections takes no `PING`, so it does not say what it needs.
+            // A full node's reserved connections refuse `PING`, so the node does not reveal which
+            // credentials it needs.
             Reply::Error(text) if is_full && logins().is_empty() => Some(text),
             Reply::Error(text) if text.starts_with("DENIED ") => Some(text),
             Reply::Error(text) if is_denial(&text) && logins().is_empty() => Some(text),
@@ -346,7 +360,8 @@ impl Client {
         })
     }
 
-    /// Logs in. A node that needs no password is used all the same, as while nodes get one in turn.
+    /// Logs in. A node that needs no password is used anyway, as happens while a password is rolled
+    /// out node by node.
     fn log_in(&mut self) -> io::Result<()> {
         let mut result = Ok(());
         for words in logins() {

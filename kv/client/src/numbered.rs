@@ -1,5 +1,5 @@
-//! A client of a cluster whose writes take effect once. Each write gets a number in a session. If
-//! the connection is lost, the write is sent again with the same number, to the next address. A
+//! A cluster client whose writes take effect exactly once. Each write gets a number in a session.
+//! If the connection is lost, the write is sent again with the same number, to the next address. A
 //! write must not get another number while it may still be applied under the first one.
 
 use std::time::{Duration, Instant};
@@ -10,21 +10,21 @@ use store::arguments::{self, Arguments};
 use store::rows;
 
 use crate::cluster::{Cluster, ClusterError};
-use crate::{Holds, LOST, Reply};
+use crate::{Holds, Reply, TRANSACTION_LOST};
 
-/// Time after which an unused session is not used again, since the cluster may be about to end it.
-const STALE: Duration = Duration::from_secs(1_800);
+/// Idle time after which a session is not reused, since the cluster may be about to expire it.
+const MAX_SESSION_IDLE: Duration = Duration::from_secs(1_800);
 
 /// Beginning of the error for a user who may not use sessions.
-const NO_SESSIONS: &str = "NOPERM this user has no permissions to run the 'raft.";
+const SESSIONS_FORBIDDEN: &str = "NOPERM this user has no permissions to run the 'raft.";
 
-/// A client of a cluster, with a session that is opened before the first write.
+/// A cluster client with exactly-once writes. Its session is opened before the first write.
 #[derive(Debug)]
 pub struct Numbered {
     cluster: Cluster,
     session: Option<Session>,
     /// The server does not support sessions, so it is not a node of this program.
-    plain: bool,
+    lacks_sessions: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -33,33 +33,35 @@ struct Session {
     /// The number of the last write.
     number: i64,
     /// The last number that has certainly reached the log.
-    logged: i64,
-    used: Instant,
-    /// The outcome of some number is unknown, and may still be asked for.
-    open_question: bool,
+    last_logged: i64,
+    last_used: Instant,
+    /// Whether the outcome of some write is unknown, so that the user may still ask for it.
+    has_unknown_outcome: bool,
 }
 
 /// Result of opening a session.
-enum Opening {
+enum OpenResult {
     Session(Session),
     /// The server does not support sessions, or not for this user.
-    Plain,
+    Unsupported,
     /// The cluster's refusal.
     Refused(Reply),
 }
 
 impl Session {
-    /// The cluster refuses numbers far above those that it has seen. Yet the number of a failed
-    /// write is not used again: the error may be the command's own reply, which the session keeps.
+    /// Returns whether the session can take another write. The cluster refuses numbers far above
+    /// those that it has seen, and the number of a failed write is never reused: the error may be
+    /// the command's own reply, which the session keeps.
     fn is_usable(&self) -> bool {
-        self.used.elapsed() < STALE && self.number.abs_diff(self.logged) < WINDOW
+        self.last_used.elapsed() < MAX_SESSION_IDLE
+            && self.number.abs_diff(self.last_logged) < WINDOW
     }
 }
 
 impl Numbered {
     /// Creates the client, without connecting yet.
     pub fn new(cluster: Cluster) -> Numbered {
-        Numbered { cluster, session: None, plain: false }
+        Numbered { cluster, session: None, lacks_sessions: false }
     }
 
     /// Returns the address to which the next command is sent first.
@@ -77,35 +79,35 @@ impl Numbered {
     pub fn call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Result<Reply, ClusterError> {
         let request = arguments::encode(words.iter().map(AsRef::as_ref));
         if let Some(wait) = crate::wait_of(words).filter(|_| self.cluster.holds() != Holds::Queue) {
-            // In a session it would not wait.
-            return self.cluster.call_waiting(words, wait);
+            // A blocking command does not block inside a session, so send it without one.
+            return self.cluster.call_blocking(words, wait);
         }
         let resolved = rows::resolve(Arguments::again(&request), Level::NEWEST);
         let writes = resolved.is_ok_and(|(command, _)| command.is_write());
-        if self.plain || !writes || self.cluster.holds() == Holds::Queue {
+        if self.lacks_sessions || !writes || self.cluster.holds() == Holds::Queue {
             return self.cluster.call(words);
         }
         let session = match self.session.filter(Session::is_usable) {
             Some(session) => session,
             None => match self.open()? {
-                Opening::Session(session) => session,
-                Opening::Plain => return self.cluster.call(words),
-                Opening::Refused(reply) => return Ok(reply),
+                OpenResult::Session(session) => session,
+                OpenResult::Unsupported => return self.cluster.call(words),
+                OpenResult::Refused(reply) => return Ok(reply),
             },
         };
-        let session = Session { number: session.number + 1, used: Instant::now(), ..session };
+        let session = Session { number: session.number + 1, last_used: Instant::now(), ..session };
         self.session = Some(session);
         let written = self.write(session, words);
         if let Some(session) = &mut self.session {
             match &written {
                 Err(_) => session.number -= 1,
-                Ok(Reply::Error(text)) if text == LOST => session.number -= 1,
-                Ok(Reply::Error(text)) if text.starts_with(NO_SESSIONS) => {
+                Ok(Reply::Error(text)) if text == TRANSACTION_LOST => session.number -= 1,
+                Ok(Reply::Error(text)) if text.starts_with(SESSIONS_FORBIDDEN) => {
                     self.session = None;
                     return self.cluster.call(words);
                 }
-                Ok(error @ Reply::Error(_)) => session.open_question |= is_uncertain(error),
-                Ok(_) => session.logged = session.number,
+                Ok(error @ Reply::Error(_)) => session.has_unknown_outcome |= is_uncertain(error),
+                Ok(_) => session.last_logged = session.number,
             }
         }
         written
@@ -124,7 +126,7 @@ impl Numbered {
     /// ends by itself later.
     pub fn close(&mut self) {
         let Some(session) = self.session.take() else { return };
-        if session.open_question || !self.cluster.is_connected() {
+        if session.has_unknown_outcome || !self.cluster.is_connected() {
             return;
         }
         if self.cluster.holds() == Holds::Queue {
@@ -134,22 +136,30 @@ impl Numbered {
     }
 
     /// Opens a session. If a reply is lost, it opens another one, and the first one stays unused.
-    fn open(&mut self) -> Result<Opening, ClusterError> {
+    fn open(&mut self) -> Result<OpenResult, ClusterError> {
         for last in self.attempts() {
             match self.cluster.call(&["RAFT.SESSION", "OPEN"]) {
                 Ok(Reply::Integer(id)) => {
-                    let used = Instant::now();
-                    let session = Session { id, number: 0, logged: 0, used, open_question: false };
-                    return Ok(Opening::Session(session));
+                    let last_used = Instant::now();
+                    let session = Session {
+                        id,
+                        number: 0,
+                        last_logged: 0,
+                        last_used,
+                        has_unknown_outcome: false,
+                    };
+                    return Ok(OpenResult::Session(session));
                 }
                 Ok(Reply::Error(text)) if text.starts_with("ERR unknown command") => {
-                    self.plain = true;
-                    return Ok(Opening::Plain);
+                    self.lacks_sessions = true;
+                    return Ok(OpenResult::Unsupported);
                 }
-                Ok(Reply::Error(text)) if text.starts_with(NO_SESSIONS) => {
-                    return Ok(Opening::Plain);
+                Ok(Reply::Error(text)) if text.starts_with(SESSIONS_FORBIDDEN) => {
+                    return Ok(OpenResult::Unsupported);
                 }
-                Ok(reply) if last || !is_uncertain(&reply) => return Ok(Opening::Refused(reply)),
+                Ok(reply) if last || !is_uncertain(&reply) => {
+                    return Ok(OpenResult::Refused(reply));
+                }
                 Err(ClusterError::Unknown(..)) if !last => {}
                 Err(error) => return Err(error),
                 Ok(_) => {}
@@ -158,6 +168,7 @@ impl Numbered {
         unreachable!("there is a last attempt")
     }
 
+    /// Sends a numbered write, and retries it until its outcome is known or the attempts run out.
     fn write<W: AsRef<[u8]>>(
         &mut self,
         session: Session,
@@ -170,7 +181,7 @@ impl Numbered {
         for _ in self.attempts() {
             match self.cluster.call(&numbered) {
                 Ok(reply) if is_uncertain(&reply) => may_still_apply = true,
-                // Only this copy was refused; one that was lost before may still be applied.
+                // Only this attempt was refused. An earlier one that was lost may still be applied.
                 Ok(reply) if is_refused(&reply) => {
                     if !may_still_apply {
                         return Ok(reply);
@@ -182,12 +193,12 @@ impl Numbered {
                 Err(error) => return Err(error),
             }
         }
-        Ok(self.ask(session))
+        Ok(self.query_outcome(session))
     }
 
-    /// Asks for the outcome of a write whose copies were lost. If it was not applied yet, it never
-    /// will be.
-    fn ask(&mut self, Session { id, number, .. }: Session) -> Reply {
+    /// Asks for the outcome of a write that got no definite reply. If it has not been applied yet,
+    /// asking ensures that it never will be.
+    fn query_outcome(&mut self, Session { id, number, .. }: Session) -> Reply {
         let words = ["RAFT.OUTCOME".to_owned(), id.to_string(), number.to_string()];
         for _ in self.attempts() {
             let Ok(Reply::Array(answer)) = self.cluster.call(&words) else { continue };
@@ -201,13 +212,14 @@ impl Numbered {
                 (Some(Reply::Status(word)), _) if word == "not-applied" => {
                     Reply::Error("CLUSTERDOWN not applied, safe to repeat".into())
                 }
-                _ => uncertain(id, number),
+                _ => uncertain_reply(id, number),
             };
         }
-        uncertain(id, number)
+        uncertain_reply(id, number)
     }
 
-    /// Attempts to make, one more than there are addresses. Yields true for the last one.
+    /// Iterates over the attempts to make, one more than there are addresses. Yields true for the
+    /// last.
     fn attempts(&self) -> impl Iterator<Item = bool> + use<> {
         let more = self.cluster.addresses().len();
         (0..=more).map(move |attempt| attempt == more)
@@ -227,7 +239,7 @@ fn is_refused(reply: &Reply) -> bool {
     reply.is_unavailable() || words.iter().any(|word| text.starts_with(word))
 }
 
-fn uncertain(id: i64, number: i64) -> Reply {
+fn uncertain_reply(id: i64, number: i64) -> Reply {
     Reply::Error(format!(
         "UNCERTAIN number {number} of session {id} may or may not be applied; ask RAFT.OUTCOME {id} \
          {number}"

@@ -13,7 +13,7 @@ use console::exit::{self, Failure};
 use crate::cluster::Cluster;
 use crate::{Reply, login};
 
-/// Time for which a command waits for a leader, so that it outlasts an ordinary election.
+/// How long a command waits for a leader, long enough to outlast an ordinary election.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -37,7 +37,7 @@ pub fn ask(cluster: &mut Cluster) -> Result<ClusterStatus, Failure> {
     };
     let wrong = || format!("{} returned no status; is it a Raft node?", cluster.address());
     let status = answer.ok_or_else(|| Failure::new(exit::FAILED, wrong()))?;
-    let checked = cluster.note_status(&status);
+    let checked = cluster.verify_cluster_of(&status);
     checked.map_err(|why| Failure::new(exit::FAILED, format!("{}: {why}", cluster.address())))?;
     Ok(status)
 }
@@ -79,10 +79,10 @@ pub fn at_leader<T>(
     })
 }
 
-/// Finds out whether a node has refused a command because it is too old.
+/// Checks whether a node is too old for this program, which may be why it refused a command.
 ///
 /// # Errors
-/// If it is.
+/// If the node is too old.
 pub fn check_version(cluster: &mut Cluster) -> Result<(), Failure> {
     match cluster.call(&["RAFT.STATUS"]) {
         Ok(Reply::Bulk(json)) => Ok(version::check(cluster.address(), &json)?),

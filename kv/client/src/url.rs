@@ -1,15 +1,16 @@
-//! What `--at` takes: addresses, and URLs as redis-cli reads them. Must never show a password.
+//! Parses the value of `--at`: addresses, and URLs as redis-cli reads them. Must never show a
+//! password.
 
 use config::Address;
 use percent_encoding::percent_decode_str;
 use store::scope::DATABASES;
 
-const FORM: &str = "redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE]";
+const URL_FORMAT: &str = "redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE]";
 
-/// Where a cluster is, and what URLs say beyond that.
+/// The addresses of a cluster, and the connection options that its URLs specify.
 #[derive(Default)]
 pub struct ClusterAddress {
-    /// Each as `HOST:PORT`.
+    /// The addresses, each as `HOST:PORT`.
     pub addresses: Vec<String>,
     /// The user to log in as.
     pub user: Option<Vec<u8>>,
@@ -22,12 +23,13 @@ pub struct ClusterAddress {
 }
 
 impl ClusterAddress {
-    /// Parses a list of addresses and URLs, with this port for a host alone. The error says what
-    /// was expected.
+    /// Parses a list of addresses and URLs. `port` is the default for an address without one. The
+    /// error says what was expected.
     pub fn read(text: &str, port: u16) -> Result<ClusterAddress, String> {
-        let mut place = ClusterAddress::default();
+        let mut parsed = ClusterAddress::default();
         let mut addresses = Vec::new();
-        // People do not encode the commas and blanks of a password.
+        // People do not percent-encode the commas and spaces in a password, so a single URL is not
+        // split before its last `@`.
         let login = if text.matches("://").count() == 1 { text.rfind('@') } else { None };
         let mut rest = text.trim();
         while !rest.is_empty() {
@@ -36,21 +38,22 @@ impl ClusterAddress {
             let ends = |c: char| c == ',' || c == ';' || c.is_whitespace();
             let (part, after) =
                 rest.split_at(rest[from..].find(ends).map_or(rest.len(), |at| from + at));
-            addresses.push(place.note(part)?);
+            addresses.push(parsed.apply_url(part)?);
             rest = after.trim_start_matches(ends);
         }
         let addresses = Address::list_at(&addresses.join(","), port).map_err(|wrong| match text
             .contains('@')
         {
-            true => format!("expected HOST:PORT or {FORM}"),
+            true => format!("expected HOST:PORT or {URL_FORMAT}"),
             false => wrong.to_string(),
         })?;
-        place.addresses = addresses.iter().map(Address::to_string).collect();
-        Ok(place)
+        parsed.addresses = addresses.iter().map(Address::to_string).collect();
+        Ok(parsed)
     }
 
-    /// Notes what a URL says, and returns its address. Anything else is returned as it is.
-    fn note(&mut self, part: &str) -> Result<String, String> {
+    /// Records the options of a URL, and returns its address. Anything other than a URL is returned
+    /// unchanged.
+    fn apply_url(&mut self, part: &str) -> Result<String, String> {
         let Some((scheme, rest)) = part.split_once("://") else { return Ok(part.to_owned()) };
         match &*scheme.to_ascii_lowercase() {
             "redis" => {}
@@ -60,11 +63,14 @@ impl ClusterAddress {
         let (login, rest) = rest.rsplit_once('@').unwrap_or(("", rest));
         let (user, password) = login.split_once(':').unwrap_or(("", login));
         let decoded = |text: &str| (!text.is_empty()).then(|| percent_decode_str(text).collect());
-        agree(&mut self.user, decoded(user))?;
-        agree(&mut self.password, decoded(password))?;
+        merge_option(&mut self.user, decoded(user))?;
+        merge_option(&mut self.password, decoded(password))?;
         let (address, path) = rest.split_once('/').unwrap_or((rest, ""));
         let database = Some(path).filter(|path| !path.is_empty()).map(database).transpose();
-        agree(&mut self.database, database.map_err(|why| format!("{why} at the end of {FORM}"))?)?;
+        merge_option(
+            &mut self.database,
+            database.map_err(|why| format!("{why} at the end of {URL_FORMAT}"))?,
+        )?;
         let (host, port) = match address.rsplit_once(':') {
             Some((host, port)) if !address.ends_with(']') => (host, port.to_owned()),
             _ => (address, Address::REDIS_PORT.to_string()),
@@ -79,7 +85,7 @@ pub fn database(text: &str) -> Result<u8, String> {
     number.ok_or_else(|| format!("expected a database from 0 to {}", DATABASES - 1))
 }
 
-fn agree<T: PartialEq>(known: &mut Option<T>, stated: Option<T>) -> Result<(), String> {
+fn merge_option<T: PartialEq>(known: &mut Option<T>, stated: Option<T>) -> Result<(), String> {
     match (&*known, stated) {
         (Some(known), Some(stated)) if *known != stated => {
             return Err("expected the same user, password and database in all URLs".to_owned());
