@@ -1,5 +1,5 @@
-//! A user of any supported server, and the translation of its rules for another. Must never leave
-//! out a rule that would restrict the user there.
+//! An ACL user of any supported server, and the translation of its rules for another server. Must
+//! never omit a rule that would restrict the user there.
 
 use client::{Client, Reply};
 use messages::Level;
@@ -12,54 +12,57 @@ use store::users::{Claim, DEFAULT_NAME, Permissions};
 
 use crate::dry_run_store::Rehearsal;
 use crate::inventory;
-use crate::quoting::shown;
+use crate::quoting::quote_word;
 use crate::requests::{self, Request, bytes, items, request};
 
-/// Commands that Redis 7 has moved: their categories in Redis 6, and those that have changed.
-const MOVED: [(&str, &str, &str); 3] = [
+/// Commands whose ACL categories changed in Redis 7: their names, their categories in Redis 6, and
+/// the categories that they left or joined.
+const RECATEGORIZED_COMMANDS: [(&str, &str, &str); 3] = [
     ("select readonly readwrite asking", "@keyspace @fast", "@keyspace @connection"),
     ("wait", "@keyspace @slow", "@keyspace @connection @blocking"),
     ("role", "@dangerous @fast", "@admin"),
 ];
 
-/// A user.
+/// An ACL user, with its rules as text.
 #[derive(Clone)]
-pub struct Account {
+pub struct AclUser {
     pub name: Vec<u8>,
-    /// Split at blanks, also within selectors.
+    /// The rules, split at spaces, even within selectors.
     pub rules: Vec<Vec<u8>>,
 }
 
-/// Returns their names, for a sentence.
-pub fn names(accounts: &[Account]) -> String {
-    Vec::from_iter(accounts.iter().map(|account| shown(&account.name))).join(", ")
+/// Returns the users' names, quoted and separated by commas.
+pub fn names(accounts: &[AclUser]) -> String {
+    Vec::from_iter(accounts.iter().map(|account| quote_word(&account.name))).join(", ")
 }
 
 /// Returns the users of a server, with `default` as the last.
-pub fn list(client: &mut Client) -> anyhow::Result<Vec<Account>> {
-    let is_of_redis_6 = inventory::release(&requests::info(client, "server")?) < (7, 0);
+pub fn list(client: &mut Client) -> anyhow::Result<Vec<AclUser>> {
+    let is_of_redis_6 = inventory::major_minor_version(&requests::info(client, "server")?) < (7, 0);
     let lines = requests::ask(client, request!["ACL", "LIST"])?;
-    let mut all = Vec::from_iter(items(&lines).iter().filter_map(|it| Account::read(bytes(it))));
+    let mut all = Vec::from_iter(items(&lines).iter().filter_map(|it| AclUser::read(bytes(it))));
     if is_of_redis_6 {
-        all.iter_mut().for_each(Account::keep_meaning_of_redis_6);
+        all.iter_mut().for_each(AclUser::add_implied_redis_6_rules);
     }
-    all.sort_by_key(Account::is_default);
+    all.sort_by_key(AclUser::is_default);
     Ok(all)
 }
 
-/// Lets a server check rules, and changes nothing: it names the first invalid one, and the last is.
+/// Has a server validate rules without applying them. It appends an invalid rule, and relies on the
+/// server naming the first invalid one.
 pub fn dry_run(client: &mut Client, rules: &[Vec<u8>]) -> anyhow::Result<()> {
-    const LAST: &str = "end-of-dry-run";
-    let request = [request!["ACL", "SETUSER", "dry-run"], rules.to_vec(), request![LAST]].concat();
+    const INVALID_RULE: &str = "end-of-dry-run";
+    let request =
+        [request!["ACL", "SETUSER", "dry-run"], rules.to_vec(), request![INVALID_RULE]].concat();
     requests::send(client, std::slice::from_ref(&request))?;
     match requests::receive(client, 1)?.remove(0) {
-        Reply::Error(error) if error.contains(&format!("modifier '{LAST}'")) => Ok(()),
+        Reply::Error(error) if error.contains(&format!("modifier '{INVALID_RULE}'")) => Ok(()),
         Reply::Error(error) => Err(requests::refusal(client, &request, &error)),
         _ => anyhow::bail!("{} does not validate ACL rules", client.address()),
     }
 }
 
-/// Returns whether the rules of a server cannot name this command or `@category`.
+/// Returns whether a server's ACL rules do not know this command or `@category`.
 pub fn is_unknown_at(client: &mut Client, name: &[u8]) -> bool {
     dry_run(client, &[[b"+", name].concat()]).is_err_and(|it| it.to_string().contains(UNKNOWN_NAME))
 }
@@ -71,7 +74,7 @@ pub fn is_unknown_here(name: &[u8]) -> bool {
         .is_err_and(|reply| String::from_utf8_lossy(&reply).contains(UNKNOWN_NAME))
 }
 
-/// Returns whether this is a rule of Valkey that allows every database that we have.
+/// Returns whether this is a Valkey rule that allows every database that the cluster has.
 fn allows_all_databases(rule: &[u8]) -> bool {
     let rule = String::from_utf8_lossy(rule).to_lowercase();
     let has_all =
@@ -79,12 +82,12 @@ fn allows_all_databases(rule: &[u8]) -> bool {
     rule == "alldbs" || rule.strip_prefix("db=").is_some_and(has_all)
 }
 
-impl Account {
+impl AclUser {
     /// Reads a line of the form `user NAME RULE ...`.
-    pub fn read(line: &[u8]) -> Option<Account> {
+    pub fn read(line: &[u8]) -> Option<AclUser> {
         let mut words = line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
         words.next().filter(|word| word == b"user")?;
-        Some(Account { name: words.next()?.into(), rules: words.map(Vec::from).collect() })
+        Some(AclUser { name: words.next()?.into(), rules: words.map(Vec::from).collect() })
     }
 
     pub fn is_default(&self) -> bool {
@@ -95,37 +98,40 @@ impl Account {
         self.rules.iter().any(|own| own.eq_ignore_ascii_case(rule.as_bytes()))
     }
 
-    fn beginning(&self, start: &'static str) -> impl Iterator<Item = &Vec<u8>> {
+    fn rules_starting_with(&self, start: &'static str) -> impl Iterator<Item = &Vec<u8>> {
         self.rules.iter().filter(move |rule| rule.starts_with(start.as_bytes()))
     }
 
-    /// Returns whether anybody can log in as this user.
+    /// Returns whether anyone can log in as this user without a password.
     pub fn needs_no_password(&self) -> bool {
         self.has("on") && self.has("nopass")
     }
 
-    /// Returns whether this is the user that a new server has.
-    pub fn is_initial(&self) -> bool {
+    /// Returns whether this is the unmodified `default` user of a new server.
+    pub fn is_unmodified_default(&self) -> bool {
         self.is_default()
             && ["on", "nopass", "~*", "&*", "+@all"].iter().all(|rule| self.has(rule))
-            && self.beginning("-").next().is_none()
+            && self.rules_starting_with("-").next().is_none()
             && !self.is_limited_to_databases()
     }
 
     pub fn is_limited_to_databases(&self) -> bool {
-        self.has("resetdbs") || self.beginning("db=").any(|rule| !allows_all_databases(rule))
+        self.has("resetdbs")
+            || self.rules_starting_with("db=").any(|rule| !allows_all_databases(rule))
     }
 
-    pub fn has_passwords_of(&self, other: &Account) -> bool {
-        other.beginning("#").all(|hash| self.rules.contains(hash))
+    pub fn has_passwords_of(&self, other: &AclUser) -> bool {
+        other.rules_starting_with("#").all(|hash| self.rules.contains(hash))
     }
 
-    pub fn names_channels(&self) -> bool {
-        self.has("allchannels") || self.has("resetchannels") || self.beginning("&").next().is_some()
+    pub fn has_channel_rules(&self) -> bool {
+        self.has("allchannels")
+            || self.has("resetchannels")
+            || self.rules_starting_with("&").next().is_some()
     }
 
     /// Adds the rules that Redis 6 implies: all channels, and the categories that commands had.
-    pub fn keep_meaning_of_redis_6(&mut self) {
+    pub fn add_implied_redis_6_rules(&mut self) {
         let lower = |rule: &Vec<u8>| match &*String::from_utf8_lossy(rule).to_lowercase() {
             "allcommands" => "+@all".to_owned(),
             "nocommands" | "reset" => "-@all".to_owned(),
@@ -135,7 +141,7 @@ impl Account {
         let is_about = |rule: &str, names: &str| {
             names.split(' ').any(|name| rule.strip_prefix(['+', '-']) == Some(name))
         };
-        for (commands, categories, changed) in MOVED {
+        for (commands, categories, changed) in RECATEGORIZED_COMMANDS {
             for command in commands.split(' ') {
                 let last = |names: &str| rules.iter().rposition(|rule| is_about(rule, names));
                 let decisive = last(&format!("@all {command} {categories}"));
@@ -149,7 +155,7 @@ impl Account {
                 self.rules.extend(parts.map(|rule| rule.clone().into_bytes()));
             }
         }
-        if !self.names_channels() {
+        if !self.has_channel_rules() {
             self.rules.push(b"&*".into());
         }
     }
@@ -165,7 +171,7 @@ impl Account {
             match &word[opens.into()..word.len() - usize::from(closes)] {
                 // With a stray parenthesis, a selector was misread, and the user must be refused.
                 rule @ [b'+' | b'-', name @ ..] if !name.ends_with(b")") && lacks(name) => {
-                    omitted.push(shown(rule));
+                    omitted.push(quote_word(rule));
                 }
                 rule if allows_all_databases(rule) => {}
                 _ => {
@@ -179,7 +185,7 @@ impl Account {
             }
         }
         (!omitted.is_empty()).then(|| {
-            let (name, omitted) = (shown(&self.name), omitted.join(" "));
+            let (name, omitted) = (quote_word(&self.name), omitted.join(" "));
             format!(
                 "User {name} loses rules for commands that the destination does not support: \
                  {omitted}."
@@ -187,17 +193,18 @@ impl Account {
         })
     }
 
-    /// Returns the request that makes this user.
+    /// Returns the `ACL SETUSER` request that creates this user.
     pub fn request(&self) -> Request {
         [request!["ACL", "SETUSER", self.name, "reset"], self.rules.clone()].concat()
     }
 
-    /// Returns whether this user may have a command on data, a key or a channel that the other
-    /// lacks. Servers list equal permissions in different words, so the rules are evaluated.
-    pub fn exceeds(&self, other: &Account) -> bool {
+    /// Returns whether this user may use a data command, a key or a channel that `other` may not.
+    /// Servers spell equal permissions differently, so the rules are evaluated rather than
+    /// compared.
+    pub fn exceeds(&self, other: &AclUser) -> bool {
         let mut rehearsal = Rehearsal::at(Level::NEWEST);
         for (name, account) in [(b"0", self), (b"1", other)] {
-            let mut account = Account { name: name.into(), ..account.clone() };
+            let mut account = AclUser { name: name.into(), ..account.clone() };
             account.translate(is_unknown_here);
             let _ = rehearsal.user(&account.request()); // fails for restrictions that we lack
         }

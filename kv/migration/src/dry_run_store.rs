@@ -1,5 +1,5 @@
-//! Dry runs of users, functions and scripts on a store in this process, so that the code that will
-//! apply them is the one that judges them.
+//! Dry runs of users, functions and scripts on an in-process store, so that they are validated by
+//! the same code that will later apply them.
 
 use client::Client;
 use console::text::plain;
@@ -9,17 +9,17 @@ use store::Store;
 use store::arguments::{self, Arguments};
 use store::users::{DEFAULT_NAME, Users};
 
-use crate::quoting::shown;
+use crate::quoting::quote_word;
 use crate::requests::{self, Request, bytes, field, items, request};
 
-/// A store without keys.
+/// An in-process store without keys, for validating requests before they are sent to the cluster.
 pub struct Rehearsal {
     store: Store,
     index: u64,
 }
 
 impl Rehearsal {
-    /// Returns one that follows the rules of this level.
+    /// Creates a store that follows the rules of this level.
     pub fn at(level: Level) -> Rehearsal {
         let mut store = Store::new();
         store.raise_level(level.min(Level::NEWEST));
@@ -33,10 +33,11 @@ impl Rehearsal {
         at
     }
 
-    /// Applies a request as a link does if it is about Lua code, and ignores any other.
+    /// Applies a `FUNCTION` or `SCRIPT` request as a link would, and ignores any other request.
     ///
     /// # Errors
-    /// The first line of the code, which names a library, and why it is refused.
+    /// If the code does not load. The error has the code's first line, which names a library, and
+    /// the reason.
     pub fn code(&mut self, words: &[&[u8]]) -> anyhow::Result<()> {
         let [name, .., source] = words else { return Ok(()) };
         if !name.eq_ignore_ascii_case(b"function") && !name.eq_ignore_ascii_case(b"script") {
@@ -44,7 +45,7 @@ impl Rehearsal {
         }
         let (at, request) = (self.next_entry(), arguments::encode(words.iter().copied()));
         self.store.replay(at, 0, Arguments::again(&request)).map_err(|why| {
-            let header = shown(source.split(|byte| *byte == b'\n').next().unwrap_or_default());
+            let header = quote_word(source.split(|byte| *byte == b'\n').next().unwrap_or_default());
             let text = format!("the Lua code that begins with {header} does not load: {why}");
             crate::files::RejectedItem(text).into()
         })
@@ -67,7 +68,7 @@ impl Rehearsal {
         let (at, mut reply) = (self.next_entry(), Vec::new());
         let mut words = Vec::from_iter(Arguments::again(&request));
         if words[2] == DEFAULT_NAME {
-            words[2] = b"(default)"; // the real one would lock later requests out
+            words[2] = b"(default)"; // the real `default` would lock out later requests
         }
         self.store.apply(at, &arguments::encode(words), &mut reply);
         if reply.starts_with(b"-") { Err(error(&reply)) } else { Ok(request) }

@@ -1,6 +1,6 @@
-//! Reads the files of Redis and Valkey as they come: a snapshot (RDB), an append-only file, or a
-//! directory of these. Must never hold more than one key or one transaction, and never leave out
-//! what no flag allows to.
+//! Reads the data files of Redis and Valkey as a stream: a snapshot (RDB), an append-only file, or
+//! a directory of these. Must never hold more than one key or one transaction, and never skip data
+//! unless a flag allows it.
 
 mod aof;
 mod decompression;
@@ -16,22 +16,22 @@ mod users;
 use std::io::BufRead;
 use std::path::{Path, PathBuf};
 
-pub(crate) use aof::producer;
+pub(crate) use aof::producer_words;
 use console::exit::{self, Failure};
 pub(crate) use parsing::RejectedItem;
 pub use redis_server::KEEP_NODE_PASSWORD;
 
 pub use parsing::Summary;
-use parsing::{Item, Reading, Sink};
+use parsing::{Item, ReadContext, Sink};
 use source::Source;
 pub use source::{Gauge, is_piped, open, unreadable};
 pub use unsupported::{Drops, Loss};
 pub use users::Users;
 
-/// Takes a request, with the number of its database.
+/// A callback that receives a request and the number of its database.
 pub type Put<'a> = &'a mut dyn FnMut(u8, &[&[u8]]) -> anyhow::Result<()>;
 
-/// Reads an RDB as requests, and stops at its end. Keys that have expired are among them.
+/// Converts an RDB to requests, and stops at its end. Expired keys are included.
 ///
 /// # Errors
 /// A [`Failure`] that names the cause and the key, or the error of `put`.
@@ -42,9 +42,9 @@ pub fn rdb(
     put: Put,
 ) -> anyhow::Result<Summary> {
     let mut sink = as_requests(put);
-    let mut reading = Reading::new(name, drops, &mut sink);
-    rdb::read(input, &mut reading)?;
-    Ok(reading.summary)
+    let mut context = ReadContext::new(name, drops, &mut sink);
+    rdb::read(input, &mut context)?;
+    Ok(context.summary)
 }
 
 fn as_requests(put: Put) -> impl FnMut(u8, Item) -> anyhow::Result<()> {
@@ -62,14 +62,14 @@ fn as_requests(put: Put) -> impl FnMut(u8, Item) -> anyhow::Result<()> {
     }
 }
 
-/// What a path holds, opened for reading.
+/// The Redis data files at a path, opened for reading.
 pub struct Files {
     name: String,
     /// The files in the order in which they are applied; at least one.
     sources: Vec<Source>,
-    is_listed: bool,
-    /// The directories in which a file of users may be.
-    beside: Vec<PathBuf>,
+    has_manifest: bool,
+    /// The directories that may contain an ACL file.
+    acl_directories: Vec<PathBuf>,
     gauge: Gauge,
 }
 
@@ -95,21 +95,21 @@ impl Files {
                 sources[0].name.clone()
             },
             sources,
-            is_listed: listed.is_some(),
-            beside: directory.into_iter().chain(above).collect(),
+            has_manifest: listed.is_some(),
+            acl_directories: directory.into_iter().chain(above).collect(),
             gauge,
         })
     }
 
-    /// The name for people.
+    /// Returns the name to show in messages.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Returns whether the content begins as that of Redis or Valkey does.
+    /// Returns whether the content looks like a Redis or Valkey file, judging by its first bytes.
     pub fn is_of_redis(&self) -> bool {
         let head = &self.sources[0].head;
-        self.is_listed || rdb::begins(head) || aof::begins(head)
+        self.has_manifest || rdb::has_signature(head) || aof::has_signature(head)
     }
 
     /// Returns the content of a pipe or of a compressed file, which cannot just be opened again.
@@ -117,24 +117,26 @@ impl Files {
         self.sources.pop().filter(|source| !source.is_plain).map(|source| source.content)
     }
 
-    /// Returns what tells how much is read.
+    /// Returns a handle that shows how much has been read.
     pub fn gauge(&self) -> Gauge {
         self.gauge.clone()
     }
 
-    /// Reads the users of the file that is named, or else of a `users.acl` beside the data.
+    /// Reads the users from the `named` ACL file, or else from a `users.acl` next to the data.
     ///
     /// # Errors
-    /// If the file cannot be read, or has a line that is no user.
+    /// If the file cannot be read, or has a line that is not a valid user.
     pub fn users(&self, named: Option<&Path>, drops: &Drops) -> Result<Option<Users>, Failure> {
-        let mut beside = self.beside.iter().map(|directory| directory.join(users::FILE));
-        let found =
-            beside.find(|file| !drops.allow(Loss::Users) && file.symlink_metadata().is_ok());
+        let mut acl_directories =
+            self.acl_directories.iter().map(|directory| directory.join(users::FILE));
+        let found = acl_directories
+            .find(|file| !drops.allow(Loss::Users) && file.symlink_metadata().is_ok());
         let is_of_redis_6 = self.sources[0].head.starts_with(b"REDIS0009");
         named.or(found.as_deref()).map(|path| Users::read(path, is_of_redis_6)).transpose()
     }
 
-    /// Reads all as requests, like [`rdb`]. Those of a transaction come only if it is complete.
+    /// Converts all files to requests, like [`rdb`]. A transaction's requests are passed on only if
+    /// it is complete.
     ///
     /// # Errors
     /// A [`Failure`] that names the cause and the key, or the error of `put`.
@@ -148,24 +150,24 @@ impl Files {
             let text = format!("{} is not a Redis or Valkey file: {kind}", self.name);
             return Err(Failure::new(exit::DATA, text).into());
         }
-        let (mut reading, count) = (Reading::new("", drops, sink), self.sources.len());
+        let (mut context, count) = (ReadContext::new("", drops, sink), self.sources.len());
         for (Source { name, head, mut content, .. }, number) in self.sources.into_iter().zip(1..) {
-            (reading.name, reading.offset) = (name, 0);
-            if rdb::begins(&head) {
-                rdb::read(&mut content, &mut reading)?;
+            (context.name, context.offset) = (name, 0);
+            if rdb::has_signature(&head) {
+                rdb::read(&mut content, &mut context)?;
             }
-            aof::read(&mut content, number == count, &mut reading)?;
+            aof::read(&mut content, number == count, &mut context)?;
         }
-        reading.summary.is_only_base &= !self.is_listed;
-        Ok(reading.summary)
+        context.summary.is_only_base &= !self.has_manifest;
+        Ok(context.summary)
     }
 }
 
-/// Describes a file by its first 512 bytes, after it was found to be of no kind that is wanted.
+/// Describes a file of an unsupported kind, judging by its first 512 bytes.
 pub fn other_kind(head: &[u8]) -> &'static str {
     match head {
         [] => "it is empty",
-        _ if rdb::begins(head) || aof::begins(head) => {
+        _ if rdb::has_signature(head) || aof::has_signature(head) => {
             "it is a Redis file, which raft restore and raft import accept"
         }
         _ if decompression::format_of(head).is_some() => {

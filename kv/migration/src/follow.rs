@@ -1,11 +1,12 @@
-//! Follows a Redis or a Valkey as its replica, and feeds our cluster's link. All that must outlast
-//! this process is in the link, so it may be killed at any moment.
+//! Replicates a Redis or Valkey server, and feeds its data into the cluster's migration link. All
+//! state that must outlast this process is stored in the link, so the process may be killed at any
+//! moment.
 //!
-//! - `preconditions`: how it begins; `position`: what the link stores;
+//! - `preconditions`: decides how to start; `position`: the stream position that the link stores;
 //! - `receiver`: the thread that reads from the `master` into the `spool`;
-//! - here, and in `stream`: the way from there into the cluster;
-//! - `report`, `lag`: what people are told;
-//! - `failover`: never being promoted; `dry_run`: the dry run of a copy.
+//! - this module and `stream`: feed the spooled data into the cluster;
+//! - `reporter`, `lag`: progress output;
+//! - `failover`: avoids being promoted; `dry_run`: validates a full copy.
 
 pub(crate) mod dry_run;
 mod failover;
@@ -14,7 +15,7 @@ mod master;
 mod position;
 pub(crate) mod preconditions;
 mod receiver;
-mod report;
+mod reporter;
 mod spool;
 mod stream;
 
@@ -37,40 +38,42 @@ use messages::Level;
 
 use self::position::Position;
 use self::preconditions::Start;
-use self::receiver::{Copy, Receiver};
-use self::report::Report;
-use self::spool::{Reach, Spool, SpoolDirectory};
-use self::stream::Stream;
-use crate::access_comparison::exposures;
+use self::receiver::{FullCopy, Receiver};
+use self::reporter::Reporter;
+use self::spool::{Spool, SpoolDirectory, StreamProgress};
+use self::stream::StreamParser;
+use crate::access_comparison::protection_gaps;
 use crate::dry_run_store::Rehearsal;
 use crate::files::{self, Drops, Put, Summary};
-use crate::inventory::{FENCE, Ours};
+use crate::inventory::{FENCE, RaftCluster};
 use crate::link::{self, Feeder, Link, Phase, Status};
 use crate::source_server::{Info, Server};
 
-/// For how long a cluster without a leader is tried at the start. Later it is tried for ever.
-const FIRST_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time between two checks of the link while nothing is fed, which would show that it has ended.
+/// How long a cluster without a leader is retried at the start. Later it is retried forever.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
+/// Interval at which the link's status is checked while nothing is fed, since only feeding would
+/// otherwise reveal that it has ended.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Time between two empty items, which tell the nodes that an idle master is still followed.
-const HEARTBEAT: Duration = Duration::from_secs(5);
-/// A master's smaller backlog hardly outlasts a restart of this process, in bytes.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
+/// A master's replication backlog below this size hardly outlasts a restart of this process, in
+/// bytes.
 pub(crate) const SMALL_BACKLOG: u64 = 16 << 20;
 /// Size of the buffer for a copy, in bytes.
-const BUFFER: usize = 256 << 10;
+const COPY_BUFFER_BYTES: usize = 256 << 10;
 
-/// What is to be followed, and how.
+/// The options of `raft follow`.
 #[derive(Clone, Copy)]
 pub struct FollowRequest<'a> {
     /// The master.
     pub server: &'a Server,
     /// The addresses of our cluster, as `--at` gives them.
     pub at: Option<&'a str>,
-    /// What may be left out.
+    /// The kinds of data that may be skipped.
     pub drops: &'a Drops,
-    /// The directory in which the copy and the stream wait.
+    /// The directory in which the full copy and the stream are buffered.
     pub spool: &'a Path,
-    /// Maximum size of the stream there, in bytes.
+    /// Maximum size of the buffered stream, in bytes.
     pub spool_limit: u64,
     /// Whether the first copy may replace data that did not come from this master.
     pub replace: bool,
@@ -78,39 +81,46 @@ pub struct FollowRequest<'a> {
     pub allow_less_protection: bool,
 }
 
-/// Follows until the link is ended. Leaves threads behind, so the process must end after this.
+/// Replicates the server until the link is ended. Leaves threads running, so the process must exit
+/// afterwards.
 pub fn follow(request: FollowRequest) -> anyhow::Result<()> {
     let FollowRequest { server, at, replace, .. } = request;
     let directory = SpoolDirectory::new(request.spool, request.spool_limit)?;
-    let mut link = Link::new(Cluster::new(at)?).with_timeout(FIRST_TIMEOUT);
+    let mut link = Link::new(Cluster::new(at)?).with_timeout(STARTUP_TIMEOUT);
     let status = link.status().map_err(Failure::from)?;
-    if preconditions::is_over(&status, server.address(), replace) {
+    if preconditions::is_migration_finished(&status, server.address(), replace) {
         return Ok(());
     }
     let was_followed = status.phase.is_fed() && status.source == server.address();
-    let start = match examine(&if was_followed { server.followed() } else { server.clone() }) {
-        Ok(master) => {
-            preconditions::admit(&status, keys(at)? > 0, server.address(), &master, replace)?
-        }
-        // It has been followed, so its address is no mistake.
-        Err(failure) if failure.code() == exit::UNAVAILABLE && was_followed => Start::Resume,
-        Err(failure) => bail!(failure),
-    };
+    let start =
+        match check_master(&if was_followed { server.as_followed() } else { server.clone() }) {
+            Ok(master) => preconditions::decide_start(
+                &status,
+                count_cluster_keys(at)? > 0,
+                server.address(),
+                &master,
+                replace,
+            )?,
+            // The server has been followed before, so its address is known to be right.
+            Err(failure) if failure.code() == exit::UNAVAILABLE && was_followed => Start::Resume,
+            Err(failure) => bail!(failure),
+        };
     if !request.allow_less_protection {
         check_protection(server, at, &start)?;
     }
     let level = info(at, "raft")?.and_then(|it| it.number("raft_level")).map(Level);
     let level = level.unwrap_or_default().max(Level::OLDEST_SERVED);
-    let (report, link) = (Report::start(server), link.with_timeout(Duration::MAX));
-    let mut follower = Follower { request, directory, report, link, level, status, begins: None };
+    let (report, link) = (Reporter::start(server), link.with_timeout(Duration::MAX));
+    let mut follower =
+        Follower { request, directory, report, link, level, status, pending_begin: None };
     let Err(error) = follower.run(start);
     follower.report.end();
-    if is_shut_out_by_switch(&error, server) { Ok(()) } else { explain(error) }
+    if is_denied_after_switch(&error, server) { Ok(()) } else { explain(error) }
 }
 
 /// Fails if the cluster protects the data less than the server does.
 fn check_protection(server: &Server, at: Option<&str>, start: &Start) -> anyhow::Result<()> {
-    let found = match (exposures(server, &Ours::at(at)), start) {
+    let found = match (protection_gaps(server, &RaftCluster::at(at)), start) {
         // A link must resume even while a side is down. It was checked when it began.
         (Err(_), Start::Resume) => return Ok(()),
         (found, _) => found?,
@@ -125,15 +135,16 @@ fn check_protection(server: &Server, at: Option<&str>, start: &Start) -> anyhow:
     Ok(())
 }
 
-/// A switch may give the cluster a password before this process has seen the link end.
-fn is_shut_out_by_switch(error: &anyhow::Error, server: &Server) -> bool {
+/// Returns whether the error is a denial caused by a switch, which may give the cluster a password
+/// before this process has seen the link end.
+fn is_denied_after_switch(error: &anyhow::Error, server: &Server) -> bool {
     let fence = || server.setting(&mut server.connect().ok()?, FENCE.0).ok()?;
     matches!(error.downcast_ref(), Some(link::Error::Refused(why)) if client::login::is_denial(why))
         && fence().is_some_and(|value| value == FENCE.1)
 }
 
 /// Checks that a server can be followed, and returns its `INFO replication`.
-fn examine(server: &Server) -> Result<Info, Failure> {
+fn check_master(server: &Server) -> Result<Info, Failure> {
     let mut client = server.connect()?;
     server.check_kind(&mut client)?;
     let size = server.setting(&mut client, "repl-backlog-size")?.and_then(|it| it.parse().ok());
@@ -152,12 +163,12 @@ fn info(at: Option<&str>, section: &str) -> Result<Option<Info>, Failure> {
 }
 
 /// Returns the number of keys in our cluster.
-fn keys(at: Option<&str>) -> Result<u64, Failure> {
+fn count_cluster_keys(at: Option<&str>) -> Result<u64, Failure> {
     let count = |fields: &str| fields.strip_prefix("keys=")?.split(',').next()?.parse::<u64>().ok();
     Ok(info(at, "keyspace")?.map_or(0, |info| info.fields().filter_map(|(_, it)| count(it)).sum()))
 }
 
-/// Adds the way on to an error of the link. That it was ended is none.
+/// Adds advice to an error of the link. A link that was ended counts as success.
 fn explain(error: anyhow::Error) -> anyhow::Result<()> {
     let (code, text) = match error.downcast::<link::Error>()? {
         link::Error::Superseded(status) if !status.phase.is_open() => return Ok(()),
@@ -170,7 +181,7 @@ fn explain(error: anyhow::Error) -> anyhow::Result<()> {
             );
             (exit::FAILED, text)
         }
-        link::Error::Broken(reason) => (exit::DATA, preconditions::broken(&reason)),
+        link::Error::Broken(reason) => (exit::DATA, preconditions::broken_link_message(&reason)),
         link::Error::Refused(text) if text.starts_with("OOM") => {
             let advice = "free some memory or raise maxmemory, then restart raft follow";
             (exit::FAILED, format!("the cluster is full: {text}; {advice}"))
@@ -185,33 +196,35 @@ fn explain(error: anyhow::Error) -> anyhow::Result<()> {
     bail!(Failure::new(code, text))
 }
 
+/// The thread that feeds full copies and their streams into the cluster.
 struct Follower<'a> {
     request: FollowRequest<'a>,
     directory: SpoolDirectory,
-    report: Report,
+    report: Reporter,
     link: Link,
     /// The level of our cluster at the start.
     level: Level,
-    /// The link as it was last left here.
+    /// The link's status as this process last left it.
     status: Status,
-    /// Set until the link is opened: whether that may replace what the cluster holds.
-    begins: Option<bool>,
+    /// `Some` until the link is opened: whether opening it may replace the cluster's data.
+    pending_begin: Option<bool>,
 }
 
 impl Follower<'_> {
     fn run(&mut self, start: Start) -> anyhow::Result<Infallible> {
         let (mut server, mut resumed) = (self.request.server.clone(), None);
         match start {
-            Start::Begin { replaces } => self.begins = Some(replaces),
+            Start::Begin { replaces } => self.pending_begin = Some(replaces),
             Start::Resume => {
-                server = server.followed();
-                // Only now does the position stand still: an earlier follower may have fed on.
+                server = server.as_followed();
+                // The position is stable only after resuming, since an earlier follower may have
+                // kept feeding.
                 self.status = self.link.resume(self.status.run)?;
                 let is_whole = self.status.phase == Phase::Following;
                 if let Some(position) = Position::read(&self.status.position).filter(|_| is_whole) {
                     let (id, offset) = (position.id.clone(), position.offset);
-                    let reach = Reach { id, received: offset, committed: Some(offset) };
-                    resumed = Some((position, Arc::new(Spool::new(&self.directory, reach)?)));
+                    let progress = StreamProgress { id, received: offset, committed: Some(offset) };
+                    resumed = Some((position, Arc::new(Spool::new(&self.directory, progress)?)));
                 }
             }
         }
@@ -225,19 +238,19 @@ impl Follower<'_> {
         };
         thread::spawn(|| receiver.run());
         if let Some((position, spool)) = resumed {
-            self.report.follow(&spool);
+            self.report.track_stream(&spool);
             let feeder = self.link.feeder(&self.status)?;
             self.feed(feeder, position, &spool)?;
         }
         loop {
             match copies.recv_timeout(POLL_INTERVAL) {
-                Ok(first) => self.take(copies.try_iter().last().unwrap_or(first)?)?,
+                Ok(first) => self.load_copy(copies.try_iter().last().unwrap_or(first)?)?,
                 Err(_) => drop(self.check_link()?),
             }
         }
     }
 
-    /// Fails if somebody else has ended the link, or has opened one.
+    /// Fails if another process has ended the link, or has opened a new one.
     fn check_link(&mut self) -> Result<Status, link::Error> {
         let now = self.link.status()?;
         let is_live = |status: &Status| matches!(status.phase, Phase::Ended | Phase::Fenced);
@@ -247,13 +260,19 @@ impl Follower<'_> {
         Ok(now)
     }
 
-    /// Fails if the master seems to have lost its data in a restart: ours may be all that is left.
-    fn check_loss(&self, status: &Status, id: &str, theirs: u64) -> Result<(), Failure> {
+    /// Fails if the master seems to have lost its data in a restart, since the cluster may hold the
+    /// only copy.
+    fn check_master_data_loss(
+        &self,
+        status: &Status,
+        id: &str,
+        theirs: u64,
+    ) -> Result<(), Failure> {
         let is_new = Position::read(&status.position).is_some_and(|position| position.id != id);
         if self.request.replace || status.phase != Phase::Following || !is_new {
             return Ok(());
         }
-        match keys(self.request.at)? {
+        match count_cluster_keys(self.request.at)? {
             ours if theirs < ours.div_ceil(2) => Err(self.request.server.failure(format!(
                 "has come back with {theirs} keys, but the cluster has {ours}. To keep the \
                  cluster's data and open it for writes, run: raft cli raft.link end. To load the \
@@ -263,23 +282,25 @@ impl Follower<'_> {
         }
     }
 
-    /// Replaces the cluster's data by a copy, and feeds the stream behind it.
-    fn take(&mut self, Copy { file, offset, spool }: Copy) -> anyhow::Result<()> {
-        self.report.follow(&spool);
-        // A copy that cannot be loaded leaves the cluster as it is.
+    /// Replaces the cluster's data with a full copy, and then feeds the stream that follows it.
+    fn load_copy(&mut self, FullCopy { file, offset, spool }: FullCopy) -> anyhow::Result<()> {
+        self.report.track_stream(&spool);
+        // Validate the copy first, so that one that cannot be loaded leaves the cluster unchanged.
         let mut rehearsal = Rehearsal::at(self.level);
-        let checked = self.read("checking the copy", &file, &mut |_, it| rehearsal.code(it))?;
+        let checked =
+            self.read_copy("checking the copy", &file, &mut |_, it| rehearsal.code(it))?;
         let status = self.check_link()?;
-        self.check_loss(&status, &spool.reach().id, checked.keys)?;
-        self.status = match self.begins.take() {
+        self.check_master_data_loss(&status, &spool.progress().id, checked.keys)?;
+        self.status = match self.pending_begin.take() {
             Some(replaces) => self.link.begin(self.request.server.address(), replaces)?,
             None => self.link.again(self.status.run)?,
         };
         let mut feeder = self.link.feeder(&self.status)?;
         let mut push = |database, words: &[&[u8]]| Ok(feeder.push(database, words)?);
-        let summary = self.read("loading the copy", &file, &mut push)?;
+        let summary = self.read_copy("loading the copy", &file, &mut push)?;
         drop(file);
-        let position = Position { id: spool.reach().id, offset, database: summary.stream_database };
+        let position =
+            Position { id: spool.progress().id, offset, database: summary.stream_database };
         feeder.mark(&position)?;
         feeder.flush()?;
         summary.to_string().lines().for_each(|line| self.report.say(line));
@@ -287,11 +308,11 @@ impl Follower<'_> {
         self.feed(feeder, position, &spool)
     }
 
-    fn read(&self, step: &'static str, mut file: &File, put: Put) -> anyhow::Result<Summary> {
+    fn read_copy(&self, step: &'static str, mut file: &File, put: Put) -> anyhow::Result<Summary> {
         let size = file.rewind().and_then(|()| file.metadata());
-        let size = size.map_err(|error| self.directory.broken(&error))?.len();
+        let size = size.map_err(|error| self.directory.io_failure(&error))?.len();
         let work = self.report.begin(step, Some(size));
-        let mut input = BufReader::with_capacity(BUFFER, work.counting(file));
+        let mut input = BufReader::with_capacity(COPY_BUFFER_BYTES, work.counting(file));
         files::rdb(
             &mut input,
             &format!("the copy of {}", self.request.server),
@@ -300,17 +321,19 @@ impl Follower<'_> {
         )
     }
 
-    /// Feeds a stream until it ends. The next items gather while the last ones are committed.
+    /// Feeds a stream until it ends. The next items accumulate while the previous ones are
+    /// committed.
     fn feed(&mut self, mut feeder: Feeder, from: Position, spool: &Spool) -> anyhow::Result<()> {
-        let (mut stream, mut piece) = (Stream::new(from, self.request.drops), Vec::new());
-        let [mut looked, mut fed] = [Instant::now(); 2];
+        let (mut stream, mut chunk) = (StreamParser::new(from, self.request.drops), Vec::new());
+        let [mut last_checked, mut last_fed] = [Instant::now(); 2];
         loop {
-            let is_all = spool.take(&mut piece)?;
-            stream.rename(spool.reach().id);
+            let is_all = spool.take(&mut chunk)?;
+            stream.set_replication_id(spool.progress().id);
             stream.keeps_deleted = spool.is_before_7.load(Ordering::Relaxed);
             let dropped = stream.dropped;
-            stream.read(&piece, &mut feeder)?;
-            // Dropped commands fill no item, so their positions would pile up.
+            stream.read(&chunk, &mut feeder)?;
+            // Dropped commands add nothing to an item, so their positions would pile up without a
+            // flush.
             if is_all || stream.dropped > dropped {
                 feeder.flush()?;
             }
@@ -318,18 +341,18 @@ impl Follower<'_> {
                 spool.commit(committed.offset);
             }
             self.report.count(stream.writes, stream.dropped);
-            if !piece.is_empty() {
-                [looked, fed] = [Instant::now(); 2];
-            } else if fed.elapsed() >= HEARTBEAT
-                && let Some(position) = stream.settled(&feeder)
+            if !chunk.is_empty() {
+                [last_checked, last_fed] = [Instant::now(); 2];
+            } else if last_fed.elapsed() >= HEARTBEAT_INTERVAL
+                && let Some(position) = stream.committed_position(&feeder)
                 && self.report.is_current(position)
             {
                 feeder.mark(position)?;
                 feeder.flush()?;
-                fed = Instant::now();
-            } else if looked.elapsed() >= POLL_INTERVAL {
+                last_fed = Instant::now();
+            } else if last_checked.elapsed() >= POLL_INTERVAL {
                 self.check_link()?;
-                looked = Instant::now();
+                last_checked = Instant::now();
             }
             if !spool.wait(POLL_INTERVAL) {
                 return Ok(());

@@ -1,5 +1,6 @@
-//! What a server's own replica would take and a link does not, for the plan. No statistics tell which
-//! options clients use, so these are warnings. `docs/internals/redis.md` has the same list.
+//! Warnings for the plan about commands that the server's own replicas accept but a link does not.
+//! They are only warnings, since no statistics show which options clients use.
+//! `docs/internals/redis.md` has the same list.
 
 use client::Client;
 use console::exit::Failure;
@@ -8,8 +9,8 @@ use store::scope::DATABASES;
 use crate::inventory;
 use crate::source_server::{Info, Server};
 
-/// Each warning, with the server and the first version that it is about.
-const OF_VERSIONS: [(&str, (u32, u32), &str); 3] = [
+/// Warnings by server kind, each with the first version to which it applies.
+const VERSION_WARNINGS: [(&str, (u32, u32), &str); 3] = [
     (
         "Redis",
         (8, 2),
@@ -30,8 +31,8 @@ const OF_VERSIONS: [(&str, (u32, u32), &str); 3] = [
     ),
 ];
 
-/// Each warning, with the commands that it is about.
-const OF_COMMANDS: [(&[&str], &str); 3] = [
+/// Warnings, each with the commands whose use triggers it.
+const COMMAND_WARNINGS: [(&[&str], &str); 3] = [
     (
         &["sort", "georadius", "georadiusbymember", "geosearchstore"],
         "The results stored by SORT and GEO searches may differ here when they use ALPHA, ANY or \
@@ -59,10 +60,10 @@ const OF_COMMANDS: [(&[&str], &str); 3] = [
 
 /// Returns the warnings for the server with this `INFO all`.
 pub fn warnings(server: &Server, old: &mut Client, info: &Info) -> Result<Vec<String>, Failure> {
-    let (kind, release) = (inventory::version(info).0, inventory::release(info));
-    let offered = OF_VERSIONS.iter().filter(|(of, first, _)| *of == kind && release >= *first);
+    let (kind, release) = (inventory::version(info).0, inventory::major_minor_version(info));
+    let offered = VERSION_WARNINGS.iter().filter(|(of, first, _)| *of == kind && release >= *first);
     let is_used = |name: &&str| info.text(&format!("cmdstat_{name}")).is_some();
-    let used = OF_COMMANDS.iter().filter(|(names, _)| names.iter().any(is_used));
+    let used = COMMAND_WARNINGS.iter().filter(|(names, _)| names.iter().any(is_used));
     let mut all = Vec::from_iter(offered.map(|it| it.2).chain(used.map(|it| it.1)));
     if server.setting(old, "databases")?.and_then(|it| it.parse().ok()) > Some(u64::from(DATABASES))
     {

@@ -1,4 +1,4 @@
-//! What both the plan and the switch find out about the old server and our cluster. Changes nothing.
+//! Inspects the old server and the cluster, for both the plan and the switch. Changes nothing.
 
 use anyhow::anyhow;
 use client::cluster::Cluster;
@@ -15,17 +15,18 @@ use crate::source_server::{Info, Server, TIMEOUT};
 pub const FENCE: (&str, &str) = ("min-replicas-to-write", "1000");
 
 /// The settings that change what clients see.
-const SETTINGS: [&str; 2] = ["maxmemory-policy", "notify-keyspace-events"];
+const CLIENT_VISIBLE_SETTINGS: [&str; 2] = ["maxmemory-policy", "notify-keyspace-events"];
 /// The commands that operators commonly disable by `rename-command`.
-const DANGEROUS: [&str; 6] = ["flushall", "flushdb", "keys", "config", "eval", "monitor"];
+const COMMONLY_DISABLED_COMMANDS: [&str; 6] =
+    ["flushall", "flushdb", "keys", "config", "eval", "monitor"];
 
-/// Our cluster, as `--at` names it.
+/// The Raft cluster's addresses, as `--at` gives them.
 #[derive(Clone)]
-pub struct Ours(Option<String>);
+pub struct RaftCluster(Option<String>);
 
-impl Ours {
-    pub fn at(at: Option<&str>) -> Ours {
-        Ours(at.map(str::to_owned))
+impl RaftCluster {
+    pub fn at(at: Option<&str>) -> RaftCluster {
+        RaftCluster(at.map(str::to_owned))
     }
 
     pub fn cluster(&self) -> Result<Cluster, Failure> {
@@ -35,18 +36,18 @@ impl Ours {
     /// Connects to the first data node that answers.
     pub fn connect(&self) -> anyhow::Result<Client> {
         let mut cluster = self.cluster()?;
-        // A witness would answer `PING`.
+        // Use `DBSIZE`, since a witness would answer `PING`.
         cluster.call(&["DBSIZE"]).map_err(|error| error.failure())?;
         connect(cluster.address())
     }
 
-    /// Returns whether clients have to log in at that node.
-    pub fn asks_password(&self) -> anyhow::Result<bool> {
+    /// Returns whether clients have to log in at the first data node that answers.
+    pub fn requires_password(&self) -> anyhow::Result<bool> {
         let reply = self.ask_anonymously(request!["PING"])?;
         Ok(matches!(reply, Reply::Error(it) if it.starts_with("NOAUTH")))
     }
 
-    /// Returns that node's reply to a client that has not logged in.
+    /// Returns a data node's reply to a client that has not logged in.
     pub fn ask_anonymously(&self, request: Request) -> anyhow::Result<Reply> {
         let mut node = self.connect()?;
         requests::send(&mut node, &[request!["RESET"], request])?;
@@ -56,7 +57,7 @@ impl Ours {
 
 /// Returns whether clients have to log in at the cluster at these addresses, or it cannot be asked.
 pub fn may_ask_password(at: Option<&str>) -> bool {
-    Ours::at(at).asks_password().unwrap_or(true)
+    RaftCluster::at(at).requires_password().unwrap_or(true)
 }
 
 /// Connects to one of our nodes.
@@ -72,20 +73,20 @@ pub fn version(info: &Info) -> (&'static str, String) {
     }
 }
 
-/// Returns the first two numbers of that version.
-pub fn release(info: &Info) -> (u32, u32) {
+/// Returns the server's major and minor version, from `INFO server`.
+pub fn major_minor_version(info: &Info) -> (u32, u32) {
     let (_, version) = version(info);
     let mut numbers = version.split('.').map(|number| number.parse().unwrap_or(0));
     (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0))
 }
 
 /// Returns a sentence for each setting of one server that clients would miss at the other.
-pub fn settings(from: &mut Client, to: &mut Client) -> Vec<String> {
+pub fn describe_setting_differences(from: &mut Client, to: &mut Client) -> Vec<String> {
     let value = |client: &mut Client, name| {
         let pair = requests::ask(client, request!["CONFIG", "GET", name]).ok()?;
         Some(text::plain(&String::from_utf8_lossy(bytes(items(&pair).get(1)?))))
     };
-    let mut all = Vec::from_iter(SETTINGS.into_iter().filter_map(|name| {
+    let mut all = Vec::from_iter(CLIENT_VISIBLE_SETTINGS.into_iter().filter_map(|name| {
         let wanted = value(from, name).filter(|it| !it.is_empty())?;
         (value(to, name).as_ref() != Some(&wanted)).then(|| {
             format!("Settings are not migrated. Send {}: config set {name} {wanted}", to.address())
@@ -100,8 +101,9 @@ pub fn settings(from: &mut Client, to: &mut Client) -> Vec<String> {
              original names. Restrict those with ACL rules"
         ));
     }
-    let is_disabled = |name: &&str| !renamed.iter().any(|it| it == name) && lacks(from, name);
-    let disabled = Vec::from_iter(DANGEROUS.into_iter().filter(is_disabled));
+    let is_disabled =
+        |name: &&str| !renamed.iter().any(|it| it == name) && lacks_command(from, name);
+    let disabled = Vec::from_iter(COMMONLY_DISABLED_COMMANDS.into_iter().filter(is_disabled));
     if !disabled.is_empty() {
         let (from, rules) = (from.address(), disabled.join(" -"));
         all.push(format!("Commands are disabled only at {from}. Give users the rules -{rules}"));
@@ -110,7 +112,7 @@ pub fn settings(from: &mut Client, to: &mut Client) -> Vec<String> {
 }
 
 /// Returns whether a server says that it has no command of this name.
-pub fn lacks(client: &mut Client, name: &str) -> bool {
+pub fn lacks_command(client: &mut Client, name: &str) -> bool {
     requests::ask(client, request!["COMMAND", "INFO", name])
         .is_ok_and(|it| items(&it) == [Reply::Nil])
 }
@@ -131,8 +133,8 @@ pub fn count_keys(client: &mut Client) -> anyhow::Result<u64> {
     Ok(databases(client)?.iter().map(|(_, keys)| keys).sum())
 }
 
-/// Returns a sentence about the keys in databases that we lack, if there are any.
-pub fn further_databases(old: &mut Client) -> anyhow::Result<Option<String>> {
+/// Returns a sentence about the keys in databases that the cluster does not have, if there are any.
+pub fn describe_unsupported_databases(old: &mut Client) -> anyhow::Result<Option<String>> {
     let further = databases(old)?.into_iter().filter(|(number, _)| *number >= DATABASES.into());
     let further =
         Vec::from_iter(further.map(|(number, keys)| format!("{keys} in database {number}")));
@@ -145,7 +147,7 @@ pub fn further_databases(old: &mut Client) -> anyhow::Result<Option<String>> {
 }
 
 /// Returns a sentence about the Sentinels that watch the old server, if there are any.
-pub fn sentinels(server: &Server, old: &mut Client) -> anyhow::Result<Option<String>> {
+pub fn describe_sentinels(server: &Server, old: &mut Client) -> anyhow::Result<Option<String>> {
     let reply = server.call(old, &["PUBSUB", "NUMSUB", "__sentinel__:hello"])?;
     let count = match items(&reply).get(1).and_then(number) {
         Some(count) => count as usize,
@@ -165,12 +167,13 @@ pub fn sentinels(server: &Server, old: &mut Client) -> anyhow::Result<Option<Str
 }
 
 /// Returns why the switch cannot fence the old server, if it cannot.
-pub fn why_no_fence(server: &Server, old: &mut Client) -> anyhow::Result<Option<String>> {
-    // No server has this setting, so the error tells whether one may be set.
+pub fn why_cannot_fence(server: &Server, old: &mut Client) -> anyhow::Result<Option<String>> {
+    // No server has this setting, so the error reveals whether `CONFIG SET` is allowed, without
+    // changing anything.
     let probe = server.call(old, &["CONFIG", "SET", "is-config-set-allowed", "yes"])?;
     let may_set = matches!(probe, Reply::Error(error) if error.contains("is-config-set-allowed")
         && !error.starts_with("ERR unknown command"));
-    let release = release(&server.info(old, "server")?);
+    let release = major_minor_version(&server.info(old, "server")?);
     let used = Info::of(&server.call(old, &["INFO", "commandstats"])?);
     let has_run = |name| used.as_ref().is_none_or(|used| used.text(name).is_some());
     let why = if !may_set || server.setting(old, FENCE.0)?.is_none() {

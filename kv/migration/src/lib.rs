@@ -1,5 +1,5 @@
-//! Moves data in from Redis or Valkey, and out again. All of it runs outside the state machine, so
-//! a new version of their formats needs no level.
+//! Migrates data from Redis or Valkey into a cluster, and back. All of it runs outside the state
+//! machine, so supporting a new version of their formats needs no new level.
 
 mod access_comparison;
 mod acl_translation;

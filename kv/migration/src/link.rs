@@ -1,5 +1,5 @@
-//! The client of `RAFT.LINK`. It gives its orders through fail-overs, and finds out what became of
-//! one whose reply was lost.
+//! The client of `RAFT.LINK`. It retries its commands across failovers, and determines the outcome
+//! of a command whose reply was lost.
 
 mod backlog;
 mod feeder;
@@ -15,28 +15,28 @@ pub use feeder::Feeder;
 use store::link::MOVED_ON;
 pub use store::link::{Phase, Status};
 
-/// For how long a cluster is tried that has answered before.
+/// How long a cluster that has answered before is retried.
 const CLUSTER_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum time to wait for one reply, before another node is tried.
-const TIMEOUT: Duration = Duration::from_secs(15);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum time to wait for a reply while clients' writes are paused.
 const BRIEF_TIMEOUT: Duration = Duration::from_millis(500);
 /// Time between two tries.
-const PAUSE: Duration = Duration::from_millis(20);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// Part of the error for a command that needs `raft upgrade` first.
-pub(crate) const BELOW_LEVEL: &str = "at this cluster's level";
+pub(crate) const LEVEL_TOO_LOW: &str = "at this cluster's level";
 
-/// The reason why an order or an item has not taken effect.
+/// The reason why a link command or an item has not taken effect.
 #[derive(Debug)]
 pub enum Error {
-    /// No node has served it in time, so it may still take effect. A later try may succeed.
+    /// No node has served the request in time, so it may still take effect. A retry may succeed.
     Unavailable(String),
-    /// A node has refused it. The link is as it was.
+    /// A node has refused the request. The link is unchanged.
     Refused(String),
     /// A fed command has failed, for this reason.
     Broken(String),
-    /// The link was ended, or somebody else has taken it over.
+    /// The link was ended, or another process has taken it over.
     Superseded(Status),
 }
 
@@ -68,26 +68,28 @@ impl From<Error> for Failure {
     }
 }
 
-/// The link of a cluster.
+/// A client for a cluster's migration link.
 #[derive(Debug)]
 pub struct Link {
     cluster: Cluster,
     timeout: Duration,
-    /// Until a node has answered, an address at which nobody listens is taken for a mistake.
+    /// Whether any node has answered yet. Until then, an unreachable address is treated as a
+    /// mistake, and is not retried.
     has_answered: bool,
     /// The token of the `raft switch` under whose claim the link is fenced and ended.
     switch: Option<String>,
 }
 
-/// Returns whether an error of a node says nothing of the request itself.
+/// Returns whether a node's error is temporary, and says nothing about the request itself.
 pub fn is_passing(reply: &Reply) -> bool {
     let is_one = |text: &str| matches!(text.split(' ').next(), Some("TRYAGAIN" | "UNCERTAIN"));
     reply.is_unavailable() || matches!(reply, Reply::Error(text) if is_one(text))
 }
 
+/// Converts a node's error reply into [`Error::Refused`], with advice.
 fn refusal(error: &str) -> Error {
     Error::Refused(match error.strip_prefix("ERR ") {
-        Some(text) if text.starts_with("unknown command") && !text.contains(BELOW_LEVEL) => {
+        Some(text) if text.starts_with("unknown command") && !text.contains(LEVEL_TOO_LOW) => {
             "the server at --at does not support RAFT.LINK; is it a Raft node?".to_owned()
         }
         text => login::explained(text.unwrap_or(error)),
@@ -95,29 +97,30 @@ fn refusal(error: &str) -> Error {
 }
 
 impl Link {
-    /// Does not connect yet.
+    /// Creates the client, without connecting yet.
     pub fn new(cluster: Cluster) -> Link {
         Link {
-            cluster: cluster.with_timeout(TIMEOUT),
+            cluster: cluster.with_timeout(REPLY_TIMEOUT),
             timeout: CLUSTER_TIMEOUT,
             has_answered: false,
             switch: None,
         }
     }
 
-    /// Returns a link that tries each order once, and hardly waits for the reply.
-    pub(crate) fn impatient(cluster: Cluster) -> Link {
+    /// Returns a client that tries each command once, with a short timeout.
+    pub(crate) fn without_retries(cluster: Cluster) -> Link {
         let mut link = Link::new(cluster).with_timeout(Duration::ZERO);
         link.cluster.set_timeout(BRIEF_TIMEOUT);
         link
     }
 
-    /// Lets [`fence`](Link::fence) and [`end`](Link::end) take effect only under this claim.
-    pub(crate) fn of_switch(self, token: Option<String>) -> Link {
+    /// Makes [`fence`](Link::fence) and [`end`](Link::end) take effect only while this token holds
+    /// the claim.
+    pub(crate) fn with_switch_token(self, token: Option<String>) -> Link {
         Link { switch: token, ..self }
     }
 
-    /// Sets for how long the cluster is tried, by this and by its feeders.
+    /// Sets how long this client and its feeders retry the cluster.
     pub fn with_timeout(self, timeout: Duration) -> Link {
         Link { timeout, ..self }
     }
@@ -147,11 +150,11 @@ impl Link {
                 return Err(Error::Unavailable(problem));
             }
             is_repeated = true;
-            sleep(PAUSE);
+            sleep(RETRY_DELAY);
         }
     }
 
-    /// Asks where the link stands, after all that any node has acknowledged.
+    /// Reads the link's status linearizably.
     pub fn status(&mut self) -> Result<Status, Error> {
         let status = match self.call(&["STATUS"])?.0 {
             Reply::Error(error) => return Err(refusal(&error)),
@@ -169,17 +172,19 @@ impl Link {
         status.ok_or_else(|| Error::Refused(foreign()))
     }
 
-    /// Gives an order that makes the run after `before`. If that is there after a lost reply and
-    /// `is_its`, it is taken for the result. Should it be another's, the serial keeps the two apart.
-    fn next_run(
+    /// Sends a command that starts the run after `before`. If the reply was lost, but that run
+    /// exists and `is_expected` accepts it, it is taken as the result. If it really belongs to
+    /// another process, the serial keeps the two apart.
+    fn start_next_run(
         &mut self,
         words: &[&str],
         before: u64,
-        is_its: impl Fn(&Status) -> bool,
+        is_expected: impl Fn(&Status) -> bool,
     ) -> Result<Status, Error> {
         let (reply, is_repeated) = self.call(words)?;
         let status = self.status()?;
-        let is_wanted = |run: u64| status.run == run && status.phase.is_open() && is_its(&status);
+        let is_wanted =
+            |run: u64| status.run == run && status.phase.is_open() && is_expected(&status);
         match reply {
             Reply::Integer(run) if is_wanted(run as u64) => Ok(status),
             Reply::Error(_) if is_repeated && is_wanted(before + 1) => Ok(status),
@@ -189,22 +194,24 @@ impl Link {
     }
 
     /// Opens a link for a full copy. With `replaces`, all keys and functions are removed, and an
-    /// open link is taken over; without, there must be none of these.
+    /// open link is taken over. Without it, the cluster must be empty and have no open link.
     pub fn begin(&mut self, source: &str, replaces: bool) -> Result<Status, Error> {
         let (words, before) = (["BEGIN", source, "REPLACE"], self.status()?.run);
-        self.next_run(&words[..2 + usize::from(replaces)], before, |status| {
+        self.start_next_run(&words[..2 + usize::from(replaces)], before, |status| {
             status.source == source && status.serial == 0
         })
     }
 
-    /// Removes all keys and functions for the next full copy of an open link, also of a broken one.
+    /// Removes all keys and functions to prepare an open link, even a broken one, for the next full
+    /// copy.
     pub fn again(&mut self, run: u64) -> Result<Status, Error> {
-        self.next_run(&["AGAIN", &run.to_string()], run, |status| status.serial == 0)
+        self.start_next_run(&["AGAIN", &run.to_string()], run, |status| status.serial == 0)
     }
 
-    /// Takes an open link over as it is. The items of earlier feeders are refused from then on.
+    /// Takes over an open link at its current position. The items of earlier feeders are refused
+    /// from then on.
     pub fn resume(&mut self, run: u64) -> Result<Status, Error> {
-        self.next_run(&["RESUME", &run.to_string()], run, |_| true)
+        self.start_next_run(&["RESUME", &run.to_string()], run, |_| true)
     }
 
     fn send_command(&mut self, words: &[&str]) -> Result<(), Error> {
@@ -214,7 +221,7 @@ impl Link {
         }
     }
 
-    /// Takes a step of the `raft switch` with this token.
+    /// Sends a `RAFT.LINK SWITCH` command for the `raft switch` with this token.
     pub(crate) fn switch_step(&mut self, token: &str, step: &[&str]) -> Result<(), Error> {
         self.send_command(&[&["SWITCH", token], step].concat())
     }
@@ -226,27 +233,27 @@ impl Link {
         }
     }
 
-    /// Opens the cluster for writes, unless its data are half loaded.
+    /// Ends the link and opens the cluster for writes, unless its data is only partly loaded.
     pub fn end(&mut self) -> Result<(), Error> {
         self.send_under_claim("END")
     }
 
-    /// Removes what an open link has brought, and ends it.
+    /// Removes the data that an open link has loaded, and ends the link.
     pub fn discard(&mut self) -> Result<(), Error> {
         self.send_command(&["END", "DISCARD"])
     }
 
-    /// Lets the data stand still until [`end`](Link::end).
+    /// Makes the cluster refuse writes until [`end`](Link::end).
     pub fn fence(&mut self) -> Result<(), Error> {
         self.send_under_claim("FENCE")
     }
 
-    /// Returns a feeder that goes on where the link stands, with connections of its own.
+    /// Returns a feeder that continues from the link's position, with its own connections.
     pub fn feeder(&mut self, from: &Status) -> Result<Feeder, Error> {
         if from.is_partial && from.serial != 0 {
             return Err(Error::Refused("a partially loaded copy must be restarted".into()));
         }
-        // A user who may not ask gets the smallest size that is usual.
+        // If the user may not read the limit, assume the smallest usual value.
         let mut max_request = 1 << 20;
         if let Ok(Reply::Array(pair)) = self.cluster.call(&["CONFIG", "GET", "proto-max-bulk-len"])
             && let [_, Reply::Bulk(size)] = &pair[..]

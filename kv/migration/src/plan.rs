@@ -1,5 +1,5 @@
-//! Tells what a move from the old server would bring, and what stands in its way. Must change nothing
-//! on either side.
+//! Reports what a migration from the old server would transfer, and what blocks it. Must change
+//! nothing on either side.
 
 mod dry_runs;
 
@@ -14,56 +14,57 @@ use messages::Level;
 use store::MAX_VALUE;
 use store::scope::DATABASES;
 
-use crate::compare::{Key, named};
+use crate::compare::{Key, describe_key};
 use crate::files::Loss;
 use crate::follow::preconditions::{self, Start};
 use crate::follow::{FollowRequest, SMALL_BACKLOG};
-use crate::inventory::{self, Ours};
+use crate::inventory::{self, RaftCluster};
 use crate::link::Link;
 use crate::renamed_commands;
 use crate::requests::{self, Scan, bytes, items, number, request};
 use crate::source_server::Info;
 
-/// The types that we have, as `TYPE` names them.
+/// The types that the cluster supports, as `TYPE` names them.
 const TYPES: [&str; 6] = ["string", "hash", "list", "set", "zset", "stream"];
-/// Stands for the type of a string that is longer than a value may be here.
+/// A pseudo-type for strings that exceed the cluster's limit on values.
 const TOO_LONG: &str = "too long";
 
 struct Plan<'a> {
     request: FollowRequest<'a>,
     old: Client,
     node: Client,
-    /// The old server's `INFO`, from before the plan has sent it more than that.
+    /// The old server's `INFO`, read before the plan's own commands could affect its statistics.
     info: Info,
-    /// The cluster's.
+    /// The cluster's level.
     level: Level,
-    /// Why only a full copy can tell whether the data load.
-    doubt: Option<&'static str>,
+    /// The reason why only a full copy can show whether the data loads, if there is one.
+    full_copy_reason: Option<&'static str>,
     facts: Vec<String>,
     warnings: Vec<String>,
     obstacles: Vec<String>,
 }
 
-/// Prints the plan. Fails if something stands in the way.
+/// Prints the plan. Fails if anything blocks the migration.
 pub fn plan(request: FollowRequest) -> anyhow::Result<()> {
     let FollowRequest { server, at, .. } = request;
-    let (ours, mut old) = (Ours::at(at), server.connect()?);
+    let (ours, mut old) = (RaftCluster::at(at), server.connect()?);
     server.check_kind(&mut old)?;
     let (info, node) = (server.info(&mut old, "all")?, ours.connect()?);
     let [facts, warnings, obstacles] = Default::default();
-    let (level, doubt) = (Level::NEWEST, None);
-    let mut plan = Plan { request, old, node, info, level, doubt, facts, warnings, obstacles };
-    plan.cluster(&ours)?;
-    plan.keys()?;
-    plan.memory()?;
-    plan.commands()?;
-    plan.renamed_commands();
-    plan.functions();
-    plan.users(&ours)?;
-    plan.left_behind();
-    plan.permissions();
-    plan.replication()?;
-    plan.copy()?;
+    let (level, full_copy_reason) = (Level::NEWEST, None);
+    let mut plan =
+        Plan { request, old, node, info, level, full_copy_reason, facts, warnings, obstacles };
+    plan.check_cluster(&ours)?;
+    plan.check_keys()?;
+    plan.check_memory()?;
+    plan.check_commands()?;
+    plan.check_renamed_commands();
+    plan.check_functions();
+    plan.check_users(&ours)?;
+    plan.report_unmigrated_state();
+    plan.check_permissions();
+    plan.check_replication()?;
+    plan.check_copy()?;
     let (kind, version) = inventory::version(&plan.info);
     print::line(format!(
         "From {kind} {version} at {server} to the cluster at {}.",
@@ -87,7 +88,7 @@ pub fn plan(request: FollowRequest) -> anyhow::Result<()> {
 }
 
 impl Plan<'_> {
-    fn cluster(&mut self, ours: &Ours) -> anyhow::Result<()> {
+    fn check_cluster(&mut self, ours: &RaftCluster) -> anyhow::Result<()> {
         let info = requests::info(&mut self.node, "raft")?;
         if info.number("raft_recovering") == Some(1) || info.number("raft_applied_index") == Some(0)
         {
@@ -103,7 +104,8 @@ impl Plan<'_> {
         let (status, keys) =
             (Link::new(ours.cluster()?).status()?, inventory::count_keys(&mut self.node)?);
         let FollowRequest { server, replace, .. } = self.request;
-        match preconditions::admit(&status, keys > 0, server.address(), &self.info, replace) {
+        match preconditions::decide_start(&status, keys > 0, server.address(), &self.info, replace)
+        {
             Err(refusal) => self.obstacles.push(format!("At present {refusal}.")),
             Ok(Start::Resume) => self.facts.push("The cluster is already following it.".into()),
             Ok(Start::Begin { .. }) if keys > 0 => {
@@ -114,13 +116,16 @@ impl Plan<'_> {
         Ok(())
     }
 
-    fn keys(&mut self) -> anyhow::Result<()> {
+    fn check_keys(&mut self) -> anyhow::Result<()> {
         let mut databases = inventory::databases(&mut self.old)?;
         databases.retain(|(number, _)| *number < DATABASES.into());
-        let mut types = self.census(&databases)?;
+        let mut types = self.count_keys_by_type(&databases)?;
         let is_redis = inventory::version(&self.info).0 == "Redis";
-        if types.contains_key("stream") && is_redis && inventory::release(&self.info) >= (8, 6) {
-            self.doubt = Some("streams may contain IDMP producer IDs");
+        if types.contains_key("stream")
+            && is_redis
+            && inventory::major_minor_version(&self.info) >= (8, 6)
+        {
+            self.full_copy_reason = Some("streams may contain IDMP producer IDs");
         }
         let known = TYPES.iter().filter_map(|name| Some((types.remove(*name)?.0, name)));
         let known = Vec::from_iter(known);
@@ -139,35 +144,38 @@ impl Plan<'_> {
                 "array" => ("Arrays".to_owned(), Loss::Arrays),
                 _ => (format!("Keys of a module's type {kind}"), Loss::Modules),
             };
-            self.lose(
+            self.report_loss(
                 loss,
-                format!("{what} cannot be migrated: {count}, such as {}.", named(&first)),
+                format!("{what} cannot be migrated: {count}, such as {}.", describe_key(&first)),
             );
         }
-        if let Some(text) = inventory::further_databases(&mut self.old)? {
-            self.lose(Loss::Databases, text);
+        if let Some(text) = inventory::describe_unsupported_databases(&mut self.old)? {
+            self.report_loss(Loss::Databases, text);
         }
         Ok(())
     }
 
-    fn lose(&mut self, loss: Loss, text: String) {
+    fn report_loss(&mut self, loss: Loss, text: String) {
         match self.request.drops.allow(loss) {
             true => self.warnings.push(text),
             false => self.obstacles.push(format!("{text} --drop {loss} continues without them.")),
         }
     }
 
-    /// Returns for each type the number of keys, and one of them.
-    fn census(&mut self, databases: &[(u64, u64)]) -> anyhow::Result<BTreeMap<String, (u64, Key)>> {
+    /// Scans all keys, and returns for each type their number and an example.
+    fn count_keys_by_type(
+        &mut self,
+        databases: &[(u64, u64)],
+    ) -> anyhow::Result<BTreeMap<String, (u64, Key)>> {
         let (mut types, mut progress, mut seen) = (BTreeMap::new(), Progress::default(), 0);
         let total: u64 = databases.iter().map(|(_, keys)| keys).sum();
         progress.begin("scanning the keys");
         for database in databases.iter().map(|(number, _)| *number as u8) {
             requests::select(&mut self.old, database)?;
             let mut scan = Scan::new();
-            while let Some(keys) = scan.more(&mut self.old)? {
+            while let Some(keys) = scan.next_keys(&mut self.old)? {
                 seen += keys.len();
-                for (kind, key) in self.kinds(&keys)?.into_iter().zip(keys) {
+                for (kind, key) in self.key_types(&keys)?.into_iter().zip(keys) {
                     types.entry(kind).or_insert((0, (database, key))).0 += 1;
                 }
                 progress.show(|| format!("scanned {seen} of about {total} keys"));
@@ -177,7 +185,7 @@ impl Plan<'_> {
         Ok(types)
     }
 
-    fn kinds(&mut self, keys: &[Vec<u8>]) -> anyhow::Result<Vec<String>> {
+    fn key_types(&mut self, keys: &[Vec<u8>]) -> anyhow::Result<Vec<String>> {
         let requests = Vec::from_iter(keys.iter().map(|key| request!["TYPE", key]));
         let types = requests::ask_all(&mut self.old, &requests)?;
         let mut kinds = Vec::from_iter(types.iter().map(|it| bytes(it).escape_ascii().to_string()));
@@ -190,13 +198,16 @@ impl Plan<'_> {
             match &**kind {
                 _ if number(size) <= Some(MAX_VALUE as i64) => {}
                 "string" => *kind = TOO_LONG.to_owned(),
-                _ => self.doubt = Some("a collection may have an element that is too long"),
+                _ => {
+                    self.full_copy_reason =
+                        Some("a collection may have an element that is too long")
+                }
             }
         }
         Ok(kinds)
     }
 
-    fn memory(&mut self) -> anyhow::Result<()> {
+    fn check_memory(&mut self) -> anyhow::Result<()> {
         let of = |name: &str| self.info.number(name).unwrap_or(0);
         let others = [
             "used_memory_startup",
@@ -227,7 +238,7 @@ impl Plan<'_> {
     }
 
     /// Returns the commands that the old server has executed, with the number of calls.
-    fn used(info: &Info) -> Vec<(&str, u64)> {
+    fn used_commands(info: &Info) -> Vec<(&str, u64)> {
         let used = info.fields().filter_map(|(name, counts)| {
             let calls = counts.split(',').find_map(|count| count.strip_prefix("calls="))?;
             Some((name.strip_prefix("cmdstat_")?, calls.parse::<u64>().ok().filter(|it| *it > 0)?))
@@ -235,8 +246,8 @@ impl Plan<'_> {
         Vec::from_iter(used)
     }
 
-    fn commands(&mut self) -> anyhow::Result<()> {
-        let used = Plan::used(&self.info);
+    fn check_commands(&mut self) -> anyhow::Result<()> {
+        let used = Plan::used_commands(&self.info);
         let requests =
             Vec::from_iter(used.iter().map(|(name, _)| request!["COMMAND", "INFO", name]));
         let known = requests::ask_all(&mut self.node, &requests)?;
@@ -260,8 +271,9 @@ impl Plan<'_> {
         Ok(())
     }
 
-    /// The old server replicates a renamed command under its new name, which the cluster lacks.
-    fn renamed_commands(&mut self) {
+    /// Reports renamed commands. The old server replicates them under their new names, which the
+    /// cluster does not know.
+    fn check_renamed_commands(&mut self) {
         let renamed = match renamed_commands::list(&mut self.old) {
             Ok(renamed) => renamed,
             Err(error) => {
@@ -270,10 +282,10 @@ impl Plan<'_> {
                 return self.warnings.push(format!("{text}. That was not checked, since {error}."));
             }
         };
-        let used = Plan::used(&self.info);
+        let used = Plan::used_commands(&self.info);
         for command in renamed.iter().filter(|command| command.is_replicated) {
-            let is_it = |name: &str| name.split('|').next() == Some(&command.name);
-            let calls: u64 = used.iter().filter(|it| is_it(it.0)).map(|(_, calls)| calls).sum();
+            let is_match = |name: &str| name.split('|').next() == Some(&command.name);
+            let calls: u64 = used.iter().filter(|it| is_match(it.0)).map(|(_, calls)| calls).sum();
             let text = format!(
                 "{} is renamed there, and may be replicated under its new name, which breaks the link",
                 command.name.to_uppercase()
@@ -288,17 +300,18 @@ impl Plan<'_> {
         }
     }
 
-    fn left_behind(&mut self) {
+    fn report_unmigrated_state(&mut self) {
         if let Some(count @ 1..) = self.info.number("number_of_cached_scripts") {
             self.warnings.push(format!(
                 "Cached scripts are not migrated: {count}. Clients get NOSCRIPT, after which \
                  most resend their scripts."
             ));
         }
-        self.warnings.extend(inventory::settings(&mut self.old, &mut self.node));
+        self.warnings
+            .extend(inventory::describe_setting_differences(&mut self.old, &mut self.node));
     }
 
-    fn replication(&mut self) -> anyhow::Result<()> {
+    fn check_replication(&mut self) -> anyhow::Result<()> {
         let (server, old) = (self.request.server, &mut self.old);
         if self.info.text("role") != Some("master") {
             self.warnings.push("It is a replica, so raft switch needs its master's URL.".into());
@@ -312,8 +325,8 @@ impl Plan<'_> {
             ));
         }
         self.warnings.extend(crate::incompatibilities::warnings(server, old, &self.info)?);
-        self.warnings.extend(inventory::sentinels(server, old)?.map(|text| text + "."));
-        self.warnings.extend(inventory::why_no_fence(server, old)?.map(|why| why + "."));
+        self.warnings.extend(inventory::describe_sentinels(server, old)?.map(|text| text + "."));
+        self.warnings.extend(inventory::why_cannot_fence(server, old)?.map(|why| why + "."));
         Ok(())
     }
 }

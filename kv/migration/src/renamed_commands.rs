@@ -12,11 +12,11 @@ const REPLICATED_READS: [&str; 3] = ["publish", "spublish", "pfcount"];
 const FLAGS: usize = 2;
 const SUBCOMMANDS: usize = 9;
 
-/// A command that has another name.
+/// A command that `rename-command` has given another name.
 pub struct Renamed {
-    /// Its original name, in lower case.
+    /// The command's original name, in lower case.
     pub name: String,
-    /// The server may send it to its replicas, under the new name.
+    /// Whether the server may send the command to its replicas, under the new name.
     pub is_replicated: bool,
 }
 

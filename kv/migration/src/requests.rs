@@ -1,4 +1,5 @@
-//! Requests to any server, ours or foreign, and the shapes of their replies. Errors name the server.
+//! Helpers that send requests to either server and take their replies apart. Errors name the
+//! server.
 
 use anyhow::{anyhow, bail};
 use client::info::Info;
@@ -8,7 +9,7 @@ use console::text;
 /// The words of a request.
 pub type Request = Vec<Vec<u8>>;
 
-/// Makes a [`Request`] of texts and bytes.
+/// Builds a [`Request`] from strings and byte slices.
 macro_rules! request {
     ($($word:expr),+) => { vec![$(AsRef::<[u8]>::as_ref(&$word).to_vec()),+] };
 }
@@ -21,7 +22,7 @@ pub fn send(client: &mut Client, requests: &[Request]) -> anyhow::Result<()> {
     })
 }
 
-/// Waits for so many replies, which may be errors.
+/// Waits for `count` replies, which may be errors.
 pub fn receive(client: &mut Client, count: usize) -> anyhow::Result<Vec<Reply>> {
     let replies: Result<_, _> = (0..count).map(|_| client.receive()).collect();
     replies.map_err(|error| anyhow!("{}: {}", client.address(), client::reason(&error)))
@@ -54,18 +55,18 @@ pub fn ask_if_known(client: &mut Client, request: Request) -> anyhow::Result<Opt
     }
 }
 
-/// Returns the error for a server's error.
+/// Converts a server's error reply into an error that names the server and the command.
 pub fn refusal(client: &Client, request: &Request, error: &str) -> anyhow::Error {
     let name = request[0].escape_ascii();
     anyhow!("{} refuses {name}: {}", client.address(), text::plain(error))
 }
 
-/// Returns the items of an array, and none of any other reply.
+/// Returns the items of an array, or an empty slice for any other reply.
 pub fn items(reply: &Reply) -> &[Reply] {
     if let Reply::Array(items) = reply { items } else { &[] }
 }
 
-/// Returns the bytes of a string or a status, and none of any other reply.
+/// Returns the bytes of a bulk string or a status, or an empty slice for any other reply.
 pub fn bytes(reply: &Reply) -> &[u8] {
     match reply {
         Reply::Bulk(bytes) => bytes,
@@ -74,7 +75,7 @@ pub fn bytes(reply: &Reply) -> &[u8] {
     }
 }
 
-/// Returns a number, also one that comes as a string.
+/// Returns an integer reply, or a string reply parsed as an integer.
 pub fn number(reply: &Reply) -> Option<i64> {
     match reply {
         Reply::Integer(number) => Some(*number),
@@ -82,7 +83,7 @@ pub fn number(reply: &Reply) -> Option<i64> {
     }
 }
 
-/// Returns a value of an array in which names and values take turns.
+/// Looks up a field in an array of alternating names and values.
 pub fn field<'a>(reply: &'a Reply, name: &str) -> Option<&'a Reply> {
     let pair = items(reply).chunks_exact(2).find(|pair| bytes(&pair[0]) == name.as_bytes());
     pair.map(|pair| &pair[1])
@@ -99,7 +100,7 @@ pub fn select(client: &mut Client, database: u8) -> anyhow::Result<bool> {
     }
 }
 
-/// A walk through the keys of a database.
+/// A `SCAN` of the keys of a database.
 pub struct Scan {
     /// `None` at the end.
     cursor: Option<Vec<u8>>,
@@ -111,7 +112,7 @@ impl Scan {
     }
 
     /// Returns some more keys of the selected database, or `None` after the last.
-    pub fn more(&mut self, client: &mut Client) -> anyhow::Result<Option<Vec<Vec<u8>>>> {
+    pub fn next_keys(&mut self, client: &mut Client) -> anyhow::Result<Option<Vec<Vec<u8>>>> {
         let Some(cursor) = self.cursor.take() else { return Ok(None) };
         let reply = ask(client, request!["SCAN", cursor, "COUNT", "1000"])?;
         let [Reply::Bulk(cursor), Reply::Array(keys)] = items(&reply) else {

@@ -1,5 +1,5 @@
-//! Connects to the old server: a Redis or a Valkey. It has its own password and TLS, so nothing that
-//! lets a client into our cluster is ever sent to it. Must never show a password.
+//! Connects to the old server, a Redis or a Valkey. It has its own password and TLS settings, so
+//! the cluster's credentials are never sent to it. Must never show a password.
 
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
@@ -19,15 +19,15 @@ const PASSWORD_VARIABLE: &str = "REDIS_PASSWORD";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time to wait for a reply. It is Redis's own `repl-timeout`.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
-/// Where systems keep the authorities that they trust: Debian, Red Hat, SUSE, Alpine.
+/// The locations of the system's trusted CA certificates on Debian, Red Hat, SUSE and Alpine.
 const SYSTEM_CA_FILES: [&str; 4] = [
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/tls/certs/ca-bundle.crt",
     "/etc/ssl/ca-bundle.pem",
     "/etc/ssl/cert.pem",
 ];
-/// The errors of a server that cannot serve now, but will.
-const PASSING: [&str; 6] = [
+/// The errors of a server that is temporarily unable to serve.
+const TEMPORARY_ERRORS: [&str; 6] = [
     "LOADING",
     "BUSY",
     "NOMASTERLINK",
@@ -36,7 +36,7 @@ const PASSING: [&str; 6] = [
     "ERR BGSAVE failed",
 ];
 /// The errors that last until an operator changes credentials, permissions or settings.
-const NEEDING_OPERATOR: [&str; 7] = [
+const PERMANENT_ERRORS: [&str; 7] = [
     "NOAUTH",
     "WRONGPASS",
     "NOPERM",
@@ -65,19 +65,19 @@ pub struct Options {
     old_key: Option<PathBuf>,
 }
 
-/// The old server, and how to get in.
+/// The old server's address, credentials and TLS settings.
 #[derive(Clone)]
 pub struct Server {
     address: String,
     user: Option<Vec<u8>>,
     password: Option<Vec<u8>>,
     tls: Option<Foreign>,
-    /// It has replicated to our cluster before.
+    /// Whether the server has replicated to the cluster before.
     was_followed: bool,
 }
 
 impl Options {
-    /// Reads the URL and the files.
+    /// Parses the URL, and loads the TLS files.
     pub fn server(&self) -> Result<Server, Failure> {
         let wrong = |why: &str| Failure::new(exit::USAGE, format!("the old server's URL: {why}"));
         let ClusterAddress { addresses, user, password, database, needs_tls } =
@@ -118,7 +118,7 @@ impl Server {
 
     /// Returns this server as one that has been followed. Its address and settings are then known
     /// to work, so its errors count as temporary unless they are known to need an operator.
-    pub(crate) fn followed(&self) -> Server {
+    pub(crate) fn as_followed(&self) -> Server {
         Server { was_followed: true, ..self.clone() }
     }
 
@@ -132,7 +132,7 @@ impl Server {
     }
 
     /// Returns whether clients have to log in.
-    pub(crate) fn asks_password(&self) -> Result<bool, Failure> {
+    pub(crate) fn requires_password(&self) -> Result<bool, Failure> {
         match self.anonymous().connect() {
             Ok(_) => Ok(false),
             Err(failure) if failure.code() == exit::UNAVAILABLE => Err(failure),
@@ -140,8 +140,8 @@ impl Server {
         }
     }
 
-    /// Connects and logs in. After a failure with the code [`exit::UNAVAILABLE`], here and below,
-    /// another try may succeed.
+    /// Connects and logs in. If this or any other method fails with the code [`exit::UNAVAILABLE`],
+    /// a retry may succeed.
     pub fn connect(&self) -> Result<Client, Failure> {
         let mut is_reached = false;
         let opened = Client::open_with(&self.address, CONNECT_TIMEOUT, |address, socket| {
@@ -152,11 +152,14 @@ impl Server {
             }
         });
         let mut client = opened.map_err(|error| match is_reached {
-            true => self.unanswered(&error),
-            false => self.lost(&error),
+            true => self.handshake_failure(&error),
+            false => self.connection_failure(&error),
         })?;
         let mut ask = |words: &[&[u8]]| {
-            client.send(words).and_then(|()| client.receive()).map_err(|why| self.unanswered(&why))
+            client
+                .send(words)
+                .and_then(|()| client.receive())
+                .map_err(|why| self.handshake_failure(&why))
         };
         let reply = match (self.user.as_deref(), self.password.as_deref()) {
             (None, None) => ask(&[b"PING"])?,
@@ -164,22 +167,24 @@ impl Server {
             (Some(user), password) => ask(&[b"AUTH", user, password.unwrap_or_default()])?,
         };
         match reply {
-            // It has no password, and is used all the same.
+            // The server needs no password, so use it anyway.
             Reply::Error(error) if error.contains("without any password configured") => {}
-            // Such an error repeats the arguments.
+            // Do not show this error, since it repeats the arguments, including the password.
             Reply::Error(error) if error.starts_with("ERR unknown command") => {
                 return Err(self.failure("does not support AUTH or PING"));
             }
             Reply::Error(error) => return Err(self.refusal("the login", &error)),
             _ => {}
         }
-        client.set_timeout(TIMEOUT).map_err(|error| self.lost(&error))?;
+        client.set_timeout(TIMEOUT).map_err(|error| self.connection_failure(&error))?;
         Ok(client)
     }
 
     /// Sends a command, and returns its reply, which may be an error.
     pub fn call<W: AsRef<[u8]>>(&self, client: &mut Client, words: &[W]) -> Result<Reply, Failure> {
-        let lost = |(CallError::NotSent(error) | CallError::Unknown(error))| self.lost(&error);
+        let lost = |(CallError::NotSent(error) | CallError::Unknown(error))| {
+            self.connection_failure(&error)
+        };
         client.call(words).map_err(lost)
     }
 
@@ -226,7 +231,7 @@ impl Server {
         }
     }
 
-    /// Returns a failure whose sentence begins with this server.
+    /// Returns a failure whose message names this server, followed by `rest`.
     pub(crate) fn failure(&self, rest: impl fmt::Display) -> Failure {
         Failure::new(exit::FAILED, format!("the old server {self} {rest}"))
     }
@@ -245,14 +250,15 @@ impl Server {
             _ => String::new(),
         };
         let is_among = |errors: &[&str]| errors.iter().any(|start| error.starts_with(start));
-        let passes = is_among(&PASSING) || (self.was_followed && !is_among(&NEEDING_OPERATOR));
+        let is_temporary =
+            is_among(&TEMPORARY_ERRORS) || (self.was_followed && !is_among(&PERMANENT_ERRORS));
         let text = format!("the old server {self} refuses {what}: {}{advice}", text::plain(error));
-        Failure::new(if passes { exit::UNAVAILABLE } else { exit::FAILED }, text)
+        Failure::new(if is_temporary { exit::UNAVAILABLE } else { exit::FAILED }, text)
     }
 
-    /// Returns the failure for an error of the connection.
-    pub(crate) fn lost(&self, error: &io::Error) -> Failure {
-        // With a code of the system, a denial comes from a local firewall.
+    /// Returns the failure for an I/O error on the connection.
+    pub(crate) fn connection_failure(&self, error: &io::Error) -> Failure {
+        // A denial with an OS error code comes from a local firewall, not from TLS.
         let is_of_tls =
             error.kind() == io::ErrorKind::PermissionDenied && error.raw_os_error().is_none();
         let reason = client::reason(error).replace("$RAFT_CERT and $RAFT_KEY", "--old-cert");
@@ -265,9 +271,10 @@ impl Server {
         Failure::new(code, format!("the old server {self}: {reason}{advice}"))
     }
 
-    /// Like [`lost`](Server::lost), before the first reply, which fails if only one end uses TLS.
-    fn unanswered(&self, error: &io::Error) -> Failure {
-        let lost = self.lost(error);
+    /// Like [`connection_failure`](Server::connection_failure), for an error before the first
+    /// reply. The likely cause is that only one end uses TLS.
+    fn handshake_failure(&self, error: &io::Error) -> Failure {
+        let lost = self.connection_failure(error);
         let advice = match self.tls {
             _ if lost.code() != exit::UNAVAILABLE => return lost,
             Some(_) => "if that port does not use TLS, use redis://",

@@ -4,26 +4,26 @@
 
 use client::Reply;
 
-use super::Kinship;
-use super::check::{Replies, Rules, Step, Verdict};
-use crate::quoting::shown;
+use super::DataOrigin;
+use super::key_check::{CompareRules, Replies, Step, Verdict};
+use crate::quoting::quote_word;
 use crate::requests::{Request, bytes, field, items, number, request};
 
-/// What `XINFO STREAM` tells alike of equal streams. Redis 6 has only the first.
+/// The fields of `XINFO STREAM` that must match for equal streams. Redis 6 has only the first.
 const COUNTERS: [&str; 3] = ["last-generated-id", "entries-added", "max-deleted-entry-id"];
 
-/// What is compared next.
+/// The part of a stream that is compared next.
 pub enum Stream {
     Outline,
     Consumers(Vec<Vec<u8>>),
-    /// Groups, each with the start of its next part.
+    /// Groups, each with the start of its next chunk of pending entries.
     Pending(Vec<(Vec<u8>, Vec<u8>)>),
-    /// The start of the next part.
+    /// The start of the next chunk of entries.
     Entries(Vec<u8>),
 }
 
 impl Stream {
-    pub fn ask(&self, key: &[u8], count: &str) -> Vec<Request> {
+    pub fn next_requests(&self, key: &[u8], count: &str) -> Vec<Request> {
         match self {
             Stream::Outline => {
                 vec![request!["XINFO", "STREAM", key], request!["XINFO", "GROUPS", key]]
@@ -40,12 +40,17 @@ impl Stream {
         }
     }
 
-    pub fn take(&mut self, rules: &Rules, count: usize, replies: Replies) -> Verdict {
+    pub fn compare_replies(
+        &mut self,
+        rules: &CompareRules,
+        count: usize,
+        replies: Replies,
+    ) -> Verdict {
         let mut step = Step::Next;
         *self = match self {
-            Stream::Outline => match same_outline(rules, replies)? {
-                groups if rules.kinship == Kinship::Copy => Stream::Consumers(groups),
-                // A master does not hand on a consumer that has got nothing.
+            Stream::Outline => match compare_stream_outline(rules, replies)? {
+                groups if rules.origin == DataOrigin::Copy => Stream::Consumers(groups),
+                // Skip the consumers: a master does not replicate one that has received nothing.
                 groups => Stream::pending(groups),
             },
             Stream::Consumers(groups) => {
@@ -55,7 +60,10 @@ impl Stream {
                         Vec::from_iter(names(&replies[at]).into_iter().filter(|it| !it.is_empty()))
                     });
                     if one != other {
-                        return Err(format!("the consumers of its group {} differ", shown(group)));
+                        return Err(format!(
+                            "the consumers of its group {} differ",
+                            quote_word(group)
+                        ));
                     }
                 }
                 Stream::pending(std::mem::take(groups))
@@ -63,30 +71,33 @@ impl Stream {
             Stream::Pending(groups) => {
                 let mut left = Vec::new();
                 for (at, (group, _)) in groups.drain(..).enumerate() {
-                    // Nor that a consumer has read its pending entries again.
+                    // Skip a replica's delivery counts: a master does not replicate that a consumer
+                    // has reread its pending entries.
                     let compared =
-                        [0, 1, 3].split_at(2 + usize::from(rules.kinship == Kinship::Copy)).0;
+                        [0, 1, 3].split_at(2 + usize::from(rules.origin == DataOrigin::Copy)).0;
                     // No command lets a replica release an entry whose message was deleted.
                     let is_released = |entry: &&[Reply]| entry.get(1).map(bytes) == Some(b"");
                     let compared = |both: [&[Reply]; 2]| match both.iter().any(is_released) {
                         true => &compared[..1],
                         false => compared,
                     };
-                    let next = same_entries(replies.map(|replies| &replies[at]), compared, count);
-                    let wrong =
-                        |id| format!("pending entry {id} of its group {} differs", shown(&group));
+                    let next =
+                        compare_entries(replies.map(|replies| &replies[at]), compared, count);
+                    let wrong = |id| {
+                        format!("pending entry {id} of its group {} differs", quote_word(&group))
+                    };
                     if let Some(next) = next.map_err(wrong)? {
                         left.push((group, next));
-                        step = Step::NextPart;
+                        step = Step::NextChunk;
                     }
                 }
                 if left.is_empty() { Stream::Entries(b"-".to_vec()) } else { Stream::Pending(left) }
             }
             Stream::Entries(_) => {
-                let next = same_entries(replies.map(|replies| &replies[0]), |_| &[0, 1], count);
+                let next = compare_entries(replies.map(|replies| &replies[0]), |_| &[0, 1], count);
                 let next = next.map_err(|id| format!("its entry {id} differs"))?;
                 let Some(next) = next else { return Ok(Step::Equal) };
-                step = Step::NextPart;
+                step = Step::NextChunk;
                 Stream::Entries(next)
             }
         };
@@ -98,32 +109,37 @@ impl Stream {
     }
 }
 
-/// Returns the names of the groups.
-fn same_outline(rules: &Rules, replies: Replies) -> Verdict<Vec<Vec<u8>>> {
-    // A full copy lowers a deleted id that is above the last one, as Redis 7.0 allows it to be.
-    let counters = &COUNTERS[..2 + usize::from(rules.kinship == Kinship::Copy)];
-    same_fields(rules, replies.map(|replies| &replies[0]), counters, "the stream")?;
+/// Compares the counters of a stream and of its groups. Returns the names of the groups.
+fn compare_stream_outline(rules: &CompareRules, replies: Replies) -> Verdict<Vec<Vec<u8>>> {
+    // A full copy lowers a deleted ID that is above the last ID, which Redis 7.0 allows.
+    let counters = &COUNTERS[..2 + usize::from(rules.origin == DataOrigin::Copy)];
+    require_equal_fields(rules, replies.map(|replies| &replies[0]), counters, "the stream")?;
     let [one, other] = replies.map(|replies| &replies[1]);
     let groups = names(one);
     if groups != names(other) {
         return Err("its groups differ".to_owned());
     }
     for ((one, other), name) in items(one).iter().zip(items(other)).zip(&groups) {
-        let whose = format!("its group {}", shown(name));
-        same_fields(rules, [one, other], &["last-delivered-id", "pending"], &whose)?;
+        let whose = format!("its group {}", quote_word(name));
+        require_equal_fields(rules, [one, other], &["last-delivered-id", "pending"], &whose)?;
     }
     Ok(groups)
 }
 
 /// Compares those fields that both servers have.
-fn same_fields(rules: &Rules, both: [&Reply; 2], names: &[&str], whose: &str) -> Verdict<()> {
+fn require_equal_fields(
+    rules: &CompareRules,
+    both: [&Reply; 2],
+    names: &[&str],
+    whose: &str,
+) -> Verdict<()> {
     let text = |value: &Reply| match number(value) {
         Some(number) => number.to_string(),
         None => bytes(value).escape_ascii().to_string(),
     };
     for name in names {
         if let [Some(one), Some(other)] = both.map(|reply| field(reply, name).map(text)) {
-            rules.same(&format!("{name} of {whose}"), [one, other])?;
+            rules.require_equal(&format!("{name} of {whose}"), [one, other])?;
         }
     }
     Ok(())
@@ -135,9 +151,9 @@ fn names(list: &Reply) -> Vec<Vec<u8>> {
     names.map(|name| bytes(name).to_vec()).collect()
 }
 
-/// Compares some items of each entry; the first is its id. Returns where the next part starts, if
-/// there may be one. The error is the id of an entry that differs.
-fn same_entries(
+/// Compares selected fields of each entry; the first field is its ID. Returns where the next chunk
+/// starts, if there may be one. The error is the ID of an entry that differs.
+fn compare_entries(
     both: [&Reply; 2],
     compared: impl Fn([&[Reply]; 2]) -> &'static [usize],
     count: usize,

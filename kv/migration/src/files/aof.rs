@@ -1,4 +1,4 @@
-//! Reads the commands of an append-only file. Must never hand on a part of a transaction.
+//! Reads the commands of an append-only file. Must never pass on an incomplete transaction.
 
 use std::io::{self, BufRead, Read};
 use std::ops::Range;
@@ -8,120 +8,129 @@ use store::arguments::{self, Arguments};
 use store::reply::parse_decimal;
 use store::scope::DATABASES;
 
-use super::parsing::{Item, Reading, shown_key};
-use super::trailing_zeros::Trimmed;
+use super::parsing::{Item, ReadContext, describe_key};
+use super::trailing_zeros::WithoutTrailingZeros;
 use super::unsupported::Loss;
-use crate::quoting::shown;
+use crate::quoting::quote_word;
 
-/// Maximum size of a command, in bytes: what Redis holds of a client's requests.
-const LONGEST: usize = 1 << 30;
+/// Maximum size of a command, in bytes. This is Redis's limit on a client's query buffer.
+const MAX_COMMAND_BYTES: usize = 1 << 30;
 
-/// Size of the random text that ends a master's copy, and that `redis-cli --rdb -` hands on.
-const END_OF_COPY: usize = 40;
+/// Length of the random marker that ends a master's full copy, and that `redis-cli --rdb -` passes
+/// on.
+const EOF_MARKER_BYTES: usize = 40;
 
-/// Returns whether these first bytes are those of commands.
-pub fn begins(head: &[u8]) -> bool {
+/// Returns whether these first bytes look like an append-only file.
+pub fn has_signature(head: &[u8]) -> bool {
     matches!(head, [b'*', b'0'..=b'9', ..]) || head.starts_with(b"#TS:")
 }
 
-/// A command with the place where it begins.
+/// A command with its offset in the file.
 struct Command {
     offset: u64,
     database: u64,
     encoded: Vec<u8>,
 }
 
-struct Commands<'a> {
-    input: Trimmed<'a>,
-    /// The place of the next byte.
+struct CommandReader<'a> {
+    input: WithoutTrailingZeros<'a>,
+    /// The offset of the next byte.
     offset: u64,
     parser: Parser,
 }
 
 /// What comes next in a file.
-enum Next {
+enum NextItem {
     Command,
     End,
     Torn,
     Invalid(String),
 }
 
-/// Reads commands up to the end of the input. Only the last of several files may end within one.
-pub fn read(input: &mut dyn BufRead, is_last: bool, reading: &mut Reading) -> anyhow::Result<()> {
-    let input = Trimmed::new(input);
-    let mut commands = Commands { input, offset: reading.offset, parser: Parser::new(LONGEST) };
+/// Reads commands up to the end of the input. Only the last of several files may end in the middle
+/// of a command.
+pub fn read(
+    input: &mut dyn BufRead,
+    is_last: bool,
+    context: &mut ReadContext,
+) -> anyhow::Result<()> {
+    let input = WithoutTrailingZeros::new(input);
+    let mut commands =
+        CommandReader { input, offset: context.offset, parser: Parser::new(MAX_COMMAND_BYTES) };
     let mut command = Command { offset: 0, database: 0, encoded: Vec::new() };
     let mut transaction: Option<(u64, Vec<Command>)> = None;
     let torn = loop {
-        let next = commands.next(&mut command).map_err(|error| reading.unreadable(&error))?;
-        reading.offset = command.offset;
+        let next = commands.next(&mut command).map_err(|error| context.unreadable(&error))?;
+        context.offset = command.offset;
         match (next, &transaction) {
-            (Next::Command, _) => reading.summary.is_only_base = false,
-            (Next::Invalid(cause), _) => {
-                return Err(reading.fault(format_args!(
+            (NextItem::Command, _) => context.summary.is_only_base = false,
+            (NextItem::Invalid(cause), _) => {
+                return Err(context.data_error(format_args!(
                     "the file is damaged: {cause}; redis-check-aof --fix truncates it here, and \
                      loses all later commands"
                 )));
             }
-            (Next::End | Next::Torn, Some((begin, _))) => {
-                reading.offset = *begin;
+            (NextItem::End | NextItem::Torn, Some((begin, _))) => {
+                context.offset = *begin;
                 break "transaction";
             }
-            (Next::End, None) if commands.input.zeros == 0 => return Ok(()),
-            (Next::End | Next::Torn, None) => break "command",
+            (NextItem::End, None) if commands.input.zeros == 0 => return Ok(()),
+            (NextItem::End | NextItem::Torn, None) => break "command",
         }
         let mut words = Arguments::again(&command.encoded);
         let name = words.shift();
         if name.eq_ignore_ascii_case(b"select") {
             let number = parse_decimal(words.shift()).and_then(|number| number.try_into().ok());
             command.database =
-                number.ok_or_else(|| reading.fault("SELECT has no valid database number"))?;
+                number.ok_or_else(|| context.data_error("SELECT has no valid database number"))?;
         } else if name.eq_ignore_ascii_case(b"multi") {
             if transaction.replace((command.offset, Vec::new())).is_some() {
-                return Err(reading.fault("the file is damaged: nested MULTI"));
+                return Err(context.data_error("the file is damaged: nested MULTI"));
             }
         } else if name.eq_ignore_ascii_case(b"exec") {
             let cause = "the file is damaged: EXEC without MULTI";
-            let (_, queued) = transaction.take().ok_or_else(|| reading.fault(cause))?;
-            queued.iter().try_for_each(|command| put(command, reading))?;
+            let (_, queued) = transaction.take().ok_or_else(|| context.data_error(cause))?;
+            queued.iter().try_for_each(|command| emit_command(command, context))?;
         } else if let Some((_, queued)) = &mut transaction {
             queued.push(Command { encoded: std::mem::take(&mut command.encoded), ..command });
         } else {
-            put(&command, reading)?;
+            emit_command(&command, context)?;
         }
     };
-    let size = commands.offset + commands.input.zeros as u64 - reading.offset;
+    let size = commands.offset + commands.input.zeros as u64 - context.offset;
     let what = format!("the last {size} bytes, an incomplete {torn}");
     if !is_last {
-        return Err(
-            reading.fault(format_args!("{what}: the file is truncated, but is not the last file"))
-        );
+        return Err(context
+            .data_error(format_args!("{what}: the file is truncated, but is not the last file")));
     }
-    reading.lose(Loss::TornEnd, || what)
+    context.skip_or_fail(Loss::TornEnd, || what)
 }
 
-fn put(command: &Command, reading: &mut Reading) -> anyhow::Result<()> {
-    reading.offset = command.offset;
+fn emit_command(command: &Command, context: &mut ReadContext) -> anyhow::Result<()> {
+    context.offset = command.offset;
     let (request, database) = (Arguments::again(&command.encoded), command.database);
     let mut words = request.clone();
     let (name, key) = (words.shift(), words.shift());
-    let what = || format!("the command {} for {}", shown(name), shown_key(key, database));
+    let what = || format!("the command {} for {}", quote_word(name), describe_key(key, database));
     if let Some(loss) = Loss::of_request(database, name) {
-        return reading.lose(loss, what);
+        return context.skip_or_fail(loss, what);
     }
-    // What is left for a database that does not exist is about all of them.
+    // Any remaining command in a nonexistent database applies to all databases, so any valid number
+    // will do.
     let database = database as u8 % DATABASES;
-    let Some(option) = name.eq_ignore_ascii_case(b"xadd").then(|| producer(words)).flatten() else {
-        return reading.put(database, Item::Request(request));
+    let Some(option) = name.eq_ignore_ascii_case(b"xadd").then(|| producer_words(words)).flatten()
+    else {
+        return context.put(database, Item::Request(request));
     };
-    reading.lose(Loss::Producers, || format!("the IDMP producer ID in {}", what()))?;
+    context.skip_or_fail(Loss::Producers, || format!("the IDMP producer ID in {}", what()))?;
     let mut words = Vec::from_iter(request);
     words.drain(option);
-    reading.put(database, Item::Request(Arguments::again(&arguments::encode(words))))
+    context.put(database, Item::Request(Arguments::again(&arguments::encode(words))))
 }
 
-/// Returns the places in an `XADD` of the words that name a producer, given those behind its key.
-pub fn producer(mut options: Arguments) -> Option<Range<usize>> {
+/// Returns the range of the words in an `XADD` that name an IDMP producer, given the words after
+/// its key.
+pub fn producer_words(mut options: Arguments) -> Option<Range<usize>> {
     let all = 2 + options.len();
     loop {
         let at = all - options.len();
@@ -135,13 +144,13 @@ pub fn producer(mut options: Arguments) -> Option<Range<usize>> {
     }
 }
 
-impl Commands<'_> {
-    fn next(&mut self, command: &mut Command) -> io::Result<Next> {
+impl CommandReader<'_> {
+    fn next(&mut self, command: &mut Command) -> io::Result<NextItem> {
         command.encoded.clear();
         loop {
             command.offset = self.offset;
             match self.input.fill_buf()?.first() {
-                None => return Ok(Next::End),
+                None => return Ok(NextItem::End),
                 Some(b'*') => return self.command(&mut command.encoded),
                 Some(_) => {}
             }
@@ -150,14 +159,15 @@ impl Commands<'_> {
                 self.input.by_ref().take(MAX_LINE as u64).read_until(b'\n', &mut line)? as u64;
             match &line[..] {
                 [b'#', .., b'\n'] => {}
-                [b'#', ..] if line.len() < MAX_LINE => return Ok(Next::Torn),
-                mark if mark.len() == END_OF_COPY && mark.iter().all(u8::is_ascii_hexdigit) => {}
-                _ => return Ok(Next::Invalid("expected the start of a command".into())),
+                [b'#', ..] if line.len() < MAX_LINE => return Ok(NextItem::Torn),
+                mark if mark.len() == EOF_MARKER_BYTES
+                    && mark.iter().all(u8::is_ascii_hexdigit) => {}
+                _ => return Ok(NextItem::Invalid("expected the start of a command".into())),
             }
         }
     }
 
-    fn command(&mut self, encoded: &mut Vec<u8>) -> io::Result<Next> {
+    fn command(&mut self, encoded: &mut Vec<u8>) -> io::Result<NextItem> {
         loop {
             let mut bytes = self.input.fill_buf()?;
             let length = bytes.len();
@@ -166,10 +176,10 @@ impl Commands<'_> {
             self.input.consume(used);
             self.offset += used as u64;
             match progress {
-                Ok(Progress::Request) => return Ok(Next::Command),
-                Ok(Progress::Partial) if length == 0 => return Ok(Next::Torn),
+                Ok(Progress::Request) => return Ok(NextItem::Command),
+                Ok(Progress::Partial) if length == 0 => return Ok(NextItem::Torn),
                 Ok(Progress::Partial) => {}
-                Err(error) => return Ok(Next::Invalid(error.to_string())),
+                Err(error) => return Ok(NextItem::Invalid(error.to_string())),
             }
         }
     }

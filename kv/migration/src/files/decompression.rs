@@ -1,15 +1,15 @@
-//! Unpacks compressed files while they are read. Must never take a file that is cut short for a
-//! whole one, nor stop after the first of several parts.
+//! Decompresses files while they are read. Must never mistake a truncated file for a complete one,
+//! nor stop after the first of several concatenated frames.
 
 use std::io::{self, BufRead, Read};
 
 use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
 use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 
-type Packed = Box<dyn BufRead>;
+type CompressedInput = Box<dyn BufRead>;
 
-/// The name of a format, and the way to unpack it.
-pub type Format = (&'static str, fn(Packed) -> Box<dyn Read>);
+/// The name of a compression format, and the function that wraps an input in its decoder.
+pub type Format = (&'static str, fn(CompressedInput) -> Box<dyn Read>);
 
 /// Returns the format of a file with these first bytes, if it is compressed.
 pub fn format_of(head: &[u8]) -> Option<Format> {
@@ -17,30 +17,30 @@ pub fn format_of(head: &[u8]) -> Option<Format> {
         [0x1f, 0x8b, ..] => ("gzip", |it| Box::new(flate2::bufread::MultiGzDecoder::new(it))),
         // `pzstd` begins with a frame that is to be skipped.
         [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50, 0x2a, 0x4d, 0x18, ..] => {
-            ("zstd", |packed| Box::new(Zstd { packed, frame: FrameDecoder::new() }))
+            ("zstd", |compressed| Box::new(Zstd { compressed, frame: FrameDecoder::new() }))
         }
         [0xfd, b'7', b'z', b'X', b'Z', ..] => {
             ("xz", |it| Box::new(lzma_rust2::XzReader::new(it, true)))
         }
         [b'B', b'Z', b'h', ..] => ("bzip2", |it| Box::new(bzip2::bufread::MultiBzDecoder::new(it))),
         [0x04, 0x22, 0x4d, 0x18, ..] => {
-            ("lz4", |it| Box::new(Lz4(lz4_flex::frame::FrameDecoder::new(Endless(it)))))
+            ("lz4", |it| Box::new(Lz4(lz4_flex::frame::FrameDecoder::new(FailAtEof(it)))))
         }
         _ => return None,
     })
 }
 
-pub fn unpacked((name, unpack): Format, packed: Packed) -> impl Read {
-    Unpacked { name, content: Some(unpack(packed)) }
+pub fn decompressed((name, unpack): Format, compressed: CompressedInput) -> impl Read {
+    Decompressed { name, content: Some(unpack(compressed)) }
 }
 
-struct Unpacked {
+struct Decompressed {
     name: &'static str,
     /// `None` at the end.
     content: Option<Box<dyn Read>>,
 }
 
-impl Read for Unpacked {
+impl Read for Decompressed {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let Some(content) = &mut self.content else { return Ok(0) };
         match content.read(buffer) {
@@ -58,32 +58,35 @@ impl Read for Unpacked {
 }
 
 struct Zstd {
-    packed: Packed,
+    compressed: CompressedInput,
     frame: FrameDecoder,
 }
 
 impl Read for Zstd {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let Zstd { packed, frame } = self;
+        let Zstd { compressed, frame } = self;
         while frame.can_collect() == 0 {
             if !frame.is_finished() {
                 let one = BlockDecodingStrategy::UptoBlocks(1);
-                frame.decode_blocks(&mut *packed, one).map_err(io::Error::other)?;
+                frame.decode_blocks(&mut *compressed, one).map_err(io::Error::other)?;
                 continue;
             }
             let stated = frame.get_checksum_from_data();
             if stated.is_some() && stated != frame.get_calculated_checksum() {
                 return Err(io::Error::other("wrong checksum"));
             }
-            if packed.fill_buf()?.is_empty() {
+            if compressed.fill_buf()?.is_empty() {
                 return Ok(0);
             }
-            match frame.reset(&mut *packed) {
+            match frame.reset(&mut *compressed) {
                 Err(FrameDecoderError::ReadFrameHeaderError(ReadFrameHeaderError::SkipFrame {
                     length,
                     ..
                 })) => {
-                    io::copy(&mut Endless(&mut *packed).take(length.into()), &mut io::sink())?;
+                    io::copy(
+                        &mut FailAtEof(&mut *compressed).take(length.into()),
+                        &mut io::sink(),
+                    )?;
                 }
                 begun => begun.map_err(io::Error::other)?,
             }
@@ -92,10 +95,10 @@ impl Read for Zstd {
     }
 }
 
-/// Fails where the bytes end.
-struct Endless<R>(R);
+/// A reader that returns an error instead of end of file.
+struct FailAtEof<R>(R);
 
-impl<R: Read> Read for Endless<R> {
+impl<R: Read> Read for FailAtEof<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         match self.0.read(buffer)? {
             0 if !buffer.is_empty() => Err(io::Error::other("unexpected end of file")),
@@ -104,8 +107,8 @@ impl<R: Read> Read for Endless<R> {
     }
 }
 
-/// The decoder itself gives no byte at the end of each frame.
-struct Lz4(lz4_flex::frame::FrameDecoder<Endless<Packed>>);
+/// Reads concatenated LZ4 frames. The decoder alone would report end of file after each frame.
+struct Lz4(lz4_flex::frame::FrameDecoder<FailAtEof<CompressedInput>>);
 
 impl Read for Lz4 {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {

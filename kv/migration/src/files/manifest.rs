@@ -1,6 +1,6 @@
-//! The manifest of a directory of append-only files, from Redis 7 on. It has a line such as
-//! `file appendonly.aof.2.incr.aof seq 2 type i` for the base, for each increment, and for each file
-//! that is history. Must never let a part of the files pass for all.
+//! The manifest of a directory of append-only files, from Redis 7 on. It has a line such as `file
+//! appendonly.aof.2.incr.aof seq 2 type i` for the base, for each increment, and for each obsolete
+//! file. Must never accept an incomplete set of files.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -11,14 +11,14 @@ use console::exit::{self, Failure};
 use console::split;
 
 use super::source::{is_piped, lines, unreadable};
-use crate::quoting::shown;
+use crate::quoting::quote_word;
 
 const BASE: u8 = b'b';
 const INCREMENT: u8 = b'i';
 const HISTORY: u8 = b'h';
 
 /// A line of a manifest.
-struct Listed {
+struct ManifestEntry {
     name: Vec<u8>,
     sequence: u64,
     kind: u8,
@@ -32,7 +32,7 @@ pub fn files(path: &Path) -> Result<Option<Vec<PathBuf>>, Failure> {
     } else if is_manifest(path) {
         return files_of(path).map(Some);
     }
-    if is_piped(path) || !path.exists() || by_name(path).is_none() {
+    if is_piped(path) || !path.exists() || parse_file_name(path).is_none() {
         return Ok(None);
     }
     let text = format!(
@@ -52,8 +52,9 @@ fn name_of(path: &Path) -> &[u8] {
     path.file_name().unwrap_or_default().as_bytes()
 }
 
-/// Returns what a name such as `appendonly.aof.2.incr.aof.gz` tells, with the name before its number.
-fn by_name(path: &Path) -> Option<Listed> {
+/// Parses a file name such as `appendonly.aof.2.incr.aof.gz`. The entry's name is the part before
+/// the sequence number.
+fn parse_file_name(path: &Path) -> Option<ManifestEntry> {
     let parts = Vec::from_iter(name_of(path).split(|byte| *byte == b'.'));
     parts.windows(3).zip(0..).find_map(|(three, at)| {
         let kind = match three[1..] {
@@ -61,7 +62,7 @@ fn by_name(path: &Path) -> Option<Listed> {
             [b"incr", b"aof"] => INCREMENT,
             _ => return None,
         };
-        Some(Listed { name: parts[..at].join(&b'.'), sequence: number(three[0])?, kind })
+        Some(ManifestEntry { name: parts[..at].join(&b'.'), sequence: number(three[0])?, kind })
     })
 }
 
@@ -76,11 +77,11 @@ fn paths_in(directory: &Path) -> Result<Vec<PathBuf>, Failure> {
 }
 
 fn manifest_in(directory: &Path) -> Result<PathBuf, Failure> {
-    // Redis writes a new manifest under the first name, and archives of macOS add the second.
-    let is_aside =
+    // Redis writes a new manifest under the prefix `temp-`, and macOS archives add files with `._`.
+    let is_ignored =
         |path: &Path| [&b"temp-"[..], b"._"].iter().any(|it| name_of(path).starts_with(it));
     let mut found = paths_in(directory)?;
-    found.retain(|path| is_manifest(path) && !is_aside(path));
+    found.retain(|path| is_manifest(path) && !is_ignored(path));
     let cause = match found.len() {
         1 => return Ok(found.remove(0)),
         0 => {
@@ -95,7 +96,7 @@ fn manifest_in(directory: &Path) -> Result<PathBuf, Failure> {
 fn files_of(manifest: &Path) -> Result<Vec<PathBuf>, Failure> {
     let wrong =
         |cause: String| Failure::new(exit::DATA, format!("{}: {cause}", manifest.display()));
-    let (mut all, directory): (Vec<Listed>, _) = (Vec::new(), manifest.with_file_name(""));
+    let (mut all, directory): (Vec<ManifestEntry>, _) = (Vec::new(), manifest.with_file_name(""));
     for (number, line) in lines(manifest)? {
         let new = parse(&line).map_err(|cause| wrong(format!("line {number} {cause}")))?;
         let before = all.iter().rfind(|before| before.kind == new.kind);
@@ -109,20 +110,20 @@ fn files_of(manifest: &Path) -> Result<Vec<PathBuf>, Failure> {
         all.extend(Some(new).filter(|new| new.kind != HISTORY));
     }
     all.sort_by_key(|listed| listed.kind != BASE);
-    let path_of = |listed: &Listed| directory.join(OsStr::from_bytes(&listed.name));
+    let path_of = |listed: &ManifestEntry| directory.join(OsStr::from_bytes(&listed.name));
     if let Some(missing) = all.iter().find(|listed| !path_of(listed).exists()) {
-        return Err(wrong(format!("it lists {}, which is missing", shown(&missing.name))));
+        return Err(wrong(format!("it lists {}, which is missing", quote_word(&missing.name))));
     }
-    let is_forgotten = |path: &&PathBuf| {
-        by_name(path).is_some_and(|found| {
+    let is_unlisted = |path: &&PathBuf| {
+        parse_file_name(path).is_some_and(|found| {
             let last = all.iter().rfind(|listed| listed.kind == found.kind);
             Some(&found.name[..]) == name_of(manifest).strip_suffix(b".manifest")
                 && last.is_none_or(|last| found.kind == INCREMENT && found.sequence > last.sequence)
                 && path.metadata().is_ok_and(|file| file.len() > 0)
         })
     };
-    if let Some(path) = paths_in(&directory)?.iter().find(is_forgotten) {
-        let name = shown(name_of(path));
+    if let Some(path) = paths_in(&directory)?.iter().find(is_unlisted) {
+        let name = quote_word(name_of(path));
         return Err(wrong(format!(
             "it does not list {name}: it is truncated, or older than that file"
         )));
@@ -133,8 +134,8 @@ fn files_of(manifest: &Path) -> Result<Vec<PathBuf>, Failure> {
     Ok(all.iter().map(path_of).collect())
 }
 
-/// A line has pairs of words, in any order. Newer servers write more of them.
-fn parse(line: &[u8]) -> Result<Listed, &'static str> {
+/// Parses a line, which consists of key-value pairs in any order. Newer servers write more pairs.
+fn parse(line: &[u8]) -> Result<ManifestEntry, &'static str> {
     const INVALID: &str = "does not have the form: file NAME seq NUMBER type b";
     let is_space = |byte: u8| byte.is_ascii_whitespace();
     let words = split::words(line, is_space, is_space).or(Err(INVALID))?;
@@ -148,5 +149,5 @@ fn parse(line: &[u8]) -> Result<Listed, &'static str> {
     if name.contains(&b'/') || name == b"-" {
         return Err("names a file outside of the directory");
     }
-    Ok(Listed { name, sequence, kind })
+    Ok(ManifestEntry { name, sequence, kind })
 }

@@ -1,4 +1,4 @@
-//! What the readers of snapshots and of commands share: where things go, and how a fault is told.
+//! What the RDB and AOF readers share: the sink for their items, and the reporting of errors.
 
 use std::collections::BTreeMap;
 use std::{fmt, io};
@@ -9,18 +9,18 @@ use store::rdb_loading::Loaded;
 
 use super::source;
 use super::unsupported::{Drops, Loss};
-use crate::quoting::shown;
+use crate::quoting::quote_word;
 
-/// A part of the content.
+/// A key or a command that was read from a file.
 pub enum Item<'a> {
     Key(Loaded),
     Request(Arguments<'a>),
 }
 
-/// Takes an item, with the number of its database.
+/// A callback that receives an item and the number of its database.
 pub type Sink<'a> = &'a mut dyn FnMut(u8, Item) -> anyhow::Result<()>;
 
-/// The error of a sink that is about the item. The reader adds where that is.
+/// An error by which a sink rejects an item. The reader adds the item's location.
 #[derive(Debug)]
 pub struct RejectedItem(pub String);
 
@@ -32,17 +32,18 @@ impl fmt::Display for RejectedItem {
 
 impl std::error::Error for RejectedItem {}
 
-/// What was read. As text, it has a line for each thing that people should know.
+/// A summary of what was read. Its `Display` output has a line for each thing that the user should
+/// know.
 #[derive(Debug, Default)]
 pub struct Summary {
     /// Number of keys that came from snapshots.
     pub keys: u64,
     /// The database that is selected where a master's stream follows the snapshot.
     pub stream_database: u64,
-    /// How often each kind was left out, and where first.
+    /// For each kind of data that was skipped: how often, and a description of the first case.
     pub(super) dropped: BTreeMap<Loss, (u64, String)>,
     /// The name of the first auxiliary field of a snapshot whose meaning is not known.
-    pub(super) unknown_fact: Option<String>,
+    pub(super) unknown_aux_field: Option<String>,
     /// Whether a snapshot says that append-only files belong to it, and no command has followed.
     pub(super) is_only_base: bool,
 }
@@ -53,7 +54,7 @@ impl fmt::Display for Summary {
             let more = if *count > 1 { format!(", and {} more", count - 1) } else { String::new() };
             writeln!(f, "dropped ({loss}): {first}{more}")?;
         }
-        if let Some(name) = &self.unknown_fact {
+        if let Some(name) = &self.unknown_aux_field {
             writeln!(f, "skipped unknown auxiliary fields, such as {name}")?;
         }
         if self.is_only_base {
@@ -67,22 +68,23 @@ impl fmt::Display for Summary {
     }
 }
 
-/// The state of reading.
-pub struct Reading<'a> {
-    /// The present file, and the place of the present item in its unpacked content.
+/// The state that is shared while files are read.
+pub struct ReadContext<'a> {
+    /// The name of the current file.
     pub name: String,
+    /// The offset of the current item in the file's decompressed content.
     pub offset: u64,
     pub summary: Summary,
     drops: &'a Drops,
     sink: Sink<'a>,
 }
 
-impl<'a> Reading<'a> {
-    pub fn new(name: &str, drops: &'a Drops, sink: Sink<'a>) -> Reading<'a> {
-        Reading { name: name.to_owned(), offset: 0, summary: Summary::default(), drops, sink }
+impl<'a> ReadContext<'a> {
+    pub fn new(name: &str, drops: &'a Drops, sink: Sink<'a>) -> ReadContext<'a> {
+        ReadContext { name: name.to_owned(), offset: 0, summary: Summary::default(), drops, sink }
     }
 
-    pub fn fault(&self, cause: impl fmt::Display) -> anyhow::Error {
+    pub fn data_error(&self, cause: impl fmt::Display) -> anyhow::Error {
         let text = format!("{}, at byte {}: {cause}", self.name, self.offset);
         Failure::new(exit::DATA, text).into()
     }
@@ -93,21 +95,25 @@ impl<'a> Reading<'a> {
 
     pub fn put(&mut self, database: u8, item: Item) -> anyhow::Result<()> {
         (self.sink)(database, item).map_err(|error| match error.downcast::<RejectedItem>() {
-            Ok(unfit) => self.fault(unfit),
+            Ok(unfit) => self.data_error(unfit),
             Err(other) => other,
         })
     }
 
-    /// Leaves something out, or fails if that is not allowed.
-    pub fn lose(&mut self, loss: Loss, what: impl FnOnce() -> String) -> anyhow::Result<()> {
+    /// Records that something is skipped, or fails if `--drop` does not allow it.
+    pub fn skip_or_fail(
+        &mut self,
+        loss: Loss,
+        what: impl FnOnce() -> String,
+    ) -> anyhow::Result<()> {
         if !self.drops.allow(loss) {
-            return Err(self.fault(format_args!("{}: {}", what(), loss.advice())));
+            return Err(self.data_error(format_args!("{}: {}", what(), loss.advice())));
         }
         self.summary.dropped.entry(loss).or_insert_with(|| (0, what())).0 += 1;
         Ok(())
     }
 }
 
-pub fn shown_key(key: &[u8], database: u64) -> String {
-    format!("key {} of database {database}", shown(key))
+pub fn describe_key(key: &[u8], database: u64) -> String {
+    format!("key {} of database {database}", quote_word(key))
 }

@@ -1,5 +1,5 @@
-//! Reads an RDB: a head, records, and a checksum. A record is a key with its value, or begins with
-//! a mark. The store decodes the values.
+//! Reads an RDB file: a header, records, and a checksum. A record is either a key with its value,
+//! or begins with an opcode. The store decodes the values.
 
 use std::io::BufRead;
 
@@ -7,139 +7,143 @@ use store::arguments::{self, Arguments};
 use store::rdb_loading::{Decoder, Flaw, Loaded, NEWEST_OF_REDIS, OF_VALKEY};
 use store::scope::DATABASES;
 
-use super::parsing::{Item, Reading, shown_key};
+use super::parsing::{Item, ReadContext, describe_key};
 use super::unsupported::Loss;
-use crate::quoting::shown;
+use crate::quoting::quote_word;
 
-// The marks.
+// Opcodes.
 const HASH_TEMPLATE: u8 = 242;
-/// Valkey has this number for slots that are being moved to the server.
-const DATA_OF_MODULES_FOR_KEY: u8 = 243;
-const SIZES_OF_SLOT: u8 = 244;
+/// Valkey uses this opcode for slots that are being migrated to the server.
+const KEY_METADATA: u8 = 243;
+const SLOT_INFO: u8 = 244;
 const LIBRARY: u8 = 245;
-const EARLY_LIBRARY: u8 = 246;
-const DATA_OF_MODULE: u8 = 247;
+const PRERELEASE_LIBRARY: u8 = 246;
+const MODULE_AUX: u8 = 247;
 const IDLE_TIME: u8 = 248;
 const FREQUENCY: u8 = 249;
-const FACT: u8 = 250;
-const SIZES_OF_DATABASE: u8 = 251;
-const DEADLINE: u8 = 252;
-const DEADLINE_IN_SECONDS: u8 = 253;
-const DATABASE: u8 = 254;
-const END: u8 = 255;
+const AUX_FIELD: u8 = 250;
+const RESIZE_DB: u8 = 251;
+const EXPIRE_TIME_MS: u8 = 252;
+const EXPIRE_TIME_SECONDS: u8 = 253;
+const SELECT_DB: u8 = 254;
+const END_OF_FILE: u8 = 255;
 
-// The types that the store lacks.
-const OF_EARLY_MODULE: u8 = 6;
-const OF_MODULE: u8 = 7;
-const ARRAY: u8 = 28;
-const RATE_LIMITER: u8 = 33;
+// Value types that the store does not support.
+const TYPE_PRERELEASE_MODULE: u8 = 6;
+const TYPE_MODULE: u8 = 7;
+const TYPE_ARRAY: u8 = 28;
+const TYPE_RATE_LIMITER: u8 = 33;
 
 /// The types of hashes that KeyDB writes.
-const HASHES: [u8; 2] = [4, 13];
+const HASH_TYPES: [u8; 2] = [4, 13];
 
-/// The facts that only describe the server that wrote the file.
-const DESCRIPTIVE: &str = "redis-ver valkey-ver redis-bits ctime used-mem repl-id repl-offset \
+/// The auxiliary fields that only describe the server that wrote the file.
+const DESCRIPTIVE_AUX_FIELDS: &str = "redis-ver valkey-ver redis-bits ctime used-mem repl-id repl-offset \
     repl-masters aof-preamble slot-info mvcc-tstamp";
 
 /// The first version with a checksum.
-const WITH_CHECKSUM: u16 = 5;
+const FIRST_VERSION_WITH_CHECKSUM: u16 = 5;
 
 /// Returns whether these first bytes are those of an RDB.
-pub fn begins(head: &[u8]) -> bool {
+pub fn has_signature(head: &[u8]) -> bool {
     head.starts_with(b"REDIS") || head.starts_with(b"VALKEY")
 }
 
-/// Why the reading stops.
-enum Stop {
+/// Why reading has failed.
+enum ReadError {
     Flaw(Flaw),
-    /// With a message that is complete.
-    Told(anyhow::Error),
+    /// An error whose message is already complete.
+    Reported(anyhow::Error),
 }
 
-impl From<Flaw> for Stop {
-    fn from(flaw: Flaw) -> Stop {
-        Stop::Flaw(flaw)
+impl From<Flaw> for ReadError {
+    fn from(flaw: Flaw) -> ReadError {
+        ReadError::Flaw(flaw)
     }
 }
 
-impl From<anyhow::Error> for Stop {
-    fn from(error: anyhow::Error) -> Stop {
-        Stop::Told(error)
+impl From<anyhow::Error> for ReadError {
+    fn from(error: anyhow::Error) -> ReadError {
+        ReadError::Reported(error)
     }
 }
 
-struct Snapshot<'a, 'b, 'c> {
+struct RdbReader<'a, 'b, 'c> {
     decoder: Decoder<'a>,
-    reading: &'b mut Reading<'c>,
+    context: &'b mut ReadContext<'c>,
     database: u64,
-    /// The key that is being read, or else the one before, with its database.
+    /// The key that is being read, or else the previous key, with its database.
     key: Option<(Vec<u8>, u64)>,
     is_within_key: bool,
-    /// The type of that key, if it was handed on.
-    kept: Option<u8>,
-    /// Its member whose deadline the next fact states.
+    /// The type of that key, if it was passed to the sink.
+    kept_type: Option<u8>,
+    /// The member of that key whose expiry time the next auxiliary field states (KeyDB).
     member: Vec<u8>,
-    // What marks have said of the next key.
-    until: Option<i64>,
+    // What opcodes have specified for the next key.
+    expires_at: Option<i64>,
     has_data_of_modules: bool,
 }
 
-/// Reads an RDB, and no byte behind it.
-pub fn read(input: &mut dyn BufRead, reading: &mut Reading) -> anyhow::Result<()> {
-    let mut snapshot = Snapshot {
+/// Reads an RDB, and consumes no byte after it.
+pub fn read(input: &mut dyn BufRead, context: &mut ReadContext) -> anyhow::Result<()> {
+    let mut reader = RdbReader {
         decoder: Decoder::of_file(input),
-        reading,
+        context,
         database: 0,
         key: None,
         is_within_key: false,
-        kept: None,
+        kept_type: None,
         member: Vec::new(),
-        until: None,
+        expires_at: None,
         has_data_of_modules: false,
     };
-    snapshot.all().map_err(|stop| match stop {
-        Stop::Told(error) => error,
-        Stop::Flaw(flaw) => snapshot.tell(flaw),
+    reader.read_all().map_err(|stop| match stop {
+        ReadError::Reported(error) => error,
+        ReadError::Flaw(flaw) => reader.describe_flaw(flaw),
     })
 }
 
-impl Snapshot<'_, '_, '_> {
-    fn shown_key(&self) -> String {
+impl RdbReader<'_, '_, '_> {
+    fn describe_key(&self) -> String {
         let Some((key, database)) = &self.key else { return "before the first key".to_owned() };
-        format!("{}{}", if self.is_within_key { "" } else { "behind " }, shown_key(key, *database))
+        format!(
+            "{}{}",
+            if self.is_within_key { "" } else { "behind " },
+            describe_key(key, *database)
+        )
     }
 
-    fn tell(&self, flaw: Flaw) -> anyhow::Error {
+    fn describe_flaw(&self, flaw: Flaw) -> anyhow::Error {
         let cause = match flaw {
-            Flaw::Unreadable(error) => return self.reading.unreadable(&error),
+            Flaw::Unreadable(error) => return self.context.unreadable(&error),
             Flaw::Cut => format!(
                 "the file ends after {} bytes: it is truncated, or a length in it is wrong",
                 self.decoder.offset()
             ),
-            Flaw::UnknownType(form) => format!(
-                "unknown type {form}: the file is damaged, or was not written by Redis or Valkey"
+            Flaw::UnknownType(value_type) => format!(
+                "unknown type {value_type}: the file is damaged, or was not written by Redis or Valkey"
             ),
             Flaw::Invalid(what) => format!("the file is damaged: {what}"),
             _ => "the file is damaged".to_owned(),
         };
-        self.reading.fault(format_args!("{}: {cause}", self.shown_key()))
+        self.context.data_error(format_args!("{}: {cause}", self.describe_key()))
     }
 
-    fn refuse(&self, cause: &str) -> Result<(), Stop> {
-        Err(self.reading.fault(cause).into())
+    fn refuse(&self, cause: &str) -> Result<(), ReadError> {
+        Err(self.context.data_error(cause).into())
     }
 
-    fn all(&mut self) -> Result<(), Stop> {
-        self.head()?;
+    fn read_all(&mut self) -> Result<(), ReadError> {
+        self.read_header()?;
         loop {
-            (self.reading.offset, self.is_within_key) = (self.decoder.offset(), false);
+            (self.context.offset, self.is_within_key) = (self.decoder.offset(), false);
             match self.decoder.take()? {
-                [END] => return self.end(),
+                [END_OF_FILE] => return self.read_checksum(),
                 [HASH_TEMPLATE] if self.decoder.has_templates() => {
                     self.decoder.define_template()?
                 }
-                [mark @ DATA_OF_MODULES_FOR_KEY..END] => self.marked(mark)?,
-                [form] => self.key(form)?,
+                [opcode @ KEY_METADATA..END_OF_FILE] => self.read_opcode(opcode)?,
+                [value_type] => self.read_key(value_type)?,
             }
             if self.decoder.take_lack().is_some() {
                 return Err(Flaw::Invalid("a string outside of keys exceeds 64 MiB").into());
@@ -147,7 +151,7 @@ impl Snapshot<'_, '_, '_> {
         }
     }
 
-    fn head(&mut self) -> Result<(), Stop> {
+    fn read_header(&mut self) -> Result<(), ReadError> {
         let head: [u8; 9] = self.decoder.take()?;
         let version = |name: &str| -> Option<u16> {
             str::from_utf8(head.strip_prefix(name.as_bytes())?).ok()?.parse().ok()
@@ -165,15 +169,15 @@ impl Snapshot<'_, '_, '_> {
         Ok(())
     }
 
-    fn end(&mut self) -> Result<(), Stop> {
-        if self.decoder.version >= WITH_CHECKSUM {
+    fn read_checksum(&mut self) -> Result<(), ReadError> {
+        if self.decoder.version >= FIRST_VERSION_WITH_CHECKSUM {
             let (right, stated) = (self.decoder.checksum(), self.decoder.take()?);
-            // A server may be told to compute none.
+            // A server that is configured to skip the checksum writes 0.
             if ![right, 0].contains(&u64::from_le_bytes(stated)) {
                 return self.refuse("checksum mismatch: the file is damaged before this offset");
             }
         }
-        self.reading.offset = self.decoder.offset();
+        self.context.offset = self.decoder.offset();
         Ok(())
     }
 
@@ -181,29 +185,32 @@ impl Snapshot<'_, '_, '_> {
         (0..count).try_for_each(|_| self.decoder.number().map(drop))
     }
 
-    fn marked(&mut self, mark: u8) -> Result<(), Stop> {
-        match mark {
-            DATABASE => self.database = self.decoder.number()?,
-            DEADLINE => self.until = Some(self.decoder.time()?).filter(|time| *time != -1),
-            DEADLINE_IN_SECONDS => {
-                self.until = Some(i64::from(i32::from_le_bytes(self.decoder.take()?)) * 1000);
+    fn read_opcode(&mut self, opcode: u8) -> Result<(), ReadError> {
+        match opcode {
+            SELECT_DB => self.database = self.decoder.number()?,
+            EXPIRE_TIME_MS => {
+                self.expires_at = Some(self.decoder.time()?).filter(|time| *time != -1)
+            }
+            EXPIRE_TIME_SECONDS => {
+                self.expires_at = Some(i64::from(i32::from_le_bytes(self.decoder.take()?)) * 1000);
             }
             FREQUENCY => _ = self.decoder.take::<1>()?,
             IDLE_TIME => self.skip_numbers(1)?,
-            SIZES_OF_DATABASE => self.skip_numbers(2)?,
-            SIZES_OF_SLOT => self.skip_numbers(3)?,
-            FACT => self.fact()?,
+            RESIZE_DB => self.skip_numbers(2)?,
+            SLOT_INFO => self.skip_numbers(3)?,
+            AUX_FIELD => self.read_aux_field()?,
             LIBRARY => {
                 let source = self.decoder.string()?;
                 self.request(0, &[b"FUNCTION", b"LOAD", b"REPLACE", &source])?;
             }
-            EARLY_LIBRARY => self.refuse(
+            PRERELEASE_LIBRARY => self.refuse(
                 "it contains functions saved by a release candidate of Redis 7.0, which Redis \
                  itself no longer reads",
             )?,
-            DATA_OF_MODULE => {
+            MODULE_AUX => {
                 let module = self.skip_module()?;
-                self.reading.lose(Loss::Modules, || format!("data of the module {module}"))?;
+                self.context
+                    .skip_or_fail(Loss::Modules, || format!("data of the module {module}"))?;
             }
             _ if self.decoder.is_of_valkey() => self.refuse(
                 "it was saved while slots were being migrated to the server, and has only some of \
@@ -220,9 +227,9 @@ impl Snapshot<'_, '_, '_> {
         Ok(())
     }
 
-    fn fact(&mut self) -> Result<(), Stop> {
+    fn read_aux_field(&mut self) -> Result<(), ReadError> {
         let (name, value) = (self.decoder.string()?, self.decoder.string()?);
-        let summary = &mut self.reading.summary;
+        let summary = &mut self.context.summary;
         match &name[..] {
             b"aof-base" => summary.is_only_base = value == b"1",
             b"repl-stream-db" => {
@@ -233,88 +240,102 @@ impl Snapshot<'_, '_, '_> {
             b"lua" => self.request(0, &[b"SCRIPT", b"LOAD", &value])?,
             b"keydb-subexpire-key" => self.member = value,
             b"keydb-subexpire-when" => self.expire_member(&value)?,
-            _ if DESCRIPTIVE.split(' ').any(|known| known.as_bytes() == name) => {}
-            _ => _ = summary.unknown_fact.get_or_insert_with(|| shown(&name)),
+            _ if DESCRIPTIVE_AUX_FIELDS.split(' ').any(|known| known.as_bytes() == name) => {}
+            _ => _ = summary.unknown_aux_field.get_or_insert_with(|| quote_word(&name)),
         }
         Ok(())
     }
 
-    fn expire_member(&mut self, until: &[u8]) -> anyhow::Result<()> {
-        let Some(((key, database), form)) = self.key.clone().zip(self.kept) else { return Ok(()) };
+    fn expire_member(&mut self, expires_at: &[u8]) -> anyhow::Result<()> {
+        let Some(((key, database), value_type)) = self.key.clone().zip(self.kept_type) else {
+            return Ok(());
+        };
         let member = std::mem::take(&mut self.member);
-        if HASHES.contains(&form) {
-            let words: [&[u8]; 6] = [b"HPEXPIREAT", &key, until, b"FIELDS", b"1", &member];
+        if HASH_TYPES.contains(&value_type) {
+            let words: [&[u8]; 6] = [b"HPEXPIREAT", &key, expires_at, b"FIELDS", b"1", &member];
             return self.request(database as u8, &words);
         }
-        self.reading.lose(Loss::MemberTtls, || {
-            format!("KeyDB's EXPIREMEMBER of {} in {}", shown(&member), shown_key(&key, database))
+        self.context.skip_or_fail(Loss::MemberTtls, || {
+            format!(
+                "KeyDB's EXPIREMEMBER of {} in {}",
+                quote_word(&member),
+                describe_key(&key, database)
+            )
         })
     }
 
     fn request(&mut self, database: u8, words: &[&[u8]]) -> anyhow::Result<()> {
         let request = arguments::encode(words.iter().copied());
-        self.reading.put(database, Item::Request(Arguments::again(&request)))
+        self.context.put(database, Item::Request(Arguments::again(&request)))
     }
 
-    fn key(&mut self, form: u8) -> Result<(), Stop> {
-        let (database, until) = (self.database, self.until.take());
+    fn read_key(&mut self, value_type: u8) -> Result<(), ReadError> {
+        let (database, expires_at) = (self.database, self.expires_at.take());
         let key = self.decoder.string()?;
-        (self.is_within_key, self.kept) = (true, None);
+        (self.is_within_key, self.kept_type) = (true, None);
         let (key, _) = self.key.insert((key, database));
-        let value = match Loaded::read(&mut self.decoder, form, key, until) {
+        let value = match Loaded::read(&mut self.decoder, value_type, key, expires_at) {
             Ok(value) => Ok(value),
-            Err(Flaw::UnknownType(_)) => Err(Some(self.skip_foreign(form)?)),
+            Err(Flaw::UnknownType(_)) => Err(Some(self.skip_unsupported_value(value_type)?)),
             Err(Flaw::Empty) => Err(None),
             Err(flaw) => return Err(flaw.into()),
         };
         let lack = self.decoder.take_lack();
         let has_data_of_modules = std::mem::take(&mut self.has_data_of_modules);
-        let mut lose = |loss, what: &str| {
+        let mut skip_or_fail = |loss, what: &str| {
             let (key, _) = self.key.as_ref().expect("just read");
-            self.reading.lose(loss, || format!("{}{what}", shown_key(key, database)))
+            self.context.skip_or_fail(loss, || format!("{}{what}", describe_key(key, database)))
         };
         match (value, &lack) {
-            _ if database >= DATABASES.into() => lose(Loss::Databases, "")?,
-            (Err(Some((loss, what))), _) => lose(loss, &what)?,
-            (_, Some(Flaw::TooLong)) => lose(Loss::LongStrings, "")?,
+            _ if database >= DATABASES.into() => skip_or_fail(Loss::Databases, "")?,
+            (Err(Some((loss, what))), _) => skip_or_fail(loss, &what)?,
+            (_, Some(Flaw::TooLong)) => skip_or_fail(Loss::LongStrings, "")?,
             (Err(None), _) => {}
             (Ok(value), _) => {
                 if lack.is_some() {
-                    lose(Loss::Producers, ", which has IDMP producer IDs")?;
+                    skip_or_fail(Loss::Producers, ", which has IDMP producer IDs")?;
                 }
                 if has_data_of_modules {
-                    lose(Loss::Modules, ", to which modules have added data")?;
+                    skip_or_fail(Loss::Modules, ", to which modules have added data")?;
                 }
-                self.reading.put(database as u8, Item::Key(value))?;
-                self.reading.summary.keys += 1;
-                self.kept = Some(form);
+                self.context.put(database as u8, Item::Key(value))?;
+                self.context.summary.keys += 1;
+                self.kept_type = Some(value_type);
             }
         }
         Ok(())
     }
 
-    /// Skips a value of a type that the store lacks. Returns the kind, and more words for the key.
-    fn skip_foreign(&mut self, form: u8) -> Result<(Loss, String), Stop> {
-        match form {
-            OF_MODULE => Ok((Loss::Modules, format!(", of the module {}", self.skip_module()?))),
-            ARRAY if !self.decoder.is_of_valkey() => {
+    /// Skips a value of a type that the store does not support. Returns the kind of loss, and text
+    /// to append to the key's description.
+    fn skip_unsupported_value(&mut self, value_type: u8) -> Result<(Loss, String), ReadError> {
+        match value_type {
+            TYPE_MODULE => Ok((Loss::Modules, format!(", of the module {}", self.skip_module()?))),
+            TYPE_ARRAY if !self.decoder.is_of_valkey() => {
                 self.skip_array()?;
                 Ok((Loss::Arrays, String::new()))
             }
-            OF_EARLY_MODULE => {
+            TYPE_PRERELEASE_MODULE => {
                 let cause = "only the module that wrote it can determine its length";
-                Err(self.reading.fault(format_args!("{}: {cause}", self.shown_key())).into())
+                Err(self
+                    .context
+                    .data_error(format_args!("{}: {cause}", self.describe_key()))
+                    .into())
             }
-            RATE_LIMITER if self.decoder.has_templates() => {
+            TYPE_RATE_LIMITER if self.decoder.has_templates() => {
                 let cause = "it is a GCRA rate limiter, which cannot be loaded or skipped; delete \
                              it, and save the file again";
-                Err(self.reading.fault(format_args!("{}: {cause}", self.shown_key())).into())
+                Err(self
+                    .context
+                    .data_error(format_args!("{}: {cause}", self.describe_key()))
+                    .into())
             }
-            _ => Err(Flaw::UnknownType(form).into()),
+            _ => Err(Flaw::UnknownType(value_type).into()),
         }
     }
 
-    /// Returns the name of the module's type: nine letters of six bits, before ten of a version.
+    /// Skips a module's value, and returns the name of its type. The ID holds nine six-bit letters,
+    /// followed by a ten-bit version.
     fn skip_module(&mut self) -> Result<String, Flaw> {
         const LETTERS: &[u8; 64] =
             b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
@@ -338,7 +359,7 @@ impl Snapshot<'_, '_, '_> {
         Ok(())
     }
 
-    /// An array may have a cursor. Each element has its index and its kind.
+    /// Skips an array. It may have a cursor, and each element has an index and a type.
     fn skip_array(&mut self) -> Result<(), Flaw> {
         let (count, has_cursor) = (self.decoder.number()?, self.decoder.number()? != 0);
         self.skip_numbers(has_cursor.into())?;

@@ -1,4 +1,4 @@
-//! Opens a file or a pipe, and unpacks it. Must never change it.
+//! Opens a file or a pipe, and decompresses it. Must never modify it.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -14,20 +14,20 @@ use console::units::rounded_size;
 
 use super::decompression;
 
-/// Number of first bytes that tell the kind of a file.
-const HEAD: u64 = 512;
+/// Number of leading bytes that identify the kind of a file.
+const HEAD_BYTES: u64 = 512;
 /// Size of a read, in bytes.
-const READ: usize = 64 << 10;
+const READ_BUFFER_BYTES: usize = 64 << 10;
 
 /// Returns whether a path means standard input, or a pipe that the shell has opened for `<(...)`.
 pub fn is_piped(path: &Path) -> bool {
     path.as_os_str() == "-" || path == "/dev/stdin" || path.starts_with("/dev/fd")
 }
 
-/// Opens the file or the pipe that a command line names. Also returns its name for people.
+/// Opens the file or the pipe that a command line names. Also returns its name for messages.
 ///
 /// # Errors
-/// If it cannot be opened, or is something else.
+/// If it cannot be opened, or is neither a regular file nor a pipe.
 pub fn open(path: &Path) -> Result<(File, String), Failure> {
     let is_stdin = path.as_os_str() == "-";
     let name = if is_stdin { "standard input".to_owned() } else { path.display().to_string() };
@@ -35,23 +35,23 @@ pub fn open(path: &Path) -> Result<(File, String), Failure> {
         true if io::stdin().is_terminal() => Err(io::Error::other("it is a terminal")),
         true => io::stdin().as_fd().try_clone_to_owned().map(File::from),
         false if is_piped(path) || fs::metadata(path)?.is_file() => File::open(path),
-        // To open a named pipe would wait for its writer.
+        // Opening a named pipe would block until it has a writer.
         false => Err(io::Error::other("it is not a regular file")),
     };
     Ok((opened().map_err(|error| unreadable(&name, &error))?, name))
 }
 
-/// Tells that a file cannot be read or unpacked.
+/// Returns the failure for a file that cannot be read or decompressed.
 pub fn unreadable(name: &str, error: &io::Error) -> Failure {
     let code = if error.kind() == io::ErrorKind::InvalidData { exit::DATA } else { exit::FAILED };
     Failure::new(code, format!("cannot read {name}: {error}"))
 }
 
-/// Tells people how much of the files is read.
+/// Shows how much of the files has been read.
 #[derive(Clone, Debug, Default)]
 pub struct Gauge {
     read: Arc<AtomicU64>,
-    /// Their size; 0 for a pipe.
+    /// Total size of the files, in bytes; 0 for a pipe.
     size: u64,
 }
 
@@ -62,15 +62,15 @@ impl fmt::Display for Gauge {
     }
 }
 
-struct Counted(File, Arc<AtomicU64>);
+struct CountingReader(File, Arc<AtomicU64>);
 
-impl Read for Counted {
+impl Read for CountingReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.0.read(buffer).inspect(|count| _ = self.1.fetch_add(*count as u64, Relaxed))
     }
 }
 
-/// A file or a pipe that is open.
+/// An open file or pipe.
 pub struct Source {
     pub name: String,
     /// Whether it is a file, and not compressed.
@@ -86,29 +86,34 @@ impl Source {
         gauge.size += file.metadata().map_or(0, |it| if it.is_file() { it.len() } else { 0 });
         let failed = |error| unreadable(&name, &error);
         let (mut head, mut content) =
-            peek(Counted(file, Arc::clone(&gauge.read))).map_err(failed)?;
+            peek(CountingReader(file, Arc::clone(&gauge.read))).map_err(failed)?;
         let format = decompression::format_of(&head);
         if let Some(format) = format {
-            (head, content) = peek(decompression::unpacked(format, content)).map_err(failed)?;
+            (head, content) = peek(decompression::decompressed(format, content)).map_err(failed)?;
         }
         Ok(Source { name, is_plain: format.is_none() && !is_piped(path), head, content })
     }
 }
 
-/// Returns the first bytes, and all bytes.
+/// Returns the first bytes of an input, and a reader of the whole input including those bytes.
 fn peek(mut input: impl Read + 'static) -> io::Result<(Vec<u8>, Box<dyn BufRead>)> {
     let mut head = Vec::new();
-    input.by_ref().take(HEAD).read_to_end(&mut head)?;
-    Ok((head.clone(), Box::new(BufReader::with_capacity(READ, Cursor::new(head).chain(input)))))
+    input.by_ref().take(HEAD_BYTES).read_to_end(&mut head)?;
+    Ok((
+        head.clone(),
+        Box::new(BufReader::with_capacity(READ_BUFFER_BYTES, Cursor::new(head).chain(input))),
+    ))
 }
 
 /// Returns the lines of a short text with their numbers, without empty ones and comments. They are
 /// bytes, since the key patterns and passwords of an ACL file need not be UTF-8.
 pub fn lines(path: &Path) -> Result<Vec<(usize, Vec<u8>)>, Failure> {
-    const LONGEST: u64 = 16 << 20;
+    const MAX_FILE_BYTES: u64 = 16 << 20;
     let ((file, name), mut text) = (open(path)?, Vec::new());
-    file.take(LONGEST + 1).read_to_end(&mut text).map_err(|error| unreadable(&name, &error))?;
-    if text.len() as u64 > LONGEST {
+    file.take(MAX_FILE_BYTES + 1)
+        .read_to_end(&mut text)
+        .map_err(|error| unreadable(&name, &error))?;
+    if text.len() as u64 > MAX_FILE_BYTES {
         return Err(Failure::new(exit::DATA, format!("cannot read {name}: it exceeds 16 MiB")));
     }
     let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text);

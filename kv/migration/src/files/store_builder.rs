@@ -1,4 +1,4 @@
-//! Makes a store of the files, for a new cluster. Values go into it as they are decoded.
+//! Builds the store of a new cluster from the files. Values are inserted as they are decoded.
 
 use console::exit::{self, Failure};
 use machine::{Applied, MAX_PREFETCH, StateMachine};
@@ -7,13 +7,13 @@ use store::Store;
 use store::rdb_loading::Loaded;
 
 use super::Files;
-use super::parsing::{Item, RejectedItem, Summary, shown_key};
+use super::parsing::{Item, RejectedItem, Summary, describe_key};
 use super::unsupported::Drops;
 use super::users::Users;
 
 impl Files {
-    /// Returns a store at the newest level as it is after an entry with this index, at a time in
-    /// microseconds since the UNIX epoch. It still has the keys that have expired by then.
+    /// Returns a store at the newest level, in its state after the entry `index`, at the time `now`
+    /// in microseconds since the Unix epoch. It still has the keys that have expired by then.
     /// `progress` is called for each key and command.
     ///
     /// # Errors
@@ -54,7 +54,7 @@ impl Files {
     }
 }
 
-/// Keys that go into the store together, which then waits for memory once for all of them.
+/// Keys that are inserted into the store together, so that their cache misses overlap.
 struct PendingKeys {
     file: String,
     at: Applied,
@@ -66,7 +66,7 @@ impl PendingKeys {
     fn put_into(&mut self, store: &mut Store) -> Result<(), Failure> {
         if !self.keys.is_empty() {
             store.adopt(self.at, self.database, &self.keys).map_err(|key| {
-                let key = shown_key(key, self.database.into());
+                let key = describe_key(key, self.database.into());
                 Failure::new(exit::DATA, format!("{}: {key} occurs twice", self.file))
             })?;
             self.keys.clear();

@@ -1,24 +1,24 @@
-//! Hides the zeros at the end of an append-only file. A power cut leaves them where the file had
-//! grown, but its blocks were not written yet. No command ends with one.
+//! Hides the zeros at the end of an append-only file. A power failure leaves them where the file
+//! had grown but its blocks were not written yet. No command ends with a zero.
 
 use std::io::{self, BufRead, Read};
 
 /// An input without its trailing zeros.
-pub struct Trimmed<'a> {
+pub struct WithoutTrailingZeros<'a> {
     input: &'a mut dyn BufRead,
-    /// Number of zeros that were taken from the input, and not handed on.
+    /// Number of zeros that were consumed from the input, but not passed on.
     pub zeros: usize,
     /// Number of bytes in the input's buffer up to the last that is not zero.
     ready: usize,
 }
 
-impl Trimmed<'_> {
-    pub fn new(input: &mut dyn BufRead) -> Trimmed<'_> {
-        Trimmed { input, zeros: 0, ready: 0 }
+impl WithoutTrailingZeros<'_> {
+    pub fn new(input: &mut dyn BufRead) -> WithoutTrailingZeros<'_> {
+        WithoutTrailingZeros { input, zeros: 0, ready: 0 }
     }
 }
 
-impl BufRead for Trimmed<'_> {
+impl BufRead for WithoutTrailingZeros<'_> {
     fn fill_buf(&mut self) -> io::Result<&[u8]> {
         const ZEROS: &[u8] = &[0; 4096];
         while self.ready == 0 {
@@ -48,7 +48,7 @@ impl BufRead for Trimmed<'_> {
     }
 }
 
-impl Read for Trimmed<'_> {
+impl Read for WithoutTrailingZeros<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.fill_buf()?.read(buffer).inspect(|count| self.consume(*count))
     }

@@ -1,4 +1,4 @@
-//! What the files of Redis can hold and this store cannot, and the flag that lets it go.
+//! The kinds of Redis data that this store cannot hold, and the `--drop` flag that skips them.
 
 use std::fmt;
 use std::str::FromStr;
@@ -6,10 +6,10 @@ use std::str::FromStr;
 use store::scope::DATABASES;
 use structopt::StructOpt;
 
-/// A kind of data that is only left out if a flag says so.
+/// A kind of data that is skipped only if `--drop` names it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Loss {
-    /// The keys and commands of modules, and what they store besides.
+    /// The keys, commands and auxiliary data of modules.
     Modules,
     /// The arrays of Redis 8.8.
     Arrays,
@@ -17,17 +17,18 @@ pub enum Loss {
     Databases,
     /// Keys with a string or an element above the limit of a value.
     LongStrings,
-    /// What streams remember of `XADD … IDMP`.
+    /// The producer IDs that streams keep for `XADD … IDMP`.
     Producers,
     /// The incomplete command or transaction at the end of the last append-only file.
     TornEnd,
-    /// The file of users beside the data, or in a plan the users that cannot be migrated.
+    /// The ACL file next to the data, or in a plan the users that cannot be migrated.
     Users,
     /// The times to live that KeyDB gives to members of sets and sorted sets.
     MemberTtls,
 }
 
-/// Each kind in their order, with its word for the flag, and what is wrong.
+/// Each kind in declaration order, with its name for `--drop` and the reason why it cannot be
+/// loaded.
 const KINDS: [(Loss, &str, &str); 8] = [
     (Loss::Modules, "modules", "modules are not supported"),
     (Loss::Arrays, "arrays", "arrays are not supported"),
@@ -59,7 +60,7 @@ impl Loss {
         }
     }
 
-    /// Says why it stops the reading, and how to go on.
+    /// Returns why this kind of data stops the import, and how to continue.
     pub fn advice(self) -> String {
         format!("{}; --drop {self} skips it and continues", KINDS[self as usize].2)
     }
@@ -81,7 +82,7 @@ impl FromStr for Loss {
     }
 }
 
-// No comment for the documentation: it would replace the subcommand's own in its help.
+// A doc comment would replace the help of the subcommand.
 #[allow(missing_docs)]
 #[derive(Clone, Debug, Default, StructOpt)]
 pub struct Drops {

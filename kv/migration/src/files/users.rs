@@ -1,5 +1,5 @@
-//! The file of Redis's users, with a line such as `user ada on >secret ~* +@all` for each. Must
-//! never show a password, nor a word that may be a part of one.
+//! Reads a Redis ACL file, which has a line such as `user ada on >secret ~* +@all` for each user.
+//! Must never show a password, nor a word that may be part of one.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -11,26 +11,26 @@ use messages::Level;
 use store::Store;
 
 use super::source::lines;
-use crate::acl_translation::{self, Account};
+use crate::acl_translation::{self, AclUser};
 use crate::dry_run_store::Rehearsal;
 use crate::inventory::may_ask_password;
-use crate::quoting::shown;
+use crate::quoting::quote_word;
 
 /// The usual name of the file.
 pub const FILE: &str = "users.acl";
 
-/// The commands and categories of supported servers that rules cannot name here. No server has
-/// checked a file, so any other unknown name may be a misspelled restriction.
-const FOREIGN: &str = "host: post stralgo commandlog clusterscan script|show client|capa \
+/// The commands and categories of supported servers that ACL rules cannot name here. No server has
+/// validated the file, so any other unknown name may be a misspelled restriction.
+const UNSUPPORTED_NAMES: &str = "host: post stralgo commandlog clusterscan script|show client|capa \
     client|import-source cluster|flushslot cluster|migrateslots cluster|getslotmigrations \
     cluster|cancelslotmigrations @array @search @json @timeseries @bloom @cuckoo @cms @topk @tdigest";
 
-/// The users of a file.
+/// The users of an ACL file.
 pub struct Users {
-    /// The file's name for people.
+    /// The file's name, for messages.
     pub name: String,
-    /// An encoded `ACL SETUSER` for each, whose passwords are hashed. That of `default` is the last,
-    /// since it may lock out the client that sends them.
+    /// An encoded `ACL SETUSER` for each user, with hashed passwords. The one for `default` comes
+    /// last, since it may lock out the client that sends them.
     pub requests: Vec<Vec<u8>>,
     /// A sentence for each rule that was added or left out.
     pub notes: Vec<String>,
@@ -49,22 +49,24 @@ impl Users {
                 let advice = "correct it, or skip the file with --drop users";
                 Failure::new(exit::DATA, format!("{name}, line {number}: {cause}; {advice}"))
             };
-            let Some(given) = Account::read(line) else {
+            let Some(given) = AclUser::read(line) else {
                 return Err(wrong("it does not have the form: user NAME RULE ...".to_owned()));
             };
-            let (user, mut account) = (shown(&given.name), given.clone());
+            let (user, mut account) = (quote_word(&given.name), given.clone());
             if !seen.insert(given.name.clone()) {
                 return Err(wrong(format!("user {user} occurs twice")));
             }
             if is_of_redis_6 {
-                account.keep_meaning_of_redis_6();
+                account.add_implied_redis_6_rules();
             }
-            notes.extend(account.translate(is_foreign));
-            let refused = |error: String| wrong(format!("user {user}: {}", blame(&error, &given)));
+            notes.extend(account.translate(is_known_unsupported));
+            let refused =
+                |error: String| wrong(format!("user {user}: {}", redact_error(&error, &given)));
             let request = rehearsal.user(&account.request()).map_err(refused)?;
             has_open_default |= account.is_default() && account.needs_no_password();
             requests.push((account.is_default(), request));
-            without_channels.extend((given.has("on") && !given.names_channels()).then_some(given));
+            without_channels
+                .extend((given.has("on") && !given.has_channel_rules()).then_some(given));
         }
         if !without_channels.is_empty() {
             let names = acl_translation::names(&without_channels);
@@ -97,20 +99,21 @@ impl Users {
     }
 }
 
-fn is_foreign(name: &[u8]) -> bool {
+fn is_known_unsupported(name: &[u8]) -> bool {
     let lower = String::from_utf8_lossy(name).to_lowercase();
-    let is_it = |known| lower == known || lower.split('|').next() == Some(known);
+    let is_match = |known| lower == known || lower.split('|').next() == Some(known);
     let is_of_module = lower.contains('.') && !lower.starts_with("raft.");
-    (is_of_module || FOREIGN.split(' ').any(is_it)) && acl_translation::is_unknown_here(name)
+    (is_of_module || UNSUPPORTED_NAMES.split(' ').any(is_match))
+        && acl_translation::is_unknown_here(name)
 }
 
 /// Rewords the error for a user so that it shows no password.
-fn blame(error: &str, account: &Account) -> String {
+fn redact_error(error: &str, account: &AclUser) -> String {
     let Some((before, rest)) = error.split_once(" '") else { return error.to_owned() };
     let Some((rule, reason)) = rest.rsplit_once("': ") else { return before.to_owned() };
     let is_right = rule.starts_with(['+', '-']) || rule.starts_with("db=") || rule == "resetdbs";
     let rule = match account.rules.iter().position(|given| given.starts_with(rule.as_bytes())) {
-        _ if is_right => shown(rule.as_bytes()),
+        _ if is_right => quote_word(rule.as_bytes()),
         Some(place) => format!("word {} of the line", place + 3),
         None => "a rule".to_owned(),
     };

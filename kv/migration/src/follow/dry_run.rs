@@ -6,13 +6,13 @@ use console::exit::Failure;
 use messages::Level;
 
 use super::master::Master;
-use super::report::Report;
+use super::reporter::Reporter;
 use super::spool::SpoolDirectory;
-use super::{BUFFER, FollowRequest};
+use super::{COPY_BUFFER_BYTES, FollowRequest};
 use crate::dry_run_store::Rehearsal;
 use crate::files::{self, Summary};
 
-/// Fails unless a copy can be kept where the order says.
+/// Fails unless files can be created in the request's spool directory.
 pub fn spool(request: FollowRequest) -> Result<(), Failure> {
     SpoolDirectory::new(request.spool, request.spool_limit).map(drop)
 }
@@ -20,9 +20,10 @@ pub fn spool(request: FollowRequest) -> Result<(), Failure> {
 /// Receives a full copy, and checks it for a cluster at this level.
 pub fn copy(request: FollowRequest, level: Level) -> anyhow::Result<Summary> {
     let FollowRequest { server, spool, spool_limit, drops, .. } = request;
-    let file = Master::ask(server, None)?
+    let file = Master::request_sync(server, None)?
         .0
-        .copy(&SpoolDirectory::new(spool, spool_limit)?, &Report::default())?;
-    let (mut input, mut rehearsal) = (BufReader::with_capacity(BUFFER, file), Rehearsal::at(level));
+        .copy(&SpoolDirectory::new(spool, spool_limit)?, &Reporter::default())?;
+    let (mut input, mut rehearsal) =
+        (BufReader::with_capacity(COPY_BUFFER_BYTES, file), Rehearsal::at(level));
     files::rdb(&mut input, "its copy", drops, &mut |_, words| rehearsal.code(words))
 }

@@ -1,5 +1,5 @@
-//! Keeps a `FAILOVER` at the master from promoting us. The master takes the first replica that has
-//! acknowledged its whole stream, and then tries for ever to become a replica of that.
+//! Keeps a `FAILOVER` on the master from promoting this process. The master picks the first replica
+//! that has acknowledged its whole stream, and then tries forever to become its replica.
 
 use client::{Client, Reply};
 use console::exit::Failure;
@@ -7,16 +7,18 @@ use console::text::plain;
 
 use crate::source_server::{Info, Server};
 
-/// Returns whether to acknowledge one byte less than is committed, so that a real replica is chosen.
-/// `WAIT` still ends, since it adds to the stream. A shutdown would wait for that byte.
-pub fn must_yield(master: &Info) -> bool {
+/// Returns whether to acknowledge one byte less than is committed, so that a failover picks a real
+/// replica. `WAIT` still completes, since it adds to the stream. Not during a shutdown, which would
+/// wait for that byte.
+pub fn must_withhold_ack(master: &Info) -> bool {
     let is_real = |(name, line): (&str, &str)| {
         name.starts_with("slave") && line.contains(",port=") && !line.contains(",port=0,")
     };
     master.fields().any(is_real) && master.text("shutdown_in_milliseconds").is_none()
 }
 
-/// Aborts a failover that has chosen a replica without a port, as we are. Returns what to tell.
+/// Aborts a failover that has picked a replica without a port, such as this process. Returns the
+/// warning to print.
 pub fn abort_if_chosen(
     server: &Server,
     client: &mut Client,

@@ -1,14 +1,16 @@
-//! A place in a master's stream, as the link stores it: `REPLICATION-ID OFFSET DATABASE`.
+//! A position in a master's replication stream, as the link stores it: `REPLICATION-ID OFFSET
+//! DATABASE`.
 
 use std::fmt;
 
-/// A place between two commands, outside of a transaction.
+/// A position between two commands, outside of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Position {
     pub id: String,
-    /// The number of bytes before it.
+    /// The number of bytes before this position.
     pub offset: u64,
-    /// The selected database: a master that goes on repeats no `SELECT`.
+    /// The selected database. It must be stored, since a master does not repeat `SELECT` when it
+    /// resumes.
     pub database: u64,
 }
 

@@ -1,5 +1,5 @@
-//! Decides how following begins, by what the cluster holds. Must never let a cluster be emptied
-//! whose link was ended, whatever the flags: a follower that was forgotten may start at any time.
+//! Decides how replication starts, depending on what the cluster holds. Must never empty a cluster
+//! whose link was ended, whatever the flags: a forgotten `raft follow` may restart at any time.
 
 use console::exit::{self, Failure};
 use console::text::plain;
@@ -8,21 +8,23 @@ use super::position::Position;
 use crate::link::{Phase, Status};
 use crate::source_server::Info;
 
-/// What is done first.
+/// How replication starts.
 pub enum Start {
-    /// The link is taken over, and goes on from its position, or else with a full copy.
+    /// Take over the link and continue from its position, or else with a full copy.
     Resume,
-    /// A new link is opened for a full copy, which may replace what is there.
+    /// Open a new link for a full copy, which may replace the cluster's data.
     Begin { replaces: bool },
 }
 
-/// Returns whether this server's move is over, and nobody asks for another.
-pub fn is_over(status: &Status, address: &str, replace: bool) -> bool {
+/// Returns whether the migration from this server has ended, and `--replace` does not ask for
+/// another.
+pub fn is_migration_finished(status: &Status, address: &str, replace: bool) -> bool {
     status.phase == Phase::Ended && status.source == address && !replace
 }
 
-/// `master` is its `INFO replication`.
-pub fn admit(
+/// Decides how to start, or fails if the cluster's state forbids it. `master` is the master's `INFO
+/// replication`.
+pub fn decide_start(
     status: &Status,
     has_keys: bool,
     address: &str,
@@ -30,7 +32,7 @@ pub fn admit(
     replace: bool,
 ) -> Result<Start, Failure> {
     let position = Position::read(&status.position);
-    // After its own fail-over, the same data are at another address.
+    // After a failover of the source, the same data set is at another address.
     let ids = ["master_replid", "master_replid2"].map(|field| master.text(field));
     let is_same =
         status.source == address || position.as_ref().is_some_and(|it| ids.contains(&Some(&it.id)));
@@ -50,7 +52,7 @@ pub fn admit(
         Phase::None => {
             "the cluster is not empty; --replace removes all its keys and functions".to_owned()
         }
-        Phase::Broken => broken(&status.reason),
+        Phase::Broken => broken_link_message(&status.reason),
         Phase::Following | Phase::Loading => format!(
             "the cluster is replicating from {}, and {address} has a different data set; --replace \
              discards the cluster's data and follows this server instead",
@@ -64,7 +66,7 @@ pub fn admit(
 }
 
 /// Returns the message for a link that a command has broken.
-pub fn broken(reason: &str) -> String {
+pub fn broken_link_message(reason: &str) -> String {
     format!(
         "the link is broken, because the cluster cannot execute {}. Once the old server no longer \
          receives such commands, use --replace to start over with a full copy",

@@ -1,5 +1,5 @@
-//! The thread that takes from the master as fast as that sends, and connects again when it must.
-//! It waits for our cluster only when the spool is full, or an earlier copy is still unused.
+//! The thread that reads from the master as fast as it sends, and reconnects when necessary. It
+//! waits for the cluster only when the spool is full, or an earlier copy is still unused.
 
 use std::convert::Infallible;
 use std::fs::File;
@@ -11,35 +11,35 @@ use std::time::{Duration, Instant};
 use console::exit::{self, Failure};
 
 use super::master::{Master, PsyncReply};
-use super::report::Report;
-use super::spool::{Reach, Spool, SpoolDirectory};
+use super::reporter::Reporter;
+use super::spool::{Spool, SpoolDirectory, StreamProgress};
 use crate::source_server::Server;
 
-/// The pause before the next try doubles from the first of these to the second.
-const PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(2)];
+/// The minimum and maximum delay before reconnecting. The delay doubles after each failure.
+const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(2)];
 
-/// A whole copy, and the stream behind it.
-pub struct Copy {
+/// A complete copy of the master's data, and the stream that follows it.
+pub struct FullCopy {
     pub file: File,
     /// The offset at which the stream begins.
     pub offset: u64,
     pub spool: Arc<Spool>,
 }
 
-/// What the thread needs.
+/// The state of the receiving thread.
 pub struct Receiver {
     pub server: Server,
     pub directory: SpoolDirectory,
-    pub report: Report,
-    /// Where the stream goes now.
+    pub report: Reporter,
+    /// The spool that currently receives the stream.
     pub spool: Option<Arc<Spool>>,
-    /// Gets each copy, and at last the failure that no other try would mend.
-    pub copies: SyncSender<Result<Copy, Failure>>,
+    /// Receives each full copy, and finally the failure that retrying cannot fix.
+    pub copies: SyncSender<Result<FullCopy, Failure>>,
 }
 
 impl Receiver {
     pub fn run(mut self) {
-        let mut pause = PAUSES[0];
+        let mut pause = RETRY_DELAYS[0];
         loop {
             let began = Instant::now();
             let Err(failure) = self.receive();
@@ -47,23 +47,28 @@ impl Receiver {
                 return self.deliver(Err(failure));
             }
             self.report.note_problem(Some(failure.to_string()));
-            pause = if began.elapsed() > PAUSES[1] { PAUSES[0] } else { PAUSES[1].min(pause * 2) };
+            pause = if began.elapsed() > RETRY_DELAYS[1] {
+                RETRY_DELAYS[0]
+            } else {
+                RETRY_DELAYS[1].min(pause * 2)
+            };
             thread::sleep(pause);
         }
     }
 
     fn receive(&mut self) -> Result<Infallible, Failure> {
-        let (server, known) = (self.server.clone(), self.spool.as_deref().map(Spool::reach));
-        let (mut master, answer) = Master::ask(&server, known.as_ref())?;
+        let (server, known) = (self.server.clone(), self.spool.as_deref().map(Spool::progress));
+        let (mut master, answer) = Master::request_sync(&server, known.as_ref())?;
         self.report.note_problem(None);
         match (answer, &self.spool) {
             (PsyncReply::Stream(id), Some(spool)) => {
-                id.into_iter().for_each(|id| spool.rename(id));
-                self.report.say(format!("{server} resumes at offset {}", spool.reach().received));
+                id.into_iter().for_each(|id| spool.set_replication_id(id));
+                self.report
+                    .say(format!("{server} resumes at offset {}", spool.progress().received));
                 master.stream(spool, &self.report)
             }
             (PsyncReply::Stream(_), None) => unreachable!("`ask` takes that only with a position"),
-            (PsyncReply::Copy { id, offset }, _) => {
+            (PsyncReply::FullCopy { id, offset }, _) => {
                 self.report.say(match known {
                     None => format!("{server} is sending a full copy"),
                     Some(known) => format!(
@@ -74,17 +79,17 @@ impl Receiver {
                     ),
                 });
                 let file = master.copy(&self.directory, &self.report)?;
-                self.server = server.followed();
-                let reach = Reach { id, received: offset, committed: None };
-                let spool = Arc::new(Spool::new(&self.directory, reach)?);
-                self.deliver(Ok(Copy { file, offset, spool: Arc::clone(&spool) }));
+                self.server = server.as_followed();
+                let progress = StreamProgress { id, received: offset, committed: None };
+                let spool = Arc::new(Spool::new(&self.directory, progress)?);
+                self.deliver(Ok(FullCopy { file, offset, spool: Arc::clone(&spool) }));
                 master.stream(self.spool.insert(spool), &self.report)
             }
         }
     }
 
-    /// Ends the present stream with what follows it.
-    fn deliver(&mut self, next: Result<Copy, Failure>) {
+    /// Sends the next copy or a final failure to the feeding thread, and closes the current stream.
+    fn deliver(&mut self, next: Result<FullCopy, Failure>) {
         let _ = self.copies.send(next); // nobody listens when the process is about to end
         if let Some(spool) = self.spool.take() {
             spool.close();

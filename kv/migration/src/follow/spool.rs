@@ -1,6 +1,6 @@
-//! A master's stream between its arrival and its commitment. It waits on disk, since a master drops
-//! a replica that reads slowly. The files have no names, so nobody else can open them, and they go
-//! with the process, however that ends.
+//! Buffers a master's stream between its arrival and its commit. The buffer is on disk, since a
+//! master drops a replica that reads slowly. The files are unnamed, so nobody else can open them,
+//! and they disappear however the process ends.
 
 use std::fs::File;
 use std::io;
@@ -13,9 +13,9 @@ use std::time::Duration;
 use console::exit::{self, Failure};
 
 /// Maximum number of bytes that are taken out at once, and that an empty spool keeps on disk.
-const PIECE: u64 = 1 << 20;
+const CHUNK_BYTES: u64 = 1 << 20;
 
-/// The directory for the files.
+/// The directory for the spool's temporary files.
 #[derive(Clone)]
 pub struct SpoolDirectory {
     path: PathBuf,
@@ -23,7 +23,8 @@ pub struct SpoolDirectory {
     limit: u64,
 }
 
-/// The stream behind one full copy or one stored position. One thread adds, and another takes.
+/// The buffered stream that follows one full copy or one stored position. One thread appends to it,
+/// and another consumes it.
 pub struct Spool {
     /// The stream is that of a server older than Redis 7.
     pub is_before_7: AtomicBool,
@@ -34,18 +35,19 @@ pub struct Spool {
 
 struct State {
     file: File,
-    /// The bytes that have not been taken. The file is a ring, which wraps at the directory's
-    /// limit.
+    /// With `end`, the range of bytes not yet consumed. The file is a ring buffer that wraps at the
+    /// directory's limit.
     start: u64,
     end: u64,
-    reach: Reach,
+    progress: StreamProgress,
     is_closed: bool,
 }
 
-/// How far the stream has come.
+/// How far the stream has been received and committed.
 #[derive(Clone)]
-pub struct Reach {
-    /// The master's newest id, which also stands for all of the stream before it was drawn.
+pub struct StreamProgress {
+    /// The master's newest replication ID, which also covers the stream from before that ID was
+    /// generated.
     pub id: String,
     pub received: u64,
     /// `None` while the full copy is not committed.
@@ -55,7 +57,7 @@ pub struct Reach {
 impl SpoolDirectory {
     /// Fails if no file can be created there.
     pub fn new(path: &Path, limit: u64) -> Result<SpoolDirectory, Failure> {
-        let directory = SpoolDirectory { path: path.to_owned(), limit: limit.max(PIECE) };
+        let directory = SpoolDirectory { path: path.to_owned(), limit: limit.max(CHUNK_BYTES) };
         directory.file().map(|_| directory)
     }
 
@@ -63,8 +65,8 @@ impl SpoolDirectory {
         tempfile::tempfile_in(&self.path).map_err(|error| self.failure(exit::CANNOT_CREATE, &error))
     }
 
-    /// Returns the failure for an error of one of its files.
-    pub fn broken(&self, error: &io::Error) -> Failure {
+    /// Returns the failure for an I/O error on one of the directory's files.
+    pub fn io_failure(&self, error: &io::Error) -> Failure {
         self.failure(exit::STORAGE, error)
     }
 
@@ -80,8 +82,8 @@ impl SpoolDirectory {
 }
 
 impl Spool {
-    pub fn new(directory: &SpoolDirectory, reach: Reach) -> Result<Spool, Failure> {
-        let state = State { file: directory.file()?, start: 0, end: 0, reach, is_closed: false };
+    pub fn new(directory: &SpoolDirectory, progress: StreamProgress) -> Result<Spool, Failure> {
+        let state = State { file: directory.file()?, start: 0, end: 0, progress, is_closed: false };
         Ok(Spool {
             is_before_7: AtomicBool::new(false),
             directory: directory.clone(),
@@ -94,23 +96,23 @@ impl Spool {
         self.state.lock().expect("a panic ends the process")
     }
 
-    pub fn reach(&self) -> Reach {
-        self.state().reach.clone()
+    pub fn progress(&self) -> StreamProgress {
+        self.state().progress.clone()
     }
 
-    pub fn rename(&self, id: String) {
-        self.state().reach.id = id;
+    pub fn set_replication_id(&self, id: String) {
+        self.state().progress.id = id;
     }
 
     pub fn commit(&self, offset: u64) {
-        self.state().reach.committed = Some(offset);
+        self.state().progress.committed = Some(offset);
     }
 
     pub fn is_full(&self) -> bool {
         self.state().len() == self.directory.limit
     }
 
-    /// Waits while the spool is full.
+    /// Appends bytes, and blocks while the spool is full.
     pub fn add(&self, mut bytes: &[u8]) -> Result<(), Failure> {
         let limit = self.directory.limit;
         while !bytes.is_empty() {
@@ -119,23 +121,22 @@ impl Spool {
             let at = state.end % limit;
             let length = (limit - at.max(state.len())).min(bytes.len() as u64);
             let (part, rest) = bytes.split_at(length as usize);
-            state.file.write_all_at(part, at).map_err(|error| self.directory.broken(&error))?;
+            state.file.write_all_at(part, at).map_err(|error| self.directory.io_failure(&error))?;
             state.end += length;
-            state.reach.received += length;
+            state.progress.received += length;
             bytes = rest;
             self.changed.notify_one();
         }
         Ok(())
     }
 
-    /// Says that nothing more will be added.
+    /// Signals that nothing more will be appended.
     pub fn close(&self) {
         self.state().is_closed = true;
         self.changed.notify_one();
     }
 
-    /// Waits until there may be news, for at most `timeout`. Returns false if all has been taken,
-    /// and nothing will follow.
+    /// Waits at most `timeout` for new bytes. Returns false if the spool is closed and empty.
     pub fn wait(&self, timeout: Duration) -> bool {
         let state = self.state();
         let is_empty = state.start == state.end;
@@ -146,11 +147,12 @@ impl Spool {
         !is_empty
     }
 
-    /// Replaces `bytes` by the next piece, which may be empty. Returns whether that is all for now.
+    /// Replaces `bytes` with the next chunk, which may be empty. Returns whether the spool is now
+    /// empty.
     pub fn take(&self, bytes: &mut Vec<u8>) -> Result<bool, Failure> {
         let taken = self.state().take(bytes, self.directory.limit);
         self.changed.notify_one();
-        taken.map_err(|error| self.directory.broken(&error))
+        taken.map_err(|error| self.directory.io_failure(&error))
     }
 }
 
@@ -161,11 +163,11 @@ impl State {
 
     fn take(&mut self, bytes: &mut Vec<u8>, limit: u64) -> io::Result<bool> {
         let at = self.start % limit;
-        bytes.resize(self.len().min(PIECE).min(limit - at) as usize, 0);
+        bytes.resize(self.len().min(CHUNK_BYTES).min(limit - at) as usize, 0);
         self.file.read_exact_at(bytes, at)?;
         self.start += bytes.len() as u64;
         if self.start == self.end {
-            if self.end > PIECE {
+            if self.end > CHUNK_BYTES {
                 self.file.set_len(0)?;
             }
             (self.start, self.end) = (0, 0);
@@ -181,12 +183,12 @@ mod tests {
     #[test]
     fn bytes_come_out_in_order_within_the_limit_and_leave_the_disk() {
         let directory = tempfile::tempdir().expect("a folder");
-        let reach = Reach { id: "a".into(), received: 7, committed: None };
-        let limit = 2 * PIECE + 3;
+        let progress = StreamProgress { id: "a".into(), received: 7, committed: None };
+        let limit = 2 * CHUNK_BYTES + 3;
         let spool =
-            Spool::new(&SpoolDirectory::new(directory.path(), limit).expect("usable"), reach)
+            Spool::new(&SpoolDirectory::new(directory.path(), limit).expect("usable"), progress)
                 .expect("made");
-        let sent = Vec::from_iter((0..7 * PIECE).map(|number| (number % 251) as u8));
+        let sent = Vec::from_iter((0..7 * CHUNK_BYTES).map(|number| (number % 251) as u8));
         let (mut taken, mut piece, mut largest) = (Vec::<u8>::new(), Vec::new(), 0);
         std::thread::scope(|scope| {
             let adder = scope.spawn(|| spool.add(&sent).map(|()| spool.close()));
@@ -200,7 +202,7 @@ mod tests {
         });
         assert_eq!(largest, limit);
         assert!(taken == sent);
-        assert_eq!(spool.reach().received, 7 + sent.len() as u64);
+        assert_eq!(spool.progress().received, 7 + sent.len() as u64);
         assert_eq!(spool.state().file.metadata().expect("open").len(), 0);
         assert_eq!(directory.path().read_dir().expect("a folder").count(), 0);
     }

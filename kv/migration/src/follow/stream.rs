@@ -1,5 +1,5 @@
-//! Turns a master's stream into requests and positions. The offset counts every byte, and no
-//! position lies within a transaction.
+//! Parses a master's replication stream into requests and positions. The offset counts every byte,
+//! and no position lies within a transaction.
 
 use anyhow::bail;
 use console::exit::{self, Failure};
@@ -10,34 +10,35 @@ use store::scope::DATABASES;
 use super::position::Position;
 use crate::files::{self, Drops, Loss};
 use crate::link::Feeder;
-use crate::quoting::shown;
+use crate::quoting::quote_word;
 
 /// Maximum size of a command, in bytes: Redis's own limit.
 const MAX_COMMAND: usize = 1 << 30;
-/// Memory for a command that is kept for the next, in bytes.
-const KEPT: usize = 1 << 20;
+/// Capacity of the command buffer that is kept for the next command, in bytes.
+const RETAINED_BUFFER_BYTES: usize = 1 << 20;
 
-/// The reader of one stream.
-pub struct Stream<'a> {
-    /// Behind the last byte that was read, which may be within a command.
+/// The parser of one replication stream.
+pub struct StreamParser<'a> {
+    /// The position after the last byte read, which may be within a command.
     position: Position,
     is_in_transaction: bool,
     parser: Parser,
     /// The command that is being read.
     request: Vec<u8>,
     drops: &'a Drops,
-    /// Claims keep a deleted entry pending. From Redis 7 on, the same words drop it.
+    /// Whether `XCLAIM` keeps a deleted entry pending, as before Redis 7. Later versions drop the
+    /// entry.
     pub keeps_deleted: bool,
-    /// The number of commands so far that were handed on.
+    /// The number of commands that were fed so far.
     pub writes: u64,
-    /// The number of those that a flag has dropped.
+    /// The number of commands that `--drop` has skipped.
     pub dropped: u64,
 }
 
-impl Stream<'_> {
-    pub fn new(position: Position, drops: &Drops) -> Stream<'_> {
+impl StreamParser<'_> {
+    pub fn new(position: Position, drops: &Drops) -> StreamParser<'_> {
         let (parser, request) = (Parser::new(MAX_COMMAND), Vec::new());
-        Stream {
+        StreamParser {
             position,
             is_in_transaction: false,
             parser,
@@ -49,13 +50,13 @@ impl Stream<'_> {
         }
     }
 
-    /// Sets the id of all later positions.
-    pub fn rename(&mut self, id: String) {
+    /// Sets the replication ID of all later positions.
+    pub fn set_replication_id(&mut self, id: String) {
         self.position.id = id;
     }
 
     /// Returns the position, if all that was read up to it is committed.
-    pub fn settled(&self, feeder: &Feeder) -> Option<&Position> {
+    pub fn committed_position(&self, feeder: &Feeder) -> Option<&Position> {
         (Position::read(feeder.committed())?.offset == self.position.offset)
             .then_some(&self.position)
     }
@@ -92,21 +93,22 @@ impl Stream<'_> {
             let mut loss = Loss::of_request(database, name);
             let mut options = Arguments::again(&self.request);
             if is("xadd")
-                && let Some(places) = options.nth(1).and_then(|_| files::producer(options))
+                && let Some(places) = options.nth(1).and_then(|_| files::producer_words(options))
             {
                 words.drain(places);
                 loss = loss.or(Some(Loss::Producers).filter(|it| !self.drops.allow(*it)));
             }
             match loss {
                 None => {
-                    // Of a database that we lack, only such commands come here as concern all.
+                    // Any remaining command in a nonexistent database applies to all databases, so
+                    // any valid number will do.
                     feeder.push(database.min(u64::from(DATABASES - 1)) as u8, &words)?;
                     self.writes += 1;
                 }
                 Some(loss) if self.drops.allow(loss) => self.dropped += 1,
                 Some(loss) => {
                     feeder.flush()?;
-                    let [name, key] = [name, argument].map(shown);
+                    let [name, key] = [name, argument].map(quote_word);
                     let text = format!(
                         "the old server has executed {name} {key} in database {database}: {}",
                         loss.advice()
@@ -119,7 +121,7 @@ impl Stream<'_> {
             feeder.mark(&self.position)?;
         }
         self.request.clear();
-        self.request.shrink_to(KEPT);
+        self.request.shrink_to(RETAINED_BUFFER_BYTES);
         Ok(())
     }
 

@@ -1,47 +1,48 @@
-//! The commands that a feeder has and that are not known to be committed, and how they are cut into
-//! items. It has no connection and no clock. Must never cut between two marks if it can be avoided,
-//! since clients cannot read meanwhile.
+//! Buffers a feeder's commands until they are known to be committed, and splits them into items. It
+//! has no connection and no clock. Must end items at marks whenever possible, since clients cannot
+//! read while the link is between two marks.
 
 use std::collections::VecDeque;
 
 use store::link::{self, Item, Status};
 
-/// A place in the commands and marks, counted from the feeder's beginning.
+/// A position in the sequence of commands and marks, counted from the feeder's start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BacklogPosition {
     bytes: usize,
     marks: usize,
-    /// The link's serial when it is here.
+    /// The link's serial at this position.
     serial: u64,
     is_partial: bool,
 }
 
 impl BacklogPosition {
-    fn is_behind(self, other: BacklogPosition) -> bool {
+    fn is_after(self, other: BacklogPosition) -> bool {
         (self.bytes, self.marks) > (other.bytes, other.marks)
     }
 }
 
+/// The commands and marks that a feeder has not seen committed yet.
 #[derive(Debug)]
 pub struct Backlog {
-    /// The commands, without so many bytes at their beginning.
+    /// The encoded commands, without the first `discarded_bytes`, which are committed.
     commands: Vec<u8>,
-    forgotten: usize,
-    /// Where the marks behind `committed` stand, each with its position.
+    discarded_bytes: usize,
+    /// The marks after `committed`: each with its byte offset, and its position in the source.
     marks: VecDeque<(usize, String)>,
     committed: BacklogPosition,
     position: String,
     /// Where the next item begins.
     next: BacklogPosition,
-    /// The ends of all items behind `committed` that were ever sent. Any of them may still take
-    /// effect, even after the commands were cut anew.
+    /// The ends of all items after `committed` that were ever sent. Any of them may still take
+    /// effect, even after the commands were split differently.
     sent: Vec<BacklogPosition>,
     /// Maximum size of an item, in bytes.
-    most: usize,
+    max_item_bytes: usize,
 }
 
 impl Backlog {
-    pub fn new(from: &Status, most: usize) -> Backlog {
+    pub fn new(from: &Status, max_item_bytes: usize) -> Backlog {
         let start = BacklogPosition {
             serial: from.serial,
             is_partial: from.is_partial,
@@ -49,25 +50,26 @@ impl Backlog {
         };
         Backlog {
             commands: Vec::new(),
-            forgotten: 0,
+            discarded_bytes: 0,
             marks: VecDeque::new(),
             committed: start,
             position: from.position.clone(),
             next: start,
             sent: Vec::new(),
-            most,
+            max_item_bytes,
         }
     }
 
     fn end(&self) -> usize {
-        self.forgotten + self.commands.len()
+        self.discarded_bytes + self.commands.len()
     }
 
     pub fn push<W: AsRef<[u8]>>(&mut self, database: u8, words: &[W]) {
         link::put_command(&mut self.commands, database, words);
     }
 
-    /// A repeated mark is left out, or two places would have the same serial.
+    /// Marks the current end with a source position. A repeated mark is ignored, since two
+    /// positions would otherwise have the same serial.
     pub fn mark(&mut self, position: String) {
         let mark = (self.end(), position);
         if self.marks.back() != Some(&mark) {
@@ -80,16 +82,20 @@ impl Backlog {
         &self.position
     }
 
-    /// Returns the next item, of about `size` bytes, and the place behind it. Unless `is_urgent`,
-    /// there is none until it would be full.
-    pub fn cut(&mut self, size: usize, is_urgent: bool) -> Option<(Item<'_>, BacklogPosition)> {
+    /// Returns the next item, of about `size` bytes, and the position after it. Unless `is_urgent`,
+    /// returns `None` until an item would be full.
+    pub fn next_item(
+        &mut self,
+        size: usize,
+        is_urgent: bool,
+    ) -> Option<(Item<'_>, BacklogPosition)> {
         let (from, unsent) = (self.next, self.end() - self.next.bytes);
         let first = from.marks - self.committed.marks;
         let to_mark = self.marks.get(first).map(|(at, _)| at - from.bytes);
         if unsent <= size && !(is_urgent && to_mark.is_some()) {
             return None;
         }
-        let room = if from.is_partial { size } else { self.most };
+        let room = if from.is_partial { size } else { self.max_item_bytes };
         let is_whole = to_mark.unwrap_or(unsent) <= room;
         let (bytes, marks) = if is_whole {
             let fitting = self.marks.partition_point(|(at, _)| *at <= from.bytes + size);
@@ -102,7 +108,8 @@ impl Backlog {
             serial: from.serial,
             position: marks.checked_sub(1).map_or(&self.position, |last| &self.marks[last].1),
             is_whole,
-            commands: &self.commands[from.bytes - self.forgotten..bytes - self.forgotten],
+            commands: &self.commands
+                [from.bytes - self.discarded_bytes..bytes - self.discarded_bytes],
         };
         let (marks, serial) = (self.committed.marks + marks, item.next_serial());
         self.next = BacklogPosition { bytes, marks, serial, is_partial: !is_whole };
@@ -116,17 +123,17 @@ impl Backlog {
             self.position = last;
         }
         self.committed = place;
-        self.sent.retain(|sent| sent.is_behind(place));
-        let done = place.bytes - self.forgotten;
+        self.sent.retain(|sent| sent.is_after(place));
+        let done = place.bytes - self.discarded_bytes;
         if done > self.commands.len() / 2 {
             self.commands.drain(..done);
-            self.forgotten = place.bytes;
+            self.discarded_bytes = place.bytes;
         }
     }
 
-    /// Goes back to where the link has this serial. Returns whether more was committed than was
-    /// known; `None` if these items never lead there.
-    pub fn go_back_to(&mut self, serial: u64) -> Option<bool> {
+    /// Rewinds to the position at which the link has this serial. Returns whether more was
+    /// committed than was known, or `None` if no item that was sent leads to that serial.
+    pub fn rewind_to(&mut self, serial: u64) -> Option<bool> {
         let known = self.committed;
         self.next = *self.sent.iter().chain([&known]).find(|place| place.serial == serial)?;
         self.commit(self.next);
@@ -155,7 +162,8 @@ mod tests {
         reply
     }
 
-    /// Items are cut anew at any moment, and any that was ever sent may arrive at any later one.
+    /// Items may be split differently at any moment, and any item that was sent may arrive at any
+    /// later moment.
     #[test]
     fn whenever_the_data_are_whole_they_are_those_of_the_position() {
         for seed in 0..50 {
@@ -180,7 +188,7 @@ mod tests {
                 }
                 while random.random_bool(0.7)
                     && let Some((item, _)) =
-                        backlog.cut(random.random_range(1..MOST), random.random())
+                        backlog.next_item(random.random_range(1..MOST), random.random())
                 {
                     assert!(item.commands.len() <= MOST);
                     network.push(item.request(1));
@@ -198,7 +206,7 @@ mod tests {
                     }
                 }
                 if random.random_bool(0.3) {
-                    backlog.go_back_to(store.link().serial).expect("one of its own items");
+                    backlog.rewind_to(store.link().serial).expect("one of its own items");
                     assert_eq!(backlog.position(), store.link().position);
                 }
             }

@@ -1,5 +1,5 @@
-//! Sends commands to a link, several items at a time. After any failure it asks where the link
-//! stands, and goes on from there. Must never lose a command, even when it returns an error.
+//! Sends commands to a link, with several items in flight. After any failure, it reads the link's
+//! status and continues from there. Must never lose a command, even when it returns an error.
 
 use std::collections::VecDeque;
 use std::fmt::Display;
@@ -10,18 +10,18 @@ use client::{Client, Reply};
 use store::link::{MAX_COMMAND, MOVED_ON};
 
 use super::backlog::{Backlog, BacklogPosition};
-use super::{Error, Link, PAUSE, Phase, Status, TIMEOUT, is_passing, refusal};
-use crate::quoting::shown;
+use super::{Error, Link, Phase, REPLY_TIMEOUT, RETRY_DELAY, Status, is_passing, refusal};
+use crate::quoting::quote_word;
 
 /// Size of an item, in bytes, unless a command or a transaction is larger. Readers wait while one
 /// is applied.
-const USUAL_SIZE: usize = 256 << 10;
+const DEFAULT_ITEM_BYTES: usize = 256 << 10;
 
-/// Bytes of a request that are left for all but the commands.
-const OF_HEAD: usize = 2 << 10;
+/// Bytes of a request that are reserved for everything except the commands.
+const REQUEST_OVERHEAD_BYTES: usize = 2 << 10;
 
-/// Maximum number of items under way.
-const WINDOW: usize = 4;
+/// Maximum number of items in flight.
+const MAX_IN_FLIGHT: usize = 4;
 
 /// The writer of a link. It has no thread: items are sent and answered within its methods.
 #[derive(Debug)]
@@ -29,30 +29,31 @@ pub struct Feeder {
     link: Link,
     run: u64,
     backlog: Backlog,
-    /// Size of the next item, and what that returns to. An item counts as one request, so it may
-    /// meet a limit that its commands would not meet one by one.
+    /// Size of the next item, which grows back to `usual_size` after shrinking. An item counts as
+    /// one request, so it may exceed a limit that its commands would not exceed individually.
     size: usize,
     usual_size: usize,
-    /// There is none while it is unknown where the link stands.
+    /// `None` while the link's position is unknown.
     client: Option<Client>,
-    under_way: VecDeque<BacklogPosition>,
-    /// Since when items fail, and why the last one did.
+    in_flight: VecDeque<BacklogPosition>,
+    /// Since when items have been failing, and why the last one failed.
     problem: Option<(Instant, String)>,
 }
 
 impl Feeder {
     pub(super) fn new(link: Link, from: &Status, max_request: usize) -> Feeder {
-        let most = max_request.saturating_sub(OF_HEAD).max(max_request / 2);
-        let (backlog, size) = (Backlog::new(from, most), USUAL_SIZE.min(most));
-        let (client, under_way, problem) = (None, VecDeque::new(), None);
-        Feeder { link, run: from.run, backlog, size, usual_size: size, client, under_way, problem }
+        let most = max_request.saturating_sub(REQUEST_OVERHEAD_BYTES).max(max_request / 2);
+        let (backlog, size) = (Backlog::new(from, most), DEFAULT_ITEM_BYTES.min(most));
+        let (client, in_flight, problem) = (None, VecDeque::new(), None);
+        Feeder { link, run: from.run, backlog, size, usual_size: size, client, in_flight, problem }
     }
 
     /// Adds a request, and sends the items that are full. Unless the request is too large for any
     /// cluster, it stays added after an error.
     pub fn push<W: AsRef<[u8]>>(&mut self, database: u8, words: &[W]) -> Result<(), Error> {
         if words.iter().map(|word| word.as_ref().len()).sum::<usize>() > MAX_COMMAND {
-            let named = Vec::from_iter(words.iter().take(2).map(|it| shown(it.as_ref()))).join(" ");
+            let named =
+                Vec::from_iter(words.iter().take(2).map(|it| quote_word(it.as_ref()))).join(" ");
             let most = MAX_COMMAND >> 20;
             return Err(Error::Broken(format!("{named} in database {database}: over {most} MiB")));
         }
@@ -60,13 +61,13 @@ impl Feeder {
         self.send(false)
     }
 
-    /// Notes that all requests so far are whole, and lead to this position.
+    /// Records that the requests so far form a consistent state, at this position of the source.
     pub fn mark(&mut self, position: impl Display) -> Result<(), Error> {
         self.backlog.mark(position.to_string());
         self.send(false)
     }
 
-    /// Waits until all up to the last mark is committed.
+    /// Waits until everything up to the last mark is committed.
     pub fn flush(&mut self) -> Result<(), Error> {
         self.send(true)
     }
@@ -82,23 +83,24 @@ impl Feeder {
                 self.connect()?;
                 continue;
             };
-            let has_room = self.under_way.len() < WINDOW;
-            let reply = match has_room.then(|| self.backlog.cut(self.size, is_urgent)).flatten() {
-                Some((item, end)) => {
-                    self.under_way.push_back(end);
-                    let Err(error) = client.send(&item.request(self.run)) else { continue };
-                    // A node that refuses a request for its size says so before it hangs up.
-                    client.receive().map_err(|_| error)
-                }
-                None if has_room && (!is_urgent || self.under_way.is_empty()) => return Ok(()),
-                None => client.receive(),
-            };
+            let has_room = self.in_flight.len() < MAX_IN_FLIGHT;
+            let reply =
+                match has_room.then(|| self.backlog.next_item(self.size, is_urgent)).flatten() {
+                    Some((item, end)) => {
+                        self.in_flight.push_back(end);
+                        let Err(error) = client.send(&item.request(self.run)) else { continue };
+                        // A node that refuses a request for its size says so before it hangs up.
+                        client.receive().map_err(|_| error)
+                    }
+                    None if has_room && (!is_urgent || self.in_flight.is_empty()) => return Ok(()),
+                    None => client.receive(),
+                };
             self.on_reply(reply.map_err(|error| client::reason(&error)))?;
         }
     }
 
     fn on_reply(&mut self, reply: Result<Reply, String>) -> Result<(), Error> {
-        let problem = match (reply, self.under_way.pop_front()) {
+        let problem = match (reply, self.in_flight.pop_front()) {
             (Ok(Reply::Status(_)), Some(end)) => {
                 self.backlog.commit(end);
                 (self.size, self.problem) = (self.usual_size.min(2 * self.size), None);
@@ -118,7 +120,7 @@ impl Feeder {
         Ok(())
     }
 
-    /// Lets the next try have smaller items; `None` if there are none.
+    /// Makes the next attempt use smaller items. Returns `None` if they cannot get any smaller.
     fn shrink(&mut self) -> Option<()> {
         (self.size > 1).then(|| self.size = self.size.div_ceil(8))
     }
@@ -128,19 +130,19 @@ impl Feeder {
         let text = format!("{}: {}", self.link.cluster.address(), console::text::plain(reason));
         (self.client, self.problem) = (None, Some((since, text)));
         self.link.cluster.leave_node();
-        sleep(PAUSE);
+        sleep(RETRY_DELAY);
     }
 
-    /// Finds out where the link stands, and connects to the node that has told it.
+    /// Reads the link's position, rewinds to it, and connects to the node that reported it.
     fn connect(&mut self) -> Result<(), Error> {
-        self.under_way.clear();
+        self.in_flight.clear();
         let status = self.link.status()?;
         let is_own = status.run == self.run;
         if is_own && status.phase == Phase::Broken {
             return Err(Error::Broken(status.reason));
         }
         let is_fed = is_own && status.phase.is_fed();
-        match is_fed.then(|| self.backlog.go_back_to(status.serial)).flatten() {
+        match is_fed.then(|| self.backlog.rewind_to(status.serial)).flatten() {
             None => return Err(Error::Superseded(status)),
             Some(true) => self.problem = None,
             Some(false) => {}
@@ -149,7 +151,7 @@ impl Feeder {
         if let Some((_, text)) = self.problem.take_if(|(since, _)| since.elapsed() > timeout) {
             return Err(Error::Unavailable(text));
         }
-        match Client::connect(self.link.cluster.address(), TIMEOUT) {
+        match Client::connect(self.link.cluster.address(), REPLY_TIMEOUT) {
             Ok(client) => self.client = Some(client),
             Err(error) => self.note_problem(&client::reason(&error)),
         }

@@ -1,4 +1,5 @@
-//! Lets only one `raft switch` run at a time, so that one which fails never lifts the fence of another.
+//! Lets only one `raft switch` run at a time, so that a failing one never lifts the fence of
+//! another.
 //!
 //! The claim is a lease in the cluster's link, so a switch that was killed or cut off only delays the
 //! next. Once another switch has claimed the link, this one never gets it back.
@@ -13,9 +14,9 @@ use client::cluster::Cluster;
 use console::logging::say;
 use store::link::CLAIMED;
 
-use super::operator::User;
-use crate::inventory::Ours;
-use crate::link::{BELOW_LEVEL, Error, Link};
+use super::operator::Operator;
+use crate::inventory::RaftCluster;
+use crate::link::{Error, LEVEL_TOO_LOW, Link};
 
 /// Time for which a claim outlasts its last renewal.
 const LEASE: Duration = Duration::from_secs(5);
@@ -25,9 +26,10 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// The part of a lease that is not relied on, so that a request still arrives within it.
 const MARGIN: Duration = Duration::from_secs(1);
 
-/// The right to switch. It is renewed in the background, and released when this is dropped.
+/// The exclusive right to switch. It is renewed in the background, and released when this is
+/// dropped.
 pub struct Claim {
-    ours: Ours,
+    ours: RaftCluster,
     /// `None` if the cluster is too old to record a claim.
     lease: Option<Arc<Lease>>,
     /// Ends the renewals when it is dropped.
@@ -42,7 +44,7 @@ struct Lease {
 struct Period {
     /// The time that each renewal asks for.
     length: Duration,
-    /// Until when no other switch can have claimed the link.
+    /// No other switch can claim the link before this time.
     until: Instant,
 }
 
@@ -62,7 +64,7 @@ impl Lease {
 
 /// Returns whether a refusal comes from an older node, or from a cluster that has not been upgraded.
 fn is_too_old(refusal: &str) -> bool {
-    refusal.starts_with("unknown subcommand") || refusal.contains(BELOW_LEVEL)
+    refusal.starts_with("unknown subcommand") || refusal.contains(LEVEL_TOO_LOW)
 }
 
 /// Returns the seconds for which another switch still holds the link, if the refusal says so.
@@ -71,8 +73,9 @@ fn seconds_left(refusal: &str) -> Option<u64> {
 }
 
 impl Claim {
-    /// Claims the link. Waits while another claim runs down, and fails if that one is being renewed.
-    pub fn take(ours: &Ours, user: &User) -> anyhow::Result<Claim> {
+    /// Claims the link. Waits for another claim to expire, but fails if that claim is being
+    /// renewed.
+    pub fn take(ours: &RaftCluster, operator: &Operator) -> anyhow::Result<Claim> {
         let (token, mut link) =
             (format!("{:016x}", rand::random::<u64>()), Link::new(ours.cluster()?));
         let (renewals, ended) = mpsc::channel();
@@ -102,7 +105,7 @@ impl Claim {
                 }
                 Err(error) => return Err(error.into()),
             }
-            user.goes_on()?;
+            operator.check_interrupt()?;
             thread::sleep(RETRY_INTERVAL);
         };
         let lease = Arc::new(Lease { token, period: Mutex::new(Period { length: LEASE, until }) });
@@ -117,10 +120,11 @@ impl Claim {
 
     /// Returns a link whose fence and end take effect only under this claim.
     pub fn link(&self, cluster: Cluster) -> Link {
-        Link::new(cluster).of_switch(self.lease.as_ref().map(|lease| lease.token.clone()))
+        Link::new(cluster).with_switch_token(self.lease.as_ref().map(|lease| lease.token.clone()))
     }
 
-    /// Secures the claim for a pause of writes, so that the fence can be lifted without the cluster.
+    /// Extends the lease to cover a pause of writes, so that the fence can be lifted even if the
+    /// cluster is unreachable.
     pub fn extend_over(&self, pause: Duration) -> anyhow::Result<()> {
         let Some(lease) = &self.lease else { return Ok(()) };
         lease.period().length = pause + LEASE;
@@ -131,7 +135,7 @@ impl Claim {
     pub fn confirm(&self) -> anyhow::Result<()> {
         match &self.lease {
             Some(lease) if Instant::now() + MARGIN > lease.period().until => {
-                Ok(lease.renew(&mut Link::impatient(self.ours.cluster()?))?)
+                Ok(lease.renew(&mut Link::without_retries(self.ours.cluster()?))?)
             }
             _ => Ok(()),
         }
@@ -141,7 +145,7 @@ impl Claim {
 impl Drop for Claim {
     fn drop(&mut self) {
         if let (Some(lease), Ok(cluster)) = (&self.lease, self.ours.cluster()) {
-            let _ = Link::impatient(cluster).switch_step(&lease.token, &["RELEASE"]); // or it expires
+            let _ = Link::without_retries(cluster).switch_step(&lease.token, &["RELEASE"]); // or it expires
         }
     }
 }

@@ -1,5 +1,6 @@
-//! The switch from the old server to our cluster. The fence is a number of replicas that the old
-//! server never has. `CLIENT PAUSE` would not do: the writes that it holds succeed when it ends.
+//! The switch from the old server to the cluster. The fence requires more replicas than the old
+//! server ever has. `CLIENT PAUSE` would not work, since the writes that it holds back succeed when
+//! it ends.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -9,26 +10,28 @@ use client::Client;
 use console::logging::say;
 use console::text;
 
-use super::worker::Sides;
-use super::{NotOpened, Options, Way};
-use crate::inventory::{self, FENCE, Ours};
+use super::worker::SwitchSides;
+use super::{Direction, OpenError, Options};
+use crate::inventory::{self, FENCE, RaftCluster};
 use crate::link::{self, Link, Phase, Status};
 use crate::requests::{self, request};
 use crate::source_server::{Info, Server};
 
-/// With 0 here, the old server ignores how many replicas it has.
-const LAG: (&str, &str) = ("min-replicas-max-lag", "10");
+/// The fence also needs this setting to be nonzero, or the old server ignores its number of
+/// replicas.
+const MAX_LAG_SETTING: (&str, &str) = ("min-replicas-max-lag", "10");
 /// Time between two checks of a replica that is behind.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(2);
-/// Time after which a replica that is behind and does not move counts as stopped.
-pub const STOPPED: Duration = Duration::from_secs(10);
+/// Time without progress after which a lagging replica counts as stalled.
+pub const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub struct Inward {
+/// The switch from the old server to the cluster.
+pub struct Cutover {
     server: Server,
-    ours: Ours,
+    ours: RaftCluster,
     link: Link,
-    /// The settings that the fence changes: name, value before, and value behind the fence. `None`
-    /// if the user fences.
+    /// The settings that the fence changes: name, original value, and fenced value. `None` if the
+    /// user fences by hand.
     settings: Option<Vec<[String; 3]>>,
 }
 
@@ -38,10 +41,11 @@ pub fn follows(status: &Status, replication: &Info) -> bool {
 }
 
 /// Returns whether the link to this server has ended, by a switch or by a cancellation.
-pub fn has_ended(server: &Server, ours: &Ours) -> anyhow::Result<bool> {
+pub fn has_ended(server: &Server, ours: &RaftCluster) -> anyhow::Result<bool> {
     let status = Link::new(ours.cluster()?).status()?;
     let replication = server.info(&mut server.connect()?, "replication")?;
-    // An hour after its last replica has left, a master draws a new id.
+    // Match the address too, since a master generates a new ID an hour after its last replica has
+    // left.
     let is_source = status.source == server.address() || follows(&status, &replication);
     Ok(status.phase == Phase::Ended && is_source)
 }
@@ -51,7 +55,7 @@ pub fn is_fenced(server: &Server) -> anyhow::Result<bool> {
     Ok(server.setting(&mut server.connect()?, FENCE.0)?.is_some_and(|value| value == FENCE.1))
 }
 
-fn check(status: &Status, server: &Server, replication: &Info) -> anyhow::Result<()> {
+fn check_following(status: &Status, server: &Server, replication: &Info) -> anyhow::Result<()> {
     let source = text::plain(&status.source);
     match status.phase {
         Phase::Following if follows(status, replication) => Ok(()),
@@ -77,7 +81,8 @@ fn check(status: &Status, server: &Server, replication: &Info) -> anyhow::Result
     }
 }
 
-pub fn sides(server: &Server, ours: &Ours) -> anyhow::Result<Sides> {
+/// Connects to the old server as the master, and to the cluster as its replica.
+pub fn sides(server: &Server, ours: &RaftCluster) -> anyhow::Result<SwitchSides> {
     let (clients, server) = ([server.connect()?, ours.connect()?], server.clone());
     let (mut link, mut run) = (Link::new(ours.cluster()?), None);
     let catch_up = move |[old, _]: &mut [&mut Client; 2]| {
@@ -86,9 +91,10 @@ pub fn sides(server: &Server, ours: &Ours) -> anyhow::Result<Sides> {
         let mut last = (None, Instant::now());
         loop {
             let status = link.status()?;
-            // A large transaction also comes in parts.
+            // Tolerate `Loading` after the first check, since a large transaction is also loaded in
+            // parts.
             if status.phase != Phase::Loading || run.is_none() {
-                check(&status, &server, &replication)?;
+                check_following(&status, &server, &replication)?;
             }
             if *run.get_or_insert(status.run) != status.run {
                 bail!("the cluster has loaded a new full copy in the meantime; try again");
@@ -97,7 +103,7 @@ pub fn sides(server: &Server, ours: &Ours) -> anyhow::Result<Sides> {
                 return Ok(());
             } else if Some(status.serial) != last.0 {
                 last = (Some(status.serial), Instant::now());
-            } else if last.1.elapsed() > STOPPED {
+            } else if last.1.elapsed() > STALL_TIMEOUT {
                 bail!(
                     "the cluster is behind {server} and is not receiving data; is raft follow \
                      running?"
@@ -106,63 +112,63 @@ pub fn sides(server: &Server, ours: &Ours) -> anyhow::Result<Sides> {
             thread::sleep(POLL_INTERVAL);
         }
     };
-    Ok(Sides { clients, catch_up: Box::new(catch_up) })
+    Ok(SwitchSides { clients, catch_up: Box::new(catch_up) })
 }
 
-impl Inward {
+impl Cutover {
     pub fn begin(
         server: &Server,
-        ours: &Ours,
+        ours: &RaftCluster,
         mut link: Link,
         options: &Options,
-    ) -> anyhow::Result<Inward> {
+    ) -> anyhow::Result<Cutover> {
         let mut old = server.connect()?;
         let replication = server.info(&mut old, "replication")?;
-        check(&link.status()?, server, &replication)?;
+        check_following(&link.status()?, server, &replication)?;
         if replication.text("role") != Some("master") {
             bail!("{server} is a replica, and has no writes to fence; give the URL of its master");
         }
         let mut settings = None;
         if !options.fence_by_hand {
-            if let Some(why) = inventory::why_no_fence(server, &mut old)? {
+            if let Some(why) = inventory::why_cannot_fence(server, &mut old)? {
                 bail!(why);
             }
             let changes = settings.insert(Vec::new());
-            for (name, fenced) in [LAG, FENCE] {
+            for (name, fenced) in [MAX_LAG_SETTING, FENCE] {
                 let before = server.setting(&mut old, name)?.unwrap_or_default();
                 if before != fenced && (name == FENCE.0 || before == "0") {
                     changes.push([name.to_owned(), before, fenced.to_owned()]);
                 }
             }
         }
-        Ok(Inward { server: server.clone(), ours: ours.clone(), link, settings })
+        Ok(Cutover { server: server.clone(), ours: ours.clone(), link, settings })
     }
 
-    /// Returns the commands that set the values at a place of the settings, for a sentence.
-    fn commands(&self, place: usize) -> String {
+    /// Describes the commands that set the original or the fenced values, as selected by `column`.
+    fn commands(&self, column: usize) -> String {
         let settings = self.settings.iter().flatten();
-        let each = settings.map(|it| format!("CONFIG SET {} {}", it[0], text::plain(&it[place])));
+        let each = settings.map(|it| format!("CONFIG SET {} {}", it[0], text::plain(&it[column])));
         Vec::from_iter(each).join(" and ")
     }
 
-    fn set(&self, place: usize) -> anyhow::Result<()> {
+    fn apply_settings(&self, column: usize) -> anyhow::Result<()> {
         let settings = self.settings.iter().flatten();
         let requests =
-            Vec::from_iter(settings.map(|it| request!["CONFIG", "SET", it[0], it[place]]));
-        // A connection that has waited may be closed by now.
+            Vec::from_iter(settings.map(|it| request!["CONFIG", "SET", it[0], it[column]]));
+        // Use a new connection, since an idle one may have been closed by now.
         requests::ask_all(&mut self.server.connect()?, &requests).map(drop)
     }
 }
 
-const BEFORE: usize = 1;
-const FENCED: usize = 2;
+const ORIGINAL_COLUMN: usize = 1;
+const FENCED_COLUMN: usize = 2;
 
-impl Way for Inward {
+impl Direction for Cutover {
     fn replica(&self) -> anyhow::Result<Client> {
         self.ours.connect()
     }
 
-    fn sides(&self) -> anyhow::Result<Sides> {
+    fn sides(&self) -> anyhow::Result<SwitchSides> {
         sides(&self.server, &self.ours)
     }
 
@@ -176,18 +182,18 @@ impl Way for Inward {
             Some(_) => say(&format!(
                 "Next, {server} will be sent {}, and will refuse writes with NOREPLICAS. If the \
                  switch fails, this is undone. To undo it manually, send it {}.",
-                self.commands(FENCED),
-                self.commands(BEFORE),
+                self.commands(FENCED_COLUMN),
+                self.commands(ORIGINAL_COLUMN),
             )),
         }
         "Switch now?".to_owned()
     }
 
     fn fence(&mut self) -> anyhow::Result<()> {
-        self.set(FENCED).context("the fence cannot be set (see --fence-by-hand)")
+        self.apply_settings(FENCED_COLUMN).context("the fence cannot be set (see --fence-by-hand)")
     }
 
-    fn lift(&mut self) -> String {
+    fn lift_fence(&mut self) -> String {
         let server = &self.server;
         match self.settings.as_deref() {
             None => format!("The cluster was not opened for writes; resume writing to {server}."),
@@ -195,17 +201,17 @@ impl Way for Inward {
                 "{server} stays fenced, as it was before; CONFIG SET {} 0 lets it accept writes.",
                 FENCE.0
             ),
-            Some(_) => match self.set(BEFORE) {
+            Some(_) => match self.apply_settings(ORIGINAL_COLUMN) {
                 Ok(()) => format!("The fence is lifted: {server} accepts writes as before."),
                 Err(error) => format!(
                     "The fence may still be in place ({error}). Send {server} {}.",
-                    self.commands(BEFORE)
+                    self.commands(ORIGINAL_COLUMN)
                 ),
             },
         }
     }
 
-    fn open(&mut self) -> Result<(), NotOpened> {
+    fn open(&mut self) -> Result<(), OpenError> {
         self.link.end().map_err(|error| match error {
             link::Error::Unavailable(_) => {
                 let advice = format!(
@@ -214,13 +220,13 @@ impl Way for Inward {
                      writes.",
                     self.server
                 );
-                NotOpened::Perhaps(error.into(), advice)
+                OpenError::Unknown(error.into(), advice)
             }
-            error => NotOpened::Surely(error.into()),
+            error => OpenError::Failed(error.into()),
         })
     }
 
-    fn farewell(&self) -> String {
+    fn final_message(&self) -> String {
         let until =
             if self.settings.is_some() { ", and refuses writes until it restarts" } else { "" };
         format!(

@@ -1,4 +1,5 @@
-//! The person who switches: questions, and Ctrl-C, which must never leave a fence standing.
+//! Interaction with the person who runs the switch: prompts, and Ctrl-C, which must never leave a
+//! fence in place.
 
 use std::io::{self, IsTerminal, Write};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
@@ -12,25 +13,26 @@ use console::signals::{self, Hangup, Stop};
 /// Time between two checks for a signal.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-pub struct User {
+pub struct Operator {
     stop: Stop,
     /// Whether `--yes` was given.
-    pub agrees: bool,
+    pub assumes_yes: bool,
 }
 
-impl User {
-    /// Takes over the signals. Fails if there will be a question that nobody can answer.
-    pub fn new(agrees: bool) -> anyhow::Result<User> {
-        if !agrees && !io::stdin().is_terminal() {
+impl Operator {
+    /// Installs the signal handlers. Fails if confirmation will be needed, but there is no
+    /// terminal.
+    pub fn new(assumes_yes: bool) -> anyhow::Result<Operator> {
+        if !assumes_yes && !io::stdin().is_terminal() {
             let text = "a switch changes the old server, and there is no terminal for \
                  confirmation; use --yes, or --compare to change nothing";
             bail!(Failure::new(exit::USAGE, text));
         }
-        Ok(User { stop: signals::take_over(Hangup::Stop)?, agrees })
+        Ok(Operator { stop: signals::take_over(Hangup::Stop)?, assumes_yes })
     }
 
-    /// Fails after a signal.
-    pub fn goes_on(&self) -> anyhow::Result<()> {
+    /// Fails if a stop signal has been received.
+    pub fn check_interrupt(&self) -> anyhow::Result<()> {
         if self.stop.is_requested() {
             bail!("interrupted");
         }
@@ -45,7 +47,7 @@ impl User {
     ) -> anyhow::Result<Option<T>> {
         while until.is_none_or(|until| Instant::now() < until) {
             let received = from.recv_timeout(POLL_INTERVAL);
-            self.goes_on()?;
+            self.check_interrupt()?;
             if !matches!(received, Err(RecvTimeoutError::Timeout)) {
                 return Ok(Some(received?));
             }
@@ -53,7 +55,7 @@ impl User {
         Ok(None)
     }
 
-    /// Returns whether the answer is yes.
+    /// Asks a question, and returns whether the answer is yes.
     pub fn ask(&self, question: &str) -> anyhow::Result<bool> {
         write!(io::stderr(), "{question} [y/N] ").context("cannot prompt for confirmation")?;
         let (sender, receiver) = mpsc::channel();
@@ -64,7 +66,7 @@ impl User {
 
     /// Fails unless the user agrees.
     pub fn confirm(&self, question: &str) -> anyhow::Result<()> {
-        if !self.agrees && !self.ask(question)? {
+        if !self.assumes_yes && !self.ask(question)? {
             bail!("the answer was not yes");
         }
         Ok(())

@@ -1,5 +1,5 @@
-//! The way back, from our cluster to the old server. That becomes a replica of one node, and drops
-//! its own data, which must be saved before.
+//! The rollback from the cluster to the old server. The old server becomes a replica of one node
+//! and discards its own data, which must be saved first.
 
 use std::fs::{self, File};
 use std::io::{BufRead, Read, Write};
@@ -16,30 +16,31 @@ use console::logging::say;
 use console::progress::Progress;
 use console::{text, units};
 
-use super::cutover::{POLL_INTERVAL, STOPPED};
-use super::operator::User;
-use super::worker::Sides;
-use super::{NotOpened, Options, Way, readiness};
-use crate::access_comparison::Guard;
-use crate::inventory::{self, FENCE, Ours, count_keys};
+use super::cutover::{POLL_INTERVAL, STALL_TIMEOUT};
+use super::operator::Operator;
+use super::worker::SwitchSides;
+use super::{Direction, OpenError, Options, readiness};
+use crate::access_comparison::Protection;
+use crate::inventory::{self, FENCE, RaftCluster, count_keys};
 use crate::link::{Link, Phase};
 use crate::requests::{self, request};
 use crate::source_server::{Info, Server, TIMEOUT};
 
-/// Time between two checks of a replica that takes its full copy.
+/// Interval between checks of a replica that is loading its full copy.
 const SLOW_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-pub struct Outward {
+/// The switch from the cluster back to the old server.
+pub struct Rollback {
     server: Server,
-    /// The node whose replica the old server is.
+    /// The address of the node that the old server replicates.
     node: String,
     link: Link,
     was_fenced: bool,
-    /// Whether the old server still has the fence of the move in.
+    /// Whether the old server is still fenced from the original cutover.
     has_old_fence: bool,
-    /// The longest pause of writes.
+    /// The maximum time for which writes may be paused.
     pause: Duration,
-    /// The connection to the old server for the time behind the fence.
+    /// The connection to the old server that is used while the cluster is fenced.
     old: Option<Client>,
 }
 
@@ -49,14 +50,15 @@ fn replicas(node: &Info) -> impl Iterator<Item = &str> {
     lines.map(|(_, line)| line).filter(|line| line.starts_with("ip="))
 }
 
-/// Returns the offset behind all that a node has applied, if a server with this `INFO` is its replica.
-fn produced(node: &Info, old: &Info) -> Option<u64> {
+/// Returns the offset at the end of a node's replication stream, if the server with the `INFO`
+/// `old` is its replica.
+fn produced_offset(node: &Info, old: &Info) -> Option<u64> {
     let id = old.text("master_replid").filter(|_| old.text("master_link_status") == Some("up"))?;
     let line = replicas(node).find(|line| line.contains(id))?;
     line.split(',').find_map(|field| field.strip_prefix("produced="))?.parse().ok()
 }
 
-fn problem(node: &Info) -> &str {
+fn replication_problem(node: &Info) -> &str {
     node.text("redis_replica_trouble").unwrap_or_default()
 }
 
@@ -69,16 +71,16 @@ fn host_and_port(address: &str) -> Option<(&str, u16)> {
     Some((host.trim_matches(['[', ']']), port.parse().ok()?))
 }
 
-impl Outward {
-    /// Makes the old server a replica, unless it is one.
+impl Rollback {
+    /// Makes the old server a replica of the cluster, unless it already is one.
     pub fn begin(
         server: &Server,
-        ours: &Ours,
+        ours: &RaftCluster,
         mut link: Link,
-        guard: &Guard,
+        protection: &Protection,
         options: &Options,
-        user: &User,
-    ) -> anyhow::Result<Outward> {
+        operator: &Operator,
+    ) -> anyhow::Result<Rollback> {
         let mut old = server.connect()?;
         let (phase, replication) = (link.status()?.phase, server.info(&mut old, "replication")?);
         if phase.is_open() && phase != Phase::Fenced {
@@ -93,13 +95,13 @@ impl Outward {
             );
         };
         if fence == FENCE.1 {
-            // Changes nothing, and shows that the old fence can be lifted.
+            // Setting the same value changes nothing, but proves that the old fence can be lifted.
             requests::ask(&mut old, request!["CONFIG", "SET", FENCE.0, fence])?;
         }
         let is_its_master = |address: &String| {
             let node = inventory::connect(address)
                 .and_then(|mut node| requests::info(&mut node, "replication"));
-            node.is_ok_and(|node| produced(&node, &replication).is_some())
+            node.is_ok_and(|node| produced_offset(&node, &replication).is_some())
         };
         let node = match ours.cluster()?.addresses().iter().find(|address| is_its_master(address)) {
             Some(address) => address.clone(),
@@ -109,14 +111,14 @@ impl Outward {
             ),
             None => {
                 let mut node = ours.connect()?;
-                readiness::check(server, &mut node, guard)
-                    .and_then(|()| attach(server, &mut node, &replication, options, user))
+                readiness::check(server, &mut node, protection)
+                    .and_then(|()| make_replica(server, &mut node, &replication, options, operator))
                     .context("not switched")?
             }
         };
         say(&format!("{server} is a replica of {node}; REPLICAOF NO ONE would end that."));
         let (was_fenced, has_old_fence) = (phase == Phase::Fenced, fence == FENCE.1);
-        Ok(Outward {
+        Ok(Rollback {
             server: server.clone(),
             node,
             link,
@@ -128,13 +130,14 @@ impl Outward {
     }
 }
 
-/// Lets the old server take a full copy from a node. Returns the node's address.
-fn attach(
+/// Makes the old server a replica of a node, and waits for its full copy. Returns the node's
+/// address.
+fn make_replica(
     server: &Server,
     node: &mut Client,
     replication: &Info,
     options: &Options,
-    user: &User,
+    operator: &Operator,
 ) -> anyhow::Result<String> {
     let usage = |text: String| Failure::new(exit::USAGE, text);
     let (_, own_port) = host_and_port(node.address()).expect("it is connected");
@@ -168,9 +171,9 @@ fn attach(
          with the cluster's {}.{kept}",
         count_keys(node)?
     ));
-    user.confirm("Make it a replica?")?;
+    operator.confirm("Make it a replica?")?;
     if let Some(path) = options.save.as_ref().filter(|_| !is_saved) {
-        save(server, path, user)?;
+        save(server, path, operator)?;
     }
     let mut old = server.connect()?;
     let (kind, version) = inventory::version(&server.info(&mut old, "server")?);
@@ -179,9 +182,9 @@ fn attach(
         node,
         request!["CONFIG", "SET", "replica-target", format!("{}-{release}", kind.to_lowercase())],
     )?;
-    let earlier_problem = problem(&requests::info(node, "replication")?).to_owned();
+    let earlier_problem = replication_problem(&requests::info(node, "replication")?).to_owned();
     requests::ask(&mut old, request!["REPLICAOF", host, port.to_string()])?;
-    await_copy(node, &mut old, &earlier_problem, user).inspect_err(|_| {
+    await_copy(node, &mut old, &earlier_problem, operator).inspect_err(|_| {
         say(&format!("{server} remains a replica and keeps retrying; REPLICAOF NO ONE stops it."));
     })?;
     Ok(node.address().to_owned())
@@ -191,54 +194,60 @@ fn await_copy(
     node: &mut Client,
     old: &mut Client,
     earlier_problem: &str,
-    user: &User,
+    operator: &Operator,
 ) -> anyhow::Result<()> {
     let (mut progress, mut absent) = (Progress::default(), Duration::ZERO);
     progress.begin("the old server is loading a full copy");
     loop {
         let (ours, theirs) =
             (requests::info(node, "replication")?, requests::info(old, "replication")?);
-        if produced(&ours, &theirs).is_some() {
+        if produced_offset(&ours, &theirs).is_some() {
             return Ok(());
         }
         let is_copying = replicas(&ours).any(|line| !line.contains("state=online"));
         absent += if is_copying { Duration::ZERO } else { SLOW_POLL_INTERVAL };
-        match problem(&ours) {
-            "" if absent > STOPPED => bail!(
+        match replication_problem(&ours) {
+            "" if absent > STALL_TIMEOUT => bail!(
                 "{} has not connected; see its log for the reason. It may need masteruser and \
                  masterauth, tls-replication, or --node-address",
                 old.address()
             ),
-            why if !why.is_empty() && (why != earlier_problem || absent > STOPPED) => {
+            why if !why.is_empty() && (why != earlier_problem || absent > STALL_TIMEOUT) => {
                 bail!("{} did not send a full copy: {}", node.address(), text::plain(why))
             }
             _ => {}
         }
-        user.goes_on()?;
+        operator.check_interrupt()?;
         thread::sleep(SLOW_POLL_INTERVAL);
     }
 }
 
-/// Writes the old server's data into a new file. Its own file would not do: a replica replaces that.
-fn save(server: &Server, path: &Path, user: &User) -> anyhow::Result<()> {
+/// Writes the old server's data into a new file. The server's own RDB file is no backup, since a
+/// replica overwrites it.
+fn save(server: &Server, path: &Path, operator: &Operator) -> anyhow::Result<()> {
     let created = File::options().write(true).create_new(true).mode(0o600).open(path);
     let mut file = created.map_err(|error| {
         Failure::new(exit::CANNOT_CREATE, format!("cannot create {}: {error}", path.display()))
     })?;
-    let saved = copy(server, &mut file, user).and_then(|()| Ok(file.sync_all()?));
+    let saved = download_rdb(server, &mut file, operator).and_then(|()| Ok(file.sync_all()?));
     saved.with_context(|| format!("cannot save into {}", path.display())).inspect_err(|_| {
-        let _ = fs::remove_file(path); // the error is the one to tell
+        let _ = fs::remove_file(path); // report the original error instead
     })
 }
 
-fn copy(server: &Server, file: &mut File, user: &User) -> anyhow::Result<()> {
+fn download_rdb(server: &Server, file: &mut File, operator: &Operator) -> anyhow::Result<()> {
     let (mut old, mut progress, mut line) = (server.connect()?, Progress::default(), String::new());
     progress.begin("the old server is saving its data");
     requests::send(&mut old, &[request!["SYNC"]])?;
-    // It sends empty lines until the file is ready.
+    // The server sends empty lines until the file is ready.
     while line.trim().is_empty() {
-        user.goes_on()?;
-        if old.incoming().take(1024).read_line(&mut line).map_err(|error| server.lost(&error))? == 0
+        operator.check_interrupt()?;
+        if old
+            .incoming()
+            .take(1024)
+            .read_line(&mut line)
+            .map_err(|error| server.connection_failure(&error))?
+            == 0
         {
             bail!("{server} has closed the connection");
         }
@@ -248,7 +257,7 @@ fn copy(server: &Server, file: &mut File, user: &User) -> anyhow::Result<()> {
     let size = size.ok_or_else(|| server.refusal("SYNC", line.trim_start_matches('-')))?;
     let mut input = old.incoming().take(size);
     while input.limit() > 0 {
-        let part = input.fill_buf().map_err(|error| server.lost(&error))?;
+        let part = input.fill_buf().map_err(|error| server.connection_failure(&error))?;
         if part.is_empty() {
             bail!("{server} has closed the connection");
         }
@@ -258,25 +267,25 @@ fn copy(server: &Server, file: &mut File, user: &User) -> anyhow::Result<()> {
         progress.show(|| {
             format!("saved {} of {}", units::rounded_size(done), units::rounded_size(all))
         });
-        user.goes_on()?;
+        operator.check_interrupt()?;
     }
     Ok(())
 }
 
 fn catch_up([node, old]: &mut [&mut Client; 2]) -> anyhow::Result<()> {
-    // A read makes the node apply all that was answered before.
+    // A linearizable read makes the node apply every write that was acknowledged before.
     requests::ask(node, request!["DBSIZE"])?;
     let (ours, mut last) = (requests::info(node, "replication")?, (None, Instant::now()));
     loop {
         let theirs = requests::info(old, "replication")?;
-        let Some(goal) = produced(&ours, &theirs) else {
-            let why = text::plain(problem(&requests::info(node, "replication")?));
+        let Some(goal) = produced_offset(&ours, &theirs) else {
+            let why = text::plain(replication_problem(&requests::info(node, "replication")?));
             bail!("{} is no longer a replica of {}. {why}", old.address(), node.address());
         };
         match theirs.number("slave_repl_offset") {
             Some(offset) if offset >= goal => return Ok(()),
             offset if offset != last.0 => last = (offset, Instant::now()),
-            _ if last.1.elapsed() > STOPPED => {
+            _ if last.1.elapsed() > STALL_TIMEOUT => {
                 bail!("{} is behind and is not receiving data", old.address())
             }
             _ => {}
@@ -285,14 +294,14 @@ fn catch_up([node, old]: &mut [&mut Client; 2]) -> anyhow::Result<()> {
     }
 }
 
-impl Way for Outward {
+impl Direction for Rollback {
     fn replica(&self) -> anyhow::Result<Client> {
         Ok(self.server.connect()?)
     }
 
-    fn sides(&self) -> anyhow::Result<Sides> {
+    fn sides(&self) -> anyhow::Result<SwitchSides> {
         let clients = [inventory::connect(&self.node)?, self.replica()?];
-        Ok(Sides { clients, catch_up: Box::new(catch_up) })
+        Ok(SwitchSides { clients, catch_up: Box::new(catch_up) })
     }
 
     fn announce(&self) -> String {
@@ -308,12 +317,12 @@ impl Way for Outward {
     }
 
     fn fence(&mut self) -> anyhow::Result<()> {
-        // If the old server hangs, connecting to it would outlast the pause.
+        // Connect before fencing: if the old server hangs, connecting would outlast the pause.
         self.old = Some(self.server.connect()?);
         Ok(self.link.fence()?)
     }
 
-    fn lift(&mut self) -> String {
+    fn lift_fence(&mut self) -> String {
         if self.was_fenced {
             return "The cluster stays fenced, as it was before; RAFT.LINK END lifts that."
                 .to_owned();
@@ -328,7 +337,7 @@ impl Way for Outward {
         }
     }
 
-    fn open(&mut self) -> Result<(), NotOpened> {
+    fn open(&mut self) -> Result<(), OpenError> {
         let mut old = self.old.take().expect("the cluster is fenced");
         // As long as the old server has not been told to take over, the fence can still be lifted.
         let mut prepare = || {
@@ -337,10 +346,10 @@ impl Way for Outward {
             requests::ask(&mut old, if self.has_old_fence { unfence } else { request!["PING"] })?;
             anyhow::Ok(old.set_timeout(TIMEOUT)?)
         };
-        prepare().map_err(NotOpened::Surely)?;
+        prepare().map_err(OpenError::Failed)?;
         match self.server.call(&mut old, &["REPLICAOF", "NO", "ONE"]) {
             Ok(Reply::Error(error)) => {
-                Err(NotOpened::Surely(self.server.refusal("REPLICAOF", &error).into()))
+                Err(OpenError::Failed(self.server.refusal("REPLICAOF", &error).into()))
             }
             Ok(_) => Ok(()),
             Err(error) => {
@@ -349,12 +358,12 @@ impl Way for Outward {
                      or send the cluster RAFT.LINK END.",
                     self.server
                 );
-                Err(NotOpened::Perhaps(error.into(), advice))
+                Err(OpenError::Unknown(error.into(), advice))
             }
         }
     }
 
-    fn farewell(&self) -> String {
+    fn final_message(&self) -> String {
         format!(
             "{} accepts writes: point all clients at it now. The cluster still answers reads with \
              the old data, and refuses writes until it receives RAFT.LINK END.",

@@ -1,4 +1,4 @@
-//! Carries users over in a switch. Must refuse, before anything is changed, a user that cannot be
+//! Migrates users during a switch. Before anything is changed, must refuse a user that cannot be
 //! created, and a destination that would protect the data less.
 
 use anyhow::{Context, bail};
@@ -6,14 +6,18 @@ use client::Client;
 use console::logging::say;
 
 use super::Options;
-use super::operator::User;
-use crate::access_comparison::Access;
-use crate::acl_translation::{self, Account};
-use crate::quoting::shown;
+use super::operator::Operator;
+use crate::access_comparison::AccessComparison;
+use crate::acl_translation::{self, AclUser};
+use crate::quoting::quote_word;
 use crate::requests;
 
-/// Returns the users to carry over, translated for the destination. `default` is the last.
-pub fn choose(access: &mut Access, options: &Options, user: &User) -> anyhow::Result<Vec<Account>> {
+/// Returns the users to migrate, translated for the destination. `default` comes last.
+pub fn choose(
+    access: &mut AccessComparison,
+    options: &Options,
+    operator: &Operator,
+) -> anyhow::Result<Vec<AclUser>> {
     let mut accounts = match access.missing() {
         Err(error) if !options.users => {
             say(&format!("Users are not migrated, since {error}"));
@@ -21,17 +25,17 @@ pub fn choose(access: &mut Access, options: &Options, user: &User) -> anyhow::Re
         }
         listed => listed?,
     };
-    // Before the question, since an idle connection may be closed.
-    let outcomes = access.rehearse(&mut accounts);
+    // Validate before prompting, since an idle connection may be closed meanwhile.
+    let outcomes = access.validate_users(&mut accounts);
     access.differences().iter().for_each(|text| say(text));
     let (new, names) = (access.to.client.address(), acl_translation::names(&accounts));
     let lack = format!("{new} lacks the users {names}.");
     if !accounts.is_empty() && !options.users {
-        if user.agrees {
+        if operator.assumes_yes {
             say(&format!("{lack} --users would migrate them."));
         }
         let question = format!("{lack} Migrate them, with their passwords and permissions?");
-        if user.agrees || !user.ask(&question)? {
+        if operator.assumes_yes || !operator.ask(&question)? {
             return Ok(Vec::new());
         }
     }
@@ -43,11 +47,11 @@ pub fn choose(access: &mut Access, options: &Options, user: &User) -> anyhow::Re
 
 /// Fails if the destination, with these users added, protects the data less, and no flag allows it.
 pub fn check_protection(
-    access: &Access,
-    added: &[Account],
+    access: &AccessComparison,
+    added: &[AclUser],
     options: &Options,
 ) -> anyhow::Result<()> {
-    let weaknesses = access.weaknesses(added);
+    let weaknesses = access.lost_protections(added);
     weaknesses.iter().for_each(|text| say(text));
     if !weaknesses.is_empty() && !options.allow_less_protection {
         bail!(
@@ -60,14 +64,14 @@ pub fn check_protection(
 
 /// Creates users at the destination.
 pub fn create(
-    accounts: &[Account],
+    accounts: &[AclUser],
     connect: impl FnOnce() -> anyhow::Result<Client>,
 ) -> anyhow::Result<()> {
     let Some(last) = accounts.last() else { return Ok(()) };
     let mut new = connect()?;
     for account in accounts {
         let created = requests::ask(&mut new, account.request());
-        created.with_context(|| format!("user {}", shown(&account.name)))?;
+        created.with_context(|| format!("user {}", quote_word(&account.name)))?;
     }
     say(&format!("{} now has the users {}.", new.address(), acl_translation::names(accounts)));
     if last.is_default() && !last.needs_no_password() {

@@ -1,6 +1,6 @@
-//! The comparison of one key, step by step: what to ask both servers next, and what their replies
-//! mean. It has no connection, so that many keys can share one exchange. No step asks for more than
-//! a part of a large value.
+//! The comparison of one key, as a state machine: what to ask both servers next, and what their
+//! replies mean. It does no I/O, so that many keys can share one round trip. No step asks for more
+//! than a chunk of a large value.
 
 use std::fmt::Display;
 use std::time::Instant;
@@ -8,43 +8,45 @@ use std::time::Instant;
 use client::{Client, Reply};
 use store::commands::hyperloglog_registers;
 
-use super::Kinship;
-use super::members::Members;
+use super::DataOrigin;
+use super::members::MemberCheck;
 use super::streams::Stream;
-use crate::quoting::shown;
+use crate::quoting::quote_word;
 use crate::requests::{self, Request, bytes, items, number, request};
 
-/// Size of the first part of a string. A HyperLogLog fits.
-const FIRST_BYTES: usize = 20 << 10;
-/// Size of a later part of a string, and estimated size of a part of a collection.
-const PART_BYTES: usize = 256 << 10;
-/// Maximum number of elements in a part.
-const PART_ELEMENTS: usize = 1000;
-/// What a step with short replies counts as, so that an exchange has at most some thousand.
-const LEAST_BYTES: usize = 8 << 10;
+/// Size of the first chunk of a string, in bytes. It is large enough for a whole HyperLogLog.
+const FIRST_CHUNK_BYTES: usize = 20 << 10;
+/// Size of a later chunk of a string, and estimated size of a chunk of a collection, in bytes.
+const CHUNK_BYTES: usize = 256 << 10;
+/// Maximum number of elements in a chunk.
+const MAX_CHUNK_ELEMENTS: usize = 1000;
+/// Minimum size that a step counts as, in bytes. This limits a round trip to about a thousand
+/// steps.
+const MIN_STEP_BYTES: usize = 8 << 10;
 
-/// What is known of both servers.
-pub struct Rules {
-    pub kinship: Kinship,
+/// The properties of both servers that affect how keys are compared.
+pub struct CompareRules {
+    pub origin: DataOrigin,
     addresses: [String; 2],
-    /// Redis 6 tells only how much time is left, and hands that on to its replicas, so that their
-    /// deadlines are later. Then it only counts whether there is one.
+    /// Whether both servers report absolute expiry times. Redis 6 reports only the time left, and
+    /// replicates that, so its replicas' expiry times are later. In that case only the presence of
+    /// an expiry time is compared.
     has_deadlines: bool,
     pub has_field_deadlines: [bool; 2],
-    /// A moment, and the later of both servers' times of day at it, in milliseconds.
+    /// An instant, and the later of both servers' wall clocks at that instant, in milliseconds.
     clock: (Instant, i64),
 }
 
-/// What follows from the replies to a step.
+/// The result of one step of a comparison.
 pub enum Step {
     Next,
-    /// The next step reads on in a large value.
-    NextPart,
+    /// The next step reads another chunk of a large value.
+    NextChunk,
     Equal,
     Differs(String),
 }
 
-/// The error says what differs.
+/// The result of a comparison step. The error describes the difference.
 pub type Verdict<T = Step> = Result<T, String>;
 
 /// The replies of both servers to one step.
@@ -60,22 +62,24 @@ enum Kind {
 }
 
 enum CheckStage {
-    /// Type and deadline.
+    /// The key's type and expiry time.
     Outline,
-    /// The bytes of a string from this one on.
+    /// The bytes of a string, from this offset on.
     Text(usize),
     Length(Kind),
-    /// The elements of a list or a sorted set from this one on.
+    /// The elements of a list or a sorted set, from this index on.
     Range(Kind, usize),
-    Members(Members),
+    Members(MemberCheck),
     Stream(Stream),
 }
 
-pub struct Check<'a> {
+/// The state of the comparison of one key.
+pub struct KeyCheck<'a> {
     pub key: &'a [u8],
     stage: CheckStage,
-    /// The number of elements in a part, and their estimated size.
+    /// The number of elements in a chunk.
     count: usize,
+    /// The estimated size of a chunk, in bytes.
     weight: usize,
 }
 
@@ -84,8 +88,11 @@ pub fn is_optional(request: &Request) -> bool {
     request[0] == b"MEMORY"
 }
 
-impl Rules {
-    pub fn find(clients: &mut [&mut Client; 2], kinship: Kinship) -> anyhow::Result<Rules> {
+impl CompareRules {
+    pub fn find(
+        clients: &mut [&mut Client; 2],
+        origin: DataOrigin,
+    ) -> anyhow::Result<CompareRules> {
         let addresses = clients.each_ref().map(|client| client.address().to_owned());
         let (mut has_deadlines, mut has_field_deadlines) = (true, [false; 2]);
         let mut clock = (Instant::now(), 0);
@@ -99,15 +106,15 @@ impl Rules {
             let part = |at| items(&time).get(at).and_then(number).unwrap_or(0);
             clock.1 = clock.1.max(part(0).saturating_mul(1000).saturating_add(part(1) / 1000));
         }
-        Ok(Rules { kinship, addresses, has_deadlines, has_field_deadlines, clock })
+        Ok(CompareRules { origin, addresses, has_deadlines, has_field_deadlines, clock })
     }
 
     pub fn missing_at(&self, what: &str, side: usize) -> String {
         format!("{what} is missing at {}", self.addresses[side])
     }
 
-    /// Fails unless both servers have the same.
-    pub fn same<T: PartialEq + Display>(&self, what: &str, both: [T; 2]) -> Verdict<T> {
+    /// Fails unless both servers have the same value. `what` names the value in the error.
+    pub fn require_equal<T: PartialEq + Display>(&self, what: &str, both: [T; 2]) -> Verdict<T> {
         let ([one, other], [first, second]) = (both, &self.addresses);
         match one == other {
             true => Ok(one),
@@ -115,35 +122,40 @@ impl Rules {
         }
     }
 
-    /// Our relative times to live follow no time of day, so what we tell of them drifts a little.
-    fn slack(&self) -> u64 {
-        if self.kinship == Kinship::Copy { 50 } else { 1000 }
+    /// Returns the tolerance for expiry times, in milliseconds. The cluster's relative TTLs do not
+    /// follow the wall clock, so the expiry times that it reports drift a little.
+    fn deadline_tolerance(&self) -> u64 {
+        if self.origin == DataOrigin::Copy { 50 } else { 1000 }
     }
 
-    pub fn same_deadline(&self, what: impl FnOnce() -> String, both: [i64; 2]) -> Verdict<()> {
-        let is_near = !self.has_deadlines || both[0].abs_diff(both[1]) <= self.slack();
+    pub fn require_equal_deadline(
+        &self,
+        what: impl FnOnce() -> String,
+        both: [i64; 2],
+    ) -> Verdict<()> {
+        let is_near = !self.has_deadlines || both[0].abs_diff(both[1]) <= self.deadline_tolerance();
         if is_near && (both[0] < 0) == (both[1] < 0) {
             return Ok(());
         }
         let told = |millis: i64| if millis < 0 { "none".to_owned() } else { millis.to_string() };
-        self.same(&what(), both.map(told)).map(drop)
+        self.require_equal(&what(), both.map(told)).map(drop)
     }
 
     /// Returns whether a deadline has passed by either server's clock.
-    pub fn is_due(&self, deadline: i64) -> bool {
+    pub fn has_expired(&self, deadline: i64) -> bool {
         let now = self.clock.1.saturating_add(self.clock.0.elapsed().as_millis() as i64);
         let now = if self.has_deadlines { now } else { 0 };
-        (0..=now.saturating_add_unsigned(self.slack())).contains(&deadline)
+        (0..=now.saturating_add_unsigned(self.deadline_tolerance())).contains(&deadline)
     }
 }
 
-impl<'a> Check<'a> {
-    pub fn new(key: &'a [u8]) -> Check<'a> {
-        Check { key, stage: CheckStage::Outline, count: 1, weight: 0 }
+impl<'a> KeyCheck<'a> {
+    pub fn new(key: &'a [u8]) -> KeyCheck<'a> {
+        KeyCheck { key, stage: CheckStage::Outline, count: 1, weight: 0 }
     }
 
     /// Adds the requests of the next step. Returns the estimated size of one server's replies.
-    pub fn ask(&self, rules: &Rules, requests: &mut [Vec<Request>; 2]) -> usize {
+    pub fn add_requests(&self, rules: &CompareRules, requests: &mut [Vec<Request>; 2]) -> usize {
         let (key, count) = (self.key, self.count.to_string());
         let ends = |from: usize, count: usize| [from, from + count - 1].map(|end| end.to_string());
         let mut weight = self.weight;
@@ -153,9 +165,9 @@ impl<'a> Check<'a> {
                 vec![request!["TYPE", key], request![deadline, key]]
             }
             &CheckStage::Text(from) => {
-                weight = text_part(from);
+                weight = string_chunk_size(from);
                 let [from, to] = ends(from, weight);
-                let length = (weight == PART_BYTES).then(|| request!["STRLEN", key]);
+                let length = (weight == CHUNK_BYTES).then(|| request!["STRLEN", key]);
                 Vec::from_iter([request!["GETRANGE", key, from, to]].into_iter().chain(length))
             }
             CheckStage::Length(kind) => {
@@ -166,53 +178,53 @@ impl<'a> Check<'a> {
                 (_, [from, to]) => vec![request!["ZRANGE", key, from, to, "WITHSCORES"]],
             },
             CheckStage::Members(members) => {
-                members.ask(key, &count, rules, requests);
+                members.add_requests(key, &count, rules, requests);
                 Vec::new()
             }
-            CheckStage::Stream(stream) => stream.ask(key, &count),
+            CheckStage::Stream(stream) => stream.next_requests(key, &count),
         };
         requests[0].extend_from_slice(&of_both);
         requests[1].extend(of_both);
-        weight.max(LEAST_BYTES) + 2 * key.len()
+        weight.max(MIN_STEP_BYTES) + 2 * key.len()
     }
 
-    /// Takes the replies to the requests of [`ask`](Check::ask).
-    pub fn take(&mut self, rules: &Rules, replies: Replies) -> Verdict {
+    /// Compares the replies to the requests of [`add_requests`](KeyCheck::add_requests).
+    pub fn compare_replies(&mut self, rules: &CompareRules, replies: Replies) -> Verdict {
         match &mut self.stage {
-            CheckStage::Outline => self.take_outline(rules, replies),
-            CheckStage::Text(from) => take_text(from, rules, replies),
-            &mut CheckStage::Length(kind) => self.take_length(kind, rules, replies),
-            CheckStage::Range(kind, from) => take_range(*kind, from, self.count, replies),
-            CheckStage::Members(members) => members.take(rules, replies),
-            CheckStage::Stream(stream) => stream.take(rules, self.count, replies),
+            CheckStage::Outline => self.compare_outline(rules, replies),
+            CheckStage::Text(from) => compare_string_chunk(from, rules, replies),
+            &mut CheckStage::Length(kind) => self.compare_length(kind, rules, replies),
+            CheckStage::Range(kind, from) => compare_range(*kind, from, self.count, replies),
+            CheckStage::Members(members) => members.compare_replies(rules, replies),
+            CheckStage::Stream(stream) => stream.compare_replies(rules, self.count, replies),
         }
     }
 
-    /// Ends before the last part. Fails unless type, deadline and length are equal.
-    pub fn break_off(&self, rules: &Rules) -> Verdict<()> {
+    /// Stops before the last chunk. Fails unless type, expiry time and length are equal.
+    pub fn stop_early(&self, rules: &CompareRules) -> Verdict<()> {
         match &self.stage {
-            CheckStage::Members(members) => members.same_lengths(rules),
+            CheckStage::Members(members) => members.require_equal_lengths(rules),
             _ => Ok(()),
         }
     }
 
-    /// Lets the next step ask for fewer elements. Returns false if it cannot.
-    pub fn shorten(&mut self) -> bool {
+    /// Makes the next step ask for fewer elements. Returns false if it already asks for only one.
+    pub fn shrink_chunk(&mut self) -> bool {
         if let CheckStage::Members(members) = &mut self.stage {
-            members.forget_part();
+            members.discard_chunk();
         }
         let count = self.count;
         self.count = count.div_ceil(8);
         count > 1
     }
 
-    fn take_outline(&mut self, rules: &Rules, replies: Replies) -> Verdict {
+    fn compare_outline(&mut self, rules: &CompareRules, replies: Replies) -> Verdict {
         let types = replies.map(|replies| bytes(&replies[0]).escape_ascii().to_string());
         let deadlines = replies.map(|replies| number(&replies[1]).unwrap_or(-1));
         if let Some(side) = types.iter().position(|name| name == "none") {
             return match &*types[1 - side] {
                 "none" => Ok(Step::Equal),
-                _ if rules.is_due(deadlines[1 - side]) => Ok(Step::Equal),
+                _ if rules.has_expired(deadlines[1 - side]) => Ok(Step::Equal),
                 // All its fields may have expired.
                 "hash" => {
                     self.stage = CheckStage::Length(Kind::Hash);
@@ -221,7 +233,7 @@ impl<'a> Check<'a> {
                 _ => Err(rules.missing_at("it", side)),
             };
         }
-        self.stage = match &*rules.same("its type", types)? {
+        self.stage = match &*rules.require_equal("its type", types)? {
             "string" => CheckStage::Text(0),
             "list" => CheckStage::Length(Kind::List),
             "zset" => CheckStage::Length(Kind::SortedSet),
@@ -230,24 +242,24 @@ impl<'a> Check<'a> {
             "stream" => CheckStage::Length(Kind::Stream),
             other => return Err(format!("its type {other} cannot be compared")),
         };
-        rules.same_deadline(|| "its expiry time".to_owned(), deadlines)?;
+        rules.require_equal_deadline(|| "its expiry time".to_owned(), deadlines)?;
         Ok(Step::Next)
     }
 
-    fn take_length(&mut self, kind: Kind, rules: &Rules, replies: Replies) -> Verdict {
+    fn compare_length(&mut self, kind: Kind, rules: &CompareRules, replies: Replies) -> Verdict {
         let of = |at: usize| replies.map(|replies| number(&replies[at]).unwrap_or(0) as usize);
         let (lengths, [one, other]) = (of(0), of(1));
         if kind != Kind::Hash {
-            rules.same("its length", lengths)?;
+            rules.require_equal("its length", lengths)?;
         }
         let length = lengths[0].max(lengths[1]).max(1);
         let each = (one.max(other) / length).max(1);
-        self.count = (PART_BYTES / each).clamp(1, PART_ELEMENTS);
+        self.count = (CHUNK_BYTES / each).clamp(1, MAX_CHUNK_ELEMENTS);
         self.weight = self.count.min(length) * each;
         self.stage = match kind {
             Kind::List | Kind::SortedSet => CheckStage::Range(kind, 0),
             Kind::Set | Kind::Hash => {
-                CheckStage::Members(Members::new(kind == Kind::Hash, lengths))
+                CheckStage::Members(MemberCheck::new(kind == Kind::Hash, lengths))
             }
             Kind::Stream => CheckStage::Stream(Stream::Outline),
         };
@@ -267,13 +279,13 @@ impl Kind {
     }
 }
 
-fn text_part(from: usize) -> usize {
-    if from == 0 { FIRST_BYTES } else { PART_BYTES }
+fn string_chunk_size(from: usize) -> usize {
+    if from == 0 { FIRST_CHUNK_BYTES } else { CHUNK_BYTES }
 }
 
-fn take_text(from: &mut usize, rules: &Rules, replies: Replies) -> Verdict {
+fn compare_string_chunk(from: &mut usize, rules: &CompareRules, replies: Replies) -> Verdict {
     let lengths = replies.map(|replies| replies.get(1).and_then(number).unwrap_or(0));
-    rules.same("its length", lengths)?;
+    rules.require_equal("its length", lengths)?;
     let [one, other] = replies.map(|replies| bytes(&replies[0]));
     if one != other {
         let registers = [one, other].map(|part| hyperloglog_registers(part).filter(|_| *from == 0));
@@ -287,18 +299,18 @@ fn take_text(from: &mut usize, rules: &Rules, replies: Replies) -> Verdict {
         let equal = one.iter().zip(other).take_while(|(one, other)| one == other).count();
         return Err(format!("its value differs starting at byte {}", *from + equal));
     }
-    let (is_first, is_last) = (*from == 0, one.len() < text_part(*from));
+    let (is_first, is_last) = (*from == 0, one.len() < string_chunk_size(*from));
     *from += one.len();
     Ok(match is_last {
         true => Step::Equal,
-        // The second step brings the length.
+        // Not `NextChunk`, since the second step must run in any case to compare the lengths.
         false if is_first => Step::Next,
-        false => Step::NextPart,
+        false => Step::NextChunk,
     })
 }
 
-fn take_range(kind: Kind, from: &mut usize, count: usize, replies: Replies) -> Verdict {
-    // Versions spell a score differently.
+fn compare_range(kind: Kind, from: &mut usize, count: usize, replies: Replies) -> Verdict {
+    // Compare scores as numbers, since versions format them differently.
     let score = |text: &Reply| str::from_utf8(bytes(text)).ok()?.parse::<f64>().ok();
     let width = if kind == Kind::SortedSet { 2 } else { 1 };
     let [mut one, mut other] = replies.map(|replies| items(&replies[0]).chunks_exact(width));
@@ -308,12 +320,12 @@ fn take_range(kind: Kind, from: &mut usize, count: usize, replies: Replies) -> V
             (Some([one]), Some([other])) if one == other => {}
             (Some([member, one]), Some([same, other])) if member == same => {
                 if one != other && score(one) != score(other) {
-                    return Err(format!("the score of {} differs", shown(bytes(member))));
+                    return Err(format!("the score of {} differs", quote_word(bytes(member))));
                 }
             }
             _ => return Err(format!("its element at index {from} differs")),
         }
         *from += 1;
     }
-    Ok(Step::NextPart)
+    Ok(Step::NextChunk)
 }
