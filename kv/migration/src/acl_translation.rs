@@ -70,7 +70,7 @@ pub fn is_unknown_at(client: &mut Client, name: &[u8]) -> bool {
 /// Like [`is_unknown_at`], for this program.
 pub fn is_unknown_here(name: &[u8]) -> bool {
     let request = arguments::encode([&b"ACL"[..], b"SETUSER", b"any", &[b"+", name].concat()]);
-    redis_server::users_for_the_log(&request)
+    redis_server::rewrite_acl_setuser(&request)
         .is_err_and(|reply| String::from_utf8_lossy(&reply).contains(UNKNOWN_NAME))
 }
 

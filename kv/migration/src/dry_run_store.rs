@@ -64,7 +64,7 @@ impl Rehearsal {
             plain(String::from_utf8_lossy(reply).trim_end().trim_start_matches("-ERR "))
         };
         let request = arguments::encode(request.iter().map(Vec::as_slice));
-        let request = redis_server::users_for_the_log(&request).map_err(|reply| error(&reply))?;
+        let request = redis_server::rewrite_acl_setuser(&request).map_err(|reply| error(&reply))?;
         let (at, mut reply) = (self.next_entry(), Vec::new());
         let mut words = Vec::from_iter(Arguments::again(&request));
         if words[2] == DEFAULT_NAME {

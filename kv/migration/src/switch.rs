@@ -100,7 +100,7 @@ trait Direction {
     /// result.
     fn lift_fence(&mut self) -> String;
 
-    /// Lets the replica take writes.
+    /// Opens the replica for writes.
     fn open(&mut self) -> Result<(), OpenError>;
 
     /// Returns the final message, which tells the user what to do next.

@@ -166,8 +166,8 @@ impl<B: Backend> Connection<B> {
         let _ = poll_fn(|cx| Poll::Ready(stopped.as_mut().poll(cx))).await;
         loop {
             self.input.parse(&mut self.requests);
-            let mut is_repoll = false;
-            poll_fn(|cx| self.poll_collect_batch(cx, std::mem::replace(&mut is_repoll, true)))
+            let mut has_slept = false;
+            poll_fn(|cx| self.poll_collect_batch(cx, std::mem::replace(&mut has_slept, true)))
                 .await?;
             if !self.is_batch_next() {
                 match self.handle_interruption().await? {

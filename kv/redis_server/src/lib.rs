@@ -65,7 +65,7 @@ pub fn commands() -> BTreeSet<&'static str> {
 pub use connection::acl_rules::KEEP_NODE_PASSWORD;
 
 /// Checks an `ACL SETUSER` as the server does, and hashes its passwords. The error is the reply.
-pub fn users_for_the_log(request: &[u8]) -> Result<Vec<u8>, Vec<u8>> {
+pub fn rewrite_acl_setuser(request: &[u8]) -> Result<Vec<u8>, Vec<u8>> {
     connection::acl_rules::rewrite_for_log(route_target::classify(request), request, None)
         .map(|it| it.request)
 }

@@ -23,14 +23,14 @@ impl<B: Backend> Connection<B> {
     /// request arrives, the client closes the connection, the server stops, or a push message is
     /// queued for the client.
     ///
-    /// `is_repoll` is true on every poll but the first. Other tasks have run in between, so the
+    /// `has_slept` is true on every poll but the first. Other tasks have run in between, so the
     /// connection's data is prefetched into the CPU cache again.
     pub(super) fn poll_collect_batch(
         &mut self,
         cx: &mut Context,
-        is_repoll: bool,
+        has_slept: bool,
     ) -> Poll<io::Result<()>> {
-        if is_repoll {
+        if has_slept {
             self.prefetch_cpu_cache();
         }
         while !self.permit.server.stopping.get()

@@ -44,7 +44,7 @@ impl SharedParameters {
 }
 
 impl RedisServer {
-    /// Lets the server change the process that it runs in.
+    /// Sets the hooks through which parameters change the log level and the descriptor limit.
     #[must_use]
     pub fn in_process(mut self, process: Process) -> RedisServer {
         self.shared.process = process;
