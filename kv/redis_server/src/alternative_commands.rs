@@ -1,10 +1,10 @@
-//! Commands of Redis that this server lacks because the same is done in another way here. Their
-//! errors name that way. Must never accept one.
+//! Redis commands that this server does not implement because it offers another way to do the same.
+//! Their error replies name the alternative. Must never accept such a command.
 
 use store::reply;
 
-/// The commands in lower case, and what to do instead.
-const COUNTERPARTS: [(&[&str], &str); 6] = [
+/// Command names in lower case, each with the advice that its error reply gives.
+const ALTERNATIVES: [(&[&str], &str); 6] = [
     (&["save"], "every acknowledged write is on disk already; `raft backup FILE` makes a copy"),
     (&["bgrewriteaof"], "the log is compacted automatically; `raft snapshot` does it now"),
     (&["migrate"], "`raft backup FILE --keys PATTERN --format redis` copies keys"),
@@ -16,10 +16,11 @@ const COUNTERPARTS: [(&[&str], &str); 6] = [
     (&["failover"], "`raft transfer` transfers leadership"),
 ];
 
-/// Appends the error for a command that has a counterpart. Returns whether it has one.
-pub fn refuse(name: &[u8], out: &mut Vec<u8>) -> bool {
-    let is_it = |known: &&str| name.eq_ignore_ascii_case(known.as_bytes());
-    let Some((_, instead)) = COUNTERPARTS.iter().find(|(names, _)| names.iter().any(is_it)) else {
+/// If the command has an alternative, appends the error that names it and returns true.
+pub fn put_error_with_alternative(name: &[u8], out: &mut Vec<u8>) -> bool {
+    let is_match = |known: &&str| name.eq_ignore_ascii_case(known.as_bytes());
+    let Some((_, instead)) = ALTERNATIVES.iter().find(|(names, _)| names.iter().any(is_match))
+    else {
         return false;
     };
     // Clients recognize the error by its first words.

@@ -10,7 +10,7 @@ use servers::node::request_batching::HangUp;
 use states::{Micros, Time};
 use tokio::io::{AsyncRead, ReadBuf};
 
-use super::requests::Pipeline;
+use super::pipeline::Pipeline;
 use crate::server::RedisServer;
 use crate::server::client_list::Client;
 
@@ -18,19 +18,20 @@ use crate::server::client_list::Client;
 const MAX_UNAUTHENTICATED_READ: usize = 1 << 10;
 
 /// Time after the first read of a chunk within which further reads count as the same arrival.
-const SAME_ARRIVAL: Micros = Micros(1000);
+const COALESCE_WINDOW: Micros = Micros(1000);
 
 /// What a client has sent beyond the parsed requests.
 #[derive(Default)]
 pub struct Input {
     /// Bytes that arrived before they could be parsed, by time of arrival.
     chunks: VecDeque<Chunk>,
-    /// Their number.
+    /// Total number of unparsed bytes in `chunks`.
     bytes: usize,
     is_closed: bool,
     hang_up: HangUp,
 }
 
+/// Bytes that arrived at about the same time, of which the first `read` have been parsed.
 struct Chunk {
     at: Time,
     bytes: Vec<u8>,
@@ -50,14 +51,14 @@ impl Input {
         self.is_closed
     }
 
-    /// Returns the flag that tells the node the same.
+    /// Returns the flag that tells the node when the client has closed its side.
     #[inline]
     pub fn hang_up(&self) -> HangUp {
         self.hang_up.clone()
     }
 
-    /// Reads once from the socket, and returns the number of bytes; zero means end of stream.
-    /// `parse` gets them with their time of arrival, and what it leaves of them is kept.
+    /// Reads once from the socket, and returns the number of bytes; zero means end of stream. Calls
+    /// `parse` with the bytes and their time of arrival, and buffers whatever it does not consume.
     #[inline]
     pub fn poll_read(
         &mut self,
@@ -66,9 +67,9 @@ impl Input {
         (server, client): (&RedisServer, &Client),
         parse: impl FnOnce(&mut &[u8], Time),
     ) -> Poll<io::Result<usize>> {
-        let mut buffer = server.buffer.borrow_mut();
+        let mut buffer = server.read_buffer.borrow_mut();
         let limit =
-            if client.login.is_stranger() { MAX_UNAUTHENTICATED_READ } else { buffer.len() };
+            if client.login.is_unauthenticated() { MAX_UNAUTHENTICATED_READ } else { buffer.len() };
         let mut buffer = ReadBuf::new(&mut buffer[..limit]);
         ready!(Pin::new(socket).poll_read(cx, &mut buffer))?;
         let mut bytes = buffer.filled();
@@ -90,7 +91,7 @@ impl Input {
     fn push(&mut self, at: Time, bytes: &[u8]) {
         self.bytes += bytes.len();
         match self.chunks.back_mut() {
-            Some(last) if at - last.at < SAME_ARRIVAL => last.bytes.extend_from_slice(bytes),
+            Some(last) if at - last.at < COALESCE_WINDOW => last.bytes.extend_from_slice(bytes),
             _ => self.chunks.push_back(Chunk { at, bytes: bytes.to_vec(), read: 0 }),
         }
     }
@@ -100,11 +101,12 @@ impl Input {
         self.feed(requests, |requests| !requests.is_full(), Pipeline::read);
     }
 
-    /// Lets pipelined changes of subscriptions share the batch, and so one entry of the log.
+    /// Adds pipelined subscription changes to the batch, so that they share one log entry.
     pub fn parse_subscriptions(&mut self, requests: &mut Pipeline) {
-        self.feed(requests, Pipeline::takes_subscriptions, Pipeline::read_subscription);
+        self.feed(requests, Pipeline::has_room_for_subscription, Pipeline::read_subscription);
     }
 
+    /// Passes buffered bytes to `read`, as long as `has_room` holds.
     fn feed(
         &mut self,
         requests: &mut Pipeline,

@@ -13,7 +13,7 @@ use crate::server::RedisServer;
 /// Delay before such a request is rejected. Without it, clients would retry in a tight loop.
 const REPLY_DELAY: Duration = Duration::from_millis(100);
 
-/// What a connection has seen of outages.
+/// A connection's record of its last failure during an outage.
 #[derive(Default)]
 pub struct Outage {
     /// When a batch last failed for lack of a leader, or ended with an unknown outcome.
@@ -21,7 +21,7 @@ pub struct Outage {
 }
 
 impl Outage {
-    /// Notes the outcome of a batch.
+    /// Records the time if a batch's outcome indicates an outage.
     #[inline]
     pub fn note(&mut self, outcome: &Outcome, server: &RedisServer) {
         if let Outcome::NoLeader { .. } | Outcome::Refused(_) | Outcome::Uncertain { .. } = outcome
@@ -40,9 +40,10 @@ impl Outage {
         backend: &'a B,
         server: &'a RedisServer,
     ) -> Option<Pin<Box<impl Future<Output = Option<Outcome>> + use<'a, B>>>> {
-        let failed = self.last_failure.filter(|_| batch.stale.is_none() && !server.is_led())?;
+        let failed =
+            self.last_failure.filter(|_| batch.stale.is_none() && !server.is_leader_known())?;
         Some(Box::pin(async move {
-            let refusal = || server.no_leader(failed, || backend.status());
+            let refusal = || server.no_leader_refusal(failed, || backend.status());
             refusal()?;
             tokio::time::sleep(REPLY_DELAY).await;
             refusal()

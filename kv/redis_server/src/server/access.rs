@@ -1,5 +1,6 @@
-//! What all connections share to decide who gets in: this node's password, and what it knows of the
-//! users. That may be old, so the cluster is asked where it matters (docs/security.md).
+//! Access control state that all connections share: this node's password, and its copy of the ACL
+//! users. The copy may be stale, so it is fetched from the cluster where that matters
+//! (docs/security.md).
 
 use std::cell::{Cell, RefCell};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -15,15 +16,15 @@ use store::users::rule::PasswordHash;
 use store::users::{DEFAULT_NAME, Refusal, UserId, Users};
 use subtle::ConstantTimeEq;
 
-use super::acl_log::Denials;
+use super::acl_log::AclLog;
 
 /// The reply to a client of another host in protected mode.
-pub const PROTECTED: &[u8] =
+pub const PROTECTED_MODE_ERROR: &[u8] =
     b"-DENIED this node runs in protected mode: while no password is set, it \
     serves only clients at 127.0.0.1 and ::1. Set client.password (RAFT_CLIENT_PASSWORD), or \
     client.protected = false (RAFT_CLIENT_PROTECTED=false) if only trusted hosts can reach it\r\n";
 
-/// Says why a node serves no data although its own settings ask for no login.
+/// Explains why a node refuses clients although its own settings require no login.
 pub const PASSWORD_IS_MISSING: &str = "this node has no password, but its cluster requires one. Set \
     client.password (RAFT_CLIENT_PASSWORD), and restart it. To do without, log in with the \
     cluster's secret or at a node that has a password, and run: raft cli acl setuser default nopass";
@@ -31,7 +32,7 @@ pub const PASSWORD_IS_MISSING: &str = "this node has no password, but its cluste
 const PASSWORD_IS_REVOKED: &str = "client.password no longer logs clients in, because ACL SETUSER has \
     removed it from the user default. Replace it with a password of that user, or add it again";
 
-/// Settings that decide who gets in.
+/// Settings for authentication, protected mode and encryption.
 #[derive(Clone, Debug, Default)]
 pub struct Access {
     /// This node's own password.
@@ -47,33 +48,33 @@ pub struct Access {
     pub users: Option<Mirror>,
 }
 
-/// When the cluster is asked for its users before a request is checked.
+/// When the ACL users are fetched from the cluster before a request is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ask {
-    /// As long as a leader is known. Without an answer, this node's knowledge decides.
-    IfLed,
-    /// Always. Without an answer, the request is refused.
+pub enum FetchPolicy {
+    /// Only while a leader is known. If the fetch fails, this node's copy decides.
+    IfLeaderKnown,
+    /// Always. If the fetch fails, the request is refused.
     Always,
     /// Like `Always`, unless no leader is known and nothing suggests that the users have changed.
-    UnlessAlone,
+    UnlessLeaderless,
     /// Like `Always`, if this node could carry out an admin request before it has applied its log.
     BeforeAdminRequest,
 }
 
-/// This node's knowledge of who gets in.
-pub struct Guard {
+/// Authenticates clients against this node's password and its copy of the ACL users.
+pub struct AccessControl {
     password: Option<PasswordHash>,
     protected: bool,
     is_witness: bool,
     pub mirror: Mirror,
     /// Whether the node's store keeps the mirror up to date.
     pub is_mirrored: bool,
-    was_answered: Cell<bool>,
-    pub denials: RefCell<Denials>,
+    has_fetched_users: Cell<bool>,
+    pub acl_log: RefCell<AclLog>,
 }
 
 /// Hashes a password as Redis does.
-pub fn hash(password: &[u8]) -> PasswordHash {
+pub fn hash_password(password: &[u8]) -> PasswordHash {
     let bytes = hmac_sha256::Hash::hash(password);
     std::array::from_fn(|at| hex_digit(bytes[at / 2] >> if at % 2 == 0 { 4 } else { 0 }))
 }
@@ -83,20 +84,21 @@ pub fn hex_digit(bits: u8) -> u8 {
     b"0123456789abcdef"[usize::from(bits & 0xf)]
 }
 
-fn is_among(known: &[PasswordHash], given: &PasswordHash) -> bool {
+/// Returns whether `given` is among the `known` hashes, comparing in constant time.
+fn contains_hash(known: &[PasswordHash], given: &PasswordHash) -> bool {
     known.iter().fold(false, |found, known| found | bool::from(known.ct_eq(given)))
 }
 
-impl Guard {
-    pub fn new(access: &Access) -> Guard {
-        Guard {
-            password: access.password.as_ref().map(|password| hash(password.expose())),
+impl AccessControl {
+    pub fn new(access: &Access) -> AccessControl {
+        AccessControl {
+            password: access.password.as_ref().map(|password| hash_password(password.expose())),
             protected: access.protected,
             is_witness: access.is_witness,
             mirror: access.users.clone().unwrap_or_default(),
             is_mirrored: access.users.is_some(),
-            was_answered: Cell::new(false),
-            denials: RefCell::default(),
+            has_fetched_users: Cell::new(false),
+            acl_log: RefCell::default(),
         }
     }
 
@@ -105,11 +107,11 @@ impl Guard {
     }
 
     pub fn is_own_password(&self, given: &PasswordHash) -> bool {
-        is_among(self.password.as_slice(), given)
+        contains_hash(self.password.as_slice(), given)
     }
 
-    /// Returns whether the nodes' settings ask for a login: this node's own, or those that all
-    /// members have had.
+    /// Returns whether a node password requires clients to log in: this node's own, or the
+    /// passwords that all members have reported.
     pub fn needs_node_password(&self) -> bool {
         self.has_password() || (!self.is_witness && self.mirror.requires_password())
     }
@@ -143,7 +145,7 @@ impl Guard {
         Some(Trouble { kind, about: None, lasts: 0, text: text.to_owned() })
     }
 
-    /// Appends the error for a request that is not let in.
+    /// Appends the error reply for a request that is denied.
     pub fn put_refusal(&self, refusal: Refusal, out: &mut Vec<u8>) {
         match refusal {
             Refusal::Stranger if self.is_password_missing() => {
@@ -154,7 +156,7 @@ impl Guard {
     }
 
     /// Returns whether protected mode refuses a client at this address.
-    pub fn shuts_out(&self, client: Option<SocketAddr>) -> bool {
+    pub fn is_refused_by_protected_mode(&self, client: Option<SocketAddr>) -> bool {
         let host = client.map(|address| address.ip().to_canonical());
         let is_local =
             host.is_some_and(|ip| ip == Ipv4Addr::LOCALHOST || ip == Ipv6Addr::LOCALHOST);
@@ -173,24 +175,25 @@ impl Guard {
         let (id, user) = users.named(name).filter(|(_, user)| user.is_on)?;
         let own_counts = name == DEFAULT_NAME && !users.node_passwords().are_revoked;
         let is_right =
-            is_among(&user.passwords, given) || (own_counts && self.is_own_password(given));
+            contains_hash(&user.passwords, given) || (own_counts && self.is_own_password(given));
         (is_right || self.takes_any_password(&users, name)).then_some(id)
     }
 
-    /// Returns whether the cluster has not told its users since this node started.
-    pub fn is_unsure(&self) -> bool {
-        self.is_mirrored && !self.was_answered.get()
+    /// Returns whether the users have not been fetched from the cluster since this node started.
+    pub fn has_never_fetched_users(&self) -> bool {
+        self.is_mirrored && !self.has_fetched_users.get()
     }
 
-    /// Returns whether a request must be refused unless the cluster tells its users.
-    pub fn needs_answer(&self, ask: Ask, status: &Status) -> bool {
-        match ask {
-            Ask::IfLed => false,
-            Ask::Always => true,
-            Ask::UnlessAlone => {
+    /// Returns whether, under this policy, a request must be refused unless the users can be
+    /// fetched.
+    pub fn requires_fetch(&self, policy: FetchPolicy, status: &Status) -> bool {
+        match policy {
+            FetchPolicy::IfLeaderKnown => false,
+            FetchPolicy::Always => true,
+            FetchPolicy::UnlessLeaderless => {
                 status.leader.is_some() || status.forgetful || self.mirror.is_presumed()
             }
-            Ask::BeforeAdminRequest => {
+            FetchPolicy::BeforeAdminRequest => {
                 matches!(status.role, Role::Leader | Role::Candidate)
                     && status.applied_index < status.last.index
             }
@@ -198,7 +201,7 @@ impl Guard {
     }
 
     /// Returns a linearizable read of the users.
-    pub fn question(&self, arrived: Time) -> Batch {
+    pub fn users_query(&self, arrived: Time) -> Batch {
         Batch {
             arrived,
             operations: vec![Operation::Query(self.mirror.question().into())],
@@ -206,13 +209,14 @@ impl Guard {
         }
     }
 
-    /// Takes the outcome of a [`question`](Guard::question). The error says why there is no answer.
-    pub fn learn(&self, outcome: Outcome) -> Result<(), Outcome> {
+    /// Updates the users from the outcome of a [`users_query`](AccessControl::users_query). The
+    /// error says why the query failed.
+    pub fn update_users(&self, outcome: Outcome) -> Result<(), Outcome> {
         let Outcome::Done { replies, .. } = outcome else { return Err(outcome) };
         if !replies.first().is_some_and(|answer| self.mirror.learn(answer)) {
             return Err(Outcome::Busy);
         }
-        self.was_answered.set(true);
+        self.has_fetched_users.set(true);
         Ok(())
     }
 }

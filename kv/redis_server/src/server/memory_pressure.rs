@@ -1,5 +1,5 @@
-//! The backstop on the memory that the process really uses. Must never decide what an entry does:
-//! the store learns of pressure only through the log.
+//! A backstop on the process's resident memory. Must never decide the effect of a log entry: the
+//! store learns of memory pressure only through the log.
 
 use std::cell::Cell;
 
@@ -9,27 +9,28 @@ use servers::group::api::Trouble;
 use states::Time;
 use tokio::sync::Notify;
 
-/// The percentage of a node's memory at which pressure begins, and that below which it ends. A
-/// snapshot may take the process to seven eighths by itself.
-const BEGINS: u64 = 88;
-const ENDS: u64 = 82;
+/// Memory pressure begins above this percentage of a node's memory. A snapshot alone may take the
+/// process to seven eighths.
+const PRESSURE_START_PERCENT: u64 = 88;
+/// Memory pressure ends below this percentage.
+const PRESSURE_END_PERCENT: u64 = 82;
 
-/// Number of further clients that get in under pressure, so that somebody can delete data.
-const FURTHER_CLIENTS: usize = 64;
+/// Number of additional clients that are admitted under pressure, so that someone can delete data.
+const EXTRA_CLIENTS_UNDER_PRESSURE: usize = 64;
 
-/// One look at the process.
+/// A sample of the process's memory usage.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Measured {
-    /// The bytes that it uses.
+    /// The resident memory, in bytes.
     pub resident: u64,
-    /// The bytes that it may use.
+    /// The memory limit of the process, in bytes.
     pub allowed: u64,
 }
 
 impl Measured {
     /// Returns whether the measured memory use is high enough for memory pressure to begin.
     pub fn is_critical(self) -> bool {
-        self.exceeds(BEGINS)
+        self.exceeds(PRESSURE_START_PERCENT)
     }
 
     fn exceeds(self, percent: u64) -> bool {
@@ -37,24 +38,31 @@ impl Measured {
     }
 }
 
+/// Tracks whether this node, or any voter, is short of memory.
 #[derive(Default)]
-pub struct Pressure {
+pub struct MemoryPressure {
     last: Cell<Measured>,
-    /// Since when it lasts, and how many clients may be connected meanwhile.
+    /// While under pressure: when it began, and how many clients may be connected.
     onset: Cell<Option<(Time, usize)>>,
     /// The log says that some voter is under pressure.
     pub is_logged: Cell<bool>,
-    /// Wakes the task that tells the log.
+    /// Wakes the task that reports memory pressure through the log.
     pub changed: Notify,
 }
 
-impl Pressure {
-    pub fn note(&self, measured: Measured, connected: usize, now: Time) {
+impl MemoryPressure {
+    pub fn record_sample(&self, measured: Measured, connected: usize, now: Time) {
         self.last.set(measured);
-        if measured.exceeds(if self.is_on() { ENDS } else { BEGINS }) == self.is_on() {
+        if measured.exceeds(if self.is_active() {
+            PRESSURE_END_PERCENT
+        } else {
+            PRESSURE_START_PERCENT
+        }) == self.is_active()
+        {
             return;
         }
-        self.onset.set((!self.is_on()).then_some((now, connected + FURTHER_CLIENTS)));
+        self.onset
+            .set((!self.is_active()).then_some((now, connected + EXTRA_CLIENTS_UNDER_PRESSURE)));
         self.changed.notify_one();
         match self.warning(now) {
             Some(warning) => warn!("{}", warning.text),
@@ -62,14 +70,14 @@ impl Pressure {
         }
     }
 
-    pub fn is_on(&self) -> bool {
+    pub fn is_active(&self) -> bool {
         self.onset.get().is_some()
     }
 
     /// Returns whether writes that need memory are kept out of the log.
     #[inline]
     pub fn refuses_growth(&self) -> bool {
-        self.is_on() || self.is_logged.get()
+        self.is_active() || self.is_logged.get()
     }
 
     pub fn max_clients(&self) -> usize {
