@@ -1,4 +1,5 @@
-//! What a driver tells the lifecycle, and what it is told to do.
+//! The lifecycle's interface: its settings, the facts that a driver passes in, and the actions that
+//! the driver must perform.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +14,8 @@ use crate::os::log;
 use crate::storage::{Identity, OpenError};
 use crate::transport::StrayCall;
 
-/// A disk that is lost twice within an hour needs a person.
+/// Minimum time between two automatic replacements of a node's data directory. A disk that is lost
+/// twice within an hour needs an operator's attention.
 pub const REPLACEMENT_INTERVAL: Micros = Micros(3_600_000_000);
 
 /// The configuration of a node, as far as its lifecycle depends on it.
@@ -21,29 +23,30 @@ pub const REPLACEMENT_INTERVAL: Micros = Micros(3_600_000_000);
 pub struct LifecycleSettings {
     /// The node's name.
     pub name: String,
-    /// The path of its data directory, for messages.
+    /// The path of the data directory, for messages.
     pub directory: String,
-    /// The other hosts in its list of members.
+    /// The other hosts in the configured member list.
     pub others: Vec<ListedHost>,
-    /// The operator wants a node that runs alone.
+    /// Whether the node is configured to run alone.
     pub is_standalone: bool,
-    /// The kind of node that the operator wants.
+    /// The configured kind of node.
     pub kind: NodeKind,
-    /// Only hosts that prove the cluster's secret can answer it.
+    /// Whether a cluster secret is configured, so that only hosts that prove it can answer this
+    /// node.
     pub has_secret: bool,
-    /// It has a certificate for its peers, and checks theirs.
+    /// Whether the node uses mutual TLS with its peers.
     pub has_peer_tls: bool,
-    /// What its directory records of takeovers.
+    /// The takeover state that is stored in the data directory.
     pub marks: Marks,
-    /// Where its identity comes from.
+    /// Where the node's identity comes from.
     pub origin: Origin,
-    /// A member may replace a lost or damaged directory by itself.
+    /// Whether a member may replace a lost or damaged data directory automatically.
     pub readmits: bool,
-    /// It does so at most once in this time; usually [`REPLACEMENT_INTERVAL`].
+    /// Minimum time between two such replacements; usually [`REPLACEMENT_INTERVAL`].
     pub replacement_interval: Micros,
     /// The operator has told the node to ask for membership.
     pub joins: bool,
-    /// The amount of data that fits into its memory, in bytes.
+    /// The amount of data that fits into the node's memory, in bytes.
     pub capacity: u64,
     /// The heartbeat interval.
     pub heartbeat: Micros,
@@ -52,7 +55,7 @@ pub struct LifecycleSettings {
 }
 
 impl LifecycleSettings {
-    /// Returns whether another node can prove anything to this one.
+    /// Returns whether this node can authenticate other nodes, by the cluster secret or by TLS.
     pub(super) fn has_credentials(&self) -> bool {
         self.has_secret || self.has_peer_tls
     }
@@ -63,12 +66,12 @@ impl LifecycleSettings {
     }
 }
 
-/// An entry in the list of members.
+/// An entry in the configured member list.
 #[derive(Clone, Debug)]
 pub struct ListedHost {
-    /// The name of its node.
+    /// The name of the host's node.
     pub name: String,
-    /// Where it answers [`Action::Ask`]; in a [`Contact`], that is `client`.
+    /// The address to which [`Action::Ask`] is sent. It corresponds to `client` in a [`Contact`].
     pub address: String,
 }
 
@@ -87,7 +90,7 @@ pub enum Origin {
     Bootstrap(Option<ClusterId>),
     /// `raft init` has created the directories of this cluster.
     Created(ClusterId),
-    /// The ids are hashes of the members' names, so nobody is asked.
+    /// The ids are hashes of the members' names, so no other node needs to be asked for them.
     Hashed(Identity),
 }
 
@@ -105,11 +108,11 @@ impl Origin {
 /// An input to the lifecycle.
 #[derive(Debug)]
 pub enum Fact {
-    /// What [`Action::Inspect`] has found, or the damage by which [`Action::Start`] has failed.
+    /// The result of [`Action::Inspect`], or the damage that made [`Action::Start`] fail.
     Directory(Directory),
     /// The result of [`Action::Ask`]. It may come late, or never.
     Answer {
-        /// The round of the question.
+        /// The probe round in which the host was asked.
         round: u64,
         /// The address that was asked.
         address: String,
@@ -118,78 +121,80 @@ pub enum Fact {
     },
     /// The result of [`Action::Join`].
     Joined(Result<(), String>),
-    /// Another node has called the running one by mistake.
+    /// Another node has connected to the running node, mistaking it for a different one.
     StrayCall(StrayCall),
-    /// The deadline has passed. If the node runs, this has the report that others would get now.
+    /// The deadline has passed. If the node is running, carries its current status report.
     Tick(Option<Report>),
 }
 
 /// The state of a data directory.
 #[derive(Debug)]
 pub enum Directory {
-    /// It holds nothing of a node. With [`Origin::Bootstrap`], it has a ticket.
+    /// The directory holds no node's files. With [`Origin::Bootstrap`], it has a bootstrap ticket.
     Empty(Option<Bootstrapper>),
-    /// It belongs to this node. Damage to the log shows only when the node starts.
+    /// The directory belongs to this node. Damage to the log is only detected when the node starts.
     Intact(Found),
-    /// The node cannot start on it.
+    /// The directory is damaged, so the node cannot start.
     Damaged {
-        /// The cluster that its files still name.
+        /// The cluster id that could still be read from the files.
         cluster: Option<ClusterId>,
         /// The damage.
         error: OpenError,
     },
-    /// The node cannot start on it, and it may have the only true copy: its log says that it has
-    /// diverged, or its data is disputed.
+    /// The node cannot start, but the directory may hold the only correct copy of the data: its log
+    /// records a split brain, or its data is disputed.
     Diverged(OpenError),
-    /// Its files have yet to move as its marks say. If that depends on the end of its log, this is
-    /// the last index.
+    /// The marks record a move to another cluster, and the files have not been moved yet. Carries
+    /// the last log index if the move depends on it.
     Succeeded(LogIndex),
     /// A crash has interrupted [`Action::Quarantine`].
     HalfQuarantined,
 }
 
-/// What an intact directory says of its node.
+/// What inspecting an intact data directory reveals about its node.
 #[derive(Clone, Debug)]
 pub struct Found {
-    /// The node.
+    /// The node's identity.
     pub identity: Identity,
-    /// The level that the cluster has at least.
+    /// A lower bound for the cluster's level.
     pub level: Level,
     /// The last incarnation.
     pub incarnation: Boot,
-    /// The kind of the directory; `None` until a node has run on it.
+    /// The kind of node that the directory belongs to; `None` until a node has run on it.
     pub kind: Option<NodeKind>,
     /// The directory has replaced a lost one.
     pub is_replacement: bool,
-    /// It holds the state of another cluster, and no node has run on it yet.
+    /// The directory holds state restored from another cluster, and no node has run on it yet.
     pub is_newly_restored: bool,
-    /// It disagrees with other nodes, and may have the only right data.
+    /// The directory's data disagrees with other nodes, but may be the only correct copy.
     pub is_suspect: bool,
-    /// The configuration lists other members than the first ones, and the log has no change. Or it
-    /// is that of a standalone node, and the cluster has other voters.
+    /// The configuration lists other members than the initial ones, although the log has no
+    /// membership change. Also set if the node is configured as standalone, but its cluster has
+    /// other voters.
     pub contradicts_list: bool,
 }
 
-/// What has come of asking a host.
+/// The result of asking a host for its status.
 #[derive(Clone, Debug)]
 #[expect(clippy::large_enum_variant, reason = "most answers are reports")]
 pub enum HostAnswer {
-    /// A node runs there, of any cluster.
+    /// The host runs a node, which may belong to any cluster.
     Report(Report),
-    /// A node with an empty directory waits there.
+    /// The host runs a node that is waiting with an empty data directory.
     Empty(Offer),
-    /// Its port has no connection left.
+    /// The host has reached its connection limit.
     Busy,
-    /// It has refused this node's credentials, for this reason.
+    /// The host has rejected this node's credentials, for this reason.
     Denied(String),
-    /// It has given no report that this node can trust, but has proved that it runs this successor of
-    /// the node's cluster.
+    /// The host sent no report that this node can trust, but has proved that it runs this successor
+    /// of the node's cluster.
     Successor(ClusterId),
-    /// A node runs there that is too old to be understood. The text says what to do.
+    /// The host runs a version that is too old to be understood. The text tells the operator what
+    /// to do.
     Outdated(String),
     /// The host has refused the connection, so no node runs there.
     Down,
-    /// Nothing is known, for this reason.
+    /// The host did not answer, for this reason.
     Silent(String),
 }
 
@@ -210,11 +215,12 @@ pub enum Action {
     Inspect,
     /// Ask a host for its [`HostAnswer`], without waiting for it.
     Ask {
-        /// The round, for [`Fact::Answer`].
+        /// The probe round, to be passed back in [`Fact::Answer`].
         round: u64,
         /// The host's address.
         address: String,
-        /// The time for which the round waits. A later answer only makes later rounds wait longer.
+        /// How long the round waits for the answer. A later answer only makes later rounds wait
+        /// longer.
         timeout: Micros,
     },
     /// Until the directory is created, answer nodes with this offer and clients with this text.
@@ -225,18 +231,19 @@ pub enum Action {
     Start(Start),
     /// Ask the leader once to add this node, without waiting for the result.
     Join,
-    /// Show this to clients and operators from now on.
+    /// Publish this state to clients and operators.
     Publish(Standing),
     /// Stop the node, and wait until it has released its directory.
     Stop,
-    /// Let the node count as intact again, since compaction has removed its damaged segments.
+    /// Mark the node as intact again, since compaction has removed its damaged segments.
     ClearRemovedDamage,
     /// Move the node's files into a subdirectory.
     Quarantine,
     /// Record these marks durably, and detach a running node if they stop it.
     Mark(Marks),
-    /// Quarantine the node's files, and create this identity with the plan's upload, or else with the
-    /// state that the node had in that cluster. After a crash, that may be in quarantine already.
+    /// Quarantine the node's files, and create a directory with this identity. Its state is the
+    /// plan's upload, or else the state that the node had in the given cluster. After a crash, the
+    /// old files may already be in quarantine.
     Found(ClusterId, Identity),
     /// Quarantine the node's files, and bring back those that it had in this cluster.
     Return(ClusterId),
@@ -244,23 +251,23 @@ pub enum Action {
     Supersede {
         /// The node's address.
         address: String,
-        /// Its cluster.
+        /// The cluster that the node belongs to.
         cluster: ClusterId,
         /// This node's cluster.
         successor: ClusterId,
     },
     /// Log a line.
     Log(log::Level, String),
-    /// End the process.
+    /// Exit the process.
     Exit(Exit),
 }
 
-/// A directory that is to be created.
+/// The parameters for creating a data directory.
 #[derive(Clone, Debug)]
 pub struct Creation {
-    /// The node.
+    /// The node's identity.
     pub identity: Identity,
-    /// The level that the cluster has at least.
+    /// A lower bound for the cluster's level.
     pub level: Level,
     /// If the node may have been a member before, a lower bound for its incarnations. It then starts
     /// as a recovering node.
@@ -268,54 +275,57 @@ pub struct Creation {
 }
 
 impl Creation {
-    /// Returns whether the node votes at once, with the state with which its cluster begins.
+    /// Returns whether the node is an initial member, which has the cluster's initial state and
+    /// votes from the start.
     pub fn is_initial_member(&self) -> bool {
         self.replaces.is_none() && !self.identity.joined
     }
 }
 
-/// How a node is to start.
+/// The parameters for starting a node.
 #[derive(Clone, Debug)]
 pub struct Start {
-    /// The node.
+    /// The node's identity.
     pub identity: Identity,
-    /// Its incarnation must be above this one, and above those that its directory knows.
+    /// The new incarnation must be higher than this one, and than all that the directory records.
     pub above: Boot,
-    /// The directory is an older copy, so the node starts as a recovering one.
+    /// The directory is an outdated copy, so the node starts in the recovering state.
     pub is_rolled_back: bool,
-    /// The node is to ignore the others, because of a forced takeover.
+    /// The node must ignore its peers, because of a forced takeover.
     pub is_detached: bool,
     /// The present members, if a leader has answered.
     pub members: Vec<Contact>,
 }
 
-/// What a running node has learnt of its place among the listed hosts.
+/// The lifecycle state that a running node publishes to clients and operators.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Standing {
-    /// Whether it serves clients.
+    /// Whether the node serves clients.
     pub service: Service,
-    /// Its gravest problem.
+    /// The node's most serious problem.
     pub warning: Option<Warning>,
-    /// The first members of a cluster of `Node::start` that are not known to use the builder.
+    /// In a cluster created by `Node::start`, the initial members that are not known to use
+    /// `Node::builder` yet.
     pub unmigrated: Vec<String>,
-    /// What its directory records of takeovers.
+    /// The takeover state that is stored in the data directory.
     pub marks: Marks,
-    /// Its place in a line of successors, if its cluster has taken over, or may be taken over.
+    /// Set if the node's cluster has taken over from another, or may be taken over.
     pub lineage: Option<Lineage>,
 }
 
 /// What a node must be able to prove to superseded clusters, now or after a takeover.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lineage {
-    /// Its cluster.
+    /// The node's cluster.
     pub cluster: ClusterId,
-    /// The clusters that must stop for this one.
+    /// The clusters that this cluster has superseded, and that must therefore stop.
     pub superseded: BTreeSet<ClusterId>,
 }
 
 impl Standing {
-    /// Returns why the members must not change yet. If a node of `Node::start` loses its directory,
-    /// it assumes the first members, whoever has replaced them.
+    /// Returns why membership changes are not allowed yet, or `None` if they are. If a node of
+    /// `Node::start` loses its directory, it assumes the initial members, even if they have been
+    /// replaced.
     pub fn why_members_are_fixed(&self) -> Option<String> {
         let names = self.unmigrated.join(", ");
         (!names.is_empty()).then(|| {
@@ -323,7 +333,8 @@ impl Standing {
         })
     }
 
-    /// Returns why the cluster cannot rely on the node while another one restarts, if that is so.
+    /// Returns why the cluster cannot rely on this node while another one restarts, or `None` if it
+    /// can.
     pub fn why_not_ready(&self, check: &SelfCheck) -> Option<String> {
         match (self.service, &self.warning, check.readiness) {
             (Service::Removed | Service::OtherCluster, Some(warning), _) => {
@@ -339,29 +350,31 @@ impl Standing {
 /// Whether a running node serves clients.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Service {
-    /// It does.
+    /// The node serves clients.
     #[default]
     Open,
     /// Requests wait briefly, while the node looks for another cluster.
     Pending,
-    /// It was removed while it was down or cut off, so its log does not say so.
+    /// The node was removed while it was down or partitioned, so its own log does not record the
+    /// removal.
     Removed,
-    /// Another cluster claims this node or a listed host, or may, and so could serve the same clients.
+    /// Another cluster claims, or may claim, this node or a listed host, and so could serve the
+    /// same clients.
     OtherCluster,
 }
 
 /// A lasting problem.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Warning {
-    /// Its kind, as `docs/warnings.md` lists them.
+    /// The kind of warning, as listed in `docs/warnings.md`.
     pub kind: &'static str,
-    /// When it was first published.
+    /// When the warning was first published.
     pub since: Time,
     /// The description.
     pub text: String,
 }
 
-/// Reason why a process ends.
+/// The reason why the process exits.
 #[derive(Debug)]
 pub enum Exit {
     /// The directory cannot be opened, and is not replaced.

@@ -1,22 +1,25 @@
-//! How nodes with empty directories and the same list of members bootstrap a cluster. Must never
-//! bootstrap one while a listed member has a directory of another, however late an answer comes.
+//! How nodes with empty directories and the same member list bootstrap a cluster. Must never
+//! bootstrap one while a listed member has a directory of another cluster, however late an answer
+//! arrives.
 //!
-//! An empty directory gets a *ticket*, a partly random number that lasts until the directory is
-//! filled, and then is the node's id. The id of the cluster follows from the tickets of all
-//! members. In each round a node asks all others for their tickets, and for the cluster that they
-//! have *seen*: the one that follows from the answers of their own last round. The node bootstraps
-//! the cluster that all have seen.
+//! An empty directory gets a *ticket*: a partly random number that is kept until the directory is
+//! filled, and then becomes the node's id. The cluster id is derived from the tickets of all
+//! members. In each round, a node asks all others for their tickets, and for the cluster that they
+//! have *seen*: the id derived from the answers in their own last round. The node bootstraps the
+//! cluster that all members have seen.
 //!
-//! Each member has then held its ticket after all were drawn, so there was a moment at which all
-//! directories were empty. And no two clusters come of that: a node that has seen the ticket of a
-//! replaced disk never sees the old one again, and one that has bootstrapped sees nothing any more.
+//! Each member then still held its ticket after all tickets were generated, so there was a moment
+//! at which all directories were empty. This cannot produce two clusters: a node that has seen the
+//! ticket of a replaced disk never sees the old ticket again, and a node that has bootstrapped
+//! takes part in no further rounds.
 //!
-//! A cluster may begin with the state of another. Its id then also follows from that state, so a
-//! node that lacks it is no initial member, and gets it from the leader. A witness needs no state.
+//! A cluster may begin with the state of another. Its id is then also derived from that state, so a
+//! node that lacks the state is not an initial member, and gets it from the leader. A witness needs
+//! no state.
 //!
-//! A standby is no initial member either. It must be empty and have seen the cluster like the others,
-//! since it may hold the only copy of an earlier one, and then joins. After `raft restore`, it joins
-//! only the cluster that it has seen, and never the one that is being replaced.
+//! A standby is not an initial member either. Like the others, it must be empty and have seen the
+//! cluster, since it may hold the only copy of an earlier cluster. It then joins. After `raft
+//! restore`, it joins only the cluster that it has seen, and never the one that is being replaced.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,23 +30,23 @@ use crate::lifecycle::{creation, restored_roles};
 use crate::storage::identity::{has_hashed_ids, hash};
 use crate::storage::{self, Disk, Identity, OpenError, WalError};
 
-/// Beginning of the name of the empty file whose name holds the ticket.
+/// A ticket is stored in the name of an empty file, after this prefix.
 const TICKET: &str = "ticket-";
 
-/// What a node with an empty directory answers the others.
+/// The answer that a node with an empty directory gives to other nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Offer {
     /// The node's name.
     pub name: String,
     /// The names of the members in the node's list.
     pub members: BTreeSet<String>,
-    /// The level at which the node's program would begin.
+    /// The level at which the node's version would start a new cluster.
     pub level: Level,
     /// The ticket of the node's directory.
     pub ticket: NodeId,
-    /// The cluster that follows from the node's last round.
+    /// The cluster id that the node derived from the answers in its last round.
     pub seen: Option<ClusterId>,
-    /// Why the node bootstraps no cluster, and only joins one.
+    /// If set, the reason why the node will not bootstrap a cluster, and can only join one.
     pub objection: Option<String>,
     /// Describes the state with which the node would begin, unless that state is empty.
     pub restores: Option<String>,
@@ -52,13 +55,14 @@ pub struct Offer {
 }
 
 impl Offer {
-    /// Returns whether the node begins with the cluster's first state. A standby gets it later.
+    /// Returns whether the node needs the cluster's initial state to bootstrap. A standby gets it
+    /// later.
     fn needs_state(&self) -> bool {
         self.kind == NodeKind::Data
     }
 }
 
-/// What has come of asking a member.
+/// The result of asking a listed member during bootstrap.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MemberAnswer {
     /// The member's directory is empty.
@@ -72,25 +76,26 @@ pub enum MemberAnswer {
 /// What a node with an empty directory does after a round.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// The node makes the directory of an initial member, which has promised nothing yet.
+    /// Create the directory of an initial member, which has made no promises yet.
     Bootstrap(Identity),
-    /// The node asks the leader of this cluster to be taken in.
+    /// Ask the leader of this cluster to admit the node.
     Join(ClusterId),
-    /// The node asks again, for this reason.
+    /// Wait for another round, for this reason.
     Wait(String),
 }
 
-/// A node whose directory is empty.
+/// The bootstrap state of a node whose directory is empty.
 #[derive(Debug)]
 pub struct Bootstrapper {
     offer: Offer,
     pinned: Option<ClusterId>,
     id_for_joining: NodeId,
-    /// If the node joins no cluster, the advice for its operator while it waits.
+    /// Set if the node may only restore a cluster, and not join a running one. Holds the advice
+    /// that is shown to the operator while the node waits.
     only_restores: Option<String>,
 }
 
-/// Returns whether a directory holds nothing of a node, or only the beginnings of a bootstrap.
+/// Returns whether a directory holds no node's files, or only those of an unfinished bootstrap.
 ///
 /// # Errors
 /// If the disk fails.
@@ -101,8 +106,9 @@ pub fn is_empty(disk: &impl Disk) -> Result<bool, OpenError> {
     Ok(is_begun || !names.iter().any(|name| storage::is_ours(name)))
 }
 
-/// Removes the ticket of a directory that is filled. A node must not start before that: with its
-/// ticket it could begin as an initial member again, and break what it has promised meanwhile.
+/// Removes the ticket from a directory that has been filled. The node must not start before that:
+/// with its ticket, it could bootstrap as an initial member again, and break the promises that it
+/// has made in the meantime.
 ///
 /// # Errors
 /// If the disk fails.
@@ -123,7 +129,7 @@ fn ticket_in(name: &str) -> Option<NodeId> {
     u64::from_str_radix(name.strip_prefix(TICKET)?, 16).ok().map(NodeId)
 }
 
-/// Returns whether a file may hold data: those that healing has quarantined, or those of a Redis.
+/// Returns whether a file may hold data, such as quarantined files or the files of a Redis server.
 fn is_content(name: &str) -> bool {
     !(ticket_in(name).is_some()
         || storage::application::application_from_file_name(name).is_some()
@@ -131,7 +137,7 @@ fn is_content(name: &str) -> bool {
         || ["lock", "lost+found"].contains(&name))
 }
 
-/// Returns the cluster whose first members and state these are.
+/// Derives a cluster id from the initial members and the description of the restored state.
 fn cluster_of(members: &BTreeMap<NodeId, String>, restores: Option<&str>) -> ClusterId {
     let words = Vec::from_iter(members.iter().map(|(id, name)| format!("{id} {name}")));
     ClusterId(hash(words.iter().map(String::as_str).chain(restores)))
@@ -143,8 +149,8 @@ pub fn began_empty(identity: &Identity) -> bool {
 }
 
 impl Bootstrapper {
-    /// Takes the ticket of an [empty](is_empty) directory, or gives it `random` as one. A node with
-    /// a `pinned` id only joins that cluster.
+    /// Reads the ticket of an [empty](is_empty) directory, or stores `random` as its ticket if it
+    /// has none. A node with a `pinned` id only joins that cluster.
     ///
     /// # Errors
     /// If the disk fails.
@@ -189,21 +195,22 @@ impl Bootstrapper {
         self.offer.kind = kind;
     }
 
-    /// Lets a data node offer the role that it had in the state which it restores, if that tells.
+    /// Makes a data node offer the role that it had in the snapshot being restored, if the snapshot
+    /// records one.
     pub fn adopt_role(&mut self, meta: &SnapshotMeta) {
         let Offer { name, members, kind, .. } = &mut self.offer;
         *kind = restored_roles::kind_of(meta, name, members).unwrap_or(*kind);
     }
 
-    /// Bootstraps only a cluster that begins with the state of another after this entry. Must be
+    /// Bootstraps only a cluster that begins with the state of `cluster` at `position`. Must be
     /// called before the first offer is made.
     pub fn restore(&mut self, cluster: ClusterId, position: LogPosition) {
         self.offer.restores = Some(format!("cluster {:016x} up to {position}", cluster.0));
     }
 
-    /// Like [`restore`](Bootstrapper::restore), at an operator's command: other files in the
-    /// directory are no objection, and the node joins no other cluster. `state` must differ for
-    /// different states.
+    /// Like [`restore`](Bootstrapper::restore), but for an operator's command: other files in the
+    /// directory do not prevent the bootstrap, and the node joins no other cluster. `state` must
+    /// differ for different states.
     pub fn restore_only(&mut self, state: String, advice: String) {
         (self.offer.restores, self.offer.objection) = (Some(state), None);
         self.only_restores = Some(advice);
@@ -215,7 +222,7 @@ impl Bootstrapper {
         self.offer.seen.filter(|_| self.only_restores.is_some() && !self.offer.kind.can_vote())
     }
 
-    /// Recalls what [`agreed`](Bootstrapper::agreed) has returned before a restart.
+    /// Restores the value that [`agreed`](Bootstrapper::agreed) returned before a restart.
     pub fn recall(&mut self, agreed: Option<ClusterId>) {
         self.offer.seen = self.offer.seen.or(agreed.filter(|_| self.only_restores.is_some()));
     }
@@ -231,8 +238,8 @@ impl Bootstrapper {
         self.id_for_joining
     }
 
-    /// Ends a round. The answers are by the names of the other members, each of which must have
-    /// been asked after the previous round had ended.
+    /// Decides the next step at the end of a round. `answers` is keyed by the names of the other
+    /// members, each of which must have been asked after the previous round ended.
     pub fn decide(&mut self, answers: &BTreeMap<String, MemberAnswer>) -> Step {
         match (self.meet_cluster(answers), self.only_restores.clone()) {
             (Some(step @ Step::Bootstrap(_)), _) | (Some(step), None) => step,
@@ -284,7 +291,7 @@ impl Bootstrapper {
         }
     }
 
-    /// Returns what to do if a member runs already.
+    /// Returns the next step if some member already runs in a cluster.
     fn meet_cluster(&self, answers: &BTreeMap<String, MemberAnswer>) -> Option<Step> {
         let mut running = answers.iter().filter_map(|(name, answer)| match answer {
             MemberAnswer::Member(cluster, members) => Some((name, *cluster, members)),
@@ -312,8 +319,7 @@ impl Bootstrapper {
         })
     }
 
-    /// Returns the offer of a member that would bootstrap a cluster with this node, or why it does
-    /// not.
+    /// Returns a member's offer if it is compatible with this node's, or else the reason why not.
     fn offer_of<'a>(
         &'a self,
         name: &str,

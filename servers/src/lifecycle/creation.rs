@@ -1,5 +1,5 @@
-//! Creating a cluster: one process writes the identities of all nodes, offline, so that they cannot
-//! differ. Must never overwrite anything.
+//! Creates the data directories of a new cluster. One process writes the identities of all nodes
+//! offline, so that they cannot differ. Must never overwrite anything.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -34,7 +34,7 @@ pub struct NewNode {
 
 /// The state with which all nodes of a new cluster begin, taken from another cluster.
 pub struct Origin<'a> {
-    /// What the state covers. The new cluster has members of its own, and a later position.
+    /// The snapshot's metadata. The new cluster gets its own members, and a later position.
     pub meta: SnapshotMeta,
     /// Returns the chunks of the state.
     pub chunks: &'a mut dyn FnMut() -> Box<dyn Chunks>,
@@ -47,15 +47,15 @@ fn for_members(meta: &SnapshotMeta, members: Membership) -> SnapshotMeta {
     SnapshotMeta { membership: members.into(), fences, roles, ..*meta }
 }
 
-/// Minimum number of positions between a backup and the cluster that begins with it; up to as many
-/// follow at random, since one backup may be restored twice. The ids of sessions come from
-/// positions. So a client that still has a session of the old cluster must not find that of another
-/// client under its id.
+/// Minimum gap between the last index of a backup and the first index of the cluster restored from
+/// it. A random gap of up to the same size is added, since one backup may be restored twice.
+/// Session ids are derived from log positions, and a client that still has a session of the old
+/// cluster must not find another client's session under its id.
 const GAP: u64 = 1 << 32;
 
-/// Number of terms between a backup and the cluster that begins with it. Applications send terms to
-/// other systems as fencing tokens, so the new cluster must begin above all that the old one has
-/// reached since: this many elections take years.
+/// Gap between the last term of a backup and the first term of the cluster restored from it.
+/// Applications send terms to other systems as fencing tokens, so the new cluster must begin above
+/// any term that the old one has reached since. This many elections take years.
 const TERM_GAP: u64 = 1_000_000_000;
 
 /// Creates a cluster at the newest level, with random ids and one directory for each node. Returns
@@ -104,8 +104,9 @@ pub fn create_cluster_from(
     Ok(identities)
 }
 
-/// Makes an empty directory that of an initial member whose cluster begins with the state of
-/// another, and replaces the `superseded` ones. All initial members arrive at the same position.
+/// Initializes an empty directory for an initial member of a cluster that begins with another
+/// cluster's state, and replaces the `superseded` clusters. All initial members compute the same
+/// starting position.
 pub fn create_restored(
     disk: &mut impl Disk,
     identity: &Identity,
@@ -117,8 +118,9 @@ pub fn create_restored(
     create_with_state(disk, identity, (identity.membership(), roles), meta, chunks)
 }
 
-/// Like [`create_restored`], for an application, whose fencing tokens must also exceed those of
-/// earlier restores. If the clocks are behind the state, they only exceed those of its own cluster.
+/// Like [`create_restored`], but for an application, whose fencing tokens must also exceed those of
+/// earlier restores. If the clocks are behind the restored state, the tokens only exceed those of
+/// the cluster that the state came from.
 pub fn create_restored_application(
     disk: &mut impl Disk,
     identity: &Identity,
@@ -133,8 +135,8 @@ pub fn create_restored_application(
     fill(slice::from_mut(disk), slice::from_ref(identity), &meta, chunks, &Options::default())
 }
 
-/// Like [`create_restored`], for a node that enters a successor to the cluster `from` with its state.
-/// The marks that version 0.4.0 wrote have no plan.
+/// Like [`create_restored`], but for a node that carries the state of the cluster `from` into its
+/// successor. `plan` is `None` for marks written by version 0.4.0.
 pub fn create_successor(
     disk: &mut impl Disk,
     identity: &Identity,
@@ -169,13 +171,13 @@ fn create_with_state(
     fill(slice::from_mut(disk), slice::from_ref(identity), &meta, chunks, &Options::default())
 }
 
-/// Returns the term in which a cluster begins with the state of another after an entry of the term `last`.
+/// Returns the first term of a cluster that is restored from a state whose last term is `last`.
 pub fn restored_term(last: Term) -> Term {
     let gap = if restore_time::follows_clock(last) { restore_time::TERM_GAP } else { TERM_GAP };
     Term(last.0.saturating_add(gap))
 }
 
-/// Returns the index at which a cluster begins with the state of another after the entry `last`.
+/// Returns the first index of a cluster that is restored from a state whose last index is `last`.
 pub fn restored_index(last: LogIndex, cluster: ClusterId) -> LogIndex {
     LogIndex((last.0 / GAP + 2).saturating_mul(GAP).saturating_add(cluster.0 % GAP))
 }
@@ -211,8 +213,8 @@ fn fill(
     Ok(())
 }
 
-/// Makes a directory for a node that is to join a cluster, under a random id. `members` are the
-/// present members. The node votes only when its log says so.
+/// Creates the directory of a node that will join a cluster, with a random id. `members` are the
+/// current members. The node votes only once its log makes it a voter.
 ///
 /// # Panics
 /// If a member has the same name.
@@ -232,7 +234,7 @@ pub fn create_joining(
     Ok(identity)
 }
 
-/// Makes an empty directory this node's, at the first level; see [`create_at`].
+/// Initializes an empty directory for this node, at the first level; see [`create_at`].
 pub fn create(
     disk: &mut impl Disk,
     identity: &Identity,
@@ -242,8 +244,8 @@ pub fn create(
     create_at(Level::FIRST, disk, identity, options, seed)
 }
 
-/// Makes an empty directory this node's. Writes an empty log first and the superblock last, so that
-/// a directory with an identity always has a log. `seed` must be random.
+/// Initializes an empty directory for this node. Writes an empty log first and the superblock last,
+/// so that a directory with an identity always has a log. `seed` must be random.
 pub fn create_at(
     level: Level,
     disk: &mut impl Disk,
@@ -256,7 +258,7 @@ pub fn create_at(
     Superblock::create(disk, identity, level, Boot(0))
 }
 
-/// Returns the incarnation that stands for the present moment.
+/// Returns the incarnation that corresponds to the current wall-clock time.
 pub fn present() -> Boot {
     Boot::at(clock::wall().0)
 }
@@ -294,7 +296,7 @@ pub(crate) fn clear_interrupted(disk: &mut impl Disk) -> Result<(), OpenError> {
     Ok(())
 }
 
-/// Returns the identity of a node in a demonstration: [`by_names`] of the nodes' ports for clients.
+/// Returns the identity of a node in a demo cluster: [`by_names`], with the client ports as names.
 ///
 /// # Panics
 /// If `own` is not among `ports`.
@@ -313,8 +315,8 @@ pub fn seed() -> u64 {
     rand::rng().next_u64()
 }
 
-/// Makes sure that the directory is this node's, and creates its content if there is none, as for a
-/// node that never was a member. `seed` must be random.
+/// Checks that the directory belongs to this node. If it is empty, initializes it as for a node
+/// that has never been a member. `seed` must be random.
 ///
 /// # Errors
 /// `Foreign` if the directory belongs to another node or cluster.

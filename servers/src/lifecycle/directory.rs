@@ -95,7 +95,8 @@ pub fn inspect(
     }))
 }
 
-/// Returns the index of the last entry. A log that cannot be read may have any.
+/// Returns the index of the last log entry, or the maximum index if the log cannot be read, since
+/// it may then hold any entry.
 fn end_of_log(disk: &impl Disk) -> LogIndex {
     match storage::inspect(disk) {
         Ok(found) if !matches!(found.verdict, storage::Verdict::Damaged(_)) => found.last().index,
@@ -150,8 +151,9 @@ pub fn create(
     Superblock::create(disk, identity, *level, replaces.unwrap_or_default())
 }
 
-/// Drives the lifecycle of a node with [hashed ids](Origin::Hashed) up to its start. Such a node
-/// asks nobody, and returns damage to its caller, who owns the only state machine.
+/// Runs the lifecycle of a node with [hashed ids](Origin::Hashed) until the node can start. Such a
+/// node contacts no other hosts. Damage is returned to the caller, which owns the only state
+/// machine.
 ///
 /// # Errors
 /// If the directory is damaged, in use, or belongs to another node or to a named application.
@@ -182,7 +184,7 @@ pub fn prepare_hashed(
         let why = io::Error::other(format!("it belongs to {found}. Nothing was changed"));
         return Err(WalError::new(path.display().to_string(), "use", why).into());
     }
-    // Opening it for writing would remove the unfinished files of its owner.
+    // Check read-only first: opening for writing would remove another owner's unfinished files.
     if let Ok(disk) = DirectoryDisk::open_read_only(path)
         && let Ok(superblock) = Superblock::read(&disk)
     {

@@ -1,5 +1,6 @@
-//! A node with an empty directory bootstraps a cluster, joins one, or returns as the member that it
-//! was. Must never take the place of a member that the leader still hears, nor undo a removal.
+//! The lifecycle phase of a node with an empty directory: it bootstraps a cluster, joins one, or is
+//! readmitted as the member that it was. Must never take the place of a member that the leader
+//! still hears from, nor undo a removal.
 
 use messages::{Boot, Level, NodeId, NodeKind};
 use states::Micros;
@@ -11,13 +12,14 @@ use crate::lifecycle::takeover::Marks;
 use crate::os::log::Level::{Info, Warn};
 use crate::storage::{Identity, OpenError};
 
-/// How far a replacement's incarnations begin above all known ones: 1,024 starts. Peers listen to
-/// the highest incarnation, so the old host does not displace the new one by restarting unseen.
+/// How far a replacement's incarnations begin above all known ones: 1,024 restarts. Peers accept
+/// the highest incarnation, so this keeps the old host from displacing the new one by restarting
+/// unnoticed.
 const HEAD_START: u64 = 1024 << 32;
 
 #[expect(clippy::large_enum_variant, reason = "a round has one verdict")]
 enum Verdict {
-    /// Create the directory, and log this.
+    /// Create the directory, and perform this log action.
     Create(Creation, Action),
     Wait(String),
     Refuse(String),
@@ -74,8 +76,9 @@ pub(super) fn decide(
     }
 }
 
-/// Lets the node answer that it is empty. One from `raft init` does so too, although it bootstraps no
-/// cluster, so that it can take part in a recovery.
+/// Publishes the offer with which the node tells others that it is empty. A node created by `raft
+/// init` never bootstraps a cluster, but also makes an offer, so that it can take part in a
+/// recovery.
 fn offer(context: &mut Context, bootstrapper: Option<&Bootstrapper>, why: String) {
     if let Some(agreed) = bootstrapper.and_then(Bootstrapper::agreed) {
         context.mark(Marks { agreed: Some(agreed), ..context.settings.marks.clone() });
@@ -163,7 +166,7 @@ fn bootstrap(context: &mut Context, bootstrapper: &mut Bootstrapper, mut round: 
     }
 }
 
-/// Decides for a node whose directory `raft init` had created.
+/// Decides whether a node whose directory was created by `raft init` can be readmitted.
 fn come_back(context: &mut Context, round: &Round) -> Verdict {
     let settings = &context.settings;
     let why = match round.leader().map(|it| (it, members::named(round, it, &settings.name))) {
@@ -223,7 +226,7 @@ fn join(context: &Context, round: &Round, leader: &Report, node: NodeId) -> Verd
     Verdict::Create(creation, Action::Log(Info, text))
 }
 
-/// Decides whether this directory takes the place of the one that a member has lost.
+/// Decides whether this empty directory may replace the one that the member `node` has lost.
 fn replace(context: &mut Context, round: &Round, leader: &Report, node: NodeId) -> Verdict {
     if leader.level < Level::OLDEST_SERVED {
         return wait_for_upgrade(leader);

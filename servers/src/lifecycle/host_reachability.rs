@@ -1,4 +1,4 @@
-//! What earlier questions have shown about the way to each host. An answer that misses its round is
+//! Tracks how long each host takes to answer status requests. An answer that misses its round is
 //! not used, but it shows that its host is slow rather than dead, so later rounds wait longer for
 //! that host. Must never make a round wait longer for a host that does not answer at all.
 
@@ -11,21 +11,21 @@ use super::HostAnswer;
 /// Maximum time that a round waits for a slow host. It covers a slow lookup and a slow connection.
 pub(super) const LONGEST_WAIT: Micros = Micros(60_000_000);
 
-/// The hosts that were asked, by address.
+/// The response history of each host that was asked, by address.
 #[derive(Debug, Default)]
 pub(super) struct Hosts(BTreeMap<String, Host>);
 
 #[derive(Debug)]
 struct Host {
-    /// When each open question was asked, by round.
+    /// When each unanswered request was sent, by round.
     open: BTreeMap<u64, Time>,
     last: Outcome,
 }
 
-/// What the last question to a host has come to.
+/// The outcome of the latest request to a host.
 #[derive(Debug)]
 enum Outcome {
-    /// Nothing has come back yet since the first question, at this time.
+    /// No result has arrived since the first request, which was sent at this time.
     Pending(Time),
     /// The answer took this long.
     Answered(Micros),
@@ -44,7 +44,7 @@ impl Hosts {
     pub fn on_answer(&mut self, now: Time, round: u64, address: &str, answer: &HostAnswer) {
         let Some(host) = self.0.get_mut(address) else { return };
         let Some(asked) = host.open.remove(&round) else { return };
-        // Earlier questions that are still open can only report an older state of the host.
+        // Earlier requests that are still unanswered can only report an older state of the host.
         host.open.retain(|other, _| *other > round);
         host.last = match answer {
             HostAnswer::Silent(why) => Outcome::Silent(why.clone()),
@@ -68,13 +68,13 @@ impl Hosts {
         }
     }
 
-    /// Returns whether the first question to some host may still be answered.
+    /// Returns whether the first request to some host may still be answered.
     pub fn is_any_pending(&self, now: Time) -> bool {
         self.0.values().any(|host| host.is_pending(now))
     }
 
-    /// Returns whether a host that has missed a round may only be slow: it has answered before, or no
-    /// question to it has failed yet.
+    /// Returns whether a host that has missed a round may only be slow: it answered its last
+    /// request, or no request to it has failed yet.
     pub fn may_answer_later(&self, address: &str, now: Time) -> bool {
         let may_answer =
             |host: &Host| host.is_pending(now) || matches!(host.last, Outcome::Answered(_));

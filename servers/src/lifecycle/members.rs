@@ -1,5 +1,5 @@
-//! The members with which an empty directory is created. Must never leave out a voter, even one
-//! that the lists of the answering nodes omit.
+//! Determines the members with which an empty directory is created. Must never leave out a voter,
+//! even one that is missing from the member lists of the nodes that answer.
 
 use std::collections::BTreeMap;
 
@@ -48,7 +48,7 @@ pub(super) fn of_replacement(
             false => Err("a membership change is not committed yet"),
         };
     }
-    // No entry states the members, so the directory needs all initial ones.
+    // No log entry records the membership, so the directory must name all initial members.
     let is_named = |voter| identity.members.contains_key(voter);
     if agreeing(round, leader).flat_map(|report| &report.voters).all(is_named) {
         return Ok(identity);
@@ -57,10 +57,11 @@ pub(super) fn of_replacement(
 }
 
 impl Context {
-    /// Returns whether a leader has committed the entry that states its members. A lost entry would
-    /// leave the new directory without members.
+    /// Returns whether the leader has committed its membership entry. If that entry were lost, the
+    /// new directory would be left without members.
     fn has_committed_members(&mut self, leader: &Report) -> bool {
-        // A busy leader always has uncommitted entries, so its first report sets the goal.
+        // A busy leader always has uncommitted entries, so wait for the last index of its first
+        // report.
         self.awaited_membership_commit.take_if(|(term, _)| *term != leader.term);
         leader.commit >= self.awaited_membership_commit.get_or_insert((leader.term, leader.last)).1
     }

@@ -119,9 +119,10 @@ struct Context {
     /// Whether this process has ever seen its node in the membership. If so, it never joins as a
     /// new member.
     was_member: bool,
-    /// The cluster that this process has last found while its directory was empty.
+    /// The cluster that this process last found running while its directory was empty.
     readmitting: Option<ClusterId>,
-    /// The listed hosts that were removed while this process ran. It reads its list only once.
+    /// The listed hosts that were removed from the cluster while this process ran. The member list
+    /// is read only at startup, so it still names them.
     removed_hosts: BTreeSet<String>,
     /// When the directory was last found empty.
     emptied_at: WallTime,

@@ -1,6 +1,6 @@
-//! The state of a stopped node, read from its directory as if its log was committed. For what is
-//! left of a cluster whose majority is lost, or that has applied what it should not have. Must
-//! never change the directory.
+//! Rebuilds the state of a stopped node from its directory, treating its whole log as committed.
+//! Used to recover a cluster that has lost its majority, or has applied entries that it should not
+//! have. Must never change the directory.
 
 use messages::{ClusterId, Entry, LogIndex, SnapshotMeta};
 use states::{DiskReadRange, Log};
@@ -18,9 +18,9 @@ use crate::storage::format::snapshot;
 use crate::storage::retention::WithRetained;
 use crate::storage::{self, Damage, Disk, Inspection, OpenError, Reach, Verdict};
 
-/// What a stopped node holds.
+/// The state that was rebuilt from a stopped node's directory.
 pub struct Survivor<M> {
-    /// What the state covers.
+    /// The log position and the membership that the state corresponds to.
     pub meta: SnapshotMeta,
     /// State machine and sessions after the last entry.
     pub state: Replicated<M>,
@@ -123,7 +123,7 @@ fn apply_all<M: StateMachine>(
     log: &Log,
     read: impl FnMut(DiskReadRange) -> Result<Vec<Entry>, storage::WalError>,
 ) -> Result<Survivor<M>, OpenError> {
-    // In the usual steps, since each step is a transaction of a machine on disk.
+    // Keep the usual apply budget, since each step is one transaction of an on-disk state machine.
     applier.apply_and_verify(log, ServerSettings::default().apply_budget, read)?;
     let meta = meta_at_applied_index(log, &applier).expect("the log holds what was applied");
     Ok(Survivor { meta, state: applier.into_state() })

@@ -1,5 +1,5 @@
-//! One round of questions to the other nodes. Must never use an answer to an earlier round, nor
-//! take silence for evidence.
+//! A probe round: one set of status requests to other nodes, and their answers. Must never use an
+//! answer to an earlier round, nor treat silence as evidence.
 
 use std::collections::BTreeMap;
 
@@ -10,21 +10,21 @@ use super::host_reachability::Hosts;
 use super::{Action, Context, Exit, HostAnswer, Phase, Report};
 use crate::os::log::Level::Warn;
 
-/// Bounds of the time for an answer, unless its host is known to be slower. With TLS and the secret,
-/// one takes five round trips.
+/// The minimum and maximum timeout of a round, unless a host is known to be slower. With TLS and
+/// the cluster secret, an answer takes five round trips.
 const TIMEOUTS: (Micros, Micros) = (Micros(1_500_000), Micros(10_000_000));
 
-/// The questions of a round, and the answers so far.
+/// The hosts that were asked in one probe round, and their answers so far.
 #[derive(Debug)]
 pub(super) struct Round {
-    /// The cluster whose reports count; all do while it is unknown.
+    /// The cluster whose reports count. While it is unknown, all reports count.
     pub cluster: Option<ClusterId>,
-    /// The report of this node, if it runs, from before the questions were sent.
+    /// This node's own report, if it is running, taken before the requests were sent.
     pub own: Option<Report>,
     /// A host has missed the deadline, but may answer in a later round.
     pub has_slow_host: bool,
     answers: BTreeMap<String, Option<HostAnswer>>,
-    /// Members that are not listed are asked, too.
+    /// Whether members that reports name are asked too, even if they are not listed.
     asks_members: bool,
     timeout: Micros,
     deadline: Time,
@@ -64,7 +64,7 @@ impl Round {
         reports.chain(&self.own)
     }
 
-    /// Returns the cluster of a host, if that is another one.
+    /// Returns the cluster of the host at `address`, if it differs from this node's.
     pub fn foreign(&self, address: &str) -> Option<ClusterId> {
         match self.answer(address)? {
             HostAnswer::Report(report) if !self.is_ours(report) => Some(report.cluster),
@@ -72,7 +72,7 @@ impl Round {
         }
     }
 
-    /// Returns whether any host's cluster has replaced this one.
+    /// Returns whether any host reports that its cluster has superseded `cluster`.
     pub fn is_superseded(&self, cluster: ClusterId) -> bool {
         self.answers()
             .any(|it| matches!(it, HostAnswer::Report(its) if its.superseded.contains(&cluster)))
@@ -104,7 +104,7 @@ impl Round {
         }
     }
 
-    /// Returns what to do about a host that runs too old a version.
+    /// Returns the advice for the operator if some host runs a version that is too old.
     pub fn outdated(&self) -> Option<&str> {
         self.answers().find_map(|answer| match answer {
             HostAnswer::Outdated(advice) => Some(advice.as_str()),
@@ -119,7 +119,8 @@ impl Round {
         })
     }
 
-    /// Returns whether anybody knows a later incarnation of a node that may have counted.
+    /// Returns whether any report knows a later incarnation of `node` that may have counted towards
+    /// a quorum.
     pub fn has_counted_after(&self, node: NodeId, incarnation: Boot) -> bool {
         let mut known = self.reports().filter_map(|report| report.peers.get(&node));
         known.any(|peer| peer.counted_incarnation.or(peer.incarnation) > Some(incarnation))
@@ -135,21 +136,22 @@ impl Round {
 }
 
 impl Context {
-    /// Returns the time for the answers of a round.
+    /// Returns how long a probe round waits for answers.
     pub(super) fn timeout(&self) -> Micros {
         Micros(2 * self.settings.election.0).clamp(TIMEOUTS.0, TIMEOUTS.1)
     }
 
-    /// Ends the start of a node that has met too old a version: that host may lead this node's cluster,
-    /// or a successor, and its data must not be taken for absent. `own` is the level of this node's
-    /// directory. A cluster at level 13 has left such hosts behind, so they cannot hold it up.
+    /// Exits if a host runs a version that is too old to be understood: that host may lead this
+    /// node's cluster or a successor, so its data must not be assumed absent. `own` is the level of
+    /// this node's directory. A cluster at level 13 has left such hosts behind, so they cannot
+    /// block the start.
     pub(super) fn refuse_outdated(&mut self, round: &Round, own: Option<Level>) -> Option<Phase> {
         let level = round.reports().map(|report| report.level).chain(own).max();
         let advice = round.outdated().filter(|_| level < Some(Level::OLDEST_SERVED))?;
         Some(self.exit(Exit::Refused(advice.to_owned())))
     }
 
-    /// Begins a round without questions.
+    /// Begins a probe round in which no host has been asked yet.
     pub(super) fn begin_round(&mut self, timeout: Micros, asks_members: bool) {
         self.probe_rounds_started += 1;
         let (cluster, answers, deadline) = (self.cluster, BTreeMap::new(), self.now);
@@ -175,7 +177,8 @@ impl Context {
         }
     }
 
-    /// Adds a question to the round, unless it has that one, or the address is unknown.
+    /// Asks a host in the current round, unless it has been asked already or its address is
+    /// unknown.
     pub(super) fn ask(&mut self, address: String) {
         let is_new =
             |round: &&mut Round| !address.is_empty() && !round.answers.contains_key(&address);
@@ -195,7 +198,8 @@ impl Context {
         }
     }
 
-    /// Asks those in a report that have joined or moved since the list was written.
+    /// Also asks the members in `report`, which may have joined or moved since the member list was
+    /// written.
     fn ask_members(&mut self, report: &Report) {
         if !self.current_probe_round.as_ref().is_some_and(|round| round.asks_members) {
             return;
@@ -210,7 +214,7 @@ impl Context {
         }
     }
 
-    /// Handles the answer to a question of this round or an earlier one.
+    /// Handles the answer to a request of this round or an earlier one.
     pub(super) fn on_answer(&mut self, asked_in: u64, address: String, answer: HostAnswer) {
         self.host_response_times.on_answer(self.now, asked_in, &address, &answer);
         let Some(round) =
@@ -243,7 +247,7 @@ impl Context {
         }
     }
 
-    /// Returns whether a member has come back with an empty directory too recently to do so again.
+    /// Returns whether a member's directory was replaced too recently to be replaced again.
     pub(super) fn was_just_replaced(&self, leader: &Report, node: NodeId) -> bool {
         leader.emptied_ago.get(&node).is_some_and(|ago| *ago < self.settings.replacement_interval)
     }

@@ -1,9 +1,9 @@
-//! A node with wrong data or a damaged log quarantines its files, and comes back like one that has
-//! lost its disk. Must never do so unless a quorum of healthy voters goes on without it, nor
-//! while its data is disputed.
+//! A node with wrong data or a damaged log quarantines its files, and is then readmitted like a
+//! node that has lost its disk. Must never do so unless a quorum of healthy voters continues
+//! without it, nor while its data is disputed.
 //!
-//! A running node reports its damage before it asks the others, and one that cannot start answers
-//! nobody. So of two damaged nodes, at least one does not rely on the other.
+//! A running node reports its damage before it asks the others, and a node that cannot start
+//! answers no requests. So of two damaged nodes, at least one does not rely on the other.
 
 use messages::{ClusterId, NodeId};
 use states::quorum;
@@ -13,7 +13,7 @@ use super::{Action, Context, Exit, Phase};
 use crate::os::log::Level::Error;
 use crate::storage::OpenError;
 
-/// Reason why a node keeps its files.
+/// The reason why a node must not quarantine its files.
 pub(super) enum Blocker {
     /// Waiting does not help.
     Permanent(&'static str),
@@ -45,7 +45,8 @@ pub(super) fn decide(context: &mut Context, error: &OpenError, round: &Round) ->
     }
 }
 
-/// Returns why the node must keep its files, by the answers of one round.
+/// Returns why the node must keep its files, given one round's answers, or `None` if it may
+/// quarantine them.
 pub(super) fn blocker(context: &Context, round: &Round) -> Option<Blocker> {
     if !context.settings.readmits {
         return Some(Blocker::Permanent("cluster.readmit is off"));
@@ -60,7 +61,7 @@ pub(super) fn blocker(context: &Context, round: &Round) -> Option<Blocker> {
     let Some(own) = leader.named(&context.settings.name) else {
         return Some(Blocker::Permanent("it is not a member"));
     };
-    // The leader knows who holds its log; only the voter itself knows its condition without delay.
+    // The leader knows who has its log, but only the voter itself knows its current health.
     let is_healthy = |voter: NodeId| {
         let report = round.reports().find(|report| report.node == voter);
         voter != own.node

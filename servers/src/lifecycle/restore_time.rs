@@ -1,27 +1,30 @@
-//! Lets the log of a restored application begin at a position that follows from the time. Its terms
-//! and revisions are fencing tokens, which must exceed those of every earlier restore, although
-//! neither the backup nor the new hosts know of these.
+//! Derives the first log position of a restored application from the wall-clock time. Its terms and
+//! revisions are fencing tokens, which must exceed those of every earlier restore, although neither
+//! the backup nor the new hosts know about those restores.
 //!
-//! All initial members must arrive at the same position, whatever their clocks say. So each bootstrap
-//! ticket, which becomes the node's id, holds the time at which it was drawn, and the latest counts.
+//! All initial members must compute the same position, whatever their clocks say. So each bootstrap
+//! ticket, which becomes the node's id, contains the time at which it was generated, and the latest
+//! of these times is used.
 
 use messages::{ClusterId, LogIndex, LogPosition, Term};
 use states::WallTime;
 
 use crate::storage::Identity;
 
-/// The unit of time. It stands for one term, and no cluster holds elections this often.
+/// The length of a tick. Each tick corresponds to one term, and no cluster holds elections this
+/// often.
 const TICK_MICROS: u64 = 8_000;
-/// The low bits of a ticket count ticks since 1970, until 2109. One more would allow terms that a
-/// joining node rejects as implausible.
+/// Number of low bits of a ticket that count ticks since 1970, which lasts until 2109. One more bit
+/// would allow terms that a joining node rejects as implausible.
 const TICK_BITS: u32 = 39;
 const TICK_MASK: u64 = (1 << TICK_BITS) - 1;
-/// A tick stands for this many entries: about a million per second.
+/// Number of log indexes per tick: about a million per second.
 const ENTRIES_PER_TICK: u64 = 1 << 13;
 /// The start of 2020. A clock that shows an earlier time has not been set.
 const EARLIEST_TICK: u64 = 1_577_836_800_000_000 / TICK_MICROS;
-/// Number of terms that a successor adds to one that [follows the clock](follows_clock). It stands for
-/// three hours, so that the clock soon passes it again, and for weeks of elections at a lost site.
+/// Number of terms that a successor adds to a term that [follows the clock](follows_clock). It
+/// corresponds to three hours, so the clock soon passes it again, yet covers weeks of elections at
+/// a lost site.
 pub const TERM_GAP: u64 = 3 * 3_600_000_000 / TICK_MICROS;
 
 /// Returns whether a term descends from one that [`position`] has chosen.
@@ -42,7 +45,7 @@ pub fn position(last: LogPosition, identity: &Identity) -> Option<LogPosition> {
     (tick > reached).then(|| at_tick(tick, identity.cluster))
 }
 
-/// Returns whether [`position`] can have chosen this one for the cluster.
+/// Returns whether [`position`] could have chosen `position` for this cluster.
 pub fn is_first_of(cluster: ClusterId, position: LogPosition) -> bool {
     (EARLIEST_TICK..=TICK_MASK).contains(&position.term.0)
         && position == at_tick(position.term.0, cluster)

@@ -1,6 +1,6 @@
-//! What a running node finds out by asking: whether it was removed, whether a listed host belongs
-//! to another cluster, whether a successor has taken over, and whether it may quarantine its files. A healthy member whose list is
-//! right asks nobody.
+//! The lifecycle phase of a running node. It asks other hosts whether it was removed, whether a
+//! listed host belongs to another cluster, whether a successor has taken over, and whether it may
+//! quarantine its files. A healthy member with a correct member list asks nobody.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ use crate::group::health::member_health::Integrity;
 use crate::os::log::Level::Warn;
 use crate::storage::identity::has_hashed_ids;
 
-/// Interval at which the node looks at its own report.
+/// Interval at which the node checks its own report.
 const POLL_INTERVAL: Micros = Micros(500_000);
 /// Interval at which a node without a leader asks whether it is still a member.
 const REMOVAL_INTERVAL: Micros = Micros(5_000_000);
@@ -40,25 +40,25 @@ pub(super) struct Running {
     leader: Option<Report>,
     next_removal_check: Time,
     /// The names of the listed hosts that have been members while this process ran. The list is
-    /// read only once, so it cannot follow a removal.
+    /// read only at startup, so it does not reflect later removals.
     seen_members: BTreeSet<String>,
-    /// The members when the node started. The list cannot follow a later join, either.
+    /// The members when the node started. The list does not reflect later joins either.
     members_at_start: BTreeSet<NodeId>,
-    /// What the listed hosts have shown, by name.
+    /// What is known about each listed host, by name.
     neighbours: BTreeMap<String, Neighbour>,
-    /// A round has ended that began when this node answered others. So of two clusters that start
-    /// at the same time, at least one finds the other.
+    /// Whether a round has completed that began after this node started answering others. So of two
+    /// clusters that start at the same time, at least one finds the other.
     has_asked: bool,
-    /// The last round did not count as that, because a possible successor was slow to answer.
+    /// Whether the last round did not count, because a possible successor was slow to answer.
     awaits_successor: bool,
-    /// Before the node started, another voter was already serving.
+    /// Whether another voter was already serving before this node started.
     has_serving_peer: bool,
-    /// Before the node started, it has found a cluster that may have replaced its own.
+    /// Whether the startup checks found a cluster that may have replaced this node's.
     was_warned: bool,
-    /// Its cluster began with an empty state, and so is not one of several restored copies.
+    /// Whether the cluster began with an empty state, and so is not one of several restored copies.
     began_empty: bool,
     next_successor_check: Time,
-    /// See [`Standing::unmigrated`]. Only nodes of the builder answer questions.
+    /// See [`Standing::unmigrated`]. Only nodes that use `Node::builder` answer status requests.
     unmigrated: BTreeMap<NodeId, String>,
     pub stray_calls: StrayCalls,
     standing: Standing,
@@ -66,15 +66,15 @@ pub(super) struct Running {
 
 #[derive(Debug)]
 enum Neighbour {
-    /// It is of this cluster, empty, or down.
+    /// The host is in this cluster, empty, or down.
     Harmless,
     Foreign(ClusterId),
-    /// It is of another cluster, but is configured as a standby, so its clients expect no voter.
+    /// The host is in another cluster, but as a configured standby, so its clients expect no voter.
     ForeignStandby(ClusterId),
-    /// A node runs there, and has had no free connection to tell its cluster. A harmless host never
-    /// becomes busy or denying: a node that starts there later has to ask before it serves.
+    /// The host runs a node that had no free connection to report its cluster. A harmless host
+    /// never becomes busy or denying: a node that starts there later has to ask before it serves.
     Busy,
-    /// A node runs there, and has refused to tell its cluster, for this reason.
+    /// The host runs a node that refused to report its cluster, for this reason.
     Denying(String),
 }
 
@@ -91,7 +91,7 @@ impl Running {
         let is_pinned = context.settings.origin.pinned().is_some();
         let leader = round.leader().cloned();
         let is_member = leader.as_ref().is_none_or(|leader| leader.member(identity.node).is_some());
-        // Only its log tells whether it has to look for a successor first.
+        // Only the node's log tells whether it has to look for a successor first.
         let may_have_stopped =
             context.settings.has_credentials() || context.settings.marks.stop.is_some();
         let is_open = is_pinned && is_member && !may_have_stopped;
@@ -154,7 +154,8 @@ impl Running {
                 }
             }
         }
-        // A restore may have superseded it on any member's host. That is rare, and delays no start.
+        // A restore on any member's host may have superseded this cluster. That is rare, so this
+        // check does not delay the start.
         let is_due =
             (self.has_asked || self.was_warned) && context.now >= self.next_successor_check;
         if is_due {
@@ -227,7 +228,7 @@ impl Running {
                 (_, Some(HostAnswer::Denied(why) | HostAnswer::Outdated(why))) if is_new => {
                     Neighbour::Denying(why.clone())
                 }
-                // A partition ends no conflict, or both sides would serve.
+                // Silence must not clear a conflict, or both sides of a partition would serve.
                 (
                     _,
                     Some(
@@ -274,9 +275,10 @@ impl Running {
         }
     }
 
-    /// Returns whether this voter must not begin to serve, because a host that may run a successor has
-    /// neither answered nor failed. Its name may be slow to resolve if a name server was lost with the site.
-    /// Beside a serving peer, waiting would prevent nothing, and would prolong a rolling restart.
+    /// Returns whether this voter must not begin to serve, because a host that may run a successor
+    /// has neither answered nor failed. Its name may be slow to resolve if a name server was lost
+    /// with the site. If a peer already serves, waiting would prevent nothing, and would prolong a
+    /// rolling restart.
     fn must_await_successor(&self, context: &Context, own: &Report, round: &Round) -> bool {
         round.has_slow_host
             && own.voters.contains(&own.node)
@@ -310,7 +312,7 @@ impl Running {
         }
     }
 
-    /// Returns whether the node serves, and the kind and text of its gravest problem.
+    /// Returns whether the node serves, and the kind and text of its most serious problem.
     fn assess(&self, context: &Context, own: &Report) -> (Service, Option<(&'static str, String)>) {
         if let Some(warning) = context.takeover_warning(own) {
             let successor = context.settings.marks.successor_of(own.cluster);
@@ -359,8 +361,8 @@ impl Running {
         (if is_sure || self.has_asked { Service::Open } else { Service::Pending }, problem)
     }
 
-    /// Returns the warning about members that the list omits. A file of `raft init` need not name a
-    /// member whose address is in the log, since such a file never bootstraps a cluster.
+    /// Returns the warning about members that the list omits. A configuration from `raft init` need
+    /// not name a member whose address is in the log, since it never bootstraps a cluster.
     fn unlisted(&self, context: &Context, own: &Report) -> Option<(&'static str, String)> {
         let settings = &context.settings;
         let listed = settings.others.iter().filter_map(|host| host.member_in(own));
@@ -445,11 +447,11 @@ impl Running {
                 foreign(cluster, !serves)
             }
             (Neighbour::ForeignStandby(cluster), None) => foreign(cluster, false),
-            // So many clients suggest a cluster that serves. A node that joins knows no members yet.
+            // A full port suggests a serving cluster. A joining node knows no members yet.
             (Neighbour::Busy, None) if !serves && !own.voters.is_empty() => {
                 unknown("it has no free connection")
             }
-            // Only a restore makes a cluster on each listed host. In any other cluster, a new
+            // Only a restore creates a cluster on each listed host. In any other cluster, a new
             // standby with a mistyped secret must not stop the voters.
             (Neighbour::Denying(why), None)
                 if must_answer || (!serves && own.voters.len() == 1 && !self.began_empty) =>
@@ -461,22 +463,22 @@ impl Running {
     }
 }
 
-/// A listed host that belongs to another cluster, or may.
+/// A listed host that belongs, or may belong, to another cluster.
 struct Conflict {
-    /// This node serves no client because of it.
+    /// Whether this node stops serving clients because of the conflict.
     stops: bool,
     /// The kind of the warning.
     kind: &'static str,
     text: String,
 }
 
-/// Returns whether the listed hosts that are no members may have restored clusters of their own.
+/// Returns whether listed hosts that are not members may have restored clusters of their own.
 fn is_unconfirmed(context: &Context, own: &Report) -> bool {
     context.settings.marks.unconfirmed == Some(own.cluster)
 }
 
-/// Returns whether this node may serve beside another cluster from its list: an operator has pinned
-/// its id or made it a successor, or its voters are most of the list, not counting standbys.
+/// Returns whether this node may serve even if a listed host is in another cluster: an operator has
+/// pinned its id or made it a successor, or its voters are most of the list without standbys.
 fn has_precedence(context: &Context, own: &Report) -> bool {
     let settings = &context.settings;
     let listed = settings.others.iter().filter_map(|host| host.member_in(own)).chain([own.node]);

@@ -1,6 +1,6 @@
-//! The checks before a node starts on an intact directory: is it of this cluster, is it an older
-//! copy, and does another process run as this node? Must never wait long for silent hosts, since
-//! the first node of a stopped cluster has to start.
+//! The checks before a node starts on an intact directory: does the directory belong to this
+//! cluster, is it an outdated copy, and does another process run as this node? Must never wait long
+//! for silent hosts, since the first node of a stopped cluster has to start.
 
 use std::collections::BTreeSet;
 
@@ -15,8 +15,9 @@ use crate::os::log::Level::Warn;
 
 /// Number of heartbeat intervals within which a leader hears a running follower.
 const HEARTBEATS: u64 = 3;
-/// Time for which a twin must be heard if it does not answer itself. On a slow network, the frames
-/// of a process that has exited arrive for seconds.
+/// How long the leader must keep hearing from a twin that does not answer status requests, before
+/// this node refuses to start. On a slow network, the frames of a process that has exited keep
+/// arriving for seconds.
 const BACKLOG: Micros = Micros(20_000_000);
 
 #[derive(Debug)]
@@ -25,7 +26,7 @@ pub(super) struct Intact {
     twin: Option<Twin>,
 }
 
-/// Frames under this node's id that a leader has just received.
+/// A suspected twin: the leader has just received frames under this node's id.
 #[derive(Debug)]
 struct Twin {
     since: Time,
@@ -88,8 +89,8 @@ impl Intact {
             );
             context.actions.push(Action::Log(Warn, text));
         }
-        // The peers decide whether it may exceed a later incarnation, which may be that of its
-        // replacement.
+        // The peers decide whether this node may exceed a later incarnation, which may belong to
+        // its replacement.
         let above = incarnation;
         let members = round.leader().map(|leader| leader.members.clone());
         let members = members.unwrap_or_else(|| context.planned_members(identity.cluster));
@@ -121,7 +122,8 @@ impl Intact {
         Some(Twin { since, address: leader.member(node)?.client.clone(), term, frames })
     }
 
-    /// Refuses another role than the directory's. One from `raft init` has none yet.
+    /// Refuses a configured role that differs from the directory's. A directory from `raft init`
+    /// has no role yet.
     fn refuse_role(&self, context: &Context, round: &Round) -> Option<String> {
         let (settings, node) = (&context.settings, self.found.identity.node);
         match self.found.kind {
@@ -150,8 +152,8 @@ impl Intact {
         ))
     }
 
-    /// Refuses the directory if most listed hosts are of one other cluster, unless one of the two
-    /// has superseded the other.
+    /// Refuses the directory if most listed hosts belong to one other cluster, unless one of the
+    /// two clusters has superseded the other.
     fn refuse_foreign(&self, context: &Context, round: &Round) -> Option<String> {
         let others = &context.settings.others;
         let foreign = || others.iter().filter_map(|host| round.foreign(&host.address));

@@ -1,7 +1,7 @@
-//! A node stops serving when another cluster keeps calling it as one of its own members. That happens
-//! if the hosts in an outdated list have lost their disks, or were restored, and have bootstrapped a
-//! cluster without the members that joined later. Must never let a leftover host of a cluster that has
-//! no leader stop one that has served.
+//! A node stops serving when another cluster keeps connecting to it as one of its own members (a
+//! *stray call*). That happens if the hosts in an outdated list have lost their disks, or were
+//! restored, and have bootstrapped a cluster without the members that joined later. Must never let
+//! a leftover host of a leaderless cluster stop a cluster that has served.
 
 use messages::NodeKind;
 use states::{Micros, Time};
@@ -9,35 +9,38 @@ use states::{Micros, Time};
 use super::{Context, Found, LifecycleSettings, Report, Service, bootstrap};
 use crate::transport::StrayCall;
 
-/// Time for which a starting node listens before it serves. Nodes call an absent member at least
-/// twice a second.
+/// How long a starting node listens for stray calls before it serves. Nodes call an absent member
+/// at least twice a second.
 const LISTEN: Micros = Micros(1_000_000);
 /// Time without a call after which the callers count as stopped.
 const QUIET: Micros = Micros(3_000_000);
 /// Number of election timeouts within which the nodes of a stopping cluster all give up their leader.
 const ELECTIONS: u64 = 3;
 
-/// Whether a node serves, and the kind and text of its gravest problem.
+/// Whether a node serves, and the kind and text of its most serious problem.
 type Assessment = (Service, Option<(&'static str, String)>);
 
 #[derive(Debug)]
 pub(super) struct StrayCalls {
-    /// The node is a first member of a cluster that no operator has vouched for by pinning its id.
+    /// Whether stray calls can stop this node: it is an initial member of a cluster that no
+    /// operator has vouched for by pinning its id.
     may_yield: bool,
-    /// It listens before it serves. Beside a serving peer, that would only prolong a rolling restart.
+    /// Whether the node listens for calls before it serves. If a peer already serves, that would
+    /// only prolong a rolling restart.
     listens: bool,
-    /// Its cluster has just begun without data, and has not served. So even callers without a leader
-    /// may have all that clients expect here.
+    /// Whether the cluster has just begun without data, and has not served yet. Even callers
+    /// without a leader may then hold all the data that clients expect here.
     is_blank: bool,
     /// When the node first reported.
     started: Option<Time>,
     /// The calls since the last report.
     unchecked: Vec<StrayCall>,
-    /// When the last call came that counts.
+    /// When the last relevant call arrived.
     last_call: Option<Time>,
     /// When the present series of calls from a cluster with a leader began.
     led_since: Option<Time>,
-    /// That cluster serves. Silence then ends nothing, or both would serve during a partition.
+    /// Whether the calling cluster is known to serve. Silence then does not end the conflict, or
+    /// both clusters would serve during a partition.
     is_lasting: bool,
 }
 
@@ -66,7 +69,7 @@ impl StrayCalls {
         self.unchecked.push(call);
     }
 
-    /// Returns what the calls so far leave of a node's assessment.
+    /// Returns the `given` assessment, restricted if stray calls show that the node must not serve.
     pub fn restrict(&mut self, context: &Context, own: &Report, given: Assessment) -> Assessment {
         let calls = std::mem::take(&mut self.unchecked);
         if !self.may_yield || !own.superseded.is_empty() {

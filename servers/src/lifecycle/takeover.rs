@@ -1,14 +1,14 @@
-//! A forced takeover. The standbys stop following, and all accept one [`Plan`]. The one with the
-//! newest log then *founds* the successor with its state, and the others enter that as voters with
-//! empty logs. So Raft itself lets the successor serve only once most of them have the data. A node
-//! of the old cluster stops when it finds the successor.
+//! Forced takeover. The standbys stop following, and all accept one [`Plan`]. The standby with the
+//! newest log then *founds* the successor cluster with its state, and the others enter it as voters
+//! with empty logs. So Raft itself lets the successor serve only once most of them have the data. A
+//! node of the old cluster stops when it finds the successor.
 //!
-//! A restore of a whole cluster and a recovery follow the same steps. There, every data node is first
-//! sent the state, and all hosts take part.
+//! A restore of a whole cluster and a recovery follow the same steps, except that every data node
+//! is first sent the state, and all hosts take part.
 //!
-//! All decisions are pure functions, which a model explores: those of a node are methods of
-//! [`Marks`], and those of `raft takeover` are in [`command`]. This file connects the first to the
-//! lifecycle. Must never act on a step before it is durable in the marks.
+//! All decisions are pure functions, so that they can be model-checked: a node's decisions are
+//! methods of [`Marks`], and those of `raft takeover` are in [`command`]. This file connects a
+//! node's decisions to the lifecycle. Must never act on a step before it is durable in the marks.
 
 pub mod command;
 mod marks;
@@ -29,23 +29,25 @@ use super::{Action, Context, Creation, HostAnswer, Lifecycle, Lineage, Origin, P
 pub use crate::group::health::report::TakeoverSummary as Summary;
 use crate::os::log::Level::Warn;
 
-/// Silence after which a member's host may run a successor. Members report once a second.
+/// If a member has been silent this long, its host may run a successor. Members report once a
+/// second.
 pub(super) const SILENCE: Micros = Micros(1_500_000);
 
 /// The node that gets a request, as its driver sees it.
 #[derive(Clone, Copy, Debug)]
 pub enum Addressee<'a> {
-    /// It runs, and has this report and last entry.
+    /// The node is running, and has this report and last log position.
     Running(&'a Report, LogPosition),
-    /// It waits with an empty directory, and offers this ticket.
+    /// The node is waiting with an empty directory, and offers this ticket.
     Empty(NodeId),
 }
 
 impl Lifecycle {
-    /// Handles a request to a node that holds these uploads. The first action makes it durable.
+    /// Handles a takeover request. `uploads` identifies the states that the node has been sent. The
+    /// first returned action makes the request durable.
     ///
     /// # Errors
-    /// Why it is refused.
+    /// The reason why the request is refused.
     pub fn request(
         &mut self,
         request: Request,
@@ -100,7 +102,8 @@ impl Context {
         }
     }
 
-    /// Lets a succession overrule the configuration, and forgets what was known of the old cluster.
+    /// Lets a recorded move to another cluster override the configuration, and forgets what was
+    /// known about the old cluster.
     pub(super) fn adopt_succession(&mut self) {
         let Some(Succession { to, votes, .. }) = self.settings.marks.succession else { return };
         self.settings.origin = Origin::Bootstrap(Some(to));
@@ -113,7 +116,7 @@ impl Context {
         (self.was_member, self.has_disputed_data) = (false, false);
     }
 
-    /// Handles a directory whose files have yet to move, and whose log ends at `last`.
+    /// Continues a move to another cluster for a directory whose log ends at `last`.
     pub(super) fn succeed(&mut self, last: LogIndex) -> Phase {
         let (work, marks) = self.settings.marks.next_move(&self.settings.name, last);
         match work {
@@ -132,7 +135,8 @@ impl Context {
         Phase::InspectingDirectory
     }
 
-    /// Records that an empty node creates its directory, or that a joining one has done so.
+    /// Updates the marks when an empty node is about to create its directory, or a joining node has
+    /// created it.
     pub(super) fn note_admission(&mut self, has_directory: bool) {
         let is_joining =
             self.settings.marks.succession.as_ref().map(|it| it.stage == Stage::Joining);
@@ -158,13 +162,14 @@ impl Context {
         Some(Phase::InspectingDirectory)
     }
 
-    /// Returns the first members of a cluster, if this node is one of them by a plan.
+    /// Returns the initial members of `cluster`, if this node holds the plan that created it.
     pub(super) fn planned_members(&self, cluster: ClusterId) -> Vec<Contact> {
         let plan = self.settings.marks.plan.as_ref().filter(|plan| plan.to == cluster);
         plan.into_iter().flat_map(Plan::members).cloned().collect()
     }
 
-    /// Returns whether this node must ask before it serves, since a standby may have taken over.
+    /// Returns whether this node must look for a successor before it serves, since a standby may
+    /// have taken over.
     pub(super) fn expects_successor(&self, own: &Report) -> bool {
         self.settings.has_credentials() && !(own.standbys.is_empty() && own.heirs.is_empty())
     }
@@ -190,7 +195,8 @@ impl Context {
             let is_wanted = all || !own.heirs.is_empty() || own.standbys.contains(&member.node);
             if is_wanted && !own.has_heard(member.node, SILENCE) {
                 self.ask(member.client.clone());
-                // A move in the successor is not in this cluster's log, but may be in the list.
+                // An address change in the successor is not in this cluster's log, but may be in
+                // the list.
                 let listed = self.settings.others.iter().find(|host| host.name == member.name);
                 if let Some(host) = listed {
                     self.ask(host.address.clone());
@@ -199,7 +205,7 @@ impl Context {
         }
     }
 
-    /// Learns from the other nodes of this cluster what an operator has told them.
+    /// Updates the marks from what the other nodes of this cluster report about takeovers.
     pub(super) fn learn_from_peers(&mut self, cluster: ClusterId, round: &Round) {
         if self.settings.has_secret {
             let peers = round.reports().map(|report| &report.takeover);
@@ -240,8 +246,8 @@ impl Context {
             .then_some(Lineage { cluster: own.cluster, superseded })
     }
 
-    /// Returns the kind and the text of the warning of a node that is stopped, or whose successor
-    /// does not serve yet. It names the step that the takeover has reached, and the next one.
+    /// Returns the kind and text of the warning for a node that is stopped, or whose successor does
+    /// not serve yet. The text names the step that the takeover has reached, and the next one.
     pub(super) fn takeover_warning(&self, own: &Report) -> Option<(&'static str, String)> {
         let marks = &self.settings.marks;
         let text = match marks.stop_of(own.cluster) {

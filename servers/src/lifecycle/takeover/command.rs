@@ -16,8 +16,8 @@ use messages::{ClusterId, Contact, LogPosition, NodeKind, Sites};
 use self::view::View;
 use super::{Marks, Plan, Request};
 
-/// The number of plans that one command makes. A second one is needed if a log advances before its
-/// node has stopped.
+/// Maximum number of plans that one command makes. A second one is needed if a log advances before
+/// its node has stopped.
 const MAX_PLANS: usize = 3;
 
 /// What the operator wants.
@@ -47,21 +47,21 @@ impl Goal {
 /// A state that the command holds, and can send to the nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Source {
-    /// The hash that identifies it.
+    /// The hash that identifies the state.
     pub state: u64,
-    /// Its size in bytes.
+    /// The size of the state, in bytes.
     pub size: u64,
-    /// The cluster that had it.
+    /// The cluster that the state comes from.
     pub cluster: ClusterId,
-    /// Its last entry.
+    /// The position of the last entry that the state includes.
     pub last: LogPosition,
-    /// The hosts that voted then, and those at the other site.
+    /// The hosts at the voting site and at the other site, as recorded in the state.
     pub sites: Sites,
     /// For a recovery, the cluster and the last entry of the newest log that was read.
     pub read_at: Option<(ClusterId, LogPosition)>,
     /// Further clusters that the operator wants to stop.
     pub supersedes: BTreeSet<ClusterId>,
-    /// The addresses of their nodes.
+    /// The addresses of those clusters' nodes.
     pub old_hosts: BTreeSet<String>,
 }
 
@@ -76,50 +76,52 @@ pub enum Role {
     Other,
 }
 
-/// A node that has answered.
+/// The status that one node has reported to the command.
 #[derive(Clone, Debug, Default)]
 pub struct Host {
-    /// Its name and addresses.
+    /// The node's name and addresses.
     pub contact: Contact,
-    /// The kind of node that its settings ask for.
+    /// The configured kind of node.
     pub kind: NodeKind,
-    /// Its directory is empty.
+    /// Whether the node's data directory is empty.
     pub is_empty: bool,
-    /// Its cluster. For an empty directory, that is its ticket.
+    /// The node's cluster, or its bootstrap ticket if the directory is empty.
     pub cluster: ClusterId,
     /// The hosts at both sites, as far as its cluster has recorded them.
     pub sites: Sites,
-    /// The states that it has been sent, or `None` if it cannot take any.
+    /// The hashes of the states that the node has been sent, or `None` if it cannot accept uploads.
     pub uploads: Option<BTreeSet<u64>>,
-    /// The clusters that this one has replaced. For an empty directory, the one in its settings.
+    /// The clusters that the node's cluster has replaced. For an empty directory, the cluster in
+    /// its settings.
     pub superseded: BTreeSet<ClusterId>,
-    /// Its last entry.
+    /// The position of the node's last log entry.
     pub last: LogPosition,
-    /// What its directory records.
+    /// The takeover state that is stored in the node's data directory.
     pub marks: Marks,
-    /// The members, by its log.
+    /// The members and their roles, according to the node's log.
     pub members: BTreeMap<String, Role>,
-    /// Their addresses. For an empty directory, those of the listed hosts.
+    /// The members' addresses. For an empty directory, the addresses of the listed hosts.
     pub addresses: Vec<String>,
-    /// The [groups](messages::MemberRoles::members_after_forced_takeover) that may take over, by its log.
+    /// The [groups](messages::MemberRoles::members_after_forced_takeover) that may take over,
+    /// according to the node's log.
     pub groups: Vec<BTreeSet<String>>,
-    /// The names in its configured list of members.
+    /// The names in the node's configured member list.
     pub listed: BTreeSet<String>,
-    /// The leader that it knows.
+    /// The name of the leader, if the node knows one.
     pub leader: Option<String>,
-    /// It leads a healthy majority, and the voters are not changing.
+    /// Whether the node leads a healthy majority, and the voters are not changing.
     pub serves: bool,
-    /// Nothing is known against its data.
+    /// Whether the node's data has failed no check.
     pub is_intact: bool,
-    /// It has stopped, and all of its log is durable.
+    /// Whether the node has stopped following, and its whole log is durable.
     pub is_settled: bool,
-    /// Its program knows no plans, or not the cluster's level.
+    /// Whether the node's version is too old to support plans, or the cluster's level.
     pub is_outdated: bool,
-    /// Microseconds by which its clock is ahead of the command's.
+    /// Microseconds by which the node's clock is ahead of the command's.
     pub clock_ahead: i64,
-    /// The free space on its disk, in bytes.
+    /// The free space on the node's disk, in bytes.
     pub free: Option<u64>,
-    /// The space that a copy of its data may need, in bytes.
+    /// The space that a copy of the node's data may need, in bytes.
     pub size: u64,
 }
 
@@ -173,19 +175,20 @@ impl Host {
 /// What a command does next.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Step {
-    /// It sends these requests to the named nodes, in order, and stops at the first that fails.
+    /// Send these requests to the named nodes, in order, and stop at the first that fails.
     Order(Vec<(String, Request)>),
-    /// It replays the files of the named nodes, and [provides](Command::provide) the result.
+    /// Replay the files of the named nodes, and [provide](Command::provide) the result.
     Read(Vec<String>),
-    /// It sends the state of this plan to the named nodes, which verify it.
+    /// Send the state of this plan to the named nodes, which verify it.
     Upload(Box<Plan>, Vec<String>),
-    /// It waits until this has happened.
+    /// Wait until the described event has happened.
     Wait(String),
-    /// It needs a node that does not answer, and may be starting. The text says what else to do.
+    /// A required node does not answer, but may be starting. The text says what else to do.
     Unanswered(String),
-    /// It cannot go on with the nodes that answer. The text says what the operator can do.
+    /// The command cannot continue with the nodes that answer. The text says what the operator can
+    /// do.
     Blocked(String),
-    /// This result holds.
+    /// The command has finished, with the described result.
     Done(String),
 }
 
@@ -198,11 +201,12 @@ pub struct Command {
     without: BTreeSet<String>,
     /// The cluster that is replaced or kept, or for [`Goal::Rejoin`] joined.
     cluster: ClusterId,
-    /// The nodes that have been given a request. They are silent while they move their files.
+    /// The nodes that have been sent a request. They do not answer while they move their files.
     ordered: BTreeSet<String>,
-    /// The successors that it has planned. For `--cancel` and `--resume`, those that may be given up.
+    /// The successors that this command has planned. For `--cancel` and `--resume`, the successors
+    /// that may be abandoned.
     successors: BTreeSet<ClusterId>,
-    /// The latest of those that it has planned.
+    /// The successor that this command has planned most recently.
     planned: Option<ClusterId>,
     source: Option<Source>,
 }
@@ -264,7 +268,7 @@ impl Command {
         self.source = Some(source);
     }
 
-    /// Returns the next step, by what the nodes report now.
+    /// Returns the next step, given the nodes' current reports.
     pub fn next(&mut self, hosts: &[Host]) -> Step {
         if let Some(moving) = hosts.iter().find(|host| host.is_moving()) {
             return Step::Wait(format!("node {} has moved its files", moving.name()));
@@ -305,8 +309,8 @@ impl Command {
         }
     }
 
-    /// A node that has moved stands for its earlier cluster, until its present one has standbys or
-    /// is given up in turn.
+    /// Returns the cluster that the operator means. For a node that has moved, this is its earlier
+    /// cluster, until its current cluster has standbys or is given up in turn.
     fn old_cluster(&self, first: &Host, hosts: &[Host]) -> ClusterId {
         let own = first.cluster;
         let Some(earlier) = first.marks.succession.as_ref().map(|it| it.from) else { return own };
@@ -328,8 +332,8 @@ impl Command {
     }
 }
 
-/// Returns the time that most of these clocks have reached. A new leader moves the cluster's time
-/// no further.
+/// Returns the time that a majority of these clocks have reached. A new leader advances the
+/// cluster's time no further than that.
 pub fn agreed_clock(clocks: impl IntoIterator<Item = i64>) -> i64 {
     let mut clocks = Vec::from_iter(clocks);
     clocks.sort_unstable();

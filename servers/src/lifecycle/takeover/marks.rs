@@ -1,4 +1,4 @@
-//! What a data directory records of takeovers, and how an operator's requests change that.
+//! The takeover state that a data directory stores, and how an operator's requests change it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,19 +7,20 @@ use messages::{ClusterId, LogIndex, LogPosition, NodeId, Sites};
 use super::{Plan, Upload};
 use crate::storage::Identity;
 
-/// What a data directory records of takeovers and restores, beside the node's files.
+/// The state of takeovers and restores that a data directory stores next to the node's files.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Marks {
-    /// Why the node takes no part in its cluster.
+    /// Set if the node has stopped taking part in its cluster, with the reason.
     pub stop: Option<Stop>,
-    /// The node's last move to another cluster. It stays, and overrules a pinned id.
+    /// The node's last move to another cluster. It is kept afterwards, and overrides a pinned id.
     pub succession: Option<Succession>,
     /// The plan that the node has accepted, or by which it has entered its cluster.
     pub plan: Option<Plan>,
-    /// The successors of plans that the node has given up without storing an entry of theirs. It
-    /// never accepts these again, so a plan that a majority has given up can commit nothing.
+    /// The successors of plans that the node has given up without storing any of their entries. It
+    /// never accepts these plans again, so a plan that a majority has given up can commit nothing.
     pub withdrawn: BTreeSet<ClusterId>,
-    /// Pairs of a cluster that an operator has kept, and another that was abandoned for it.
+    /// Pairs of a cluster that an operator has kept, and a cluster that was abandoned in its
+    /// favour.
     pub abandoned: BTreeSet<(ClusterId, ClusterId)>,
     /// The sites, if version 0.5.0 has recorded them here instead of in the log.
     pub unlogged_sites: Sites,
@@ -32,29 +33,30 @@ pub struct Marks {
     pub unconfirmed: Option<ClusterId>,
 }
 
-/// A node ignores the other members, and keeps its files.
+/// Records that a node ignores the other members of its cluster, but keeps its files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Stop {
     /// The node's cluster.
     pub cluster: ClusterId,
-    /// The cluster that serves in its place; `None` while a forced takeover is being prepared.
+    /// The cluster that serves instead; `None` while a forced takeover is being prepared.
     pub successor: Option<ClusterId>,
-    /// That cluster is no descendant of this one, so only an operator ends the stop.
+    /// Whether the successor is a rival rather than a descendant of this cluster. Only an operator
+    /// can end such a stop.
     pub is_for_rival: bool,
 }
 
-/// A node leaves its cluster for another.
+/// Records a node's move from one cluster to another.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Succession {
-    /// The cluster that it leaves.
+    /// The cluster that the node leaves.
     pub from: ClusterId,
-    /// The cluster that it enters.
+    /// The cluster that the node enters.
     pub to: ClusterId,
-    /// Whether it votes there, or is a standby.
+    /// Whether the node is a voter in the new cluster, as opposed to a standby.
     pub votes: bool,
     /// How far the move has got.
     pub stage: Stage,
-    /// Its last entry in the cluster that it has left, as long as it may return there.
+    /// The node's last log position in the old cluster, as long as it may return there.
     pub left_at: Option<LogPosition>,
     /// Addresses of the two clusters, which the node's list may lack.
     pub hosts: Vec<String>,
@@ -63,15 +65,16 @@ pub struct Succession {
 /// How far a node has moved to another cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Stage {
-    /// It has yet to create its directory as a first voter. No node has run on that.
+    /// The node has yet to create its directory as an initial voter. No node has run on that
+    /// directory.
     Entering,
-    /// It has yet to create its directory, for which it needs the leader.
+    /// The node has yet to create its directory, for which it needs the leader.
     Joining,
-    /// It has its directory.
+    /// The node has its directory in the new cluster.
     Settled,
-    /// It is to return, unless its log shows entries once it has stopped.
+    /// The node will return to its earlier cluster, unless its log has entries once it has stopped.
     Leaving,
-    /// It has yet to take its earlier files out of quarantine.
+    /// The node has yet to take its earlier files out of quarantine.
     Returning,
 }
 
@@ -81,7 +84,7 @@ pub enum Stage {
 pub enum Request {
     /// Stop following, and accept a plan.
     Prepare(Plan),
-    /// Become a first member of the successor in the accepted plan.
+    /// Become an initial member of the successor in the accepted plan.
     Enter { from: ClusterId, to: ClusterId },
     /// Join a cluster that has a leader, unless the node's log is newer than `up_to`.
     Join {
@@ -93,12 +96,12 @@ pub enum Request {
     },
     /// Give up the accepted plan, and stay stopped.
     Withdraw { from: ClusterId, to: ClusterId },
-    /// Go back to the previous cluster. A node with entries of this one does so only if `is_void`
-    /// says that none was committed, or that the operator has abandoned them.
+    /// Go back to the previous cluster. A node that has entries of `cluster` does so only if
+    /// `is_void` says that none was committed, or that the operator has abandoned them.
     Return { cluster: ClusterId, is_void: bool },
     /// Take part in the cluster again, and never stop for the `abandoned` ones.
     Resume { cluster: ClusterId, abandoned: BTreeSet<ClusterId> },
-    /// Stop serving, since a successor has superseded the cluster. That successor asks this itself.
+    /// Stop serving, since a successor has superseded the cluster. Sent by the successor itself.
     Yield { cluster: ClusterId, successor: ClusterId },
 }
 
@@ -116,46 +119,46 @@ impl Request {
     }
 }
 
-/// The node that gets a request.
+/// The state of the node that receives a [`Request`].
 #[derive(Clone, Debug)]
 pub struct Receiver<'a> {
-    /// Its name.
+    /// The node's name.
     pub name: &'a str,
-    /// Its cluster. For an empty directory, that is its ticket.
+    /// The node's cluster, or its bootstrap ticket if the directory is empty.
     pub cluster: ClusterId,
-    /// Its last entry, or `None` if its directory is empty.
+    /// The node's last log position, or `None` if its directory is empty.
     pub last: Option<LogPosition>,
-    /// It knows a leader.
+    /// Whether the node knows a leader.
     pub has_leader: bool,
-    /// It is a witness.
+    /// Whether the node is a witness.
     pub is_witness: bool,
-    /// The addresses of its cluster's members.
+    /// The addresses of the cluster's members.
     pub hosts: Vec<String>,
-    /// The states that it has been sent, and has verified.
+    /// The hashes of the states that the node has received and verified.
     pub uploads: BTreeSet<u64>,
 }
 
-/// What is to be done with the files of a node that moves. It may be repeated after a crash.
+/// What to do with the files of a node that moves to another cluster. Safe to repeat after a crash.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Move {
-    /// Quarantine them, and create this identity with the plan's upload, or else with the state that
-    /// the node had in that cluster.
+    /// Quarantine the files, and create this identity with the plan's upload, or else with the
+    /// state that the node had in the given cluster.
     Found(ClusterId, Identity),
-    /// Quarantine them, and create this identity with an empty log.
+    /// Quarantine the files, and create this identity with an empty log.
     Enter(Identity),
-    /// Quarantine them.
+    /// Only quarantine the files.
     Quarantine,
-    /// Quarantine them, and bring back those of this cluster.
+    /// Quarantine the files, and bring back the files that the node had in this cluster.
     Return(ClusterId),
 }
 
 impl Marks {
-    /// Returns the stop, if it is that of this cluster.
+    /// Returns the recorded stop, if it applies to `cluster`.
     pub fn stop_of(&self, cluster: ClusterId) -> Option<Stop> {
         self.stop.filter(|stop| stop.cluster == cluster)
     }
 
-    /// Returns the cluster for which a node of this one has stopped.
+    /// Returns the successor for which the node has stopped taking part in `cluster`.
     pub fn successor_of(&self, cluster: ClusterId) -> Option<ClusterId> {
         self.stop_of(cluster)?.successor
     }
@@ -165,15 +168,15 @@ impl Marks {
         self.plan.as_ref().filter(|plan| plan.from == cluster)
     }
 
-    /// Returns the hosts at both sites, given those that the log of the node's cluster names. It names
-    /// none if version 0.5.0 has founded that cluster.
+    /// Returns the hosts at both sites. `logged` are the sites in the log of the node's cluster,
+    /// which has none if version 0.5.0 created that cluster.
     pub fn sites<'a>(&'a self, cluster: ClusterId, logged: &'a Sites) -> &'a Sites {
         let planned = self.plan.iter().filter(|plan| plan.to == cluster).map(|plan| &plan.sites);
         let mut all = [logged].into_iter().chain(planned);
         all.find(|sites| !sites[0].is_empty()).unwrap_or(&self.unlogged_sites)
     }
 
-    /// Returns the clusters that were abandoned for this one.
+    /// Returns the clusters that were abandoned in favour of `cluster`.
     pub fn abandoned_for(&self, cluster: ClusterId) -> impl Iterator<Item = ClusterId> {
         self.abandoned.iter().filter(move |(kept, _)| *kept == cluster).map(|(_, other)| *other)
     }
@@ -188,8 +191,8 @@ impl Marks {
         self.succession.as_ref().is_some_and(|it| it.from == cluster || it.is_under_way())
     }
 
-    /// Returns whether a log holds an entry of a leader of this cluster. A node without one has
-    /// helped to commit nothing there.
+    /// Returns whether a log that ends at `last` holds an entry from a leader of `cluster`. A node
+    /// without such an entry has not helped to commit anything there.
     pub fn has_entries(&self, cluster: ClusterId, last: LogIndex) -> bool {
         let plan = self.plan.as_ref().filter(|plan| plan.to == cluster);
         last > plan.map_or(LogIndex(0), Plan::first_index)
@@ -198,7 +201,7 @@ impl Marks {
     /// Returns the marks after a request.
     ///
     /// # Errors
-    /// Why it is refused.
+    /// The reason why the request is refused.
     pub fn after(&self, request: Request, own: &Receiver) -> Result<Marks, &'static str> {
         let cluster = own.cluster;
         if request.cluster() != cluster {
@@ -279,7 +282,7 @@ impl Marks {
         if self.accepted(own.cluster).is_none_or(|accepted| accepted.to != plan.to) {
             self.withdraw(own.cluster);
         }
-        // Otherwise the successor of an earlier plan could later serve beside that of this one.
+        // Otherwise the successors of an earlier plan and of this one could both serve later.
         if !self.withdrawn.is_subset(&plan.replaces) {
             return Err(OTHER_PLAN);
         }
@@ -347,8 +350,9 @@ impl Marks {
         Some(next)
     }
 
-    /// Returns the marks with which a node creates a directory at a leader's word. If it replaces
-    /// one of the same cluster, the node may have stored entries there, and must never return.
+    /// Returns the marks for a node that creates a directory based on a leader's report. If that
+    /// directory replaces one of the same cluster, the node may have stored entries there, and must
+    /// never return to its earlier cluster.
     pub fn after_admission(&self) -> Marks {
         let mut next = self.clone();
         if let Some(succession) = &mut next.succession {

@@ -1,5 +1,6 @@
-//! A cluster calls the hosts of those that it has superseded, until each node there has stopped. An
-//! old node asks only its own members, so it would never find a successor at new addresses.
+//! A cluster contacts the hosts of the clusters that it has superseded, until each node there has
+//! stopped. An old node asks only its own members, so it would never find a successor at new
+//! addresses.
 
 use super::Marks;
 use crate::lifecycle::probe_round::Round;

@@ -8,23 +8,24 @@ use messages::{ClusterId, LogIndex};
 
 use super::{Marks, Stop, Summary};
 
-/// A running node, as far as it matters for the choice between two clusters.
+/// The facts about a running node that decide which of two clusters keeps serving.
 #[derive(Clone, Copy, Debug)]
 pub struct Neighbour<'a> {
-    /// Its cluster.
+    /// The node's cluster.
     pub cluster: ClusterId,
-    /// The clusters that this one has replaced.
+    /// The clusters that the node's cluster has replaced.
     pub superseded: &'a BTreeSet<ClusterId>,
     /// The number of voters.
     pub voters: usize,
-    /// It knows a leader. For the node that decides, also that it has begun to serve.
+    /// Whether the node knows a leader. For the deciding node, also requires that it has begun to
+    /// serve.
     pub has_leader: bool,
-    /// What it tells of its marks.
+    /// The summary of the node's marks.
     pub summary: &'a Summary,
 }
 
 impl Marks {
-    /// Returns what a node of this cluster, whose log ends at `last`, tells others.
+    /// Returns the summary that a node of `cluster`, whose log ends at `last`, reports to others.
     pub fn summary(&self, cluster: ClusterId, last: LogIndex) -> Summary {
         Summary {
             is_tentative: !self.has_entries(cluster, last),
@@ -72,7 +73,7 @@ impl Marks {
         next
     }
 
-    /// Returns the marks after a round of questions, in which these nodes have answered.
+    /// Returns the marks after a probe round in which the `others` have answered.
     pub fn after_round(&self, own: Neighbour, others: &[Neighbour]) -> Marks {
         let cluster = own.cluster;
         let peers = others.iter().filter(|other| other.cluster == cluster);
@@ -96,7 +97,7 @@ impl Marks {
         next
     }
 
-    /// Returns the stop that another node causes, if it does.
+    /// Returns the stop to record if this node must yield to the cluster of `other`.
     fn stop_for(&self, own: Neighbour, other: Neighbour) -> Option<Stop> {
         let (cluster, its) = (own.cluster, other.summary);
         if other.cluster == cluster || its.is_tentative || its.is_superseded {
@@ -112,8 +113,8 @@ impl Marks {
         if other.superseded.contains(&cluster) {
             return Some(stop(false));
         }
-        // Two groups that each left the other out have taken over. The one that serves already
-        // goes on. If both do, all nodes must choose alike.
+        // Two groups have taken over, each excluding the other. The one that already serves
+        // continues. If both serve, all nodes must make the same choice.
         let is_rival = !own.superseded.contains(&other.cluster)
             && !own.superseded.is_disjoint(other.superseded);
         let loses = !own.has_leader || (own.voters, cluster) < (other.voters, other.cluster);

@@ -22,8 +22,8 @@ pub struct Plan {
     pub to: ClusterId,
     /// The successor begins with the state after this entry.
     pub last: LogPosition,
-    /// The successor's first voters. Unless the state is uploaded, the first is the *founder*, whose
-    /// log has that state.
+    /// The successor's initial voters. Unless the state is uploaded, the first is the *founder*,
+    /// whose log has that state.
     pub voters: Vec<Contact>,
     /// The other clusters that the successor supersedes, such as those of earlier attempts.
     pub replaces: BTreeSet<ClusterId>,
@@ -39,7 +39,7 @@ pub struct Plan {
 pub struct Upload {
     /// The hash that identifies the state.
     pub state: u64,
-    /// The state is that of the old cluster's newest log.
+    /// Whether the state comes from the old cluster's newest log, rather than from a backup.
     pub is_recovery: bool,
     /// The participants that do not vote. Those at the second site are standbys.
     pub learners: Vec<Contact>,
@@ -106,8 +106,8 @@ impl Plan {
         creation::restored_index(self.last.index, self.to)
     }
 
-    /// Returns the successor's first members and their roles. `old` are those in the state with which
-    /// it begins.
+    /// Returns the successor's initial members and their roles. `old` holds the members and roles
+    /// in the state from which it begins.
     pub fn first_members(&self, old: (&Membership, &MemberRoles)) -> (Membership, MemberRoles) {
         // The log states the addresses, since a participant's list may lack another.
         let mut members = Membership {

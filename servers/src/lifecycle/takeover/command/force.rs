@@ -18,7 +18,7 @@ impl View<'_> {
         if let Some(successor) = self.successor() {
             return self.finish(successor);
         }
-        // Other nodes than standbys may name a leader that is long gone.
+        // Nodes other than standbys may name a leader that is long gone.
         let knows = |it: &&Host| it.role() != Some(Role::Other) && it.stopped_for().is_none();
         let is_sure = |it: &&Host| {
             it.role() == Some(Role::Standby) || it.leader.as_deref() == Some(it.name())
@@ -73,8 +73,8 @@ impl View<'_> {
         })
     }
 
-    /// Returns whether a node that answers has accepted the plan for a successor. If all standbys
-    /// answer, they then show what has become of it.
+    /// Returns whether a node that answers has accepted the plan for `successor`. If all standbys
+    /// answer, their reports then show what has become of that successor.
     fn is_planned(self, successor: ClusterId) -> bool {
         let has_accepted = |host: &Host| host.marks.withdrawn.contains(&successor);
         self.plan_of(successor).is_some() || self.hosts.iter().any(has_accepted)
@@ -112,7 +112,7 @@ impl View<'_> {
         self.check_clocks(hosts)
     }
 
-    /// Refuses participants that have less free space than this.
+    /// Refuses participants that have less than `size` bytes of free disk space.
     pub(super) fn check_disks(self, hosts: &[&Host], size: u64) -> Result<(), String> {
         match hosts.iter().find_map(|host| Some((host.name(), host.free.filter(|it| *it < size)?)))
         {
@@ -181,7 +181,7 @@ impl View<'_> {
         })
     }
 
-    /// Completes the successor of which this node knows most.
+    /// Completes the successor cluster. `known` is the node that knows most about it.
     fn finish(self, known: &Host) -> Decision {
         let (from, to) = (self.command.cluster, known.cluster);
         let mut names = known.with_role(Role::Voter);

@@ -8,7 +8,7 @@ use super::view::{Decision, View};
 use super::{Host, Role, Step, orders};
 use crate::lifecycle::takeover::Request;
 
-/// Returns whether the cluster of one node has taken the place of another node's.
+/// Returns whether the cluster of `host` has replaced the cluster of `other`.
 pub(super) fn replaces(host: &Host, other: &Host) -> bool {
     let abandons = |it: &Host, cluster| it.marks.abandoned.contains(&(it.cluster, cluster));
     other.stopped_for() == Some(host.cluster)
@@ -16,7 +16,7 @@ pub(super) fn replaces(host: &Host, other: &Host) -> bool {
         || (abandons(host, other.cluster) && !abandons(other, host.cluster))
 }
 
-/// Returns the cluster that the others are to join. Without a leader they could not.
+/// Returns the cluster that the other nodes are to join. It must have a leader to admit them.
 pub(super) fn target(hosts: &[Host]) -> Result<ClusterId, String> {
     let active = hosts.iter().filter(|host| host.has_entries() && host.stopped_for().is_none());
     let is_replaced = |host: &&Host| active.clone().any(|other| replaces(other, host));

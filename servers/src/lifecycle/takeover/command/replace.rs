@@ -1,6 +1,6 @@
-//! `raft restore --cluster` and `raft recover`. Every data node gets the state before any node stops,
-//! and all stop before any enters the successor. Nobody returns from there: since each data node
-//! has the whole state, a successor that fails is simply replaced in turn.
+//! `raft restore --cluster` and `raft recover`. Every data node gets the state before any node
+//! stops, and all stop before any enters the successor. No node ever returns to the old cluster:
+//! since each data node has the whole state, a successor that fails is simply replaced in turn.
 
 use std::collections::BTreeSet;
 
@@ -222,7 +222,7 @@ impl<'a> View<'a> {
                 host.name()
             ));
         }
-        // The upload, and the snapshot that is made of it.
+        // Each node needs space for the upload, and for the snapshot that is made from it.
         self.check_disks(lacking, 2 * source.size)?;
         self.check_clocks(hosts)
     }
@@ -248,7 +248,7 @@ impl<'a> View<'a> {
             old_hosts: addresses.filter(|it| !it.is_empty()).filter(is_left_out).cloned().collect(),
         };
         let mut replaced = source.supersedes.clone();
-        // No participant remembers the cluster of the hosts that are left out. It is probably this one.
+        // No participant remembers the cluster of the excluded hosts. It is probably the source's.
         let is_forgotten = newest.is_none() && !self.command.without.is_empty();
         replaced.extend(is_forgotten.then_some(source.cluster));
         for host in hosts {

@@ -7,7 +7,7 @@ use states::quorum::witness_rule_violation;
 
 use super::{Host, Role, Source};
 
-/// The first members of a successor.
+/// The initial members of a successor.
 pub(super) struct Roles {
     /// The data nodes that vote, and the witness.
     pub voters: Vec<Contact>,
@@ -17,8 +17,8 @@ pub(super) struct Roles {
     pub sites: Sites,
 }
 
-/// Lets each host keep its role. That is the one in the `newest` log, unless only the source knows
-/// the sites, as when all disks were lost and the hosts have formed an empty cluster.
+/// Assigns each host the role that it had before. Roles come from the `newest` log, unless only the
+/// source knows the sites, as when all disks were lost and the hosts have formed an empty cluster.
 pub(super) fn assign(
     hosts: &[&Host],
     newest: Option<&Host>,

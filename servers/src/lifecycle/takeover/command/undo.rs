@@ -1,6 +1,6 @@
-//! `raft takeover --cancel` and `--resume`, which both keep the old cluster. No node takes part in
-//! it again before all that answer have given up the takeover, so that a `--force` at the same time
-//! either completes first or cannot complete.
+//! `raft takeover --cancel` and `--resume`, which both keep the old cluster. No node rejoins it
+//! before all nodes that answer have given up the takeover, so that a concurrent `--force` either
+//! completes first or cannot complete.
 
 use std::collections::BTreeSet;
 
@@ -124,7 +124,7 @@ impl View<'_> {
         let voters = newest.with_role(Role::Voter);
         let runs = |name: &&String| self.old().any(|it| it.name() == *name && !it.is_stopped());
         let (running, missing): (Vec<_>, Vec<_>) = voters.iter().partition(runs);
-        // A witness may complete half of the data nodes.
+        // With a witness, half of the data nodes may be a majority.
         if running.len() < missing.len() {
             return Err(format!(
                 "cluster {:016x} is allowed to resume, but has no majority. Start {}, and repeat \

@@ -1,4 +1,4 @@
-//! What all forms of the command conclude from the nodes' reports.
+//! Queries over the nodes' reports that all forms of the takeover command share.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use crate::lifecycle::takeover::{Plan, Request};
 /// The next step, or why the command is [blocked](Step::Blocked).
 pub(super) type Decision = Result<Step, String>;
 
-/// A command, and the nodes that answer now.
+/// A command, together with the current reports of the nodes that answer.
 #[derive(Clone, Copy)]
 pub(super) struct View<'a> {
     pub command: &'a Command,
@@ -48,12 +48,12 @@ impl<'a> View<'a> {
         !self.command.without.contains(name)
     }
 
-    /// Returns the node that serves a cluster as its leader.
+    /// Returns the node that is serving as the leader of `cluster`.
     pub fn server(self, cluster: ClusterId) -> Option<&'a Host> {
         self.of(cluster).filter(|it| it.serves && !it.is_stopped()).max_by_key(|it| it.last)
     }
 
-    /// Returns the clusters that an operator has abandoned for the old one.
+    /// Returns the clusters that an operator has abandoned in favour of the old one.
     pub fn abandoned(self) -> BTreeSet<ClusterId> {
         let old = self.command.cluster;
         self.hosts.iter().flat_map(|host| host.marks.abandoned_for(old)).collect()
@@ -73,8 +73,8 @@ impl<'a> View<'a> {
         plan.has_majority(|name| self.is_included(name) && !self.has_withdrawn(name, plan))
     }
 
-    /// Returns whether the entries of a node's cluster may be dropped: it was abandoned for the old
-    /// one, or it has committed nothing and never will.
+    /// Returns whether the entries of a node's cluster may be dropped: that cluster was abandoned
+    /// in favour of the old one, or has committed nothing and never will.
     pub fn is_void(self, host: &Host) -> bool {
         let is_kept = self
             .of(host.cluster)
@@ -84,15 +84,16 @@ impl<'a> View<'a> {
             || self.plan_of(host.cluster).is_some_and(is_dead)
     }
 
-    /// Returns whether a successor has no leader, and can get none without those that are left out.
+    /// Returns whether the host's cluster has no leader, and cannot elect one without the excluded
+    /// nodes.
     pub fn is_left_without_majority(self, host: &Host) -> bool {
         let voters = host.with_role(Role::Voter);
         let left = voters.iter().filter(|name| self.is_included(name)).count();
         2 * left <= voters.len() && self.of(host.cluster).all(|it| it.leader.is_none())
     }
 
-    /// Returns the node that knows most of a cluster which has taken the place of the old one, and
-    /// may have acknowledged writes.
+    /// Returns the best-informed node of a cluster that has replaced the old one, and may have
+    /// acknowledged writes.
     pub fn successor(self) -> Option<&'a Host> {
         let old = self.command.cluster;
         let is_active = |host: &&Host| host.has_entries() && host.stopped_for().is_none();
@@ -154,7 +155,8 @@ impl<'a> View<'a> {
         with_data.filter(|name| self.is_included(name)).map(find).collect()
     }
 
-    /// Brings those of these nodes back to the old cluster that have entered a failed successor.
+    /// Returns the requests that bring those `hosts` that have entered a failed successor back to
+    /// the old cluster.
     pub fn bring_back(self, hosts: &[&Host]) -> Result<Option<Step>, String> {
         let old = self.command.cluster;
         let order = |host: &&Host| {
@@ -172,7 +174,8 @@ impl<'a> View<'a> {
         Ok(orders(away.map(order).collect::<Result<Vec<_>, _>>()?))
     }
 
-    /// Returns whether a host is to vote in the cluster of which this node knows most.
+    /// Returns whether the host `name` should be a voter in the cluster of `target`, which must be
+    /// that cluster's best-informed node.
     pub fn votes_in(self, name: &str, target: &Host) -> bool {
         let voters = target.with_role(Role::Voter);
         let by_sites = |it: &Host| site_votes(&it.sites, name, |it| voters.contains(it));
@@ -188,10 +191,11 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Returns the result once these nodes have the leader's data and their roles.
+    /// Waits until the named nodes have the leader's data and their roles, and then returns the
+    /// result.
     pub fn await_members(self, leader: &Host, names: &BTreeSet<String>) -> Decision {
         let (to, hosts) = (leader.cluster, &leader.addresses);
-        // Its settings may name the old cluster, so it would not join by itself.
+        // An empty node's settings may name the old cluster, so it would not join by itself.
         let is_untold = |host: &&Host| {
             let is_told = host.marks.succession.as_ref().is_some_and(|it| it.to == to);
             names.contains(host.name()) && !is_told
