@@ -51,27 +51,27 @@ pub enum BackgroundTask {
     Discard(Whole),
     /// Remove what was received of a snapshot that ends at this index or before.
     Abandon(LogIndex),
-    /// Retain or remove files that newer snapshots have made obsolete, in this order.
+    /// Retain or remove, in this order, the files that newer snapshots have made obsolete.
     Retire(Vec<String>),
-    /// Remove files that are worthless.
+    /// Remove files that are no longer of any use.
     Remove(Vec<String>),
     /// Compute a deep digest. `BackgroundEvent::Digested` follows.
     Digest {
-        /// The check that it answers.
+        /// The check that the digest is for.
         check: ConsistencyCheck,
-        /// Its steps.
+        /// The steps that compute the digest.
         steps: DigestSteps,
     },
     /// Compute the digest for a record of outcomes. `BackgroundEvent::StateHashed` follows.
     HashState {
-        /// The entry after which it was taken.
+        /// The index after which the state was captured.
         index: LogIndex,
-        /// Its steps.
+        /// The steps that compute the digest.
         steps: FieldHashSteps,
     },
     /// Replay this node's files into the result of `Server::fresh`. `Server::self_checked` follows.
     SelfCheck(Box<SelfCheckTask>),
-    /// Read the snapshot up to this position again, or else all files. `BackgroundEvent::Scrub`
+    /// Scrub the snapshot at this position, or all files if `None`. `BackgroundEvent::Scrub`
     /// follows.
     Scrub(Option<LogPosition>),
     /// Check that the files are still there. `BackgroundEvent::Probed` follows if they are not.
@@ -87,7 +87,7 @@ pub enum BackgroundTask {
 pub enum BackgroundEvent {
     /// A snapshot of this node's state machine is complete, or has failed.
     Taken(Taken),
-    /// Likewise a checkpoint, with the size of the database in bytes.
+    /// A checkpoint is complete, or has failed. Also carries the size of the database in bytes.
     Checkpointed(Taken, u64),
     /// A part was written, or was not the next one.
     Stored {
@@ -111,13 +111,13 @@ pub enum BackgroundEvent {
         /// The part, or `None` if the snapshot no longer exists.
         bytes: Option<Vec<u8>>,
     },
-    /// Entries of the log were read; none if they could not be.
+    /// Log entries were read for another node. Empty if they could not be read.
     Fetched(Fetch, Vec<Entry>),
-    /// Likewise for this node itself.
+    /// Log entries were read for this node to apply. Empty if they could not be read.
     Loaded(DiskReadRange, Vec<Entry>),
     /// A snapshot was restored and passed to `Server::restored`.
     Restored,
-    /// A snapshot is in place.
+    /// A snapshot has been installed on disk.
     InstalledSnapshot(InstalledSnapshot),
     /// A deep digest is computed.
     Digested(StateDigest),
@@ -125,7 +125,7 @@ pub enum BackgroundEvent {
     StateHashed(LogIndex, FieldHashes),
     /// The state machine has panicked in a deep digest.
     NotDigested(ConsistencyCheck, String),
-    /// The snapshot up to this position was read again, or else all files.
+    /// The snapshot at this position was scrubbed, or all files if `None`.
     Scrub(Option<LogPosition>, Found),
     /// Files are missing or were replaced.
     Probed(Found),

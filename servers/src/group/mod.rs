@@ -1,8 +1,9 @@
 //! One Raft group on one node. Synchronous: no threads, sockets, clocks or files. A driver passes
 //! in events and the time, and does what the outbox says.
 //!
-//! The [`server`] holds the state object and a number of tables. A table does not know the server:
-//! it is given what it must read, and returns what is to be done. The tables are sorted by job:
+//! The [`server`] holds the Raft core (the `states` crate) and a number of tables. A table does not
+//! know the server: it is given what it must read, and returns what is to be done. The tables are
+//! grouped by job:
 //! - [`requests`]: clients' requests on their way to the log or to the leader;
 //! - [`admission`]: how many writes may enter the log;
 //! - [`apply`]: committed entries on their way to the state machine;
@@ -11,8 +12,9 @@
 //! - [`outcomes`]: whether an application's program reproduces what was acknowledged;
 //! - [`admin`]: leadership transfers, membership changes and upgrades.
 //!
-//! The rest is the server's interface: [`api`] for clients, and the [`outbox`] for the driver,
-//! with tasks for the [`background`] worker. `peers` has what frames told about the other nodes, and [`trace`] logs each input and message.
+//! The rest is the server's interface: [`api`] for clients, and the [`outbox`] for the driver, with
+//! tasks for the [`background`] worker. `peers` tracks what incoming frames reveal about the other
+//! nodes, and [`trace`] logs each input and message.
 
 pub mod admin;
 pub mod admission;

@@ -25,9 +25,9 @@ pub(super) const PARCEL_BYTES: usize = 1 << 20;
 /// before `jobs`, and `jobs` before `replies`.
 #[derive(Default)]
 pub struct Outbox {
-    /// Changes of the file of outcomes, in this order.
+    /// Updates to the outcome file, in this order.
     pub outcome_updates: Vec<FileUpdate>,
-    /// Messages that may leave at once.
+    /// Messages that may be sent at once.
     pub sends: Parcels,
     /// Work for the writer thread, in this order.
     pub jobs: Vec<Job>,
@@ -35,9 +35,9 @@ pub struct Outbox {
     pub tasks: Vec<BackgroundTask>,
     /// Outcomes for clients, one for each batch that is not split.
     pub replies: Vec<(Token, Outcome)>,
-    /// Shared batches that are handed back.
+    /// Shared batches that could not run completely, and are returned to the driver.
     pub splits: Vec<Split>,
-    /// Decisions of the rules, with reasons, for logs and coverage marks.
+    /// Decisions of the Raft core, with reasons, for logs and coverage marks.
     pub decisions: Vec<Decision>,
 }
 
@@ -49,7 +49,7 @@ pub struct Split {
     pub token: Token,
     /// When the batch arrived.
     pub arrived: Time,
-    /// Where its requests may run.
+    /// Where the batch's requests may run.
     pub placement: Placement,
     /// Each request, with its reply if it has run.
     pub operations: Vec<(Operation, Option<Bytes>)>,

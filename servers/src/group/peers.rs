@@ -1,5 +1,5 @@
-//! What a server learnt about each other node from its frames, apart from what the rules know. Must
-//! never decide by it whether a node is a member.
+//! What a server has learnt about each other node from its frames, apart from what the Raft core
+//! knows. Must never be used to decide whether a node is a member.
 
 use std::collections::BTreeMap;
 
@@ -19,12 +19,13 @@ pub(crate) struct Peers(BTreeMap<NodeId, Peer>);
 pub struct Heard<'a> {
     /// The node.
     pub node: NodeId,
-    /// Where it says that it is reached.
+    /// The addresses at which the node says that it can be reached.
     pub addresses: &'a [String],
-    /// These addresses are worth trying beside known ones: a later membership states them, or there
-    /// is no leader that could log them. Otherwise the operator's names for hosts stay in force.
+    /// Whether these addresses should be tried in addition to the known ones: a later membership
+    /// lists them, or there is no leader that could log them. Otherwise the operator's host names
+    /// stay in force.
     pub is_needed: bool,
-    /// Its process has not answered this node's introduction.
+    /// Whether the node's process has not answered this node's handshake.
     pub is_deaf: bool,
 }
 
@@ -32,20 +33,21 @@ pub struct Heard<'a> {
 #[derive(Debug, Default)]
 struct Peer {
     heard: Time,
-    /// When it last answered a leader's heartbeat.
+    /// When the peer last answered a leader's heartbeat.
     answered: Time,
     incarnation: Boot,
-    /// The addresses that it has told, and the version of the membership that states the first.
+    /// The addresses that the peer has announced, and the version of the membership that lists the
+    /// first.
     addresses: (Vec<String>, u64),
-    /// Number of frames from it.
+    /// Number of frames received from the peer.
     frames: u64,
-    /// The newest copy of a batch that this node has accepted from it.
+    /// The newest copy of a forwarded batch that this node has accepted from the peer.
     copy: Option<AdmittedCopy>,
-    /// What it has last reported, and in which incarnation.
+    /// The peer's last health report, and the incarnation that sent it.
     report: Option<(Boot, HealthReport)>,
-    /// When that report arrived.
+    /// When the last health report arrived.
     reported_at: Time,
-    /// When an older incarnation of it may next be told of this one.
+    /// When an older incarnation of the peer may next be told about the newest one.
     reminds_at: Time,
 }
 
@@ -74,14 +76,15 @@ impl Peers {
         self.0.get(&peer).map(|peer| peer.answered)
     }
 
-    /// Remembers where a peer says that it is reached.
+    /// Records the addresses that a peer announces in its handshake.
     pub fn note_addresses(&mut self, peer: NodeId, told: &HandshakeRequest) {
         let usable = told.sender_addresses.iter().take(2).filter(|it| it.len() <= LONGEST_ADDRESS);
         let addresses = (usable.cloned().collect(), told.members_version);
         self.0.entry(peer).and_modify(|peer| peer.addresses = addresses);
     }
 
-    /// Returns each peer with the addresses that it has told, and the version of their membership.
+    /// Returns each peer with the addresses that it has announced, and the version of their
+    /// membership.
     pub fn addresses(&self) -> impl Iterator<Item = (NodeId, &[String], u64)> {
         self.0.iter().map(|(node, peer)| (*node, &peer.addresses.0[..], peer.addresses.1))
     }

@@ -1,4 +1,4 @@
-//! What a server is told when it is created.
+//! The settings with which a server is created.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use crate::group::health::local_state::Dispute;
 use crate::group::outcomes::Program;
 use crate::storage::KnownIncarnations;
 
-/// The usual [`ServerSettings::witness_log`].
+/// The default of [`ServerSettings::witness_log`].
 pub const WITNESS_LOG: u64 = 1 << 30;
 
 /// Configuration of a server.
@@ -20,13 +20,13 @@ pub struct ServerSettings {
     pub cluster: ClusterId,
     /// The Raft group that the server belongs to.
     pub group: GroupId,
-    /// This run of the data directory.
+    /// The node's incarnation, which identifies this run of the data directory.
     pub incarnation: Boot,
-    /// The starts that the data directory knows.
+    /// The incarnations that the data directory has recorded.
     pub known_incarnations: KnownIncarnations,
     /// Maximum time from the arrival of a batch to its reply.
     pub client_timeout: Micros,
-    /// Maximum time by which that grows while a node is busy.
+    /// Maximum time by which `client_timeout` is extended while a node is busy.
     pub max_busy: Micros,
     /// Maximum size of the batches that wait, in bytes. Further ones are refused as `Busy`.
     pub waiting_bytes: usize,
@@ -35,13 +35,14 @@ pub struct ServerSettings {
     /// Growth of the log, in bytes, after which the next snapshot is taken. If the last snapshot is
     /// larger than this, its size counts instead.
     pub snapshot_bytes: u64,
-    /// Room for the log after the newest snapshot, in bytes, unless twice that snapshot is more. At
-    /// twice the room, writes are refused. Also the memory for long replies to other nodes.
+    /// Size budget for the log after the newest snapshot, in bytes, or twice that snapshot's size
+    /// if that is more. At twice the budget, writes are refused. Also limits the memory for long
+    /// replies to other nodes.
     pub log_bytes: u64,
-    /// Size of the log in memory above which applied entries are left to the disk, in bytes.
+    /// Size of the log in memory above which applied entries are evicted, in bytes.
     pub resident_bytes: usize,
-    /// Size of a received snapshot from which the old state machine is dropped before the new one
-    /// is restored, in bytes.
+    /// If a received snapshot has at least this many bytes, the old state machine is dropped before
+    /// the new one is restored.
     pub unloads_from: u64,
     /// Maximum rate at which a snapshot is sent, in bytes per second; 0 for none.
     pub snapshot_rate: u64,
@@ -50,13 +51,13 @@ pub struct ServerSettings {
     /// Size above which the reply to another node's batch is sent in parts, and the size of a part,
     /// in bytes; at least one.
     pub reply_part: usize,
-    /// Size of a follower's unanswered requests from which it forwards no long ones, in bytes. They
-    /// would overflow the connection, and be encoded again and again.
+    /// Once a follower's unanswered forwarded requests reach this many bytes, it forwards no more
+    /// long ones. They would overflow the connection, and be encoded again and again.
     pub forward_window_bytes: usize,
     /// Size of the smallest probe in a trial of the voters' links, in bytes.
     pub first_probe_bytes: u64,
-    /// Interval at which all data is compared with that of the others, and all files are read
-    /// again. With zero, neither happens.
+    /// Interval at which all data is compared with the other nodes', and all files are scrubbed.
+    /// Zero disables both.
     pub verify_every: Micros,
     /// The data directory says that a majority holds other data.
     pub is_wrong: bool,
@@ -73,14 +74,15 @@ pub struct ServerSettings {
     pub is_detached: bool,
     /// A witness's budget, in bytes.
     pub witness_log: u64,
-    /// The time after which a leader may abandon a data node once that budget is used up.
+    /// How long after the witness's budget is used up a leader may abandon a data node.
     pub abandon_after: Option<Micros>,
     /// The initial members, if a leader may log them. `None` in a directory that has replaced
     /// another, and with hashed ids, where such an entry ends the migration from `Node::start`.
     pub initial_voters: Option<BTreeSet<NodeId>>,
-    /// Where other nodes reach this one by its configuration, `host:port`; may be empty.
+    /// The configured address at which other nodes reach this one, `host:port`; may be empty.
     pub address: String,
-    /// The members when the directory was created. The node calls them until its log names any.
+    /// The members when the directory was created. The node contacts them until its log names
+    /// members.
     pub first_members: Vec<NodeId>,
     /// Limits that decide when sessions end. They must be the same on all nodes, for ever.
     pub sessions: Limits,
@@ -89,7 +91,7 @@ pub struct ServerSettings {
     pub auto_upgrade: Option<Micros>,
     /// The last archiver that has reported to this node cannot read entries of the newest level.
     pub has_outdated_archiver: bool,
-    /// Of the voters that keep up, the one with the highest priority is to lead.
+    /// This node's leadership priority. Of the voters that keep up, the one with the highest leads.
     pub priority: u64,
     /// What the node tells the others of its port for clients of Redis Sentinel: see
     /// [`HealthReport::sentinel_address`](messages::health::HealthReport::sentinel_address).

@@ -17,7 +17,7 @@ pub fn received(replica: &Replica, state: &State, input: &Input) {
     }
 }
 
-/// Logs a message that the state has made.
+/// Logs a message that the Raft core has produced.
 pub fn sent(replica: &Replica, to: NodeId, message: &Message) {
     if log_enabled!(Level::Debug) {
         let (id, term) = (replica.id, replica.term());

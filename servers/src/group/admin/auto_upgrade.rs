@@ -1,9 +1,9 @@
-//! Decides when a cluster raises its level by itself.
+//! Decides when a cluster raises its level automatically.
 //!
-//! A higher level rules out a rollback, so each member first runs the new version for a while. It
-//! keeps the log time at which it began in its data directory, and its health reports tell the leader
-//! from when it consents. Restarts and elections therefore do not restart the wait, and no single
-//! wrong clock shortens it.
+//! A higher level rules out a rollback, so each member first runs the new version for a while. The
+//! member stores the log time at which it began in its data directory, and its health reports tell
+//! the leader from what time on it consents. Restarts and elections therefore do not restart the
+//! wait, and no single wrong clock shortens it.
 
 use std::fmt;
 use std::time::Duration;
@@ -85,7 +85,7 @@ pub fn plan(now: LogTime, members: impl IntoIterator<Item = MemberReadiness>) ->
     PendingUpgrade::In(Duration::from_micros(due.0.saturating_sub(now.0)))
 }
 
-/// One server's own part in the automatic upgrade.
+/// One server's state for the automatic upgrade.
 #[derive(Debug)]
 pub(crate) struct AutoUpgrade {
     delay: Option<Micros>,
@@ -107,7 +107,7 @@ impl AutoUpgrade {
         }
     }
 
-    /// Returns what this node tells its leader.
+    /// Returns the consent that this node reports to its leader.
     pub fn consent(&self) -> UpgradeConsent {
         match (self.supported_since, self.delay) {
             (None, _) => UpgradeConsent::Unknown,

@@ -1,8 +1,9 @@
-//! Lets the voter with the highest priority lead. A follower that is fit to lead offers that to its
-//! leader, which transfers leadership when the offers have come steadily and their sender keeps up.
+//! Lets the voter with the highest priority lead. A follower that is fit to lead sends offers to
+//! its leader. The leader transfers leadership once the offers have arrived steadily and their
+//! sender keeps up with the log.
 //!
-//! Must never make the leadership go to and fro: a node whose disk is in doubt offers nothing, and
-//! one that has lost the lead, for whatever reason, waits longer each time.
+//! Must never make leadership flap: a node whose disk may be slow makes no offers, and a node that
+//! has lost leadership, for whatever reason, backs off for longer each time.
 
 use std::collections::BTreeMap;
 
@@ -11,29 +12,32 @@ use states::{Micros, Raft, Role, Time};
 
 use crate::os::log::info;
 
-/// Interval of a follower's offers. Heartbeats bring enough turns for that.
+/// Interval between a follower's offers. Heartbeats wake the follower often enough for this.
 const OFFER_EVERY: Micros = Micros(250_000);
-/// Time for which a follower must offer and keep up. A slow disk shows sooner.
+/// How long a follower must make offers and keep up before it gets the leadership. A slow disk is
+/// detected sooner than this.
 const STEADY: Micros = Micros(2_000_000);
-/// Time without offers after a node has led or tried to. It doubles each time, up to the longest.
+/// How long a node makes no offers after it has led or tried to. Doubles each time, up to
+/// `MAX_BACKOFF`.
 const FIRST_REST: Micros = Micros(10_000_000);
-/// The longest rest, or time without offers. After as long again without a rest, the next rest
-/// counts as the first.
+/// The longest backoff. After this long without a backoff, the next one starts at `INITIAL_BACKOFF`
+/// again.
 const LONGEST_REST: Micros = Micros(640_000_000);
-/// Time before a leader tries again. Writes wait during an attempt that fails.
+/// Time before a leader retries a transfer. Writes wait during an attempt that fails.
 const RETRY: Micros = Micros(60_000_000);
 
-/// This node's own offers, and those that it gets as a leader.
+/// The state of priority-based leadership: this node's own offers, and those that it receives as
+/// leader.
 #[derive(Debug, Default)]
 pub(crate) struct Preference {
     priority: u64,
     next_offer: Time,
-    /// What was committed at the last offer. The node must have applied that before its next one, or
-    /// clients would wait for its replay once it leads.
+    /// The commit index at the last offer. The node must have applied up to here before its next
+    /// offer, or clients would wait for it to catch up once it leads.
     commit_at_offer: LogIndex,
-    /// The node was a candidate or the leader in the last turn.
+    /// Whether the node was a candidate or the leader in the last turn.
     stood: bool,
-    /// The length of the last rest, and its end.
+    /// The length of the last backoff, and when it ends.
     rest: Option<(Micros, Time)>,
     offers: BTreeMap<NodeId, Offer>,
     /// The term in which this node last began to transfer leadership, and when.
@@ -45,7 +49,7 @@ pub(crate) struct Preference {
 struct Offer {
     priority: u64,
     came: Time,
-    /// What was committed when the offer came. The follower must have that by its next offer.
+    /// The commit index when the offer arrived. The follower's log must reach it by its next offer.
     commit: LogIndex,
     /// Since when the follower has offered and kept up.
     since: Time,
@@ -89,7 +93,7 @@ impl Preference {
         self.rest = Some((length, self.next_offer));
     }
 
-    /// Notes an offer. Returns whether this node is to transfer leadership to its sender now.
+    /// Records an offer. Returns whether this node should transfer leadership to its sender now.
     pub fn accepts(&mut self, from: NodeId, priority: u64, now: Time, raft: &Raft) -> bool {
         let (state, replica) = (raft.state(), &raft.replica);
         let Some(matched) = state.match_index(from) else { return false };

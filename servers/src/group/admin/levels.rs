@@ -1,4 +1,4 @@
-//! Why the level was not raised, as users of the library are told.
+//! The error that users of the library get when the level was not raised.
 
 use std::fmt;
 
@@ -11,11 +11,11 @@ use crate::group::admin::requests::NotDone;
 pub enum NotRaised {
     /// This node does not lead.
     NotLeader,
-    /// This member was not heard lately.
+    /// The leader has not heard from this member recently.
     Unheard(NodeId),
-    /// The program of this member knows no level above the given level.
+    /// This member's version supports only levels up to the given one.
     Outdated(NodeId, Level),
-    /// Too many writes wait.
+    /// Too many writes are pending.
     Busy,
     /// The disk is full.
     Full,
@@ -55,7 +55,7 @@ impl NotRaised {
             NotDone::Full => NotRaised::Full,
             NotDone::Uncertain => NotRaised::Uncertain,
             NotDone::Stopped => NotRaised::Stopped,
-            // All but the first are reasons of other admin requests.
+            // Except for `NotLeader`, only other kinds of admin request fail for these reasons.
             NotDone::NotLeader
             | NotDone::NoSuccessor
             | NotDone::LeadsOn(_)

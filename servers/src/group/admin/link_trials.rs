@@ -17,9 +17,10 @@ const GROWTH_STEPS: u32 = 4;
 const PROBES_PER_TIMEOUT: u64 = 8;
 /// A trial lasts for this fraction of the client timeout.
 const TRIALS_PER_TIMEOUT: u64 = 2;
-/// Number of client timeouts without a trial after the leader has been found as good as any.
+/// Number of client timeouts without a trial after no voter has proved better than the leader.
 const REST_TIMEOUTS: u64 = 2;
-/// Number of trials in a row that the leader must lose. One may meet the end of a burst.
+/// Number of trials in a row that the leader must lose. A single trial may coincide with the end of
+/// a burst.
 const TRIALS_TO_LOSE: u32 = 2;
 /// A follower must reach this many times as far as the leader.
 const REACH_MARGIN: u64 = 16;
@@ -27,7 +28,7 @@ const REACH_MARGIN: u64 = 16;
 /// probes wait behind that data, so on equal hosts its reach is poor too.
 const THROUGHPUT_MARGIN: u64 = 4;
 
-/// The probes that one voter sends in one trial.
+/// The state of the probes that one voter sends in one trial.
 #[derive(Debug)]
 pub struct Probing {
     pub trial: u64,
@@ -71,14 +72,14 @@ impl Probing {
     }
 }
 
-/// The trials that a leader holds in a row.
+/// A series of consecutive trials that a leader runs.
 #[derive(Debug)]
 pub struct Series {
     began: Time,
     /// When the present trial ends.
     pub ends: Time,
     lost_trials: u32,
-    /// What the followers have reported in the present trial.
+    /// The reach that each follower has reported in the current trial.
     pub reaches: BTreeMap<NodeId, u64>,
     /// Size of the entries that have been committed since the series began.
     pub committed_bytes: u64,
@@ -86,12 +87,12 @@ pub struct Series {
     pub largest_frame: u64,
 }
 
-/// What follows from a trial.
+/// The conclusion from a trial.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Finding {
     /// No other voter would do much better.
     Stay,
-    /// Another trial must tell.
+    /// The result is inconclusive, so another trial is needed.
     Repeat,
     /// These voters would do much better.
     GiveWay(Vec<NodeId>),
@@ -157,7 +158,7 @@ pub struct LinkTrials {
 }
 
 impl LinkTrials {
-    /// Ends the leader's trials for a while, since probes add to the load.
+    /// Ends the leader's trials and suspends new ones for a while, since probes add to the load.
     pub fn rest(&mut self, now: Time, client_timeout: Micros) {
         (self.series, self.probing) = (None, None);
         self.rests_until = now + Micros(REST_TIMEOUTS * client_timeout.0);

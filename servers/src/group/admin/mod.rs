@@ -1,8 +1,8 @@
 //! Leadership transfers, membership changes and upgrades.
 //!
-//! [`requests`] passes these to the rules, and waits for their results. Most come from an operator.
-//! A server also asks by itself: [`auto_upgrade`] decides when the level rises, and `leader_priority`,
-//! `link_trials` and `slow_disk` let a better node lead.
+//! [`requests`] passes these to the Raft core, and waits for their results. Most come from an
+//! operator. A server also makes its own: [`auto_upgrade`] decides when the level rises, and
+//! `leader_priority`, `link_trials` and `slow_disk` let a better node lead.
 
 pub mod auto_upgrade;
 pub(super) mod leader_priority;
@@ -21,14 +21,14 @@ use self::requests::AdminRequests;
 use self::slow_disk::SlowDisk;
 use crate::group::settings::ServerSettings;
 
-/// What a server remembers about admin requests, and about its own reasons to make one.
+/// A server's admin requests, and the state from which it decides to make its own.
 pub(super) struct AdminTables {
     pub requests: AdminRequests,
     pub preference: Preference,
     pub slow_disk: SlowDisk,
     pub trials: LinkTrials,
     pub upgrade: AutoUpgrade,
-    /// When a leader that its snapshots hold up next tries to transfer the leadership.
+    /// When a leader that is throttled by its snapshots may next try to transfer leadership.
     pub resigns_at: Time,
     /// Since when backpressure has kept this node from applying entries, if it does.
     pub throttled_since: Option<Time>,
@@ -40,7 +40,7 @@ pub(super) struct AdminTables {
     pub raises_version_at: Time,
     /// When this node may next try to log the initial members.
     pub logs_members_at: Time,
-    /// The node will stop, and no longer leads if another can.
+    /// The node is about to stop, and gives up leadership if another node can lead.
     pub is_retiring: bool,
     /// The node refuses new batches.
     pub is_stopping: bool,

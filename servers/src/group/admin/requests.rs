@@ -1,5 +1,5 @@
 //! Admin requests to a leader: to transfer leadership, to change the members, and to raise the
-//! log's level. Must never decide whether an admin request is allowed: the rules do.
+//! log's level. Must never decide whether an admin request is allowed: the Raft core does that.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -8,17 +8,17 @@ use std::sync::Arc;
 use messages::{Level, LogIndex, LogPosition, Membership, NodeId};
 use states::{Answer, Input, Micros, Raft, RequestId, Role, Time};
 
-/// Identifies what an admin request asks of the rules. No request has this id.
+/// The id under which admin requests are passed to the Raft core. No client request has this id.
 pub(crate) const ADMIN_REQUEST: RequestId = RequestId(u64::MAX);
 
 /// An admin request to a leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[doc(alias = "admin_request")]
 pub enum Order {
-    /// Let this voter lead, or the one that is best prepared.
+    /// Transfer leadership to this voter, or else to the best-prepared one.
     #[doc(alias = "leadership_transfer")]
     HandOver(Option<NodeId>),
-    /// Change the members to this membership, which was made from the present one.
+    /// Change to this membership, which must be derived from the current one.
     Change(Arc<Membership>),
     /// Raise the log's level to the newest that this program knows.
     RaiseLevel,
@@ -27,10 +27,10 @@ pub enum Order {
 /// Result of an admin request that was carried out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Done {
-    /// This node leads now.
+    /// The given node is now the leader.
     LedBy(NodeId),
-    /// The entry at this position states the members. If it changes the voters, the leader goes on
-    /// by itself.
+    /// The membership entry is at this position. If it changes the voters, the leader completes the
+    /// change by itself.
     Stated(LogPosition),
     /// The applied log has the newest level.
     Raised,
@@ -41,25 +41,25 @@ pub enum Done {
 pub enum NotDone {
     /// This node does not lead.
     NotLeader,
-    /// This member was not heard lately.
+    /// The leader has not heard from this member recently.
     Unheard(NodeId),
-    /// The program of this member knows no level above the given level, or the log has not been
-    /// raised to a higher one.
+    /// This member's version supports only levels up to the given one, or the log has not been
+    /// raised above that level.
     Outdated(NodeId, Level),
-    /// There is no other voter that could lead, or not the one that was named.
+    /// No other voter could lead, or the requested one could not.
     NoSuccessor,
-    /// This voter was asked to lead, and did not in time.
+    /// This voter was asked to take over, but did not do so in time.
     LeadsOn(NodeId),
     /// Another change is under way, or the leader is new.
     Changing,
     /// The present members have this version, and the admin request was made for another.
     OtherVersion(u64),
-    /// No majority of the next voters has the log and answers. The given voter does not, or it is cut
-    /// off from another one, so that they could elect no leader.
+    /// Too few of the new voters are up to date and responsive. The given voter is not, or is cut
+    /// off from another one, so the new voters could not elect a leader.
     Lags(NodeId),
     /// There would be no voter.
     InvalidMembers,
-    /// Too many writes wait.
+    /// Too many writes are pending.
     Busy,
     /// The disk is full.
     Full,
@@ -109,9 +109,9 @@ struct Open {
     stage: AdminStage,
     began: Time,
     timeout: Micros,
-    /// When the admin request ends, whatever came of it.
+    /// When the admin request times out.
     until: Time,
-    /// For a transfer, how far the followers' logs reached in sum when it was last attempted.
+    /// For a transfer, the sum of the followers' match indexes at the last attempt.
     replicated: u64,
     /// This node is to stop leading even if the transfer fails.
     must_resign: bool,
@@ -119,19 +119,19 @@ struct Open {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum AdminStage {
-    /// The rules are to be asked.
+    /// The request has yet to be passed to the Raft core.
     Wanted,
-    /// The rules were asked in this turn.
+    /// The request was passed to the Raft core in this turn.
     Asked,
     /// The entry is in the log at this position.
     Appended(LogPosition),
-    /// This node is to lead.
+    /// Leadership is being transferred to the given node.
     Transferring(NodeId),
-    /// The transfer to this node has failed, and the rules are to be asked again.
+    /// The transfer to the given node has failed, and will be retried.
     Retrying(NodeId),
-    /// The transfer to this node cannot finish, so the rules are to step down in its favour.
+    /// The transfer to the given node cannot finish, so the leader will step down in its favour.
     Resigning(NodeId),
-    /// The rules were asked to do so.
+    /// The Raft core was told to step down in favour of the given node.
     Resigned(NodeId),
 }
 
@@ -177,7 +177,7 @@ impl AdminRequests {
             .any(|it| matches!(it.stage, AdminStage::Retrying(_) | AdminStage::Resigning(_)))
     }
 
-    /// Refuses an admin request without asking the rules. Returns its number.
+    /// Refuses an admin request without passing it to the Raft core. Returns its number.
     pub fn refuse(&mut self, why: NotDone) -> u64 {
         self.done.push((self.next, Err(why)));
         self.next += 1;
@@ -194,8 +194,8 @@ impl AdminRequests {
         self.open.iter().any(|open| matches!(open.order, Order::HandOver(_)))
     }
 
-    /// Returns what the next new admin request asks of the rules. `level` is that of the applied
-    /// log.
+    /// Returns the Raft input for the next admin request that is due. `level` is the level of the
+    /// applied log.
     pub fn next_input(&mut self, level: Level, raft: &Raft) -> Option<Input> {
         let open = self.open.iter_mut().find(|open| open.is_due() && !open.is_met_by(level))?;
         if let AdminStage::Resigning(to) | AdminStage::Retrying(to) = open.stage {
@@ -213,7 +213,7 @@ impl AdminRequests {
         })
     }
 
-    /// Handles the answer to the oldest admin request about which the rules were asked.
+    /// Handles the Raft core's answer to the oldest admin request that was passed to it.
     pub fn on_answer(&mut self, answer: Answer) {
         let asked = self.open.iter_mut().find(|open| open.stage == AdminStage::Asked);
         let Some(open) = asked else { return };
@@ -236,8 +236,8 @@ impl AdminRequests {
         self.done.push((number, Err(refusal)));
     }
 
-    /// Ends the admin requests of which something has come, or whose time is over. Until `busy_until`,
-    /// a long command at some node excuses delays.
+    /// Completes the admin requests that have a result or have timed out. Until `busy_until`,
+    /// delays are tolerated, because some node is running a long command.
     pub fn settle(
         &mut self,
         now: Time,
@@ -257,8 +257,8 @@ impl AdminRequests {
         });
     }
 
-    /// Returns when `settle` must be called at the latest; a time in the past while the rules
-    /// are to be asked.
+    /// Returns when `complete_finished` must be called at the latest. The time is in the past while
+    /// a request has yet to be passed to the Raft core.
     pub fn deadline(&self) -> Option<Time> {
         let due = |open: &Open| if open.is_due() { Time(0) } else { open.until };
         self.open.iter().map(due).min()
@@ -272,7 +272,7 @@ fn replicated(raft: &Raft) -> u64 {
 }
 
 impl Open {
-    /// Returns whether the rules are to be asked.
+    /// Returns whether the request must be passed to the Raft core.
     fn is_due(&self) -> bool {
         matches!(
             self.stage,
@@ -280,8 +280,8 @@ impl Open {
         )
     }
 
-    /// Keeps a transfer going that has failed only because of a backlog. It is repeated while nodes
-    /// are busy or entries get through. If they take too long for that, the leader steps down.
+    /// Retries a transfer that has failed only because of a backlog, as long as nodes are busy or
+    /// replication makes progress. If the backlog takes too long to drain, the leader steps down.
     fn persist(&mut self, now: Time, raft: &Raft, busy_until: Time) {
         let (state, replica) = (raft.state(), &raft.replica);
         if now < busy_until {

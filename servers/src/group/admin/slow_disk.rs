@@ -1,26 +1,27 @@
-//! Notices that this node's disk lags behind those of a majority, so that a leader lets another
-//! node lead, and a follower stands for election later than others. A leader's own disk is not
+//! Detects that this node's disk lags behind those of a majority. A leader then transfers
+//! leadership, and a follower stands for election later than others. A leader's own disk is not
 //! needed to commit, but all other nodes wait for that disk when they lack entries, and the
 //! leader's log fills the memory meanwhile.
 //!
-//! The disk is compared with the others only: if all are slow, as on a busy machine, nothing is
-//! gained by another leader. Must never make the leadership go to and fro.
+//! The disk is only compared with the others: if all are slow, as on a busy machine, another leader
+//! gains nothing. Must never make leadership flap.
 
 use messages::LogIndex;
 use states::{Input, Micros, Replica, Time};
 
-/// An entry that a majority has stored this long before this node's disk makes the disk slow.
+/// The disk counts as slow if it stores an entry this much later than a majority.
 const SLOW: Micros = Micros(100_000);
 /// Time after which a disk without slow entries is healthy.
 const HEALTHY: Micros = Micros(500_000);
-/// Time for which the disk must be slow before another node is to lead.
+/// How long the disk must stay slow before another node should lead.
 const TIMEOUT: Micros = Micros(1_000_000);
-/// Time after a leadership transfer in which there is no other.
+/// Minimum time between two leadership transfers because of a slow disk.
 const REST: Micros = Micros(60_000_000);
-/// Number of entries that a disk which has lagged must store in time. An idle disk shows nothing.
+/// Number of entries that a disk must store in time to be trusted again. An idle disk proves
+/// nothing.
 const PROOF: u64 = 20;
 
-/// What is known of this node's disk.
+/// Detects whether this node's disk is slower than those of a majority.
 #[derive(Debug, Default)]
 pub struct SlowDisk {
     /// An entry that a majority has and this disk has not, and since when.
@@ -33,13 +34,13 @@ pub struct SlowDisk {
 }
 
 impl SlowDisk {
-    /// Returns what the rules are to be told if this node's disk has begun or ceased to lag.
+    /// Returns the input for the Raft core if this node's disk has started or stopped lagging.
     pub fn input(&mut self, now: Time, replica: &Replica) -> Option<Input> {
         self.look(now, replica.commit_index(), replica.log().durable_index());
         (self.lags() != replica.has_slow_disk()).then(|| Input::SlowDisk(self.lags()))
     }
 
-    /// Looks at how far the log is committed, and how far it is on this node's disk.
+    /// Updates the detector with the current commit index and durable index.
     pub fn look(&mut self, now: Time, commit: LogIndex, durable: LogIndex) {
         match self.awaited {
             Some((index, since)) if durable < index => {
@@ -57,8 +58,8 @@ impl SlowDisk {
         self.doubt.take_if(|(at, then)| now >= *at + REST && durable.0 >= then.0 + PROOF);
     }
 
-    /// Returns whether the disk has lagged, and has not shown since that it keeps up. That takes so
-    /// long that this node could transfer leadership again.
+    /// Returns whether the disk has lagged, and has not yet proved that it keeps up. The proof
+    /// takes at least as long as the cooldown between two leadership transfers.
     pub fn is_in_doubt(&self) -> bool {
         self.doubt.is_some()
     }

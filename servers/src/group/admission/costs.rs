@@ -10,19 +10,20 @@ use states::{Micros, Time};
 /// supply virtual time.
 pub type Stopwatch = Arc<dyn Fn() -> Time + Send + Sync>;
 
-/// Number of kinds at which all are forgotten. Scripts that contain their arguments never repeat.
+/// Number of command kinds at which all estimates are dropped. Scripts with inlined arguments never
+/// repeat, so the table would otherwise grow without bound.
 const MAX_KINDS: usize = 4096;
-/// Number of commands that an estimate counts as when new measurements are averaged into it.
+/// The weight of an existing estimate, in commands, when new measurements are averaged into it.
 const INERTIA: u64 = 7;
 /// Maximum number of writes of unknown kinds that share one budget.
 const MAX_UNKNOWN: u64 = 1024;
-/// How long that number stays high after the last such write has had to wait.
+/// How long `unknown_window` keeps its size after a write of an unknown kind last had to wait.
 const TRUST: Micros = Micros(2_000_000);
 /// The heaviest light and medium writes take these fractions of a budget.
 const LIGHT_PER_BUDGET: u64 = 128;
 const MEDIUM_PER_BUDGET: u64 = 4;
 
-/// The writes that compete with each other for admission.
+/// A class of writes by cost. Writes compete for admission only within their lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lane {
     /// Ordinary commands.
@@ -40,21 +41,21 @@ impl Lane {
     pub const ALL: [Lane; 4] = [Lane::Light, Lane::Medium, Lane::Heavy, Lane::Unknown];
 }
 
-/// The estimate for one write.
+/// The estimated cost of one write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Work {
-    /// Where it competes.
+    /// The lane in which the write competes for admission.
     pub lane: Lane,
-    /// The time that it needs, in nanoseconds.
+    /// The estimated time to apply the write, in nanoseconds.
     pub nanos: u64,
 }
 
 impl Work {
-    /// The estimate of a server that times nothing.
+    /// The estimate on a server that does not measure costs.
     pub const NONE: Work = Work { lane: Lane::Light, nanos: 0 };
 }
 
-/// What the commands of each kind have taken. Times are in nanoseconds.
+/// The measured cost of each kind of command. Times are in nanoseconds.
 pub(crate) struct Costs {
     stopwatch: Stopwatch,
     budget: u64,
@@ -155,8 +156,8 @@ impl Costs {
         };
     }
 
-    /// Notes whether writes of unknown kinds wait for admission. If none has for a while, the trust
-    /// that earlier ones have earned ends.
+    /// Records whether writes of unknown kinds are waiting for admission. If none has waited for a
+    /// while, resets `unknown_window`.
     pub fn set_waiting_unknown(&mut self, has_waiting: bool, now: Time) {
         if now > self.unknown_waited_at + TRUST {
             self.unknown_window = 1;

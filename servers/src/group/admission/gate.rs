@@ -6,13 +6,15 @@ use states::{Micros, RequestId};
 
 use super::costs::{Lane, Work};
 
-/// Each lane has a budget and a queue of its own, so that light writes do not wait behind heavy ones.
+/// An admission gate. Each lane has its own budget and queue, so that light writes do not wait
+/// behind heavy ones.
 #[derive(Debug)]
 pub struct Gate {
-    /// In nanoseconds, like `admitted`.
+    /// The budget of each lane, in nanoseconds like `admitted`.
     budget: u64,
     admitted: [u64; Lane::ALL.len()],
-    /// Oldest first. They may name requests that have ended since.
+    /// The waiting writes of each lane, oldest first. May include requests that have since
+    /// completed.
     queues: [VecDeque<RequestId>; Lane::ALL.len()],
 }
 
@@ -21,7 +23,7 @@ impl Gate {
         Gate { budget: budget.0 * 1_000, admitted: Default::default(), queues: Default::default() }
     }
 
-    /// Returns whether a lane admits one more write, however long that takes.
+    /// Returns whether a lane admits one more write, whatever that write costs.
     pub fn has_room(&self, lane: Lane) -> bool {
         self.admitted[lane as usize] < self.budget
     }

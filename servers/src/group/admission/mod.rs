@@ -40,7 +40,7 @@ pub(super) struct Admission {
     pub of_clients: Gate,
     /// Limits the entries that this leader has appended and not applied.
     pub of_log: Gate,
-    /// Those entries, each with the time at which it was appended.
+    /// The entries that `of_log` counts, each with the time at which it was appended.
     unapplied: VecDeque<(LogIndex, Work, Time)>,
     /// Until when the newest waiting writes go first, because clients have given up on older ones.
     pub prefers_newest_until: Time,

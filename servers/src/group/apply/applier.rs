@@ -1,11 +1,11 @@
-//! Applies committed entries to the state machine, runs reads at their place, and finds out what
-//! became of the proposals that wait here. State machine and sessions are changed here and nowhere
-//! else. Must never keep a part of an entry, and never reply to a proposal with the result of
+//! Applies committed entries to the state machine, runs each read at its index, and determines the
+//! results of waiting proposals. The state machine and the sessions are changed here and nowhere
+//! else. Must never keep a partly applied entry, and never reply to a proposal with the result of
 //! another entry at its index.
 //!
 //! Invariant: `applied ≤ commit`. While `progress` is set, entry `applied + 1` is half applied, and
-//! only the queries of that entry's own batch may see the state machine. While `interrupted_read` is
-//! set, no entry is applied.
+//! only the queries of that entry's own batch may see the state machine. While `interrupted_read`
+//! is set, no entry is applied.
 
 mod finished;
 mod items;
@@ -40,44 +40,47 @@ use crate::group::requests::pending::{Request, Requests};
 use crate::group::snapshots::{Marked, Replicated};
 use crate::machine::{Applied, Chunks, DigestSteps, StateMachine};
 
-/// Size of the replies after which a turn ends, in bytes, so that they leave before more are made.
+/// A turn ends once its replies exceed this many bytes, so that they are sent before more are
+/// produced.
 const REPLIES_A_TURN: usize = 4 << 20;
 
 /// The state machine and the clients' sessions, how far they are applied, and the requests that
 /// wait for them.
 pub struct Applier<M> {
-    /// The node and its incarnation, by which the applier knows the node's clients' batches in the
-    /// log.
+    /// This node's id and incarnation, which identify the batches of its own clients in the log.
     own: Option<(NodeId, Boot)>,
     pub(in crate::group) machine: M,
     /// The machine that a snapshot has replaced, until the driver takes it.
     pub(in crate::group) replaced: Option<M>,
-    /// The machine was dropped for a snapshot that is being restored. An empty one stands in its
-    /// place, and must get neither commands nor queries.
+    /// Whether the state machine was dropped to make room for a snapshot that is being restored.
+    /// Its empty placeholder must get neither commands nor queries.
     is_unloaded: bool,
-    /// The node is a witness: entries only pass, and neither machine nor sessions get them.
+    /// Whether the node is a witness, which skips entries instead of applying them to the state
+    /// machine and the sessions.
     pub(in crate::group) is_stateless: bool,
     sessions: Sessions,
-    /// Level of the log up to `applied`, or of the entry after it once that was begun.
+    /// The level of the log up to `applied`, or of the next entry once applying it has begun.
     level: Level,
     applied: LogIndex,
-    /// Log time at `applied`, which the log does not know of an evicted entry.
+    /// The log time at `applied`. Kept here because the log does not know the time of an evicted
+    /// entry.
     pub(in crate::group) time: LogTime,
     /// Committed entries right after `applied` that were read from the disk.
     loaded: VecDeque<Entry>,
     /// Size of the entries applied since the last snapshot, in bytes.
     logged: u64,
-    /// The time that the entries applied since the last snapshot have taken, as far as the driver
-    /// has told it.
+    /// Time spent applying entries since the last snapshot, as reported by the driver.
     worked: Micros,
-    /// A snapshot was taken in this turn, whose time must not count towards the next one.
+    /// Whether a snapshot was taken in this turn. The turn's time then does not count towards the
+    /// next snapshot.
     has_taken_snapshot: bool,
-    /// What each kind of command has taken; `None` if entries are not timed.
+    /// The measured cost of each kind of command; `None` if entries are not timed.
     pub(in crate::group) costs: Option<Costs>,
     overtime: Overtime,
     progress: Option<Progress>,
-    /// Proposals by position, index first, so that those at one index are found together. There can
-    /// be two: one whose entry this node has lost, and one that it appended there in a later term.
+    /// Waiting proposals, keyed by index and then term, so that those at one index are found
+    /// together. An index can have two: one whose entry this node has lost, and one that it
+    /// appended there in a later term.
     proposals: BTreeMap<(LogIndex, Term), RequestId>,
     /// Reads, each of which runs when its index is applied.
     reads: BTreeMap<(LogIndex, RequestId), AsOf>,
@@ -85,13 +88,13 @@ pub struct Applier<M> {
     /// Reads have used up the last turn, so entries go first in the next one.
     is_turn_of_entries: bool,
     replies: Replies,
-    /// Number of the next items that the state machine was already told of.
+    /// Number of upcoming items that the state machine has already prefetched.
     prefetched: usize,
-    /// Number of the next batches of a single query that the state machine was already told of.
+    /// Number of upcoming single-query batches that the state machine has already prefetched.
     prefetched_reads: usize,
     deployment: Deployment,
     verifier: Option<Box<Verifier>>,
-    /// What subscribers have not been told; `None` if there are none.
+    /// The changes that subscribers have not been sent yet; `None` if there are no subscribers.
     pub(in crate::group) changes: Option<Vec<Change>>,
 }
 
@@ -103,17 +106,17 @@ struct Progress {
     /// Number of operations of the waiting batch that were executed: the items, and the queries
     /// between them.
     operations: usize,
-    /// The batch has taken effect before.
+    /// Whether the batch is a duplicate that has already taken effect.
     is_repeated: bool,
-    /// What its commands have produced, if that is checked.
+    /// The hashes of the entry's replies so far, if outcomes are verified.
     outcome: Option<EntryOutcome>,
-    /// The time that it has taken so far.
+    /// Time spent applying the entry so far.
     took: Micros,
 }
 
 impl<M: StateMachine> Applier<M> {
-    /// Creates an applier without waiting requests. State machine and sessions are as in this
-    /// snapshot, or nothing was applied to them.
+    /// Creates an applier without waiting requests. The state machine and sessions must match
+    /// `snapshot`, or be empty if it is `None`.
     pub fn new((machine, sessions): Replicated<M>, snapshot: Option<&SnapshotMeta>) -> Applier<M> {
         Applier {
             own: None,
@@ -145,8 +148,8 @@ impl<M: StateMachine> Applier<M> {
         }
     }
 
-    /// Lets the clients of this node know their results from the log, whichever leader appended
-    /// them.
+    /// Sets this node's identity, so that the applier finds the batches of its clients in the log,
+    /// whichever leader appended them.
     pub fn set_node(&mut self, node: NodeId, incarnation: Boot) {
         self.own = Some((node, incarnation));
     }
@@ -176,7 +179,7 @@ impl<M: StateMachine> Applier<M> {
         self.is_unloaded
     }
 
-    /// Gives up the state machine, to make room for the one that `install` will bring.
+    /// Drops the state machine, to make room for the one that `install` will bring.
     pub fn unload(&mut self) {
         let empty = self.machine.fresh();
         self.restart_interrupted_read();
@@ -194,7 +197,7 @@ impl<M: StateMachine> Applier<M> {
         self.logged
     }
 
-    /// Returns [`logged`](Self::logged), and counts anew.
+    /// Returns [`logged`](Self::logged), and resets it to zero.
     pub(crate) fn take_logged(&mut self) -> u64 {
         std::mem::take(&mut self.logged)
     }
@@ -222,7 +225,7 @@ impl<M: StateMachine> Applier<M> {
         (self.replies.taken, self.has_taken_snapshot) = (0, false);
     }
 
-    /// Returns whether this turn has taken its time, or has made its replies.
+    /// Returns whether this turn has used up its time budget or its reply budget.
     pub fn has_done_enough(&self) -> bool {
         self.overtime.is_raised() || self.replies.taken > REPLIES_A_TURN
     }
@@ -288,8 +291,7 @@ impl<M: StateMachine> Applier<M> {
         assert!(before.is_none(), "one proposal at a position");
     }
 
-    /// Forgets the request that waits for the entry at `position`. The entry is applied all the
-    /// same.
+    /// Forgets the request that waits for the entry at `position`. The entry is still applied.
     pub fn forget_proposal(&mut self, position: LogPosition) {
         self.proposals.remove(&(position.index, position.term));
     }
@@ -306,9 +308,9 @@ impl<M: StateMachine> Applier<M> {
     }
 
     /// Applies entries up to `commit` and runs the reads that are ready. Stops after about `budget`
-    /// operations, or after one if the turn has done enough, even inside an entry.
-    /// `requests` has the operations of all requests that wait here. `now` is the present log time,
-    /// as well as this node knows it.
+    /// operations, or after one if the turn's budget is used up, even inside an entry. `requests`
+    /// has the operations of all waiting requests. `now` is this node's best estimate of the
+    /// current log time.
     pub fn apply(
         &mut self,
         log: &Log,
@@ -362,8 +364,8 @@ impl<M: StateMachine> Applier<M> {
         finished
     }
 
-    /// Returns the request of this node's client whose batch the entry holds, whatever has become
-    /// of the copy that the request waits for.
+    /// Returns the local client's request whose batch is in `entry`, regardless of which copy of
+    /// the batch that request is waiting for.
     fn own_request(&self, entry: &Entry, requests: &Requests) -> Option<RequestId> {
         let origin = origin_of(entry)?;
         let id = RequestId(origin.batch_number);
@@ -371,10 +373,10 @@ impl<M: StateMachine> Applier<M> {
         (is_own && requests.get(id).is_some_and(Request::is_clients_write)).then_some(id)
     }
 
-    /// Continues with the entry after `applied`. When it is finished, returns what has come of
-    /// it. The entry's items change the state machine. The batch that waits
-    /// for the entry only adds its queries, each at its place ("Order within a connection" in
-    /// `docs/internals/design.md`). `later` are the entries after this entry.
+    /// Continues applying the entry after `applied`, and returns its result once it is finished.
+    /// The entry's items change the state machine. The batch that waits for the entry only adds its
+    /// queries, each at its position ("Order within a connection" in `docs/internals/design.md`).
+    /// `later` are the entries after this one.
     fn apply_entry<'a>(
         &mut self,
         entry: &'a Entry,
@@ -456,8 +458,8 @@ impl<M: StateMachine> Applier<M> {
         }
     }
 
-    /// Notes that the entry at `position` is applied, and finishes all proposals that waited at its
-    /// index, and `own`, whose batch the entry holds.
+    /// Marks the entry at `position` as applied. Completes all proposals that waited at its index,
+    /// and the local request `own`, whose batch the entry holds.
     fn settle(
         &mut self,
         position: LogPosition,

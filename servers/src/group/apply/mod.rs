@@ -1,4 +1,4 @@
-//! Committed entries on their way to the state machine.
+//! Applies committed entries to the state machine.
 //!
 //! In reading order:
 //! - [`applier`]: applies entries, and returns outcomes to the requests that wait for them;

@@ -1,5 +1,5 @@
-//! Decides when the next piece is read of the log that a start has left on disk. Must never hold
-//! more than two pieces: one is applied while the next is read.
+//! Schedules the disk reads that load unapplied log entries after a restart. Must never hold more
+//! than two ranges of entries: one is applied while the next is read.
 
 use messages::{Entry, LogIndex, LogPosition};
 use states::{DiskReadRange, Log};
@@ -9,10 +9,10 @@ use crate::group::background::BackgroundTask;
 use crate::machine::StateMachine;
 
 pub(crate) struct Replay {
-    /// Size of a piece in bytes.
+    /// Maximum size of one range, in bytes.
     bytes: usize,
     is_reading: bool,
-    /// First entry of the piece that was loaded last.
+    /// The index of the first entry in the range that was loaded last.
     newest: LogIndex,
     /// An entry that is needed and cannot be read. No snapshot can replace it, as the entry is not
     /// applied.

@@ -80,7 +80,7 @@ pub struct Sessions {
     /// Sessions in the order of their ids, which is the order in which they were opened. Shared
     /// with snapshots that are being written.
     table: VecDeque<(SessionId, Arc<Session>)>,
-    /// Index in `table` of the session used last, which may be outdated. A batch often has many
+    /// Cached index in `table` of the session used last; may be outdated. A batch often has many
     /// commands of one session.
     recent: usize,
     /// Sessions by the time of their last use, oldest first.
@@ -92,7 +92,7 @@ pub struct Sessions {
     version: u32,
 }
 
-/// Log time without its steps between terms.
+/// The sessions' clock: log time, excluding its jumps between terms.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Clock {
     /// Microseconds that have passed within terms.
@@ -109,7 +109,7 @@ struct Session {
     used: u64,
     /// The highest number seen; zero before the first.
     highest: u64,
-    /// What is remembered of each number from the floor to the highest.
+    /// The state of each command number from the lowest remembered to the highest.
     slots: Slots,
 }
 
@@ -177,7 +177,7 @@ impl Sessions {
 
     /// Opens the session `id` and appends the answer.
     pub fn open(&mut self, id: SessionId, reply: &mut Vec<u8>) {
-        // Two sessions with one id would be the same session, so nobody may use that id.
+        // Two sessions with one id would be indistinguishable, so an id that is taken is refused.
         let Err(place) = self.find(id) else { return SessionAnswer::NoSession.write(reply) };
         let used = self.clock.passed;
         self.table.insert(place, (id, Arc::new(Session { used, ..Session::default() })));
@@ -248,7 +248,7 @@ impl Sessions {
         slots.get(place).answer().write(reply);
     }
 
-    /// Returns a number that stands for the whole table and its time. Takes time for each session.
+    /// Returns a hash of the whole table and its clock. The cost grows with the number of sessions.
     pub fn digest(&self) -> u64 {
         chunks::digest(self)
     }

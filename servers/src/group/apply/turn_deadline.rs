@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 pub struct Overtime(Arc<AtomicBool>);
 
 impl Overtime {
-    /// Asks for the end of the present turn.
+    /// Asks the server to end the current turn.
     pub fn raise(&self) {
         self.0.store(true, Relaxed);
     }

@@ -12,7 +12,7 @@ use super::digests::TIMEOUT;
 
 /// Number of deep checks whose digests are kept. Others may follow while a backup is read.
 const REMEMBERED: usize = 16;
-/// Time after which a check, or a living node's part in it, is not expected to begin any more.
+/// Time after which a check, or a live node's part in it, is no longer expected to begin.
 const START_TIMEOUT: Micros = Micros(10_000_000);
 /// Maximum time that a snapshot waits for a check, even if the nodes are busy with earlier work.
 const LONGEST_WAIT: Micros = Micros(600_000_000);
@@ -20,7 +20,7 @@ const LONGEST_WAIT: Micros = Micros(600_000_000);
 /// The digests of one deep check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CheckResult {
-    /// The entry after which they were taken.
+    /// The index after which the digests were taken.
     pub index: LogIndex,
     /// Every member that has data, with its digest if it has reported one.
     pub digests: BTreeMap<NodeId, Option<u64>>,
@@ -31,7 +31,8 @@ pub struct CheckResult {
 /// The digests that nodes have reported for the last deep checks, including this node's own.
 #[derive(Debug, Default)]
 pub(crate) struct CheckResults {
-    /// Each with the time at which this node last took the check, or else first heard a digest.
+    /// The digests by check index, each with the time at which this node last ran the check, or
+    /// else first received a digest for it.
     by_index: BTreeMap<LogIndex, (Time, BTreeMap<NodeId, u64>)>,
     /// When each node has last reported, and whether it was then computing a digest.
     reports: BTreeMap<NodeId, (Time, bool)>,
@@ -82,17 +83,17 @@ impl CheckResults {
     }
 }
 
-/// A backup's snapshot that waits for the next deep check.
+/// The state of a backup's snapshot, which waits for the next deep check.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) enum CheckedSnapshot {
     #[default]
     Unwanted,
     Waiting {
         since: Time,
-        /// When earlier work last kept a check from being taken.
+        /// When a check was last delayed by earlier work.
         delayed: Time,
     },
-    /// It was requested, and covers this index. `None` if there is nothing to cover.
+    /// The snapshot was requested, and covers this index. `None` if there is nothing to cover.
     Requested(Option<LogIndex>),
 }
 

@@ -4,8 +4,8 @@
 //! digests: a quick digest that differs makes the leader ask for deep digests. A machine without
 //! quick digests gets deep checks at a rate that their cost allows.
 //!
-//! Must never find a node outvoted, which gives up its files, by nodes whose data may be the copy
-//! of a wrong node's data.
+//! An outvoted node gives up its files, so a node must never be outvoted by nodes whose data may be
+//! a copy of a wrong node's data.
 
 mod ties;
 
@@ -20,18 +20,19 @@ use crate::group::health::local_state::Finding;
 
 /// Interval of quick checks, and at which reports are repeated.
 pub const TICK: Micros = Micros(1_000_000);
-/// Number of quick checks by which nodes may be apart and are still compared.
+/// Number of recent quick checks that are kept, and so how far nodes may be apart and still be
+/// compared.
 const REMEMBERED: usize = 64;
 /// Time without a report after which a node is not waited for.
 pub(super) const TIMEOUT: Micros = Micros(3_500_000);
-/// Without quick digests: how many times its duration must pass after a deep check before the next
-/// one that a node wants, and before the next one that only new entries call for.
+/// Without quick digests, the pause after a deep check, as a multiple of its duration: before a
+/// check that a node has requested, and before a check that is due only to new entries.
 const REST_IF_WANTED: u64 = 20;
 const REST_IF_CHANGED: u64 = 1_000;
-/// Minimum interval of the deep checks that only new entries call for.
+/// Minimum interval between deep checks that are due only to new entries.
 const LEAST_REST_IF_CHANGED: Micros = Micros(10_000_000);
 
-/// What the digests of a state machine are good for.
+/// The properties of a state machine's digests that decide how nodes are compared.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Comparison {
     /// The state machine has quick digests.
@@ -40,7 +41,7 @@ pub(crate) struct Comparison {
     pub is_stable: bool,
 }
 
-/// What a state machine cannot do although its node goes on.
+/// Problems of the state machine that do not stop its node.
 #[derive(Clone, Debug, Default)]
 pub struct MachineWarnings {
     /// Why the state machine's last snapshot has failed.
@@ -49,20 +50,20 @@ pub struct MachineWarnings {
     pub digest: Option<String>,
     /// The node needs its leader's snapshot, and could not restore that snapshot.
     pub cannot_restore: bool,
-    /// What the application's program computes otherwise than recorded.
+    /// How the application's results differ from the recorded ones.
     pub difference: Option<String>,
     /// The first such difference after which its state was replaced.
     pub repaired: Option<String>,
-    /// A node whose deep digest differs finds out by itself whether that matters, and is repaired.
+    /// Whether a node whose deep digest differs resolves the difference itself, and is repaired.
     pub resolves_differences: bool,
     /// The state machine's digests may differ for equal states.
     pub has_unstable_digest: bool,
 }
 
-/// The outcome of a deep check that a person has asked for.
+/// The outcome of a deep check that an operator has requested.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verified {
-    /// The entry after which the digests were taken.
+    /// The index after which the digests were taken.
     pub index: LogIndex,
     /// The digest and the condition of each member that has answered.
     pub answers: BTreeMap<NodeId, (u64, DataCondition)>,
@@ -91,9 +92,9 @@ struct Peer {
 pub struct Digests {
     /// Interval of deep checks.
     interval: Micros,
-    /// What this node tells the others.
+    /// This node's current health report.
     own: HealthReport,
-    /// What this node told the others last.
+    /// The report that this node last sent.
     told: Option<HealthReport>,
     next_tick: Time,
     peers: BTreeMap<NodeId, Peer>,
@@ -101,9 +102,9 @@ pub struct Digests {
     witnesses: BTreeSet<NodeId>,
     /// The nodes whose digests count, but are not awaited.
     pub standbys: BTreeSet<NodeId>,
-    /// The term in which the checks below were heard.
+    /// The term in which the checks below were requested.
     term: Term,
-    /// The newest checks that were heard, so that none is taken twice.
+    /// The most recently requested checks, so that none is run twice.
     heard: VecDeque<ConsistencyCheck>,
     /// The checks whose entries are not applied yet.
     awaited: Vec<ConsistencyCheck>,
@@ -121,7 +122,7 @@ pub struct Digests {
     quick: VecDeque<StateDigest>,
     /// The nodes whose last quick digest differed.
     suspects: BTreeSet<NodeId>,
-    /// The deep check that this node is to ask for if it leads.
+    /// The depth of the check that this node will request if it leads.
     wanted: Option<CheckDepth>,
     /// The nodes whose last deep digest differed, with its index.
     differing: BTreeMap<NodeId, LogIndex>,
@@ -143,7 +144,7 @@ impl Digests {
         }
     }
 
-    /// Has the next report sent even if nothing has changed.
+    /// Makes the next report be sent even if nothing has changed.
     pub fn repeat_report(&mut self) {
         self.told = None;
     }
@@ -197,7 +198,7 @@ impl Digests {
         }
     }
 
-    /// Lets a person ask for a deep check.
+    /// Schedules a deep check on an operator's request.
     pub fn verify(&mut self) {
         self.wanted = Some(CheckDepth::DeepAndScrubFiles);
     }
@@ -207,12 +208,12 @@ impl Digests {
         self.is_up_to_date &= self.awaited.iter().any(|check| check.is_deep());
     }
 
-    /// Returns whether a person's check is still to be asked for.
+    /// Returns whether an operator's check has yet to be requested from the nodes.
     pub fn has_more(&self) -> bool {
         self.wanted == Some(CheckDepth::DeepAndScrubFiles)
     }
 
-    /// Asks for the checks that are due. `last` is the end of the log if this node leads: no node
+    /// Requests the checks that are due. `last` is the end of the log if this node leads: no node
     /// has applied more.
     pub fn ask(&mut self, now: Time, term: Term, last: Option<LogIndex>, is_quick: bool) {
         self.follow(term);
@@ -255,7 +256,7 @@ impl Digests {
         self.awaited.iter().map(|check| check.index).fold(commit, LogIndex::min)
     }
 
-    /// Returns a check whose digest is to be taken now, and passes over those that were missed.
+    /// Returns a check whose digest is due now, and skips the checks whose index was missed.
     pub fn take(
         &mut self,
         applied: LogIndex,
@@ -413,8 +414,8 @@ impl Digests {
         Some(self.own.clone())
     }
 
-    /// Returns the outcome of a check that was asked for at `asked`, once nobody is waited for. The
-    /// outcome has no answers if this node has taken no digest since.
+    /// Returns the outcome of the check that was requested at `asked`, once no more digests are
+    /// expected. The outcome has no answers if this node has taken no digest since.
     pub fn verified(
         &self,
         id: NodeId,

@@ -1,11 +1,11 @@
-//! Nodes remember each other's incarnations, so that one whose data directory is an older copy is
-//! recognized, even if the whole cluster was stopped meanwhile. Must never let a message of the
-//! rules in whose sender does not remember the present incarnation of this node: a peer with which
-//! this node votes and stores entries must be able to say so later, when this node's directory was
+//! Nodes remember each other's incarnations, so that a node whose data directory is an outdated
+//! copy is detected, even if the whole cluster was stopped in between. Must never accept a Raft
+//! message from a sender that does not remember this node's current incarnation: a peer with which
+//! this node votes and stores entries must be able to say so later, if this node's directory is
 //! replaced.
 //!
-//! A copy that was made while its node ran knows the newest incarnation. So nodes also remember how
-//! far each other's logs reach.
+//! A copy that was made while its node was running has the newest incarnation. So nodes also
+//! remember how far each other's logs reach.
 
 use std::collections::BTreeMap;
 
@@ -17,34 +17,34 @@ use states::{Config, Input, Micros, Raft, Replica, Time};
 use crate::group::peers::Peers;
 use crate::storage::{KnownIncarnations, LastIncarnation};
 
-/// Interval at which a node tells how far its log reaches, if that has changed.
+/// Interval at which a node reports how far its log reaches, if that has changed.
 const TELL_EVERY: Micros = Micros(250_000);
-/// Time after which a node writes down that a log has grown. That costs a sync, so it waits for what
-/// the others tell about the same entries.
+/// Delay before a node persists that a log has grown. Persisting costs a sync, so the node waits
+/// for the other nodes' reports about the same entries.
 const RECORD_AFTER: Micros = Micros(1_000_000);
-/// Interval at which a node calls silent members.
+/// Interval at which a node sends handshakes to silent members.
 const CALL_EVERY: Micros = Micros(1_000_000);
 
-/// What a server has told other nodes of its incarnations, and they to it.
+/// The state of the handshakes in which this server and its peers exchange incarnations.
 #[derive(Debug, Default)]
 pub(crate) struct Handshake {
-    /// This incarnation.
+    /// This node's current incarnation.
     incarnation: Boot,
     /// This node's address in its configuration; may be empty.
     address: String,
     known_incarnations: KnownIncarnations,
     /// The known incarnations have changed since they were last written.
     is_changed: bool,
-    /// This log or that of another node reaches further than is written down.
+    /// Whether this node's log or a peer's has grown since the positions were last persisted.
     has_news: bool,
     /// How far this node's log reaches, as each of the others was last told.
     told: BTreeMap<NodeId, LogPosition>,
     next_telling: Time,
-    /// When the news is written down.
+    /// When the new log positions will be persisted.
     record_at: Option<Time>,
     /// When silent members are called next; `None` before the first turn.
     next_call: Option<Time>,
-    /// Whether others must remember this incarnation before they are listened to.
+    /// Whether a peer must remember this incarnation before its messages are accepted.
     is_strict: bool,
     /// The incarnations of the nodes that remember this incarnation.
     known_to: BTreeMap<NodeId, Boot>,
@@ -52,9 +52,9 @@ pub(crate) struct Handshake {
     generation: LogIndex,
     /// The incarnation that has introduced itself last for each other node.
     introduced: BTreeMap<NodeId, Boot>,
-    /// When others were asked, within the last heartbeat interval.
+    /// When each peer was last sent a handshake, within the last heartbeat interval.
     asked: BTreeMap<NodeId, Time>,
-    /// Messages that leave when the known incarnations are durable.
+    /// Messages to send once the known incarnations are durable.
     promises: Vec<(NodeId, Content)>,
 }
 
@@ -78,7 +78,7 @@ impl Handshake {
         }
     }
 
-    /// Begins anew for the next incarnation of a running node.
+    /// Resets the handshakes for the next incarnation of a running node.
     pub fn restart(&mut self, incarnation: Boot, replica: &Replica) {
         let mut known_incarnations = std::mem::take(&mut self.known_incarnations);
         known_incarnations.add(incarnation);
@@ -94,7 +94,8 @@ impl Handshake {
         self.known_to.contains_key(&node) || self.known_incarnations.introduction().is_none()
     }
 
-    /// Returns whether this node waits for an incarnation of another one to answer its introduction.
+    /// Returns whether this node is waiting for the given incarnation of `node` to answer its
+    /// handshake.
     pub fn awaits(&self, node: NodeId, incarnation: Boot, replica: &Replica) -> bool {
         self.known_to.get(&node) != Some(&incarnation) && self.introduction(replica).is_some()
     }
@@ -116,17 +117,17 @@ impl Handshake {
         self.known_incarnations.has_fences().then(|| self.known_incarnations.of(node))
     }
 
-    /// Has the directory remember whether its data is suspect.
+    /// Records in the data directory whether its data is suspect.
     pub fn set_suspect(&mut self, is_suspect: bool) {
         self.is_changed |= self.known_incarnations.set_suspect(is_suspect);
     }
 
-    /// Has the directory remember the applied level.
+    /// Records the applied level in the data directory.
     pub fn note_level(&mut self, level: Level) {
         self.has_news |= self.known_incarnations.note_level(level);
     }
 
-    /// Returns whether a node may be listened to.
+    /// Returns whether messages from `node` may be accepted.
     pub fn admits(&self, node: NodeId) -> bool {
         !self.is_strict || self.known_to.contains_key(&node)
     }
@@ -159,19 +160,19 @@ impl Handshake {
         self.known_incarnations.supported_since()
     }
 
-    /// Returns whether something waits to be written or told.
+    /// Returns whether there is anything to persist or to send.
     pub fn has_more(&self) -> bool {
         self.is_changed || !self.promises.is_empty()
     }
 
-    /// Returns the known incarnations if they must be written, after what else is to be written
-    /// now.
+    /// Returns the known incarnations if they must be persisted. They must be written after this
+    /// turn's other writes.
     pub fn take_changed(&mut self, replica: &Replica) -> Option<KnownIncarnations> {
         self.is_changed |= replica.is_recovering() && self.known_incarnations.forget();
         std::mem::take(&mut self.is_changed).then(|| self.known_incarnations.clone())
     }
 
-    /// Returns the messages that may leave when the known incarnations are durable.
+    /// Returns the messages to send once the known incarnations are durable.
     pub fn take_promises(&mut self) -> Vec<(NodeId, Content)> {
         std::mem::take(&mut self.promises)
     }
@@ -181,7 +182,7 @@ impl Handshake {
         if std::mem::replace(&mut self.generation, replica.directory_generation())
             != self.generation
         {
-            // All nodes are told again.
+            // The generation has changed, so all peers need a new handshake.
             self.known_to.values_mut().for_each(|incarnation| *incarnation = Boot(0));
         }
         if self.known_to.get(&to) != Some(&its_incarnation)
@@ -228,7 +229,7 @@ impl Handshake {
         Some(HandshakeRequest { directory_generation, sender_addresses, members_version, ..starts })
     }
 
-    /// Returns when an introduction may be due, or the ends of logs are to be written down.
+    /// Returns when a handshake may be due, or the log positions must be persisted.
     pub fn deadline(&self, replica: &Replica) -> Option<Time> {
         let repeats = self.asked.values().map(|at| *at + replica.config.heartbeat);
         let call = self.next_call.filter(|_| !replica.membership().all().eq([replica.id]));
@@ -310,7 +311,7 @@ impl Handshake {
             self.known_to.insert(from, its);
             self.repeat_kept(from); // the other node may have been down
         }
-        // A node that was recovering in this incarnation has told that, or will.
+        // If this incarnation has been recovering, it has already told its peers so, or will.
         let is_news = !self.known_incarnations.is_recovering();
         is_news.then_some(Input::PeerReportedOurPastState {
             peer: from,
@@ -326,7 +327,7 @@ impl Handshake {
         self.next_telling = Time(0);
     }
 
-    /// Takes the steps of [`exchange_kept`](Self::exchange_kept) whose time has come.
+    /// Runs the steps of [`exchange_log_positions`](Self::exchange_log_positions) that are due.
     pub fn exchange_kept_if_due(&mut self, now: Time, raft: &Raft) {
         if now >= self.next_telling {
             self.next_telling = now + TELL_EVERY;
@@ -337,7 +338,7 @@ impl Handshake {
         }
     }
 
-    /// Tells the others how far this node's log reaches, and writes down how far theirs do.
+    /// Tells the peers how far this node's log reaches, and persists how far theirs do.
     pub fn exchange_kept(&mut self, raft: &Raft) {
         self.tell_kept(raft);
         self.is_changed |= std::mem::take(&mut self.has_news);

@@ -1,6 +1,6 @@
-//! The states of a running node: corruption, divergence and readiness. The server steps them, since
-//! wrong data must stop being served in the turn that finds the data wrong. The node's
-//! [`Report`](super::report::Report) carries the state to the lifecycle's decision about
+//! The health states of a running node: corruption, divergence and readiness. The server advances
+//! them itself, since wrong data must stop being served in the turn that finds it wrong. The node's
+//! [`Report`](super::report::Report) carries the state to the lifecycle, which decides on
 //! quarantine.
 //!
 //! ```text
@@ -13,9 +13,9 @@
 //!
 //! Without a majority, a difference leads to a [`Dispute`] instead.
 //!
-//! Must never take back wrong data or damage while a quarantine may be under way, since another
-//! node could then rely on this one. So if compaction removes the damaged segments, the node first
-//! reports `RemovedDamage`. It is intact again only when the lifecycle has seen that.
+//! Must never retract a report of wrong data or damage while a quarantine may be under way, since
+//! another node could then rely on this one. So if compaction removes the damaged segments, the
+//! node first reports `RemovedDamage`. It is intact again only once the lifecycle has seen that.
 
 use messages::LogIndex;
 use messages::health::DataCondition;
@@ -23,7 +23,7 @@ use messages::health::DataCondition;
 use super::member_health::{Integrity, Unhealthy, Vitals};
 use crate::storage::Damage;
 
-/// A fact about a running node.
+/// An observation that changes the health state of a running node.
 #[derive(Debug, PartialEq)]
 pub enum Finding {
     /// A majority has this node's digest.
@@ -41,7 +41,8 @@ pub enum Finding {
     Damaged(Damage),
     /// The node's log now begins with the segment of this number.
     FirstSegment(u64),
-    /// No quarantine can follow any more from damage that was removed.
+    /// The lifecycle has confirmed that it will not quarantine the files for damage that was
+    /// removed.
     QuarantineCalledOff,
     /// A leader has committed another history.
     Diverged,
@@ -58,7 +59,7 @@ pub enum Finding {
 pub enum Dispute {
     /// The node keeps serving, and only protects its files. In all other stages, it serves nobody.
     Tolerated,
-    /// The node checks that it can rebuild its state from its files.
+    /// The node is checking that it can rebuild its state from its files.
     Found,
     /// The lifecycle is to restart the node, which rebuilds its state.
     RebuildDue,
@@ -88,13 +89,13 @@ pub enum Reaction {
     MarkWrong,
     /// Store whether the data is [disputed](crate::storage::DISPUTED_DATA).
     MarkDisputed(bool),
-    /// Read all files again. The damage that was removed may have hidden more.
+    /// Scrub all files again. The damage that was removed may have hidden more.
     ScrubAgain,
     /// Log an error.
     Log(String),
 }
 
-/// What a running node has found out about itself.
+/// A running node's knowledge of its own health.
 #[derive(Debug, Default)]
 pub struct OwnHealth {
     condition: DataCondition,
@@ -217,7 +218,7 @@ impl OwnHealth {
         self.dispute().is_some_and(Dispute::awaits_rebuild)
     }
 
-    /// Returns the condition that others are told. Released programs know no finer conditions.
+    /// Returns the condition to report to other nodes. Released versions know no finer conditions.
     pub fn condition(&self) -> DataCondition {
         if self.is_suspect { DataCondition::DivergedState } else { self.condition }
     }
@@ -243,7 +244,7 @@ impl OwnHealth {
         !(self.has_caught_up && self.is_connected)
     }
 
-    /// Returns the node's own view of its vitals, of which the rules know `counts` and `is_led`.
+    /// Returns the node's own view of its vitals. `counts` and `is_led` come from the Raft core.
     pub(crate) fn vitals(&self, counts: bool, is_led: bool) -> Vitals {
         let is_intact = self.integrity() == Integrity::Intact;
         Vitals { is_intact, counts, is_led, is_current: self.has_caught_up }

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use messages::{Boot, LogIndex, MemberRoles, NodeId, NodeKind, Term, WitnessDiskBudget};
 use states::{Micros, Replica, Time, WallTime};
 
-/// Time that a member has at least to store an entry after others have committed it.
+/// Minimum time that a member is given to store an entry after others have committed it.
 const GRACE: Micros = Micros(1_000_000);
 
-/// What is known of a member, by its leader or by itself.
+/// The facts that decide whether a member is healthy, as its leader or the member itself sees them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Vitals {
     /// The member's data and files have passed their checks.
@@ -29,7 +29,7 @@ pub(crate) struct Vitals {
 pub enum Unhealthy {
     /// The member's data or files have failed a check.
     NotIntact,
-    /// The node is recovering, or no member.
+    /// The node is recovering, or is not a member.
     Uncounted,
     /// The member has no contact with a leader.
     Leaderless,
@@ -38,7 +38,7 @@ pub enum Unhealthy {
     /// The member has not exchanged frames with a voter that the leader hears, so these two could
     /// not elect the next leader.
     Unconnected,
-    /// The state of the member's program is not known to be the recorded one.
+    /// The state of the member's application is not yet known to match the recorded one.
     Unverified,
 }
 
@@ -72,14 +72,14 @@ impl fmt::Display for Unhealthy {
 /// What a node has found out about its data and files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Integrity {
-    /// Nothing is known against the node's data and files.
+    /// The node's data and files have failed no check.
     #[default]
     Intact,
     /// A majority holds other data, but may have copied it from one wrong node.
     Suspect,
     /// Another data voter holds other data, and no majority decides between the two.
     Disputed,
-    /// Likewise, and the node is ready to rebuild its state from its files.
+    /// The data is disputed, and the node is ready to rebuild its state from its files.
     RebuildDue,
     /// The log on disk is damaged, so the node could not start again.
     DamagedLog,
@@ -99,8 +99,8 @@ impl Integrity {
     }
 }
 
-/// What a node knows besides its [`Status`](crate::group::api::Status). Applications that embed a
-/// node see that type, but not this one.
+/// The internal part of a node's status. Applications that embed a node see its
+/// [`Status`](crate::group::api::Status), but not this type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SelfCheck {
     /// What the node has found out about its data and files.
@@ -125,9 +125,9 @@ pub struct SelfCheck {
     pub kind: NodeKind,
     /// The members' roles, as this node's log states them last.
     pub roles: Arc<MemberRoles>,
-    /// From a witness and its leader, the witness's budget.
+    /// The witness's disk budget. Set only on a witness and on its leader.
     pub budget: Option<WitnessDiskBudget>,
-    /// The data nodes for which writes wait, since that budget is used up.
+    /// The data nodes that writes are waiting for, because the witness's budget is used up.
     pub awaited: Vec<NodeId>,
     /// From a leader, the age of the oldest entry that each standby lacks.
     pub standby_lags: BTreeMap<NodeId, Micros>,
@@ -159,8 +159,8 @@ pub(crate) struct Watermark {
 }
 
 impl Watermark {
-    /// Follows a leader's turn. The leader's first entry is due at once, since the leader does not
-    /// know the commit index of its predecessor.
+    /// Advances the watermark; called in each turn of a leader. A new leader's first entry is due
+    /// at once, since it does not know the commit index of its predecessor.
     pub fn advance(&mut self, now: Time, replica: &Replica) {
         if std::mem::replace(&mut self.term, replica.term()) != self.term {
             self.due = replica.log().last().index;

@@ -12,9 +12,10 @@ use super::verdict::{Evidence, Situation};
 /// How a change would lower the number of failures that a cluster survives.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Weakening {
-    /// That number now.
+    /// The number of failures that the cluster survives now.
     pub before: i64,
-    /// That number after the change; negative if no leader could commit.
+    /// The number of failures that it would survive after the change; negative if no leader could
+    /// commit.
     pub after: i64,
     /// The broken links between the future voters, each as sender and receiver.
     pub broken_links: Vec<(NodeId, NodeId)>,
@@ -23,7 +24,7 @@ pub struct Weakening {
 /// Why a healthy learner does not become a voter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PromotionObstacle {
-    /// The guard forbids it.
+    /// The promotion would lower the number of failures that the cluster survives.
     Weakens(Weakening),
     /// The future voters would break this rule for witnesses.
     WitnessRule(&'static str),

@@ -34,7 +34,7 @@ use self::new_voters::NewVoters;
 use self::scrub::ScrubSchedule;
 use crate::group::settings::ServerSettings;
 
-/// What a server remembers about its own health and that of other nodes.
+/// A server's state concerning its own health and that of other nodes.
 pub(super) struct HealthTables {
     pub own: OwnHealth,
     pub digests: Digests,
@@ -50,7 +50,7 @@ pub(super) struct HealthTables {
     pub new_voters: NewVoters,
     /// Since when this node leads, if it does.
     pub led_since: Option<Time>,
-    /// When a leader next tells the rules what it knows about the other voters.
+    /// When a leader next passes its observations of the other voters to the Raft core.
     pub next_observation: Time,
     /// At a leader, the time of the oldest entry that each standby lacks.
     pub lacks_since: BTreeMap<NodeId, LogTime>,

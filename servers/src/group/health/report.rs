@@ -1,4 +1,4 @@
-//! What a running node tells the lifecycles of others, and its own.
+//! The status report that a running node gives to its own lifecycle, and to those of other nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,9 +29,9 @@ pub struct Report {
     pub is_disputed: bool,
     /// The node counts for no quorum until it has caught up.
     pub is_recovering: bool,
-    /// The index of its last entry.
+    /// The index of the node's last log entry.
     pub last: LogIndex,
-    /// Its commit index.
+    /// The node's commit index.
     pub commit: LogIndex,
     /// Voters and learners. A name or an address that the node does not know is empty.
     pub members: Vec<Contact>,
@@ -39,7 +39,7 @@ pub struct Report {
     pub voters: BTreeSet<NodeId>,
     /// The members that the node's log calls witnesses.
     pub witnesses: BTreeSet<NodeId>,
-    /// The members that it calls standbys.
+    /// The members that the node's log calls standbys.
     pub standbys: BTreeSet<NodeId>,
     /// See [`MemberRoles::members_after_forced_takeover`](messages::MemberRoles::members_after_forced_takeover). Only a node's own lifecycle is told them.
     pub heirs: BTreeSet<NodeId>,
@@ -47,9 +47,9 @@ pub struct Report {
     pub superseded: BTreeSet<ClusterId>,
     /// See [`MemberRoles::sites`](messages::MemberRoles::sites).
     pub sites: Sites,
-    /// What the node tells of takeovers.
+    /// The node's takeover state.
     pub takeover: TakeoverSummary,
-    /// Number of entries so far that state the members, committed or not.
+    /// Number of membership entries so far, committed or not.
     pub members_version: u64,
     /// The voters are being changed.
     pub is_changing: bool,
@@ -63,20 +63,20 @@ pub struct Report {
     pub needed_capacity: u64,
 }
 
-/// What a node tells others of takeovers.
+/// The part of a node's takeover state that it reports to others.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TakeoverSummary {
-    /// It has no entry from a leader of its cluster, which may never come to serve.
+    /// The node has no entry from a leader of its cluster, so that cluster may never serve.
     pub is_tentative: bool,
-    /// It has stopped for another cluster.
+    /// The node has stopped because another cluster serves instead.
     pub is_superseded: bool,
-    /// That cluster, if it has replaced this node's own, and is not merely a rival.
+    /// The cluster for which the node has stopped, if it is a successor and not merely a rival.
     pub successor: Option<ClusterId>,
-    /// It does not serve clients, or not yet.
+    /// The node does not serve clients, or not yet.
     pub is_closed: bool,
-    /// Its configuration says that it joins as a standby.
+    /// The node is configured to join as a standby.
     pub is_configured_standby: bool,
-    /// The clusters that an operator has abandoned for its own.
+    /// The clusters that an operator has abandoned in favour of the node's cluster.
     pub abandoned: BTreeSet<ClusterId>,
 }
 
@@ -166,7 +166,7 @@ impl Report {
         self.leader == Some(self.node)
     }
 
-    /// Returns whether the node knows nothing against itself.
+    /// Returns whether the node's data is intact, and the node is not recovering.
     pub(crate) fn is_sound(&self) -> bool {
         self.integrity == Integrity::Intact && !self.is_recovering
     }

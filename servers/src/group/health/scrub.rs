@@ -15,13 +15,14 @@ pub(crate) struct ScrubSchedule {
     interval: Micros,
     next: Option<Time>,
     is_under_way: bool,
-    /// A person has asked for a scrub, which must begin after the request.
+    /// An operator has requested a scrub, which must begin after the request.
     is_wanted: bool,
     next_probe: Time,
 }
 
 impl ScrubSchedule {
-    /// A start has just read the files.
+    /// Creates the schedule. Startup has just read the files, so the first scrub is one interval
+    /// away.
     pub fn new(interval: Micros, now: Time) -> ScrubSchedule {
         let mut scrub = ScrubSchedule {
             interval,

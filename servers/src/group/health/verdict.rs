@@ -89,8 +89,8 @@ pub struct Verdict {
     pub obstacle: Option<Obstacle>,
     /// Whether linearizable reads work.
     pub serves_reads: bool,
-    /// The cluster keeps a leader and a quorum if any so many nodes fail. Negative if it lacks a quorum
-    /// now.
+    /// The cluster keeps a leader and a quorum if any nodes fail, up to this number. Negative if it
+    /// lacks a quorum now.
     pub survives: i64,
     /// The members of which any one may fail, even if `survives` is 0.
     pub dispensable: Vec<NodeId>,
@@ -136,7 +136,7 @@ impl Obstacle {
         }
     }
 
-    /// Returns the cause and its effect, for people.
+    /// Returns a human-readable description of the cause and its effect.
     pub fn text(self) -> &'static str {
         match self {
             Obstacle::NoLeader => "no leader; writes wait for one",
@@ -222,7 +222,7 @@ impl Situation {
         }
         let has_quorum = quorum::is_quorum(&self.membership, |voter| self.stores(voter));
         match self.evidence.obstacle {
-            // The missing data nodes are the cause of both, and this one says more.
+            // Missing data nodes cause both obstacles, and `FullWitness` is more specific.
             Some(Obstacle::FullWitness) => Some(Obstacle::FullWitness),
             _ if !has_quorum => Some(Obstacle::NoMajority),
             other => other,
@@ -316,7 +316,7 @@ impl Situation {
             && !self.evidence.full.contains(&node)
     }
 
-    /// Returns whether a member can be expected to keep doing so.
+    /// Returns whether a member stores new entries, and can be expected to keep doing so.
     fn is_reliable(&self, node: NodeId) -> bool {
         self.healthy.contains(&node) && self.stores(node)
     }
@@ -325,7 +325,7 @@ impl Situation {
         self.membership.is_voter(node) && self.is_reliable(node)
     }
 
-    /// Votes and acknowledgements need both directions.
+    /// Returns whether the link works in both directions, as votes and acknowledgements require.
     fn are_connected(&self, one: NodeId, other: NodeId) -> bool {
         let links = &self.evidence.broken_links;
         !links.contains(&(one, other)) && !links.contains(&(other, one))

@@ -1,12 +1,13 @@
-//! When a node asks another for records. A leader sends new ones unasked, so a follower asks only
-//! after a change of leader, after a loss, and for a digest. A new leader asks all voters.
+//! Decides when a node asks another for outcome records. A leader sends new records unasked, so a
+//! follower asks only after a change of leader, after a lost message, and for a digest. A new
+//! leader asks all voters.
 
 use std::collections::BTreeSet;
 
 use messages::{LogIndex, Membership, NodeId, Term};
 use states::{Micros, Time, quorum};
 
-/// The requests of this node in the present term.
+/// The state of this node's requests for outcome records in the current term.
 #[derive(Debug, Default)]
 pub struct Exchange {
     /// The leader and the term to which the other fields refer.
@@ -17,14 +18,14 @@ pub struct Exchange {
     next_request: Time,
     /// The decided index at which committed entries have waited for their records, and since when.
     stalled: Option<(LogIndex, Time)>,
-    /// Records have arrived that do not follow those of this node.
+    /// Records have arrived that leave a gap after this node's own.
     pub has_gap: bool,
     /// The last deep check in which this node differed from its leader.
     pub differed_at: Option<LogIndex>,
 }
 
 impl Exchange {
-    /// Starts over if the leader or the term has changed, and returns whether it has.
+    /// Resets the state if the leader or the term has changed, and returns whether it has.
     pub fn follow(&mut self, led_by: Option<(NodeId, Term)>) -> bool {
         let has_changed = self.led_by != led_by;
         if has_changed {
@@ -46,7 +47,7 @@ impl Exchange {
         quorum::is_quorum(members, |node| node == own || self.has_answered(node))
     }
 
-    /// Returns whether committed entries have waited for their records for longer than `patience`.
+    /// Returns whether committed entries have waited for their records for longer than `timeout`.
     pub fn is_stalled(
         &mut self,
         decided: LogIndex,

@@ -30,9 +30,10 @@ use crate::group::api::Outcome;
 pub struct Program {
     /// The program's version.
     pub version: u32,
-    /// The oldest version in force that it can continue from.
+    /// The oldest version in force that the program can continue from.
     pub oldest_version: u32,
-    /// Without a leader to copy from, it continues although it cannot reproduce the records.
+    /// Whether the program continues even if it cannot reproduce the records, when there is no
+    /// leader to copy from.
     pub accepts_differences: bool,
 }
 
@@ -49,7 +50,7 @@ impl Program {
     }
 }
 
-/// What a server remembers about outcomes, besides the applier's verifier.
+/// A server's state concerning outcomes, apart from the applier's verifier.
 #[derive(Default)]
 pub(super) struct OutcomeTables {
     pub exchange: Exchange,
@@ -57,13 +58,14 @@ pub(super) struct OutcomeTables {
     pub repairs: Repairs,
     /// This follower's own requests for a repair.
     pub repair_requests: RepairRequests,
-    /// The leader's replies that wait for this node's own, which its callers can certainly read.
+    /// Replies from the leader that are held back in favour of this node's own replies, which its
+    /// callers are certain to be able to decode.
     pub held_replies: BTreeMap<RequestId, (Time, Outcome)>,
-    /// What the other nodes were last told.
+    /// The fitness that this node last reported to the others.
     pub fitness: Fitness,
     /// Until when this node leaves the election to nodes whose state is certain.
     pub defers_until: Time,
-    /// When this leader last began to hand over to a node of an older version.
+    /// When this leader last began to transfer leadership to a node of an older version.
     pub handed_back_at: Option<Time>,
     /// The version in force in the state that this node has loaded, or has last asked to save.
     pub saved_version: u32,
@@ -71,15 +73,16 @@ pub(super) struct OutcomeTables {
     pub has_replayed: bool,
     /// This leader has kept requests waiting, because it may not append commands yet.
     pub holds_commands: bool,
-    /// How far the snapshot of a clean stop has come.
+    /// The progress of the snapshot for a clean stop.
     pub stop: Option<Stop>,
 }
 
 /// The stages in which a stopping node saves its state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stop {
-    /// It applies the entries that it has acknowledged, up to this one, until this time at most.
+    /// The node applies the entries that it has acknowledged, up to this index, but only until this
+    /// time.
     Applying(LogIndex, Time),
-    /// It applies no more, and waits for its snapshot.
+    /// The node applies no more entries, and waits for its snapshot.
     Saving,
 }

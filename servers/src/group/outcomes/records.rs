@@ -16,14 +16,14 @@ use crate::storage::FileUpdate;
 /// Size of the records in one message or frame after which no more are added, in bytes.
 const PAGE_BYTES: usize = 256 << 10;
 
-/// The records that a node has.
+/// The outcome records that a node holds, by log index.
 #[derive(Debug, Default)]
 pub struct Records {
     by_index: BTreeMap<LogIndex, OutcomeRecord>,
     /// The entries whose records have a digest.
     digests: BTreeSet<LogIndex>,
-    /// A leader has applied the log this far. An entry up to here without a record has lost it, or
-    /// had no command.
+    /// The index up to which a leader has applied the log. An entry up to here that has no record
+    /// either had no command, or its record was lost.
     decided: LogIndex,
     /// The ranges that have changed since [`take_changes`](Self::take_changes), as `after` and `through`.
     changed: Vec<(LogIndex, LogIndex)>,
@@ -204,13 +204,13 @@ impl Records {
         (ranges, (update.replaces || !update.bytes.is_empty()).then_some(update))
     }
 
-    /// Returns whether [`take_changes`](Self::take_changes) has anything.
+    /// Returns whether [`take_changes`](Self::take_changes) would return anything.
     pub fn has_changes(&self) -> bool {
         self.must_rewrite || !self.changed.is_empty()
     }
 
-    /// Returns the size of the digests that were added since the last call. They count as log, since
-    /// only a snapshot frees them.
+    /// Returns the size of the digests that were added since the last call. They count towards the
+    /// log's size, since only a snapshot frees them.
     pub fn take_growth(&mut self) -> u64 {
         std::mem::take(&mut self.growth) as u64
     }

@@ -1,5 +1,5 @@
-//! A follower that differs asks its leader for a snapshot until it has one. The leader first checks
-//! itself, and then sends a snapshot that is ahead of the follower's state.
+//! Repairs a follower whose state differs: it asks its leader for a snapshot until it has one. The
+//! leader first checks itself, and then sends a snapshot that is ahead of the follower's state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,16 +16,16 @@ const TIMEOUT: Micros = Micros(2_000_000);
 const LONGEST_PAUSE: Micros = Micros(30_000_000);
 const FIRST_PAUSE: Micros = Micros(50_000);
 
-/// How far a leader has come with one repair.
+/// A leader's progress in repairing one follower.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Stage {
     /// The leader has to check itself against the follower's digest.
     Claimed(OutcomeRecord),
-    /// It needs a later entry than the follower has applied.
+    /// The leader has passed its check, and needs a later entry than the follower has applied.
     Checked,
-    /// It has proposed one.
+    /// The leader has proposed an entry to get ahead of the follower.
     Proposed,
-    /// It is taking a snapshot.
+    /// The leader is taking a snapshot.
     Snapshotting,
     Sending,
     /// The follower has the whole file. Requests that were under way meanwhile are ignored.
@@ -40,7 +40,7 @@ pub struct Repair {
     heard: Time,
 }
 
-/// The repairs of a leader.
+/// The repairs that a leader has in progress.
 #[derive(Debug, Default)]
 pub struct Repairs {
     pub followers: BTreeMap<NodeId, Repair>,
@@ -94,7 +94,7 @@ impl Repairs {
     }
 }
 
-/// The requests of a follower, and what has come of them.
+/// The state of a follower's requests to be repaired.
 #[derive(Debug, Default)]
 pub struct RepairRequests {
     next: Time,
@@ -127,7 +127,7 @@ impl RepairRequests {
             (Some((pause, now)), now + pause, has_failed);
     }
 
-    /// Lets a new leader be asked at once. It may run another program.
+    /// Clears the backoff, so that a new leader is asked at once. It may run a different program.
     pub fn on_new_leader(&mut self) {
         (self.next, self.last_pause, self.has_failed) = (Time(0), None, false);
     }

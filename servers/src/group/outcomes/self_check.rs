@@ -15,7 +15,8 @@ use crate::os::panics::catch;
 use crate::storage::snapshot_files::SnapshotFiles;
 use crate::storage::{self, Disk, Fetcher};
 
-/// The work of a self-check.
+/// A background task that replays this node's files, to check its state against another node's
+/// digest.
 pub struct SelfCheckTask {
     pub(crate) program: Program,
     pub(crate) snapshot: Option<SnapshotMeta>,
@@ -32,7 +33,7 @@ pub struct Rebuilt<M> {
 }
 
 impl SelfCheckTask {
-    /// Replays the files into a fresh state. Returns that if it has the claimed digest.
+    /// Replays the files into a fresh state. Returns that state if it has the claimed digest.
     pub fn run<M: StateMachine, D: Disk>(
         self,
         files: &SnapshotFiles<D>,

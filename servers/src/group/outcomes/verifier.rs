@@ -20,20 +20,21 @@ use super::Program;
 use super::records::Records;
 use crate::os::log::warn;
 
-/// The part that this node has in deciding outcomes.
+/// This node's role in deciding outcomes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// It knows no leader, or leads and is still collecting records.
+    /// This node knows no leader, or leads and is still collecting records.
     Waits,
     /// Another node leads.
     Follows,
-    /// It leads, and has a majority's records. It decides once it has reproduced them.
+    /// This node leads, and has a majority's records. It starts deciding once it has reproduced
+    /// them.
     Leads,
-    /// It decides the outcomes of new entries.
+    /// This node decides the outcomes of new entries.
     Decides,
 }
 
-/// What this node has computed otherwise than recorded.
+/// What differs between this node's results and the recorded ones.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cause {
     /// The replies of the entry.
@@ -44,16 +45,16 @@ pub enum Cause {
     Unreadable(String),
 }
 
-/// A difference that is not resolved yet.
+/// An unresolved difference between this node's results and the recorded ones.
 #[derive(Clone, Debug)]
 pub struct Difference {
-    /// The first entry that has shown it.
+    /// The first entry at which the difference appeared.
     pub index: LogIndex,
     /// The commands of that entry, or of the last one before it that had any.
     pub commands: Vec<Bytes>,
-    /// How it has shown.
+    /// What differs.
     pub cause: Cause,
-    /// The last entry that has shown it. Only a digest from there on can resolve it.
+    /// The last entry at which the difference appeared. Only a digest from there on can resolve it.
     last: LogIndex,
     /// The digests of a majority decide who is wrong, since all nodes run the same version.
     awaits_majority: bool,
@@ -78,21 +79,23 @@ impl EntryOutcome {
     }
 }
 
-/// The records of a node, and what it has found out by them.
+/// Compares a node's results with the recorded outcomes, and tracks whether its state can be
+/// trusted.
 #[derive(Debug)]
 pub struct Verifier {
     /// The decided outcomes and digests.
     pub records: Records,
     program: Program,
     is_on_disk: bool,
-    /// The nodes' deep checks can tell which node is wrong, and heal it.
+    /// Whether the nodes' deep checks can tell which node is wrong, and heal it.
     trusts_majority: bool,
     part: Part,
     /// The last entry that was decided before this process started.
     replay_end: LogIndex,
-    /// The last entry that was decided when a leader first told this process any outcomes.
+    /// The last decided index when a leader first sent this process any outcomes.
     first_told: Option<LogIndex>,
-    /// The last entry that this node has applied on trust. A leader's digest must confirm it.
+    /// The last entry that this node has applied without verification. A leader's digest must
+    /// confirm it.
     unconfirmed: Option<LogIndex>,
     difference: Option<Difference>,
     /// The digest in `own_digest` differs from the recorded one.
@@ -106,9 +109,10 @@ pub struct Verifier {
     /// The entry whose digest is being computed in the background.
     computing: Option<LogIndex>,
     own_digest: Option<OutcomeRecord>,
-    /// A follower has a reason to compare its state, or a leader was asked for a digest.
+    /// Whether a digest is needed: a follower has a reason to compare its state, or a leader was
+    /// asked for a digest.
     pub wants_digest: bool,
-    /// A recorded digest that this leader's state has had, and no longer has.
+    /// A recorded digest that this leader's state once matched, but no longer does.
     pub lost_digest: Option<OutcomeRecord>,
 }
 
@@ -142,12 +146,12 @@ impl Verifier {
         }
     }
 
-    /// Returns this node's part.
+    /// Returns this node's role in deciding outcomes.
     pub fn part(&self) -> Part {
         self.part
     }
 
-    /// Changes this node's part.
+    /// Sets this node's role in deciding outcomes.
     pub fn set_part(&mut self, part: Part) {
         self.part = part;
     }
@@ -162,7 +166,7 @@ impl Verifier {
         }
     }
 
-    /// Says whether the nodes' deep checks can tell which node is wrong, and heal it.
+    /// Sets whether the nodes' deep checks can tell which node is wrong, and heal it.
     pub fn set_trusts_majority(&mut self, trusts: bool) {
         self.trusts_majority = trusts;
         if let Some(difference) = self.difference.as_mut().filter(|_| !trusts) {
@@ -245,7 +249,8 @@ impl Verifier {
             && !self.is_on_disk
     }
 
-    /// Takes the outcome of an applied entry. Returns whether its replies may be given to callers.
+    /// Checks or records the outcome of an applied entry. Returns whether its replies may be given
+    /// to callers.
     pub fn on_entry(
         &mut self,
         index: LogIndex,
@@ -270,7 +275,7 @@ impl Verifier {
         }
         let recorded = self.records.get(index).map(|it| &it.outcome);
         let recorded = recorded.filter(|it| !it.fields.is_empty());
-        // Such a machine replays next to nothing, and a digest of it may take hours.
+        // An on-disk machine is exempt: it replays almost nothing, and its digest may take hours.
         let is_on_trust = recorded.is_none() || self.first_told.is_none_or(|told| index <= told);
         if is_change && is_on_trust && !self.is_on_disk {
             self.unconfirmed = Some(index);
@@ -283,7 +288,8 @@ impl Verifier {
         }
     }
 
-    /// Notes a difference from a record by the program `version`. Returns false if it is accepted.
+    /// Records a difference from a record that the program `version` made. Returns false if the
+    /// difference is accepted.
     fn differ(&mut self, index: LogIndex, cause: Cause, version: u32) -> bool {
         if self.program.accepts_differences && self.part != Part::Follows {
             warn!("accepted another result for entry {index}, as this node was told to");
@@ -298,7 +304,7 @@ impl Verifier {
         let difference = self.difference.get_or_insert(new);
         difference.last = difference.last.max(index);
         difference.awaits_majority &= awaits_majority;
-        // A machine on disk has no digest without a commit, which would spoil it for the old program.
+        // An on-disk machine needs a commit for a digest, which would spoil it for the old program.
         difference.is_final |= is_unreadable || (self.is_on_disk && !awaits_majority);
         if self.part == Part::Decides {
             self.part = Part::Leads;
@@ -331,7 +337,8 @@ impl Verifier {
         }
     }
 
-    /// Returns whether a leader should record a digest if that is cheap, and whether otherwise too.
+    /// Returns two flags: whether a leader should record a digest if that is cheap, and whether it
+    /// should even if that is expensive.
     pub fn digest_to_record(&self) -> (bool, bool) {
         let may = self.part == Part::Decides && !self.is_on_disk;
         let is_asked = self.wants_digest && self.computing.is_none();
@@ -352,7 +359,7 @@ impl Verifier {
         }
     }
 
-    /// Takes a digest of this node's state after `index`.
+    /// Checks or records a digest of this node's state after `index`.
     pub fn on_digest(&mut self, index: LogIndex, kind: DigestKind, mut digest: FieldHashes) {
         if kind == DigestKind::Cheap {
             self.hashed_at = index;
@@ -379,7 +386,7 @@ impl Verifier {
         }
     }
 
-    /// Notes that the records after one entry and up to another have arrived, perhaps not for the first time.
+    /// Handles the arrival of the records in `after + 1..=through`, which may have arrived before.
     pub fn on_records(&mut self, after: LogIndex, through: LogIndex) {
         if self.own_digest.as_ref().is_some_and(|own| after < own.index && own.index <= through) {
             self.compare_digest();
@@ -424,7 +431,7 @@ impl Verifier {
         }
     }
 
-    /// Forgets all that was found out about a state which one after `index` has replaced.
+    /// Forgets all findings about the old state, after it was replaced by the state at `index`.
     pub fn on_state_replaced(&mut self, index: LogIndex) {
         self.records.skip_to(index);
         (self.difference, self.digest_differs, self.unconfirmed) = (None, false, None);

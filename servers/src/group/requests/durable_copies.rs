@@ -6,19 +6,20 @@ use states::{Micros, Raft, Role, Time};
 
 use crate::group::peers::Peers;
 
-/// Minimum time between two questions to the leader, however many clients wait.
+/// Minimum time between two requests to the leader, however many clients wait.
 const PAUSE: Micros = Micros(1_000);
 
-/// What the leader has told this node.
+/// How far each data node has the log on disk, as last reported by the leader.
 #[derive(Debug, Default)]
 pub(crate) struct Holders {
-    /// The last result of [`held`] at a leader, and when it came.
+    /// The leader's last result of [`durable_indexes`], and when it arrived.
     told: Option<(Time, Vec<LogIndex>)>,
     next_question: Time,
 }
 
-/// Returns up to where a leader and each data node that it hears have the committed log on disk;
-/// `None` if this node does not lead. Entries that are not committed may still be replaced.
+/// Returns, for the leader and each data node that it hears from, the index up to which the
+/// committed log is on disk; `None` if this node does not lead. Uncommitted entries may still be
+/// replaced.
 pub(crate) fn held(raft: &Raft, peers: &Peers, now: Time) -> Option<Vec<LogIndex>> {
     let (state, replica) = (raft.state(), &raft.replica);
     let is_heard = |node: &NodeId| {

@@ -35,7 +35,7 @@ use crate::storage::format::record::mix;
 /// a busy leader does not get more work for being slow. Each MiB of a batch adds an interval.
 pub const SILENT_HEARTBEATS: u64 = 4;
 
-/// A batch is long from this fraction of the window on.
+/// A batch counts as long if its size is at least the window divided by this number.
 const LONG_BATCHES_PER_WINDOW: usize = 64;
 
 /// The copies that this node has sent and that may still be answered.
@@ -52,7 +52,7 @@ pub struct Copies {
     client_timeout: Micros,
 }
 
-/// A copy that may still be answered.
+/// A forwarded copy or poll that may still be answered.
 #[derive(Debug)]
 struct Out {
     request: RequestId,
@@ -75,9 +75,10 @@ impl Out {
 pub enum Replied {
     /// The request ends with this outcome.
     Outcome(Outcome),
-    /// The request is a question, whose reads may run at this index. The time is the leader's.
+    /// The request asked for a read index. Its reads may run at this index, and at this log time of
+    /// the leader.
     ReadAt(LogIndex, LogTime),
-    /// The leader does not have the batch now. It may have had it.
+    /// The leader does not have the batch now, but may have had it earlier.
     Missing,
 }
 
@@ -138,9 +139,9 @@ impl Copies {
         })
     }
 
-    /// Returns a poll for an overdue batch or question, and its receiver. The answer to a question's
-    /// poll is as good as the answer to the question itself. The caller must be allowed to ask
-    /// questions.
+    /// Returns a poll for an overdue batch or read index request, and its receiver. For a read
+    /// index request, the answer to the poll is as good as the answer to the original. The caller
+    /// must be allowed to request a read index.
     pub fn poll(
         &mut self,
         requests: &mut Requests,
@@ -204,7 +205,7 @@ impl Copies {
             {
                 return Some((id, Replied::Missing));
             }
-            // No correct peer sends that.
+            // No correct peer sends these outcomes for such a request.
             ForwardOutcome::Done(_) | ForwardOutcome::ReadIndex(..) => return None,
             // Only the incarnation that the copy was meant for knows whether it was appended.
             ForwardOutcome::NotAppended(_)
@@ -278,9 +279,9 @@ impl Copies {
         requests.set(id, RequestStage::Unplaced { avoid: Some(avoid) });
     }
 
-    /// Returns the repeatable requests to take back after the leader has changed: the forwarded
-    /// ones, unless a part of their reply has come. Requests in this node's own log are among them
-    /// only if there is a new leader, since they may still be committed there.
+    /// Returns the repeatable requests to requeue after the leader has changed: the forwarded ones,
+    /// unless a part of their reply has arrived. Requests in this node's own log are included only
+    /// if there is a new leader, since they may still be committed there.
     pub fn to_requeue(&self, requests: &Requests, is_led: bool) -> Vec<RequestId> {
         let is_answered = |out: &Out| {
             !out.answer.is_empty() || out.polls.iter().any(|poll| !self.out[poll].answer.is_empty())

@@ -14,15 +14,15 @@ use crate::group::requests::forward::SILENT_HEARTBEATS;
 use crate::group::requests::pending::PeerCopy;
 use crate::group::settings::ServerSettings;
 
-/// Maximum number of replies to one node that have a part under way at the same time. With parts of
-/// the usual size they fill half of the queue that the transport has for a lane.
+/// Maximum number of replies to one node that have a part in flight at the same time. With parts of
+/// the usual size, they fill half of the transport's queue for a lane.
 const AT_ONCE: usize = 16;
 
-/// Size of all replies under way, in bytes, above which no more batches of other nodes are
-/// accepted, if the node has the memory for so many.
+/// Total size of the replies in flight, in bytes, above which no more forwarded batches are
+/// accepted. A node with little memory uses a lower limit.
 const MOST_BYTES: u64 = 256 << 20;
 
-/// All long replies under way.
+/// All long replies that are being sent in parts.
 #[derive(Debug)]
 pub struct Answers {
     nodes: BTreeMap<NodeId, ToNode>,
@@ -40,9 +40,9 @@ pub struct Answers {
 #[derive(Debug, Default)]
 struct ToNode {
     answers: BTreeMap<u64, OutgoingReply>,
-    /// Replies whose next part can leave, in this order. Some may no longer exist.
+    /// The replies whose next part is ready to be sent, in order. Some may no longer exist.
     turns: VecDeque<u64>,
-    /// Replies with a part under way, and the time when that part is sent again.
+    /// The replies with a part in flight, and when that part will be resent.
     under_way: BTreeMap<u64, Time>,
 }
 
@@ -68,8 +68,8 @@ impl Answers {
         Answers { nodes: BTreeMap::new(), bytes: 0, most_bytes, part, resend_interval, timeout }
     }
 
-    /// Returns the reply to another node's batch that leaves in one frame. There is none if it is
-    /// added to those that leave in parts, or if nothing certain can be told.
+    /// Returns the reply to a forwarded batch if it fits into one frame. Returns `None` if the
+    /// reply is queued to be sent in parts, or if the outcome is uncertain.
     pub fn reply(&mut self, copy: PeerCopy, outcome: Outcome, now: Time) -> Option<ForwardOutcome> {
         let outcome = match outcome {
             Outcome::Done { replies, .. } => ForwardOutcome::Done(replies),
@@ -87,8 +87,8 @@ impl Answers {
         None
     }
 
-    /// Adds an outcome for the node that sent `copy`, if there is room. Else that node asks again,
-    /// or has the outcome from its own log.
+    /// Queues an outcome for the node that sent `copy`, if there is room. Otherwise that node asks
+    /// again, or learns the outcome from its own log.
     pub fn add(&mut self, copy: PeerCopy, outcome: &ForwardOutcome, now: Time) {
         if self.is_full() {
             return;
@@ -108,8 +108,8 @@ impl Answers {
         node.insert(copy.first, answer);
     }
 
-    /// Redirects the reply to a batch to another copy of it, and begins anew. Returns whether there
-    /// is such a reply.
+    /// Redirects the reply for a batch to another copy of it, and restarts from the first part.
+    /// Returns whether there is such a reply.
     pub fn hand_to(&mut self, copy: PeerCopy, now: Time) -> bool {
         let Some(node) = self.nodes.get_mut(&copy.node) else { return false };
         let Some(answer) = node.answers.remove(&copy.first) else { return false };
@@ -145,7 +145,7 @@ impl Answers {
         }
     }
 
-    /// Returns the parts that are to leave now.
+    /// Returns the parts to send now.
     pub fn next(&mut self, now: Time) -> Vec<(NodeId, ForwardReplyPart)> {
         let mut parts = Vec::new();
         for (to, node) in &mut self.nodes {
@@ -195,7 +195,7 @@ impl ToNode {
         self.answers.remove(&first).map_or(0, |answer| answer.bytes.len())
     }
 
-    /// Lets parts that were not acknowledged in time leave again, before others.
+    /// Queues the parts that were not acknowledged in time to be resent, ahead of others.
     fn look_at_late(&mut self, now: Time) {
         let late = self.under_way.extract_if(.., |_, due| *due <= now);
         for (first, _) in late {

@@ -2,10 +2,11 @@
 //!
 //! In reading order:
 //! - [`pending`]: the requests that wait, and the stage of each;
-//! - `proposals`: passing a request to the rules;
+//! - `proposals`: passing a request to the Raft core;
 //! - `forward`: forwarding a request to the leader; `long_replies`: its reply, if that needs parts;
 //! - `read_index`: reads that run here although another node leads;
-//! - `no_ops`: entries that only advance the log time; `timers`: commands that the machine schedules;
+//! - `no_ops`: entries that only advance the log time; `timers`: commands that the machine
+//!   schedules;
 //! - `durable_copies`: how many nodes have an entry.
 
 pub(super) mod durable_copies;
@@ -29,7 +30,7 @@ use self::read_index::Questions;
 use self::timers::Timers;
 use crate::group::settings::ServerSettings;
 
-/// What a server remembers about requests.
+/// A server's state concerning pending requests.
 pub(super) struct RequestTables {
     pub pending: Requests,
     pub forwarded: Copies,
@@ -40,11 +41,11 @@ pub(super) struct RequestTables {
     pub holders: Holders,
     /// Leader and term when requests were last placed.
     pub led_by: Option<(NodeId, Term)>,
-    /// The highest commit index that an append has told this node.
+    /// The highest commit index that this node has received in an `AppendEntries`.
     pub leader_commit: LogIndex,
     /// A request came back during the turn, and the next turn may be able to place it.
     pub place_again: bool,
-    /// Number of reads that may still run by lease in this turn, before its messages leave.
+    /// Number of lease reads that may still run in this turn, before its messages are sent.
     pub lease_reads_left: usize,
     /// Time until which no request times out, because this node or another was busy just before.
     pub no_timeout_until: Time,

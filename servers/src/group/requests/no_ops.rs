@@ -18,7 +18,7 @@ const BACKLOG_PACE: Micros = Micros(5_000);
 /// Identifies the no-op entries proposed here. No request has this id.
 pub const NO_OP: RequestId = RequestId(0);
 
-/// The no-op entries of one server.
+/// Decides when a leader proposes no-op entries to advance the log time.
 #[derive(Debug, Default)]
 pub struct NoOps {
     /// Reads that wait for a no-op entry.

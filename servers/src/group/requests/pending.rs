@@ -20,8 +20,8 @@ const MOST_DOUBLINGS: u32 = 10;
 /// All requests that wait.
 #[derive(Debug)]
 pub struct Requests {
-    /// Requests by number, without gaps from `first` on. The place of a removed request stays empty
-    /// until all older ones are removed.
+    /// Requests by id, consecutively from `first`. The slot of a removed request stays empty until
+    /// all older ones are removed.
     places: VecDeque<Option<Box<Request>>>,
     first: RequestId,
     /// Number of requests that wait.
@@ -31,7 +31,7 @@ pub struct Requests {
     timers: BTreeSet<(Time, RequestId)>,
     /// Requests of other nodes, by node and number of the first copy.
     of_peers: BTreeMap<(NodeId, u64), RequestId>,
-    /// The requests of other nodes about which the rules were not asked yet.
+    /// The requests from other nodes that have not been passed to the Raft core yet.
     new_of_peers: Vec<RequestId>,
     bytes: usize,
     limit: usize,
@@ -53,9 +53,9 @@ impl Requests {
         }
     }
 
-    /// Adds a request in stage `Unplaced`. Returns `None` if too many bytes wait. A request is
-    /// always accepted if no other waits. The few questions for a read index count for nothing,
-    /// since reads that fill the limit wait for such a question.
+    /// Adds a request in stage `Unplaced`. Returns `None` if too many bytes are pending. A request
+    /// is always accepted if no other is pending. The few read index requests do not count towards
+    /// the limit, since the reads that fill it are waiting for such a request.
     pub fn add(&mut self, mut request: Request) -> Option<RequestId> {
         if request.requester == Requester::Reads {
             request.bytes = 0;
@@ -109,7 +109,7 @@ impl Requests {
         }
     }
 
-    /// Returns a number that no request is below whose reply is not certain yet.
+    /// Returns the low-water mark of request ids: all requests below it have completed.
     pub fn floor(&self) -> u64 {
         self.first.0
     }
@@ -125,14 +125,14 @@ impl Requests {
         self.waiting_mut(id).is_for_leader = true;
     }
 
-    /// Makes a write in stage `Unplaced` wait for admission, or ends that.
+    /// Holds a write in stage `Unplaced` until it is admitted, or releases it.
     pub fn set_held(&mut self, id: RequestId, is_held: bool) {
         if std::mem::replace(&mut self.waiting_mut(id).is_held, is_held) && !is_held {
             self.unplaced.push(id);
         }
     }
 
-    /// Notes what a write counts for until it ends.
+    /// Records the work that an admitted write is charged until it completes.
     pub fn set_admitted(&mut self, id: RequestId, work: Work) {
         self.waiting_mut(id).admitted = Some(work);
     }
@@ -157,7 +157,7 @@ impl Requests {
         }
     }
 
-    /// Lets a request wait at least until this time.
+    /// Extends a request's timeout to at least `expires`.
     pub fn put_off(&mut self, id: RequestId, expires: Time) {
         let request = self.waiting_mut(id);
         request.expires = request.expires.max(expires);
@@ -221,7 +221,7 @@ impl Requests {
         new
     }
 
-    /// Returns the requests that nobody has and that are not held, oldest first.
+    /// Returns the requests in stage `Unplaced` that are not held for admission, oldest first.
     pub fn unplaced(&mut self) -> Vec<RequestId> {
         self.forget_placed();
         self.unplaced.clone()
@@ -260,7 +260,7 @@ impl Requests {
         self.bytes
     }
 
-    /// Counts the waiting requests and their bytes anew, for checks.
+    /// Recounts the waiting requests and their bytes, for consistency checks.
     pub fn load(&self) -> (usize, usize) {
         let waiting = || self.places.iter().flatten();
         (waiting().count(), waiting().map(|each| each.bytes).sum())

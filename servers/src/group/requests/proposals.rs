@@ -1,4 +1,4 @@
-//! What a waiting request asks of the rules, and what its client is told if nothing comes of it.
+//! Turns a pending request into an input for the Raft core, and determines its outcome if it fails.
 //! Must never tell a client more than the stage of its request makes certain.
 
 use messages::{BatchOrigin, Boot, Item, Operation};
@@ -8,8 +8,8 @@ use crate::group::api::{NodeRefusal, Outcome};
 use crate::group::peers::Peers;
 use crate::group::requests::pending::{Request, RequestStage, Requester, Requests};
 
-/// Returns the input that passes a request to the rules of this node. The rules answer in this
-/// turn, or in a later one if the request is a read.
+/// Returns the input that passes a request to this node's Raft core. The core answers in this turn,
+/// or in a later one if the request is a read.
 pub fn ask(requests: &mut Requests, id: RequestId, replica: &Replica, incarnation: Boot) -> Input {
     requests.set(id, RequestStage::Asked);
     let request = &requests[id];
@@ -39,13 +39,13 @@ pub fn ask(requests: &mut Requests, id: RequestId, replica: &Replica, incarnatio
     Input::Propose { id, leader_term, items }
 }
 
-/// Returns the outcome of a request that was not placed. `refusal` says that the request had no
-/// effect; `refusal` is the outcome unless a copy may still take effect.
+/// Returns the outcome of a refused request. `refusal` promises that the request had no effect, so
+/// it is replaced by `Uncertain` if an earlier copy may still take effect.
 pub fn refused(request: &Request, refusal: Outcome) -> Outcome {
     if request.may_still_apply { Outcome::Uncertain { position: None } } else { refusal }
 }
 
-/// Returns what is certain of a request whose time is over.
+/// Returns the outcome of a request that has timed out.
 pub fn timed_out(request: &Request, now: Time, replica: &Replica, peers: &Peers) -> Outcome {
     let heard = replica.membership().others(replica.id).filter_map(|peer| peers.heard(peer));
     let no_leader = || match replica.membership().voters.len() {

@@ -1,6 +1,6 @@
-//! Reads of this node's clients that run here although another node leads: the leader only says up
-//! to which index the log must be applied, once for all that wait. Must never let a read join a
-//! question that was sent before the read arrived.
+//! Follower reads: reads of this node's clients that run here although another node leads. The
+//! leader only says up to which index the log must be applied, once for all waiting reads. Must
+//! never let a read join a read index request that was sent before the read arrived.
 
 use std::collections::BTreeMap;
 
@@ -15,21 +15,21 @@ use crate::group::requests::pending::{Placement, Request, RequestStage, Requeste
 /// applied the log that far.
 const TIMEOUT: u64 = 4;
 
-/// The questions to the leader.
+/// The read index requests that this follower has sent to the leader.
 #[derive(Debug, Default)]
 pub(crate) struct Questions {
-    /// The questions under way, each with the reads that wait for its answer.
+    /// The requests in flight, each with the reads that wait for its answer.
     open: BTreeMap<RequestId, Vec<RequestId>>,
-    /// When reads that wait behind the open questions may get their own question.
+    /// When the reads that are queued behind the requests in flight may get a request of their own.
     deadline: Option<Time>,
-    /// When the last answered question was asked, and its index: what is applied up to there is not
-    /// older.
+    /// When the last answered request was sent, and its index. A state that is applied up to that
+    /// index is at least as fresh as that time.
     answered: Option<(Time, LogIndex)>,
 }
 
 impl Questions {
     /// Returns a new request that asks the leader at which index these reads may run. If enough
-    /// questions are under way, the reads wait.
+    /// such requests are in flight, returns `None`, and the reads wait.
     pub fn ask(
         &mut self,
         requests: &mut Requests,
@@ -65,12 +65,12 @@ impl Questions {
         self.deadline = None;
     }
 
-    /// Returns the number of questions that are under way.
+    /// Returns the number of read index requests in flight.
     pub fn count(&self) -> usize {
         self.open.len()
     }
 
-    /// Notes the answer to a question that was asked at this time.
+    /// Records the leader's answer to a request that was sent at `asked`.
     pub fn on_index(&mut self, asked: Time, index: LogIndex) {
         self.answered = self.answered.max(Some((asked, index)));
     }
@@ -80,22 +80,22 @@ impl Questions {
         self.answered.map(|(_, index)| index)
     }
 
-    /// Ends a question. Returns the reads that still wait for it.
+    /// Ends a read index request. Returns the reads that still wait for it.
     pub fn close(&mut self, requests: &Requests, question: RequestId) -> Vec<RequestId> {
         let mut reads = self.open.remove(&question).unwrap_or_default();
         reads.retain(|id| requests.get(*id).is_some_and(|read| read.stage == RequestStage::Asked));
         reads
     }
 
-    /// Returns whether this node's state is at most so old. Its age counts from when a leader was
-    /// asked, not from when the answer came.
+    /// Returns whether this node's state is at most `age` old. The age counts from when the leader
+    /// was asked, not from when the answer arrived.
     pub fn is_fresh(&self, age: Micros, now: Time, applied: LogIndex) -> bool {
         matches!(age, ANY_STALENESS | ANY_STALENESS_WITH_LEADER)
             || self.answered.is_some_and(|(asked, index)| now - asked <= age && index <= applied)
     }
 }
 
-/// Returns whether a request may run here once the leader has told the index.
+/// Returns whether a request may run on this follower once the leader has sent a read index.
 pub fn may_run_here(request: &Request, replica: &Replica) -> bool {
     !request.writes
         && !request.is_for_leader
@@ -106,14 +106,14 @@ pub fn may_run_here(request: &Request, replica: &Replica) -> bool {
 
 /// Returns whether this node may send its leader a batch without operations.
 pub fn may_ask(replica: &Replica) -> bool {
-    // The leader takes a question for an echo, and that of a recovering node must not count.
+    // The leader counts such a request as a heartbeat reply, and a recovering node must not count.
     !replica.is_recovering() && !replica.config.is_plain_protocol()
 }
 
-/// Returns the time until which a read waits here for its index.
+/// Returns how long a read waits here for its index to be applied before it moves to the leader.
 pub fn end_of_timeout(now: Time, replica: &Replica) -> Time {
     now + Micros(TIMEOUT * replica.config.heartbeat.0)
 }
 
-/// The time until which a read waits that no other node could run sooner.
+/// The deadline of a read that no other node could run sooner, and so never moves.
 pub(crate) const NEVER: Time = Time(u64::MAX);

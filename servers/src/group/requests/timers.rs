@@ -1,5 +1,5 @@
-//! The command that a state machine wants at a certain time. The leader proposes it like that of a
-//! client, so replicas and replays need no timers. Must never have two of them under way.
+//! Commands that a state machine schedules for a certain time. The leader proposes them like client
+//! commands, so replicas and replays need no timers. Must never have two of them in flight.
 
 use messages::{Item, LogIndex, LogTime};
 use states::{Input, Log, Micros, Time};
@@ -17,8 +17,8 @@ const PACE: Micros = Micros(5_000);
 #[derive(Debug, Default)]
 pub struct Timers {
     next: Option<(LogTime, Vec<u8>)>,
-    /// The machine is asked once this is applied: the entries of earlier leaders, or the last
-    /// timer's command.
+    /// The index that must be applied before the machine is asked for its timer. It covers the
+    /// entries of earlier leaders, and the last timer's command.
     awaited: Option<LogIndex>,
     /// The applied index when the machine was last asked.
     asked_at: Option<LogIndex>,
@@ -53,7 +53,7 @@ impl Timers {
         (self.next, self.awaited, self.asked_at) = (None, None, None);
     }
 
-    /// Returns when the command is to be proposed. `log_time` is the leader's at `now`.
+    /// Returns when the command must be proposed. `log_time` is the leader's log time at `now`.
     pub fn deadline(&self, now: Time, log_time: LogTime) -> Option<Time> {
         let (due, _) = self.next.as_ref()?;
         let at = Time(now.0.saturating_add(due.0.saturating_sub(log_time.0)));

@@ -1,5 +1,5 @@
-//! Connects admin requests with the rules: those of an operator, of a follower that wants another
-//! leader, and of the server itself.
+//! Passes admin requests to the Raft core. They come from an operator, from a follower that wants
+//! another leader, or from the server itself.
 
 use std::sync::Arc;
 
@@ -11,9 +11,11 @@ use crate::group::admin::requests::{Done, NotDone, Order};
 use crate::group::health::member_health::Integrity;
 use crate::machine::StateMachine;
 
-/// The priority of an offer that passes on a person's wish. No configuration allows it.
+/// The priority that marks an offer as an operator's request for a transfer. No configuration
+/// allows this value.
 const ASKED_FOR: u64 = u64::MAX;
-/// Time between two transfers of a leader that its snapshots hold up. The next leader may be no better.
+/// Time between two transfer attempts by a leader that is throttled by its snapshots. The next
+/// leader may be no better.
 const RETRY_WHILE_HELD_UP: Micros = Micros(10_000_000);
 
 impl<M: StateMachine> Server<M> {
@@ -33,7 +35,8 @@ impl<M: StateMachine> Server<M> {
         self.admin.requests.take_results()
     }
 
-    /// Lets a better node lead if there is one, and passes waiting admin requests to the rules.
+    /// Transfers leadership to a better node if there is one, and passes pending admin requests to
+    /// the Raft core.
     pub(super) fn advance_admin(&mut self) {
         let disk = self.admin.slow_disk.input(self.now, &self.raft.replica);
         self.step(disk);
@@ -61,7 +64,8 @@ impl<M: StateMachine> Server<M> {
     }
 
     /// Transfers leadership if this node refuses writes because its snapshots fail, or has applied
-    /// nothing for too long because it waits for one. Returns whether it leads in such a state.
+    /// nothing for too long because it waits for a snapshot. Returns whether it leads in such a
+    /// state.
     fn transfer_if_held_up(&mut self) -> bool {
         let since = self.admin.throttled_since.unwrap_or(self.now);
         self.admin.throttled_since = self.snapshots.is_apply_paused_for_memory.then_some(since);
@@ -91,7 +95,7 @@ impl<M: StateMachine> Server<M> {
             && self.snapshots.local.is_log_over_twice_budget(self.applier.logged())
     }
 
-    /// Tells the rules whether this node is unfit to lead.
+    /// Tells the Raft core whether this node must not campaign, because it is unfit to lead.
     pub(super) fn update_standing_back(&mut self) {
         let (own, is_unfit) = (&self.health.own, self.is_unfit_to_decide());
         let awaits_rebuild = own.awaits_rebuild() && self.state().role() != Role::Leader;
@@ -100,8 +104,8 @@ impl<M: StateMachine> Server<M> {
         );
     }
 
-    /// Returns whether no transfer can succeed, but a data voter is running that this leader does not
-    /// reach. That one can be elected once the leader has stepped down, with a witness's vote.
+    /// Returns whether no transfer can succeed, but a data voter is running that this leader cannot
+    /// reach. That voter can be elected with a witness's vote once the leader has stepped down.
     fn has_only_cut_off_successors(&self) -> bool {
         let others = || self.roster().data_voters().filter(|voter| *voter != self.replica().id);
         others().any(|voter| self.is_cut_off(voter))
@@ -143,7 +147,7 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Asks the leader to transfer leadership, be it this node or another. Nothing answers that.
+    /// Asks the leader, which may be this node, to transfer leadership. There is no reply.
     pub fn ask_for_transfer(&mut self) {
         let Some(leader) = self.leadership().leader else { return };
         if leader != self.replica().id {

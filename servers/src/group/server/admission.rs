@@ -12,7 +12,8 @@ use crate::group::requests::proposals::refused;
 use crate::machine::StateMachine;
 
 impl<M: StateMachine> Server<M> {
-    /// Lets the server time its entries. Without a stopwatch, it takes every write for a light one.
+    /// Lets the server measure how long entries take. Without a stopwatch, every write counts as
+    /// light.
     pub fn set_stopwatch(&mut self, stopwatch: Stopwatch) {
         self.applier.costs = Some(Costs::new(stopwatch, self.work_budget()));
     }
@@ -55,7 +56,7 @@ impl<M: StateMachine> Server<M> {
     pub(super) fn admit_to_log(&mut self, id: RequestId) -> Option<Work> {
         let request = &self.requests.pending[id];
         if matches!(request.requester, Requester::Peer { .. }) && self.is_replication_behind() {
-            // If it waited, it would take up the links after its client had given up.
+            // A queued write would still use the network after its client had given up.
             self.admission.last_overload = Some((self.now, Overload::Replicating));
             self.reply(id, Outcome::Busy);
             return None;
@@ -137,7 +138,7 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Makes room for the entries that have been applied.
+    /// Releases the admission budget of the entries that have been applied.
     pub(super) fn release_applied_work(&mut self) {
         let has_applied = self.admission.on_applied(self.applier.applied());
         self.requests.place_again |= has_applied && self.admission.of_log.has_waiting();

@@ -1,4 +1,4 @@
-//! The results of background tasks, and which table or rule handles each.
+//! Routes the results of background tasks to the table that handles each, or to the Raft core.
 
 use messages::{Content, Entry};
 use states::{Fetch, Input};
@@ -58,7 +58,8 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Passes entries from the disk to the rules. No entries mean that the log could not be read.
+    /// Passes entries that were read from disk to the Raft core. Empty if the log could not be
+    /// read.
     fn on_fetched(&mut self, fetch: Fetch, entries: Vec<Entry>) {
         let covered = self.snapshot().map(|newest| newest.position.index);
         let is_unapplied = fetch.first.index > self.applied()

@@ -1,4 +1,4 @@
-//! Takes a backup's snapshot at a deep check, and tells the digests of such checks.
+//! Takes a backup's snapshot at a deep check, and reports the digests of such checks.
 
 use messages::LogIndex;
 
@@ -15,7 +15,8 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Returns what [`want_snapshot`](Server::want_snapshot) has returned for it, once it was called.
+    /// Returns the result of [`want_snapshot`](Server::want_snapshot) for the checked snapshot,
+    /// once that snapshot has been requested.
     pub(crate) fn take_checked_snapshot(&mut self) -> Option<Option<LogIndex>> {
         let CheckedSnapshot::Requested(index) = self.health.checked_snapshot else { return None };
         self.health.checked_snapshot = CheckedSnapshot::Unwanted;

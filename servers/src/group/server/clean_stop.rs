@@ -1,5 +1,5 @@
-//! A node of an application ends with a snapshot, so that the next program continues from the state
-//! that this one has reached, instead of applying its commands again.
+//! An application's node takes a snapshot when it stops, so that the next program continues from
+//! the state that this one has reached, instead of applying its commands again.
 
 use messages::LogIndex;
 use states::Micros;
@@ -13,7 +13,7 @@ use crate::machine::StateMachine;
 const MAX_WAIT: Micros = Micros(1_000_000);
 
 impl<M: StateMachine> Server<M> {
-    /// Advances the last step of a shutdown. Returns whether the node may end.
+    /// Advances the last step of a shutdown. Returns whether the node may exit.
     pub fn save_state(&mut self) -> bool {
         let can_save = self.applier.verifier().is_some()
             && !self.applier.is_halted()
@@ -31,7 +31,7 @@ impl<M: StateMachine> Server<M> {
             if self.is_mid_entry() || (is_behind && can_advance && self.now < until) {
                 return false;
             }
-            // A database holds the state already.
+            // An on-disk state machine needs no snapshot: its database already holds the state.
             if !self.has_unsaved_changes() || self.snapshots.on_disk_machine_exports.is_some() {
                 return true;
             }

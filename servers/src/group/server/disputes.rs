@@ -53,8 +53,8 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Has the files scrubbed. That task follows the one which marks the directory, so the node
-    /// cannot restart without the mark.
+    /// Schedules the rebuild, and a scrub before it. The scrub task runs after the task that marks
+    /// the directory, so the node cannot restart without the mark.
     fn schedule_rebuild(&mut self) {
         if self.dispute() != Some(Dispute::Found) {
             return;

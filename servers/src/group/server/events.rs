@@ -1,4 +1,4 @@
-//! The inputs of a server, and which table or rule handles each.
+//! The inputs of a server, and how each is routed to a table or to the Raft core.
 
 use messages::{Boot, Content, Envelope, LogIndex, LogPosition, Message, NodeId};
 use states::{Input, Space, WriteId};
@@ -19,9 +19,9 @@ pub enum Event {
         token: Token,
         /// The batch.
         batch: Batch,
-        /// Where it may run.
+        /// Where the batch may run.
         placement: Placement,
-        /// Whether its queries may be answered separately.
+        /// Whether the batch's queries may be answered separately.
         grouping: Grouping,
     },
     /// The content of a frame that the gate has admitted.
@@ -40,7 +40,8 @@ pub enum Event {
     Written(WriteId),
     /// The disk space for the log has changed.
     Space(Space),
-    /// The connection to this node was lost. Everything that arrived over it was passed in before.
+    /// The connection to this node was lost. All frames that arrived over it have already been
+    /// delivered.
     Lost(NodeId),
     /// Result of a background task.
     Background(BackgroundEvent),
@@ -61,8 +62,8 @@ impl<M: StateMachine> Server<M> {
             }
             Event::Envelopes { .. } if self.settings.is_detached => {}
             Event::Envelopes { from, incarnation, envelopes } => {
-                // Also of a node that is no member yet: it may lead, and have an entry that makes
-                // it one.
+                // Track non-members too: the sender may be a leader whose membership entry has not
+                // arrived yet.
                 if self.peers.note(from, incarnation, self.now) {
                     self.step(Input::PeerDisconnected(from)); // its former process is gone
                 }

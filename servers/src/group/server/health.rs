@@ -1,5 +1,5 @@
-//! Connects the digests and the readings of the files with the state machine, the lifecycle, the
-//! rules and the outbox.
+//! Connects the digests and the scrubbing of files with the state machine, the lifecycle, the Raft
+//! core and the outbox.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -19,7 +19,7 @@ use crate::os::log::{error, info};
 use crate::storage::scrub::Found;
 
 impl<M: StateMachine> Server<M> {
-    /// Returns what this node and those that it hears have found out about themselves.
+    /// Returns the data conditions of this node, and of the nodes that it has heard from recently.
     pub fn conditions(&self) -> BTreeMap<NodeId, DataCondition> {
         self.health
             .digests
@@ -79,8 +79,8 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Has all nodes compare their data and read their files. Returns what
-    /// [`verified`](Server::verified) takes.
+    /// Makes all nodes compare their data and scrub their files. Returns the time to pass to
+    /// [`verified`](Server::verified).
     ///
     /// # Errors
     /// If this node does not lead, or cannot compare.
@@ -110,7 +110,7 @@ impl<M: StateMachine> Server<M> {
         self.health.own.integrity()
     }
 
-    /// Passes a finding to the lifecycle, and performs its reactions.
+    /// Passes a finding to this node's health state, and performs the resulting reactions.
     pub(super) fn find(&mut self, finding: Finding) {
         for reaction in self.health.own.step(finding) {
             match reaction {
@@ -140,7 +140,7 @@ impl<M: StateMachine> Server<M> {
         !self.replica().config.is_plain_protocol()
     }
 
-    /// Does what is due after entries were applied.
+    /// Runs the health checks, and sends the reports, that are due after entries were applied.
     pub(super) fn look_after_health(&mut self) {
         // A machine may have no digests while it replays the entries of an older level.
         if self.settings.verify_every > Micros(0) && self.applier.level() >= Level::OLDEST_SERVED {

@@ -1,6 +1,7 @@
-//! A node that is behind an earlier incarnation of itself, because its directory was emptied or
-//! rolled back. Peers drop its frames, and the log ignores its writes, so it counts on from there.
-//! Must never displace an incarnation that peers still hear, unless that one does not count.
+//! Handles a node whose incarnation is lower than an earlier one of its own, because its directory
+//! was emptied or rolled back. Peers drop its frames, and the log ignores its writes, so it
+//! continues with a higher incarnation. Must never displace an incarnation that peers still hear,
+//! unless that one does not count towards quorums.
 
 use messages::{Boot, Content, HandshakeReply, LogIndex, LogPosition, NodeId};
 use states::{Input, Micros, Role};
@@ -15,7 +16,7 @@ use crate::storage::format::record::mix;
 /// report a second.
 pub(super) const REPORT_GAP: Micros = Micros(1_500_000);
 
-/// Above every generation.
+/// A generation that is higher than every real one.
 const NO_GENERATION: LogIndex = LogIndex(u64::MAX);
 
 impl<M: StateMachine> Server<M> {
@@ -24,7 +25,8 @@ impl<M: StateMachine> Server<M> {
         self.settings.incarnation
     }
 
-    /// Returns what the nodes that are heard now show about the way back to them.
+    /// Returns the nodes that this node currently hears, with the addresses that they have
+    /// announced.
     pub(crate) fn callers(&self) -> impl Iterator<Item = Heard<'_>> {
         let (replica, has_leader) = (self.replica(), self.leadership().leader.is_some());
         let heard = self.peers.addresses().filter(|(node, ..)| self.hears(*node, REPORT_GAP));
@@ -75,9 +77,10 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Returns the lowest generation that outranks a member's newest incarnation. The answer reaches
-    /// only the process at the member's address, so a newest one that is another cannot be
-    /// readmitted from here. While it is heard, it keeps its place only if it counts.
+    /// Returns the lowest generation that outranks a member's newest incarnation. The answer
+    /// reaches only the process at the member's address, so if the newest incarnation is another
+    /// process, it cannot be readmitted from here. While it is heard, it keeps its place only if it
+    /// counts.
     fn outranking(&self, node: NodeId, newest: Boot) -> LogIndex {
         let handshake = &self.health.handshake;
         match handshake.last_counted(node) {
@@ -122,9 +125,9 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Exceeds the incarnation whose writes the applied log has recorded last. That is no
-    /// reason to recover: a lost or recovering directory forwards writes too, and peers remember the
-    /// incarnations that have counted.
+    /// Moves to an incarnation above the last one whose writes the applied log has recorded. That
+    /// is no reason to recover: a lost or recovering directory forwards writes too, and peers
+    /// remember the incarnations that have counted.
     pub(super) fn exceed_logged_incarnation(&mut self) {
         let replica = self.replica();
         let logged = self
@@ -136,9 +139,9 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Goes on as a new incarnation if `known` is above this one, unless the fence excludes it. If a
-    /// witness says that the other may have made promises, this node has to recover. Open writes carry
-    /// the old number, and end as uncertain.
+    /// Continues as a new incarnation if `known` is above the current one, unless the fence
+    /// excludes this directory. If the peer `witness` reports that `known` may have made promises,
+    /// this node has to recover. Pending writes carry the old incarnation, and end as uncertain.
     fn exceed(&mut self, known: Boot, fence: LogIndex, witness: Option<NodeId>) {
         if known <= self.incarnation() || self.replica().directory_generation() < fence {
             return;

@@ -1,5 +1,5 @@
-//! Holds [link trials](crate::group::admin::link_trials) when writes time out, and lets a leader that
-//! loses them give way.
+//! Runs [link trials](crate::group::admin::link_trials) when writes time out, and makes a leader
+//! that loses them transfer leadership.
 
 use bytes::Bytes;
 use messages::link_trials::TrialMessage;
@@ -42,7 +42,7 @@ impl<M: StateMachine> Server<M> {
         leader.filter(|_| is_repeated && self.now < latest + TIMEOUT_MEMORY)
     }
 
-    /// Forgets what concerns the previous leader.
+    /// Clears the state of link trials, which applies only to the previous leader.
     pub(super) fn reset_link_trials(&mut self) {
         self.admin.trials = LinkTrials::default();
     }

@@ -16,7 +16,7 @@ use crate::group::health::verdict::{Evidence, Situation};
 use crate::machine::StateMachine;
 
 impl<M: StateMachine> Server<M> {
-    /// Returns what this node knows besides its status.
+    /// Returns the internal part of this node's status.
     pub fn self_check(&self) -> SelfCheck {
         let (replica, log) = (self.replica(), self.replica().log());
         let emptied_ago = replica.membership().all().filter_map(|node| {
@@ -112,9 +112,9 @@ impl<M: StateMachine> Server<M> {
         Micros(self.replica().config.election.0 * 3 / 2)
     }
 
-    /// Returns a voter that is to blame if the cluster could not commit after a change: an unhealthy
-    /// one, or one that a broken link cuts off. A change that is invalid for other reasons is left to
-    /// the rules.
+    /// Returns a voter that would keep the cluster from committing after a membership change: an
+    /// unhealthy one, or one that a broken link cuts off. A change that is invalid for other
+    /// reasons is left to the Raft core.
     pub(super) fn obstacle_to(&self, wanted: &Membership) -> Option<NodeId> {
         let present = self.replica().membership();
         let changes_voters = self.has_committed_as_leader()
@@ -138,7 +138,7 @@ impl<M: StateMachine> Server<M> {
     }
 
     /// Returns the learners that must not be promoted now: the unhealthy ones, and those that would
-    /// weaken the cluster. The rules check everything else.
+    /// weaken the cluster. The Raft core checks everything else.
     fn learners_to_defer(&self) -> Vec<NodeId> {
         let is_healthy = |learner: &&Learner| self.is_healthy(learner.node) == Some(true);
         let learners = || self.replica().membership().learners.iter();

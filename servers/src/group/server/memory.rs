@@ -1,5 +1,5 @@
-//! What a server gives up so that its memory suffices: its old state while it restores a large
-//! snapshot, applying while a copy of the state is read, and entries that it cannot apply yet.
+//! How a server limits its memory use: it drops its old state while it restores a large snapshot,
+//! pauses applying while a copy of the state is read, and refuses entries that it cannot apply yet.
 
 use std::io;
 
@@ -18,7 +18,8 @@ impl<M: StateMachine> Server<M> {
         self.applier.is_unloaded()
     }
 
-    /// Returns whether that snapshot could not be restored. The old state is still on disk.
+    /// Returns whether the state machine was dropped for a snapshot that then failed to restore.
+    /// The old state is still on disk.
     pub(crate) fn is_stranded(&self) -> bool {
         self.is_unloaded() && !self.snapshots.receiving.has_file()
     }
@@ -27,7 +28,8 @@ impl<M: StateMachine> Server<M> {
         self.applier.machine.defragment(pass);
     }
 
-    /// Lets no entries be applied while changes would take too much memory. Requests wait meanwhile.
+    /// Pauses or resumes applying entries, for when changes would take too much memory. Requests
+    /// wait meanwhile.
     pub fn apply_backpressure(&mut self, has_backpressure: bool) {
         self.snapshots.is_apply_paused_for_memory = has_backpressure;
         if has_backpressure {
@@ -35,7 +37,8 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Returns how many bytes of its snapshot a leader should have written so as to refuse no writes.
+    /// Returns how many bytes of its snapshot a leader must have written by now to avoid refusing
+    /// writes. Zero on other nodes.
     pub(crate) fn due_of_leader(&self) -> u64 {
         let leads = self.state().role() == Role::Leader;
         if leads { self.snapshots.local.write_pacing_min_bytes(self.applier.logged()) } else { 0 }
@@ -55,31 +58,32 @@ impl<M: StateMachine> Server<M> {
         if waits { self.applied() } else { commit.min(durable) }
     }
 
-    /// Returns whether so many entries wait to be applied that no more are taken. They are sent
-    /// again.
+    /// Returns whether so many entries wait to be applied that new appends are dropped. The leader
+    /// sends them again.
     pub fn is_flooded(&self) -> bool {
         let (replica, resident) = (self.replica(), self.settings.resident_bytes);
         let most = resident.saturating_add(replica.config.uncommitted_bytes);
         replica.log().in_memory_bytes() > most && self.has_entries_to_apply()
     }
 
-    /// Checks that the entries that the start has left on disk could be read so far.
+    /// Checks that all entries that were left on disk at startup could be read so far.
     ///
     /// # Errors
-    /// If not. The node must exit, and its next start deals with the damage.
+    /// If one could not be read. The node must exit, and its next start deals with the damage.
     pub fn check_replay(&self) -> Result<(), WalError> {
         let Some(position) = self.startup_log_replay.unreadable else { return Ok(()) };
         let why = io::Error::other("it has become unreadable since the node started");
         Err(WalError::new(format!("entry {position} of the log"), "replay", why))
     }
 
-    /// Returns whether new entries have piled up behind those that a start has left on disk.
+    /// Returns whether new entries have piled up behind those that were left on disk at startup.
     pub(super) fn outruns_replay(&self) -> bool {
         self.applied() < self.replica().log().last_evicted().index && self.is_flooded()
     }
 
-    /// Fills an unloaded server with the restored state if the rules do not install its snapshot,
-    /// since the log has come as far meanwhile. They must know by then that it is committed.
+    /// Gives an unloaded server the restored state if the Raft core does not install the snapshot,
+    /// because the log has caught up with it meanwhile. The core must know by then that it is
+    /// committed.
     pub(super) fn install_if_unloaded(&mut self) {
         let is_left = |_: &_| {
             self.is_unloaded() && self.raft.effects().restored_snapshot_to_activate.is_none()

@@ -1,5 +1,5 @@
-//! Where a server treats a state machine on disk differently. Its snapshots in place are checkpoints,
-//! which must never leave the node: followers and backups get exports.
+//! The server's special handling of on-disk state machines. Their installed snapshots are
+//! checkpoints, which must never leave the node: followers and backups get exports.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -17,11 +17,11 @@ use crate::group::snapshots::meta_at_applied_index;
 use crate::machine::StateMachine;
 use crate::storage::WalError;
 
-/// Time for which a follower may be silent and still cause an export.
+/// An export is only started for a follower that was heard within this time.
 const HEARD_WITHIN: Micros = Micros(2_000_000);
 
 impl<M: StateMachine> Server<M> {
-    /// Brings the sessions to where a database is. Must be called before the first turn.
+    /// Replays the sessions up to the database's position. Must be called before the first turn.
     pub(crate) fn replay_sessions(
         &mut self,
         read: impl FnMut(DiskReadRange) -> Result<Vec<Entry>, WalError>,
@@ -39,7 +39,8 @@ impl<M: StateMachine> Server<M> {
         OnDisk::of(&mut self.applier.machine).map(|disk| disk.directory())
     }
 
-    /// Like [`want_snapshot`](Server::want_snapshot), for one that holds the whole state.
+    /// Like [`want_snapshot`](Server::want_snapshot), but for a snapshot that holds the whole
+    /// state.
     pub fn want_export(&mut self) -> Option<LogIndex> {
         let index = self.want_snapshot()?;
         self.snapshots
@@ -68,8 +69,8 @@ impl<M: StateMachine> Server<M> {
             .for_each(|exports| exports.hold(position, Arc::downgrade(reader)));
     }
 
-    /// Returns the size of the log in memory. Only evicted entries keep their segments for a
-    /// follower, so entries must be evicted before checkpoints make those obsolete.
+    /// Returns the limit on the log in memory, in bytes. Only evicted entries keep their segments
+    /// for a follower, so entries must be evicted before checkpoints make those segments obsolete.
     pub(super) fn resident_bytes(&self) -> usize {
         let on_disk = self
             .snapshots
@@ -79,8 +80,9 @@ impl<M: StateMachine> Server<M> {
         self.settings.resident_bytes.min(on_disk.unwrap_or(usize::MAX))
     }
 
-    /// Sets how much log is kept for followers, by the size of what they would get instead. It is
-    /// more from the beginning of an export, whose size is not known yet, until they have caught up.
+    /// Sets how much log is kept for followers, based on the size of the snapshot that they would
+    /// get instead. More is kept from the start of an export, whose size is not known yet, until
+    /// the followers have caught up.
     pub(super) fn limit_log(&mut self) {
         let (replica, least) = (&mut self.raft.replica, self.snapshots.local.log_retention_bytes());
         let Some(exports) = &mut self.snapshots.on_disk_machine_exports else {
@@ -96,7 +98,7 @@ impl<M: StateMachine> Server<M> {
         };
     }
 
-    /// Lets the notes go that the older of the two kept checkpoints covers.
+    /// Allows the database to delete the notes that the older of the two kept checkpoints covers.
     pub(super) fn release_notes(&mut self, placed: LogIndex) {
         let before = self.snapshot().map(|newest| newest.position.index);
         if let Some(disk) = OnDisk::of(&mut self.applier.machine)
@@ -106,7 +108,8 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// A digest reads the whole database, so it also scrubs that.
+    /// Handles a finished deep digest. A digest reads the whole database, so it also serves as a
+    /// scrub.
     pub(super) fn on_digested(&mut self, digest: StateDigest) {
         let disk = OnDisk::of(&mut self.applier.machine);
         let failed = disk.and_then(|disk| Some((disk.digest_error()?.to_string(), disk.damage())));
@@ -129,7 +132,7 @@ impl<M: StateMachine> Server<M> {
         exports.add_followers(followers, checkpoint, self.now);
     }
 
-    /// Gives up an export that is gone, or that a follower has found damaged.
+    /// Discards an export that is missing, or that a follower has found damaged.
     pub(super) fn discard_export(&mut self, position: LogPosition) {
         let Some(task) =
             self.snapshots.on_disk_machine_exports.as_mut().and_then(|it| it.discard(position))
@@ -141,7 +144,8 @@ impl<M: StateMachine> Server<M> {
         self.queue_for_snapshot(followers);
     }
 
-    /// Begins an export if somebody waits for one, passes followers on, and removes unused exports.
+    /// Begins an export if one is wanted, starts sending to the followers that have one, and
+    /// removes unused exports.
     pub(super) fn advance_exports(&mut self) {
         let Some(exports) = &mut self.snapshots.on_disk_machine_exports else { return };
         let (now, peers, sending) = (self.now, &self.peers, &mut self.snapshots.sending);

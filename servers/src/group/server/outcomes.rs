@@ -14,13 +14,15 @@ use crate::group::outcomes::verifier::{Part, Verifier};
 use crate::group::requests::pending::RequestStage;
 use crate::machine::StateMachine;
 
-/// Number of election timeouts for which a node with an uncertain state lets others stand first.
+/// Number of election timeouts for which a node with an unverified state lets others campaign
+/// first.
 const DEFERRED_ELECTIONS: u64 = 2;
 /// Number of records that a witness keeps for the data node to which it may lend its entries.
 const WITNESS_RECORDS: usize = 5_000;
 
 impl<M: StateMachine> Server<M> {
-    /// Begins to check outcomes against the content of their file. Must be called before the first turn.
+    /// Starts verifying outcomes against the content of the outcome file. Must be called before the
+    /// first turn.
     pub(crate) fn load_outcomes(&mut self, file: &[u8]) {
         let (log, applied) = (self.raft.replica.log(), self.applier.applied());
         let records = Records::read(file, self.settings.cluster, log.last().index);
@@ -132,7 +134,8 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Does what is due before entries are applied, and before requests are dispatched.
+    /// Does the work on outcomes that is due before entries are applied and requests are
+    /// dispatched.
     pub(super) fn advance_outcomes(&mut self) {
         if self.verifier().is_none() {
             return;
@@ -206,7 +209,7 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Does what is due after entries were applied.
+    /// Updates this node's fitness and releases held replies, after entries were applied.
     pub(super) fn finish_outcomes(&mut self) {
         let Some(verifier) = self.verifier() else { return };
         let is_reluctant = self.admin.is_retiring || !verifier.is_trusted();
@@ -230,8 +233,9 @@ impl<M: StateMachine> Server<M> {
         self.outcomes.fitness == Fitness::SetAside || self.is_saving() || defers
     }
 
-    /// Returns whether a leader has to wait with new commands: until it has reproduced what was
-    /// decided, until the log states the first version, and while it hands over to an older program.
+    /// Returns whether a leader must hold back new commands: until it has reproduced what was
+    /// decided, until the log records the first version, and while it transfers leadership to an
+    /// older program.
     pub(super) fn holds_commands(&self) -> bool {
         let Some(verifier) = self.verifier().filter(|_| self.records_outcomes()) else {
             return false;
@@ -275,7 +279,7 @@ impl<M: StateMachine> Server<M> {
         self.outcomes.held_replies.insert(id, (until, outcome));
     }
 
-    /// Gives callers the leader's replies for which this node has none of its own in time.
+    /// Sends callers the leader's held replies if this node has not produced its own in time.
     fn release_held_replies(&mut self) {
         let differs = self.verifier().is_some_and(|it| it.difference().is_some());
         let (now, pending) = (self.now, &self.requests.pending);
@@ -288,9 +292,9 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Tells the verifier whether the deep checks can find and heal a wrong node, and returns that.
-    /// Digests of different versions prove nothing, and nor do unstable ones or only two. But a machine on
-    /// disk cannot check itself in any other way.
+    /// Tells the verifier whether the deep checks can find and heal a wrong node, and returns the
+    /// same. Digests prove nothing if they come from different versions, are unstable, or come from
+    /// only two nodes. But an on-disk machine cannot check itself in any other way.
     pub(super) fn trusts_majority(&mut self, is_stable: bool) -> bool {
         if self.verifier().is_none() || !self.records_outcomes() {
             return is_stable;

@@ -11,7 +11,7 @@ use crate::machine::StateMachine;
 /// Time after which the bookkeeping is done again, however little has happened.
 const INTERVAL: Micros = Micros(1_000);
 
-/// When the bookkeeping was last done, and whether anything has happened since.
+/// Tracks when the periodic bookkeeping was last done, and whether anything has happened since.
 #[derive(Default)]
 pub(super) struct Routine {
     done_at: Time,
@@ -56,7 +56,8 @@ impl<M: StateMachine> Server<M> {
         is_due
     }
 
-    /// Makes the present turn do all its bookkeeping, because of something that is no [`Event`].
+    /// Makes the current turn do all its bookkeeping, after a change that did not arrive as an
+    /// [`Event`].
     pub(crate) fn interrupt_routine(&mut self) {
         self.bookkeeping_schedule.interrupt();
     }

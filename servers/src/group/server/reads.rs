@@ -22,8 +22,8 @@ impl<M: StateMachine> Server<M> {
         })
     }
 
-    /// Runs a batch of one query, if a lease allows that now. It then enters no table. A longer
-    /// batch has to, since it may be interrupted.
+    /// Runs a single-query batch at once if the leader's lease allows it, without making it a
+    /// pending request. A longer batch must become a pending request, since it may be interrupted.
     pub(super) fn read_by_lease(&mut self, operations: &[Operation]) -> Option<Vec<Bytes>> {
         let (replica, [query]) = (&self.raft.replica, operations) else { return None };
         if query.is_command() || !self.raft.state().has_lease_not_due_for_renewal(replica) {

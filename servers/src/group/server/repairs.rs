@@ -140,14 +140,15 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Returns whether this node needs a snapshot although its log has the same entries.
+    /// Returns whether this node needs the snapshot to repair its state, although its log has the
+    /// same entries.
     pub(super) fn needs_as_repair(&self, meta: &SnapshotMeta) -> bool {
         self.applier.is_halted()
             && (self.applied().next()..=self.replica().commit_index())
                 .contains(&meta.position.index)
     }
 
-    /// Continues from the restored snapshot of a repair, and puts its file in place.
+    /// Continues from the restored snapshot of a repair, and installs its file.
     fn install_repair(&mut self) {
         let receiving = &self.snapshots.receiving;
         let restored = receiving.restored().filter(|meta| receiving.file(meta).is_some());
@@ -163,7 +164,8 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Must be called before a snapshot replaces the state.
+    /// Records and logs a repair, if the state differed. Must be called before a snapshot replaces
+    /// the state.
     pub(super) fn note_repair(&mut self) {
         let Some(difference) = self.applier.describe_difference() else { return };
         self.outcomes.repair_requests.on_ended(false, self.now);

@@ -1,5 +1,5 @@
-//! What a server does about a state machine that takes long, its own or another node's: requests
-//! wait, and do not time out. Must never let a request wait for longer than `max_busy` more.
+//! How a server copes with a slow state machine, its own or another node's: requests wait instead
+//! of timing out. Must never extend a request's timeout by more than `max_busy`.
 
 use messages::{Content, Envelope, NodeId};
 use states::{Micros, RequestId, Role, Time};
@@ -24,7 +24,7 @@ impl<M: StateMachine> Server<M> {
         self.applier.applied() < self.replica().commit_index()
     }
 
-    /// Notes how long entries have taken to apply. A snapshot is due by that, too.
+    /// Records how long entries took to apply. This time also counts towards the next snapshot.
     pub fn note_work(&mut self, took: Micros) {
         self.applier.note_work(took);
     }
@@ -34,21 +34,23 @@ impl<M: StateMachine> Server<M> {
         self.requests.no_timeout_until = now + self.replica().config.election;
     }
 
-    /// Handles a sign of life. A single busy follower holds no request up, but it is rare.
+    /// Handles a keep-alive message from a busy node by extending request timeouts. A single busy
+    /// follower delays no request, but that case is rare.
     pub(super) fn on_busy(&mut self, from: NodeId) {
         if self.replica().membership().is_voter(from) {
             self.note_busy(self.now);
         }
     }
 
-    /// Returns what the driver may send for this node while it is too busy for a turn.
+    /// Returns the keep-alive message that the driver may send while this node is too busy for a
+    /// turn.
     pub fn sign_of_life(&self) -> Option<Envelope> {
         let (term, message) =
             (self.replica().term(), self.state().keep_alive_message(self.replica())?);
         Some(Envelope { group: self.settings.group, content: Content::Raft { term, message } })
     }
 
-    /// Returns the nodes that it is for.
+    /// Returns the nodes that keep-alive messages are sent to.
     pub fn watchers(&self) -> Vec<NodeId> {
         match self.state().role() {
             Role::Leader => self
@@ -61,7 +63,7 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Gives a request whose time is over more of it, if a node is busy.
+    /// Extends the timeout of an expired request if some node is busy.
     pub(super) fn extend_timeout(&mut self, id: RequestId) {
         let request = &self.requests.pending[id];
         if request.expires <= self.now && self.now < self.requests.no_timeout_until {

@@ -1,4 +1,4 @@
-//! Connects the tables of snapshots with the rules and the outbox.
+//! Connects the snapshot tables with the Raft core and the outbox.
 
 use messages::{Content, LogIndex, LogPosition, NodeId, SnapshotMeta, SnapshotPartReply, Term};
 use states::{Input, Micros, Space};
@@ -12,7 +12,7 @@ use crate::machine::{Chunks, StateMachine};
 use crate::storage::format::snapshot;
 use crate::storage::snapshot_files::{InstalledSnapshot, Stored, Whole};
 
-/// Pause before a snapshot that lacked space is repeated, although none is due.
+/// Delay before a snapshot that ran out of disk space is retried, even if none is due.
 const RETRY_WITH_SPACE: Micros = Micros(5_000_000);
 
 impl<M: StateMachine> Server<M> {
@@ -40,13 +40,14 @@ impl<M: StateMachine> Server<M> {
         self.snapshots.local.request_snapshot(self.applier.applied())
     }
 
-    /// Keeps the records as long as their entries, which a follower may still get.
+    /// Drops the outcome records of compacted entries. The others stay, since a follower may still
+    /// get their entries.
     fn compact_outcomes(&mut self) {
         let base = self.replica().log().base().index;
         self.applier.verifier_mut().into_iter().for_each(|it| it.records.compact(base));
     }
 
-    /// Repeats a snapshot that lacked space, which ends the warning about it.
+    /// Retries a snapshot that ran out of disk space, which clears the warning about it.
     pub(crate) fn on_enough_space(&mut self) {
         if self.snapshots.local.disk_full_at().is_some_and(|at| self.now >= at + RETRY_WITH_SPACE) {
             self.want_snapshot();
@@ -69,7 +70,7 @@ impl<M: StateMachine> Server<M> {
         Some((meta, [self.applier.export(), self.applier.export()]))
     }
 
-    /// Returns the newest snapshot in place, unless its file is in doubt.
+    /// Returns the newest installed snapshot, unless its file is damaged or awaits verification.
     pub fn sound_snapshot(&self) -> Option<Snapshot> {
         self.snapshot().filter(|_| self.snapshots.local.is_file_intact())
     }
@@ -79,7 +80,7 @@ impl<M: StateMachine> Server<M> {
         self.snapshots.local.take_error()
     }
 
-    /// Handles a snapshot that the writer has put in place: the log may now be compacted.
+    /// Handles a snapshot that the writer has installed: the log may now be compacted.
     pub(super) fn on_in_place(&mut self, InstalledSnapshot { whole, obsolete }: InstalledSnapshot) {
         self.snapshots.obsolete_files.add(obsolete);
         self.release_notes(whole.meta.position.index);
@@ -109,8 +110,9 @@ impl<M: StateMachine> Server<M> {
         self.replica().log().total_bytes() as u64 / 2 >= self.snapshots.local.threshold_bytes()
     }
 
-    /// Returns whether this node has no data, or no majority takes entries, until a transfer ends.
-    /// Resting for the sake of waiting requests would then only make them wait longer.
+    /// Returns whether this node has no data, or no majority can append entries, until a transfer
+    /// ends. Throttling the transfer for the sake of waiting requests would then only make them
+    /// wait longer.
     fn is_transfer_awaited(&self) -> bool {
         if self.snapshots.receiving.has_begun() {
             return self.applied() == LogIndex(0);
@@ -124,8 +126,8 @@ impl<M: StateMachine> Server<M> {
                 < 0
     }
 
-    /// Returns how many bytes of the snapshot that is being taken should be written by now; all if
-    /// work on snapshots should not rest.
+    /// Returns how many bytes of the snapshot in progress should have been written by now, or
+    /// `u64::MAX` if work on snapshots must not be throttled.
     pub(crate) fn owed(&self) -> u64 {
         let is_exporting = self
             .snapshots
@@ -133,7 +135,7 @@ impl<M: StateMachine> Server<M> {
             .as_ref()
             .is_some_and(|exports| exports.is_taking());
         let is_late = (is_exporting || self.snapshots.sending.is_active()) && self.hurries();
-        // A database can be so large that resting would leave a replica missing for hours.
+        // A database can be so large that throttling would leave a replica missing for hours.
         let is_refilling = self.snapshots.on_disk_machine_exports.as_ref().is_some_and(|exports| {
             exports.has_followers()
                 || self.snapshots.sending.is_active()
@@ -150,7 +152,7 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Does what followers and backups need of snapshots.
+    /// Advances the exports and snapshot transfers that followers and backups need.
     pub(super) fn advance_snapshots(&mut self) {
         self.advance_exports();
         self.advance_sending();
@@ -178,8 +180,8 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Has the parts of this turn written that the rules want. If the snapshot is already complete
-    /// here, its sender is told instead.
+    /// Queues this turn's snapshot parts for writing, if the Raft core wants them. If the snapshot
+    /// is already complete here, tells its sender instead.
     pub(super) fn receive_parts(&mut self, wanted: &[(NodeId, LogPosition)]) {
         let parts = self.snapshots.receiving.take_parts().into_iter();
         for (from, part) in parts {
@@ -217,7 +219,7 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Asks the rules whether a snapshot that was received completely is to be restored.
+    /// Asks the Raft core whether to restore a snapshot that was received completely.
     fn on_received(&mut self, from: NodeId, term: Term, whole: Whole) {
         let meta = whole.meta.clone();
         let needs_the_last =
@@ -241,7 +243,7 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Has a received snapshot restored. For a large one, the old state is dropped first.
+    /// Starts restoring a received snapshot. If it is large, the old state is dropped first.
     pub(super) fn begin_restore(&mut self, meta: &SnapshotMeta) {
         let Some(whole) = self.snapshots.receiving.file(meta) else { return };
         self.outbox.tasks.push(BackgroundTask::Restore(whole.clone()));
@@ -255,7 +257,7 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Asks the rules whether a restored snapshot is to be installed.
+    /// Asks the Raft core whether to install a restored snapshot.
     pub(super) fn on_restored(&mut self) {
         let restored = self.snapshots.receiving.restored();
         if restored.is_some_and(|meta| self.snapshots.receiving.file(meta).is_none()) {
@@ -276,8 +278,8 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Replaces state machine and sessions by the restored snapshot. Returns its file or its
-    /// checkpoint, which must be put in place before the log refers to it.
+    /// Replaces the state machine and sessions by the restored snapshot. Returns its file or its
+    /// checkpoint, which must be installed before the log refers to it.
     pub(super) fn install(&mut self, meta: &SnapshotMeta) -> Whole {
         let (restored, whole) = self.snapshots.receiving.install(meta);
         self.health.digests.on_installed();

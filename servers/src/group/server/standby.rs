@@ -10,14 +10,14 @@ use super::Server;
 use crate::machine::StateMachine;
 
 impl<M: StateMachine> Server<M> {
-    /// Makes this node ignore the others, and send them no message of Raft; or ends that.
+    /// Sets whether this node ignores its peers, and sends them no Raft messages.
     pub fn detach(&mut self, is_detached: bool) {
         self.settings.is_detached = is_detached;
     }
 
-    /// Lets a leader note the time of the oldest entry that each standby lacks. If that has left the
-    /// memory or precedes this term, the last time that was noted stays. A new leader begins with
-    /// the time at which it last heard the standby.
+    /// On a leader, records the time of the oldest entry that each standby lacks. If that entry was
+    /// evicted from memory or precedes this term, the last recorded time is kept. A new leader
+    /// starts with the time at which it last heard from the standby.
     pub(super) fn follow_standbys(&mut self) {
         let (replica, state) = (&self.raft.replica, self.raft.state());
         let lacks_since = &mut self.health.lacks_since;

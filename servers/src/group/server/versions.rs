@@ -1,5 +1,6 @@
-//! Versions of an embedding application. The log states the one whose commands may be proposed.
-//! Must never raise it before every data node has reported that version since its last start.
+//! Versions of an embedding application. The log records the version whose commands may be
+//! proposed. Must never raise it before every data node has reported that version since its last
+//! start.
 
 use messages::outcomes::Fitness;
 use messages::{Item, NodeId};
@@ -18,7 +19,7 @@ use crate::storage::WalError;
 const HAND_BACK_PAUSE: Micros = Micros(2_000_000);
 
 impl<M: StateMachine> Server<M> {
-    /// Checks that the node can go on.
+    /// Checks that the node can continue.
     ///
     /// # Errors
     /// If the state machine has failed, or its program is too old or too new for the log.
@@ -33,7 +34,8 @@ impl<M: StateMachine> Server<M> {
         Versions { own, applied, lowest }
     }
 
-    /// Returns the members that a leader does not hear, if only they keep it from raising the version.
+    /// Returns the members that a leader does not hear from, if they alone keep it from raising the
+    /// version.
     pub(crate) fn awaited_for_version(&self) -> Vec<NodeId> {
         let Versions { applied, lowest, .. } = self.versions();
         if lowest <= applied || self.state().role() != Role::Leader {
@@ -78,8 +80,8 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Asks for a snapshot where no later program should have to apply the entries before: at the
-    /// beginning, after the version has risen, and after differences were accepted.
+    /// Requests a snapshot at each point before which no later program should have to apply
+    /// entries: at the beginning, after the version has risen, and after differences were accepted.
     pub(super) fn take_due_snapshots(&mut self) {
         let (replica, version) = (self.replica(), self.applier.sessions().version());
         let has_replayed = self.outcomes.has_replayed
@@ -99,7 +101,8 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Returns the healthy data voters that may lead instead of this node, each after its version.
+    /// Returns the healthy data voters that could lead instead of this node, as (version, id)
+    /// pairs.
     fn successors(&self) -> impl Iterator<Item = (u32, NodeId)> {
         self.roster().data_voters().filter_map(|voter| {
             let report =
@@ -132,7 +135,8 @@ impl<M: StateMachine> Server<M> {
         self.records_outcomes() && self.version_of(node) > Some(self.settings.version)
     }
 
-    /// Lets the version in force lead. Its leader refuses the commands that older nodes cannot read.
+    /// Transfers leadership to a node that runs an older version, while this node's version is not
+    /// in force yet. Such a leader refuses the commands that older nodes cannot read.
     pub(super) fn hand_back(&mut self) {
         let may_try =
             self.outcomes.handed_back_at.is_none_or(|at| self.now >= at + HAND_BACK_PAUSE);

@@ -1,5 +1,5 @@
-//! Tells a leader's rules what the server knows about the other voters: which of them may not lead,
-//! and which are running although they do not answer the leader.
+//! Tells a leader's Raft core what the server knows about the other voters: which of them may not
+//! lead, and which are running although they do not answer the leader.
 
 use messages::NodeId;
 use messages::health::DataCondition;

@@ -1,5 +1,5 @@
-//! Where a server treats a [witness](states::extensions::witness) differently: as one, and as the
-//! leader of one.
+//! The server's special handling of [witnesses](states::extensions::witness), both on a witness and
+//! on its leader.
 
 use bytes::Bytes;
 use messages::{Content, MembersByKind, NodeId, NodeKind, SnapshotPart, WitnessDiskBudget};
@@ -37,7 +37,8 @@ impl<M: StateMachine> Server<M> {
         MembersByKind::new(self.replica().membership(), |node| self.kind_of(node))
     }
 
-    /// Returns the budget of the witness, if this node is that or hears it as its leader.
+    /// Returns the witness's disk budget, if this node is the witness or a leader that hears from
+    /// it.
     pub(crate) fn budget(&self) -> Option<WitnessDiskBudget> {
         self.replica().witness_budget().or_else(|| self.state().witness_disk_budget(self.replica()))
     }
@@ -70,8 +71,8 @@ impl<M: StateMachine> Server<M> {
         });
     }
 
-    /// Tells a witness what the newest snapshot covers. That must not wait behind the transfer to a
-    /// data node, since commits may need the witness.
+    /// Sends a witness the metadata of the newest snapshot, so that it skips ahead. This must not
+    /// wait behind a transfer to a data node, since commits may need the witness.
     pub(super) fn skip_witness_ahead(&mut self, witness: NodeId) {
         let Some(meta) = self.replica().snapshot().cloned() else { return };
         let (term, bytes) = (self.replica().term(), Bytes::new());
@@ -82,7 +83,8 @@ impl<M: StateMachine> Server<M> {
             .insert(witness, self.now + self.replica().config.election);
     }
 
-    /// Has the rules ask again if a witness has not acknowledged that in time.
+    /// Reports a failed snapshot for each witness that has not acknowledged its metadata in time,
+    /// so that the Raft core tries again.
     pub(super) fn give_up_skipping(&mut self) {
         let late =
             self.snapshots.witness_ack_deadlines.extract_if(.., |_, until| *until <= self.now);
@@ -91,8 +93,9 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Returns what this node stores for a part of its leader's snapshot. For a witness, that is a
-    /// whole snapshot without state. It lacks the last entry, so that was committed without it.
+    /// Returns what this node stores for a part of its leader's snapshot. A witness stores a
+    /// complete snapshot without state. It lacks the snapshot's last entry, so that entry was
+    /// committed without it.
     pub(super) fn part_to_store(&self, part: SnapshotPart) -> SnapshotPart {
         if !self.replica().is_witness() {
             return part;

@@ -1,5 +1,5 @@
-//! The content of a snapshot, chunk by chunk. Each chunk begins with a mark, so that chunks of
-//! state machine and sessions are never confused.
+//! The content of a snapshot, chunk by chunk. Each chunk begins with a tag byte, so that chunks of
+//! the state machine and of the sessions are never confused.
 
 use std::collections::VecDeque;
 use std::io;
@@ -16,16 +16,16 @@ use crate::storage::{OpenError, WalError, format};
 /// The replicated state: the state machine and the clients' sessions.
 pub type Replicated<M> = (M, Sessions);
 
-/// Mark of a chunk of the state machine.
+/// Tag of a chunk of the state machine.
 const MACHINE: u8 = 1;
-/// Mark of a chunk of the table of sessions.
+/// Tag of a chunk of the session table.
 const SESSIONS: u8 = 2;
-/// Mark of a chunk of a database's export.
+/// Tag of a chunk of a database's export.
 const EXPORT: u8 = 4;
-/// Mark of the last chunk of a checkpoint, which names the database's directory.
+/// Tag of the last chunk of a checkpoint, which names the database's directory.
 const DIRECTORY: u8 = 5;
 
-/// The only chunk of a witness's snapshot, which must never pass for that of an empty machine.
+/// The only chunk of a witness's snapshot, which must never be mistaken for an empty machine's.
 const NO_STATE: u8 = 6;
 
 /// A chunk as a state machine on disk sees it.
@@ -36,11 +36,11 @@ pub(crate) enum Part {
 }
 
 impl Part {
-    /// What a machine in memory expects instead.
+    /// Describes what an in-memory state machine expects, for the error when it finds on-disk data.
     pub const IN_MEMORY: &str = "the data of a state machine in memory, not of one on disk";
 }
 
-/// Restores sessions up to the next chunk that is not theirs, and returns that.
+/// Restores the session chunks that come next, and returns the first chunk of another kind.
 pub(crate) fn next_of_database<D: Source>(
     reader: &mut Reader<D>,
     sessions: &mut Sessions,
@@ -60,7 +60,7 @@ pub(crate) fn next_of_database<D: Source>(
     Ok(None)
 }
 
-/// All chunks of a snapshot with their marks: first the sessions, then the state machine.
+/// All chunks of a snapshot with their tags: first the sessions, then the state machine.
 pub(crate) struct Marked {
     parts: VecDeque<(u8, Box<dyn Chunks>)>,
     error: Option<io::Error>,
@@ -138,8 +138,7 @@ fn encode(
     file
 }
 
-/// Returns the chunks of the state machine in a snapshot's file, or `None` if the file is not as it
-/// was written.
+/// Returns the state machine's chunks in a snapshot file, or `None` if the file is damaged.
 pub fn machine_chunks(file: &[u8]) -> Option<Vec<&[u8]>> {
     let chunks = format::snapshot::chunks(file)?;
     Some(chunks.into_iter().filter_map(of_machine).collect())

@@ -15,16 +15,16 @@ use crate::storage::snapshot_files::{Taken, Whole};
 
 /// Time for which an unused export stays, so that an interrupted transfer can resume.
 const LINGER: Micros = Micros(10_000_000);
-/// Time after which a follower that waits and is not heard is given up.
+/// Time after which a waiting follower that is not heard from is dropped.
 const TIMEOUT: Micros = Micros(2_000_000);
 /// The pause after a failed export is this many times as long as the attempt.
 const PAUSE_FACTOR: u64 = 4;
 
 #[derive(Default)]
 pub(crate) struct Exports {
-    /// Oldest first.
+    /// The finished exports, oldest first.
     files: Vec<Export>,
-    /// When the export began that is being written.
+    /// When the export in progress began.
     begun: Option<Time>,
     /// The followers that wait, each with the index from which the log is kept for it, and since when.
     followers: BTreeMap<NodeId, (LogIndex, Time)>,
@@ -35,7 +35,7 @@ pub(crate) struct Exports {
     pub size: u64,
     /// Size of the database at the last checkpoint, in bytes.
     pub database_size: u64,
-    /// Why an export has failed, until those who wait are told.
+    /// The error of the last failed export, until it is reported to those who wait.
     pub error: Option<SnapshotError>,
     /// The state machine's error in the last export.
     pub failure: Option<String>,
@@ -84,7 +84,8 @@ impl Exports {
         served.map(|(node, _)| node).collect()
     }
 
-    /// Returns the followers that are given up, so that the log is not kept for them.
+    /// Removes and returns the waiting followers that have been silent too long, so that the log is
+    /// not kept for them.
     pub fn take_silent(&mut self, now: Time, is_heard: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
         let silent =
             self.followers.extract_if(.., |node, (_, at)| now >= *at + TIMEOUT && !is_heard(*node));

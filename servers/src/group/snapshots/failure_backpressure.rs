@@ -11,7 +11,7 @@ const FRAMING: usize = 64;
 const BYTES_PER_SECOND: u64 = 16 << 10;
 const SECOND: Micros = Micros(1_000_000);
 
-/// A token bucket that holds the bytes of one second.
+/// A token bucket whose capacity is one second's worth of bytes.
 #[derive(Default)]
 pub(super) struct Repairs {
     /// When the admitted bytes will have been paid for.

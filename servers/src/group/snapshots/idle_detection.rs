@@ -1,13 +1,14 @@
-//! Notices when the log hardly grows, so that a snapshot would disturb few.
+//! Detects when the log hardly grows, so that a snapshot would disturb few clients.
 
 use states::{Micros, Time};
 
-/// Time for which the log must hardly have grown.
+/// How long the log must have hardly grown to count as idle.
 const CALM: Micros = Micros(1_000_000);
-/// The log hardly grows while it gains less than this part of `storage.snapshot` in that time.
+/// The log is idle while it grows by at most `storage.snapshot` divided by this per `IDLE_PERIOD`.
 const TRICKLE: u64 = 64;
 
-/// The size of the log since the last snapshot, at the beginning of the present period.
+/// Detects idle periods. Holds the start of the current period, and the log's growth since the last
+/// snapshot at that time.
 #[derive(Default)]
 pub(super) struct Lull {
     since: Time,
@@ -15,8 +16,8 @@ pub(super) struct Lull {
 }
 
 impl Lull {
-    /// Notes how many bytes were logged since the last snapshot. Returns whether a period has just
-    /// ended in which they hardly grew.
+    /// Records how many bytes were logged since the last snapshot. Returns whether an idle period
+    /// has just ended.
     pub fn note(&mut self, now: Time, logged: u64, growth: u64) -> bool {
         let is_calm = logged.abs_diff(self.logged) <= growth / TRICKLE;
         let is_over = now >= self.since + CALM;

@@ -17,7 +17,8 @@ impl Obsolete {
         self.0.extend(names);
     }
 
-    /// Has the files retired. If the log `is_pinned`, it stays, and so does a snapshot that is sent.
+    /// Returns the task that retires the obsolete files. If the log `is_pinned`, its segments are
+    /// kept, and so is a snapshot that is being sent.
     pub fn release(
         &mut self,
         is_pinned: bool,

@@ -1,5 +1,5 @@
-//! A snapshot on its way from a leader: its parts, then its file, then the state restored from it.
-//! The rules decide at each step whether it is still wanted.
+//! Receiving a snapshot from a leader: first its parts, then its file, then the state restored from
+//! it. The Raft core decides at each step whether it is still wanted.
 
 use messages::{LogIndex, NodeId, SnapshotMeta, SnapshotPart};
 use states::Input;
@@ -14,10 +14,10 @@ use crate::storage::snapshot_files::{Stored, Whole};
 pub(crate) struct Receiving<M> {
     /// Parts that arrived in this turn, with their senders.
     parts: Vec<(NodeId, SnapshotPart)>,
-    /// The last index of the snapshot of which only a beginning is on disk.
+    /// The last index of the snapshot that is partly on disk.
     begun: Option<LogIndex>,
-    /// A snapshot that was received completely. It is being restored, or waits for a decision of
-    /// the rules.
+    /// A snapshot that was received completely. It is being restored, or awaits a decision of the
+    /// Raft core.
     received: Option<Whole>,
     restored: Option<(SnapshotMeta, Replicated<M>)>,
 }
@@ -42,7 +42,7 @@ impl<M: StateMachine> Receiving<M> {
         self.begun = stored.whole.is_none().then_some(meta.position.index);
     }
 
-    /// Returns the task that removes the beginning of a snapshot if the log has come as far.
+    /// Returns the task that removes a partly received snapshot, if the log has caught up with it.
     pub fn abandon(&mut self, commit: LogIndex) -> Option<BackgroundTask> {
         self.begun.take_if(|index| *index <= commit).map(BackgroundTask::Abandon)
     }
@@ -60,17 +60,17 @@ impl<M: StateMachine> Receiving<M> {
         self.received.is_some()
     }
 
-    /// Keeps this file, or none. Returns the task that removes the former one.
+    /// Replaces the received file. Returns the task that removes the previous one.
     pub fn keep_file(&mut self, whole: Option<Whole>) -> Option<BackgroundTask> {
         std::mem::replace(&mut self.received, whole).map(BackgroundTask::Discard)
     }
 
-    /// Returns of which snapshot the state is restored.
+    /// Returns the metadata of the snapshot that has been restored.
     pub fn restored(&self) -> Option<&SnapshotMeta> {
         self.restored.as_ref().map(|(meta, _)| meta)
     }
 
-    /// Keeps this state, or none. Returns the task that removes the database of the former one.
+    /// Replaces the restored state. Returns the task that removes the previous state's database.
     pub fn keep_restored(
         &mut self,
         restored: Option<(SnapshotMeta, Replicated<M>)>,
@@ -79,7 +79,7 @@ impl<M: StateMachine> Receiving<M> {
         OnDisk::of(&mut former)?.checkpoint.take().map(BackgroundTask::Discard)
     }
 
-    /// Returns state and file of the snapshot that the rules install.
+    /// Takes the state and the file of the snapshot that the Raft core installs.
     pub fn install(&mut self, meta: &SnapshotMeta) -> (Replicated<M>, Whole) {
         let (_, restored) = self.restored.take().expect("a snapshot was restored");
         (restored, self.received.take_if(|whole| whole.meta == *meta).expect("it was received"))

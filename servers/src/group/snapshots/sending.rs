@@ -15,22 +15,22 @@ use crate::group::api::Filled;
 use crate::group::background::BackgroundTask;
 use crate::group::settings::ServerSettings;
 
-/// Least and greatest number of parts that may be under way to a follower. With parts of the usual
-/// size, the greatest fits into the queue that the transport has for a lane.
+/// Minimum and maximum number of parts in flight to a follower. With parts of the usual size, the
+/// maximum fits into the transport's queue for a lane.
 const WINDOW: (u64, u64) = (4, 64);
 /// Time without progress after which the follower is asked how much it has; half an election
 /// timeout if that is longer.
 const SILENCE: Micros = Micros(500_000);
-/// Number of such times after which it is given up.
+/// Number of silent periods after which a transfer fails.
 const TIMEOUT: u64 = 4;
-/// Bytes of a complete snapshot that a follower checks in a microsecond, on a slow disk.
+/// Bytes of a complete snapshot that a follower verifies per microsecond, on a slow disk.
 const CHECKED: u64 = 32;
 
 /// The followers that need a snapshot, and their transfers.
 pub struct Sending {
     /// Followers whose transfers begin at the end of this turn.
     needy: Vec<NodeId>,
-    /// The transfer for which a part was read longest ago comes first.
+    /// The transfers in progress. The one whose last part was read longest ago comes first.
     transfers: Vec<Transfer>,
     /// Followers that have the entries, but need a snapshot because their state differs.
     pub repairs: BTreeSet<NodeId>,
@@ -40,34 +40,35 @@ pub struct Sending {
     rate: u64,
     /// Time when the rate allows the next part.
     next: Time,
-    /// Maximum number of bytes under way to one follower.
+    /// Maximum number of bytes in flight to one follower.
     window: u64,
     silence: Micros,
 }
 
-/// A snapshot under way to a follower.
+/// The transfer of a snapshot to one follower.
 struct Transfer {
     to: NodeId,
     meta: SnapshotMeta,
     size: u64,
     /// Offset up to which the follower has the snapshot.
     taken: u64,
-    /// Offset up to which the snapshot was sent, or is being read for that.
+    /// Offset up to which the snapshot was sent, or is being read for sending.
     sent: u64,
     /// Offset up to which parts have left this node.
     transmitted: u64,
     /// The follower was asked how much it has. Nothing is read before it replies.
     asked: bool,
-    /// The follower has taken a part of this transfer, and not only reported what it had before.
+    /// Whether the follower has accepted a part of this transfer, and not only reported what it had
+    /// before.
     has_advanced: bool,
-    /// Time when the follower last took something, or said that it has everything.
+    /// When the follower last acknowledged new bytes, or said that it has everything.
     progress: Time,
-    /// Time when something was last sent or taken.
+    /// When something was last sent or acknowledged.
     last: Time,
 }
 
 impl Sending {
-    /// Creates the state of a leader that nobody needs a snapshot from.
+    /// Creates the initial state, with no transfers.
     pub fn new(settings: &ServerSettings, config: &Config) -> Sending {
         let part = settings.snapshot_part.max(1);
         Sending {
@@ -110,7 +111,7 @@ impl Sending {
         self.transfers.iter().any(|transfer| transfer.meta.position == position)
     }
 
-    /// Returns how many bytes a follower has of the snapshot that it is sent, and of how many.
+    /// Returns how many bytes of the snapshot a follower has received, and the snapshot's size.
     pub fn progress(&self, to: NodeId) -> Option<Filled> {
         let transfer = self.transfers.iter().find(|transfer| transfer.to == to)?;
         Some(Filled { used: transfer.taken, limit: transfer.size })
@@ -142,7 +143,7 @@ impl Sending {
         self.transfers.retain(|transfer| transfer.to != follower);
     }
 
-    /// Adds followers that need a snapshot according to the rules.
+    /// Adds followers that need a snapshot according to the Raft core.
     pub fn add(&mut self, followers: Vec<NodeId>) {
         for follower in followers {
             if !self.includes(follower) {
@@ -151,8 +152,8 @@ impl Sending {
         }
     }
 
-    /// Forgets the followers that need no snapshot any more, and gives up those that make no
-    /// progress. Returns what the rules are to be told.
+    /// Forgets the followers that no longer need a snapshot, and fails the transfers that make no
+    /// progress. Returns the inputs for the Raft core.
     pub fn give_up(&mut self, now: Time, state: &State) -> Vec<Input> {
         self.needy.retain(|peer| is_needed(&self.repairs, *peer, state));
         self.transfers.retain(|each| is_needed(&self.repairs, each.to, state));
@@ -182,10 +183,11 @@ impl Sending {
         questions
     }
 
-    /// Returns the next part that is to be read now. The rate does not limit a node that `hurries`.
+    /// Returns the task that reads the next part, if one is due. The rate limit does not apply if
+    /// `is_urgent`.
     ///
     /// Followers take turns, but learners get only the part of the rate that voters do not use,
-    /// since the quorum may need those.
+    /// since the quorum may need the voters.
     pub fn next_read(
         &mut self,
         now: Time,
@@ -209,7 +211,7 @@ impl Sending {
         Some(BackgroundTask::Read { to, position, offset, length })
     }
 
-    /// Returns the part to send when its bytes were read, or what the rules are to be told if the
+    /// Returns the part to send once its bytes were read, or the input for the Raft core if the
     /// snapshot no longer exists. Returns `None` if the transfer has ended.
     pub fn on_read(
         &mut self,
@@ -219,7 +221,8 @@ impl Sending {
         (to, position, offset): (NodeId, LogPosition, u64),
         bytes: Option<Vec<u8>>,
     ) -> Option<Result<SnapshotPart, Input>> {
-        // Time that the rate or the disk has spent on this part is no silence of other followers.
+        // Time spent on this part, for the rate limit or the disk, must not count as silence of
+        // other followers.
         for other in self.transfers.iter_mut().filter(|each| each.to != to && each.awaits_leader())
         {
             (other.progress, other.last) = (now, now);
@@ -235,19 +238,19 @@ impl Sending {
         Some(Ok(transfer.part(term, offset, bytes.into())))
     }
 
-    /// Returns whether a reply says that the follower has dropped what it had got.
+    /// Returns whether a reply says that the follower has discarded the snapshot that it was sent.
     pub fn is_thrown_away(&mut self, from: NodeId, reply: SnapshotPartReply) -> bool {
         let transfer = self.transfer_to(from, reply.position);
         transfer.is_some_and(|transfer| reply.next_offset == 0 && transfer.sent == transfer.size)
     }
 
-    /// Ends all transfers. Returns what the rules are to be told.
+    /// Ends all transfers. Returns the inputs for the Raft core.
     pub fn abort(&mut self) -> Vec<Input> {
         self.transfers.drain(..).map(|transfer| Input::SnapshotFailed(transfer.to)).collect()
     }
 
-    /// Handles a follower's reply, which tells how much it has. Returns what the rules are to be
-    /// told if that is more than before.
+    /// Handles a follower's reply, which says how much it has. Returns the input for the Raft core
+    /// if that is more than before.
     pub fn on_reply(&mut self, from: NodeId, reply: SnapshotPartReply, now: Time) -> Option<Input> {
         let transfer = self.transfer_to(from, reply.position)?;
         let wanted = reply.next_offset.min(transfer.size);
@@ -305,7 +308,7 @@ impl Transfer {
         SnapshotPart { term, meta: self.meta.clone(), file_size: self.size, offset, bytes }
     }
 
-    /// Returns whether the follower has taken all that it was sent, and needs more.
+    /// Returns whether the follower has acknowledged all that it was sent, and needs more.
     fn awaits_leader(&self) -> bool {
         !self.asked && self.transmitted <= self.taken && self.taken < self.size
     }

@@ -12,7 +12,7 @@ const SHORTEST_SLOT_MICROS: u64 = 1 << 20;
 /// Minimum number of slots in a round. A snapshot takes at most half a slot, and so a tenth of the time.
 const FEWEST_SLOTS: u64 = 5;
 
-/// A node's place among the members.
+/// A node's rank among the members, which determines its time slot.
 #[derive(Clone, Copy, Debug)]
 pub struct Seat {
     /// Number of members with a lower id.
@@ -43,12 +43,13 @@ impl Turns {
         self.begun = Some(now);
     }
 
-    /// Notes that it was written, or has failed.
+    /// Records that the snapshot was written, or has failed.
     pub fn on_ended(&mut self, now: Time) {
         self.last_duration = self.begun.map_or(Micros(0), |begun| now - begun);
     }
 
-    /// Returns whether this is the first half of the node's slot, and it has not used that yet.
+    /// Returns whether this is the first half of the node's slot, and the node has not used the
+    /// slot yet.
     pub fn may_begin(&self, now: Time, wall: WallTime, Seat { rank, members }: Seat) -> bool {
         let slot = (2 * self.last_duration.0).next_power_of_two().max(SHORTEST_SLOT_MICROS);
         let slots = members.max(FEWEST_SLOTS);

@@ -11,14 +11,15 @@ use crate::group::apply::applier::Applier;
 use crate::group::settings::ServerSettings;
 use crate::machine::StateMachine;
 
-/// Least number of snapshots for a log of the budget's size.
+/// Minimum number of compaction points in a log that fills the budget.
 const STEPS: u64 = 16;
 
-/// The places in a witness's log at which it can take a snapshot once they are released.
+/// The positions in a witness's log at which it can take a snapshot once they are released.
 pub(crate) struct Passed {
-    /// Maximum size of the entries between two places, in bytes.
+    /// Maximum size of the entries between two compaction points, in bytes.
     longest_step: u64,
-    /// Oldest first, each with the size of the entries since the one before.
+    /// The compaction points, oldest first, each with the size of the entries since the previous
+    /// one.
     places: VecDeque<(SnapshotMeta, u64)>,
 }
 
@@ -27,7 +28,7 @@ impl Passed {
         Passed { longest_step: settings.snapshot_bytes, places: VecDeque::new() }
     }
 
-    /// Remembers the place that the applier has reached, if one is due, and forgets those that a
+    /// Adds a compaction point at the applied index if one is due, and forgets those that a
     /// snapshot covers.
     pub fn advance(&mut self, replica: &Replica, applier: &mut Applier<impl StateMachine>) {
         let covered = replica.snapshot().map_or(LogIndex(0), |meta| meta.position.index);
@@ -40,8 +41,8 @@ impl Passed {
         }
     }
 
-    /// Returns the size of the committed entries that the witness may not drop yet, in bytes. The
-    /// log's own size is only an upper bound, for the time in which a start replays it.
+    /// Returns the size of the committed entries that the witness may not drop yet, in bytes.
+    /// During the replay at startup, returns the size of the whole log as an upper bound.
     pub fn unreleased(&self, replica: &Replica, applier: &Applier<impl StateMachine>) -> u64 {
         if applier.applied() < replica.log().last_evicted().index {
             return replica.log().total_bytes() as u64;
@@ -50,8 +51,8 @@ impl Passed {
         kept.map(|(_, bytes)| bytes).sum::<u64>() + applier.logged()
     }
 
-    /// Returns the place for the next snapshot. Segments stay until two snapshots cover them, so a
-    /// long stretch takes two.
+    /// Returns the compaction point for the next snapshot. Segments stay until two snapshots cover
+    /// them, so a long stretch takes two.
     pub fn next(&self, replica: &Replica) -> Option<SnapshotMeta> {
         let place = self.released(replica).count().checked_sub(1)?.saturating_sub(1);
         Some(self.places[place].0.clone())

@@ -1,10 +1,10 @@
-//! What becomes of the requests that wait in the applier.
+//! The results of requests that wait in the applier.
 
 use bytes::Bytes;
 use messages::LogPosition;
 use states::RequestId;
 
-/// Result of a request that waited here.
+/// The result of a request that waited in the applier.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Finished {
     /// The request's entry was applied.
@@ -16,8 +16,7 @@ pub enum Finished {
         /// One reply for each operation, in order.
         replies: Vec<Bytes>,
     },
-    /// Another entry was applied at the index of the request's entry, which therefore never will
-    /// be.
+    /// Another entry was applied at the same index, so the request's entry will never be applied.
     Replaced {
         /// The request.
         id: RequestId,
@@ -40,11 +39,11 @@ pub enum Finished {
     Split {
         /// The request.
         id: RequestId,
-        /// For each query its reply, if it has run.
+        /// The reply to each query, or `None` if it has not run.
         replies: Vec<Option<Bytes>>,
     },
-    /// The request's queries have not run: they ask for something that is due by the leader's time,
-    /// but not yet by that of the log.
+    /// The request's queries have not run: they depend on something, such as an expiry, that is due
+    /// by the leader's clock but not yet by the log time.
     Due {
         /// The request.
         id: RequestId,

@@ -9,7 +9,7 @@ use crate::group::outcomes::verifier::EntryOutcome;
 use crate::machine::typed::ALTERED;
 use crate::machine::{Applied, MAX_PREFETCH, StateMachine};
 
-/// A change of the state machine, as subscribers are told.
+/// A change of the state machine, as reported to subscribers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     /// A command took effect.
@@ -21,7 +21,7 @@ pub enum Change {
         /// The state machine's reply.
         reply: Bytes,
     },
-    /// The state has changed by commands that are not told.
+    /// The state has changed by commands that are not reported individually.
     Reset,
 }
 
@@ -75,7 +75,7 @@ pub(super) fn origin_of(entry: &Entry) -> Option<&BatchOrigin> {
     split_origin(items).0
 }
 
-/// Returns the items that answer the operations of the entry's batch.
+/// Returns the entry's items that correspond to operations of its batch.
 pub(super) fn items_of(entry: &Entry) -> &[Item] {
     match &entry.payload {
         Payload::NoOp
@@ -93,7 +93,8 @@ pub(super) fn command_of(item: &Item) -> &[u8] {
     item.command().map_or(&[], |command| command)
 }
 
-/// Tells the state machine the next commands, unless there is only one. Returns their number.
+/// Lets the state machine prefetch for the next commands, unless there is only one. Returns their
+/// number.
 pub(super) fn prefetch<'a, M: StateMachine>(
     machine: &M,
     next: impl Iterator<Item = &'a [u8]>,

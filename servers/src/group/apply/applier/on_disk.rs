@@ -1,5 +1,5 @@
-//! What the applier does for a state machine on disk: it commits between entries, and after a start
-//! it brings the sessions from the checkpoint to where the database is.
+//! The applier's support for on-disk state machines: it commits between entries, and after a
+//! restart it advances the sessions from the checkpoint to the database's position.
 
 use messages::{Entry, LogPosition, SnapshotMeta};
 use states::{DiskReadRange, Log, Micros};
@@ -12,7 +12,7 @@ use crate::storage::WalError;
 use crate::storage::snapshot_files::Checkpoint;
 
 impl<M: StateMachine> Applier<M> {
-    /// Runs the entries that a database has applied already through the sessions alone.
+    /// Replays the entries that the database has already applied, updating only the sessions.
     pub(crate) fn replay(
         &mut self,
         log: &Log,
@@ -33,7 +33,8 @@ impl<M: StateMachine> Applier<M> {
         Ok(())
     }
 
-    /// Commits what was applied. Notes count as log, since only checkpoints let them go.
+    /// Commits the applied entries to the database. The notes count towards the log's size, since
+    /// only a checkpoint frees them.
     pub(super) fn commit(&mut self, log: &Log) {
         let is_wrong = self.is_halted() || self.deployment.failure.is_some();
         if let Some(disk) = OnDisk::of(&mut self.machine)
@@ -65,7 +66,8 @@ impl<M: StateMachine> Applier<M> {
     }
 }
 
-/// Gives the replies from the notes. A replay only applies commands.
+/// A stand-in state machine that returns the replies recorded in the notes. A replay calls only
+/// `apply`.
 struct Recorded(Replies);
 
 impl StateMachine for Recorded {

@@ -1,5 +1,5 @@
-//! What the applier does for an application, whose program may differ from the one that first applied
-//! an entry: it tracks the version in force, and shows replies and digests to the [`Verifier`].
+//! The applier's support for applications, whose program may differ from the one that first applied
+//! an entry: it tracks the version in force, and passes replies and digests to the [`Verifier`].
 
 use messages::field_hashes::FieldHashes;
 use messages::outcomes::DigestKind;
@@ -18,16 +18,17 @@ use crate::storage::WalError;
 /// Maximum number of commands that the description of an entry names.
 const NAMED_COMMANDS: usize = 3;
 
-/// What an applier knows of its program and of the version in force.
+/// The applier's state concerning the application's program and the version in force.
 pub(super) struct Deployment {
     pub program: Program,
-    /// The state is still the one that this program has created.
+    /// Whether the state is still the initial one that this program created.
     pub is_pristine: bool,
-    /// The last entry that has had a command, or has raised the version.
+    /// The last entry that contained a command, or raised the version.
     pub last_change: LogIndex,
     /// Why this program cannot continue the state.
     pub failure: Option<String>,
-    /// Subscribers have missed changes that may be wrong.
+    /// Whether subscribers must be sent a reset, because possibly wrong changes were withheld from
+    /// them.
     pub owes_reset: bool,
     /// The digest that is to be computed in the background.
     pub task: Option<BackgroundTask>,
@@ -59,7 +60,7 @@ pub fn hash_state(steps: impl Iterator<Item = FieldHashes>) -> FieldHashes {
 }
 
 impl<M: StateMachine> Applier<M> {
-    /// Tells which program the state machine belongs to.
+    /// Sets the program that the state machine belongs to.
     pub fn set_program(&mut self, program: Program) {
         self.deployment.program = program;
         self.announce_version();
@@ -75,7 +76,7 @@ impl<M: StateMachine> Applier<M> {
         self.verifier.as_deref()
     }
 
-    /// Like [`verifier`](Self::verifier), for changes.
+    /// Like [`verifier`](Self::verifier), but mutable.
     pub fn verifier_mut(&mut self) -> Option<&mut Verifier> {
         self.verifier.as_deref_mut()
     }
@@ -85,7 +86,7 @@ impl<M: StateMachine> Applier<M> {
         self.verifier().filter(|_| self.level >= Level::FOURTEENTH)
     }
 
-    /// Returns whether the state is still the one that this program has created.
+    /// Returns whether the state is still the initial one that this program created.
     pub fn is_pristine(&self) -> bool {
         self.deployment.is_pristine
     }
@@ -110,7 +111,7 @@ impl<M: StateMachine> Applier<M> {
         self.sessions.version() > self.deployment.program.version
     }
 
-    /// Checks that the node can go on.
+    /// Checks that the node can continue.
     ///
     /// # Errors
     /// If the state machine has failed, or its program is too old or too new for the state.
@@ -123,7 +124,8 @@ impl<M: StateMachine> Applier<M> {
         }
     }
 
-    /// Tells the machine the version in force. A state that it has created itself is of its own.
+    /// Tells the state machine the version in force. A pristine state has the program's own
+    /// version.
     pub(super) fn announce_version(&mut self) {
         let Deployment { program, is_pristine, .. } = self.deployment;
         let version = if is_pristine { program.version } else { self.sessions.version() };
@@ -171,7 +173,8 @@ impl<M: StateMachine> Applier<M> {
         outcome
     }
 
-    /// Shows the verifier an entry that is applied. Returns whether callers may get its replies.
+    /// Passes an applied entry's outcome to the verifier. Returns whether callers may get its
+    /// replies.
     pub(super) fn check_outcome(&mut self, entry: &Entry, outcome: Option<EntryOutcome>) -> bool {
         let Some(verifier) = &mut self.verifier else { return true };
         let Some(outcome) = outcome else {
@@ -184,7 +187,7 @@ impl<M: StateMachine> Applier<M> {
         agrees
     }
 
-    /// Takes the digest by which the present state has to be checked, if there is one.
+    /// Takes a digest of the current state, if the verifier needs one.
     pub(super) fn check_state(&mut self) {
         let has_state = self.is_between_entries() && !self.is_stateless;
         let Some(verifier) = self.verifier().filter(|_| has_state) else { return };
@@ -254,7 +257,8 @@ impl<M: StateMachine> Applier<M> {
         self.deployment.task.take()
     }
 
-    /// Describes the difference that this node has found. It shows no content of a command.
+    /// Describes the difference that this node has found, without revealing the content of any
+    /// command.
     pub fn describe_difference(&self) -> Option<String> {
         let difference = self.verifier()?.difference()?;
         let names = difference.commands.iter().filter_map(|it| self.machine.name_command(it));
@@ -281,10 +285,10 @@ impl<M: StateMachine> Applier<M> {
         self.deployment.last_change = applied;
     }
 
-    /// Applies the log as a node that runs alone would, for a caller that may wait.
+    /// Applies and verifies the whole log as a standalone node would. Blocks on the disk.
     ///
     /// # Errors
-    /// If an entry cannot be read, or has another result than recorded.
+    /// If an entry cannot be read, or its result differs from the recorded one.
     pub(crate) fn apply_and_verify(
         &mut self,
         log: &Log,

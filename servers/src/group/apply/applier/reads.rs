@@ -1,7 +1,7 @@
-//! Runs the batches that only read. Must never run one in the middle of an entry.
+//! Runs read-only batches. Must never run one in the middle of an entry.
 //!
-//! A batch stops when the turn has taken its time, so that many slow queries together cannot make the
-//! node look dead. What happens to the rest depends on the batch's [`Grouping`].
+//! A batch stops when the turn's time is used up, so that many slow queries together cannot make
+//! the node look dead. What happens to the rest depends on the batch's [`Grouping`].
 
 use bytes::Bytes;
 use messages::{LogIndex, LogTime, Operation};
@@ -12,12 +12,13 @@ use crate::group::requests::pending::{Grouping, Requests};
 use crate::machine::typed::AT_ENTRY_TIME;
 use crate::machine::{MAX_PREFETCH, StateMachine};
 
-/// The time by which a read decides what is due.
+/// The time that a read uses to decide what is due, such as which keys have expired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AsOf {
     /// The leader's log time when the read runs. What is due by then must be applied first.
     Now,
-    /// The leader's log time when it told the index. What is due by then must be applied first.
+    /// The leader's log time when it sent the read index. What is due by then must be applied
+    /// first.
     Then(LogTime),
     /// The time of the last applied entry.
     Applied,
@@ -51,7 +52,8 @@ impl<M: StateMachine> Applier<M> {
         }
     }
 
-    /// Discards what an interrupted read has done. If it still waits, it starts over.
+    /// Discards the partial replies of an interrupted read. If the read still waits, it starts
+    /// over.
     pub(super) fn restart_interrupted_read(&mut self) {
         if self.interrupted_read.take().is_some() {
             self.replies.clear();
@@ -94,8 +96,8 @@ impl<M: StateMachine> Applier<M> {
             && !self.holds_reads()
     }
 
-    /// Runs a read, and takes its queries from the budget `left`. Returns `None` if it continues in
-    /// the next turn.
+    /// Runs a read, and subtracts its queries from the budget `left`. Returns `None` if the read
+    /// continues in the next turn.
     pub(super) fn run_read(
         &mut self,
         key @ (_, id): ReadKey,
@@ -171,8 +173,8 @@ impl<M: StateMachine> Applier<M> {
         may_run.into_iter().map(|may_run| may_run.then(|| replies.next())?).collect()
     }
 
-    /// Tells the machine of the next reads that may run and have a single query, unless the machine
-    /// knows them already.
+    /// Lets the state machine prefetch for the next runnable single-query reads, unless it already
+    /// has.
     fn prefetch_reads(&mut self, requests: &Requests) {
         if self.prefetched_reads == 0 {
             let ready = self.reads.keys().take_while(|(index, _)| *index <= self.applied);
@@ -201,7 +203,7 @@ impl<M: StateMachine> Applier<M> {
         Some(self.replies.take())
     }
 
-    /// Runs queries until the turn has taken its time, but at least one. Leaves their replies in the
+    /// Runs queries until the turn's time is used up, but at least one. Leaves their replies in the
     /// buffer, and returns their number.
     fn run_queries(&mut self, queries: &[Operation], time: Option<LogTime>) -> usize {
         for (done, operation) in queries.iter().enumerate() {

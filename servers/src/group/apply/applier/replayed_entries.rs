@@ -1,5 +1,5 @@
-//! How the applier gets the entries that a start has left on disk. Must never load one that is not
-//! committed: a leader may still replace it.
+//! Supplies the applier with entries that were left on disk at startup instead of being loaded.
+//! Must never load an uncommitted entry: a leader may still replace it.
 
 use messages::{Entry, LogIndex};
 use states::{DiskReadRange, Log};
@@ -15,26 +15,25 @@ impl<M: StateMachine> Applier<M> {
         LogIndex(self.applied.0 + self.loaded.len() as u64)
     }
 
-    /// Returns how far towards `commit` entries can be applied without another piece.
+    /// Returns how far towards `commit` entries can be applied without another disk read.
     pub(crate) fn at_hand(&self, log: &Log, commit: LogIndex) -> LogIndex {
         let loaded = self.loaded_up_to();
         if loaded < log.last_evicted().index { commit.min(loaded) } else { commit }
     }
 
-    /// Returns the next piece to load, if one is needed to get to `commit`.
+    /// Returns the next range to read from disk, if one is needed to reach `commit`.
     pub(crate) fn next_piece(&self, log: &Log, commit: LogIndex) -> Option<DiskReadRange> {
         let piece = log.evicted().read_range_from(self.loaded_up_to().next())?;
         (piece.first.index <= commit)
             .then(|| DiskReadRange { last: piece.last.min(commit), ..piece })
     }
 
-    /// Takes the entries of the piece that `next_piece` has returned.
+    /// Adds the entries that were read for the range from `next_range_to_load`.
     pub(crate) fn load(&mut self, entries: Vec<Entry>) {
         self.loaded.extend(entries);
     }
 
-    /// Applies all entries up to `last` in steps of `budget`, for a caller that may wait for a
-    /// disk.
+    /// Applies all entries up to `last` in steps of `budget`. Blocks on the disk.
     pub(crate) fn apply_all(
         &mut self,
         log: &Log,

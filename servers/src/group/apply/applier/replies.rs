@@ -8,7 +8,7 @@ const KEPT_BUFFER: usize = 1 << 20;
 /// Replies of one batch, one after the other in a buffer that is reused.
 #[derive(Default)]
 pub struct Replies {
-    /// The replies so far. The present one may be appended to.
+    /// The replies so far. The last one is still being appended to.
     pub buffer: Vec<u8>,
     ends: Vec<usize>,
     /// Size of the replies that were taken in this turn, in bytes.
@@ -16,7 +16,7 @@ pub struct Replies {
 }
 
 impl Replies {
-    /// Ends the present reply.
+    /// Ends the current reply.
     pub fn cut(&mut self) {
         self.ends.push(self.buffer.len());
     }

@@ -13,7 +13,8 @@ impl<M: StateMachine> Applier<M> {
         self.costs.as_ref().map_or(Time(0), Costs::now)
     }
 
-    /// Adds the time since `begun` to an entry, and learns from that entry if it is `done`.
+    /// Adds the time since `begun` to the entry's total. If the entry is `done`, updates the cost
+    /// estimates of its commands.
     pub(super) fn record_time(&mut self, entry: &Entry, begun: Time, done: Option<&Progress>) {
         let Some(costs) = &mut self.costs else { return };
         let mut took = costs.now() - begun;

@@ -1,4 +1,5 @@
-//! A [`DiskStateMachine`] without its type. The simulator wraps these traits to lose commits.
+//! Type-erased wrappers of a [`DiskStateMachine`]. The simulator wraps these traits to lose
+//! commits.
 
 use std::io::{self, Read, Write};
 use std::path::Path;
@@ -14,7 +15,7 @@ use crate::machine::typed::Timer;
 use crate::machine::{Applied, Upgrade};
 use crate::storage::files::{directory, machine};
 
-/// Writes what a view shows.
+/// A function that writes out the contents of a database view.
 pub type Source = Box<dyn FnOnce(&mut dyn Write) -> io::Result<()> + Send>;
 
 /// What a view is read for.

@@ -28,7 +28,7 @@ pub(super) const VERSION: u8 = 1;
 /// Replies with the revisions of their commands, in the order of the log.
 pub(crate) type Replies = VecDeque<(u64, Vec<u8>)>;
 
-/// The content of a note.
+/// The decoded content of a note, which is the metadata stored with each commit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Record {
     cluster: u64,
@@ -37,7 +37,7 @@ pub struct Record {
     pub position: LogPosition,
     /// The log time at that entry.
     pub time: LogTime,
-    /// Links the notes with replies, so that a missing one is noticed.
+    /// The index of the previous note with replies, so that a missing one is detected.
     previous: LogIndex,
     replies: Replies,
 }
@@ -74,7 +74,8 @@ impl Record {
         Record { cluster: cluster.0, node: node.0, position, time, ..Record::default() }
     }
 
-    /// Sessions only remember that a long reply was too long, which its beginning shows as well.
+    /// Adds a session command's reply. A reply that is too long for a session to keep is truncated
+    /// to just above that limit, which still shows that it was too long.
     pub fn add(&mut self, at: Applied, reply: &[u8]) {
         self.replies
             .push_back((at.revision(), reply[..reply.len().min(LONGEST_ANSWER + 1)].into()));
@@ -164,7 +165,7 @@ pub fn check(
     if position.index < checkpoint {
         return Err(BEHIND);
     }
-    // A cluster that has begun anew under the same ids repeats positions, but not their times.
+    // A cluster that was recreated with the same ids repeats positions, but not their times.
     if !log.contains_position(position)
         || log.time_at(position.index).is_some_and(|own| own != time)
     {

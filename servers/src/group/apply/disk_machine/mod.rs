@@ -2,9 +2,9 @@
 //! subdirectory of the data directory, and stores a note with each commit. In place of snapshots
 //! the node writes checkpoints, which hold the sessions and name that subdirectory.
 //!
-//! - [`OnDisk`] presents the machine to the applier; [`engine`] hides its type;
-//! - `metadata`: their format, and whether a database fits a log;
-//! - `opening`: at a start, from a leader's snapshot, and from a stopped node's directory;
+//! - [`OnDisk`] presents the machine to the applier; [`engine`] erases its type;
+//! - `metadata`: the format of the notes, and whether a database matches a log;
+//! - `opening`: opens a database at startup, from a leader's snapshot, or from a stopped node;
 //! - `pipe`: turns what a machine writes into chunks.
 
 pub mod engine;
@@ -57,11 +57,11 @@ pub struct OnDisk {
     digest_error: Arc<OnceLock<io::Error>>,
     /// After opening: the replies to the session commands since the checkpoint.
     pub(crate) recovered: Replies,
-    /// After an import: the checkpoint whose placing makes this database the node's.
+    /// After an import: the checkpoint that must be installed to make this database the node's.
     pub(crate) checkpoint: Option<Whole>,
     /// Holds the database if that is temporary.
     scratch: Option<Arc<Scratch>>,
-    /// At a witness: no database is ever opened, so this passes for an idle machine in memory.
+    /// Set on a witness, which never opens a database. This then acts as an idle in-memory machine.
     pub(crate) is_unused: bool,
 }
 
@@ -124,12 +124,12 @@ impl OnDisk {
         self.run("sync", |database| database.sync())
     }
 
-    /// Returns why the newest digest is worthless, once its steps have ended.
+    /// Returns the error that invalidates the newest digest. Only final once its steps have ended.
     pub fn digest_error(&self) -> Option<&io::Error> {
         self.digest_error.get()
     }
 
-    /// Returns the damage that the newest digest has met.
+    /// Returns the damage that was found while computing the newest digest.
     pub(crate) fn damage(&self) -> Option<Damage> {
         self.digest_error().filter(|error| error.kind() == io::ErrorKind::InvalidData)?;
         Some(Damage { file: self.directory.display().to_string(), offset: 0, what: CORRUPT })

@@ -24,14 +24,14 @@ pub(super) const ON_DISK: &str = "the data of a state machine on disk, not of on
 const WRONG_EXPORT: &str = "the leader's export does not show the snapshot's last entry: its \
                             database was replaced, or its views show later changes";
 
-/// Where a start gets its database.
+/// How a starting node obtains its database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Plan {
     /// The database must be there.
     Open,
     /// The node has never run. A directory can only be left from an interrupted attempt.
     Create,
-    /// A machine in memory has run here.
+    /// An in-memory state machine has used this directory, so the node must not start.
     Refuse,
 }
 
@@ -57,10 +57,10 @@ pub(crate) fn refuse_directory(disk: &impl Disk) -> Result<(), WalError> {
     found.map_or(Ok(()), |name| Err(WalError::unreadable(disk.describe(&name), Part::IN_MEMORY)))
 }
 
-/// A snapshot's file, read up to the state machine.
+/// A snapshot file that has been read up to where the state machine's data begins.
 struct Contents<'a, D> {
     reader: Reader<'a, D>,
-    /// The database, if this is a checkpoint.
+    /// The name of the database's directory, if this is a checkpoint.
     directory: Option<String>,
     /// The present chunk of the export.
     chunk: Cursor<Vec<u8>>,

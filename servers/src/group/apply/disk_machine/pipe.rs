@@ -1,5 +1,5 @@
-//! Runs a function that writes on a thread of its own, and returns its bytes as chunks. Their
-//! boundaries depend only on the bytes, and at most three are in memory.
+//! Runs a writer function on its own thread, and returns the written bytes as chunks. Chunk
+//! boundaries depend only on the bytes, and at most three chunks are in memory.
 
 use std::io::{self, Write};
 use std::sync::mpsc::{self, Receiver, SyncSender};

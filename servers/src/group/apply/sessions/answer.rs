@@ -4,8 +4,8 @@
 
 use messages::{CommandNumber, SessionId};
 
-/// An answer to an item of a session. A command and the question for its outcome have the same
-/// kinds of answers.
+/// The answer to a session operation. A command and a query for its outcome have the same kinds of
+/// answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SessionAnswer<'a> {
     /// The session was opened.

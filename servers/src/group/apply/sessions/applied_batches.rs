@@ -1,11 +1,12 @@
-//! Which batches have taken effect, by where they come from. A leader that is replaced may have
-//! appended a batch that the next leader gets as well; then the log has it twice, and only the
-//! first copy counts. Replicated state, as the sessions are. Must never forget the newest
-//! incarnation of a node: a late copy of an earlier incarnation would take effect.
+//! Records which batches have taken effect, by their origin. A deposed leader may have appended a
+//! batch that the next leader receives as well. The log then has it twice, and only the first copy
+//! counts. This is replicated state, like the sessions. Must never forget the newest incarnation of
+//! a node: a late copy from an earlier incarnation would take effect.
 //!
-//! In a chunk of a snapshot: 3, then for each node, in the order of their ids, its id, its
-//! incarnation, its floor, the number of words that follow, and the words. Their bits, the lowest
-//! first, stand for the numbers from the greatest multiple of 64 on that is not above the floor.
+//! A snapshot chunk holds the byte 3, and then for each node, in the order of their ids: its id,
+//! its incarnation, its low-water mark (`floor`), the number of words that follow, and the words.
+//! Their bits, lowest first, stand for the batch numbers starting at `floor` rounded down to a
+//! multiple of 64.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -16,22 +17,23 @@ use crate::machine::Unreadable;
 
 pub(super) const KIND: u8 = 3;
 
-/// Maximum number of batches between the oldest that waits and a new one. A number further on comes
-/// from no correct node.
+/// Maximum distance between the oldest pending batch number and a new one. No correct node sends a
+/// number beyond that.
 const SPAN: u64 = 1 << 24;
 
 const WORD: u64 = 64;
 
-/// The newest incarnation of each node that has written something.
+/// The batches that have taken effect, for the newest incarnation of each node that has written.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AppliedBatches(pub BTreeMap<NodeId, Start>);
 
-/// What is known of one incarnation of a node.
+/// The batches of one incarnation of a node that have taken effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Start {
     incarnation: Boot,
     floor: u64,
-    /// Whether each number from `floor` rounded down to a word has taken effect.
+    /// A bitmap of the batch numbers that have taken effect, starting at `floor` rounded down to a
+    /// word.
     pub seen: VecDeque<u64>,
 }
 
@@ -48,7 +50,7 @@ impl Start {
         }
     }
 
-    /// Notes a number. Returns whether it is new.
+    /// Records a batch number. Returns whether it is new.
     fn note(&mut self, number: u64) -> bool {
         if number < self.floor || number - self.floor >= SPAN {
             return false;

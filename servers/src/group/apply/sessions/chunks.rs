@@ -26,7 +26,7 @@ const CHUNK: usize = 64 << 10;
 
 pub(super) const UNREADABLE: Unreadable = Unreadable("sessions");
 
-/// The table at one moment.
+/// A point-in-time copy of the session table, which yields it as snapshot chunks.
 struct TableChunks {
     clock: Option<Clock>,
     sessions: vec_deque::IntoIter<(SessionId, Arc<Session>)>,
@@ -122,7 +122,7 @@ impl Sessions {
     }
 }
 
-/// Returns a number that stands for the whole table.
+/// Returns a hash of the whole table.
 pub fn digest(sessions: &Sessions) -> u64 {
     let mut bytes = clock_chunk(sessions.clock);
     let mut digest = mix(0, &bytes);
@@ -147,7 +147,7 @@ fn origins_chunk(origins: &AppliedBatches) -> Vec<u8> {
     chunk
 }
 
-/// Mixes bytes and their number into a hash.
+/// Mixes `bytes` and their length into a hash.
 fn mix(seed: u64, bytes: &[u8]) -> u64 {
     const MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
     let fold = |hash: u64, word: u64| (hash ^ word).wrapping_mul(MULTIPLIER).rotate_left(29);
@@ -175,7 +175,7 @@ fn put_session(id: SessionId, session: &Session, chunk: &mut Vec<u8>) {
     chunk.extend_from_slice(session.slots.bytes());
 }
 
-/// Of each number, writes only whether it is unseen, closed or applied.
+/// Like `put_session`, but writes only whether each number is unseen, closed or applied.
 fn put_outline(id: SessionId, session: &Session, chunk: &mut Vec<u8>) {
     chunk.extend([id.0, session.used, session.highest].map(u64::to_le_bytes).as_flattened());
     chunk.extend(session.slots.iter().map(|slot| match slot {

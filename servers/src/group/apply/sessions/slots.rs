@@ -1,10 +1,10 @@
-//! What a session remembers of its numbers, in one piece of memory to save space: there are 64
-//! numbers in each of 10,000 sessions, and while a snapshot is written, there may be two copies.
+//! The per-command state of a session, packed into one buffer to save space: there are 64 command
+//! numbers in each of 10,000 sessions, and there may be two copies while a snapshot is written.
 //! Must never count bytes differently than before, since limits in bytes decide what a log entry
 //! does.
 //!
-//! A number takes one byte for its kind. A reply follows with its length (two bytes) and its bytes.
-//! Snapshots hold the same bytes.
+//! Each number takes one byte for its kind. A reply follows with its length (two bytes) and its
+//! bytes. Snapshots hold the same bytes.
 
 use super::LONGEST_ANSWER;
 use super::answer::SessionAnswer;
@@ -16,8 +16,8 @@ const SHORT: usize = 22;
 /// snapshot is written begins without spare room.
 const STEP: usize = 64;
 
-/// Maximum number of bytes of forgotten numbers that stay before the remembered slots, so that not
-/// each command has to move those slots.
+/// Maximum number of bytes of forgotten slots that stay at the front of the buffer, so that not
+/// every command has to move the remaining slots.
 const LEFT_OVER: usize = 128;
 
 const UNSEEN: u8 = 0;
@@ -25,7 +25,7 @@ const ANSWERED: u8 = 1;
 const NOT_KEPT: u8 = 2;
 const CLOSED: u8 = 3;
 
-/// What is remembered of a number.
+/// What a session remembers about one command number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Slot<'a> {
     /// The number was not used yet.
@@ -44,8 +44,8 @@ impl<'a> Slot<'a> {
         if answer.len() > LONGEST_ANSWER { Slot::NotKept } else { Slot::Answered(answer) }
     }
 
-    /// Returns the answer to a command or question with this number. An unseen number must be
-    /// closed before.
+    /// Returns the answer to a command or outcome query with this number. An unseen slot must be
+    /// filled or closed first.
     pub fn answer(self) -> SessionAnswer<'a> {
         match self {
             Slot::Unseen => unreachable!("what is unseen is applied or closed before it is told"),

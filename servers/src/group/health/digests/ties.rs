@@ -14,9 +14,9 @@ use super::{Digests, TIMEOUT, answer};
 /// The result of a deep check in which no digest has a majority.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WithoutMajority {
-    /// Another data voter has another digest.
+    /// Another data voter has a different digest.
     Tie,
-    /// No data voter has another digest, and those with this one form a quorum with the witness.
+    /// No data voter has a different digest, and those that agree form a quorum with the witness.
     Unopposed,
 }
 

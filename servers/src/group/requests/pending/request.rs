@@ -8,8 +8,8 @@ use states::Time;
 use crate::group::admission::costs::Work;
 use crate::group::api::Token;
 
-/// Size that counts for each operation in addition to its own, in bytes, so that many small ones
-/// count, too.
+/// Bytes charged for each operation in addition to its size, so that many small operations count
+/// too.
 const OPERATION_BYTES: usize = 64;
 
 /// A batch that waits for its reply.
@@ -21,17 +21,18 @@ pub struct Request {
     pub operations: Vec<Operation>,
     /// Whether the batch enters the log.
     pub writes: bool,
-    /// Whether the batch may be placed again wherever its copies are, even if they do not say where
-    /// it comes from: it only reads, or sessions make sure that nothing takes effect twice.
+    /// Whether the batch may be dispatched again even if its copies carry no origin: it only reads,
+    /// or sessions ensure that nothing takes effect twice.
     repeatable: bool,
-    /// A copy may be in a log that does not say where the batch comes from. Together with another
-    /// copy, the batch would take effect twice.
+    /// Whether a copy may be in a log without its origin. A second copy would then make the batch
+    /// take effect twice.
     pub(super) is_plain: bool,
     /// The leader runs this read, not this node.
     pub is_for_leader: bool,
-    /// The write waits at a gate of admission, and is not dispatched meanwhile.
+    /// Whether the write is waiting for admission, and is not dispatched meanwhile.
     pub is_held: bool,
-    /// What the write counts for at the gate for this node's clients, once it has passed that.
+    /// The work that the write was charged at the clients' admission gate, once it has passed that
+    /// gate.
     pub admitted: Option<Work>,
     /// Where the batch may run.
     pub placement: Placement,
@@ -39,13 +40,14 @@ pub struct Request {
     pub grouping: Grouping,
     /// An earlier copy may still take effect, although this request no longer waits for it.
     pub may_still_apply: bool,
-    /// Number of copies sent so far, at most `MOST_DOUBLINGS`. Stays zero for a question.
+    /// Number of copies sent so far, at most `MAX_BACKOFF_DOUBLINGS`. Stays zero for a read index
+    /// request.
     pub copies: u32,
     /// The first copy that was sent to the present leader in its term.
     pub(super) first: Option<ForwardedCopy>,
     /// Time when the first bytes of the batch were read.
     pub arrived: Time,
-    /// Time when a reply is due, whatever is known by then.
+    /// When the request times out, and is answered with whatever is known by then.
     pub expires: Time,
     /// The request's stage.
     pub stage: RequestStage,
@@ -116,17 +118,17 @@ pub struct PeerCopy {
 /// only if it is not `may_still_apply`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RequestStage {
-    /// Nobody has the request: it was never sent, or was certainly refused.
+    /// The request is not in progress anywhere: it was never sent, or was definitely refused.
     Unplaced {
         /// A leader that should not be asked again for a while.
         avoid: Option<Avoid>,
     },
-    /// The rules of this node have the request.
+    /// The request was passed to this node's Raft core.
     Asked,
     /// The batch is at this position in this node's log; the applier has the request.
     Appended(LogPosition),
-    /// A read that runs when the log is applied up to this index; the applier has the read. From
-    /// this time on, another node should run the read instead.
+    /// A read that the applier runs once the log is applied up to this index. After the given time,
+    /// another node should run the read instead.
     ReadAt(LogIndex, Time),
     /// A copy was sent to the leader.
     Forwarded(ForwardedCopy),
@@ -160,7 +162,7 @@ pub struct ForwardedCopy {
 }
 
 impl Request {
-    /// Creates a request that nobody has yet.
+    /// Creates a request in stage `Unplaced`.
     pub fn new(
         requester: Requester,
         operations: Vec<Operation>,
