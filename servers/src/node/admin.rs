@@ -1,5 +1,5 @@
-//! What others ask of a node besides batches: snapshots, the end of the log, checks, and admin
-//! requests to the leader. The driver passes them to the server, and returns the results.
+//! Requests to a node other than batches: snapshots, the end of the log, checks, and admin requests
+//! to the leader. The driver passes them to the server, and returns the results.
 
 use std::sync::Arc;
 
@@ -31,7 +31,7 @@ pub enum AdminRequest {
     Holders(LogIndex, Sender<usize>),
     /// A snapshot of what is applied now.
     Snapshot(Sender<Result<Snapshot, SnapshotError>>),
-    /// Likewise, but for a state machine on disk an export instead of a checkpoint.
+    /// Like `Snapshot`, but an on-disk state machine produces an export instead of a checkpoint.
     Export(Sender<Result<Snapshot, SnapshotError>>),
     /// An export at a deep check, so that it can be compared with the other nodes.
     CheckedExport(Sender<Result<Snapshot, SnapshotError>>),
@@ -45,7 +45,7 @@ pub enum AdminRequest {
     Part(PartRequest),
     /// An admin request to the leader.
     Order(Order, Sender<Result<Done, NotDone>>),
-    /// A wish for another leader, at any node.
+    /// A request for a leadership transfer, which any node accepts.
     Transfer,
     /// See [`Server::detach`].
     Detach(bool),
@@ -55,31 +55,31 @@ pub enum AdminRequest {
     ClearRemovedDamage,
     /// A deep check of all nodes.
     Verify(Sender<Result<Verified, NotVerified>>),
-    /// A step of so many visits. The pass comes back unless it is complete.
+    /// One defragmentation step with this many visits. The pass is sent back unless it is complete.
     Defragment(Pass, usize, Sender<Option<Pass>>),
 }
 
 /// The requests that wait for the server.
 #[derive(Default)]
 pub struct OpenAdminRequests {
-    /// Each with the index that its snapshot must cover.
+    /// The waiting snapshot requests, each with the index that its snapshot must cover.
     snapshots: Vec<(LogIndex, Sender<Result<Snapshot, SnapshotError>>)>,
     exports: Vec<(LogIndex, Sender<Result<Snapshot, SnapshotError>>)>,
     /// The exports that wait for a deep check.
     checked_exports: Vec<Sender<Result<Snapshot, SnapshotError>>>,
-    /// Each with the number of its admin request, which several may share.
+    /// The waiting requests to the leader, each with its number, which several may share.
     admin_requests: Vec<(u64, Sender<Result<Done, NotDone>>)>,
-    /// Each with the time at which it was asked for.
+    /// The waiting deep checks, each with the time at which it was requested.
     checks: Vec<(Time, Sender<Result<Verified, NotVerified>>)>,
     diskless: Vec<(ClusterId, Sender<HeldSnapshot>)>,
-    /// Each backup from memory holds a weak reference.
+    /// Counts the backups from memory in progress: each holds a weak reference.
     backups: Arc<()>,
     backup_threads: Threads,
     local: Vec<(Vec<u8>, Sender<()>)>,
 }
 
 impl OpenAdminRequests {
-    /// Answers a request, or passes it on.
+    /// Answers a request at once, or passes it to the server or the background worker.
     pub fn add<M: StateMachine + 'static>(
         &mut self,
         request: AdminRequest,

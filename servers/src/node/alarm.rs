@@ -1,10 +1,10 @@
-//! The timer that wakes the server's task. Must never ring late.
+//! The timer that wakes the server's task. Must never fire late.
 //!
-//! A server has another deadline after each turn. Setting a tokio timer to an earlier time than all
+//! A server has a new deadline after each turn. Setting a tokio timer to an earlier time than all
 //! others costs two system calls, since the runtime then wakes itself. Waking too early once in a
-//! while is cheaper, so the timer keeps its time as long as that is early enough. Only a timer
-//! that is about to ring long before the deadline is replaced, so that an idle follower is not woken
-//! for an election timeout that heartbeats have put off.
+//! while is cheaper, so the timer keeps its time as long as that is early enough. Only a timer that
+//! is about to fire long before the deadline is replaced, so that an idle follower is not woken for
+//! an election timeout that heartbeats have postponed.
 
 #![allow(clippy::disallowed_methods, reason = "the driver's timer")]
 
@@ -21,7 +21,8 @@ const SOON: Duration = Duration::from_millis(130);
 #[derive(Default)]
 pub struct Alarm {
     sleep: Option<Pin<Box<Sleep>>>,
-    /// When the timer was last replaced. That is rare, since a busy node soon needs an early one again.
+    /// When the timer was last replaced. Replacements are kept rare, since a busy node soon needs
+    /// an early timer again.
     replaced: Option<Instant>,
 }
 

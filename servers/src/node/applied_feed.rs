@@ -28,7 +28,7 @@ struct Shared {
 #[derive(Debug, Default)]
 struct Buffer {
     changes: VecDeque<Change>,
-    /// The number of the first change.
+    /// The sequence number of the first change in `changes`.
     first: u64,
     bytes: u64,
     limit: u64,
@@ -39,7 +39,7 @@ struct Buffer {
 #[derive(Debug)]
 pub struct Subscription {
     feed: Feed,
-    /// The number of its next change.
+    /// The sequence number of the subscriber's next change.
     cursor: Arc<AtomicU64>,
     is_new: bool,
 }
@@ -108,7 +108,8 @@ impl Subscription {
         }
     }
 
-    /// A subscriber that has missed changes continues with the newest, or it would soon miss more.
+    /// Takes the next change. A subscriber that has missed changes gets a reset, and continues with
+    /// the newest, or it would soon miss more.
     fn take(&self) -> Option<Change> {
         let (buffer, cursor) = (lock(&self.feed.0.buffer), self.cursor.load(Ordering::Relaxed));
         let (change, next) = match cursor.checked_sub(buffer.first) {

@@ -1,7 +1,7 @@
-//! Decides when the node's thread looks for news again and again instead of sleeping. To fall
-//! asleep and to be woken takes longer than to answer a read. Must never poll while something is
-//! written: the disk and the other nodes need the processor. Nor while other nodes pass requests
-//! on: clients were spread over them to relieve this one.
+//! Decides when the node's thread busy-polls instead of sleeping. Sleeping and waking take longer
+//! than answering a read. Must never poll during writes, since the disk and the other nodes need
+//! the processor. Nor while other nodes forward requests: clients were spread over them to relieve
+//! this one.
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;
@@ -13,13 +13,13 @@ use crate::os::clock::now;
 
 /// Maximum time of polling. A client on the same machine sends its next request sooner.
 const LONGEST: Micros = Micros(60);
-/// Time without other work after which the reads of this node's clients count as all that happens.
+/// Polling starts only after the node has had no work but its clients' reads for this long.
 const CALM: Micros = Micros(2_000);
-/// Maximum number of requests that wait, or are answered together. More clients share the time of
-/// waking, and need the processor themselves.
+/// Maximum number of waiting or jointly answered requests at which the node still polls. More
+/// clients share the cost of waking, and need the processor themselves.
 pub const FEW: usize = 4;
 
-/// When the node last had other work, and when it last answered a client.
+/// Decides when to busy-poll, from when the node last had other work and last answered a client.
 #[derive(Debug, Default)]
 pub struct Polling {
     worked: Time,
@@ -27,7 +27,7 @@ pub struct Polling {
 }
 
 impl Polling {
-    /// Notes what a turn has left to be done.
+    /// Records what kind of work a turn has produced.
     pub fn note(&mut self, now: Time, is_other_work: bool, answers: usize) {
         if is_other_work || answers > FEW {
             self.worked = now;
@@ -45,7 +45,7 @@ impl Polling {
     }
 }
 
-/// Waits for news, and polls until this time. Returns whether something was there at once.
+/// Waits for `news`, busy-polling until `until`. Returns whether it was ready at once.
 pub async fn wait(news: impl Future<Output = ()>, until: Option<Time>) -> bool {
     let mut news = pin!(news);
     let mut was_there = true;

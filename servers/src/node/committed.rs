@@ -1,4 +1,4 @@
-//! What a node's memory holds of the committed log, for a continuous backup.
+//! Reads committed log entries from a node's memory, for a continuous backup.
 
 use messages::{Entry, LogIndex, LogPosition};
 use states::WallTime;
@@ -9,9 +9,9 @@ use crate::machine::StateMachine;
 /// The committed entries after an index.
 #[derive(Debug)]
 pub enum Committed {
-    /// They are in memory.
+    /// The entries are in memory.
     Resident {
-        /// The position at that index.
+        /// The position of the entry at the requested index.
         after: LogPosition,
         /// The committed entries that follow `after`, up to about [`Committed::BYTES`]. More may
         /// remain.
@@ -19,9 +19,9 @@ pub enum Committed {
         /// The cluster's time of day, if no further entry is committed.
         now: Option<WallTime>,
     },
-    /// Only the files can have them. This position is committed and durable.
+    /// The entries are only on disk. Carries a position that is committed and durable.
     OnDisk(LogPosition),
-    /// The node's commit index is lower.
+    /// The requested index is ahead of the node's commit index.
     Ahead,
 }
 
@@ -29,7 +29,7 @@ impl Committed {
     /// Approximate maximum size of the entries of one read. The node's thread copies them at once.
     pub const BYTES: usize = 2 << 20;
 
-    /// `after` defaults to the commit index.
+    /// Returns the committed entries after `after`, which defaults to the commit index.
     pub(super) fn of(server: &Server<impl StateMachine>, after: Option<LogIndex>) -> Option<Self> {
         let (log, commit) = (server.replica().log(), server.replica().commit_index());
         let position = |index| Some(LogPosition { term: log.term_at(index)?, index });

@@ -1,5 +1,5 @@
-//! What the driver of a real server takes from the disk, the clients and the peers, and what it
-//! gives them. Must never wait for any of them.
+//! The real driver's input from, and output to, the disk, the clients and the peers. Must never
+//! block on any of them.
 
 use messages::Boot;
 use states::{Space, Time};
@@ -23,10 +23,11 @@ use crate::transport::{Change, Lane, Sent, Transport};
 /// Maximum number of frames in one turn. More of them wait for the next.
 const FRAMES_A_TURN: usize = 256;
 
-/// What seals this node's frames, and what notes them.
+/// What sending a frame needs: the gate that encodes it, this node's incarnation, and the mailbox
+/// whose observer records it.
 type Sender<'a> = (&'a Gate, Boot, &'a Mailbox);
 
-/// Disk, clients, peers and clocks of a running node.
+/// The disk, clients, peers and clocks of a real node, as inputs to a turn.
 pub struct RealEdges<'a> {
     pub transport: &'a SharedTransport,
     pub gate: &'a mut Gate,
@@ -37,7 +38,7 @@ pub struct RealEdges<'a> {
     pub failure_detector: &'a mut FailureDetector,
     /// When each batch of this turn arrived, and its number of callers.
     pub arrivals: &'a mut Vec<(Time, usize)>,
-    /// No more frames wait.
+    /// Whether all received frames have been taken from the transport.
     pub drained: bool,
 }
 
@@ -46,7 +47,7 @@ impl Edges for RealEdges<'_> {
 
     fn gather(&mut self, events: &mut Vec<Event>) -> Result<(), WalError> {
         let mut transport = self.transport.lock();
-        // Promises that the disk has released go first: others wait for them.
+        // Messages whose writes are now durable go first, because other nodes wait for them.
         release(
             self.writer,
             transport.as_mut(),
@@ -71,8 +72,9 @@ impl Edges for RealEdges<'_> {
         Ok(())
     }
 
-    /// Greets whom it can reach by a frame without messages. So all nodes know each other's newest
-    /// incarnation, and can tell later if a directory is an older copy.
+    /// Returns the next change of a connection, and greets a newly connected peer with an empty
+    /// frame. So all nodes know each other's newest incarnation, and can tell later if a directory
+    /// is an outdated copy.
     fn change(&mut self) -> Option<Change> {
         let mut transport = self.transport.lock();
         let change = if self.drained { transport.change() } else { None };
@@ -83,7 +85,7 @@ impl Edges for RealEdges<'_> {
         if let Some(Change::Found(peer)) = change {
             self.gate.directory.addresses.note_reached(peer);
             let frame = self.gate.seal(self.incarnation, peer, Lane::Control, &[]);
-            // Lost if the connection is again.
+            // The send fails only if the connection was lost again.
             let _ = transport.send(peer, Lane::Control, frame);
         }
         change
@@ -101,7 +103,7 @@ impl Edges for RealEdges<'_> {
     }
 }
 
-/// Sends the promises that the disk has released, and adds the disk's news to `events`.
+/// Sends the messages whose writes have become durable, and adds the writer's results to `events`.
 pub fn release(
     writer: &Writer,
     transport: &mut dyn Transport,
@@ -138,7 +140,7 @@ fn log_space(space: Space) {
     }
 }
 
-/// Sends parcels as frames. Returns those that certainly never leave.
+/// Sends parcels as frames. Returns the parcels that the transport has definitely dropped.
 pub fn send_all<'a>(
     transport: &mut dyn Transport,
     (gate, incarnation, mailbox): Sender,

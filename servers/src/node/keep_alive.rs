@@ -1,6 +1,6 @@
-//! The thread that sends a node's signs of life while the node's own thread is too busy for a turn.
-//! Must never receive, never touch the rules, and never speak for longer than `max_busy` at a time:
-//! a node that hangs must be replaced.
+//! The thread that sends keep-alive messages while the node's own thread is too busy for a turn.
+//! Must never receive, never touch the Raft core, and never send for longer than `max_busy` at a
+//! time: a node that hangs must be replaced.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -30,7 +30,7 @@ struct EventLoopActivityState {
     /// Rises with each turn, and whenever the thread wakes.
     count: AtomicU64,
     is_asleep: AtomicBool,
-    /// Signs of life were sent since the last turn began.
+    /// Whether keep-alive messages were sent since the last turn began.
     was_busy: AtomicBool,
 }
 
@@ -63,7 +63,7 @@ impl SharedTransport {
     }
 }
 
-/// The frames with the sign of life, each with its receiver.
+/// The encoded keep-alive frames, each with its receiver.
 type Frames = Vec<(NodeId, Vec<u8>)>;
 
 type Thread = JoinHandle<Result<(), Panic>>;
@@ -76,8 +76,8 @@ pub struct KeepAlive {
 }
 
 impl KeepAlive {
-    /// Starts the thread, which looks at the pulse once in a heartbeat interval, or less often
-    /// while it finds the node asleep. Must be called within the transport's runtime.
+    /// Starts the thread, which checks the event loop's activity once per heartbeat interval, or
+    /// less often while the node is asleep. Must be called within the transport's runtime.
     pub fn start(
         transport: SharedTransport,
         pulse: EventLoopActivity,
@@ -85,7 +85,7 @@ impl KeepAlive {
         (max_busy, client_timeout): (Micros, Micros),
         overtime: Overtime,
     ) -> KeepAlive {
-        // Signs of life prevent elections and extend the clients' timeouts, so they must precede both.
+        // Keep-alives prevent elections and extend client timeouts, so they must precede both.
         let (heartbeat, patience) =
             (heartbeat.0.min(client_timeout.0 / 6), election.min(client_timeout).0);
         let frames: Arc<Mutex<Frames>> = Arc::default();
@@ -99,7 +99,7 @@ impl KeepAlive {
             {
                 let (count, is_asleep) = (beats.count.load(Relaxed), beats.is_asleep.load(Relaxed));
                 pause = match (std::mem::replace(&mut was_asleep, is_asleep), is_asleep) {
-                    // The first sign of life then leaves within two thirds of either timeout after
+                    // The first keep-alive is then sent within two thirds of either timeout after
                     // the last heartbeat.
                     (true, true) => {
                         (patience * 2 / 3).saturating_sub(heartbeat * 3 / 2).max(heartbeat)
@@ -137,7 +137,8 @@ impl KeepAlive {
         *lock(&self.frames) = frames;
     }
 
-    /// Notes that a turn begins. Returns whether signs of life were sent since the last turn.
+    /// Records that a turn begins. Returns whether keep-alive messages were sent since the last
+    /// turn.
     ///
     /// # Errors
     /// If the keep-alive thread has panicked.

@@ -55,7 +55,7 @@ struct MailboxState {
 struct Queue {
     letters: Vec<Letter>,
     admin_requests: Vec<AdminRequest>,
-    /// All clients' connections have ended.
+    /// Whether all client connections have ended.
     is_left: bool,
     closed: bool,
 }
@@ -81,7 +81,7 @@ impl Mailbox {
         self.submit_at(batch, Placement::Anywhere).await
     }
 
-    /// Like [`submit`](Self::submit), with a limit on where the batch may run.
+    /// Like [`submit`](Self::submit), but restricts where the batch may run.
     pub async fn submit_at(&self, batch: Batch, placement: Placement) -> Outcome {
         self.submit_as(batch, placement, false, None).await
     }
@@ -92,9 +92,9 @@ impl Mailbox {
         self.submit_as(batch, placement, is_single, None).await
     }
 
-    /// Adds the batch at once, so that the future is small. With `shares`, its requests are
-    /// independent: a single one may be executed together with others, and of several queries perhaps
-    /// only the first ones get replies.
+    /// Submits a batch. It is queued at once, so that the returned future is small. With `shares`,
+    /// its requests are independent: a single one may be executed together with others, and of
+    /// several queries perhaps only the first ones get replies.
     pub fn submit_as(
         &self,
         batch: Batch,
@@ -151,18 +151,18 @@ impl Mailbox {
     }
 
     /// Returns the number of nodes that are known to hold a committed entry on their disks. A
-    /// follower learns more by being asked again.
+    /// follower also asks the leader, so a later call may return a higher count.
     pub async fn holders(&self, index: LogIndex) -> usize {
         self.ask(|answer| AdminRequest::Holders(index, answer)).await.unwrap_or(0)
     }
 
-    /// Has the state machine take a step of a pass. Returns the pass unless it is complete.
+    /// Runs one step of a defragmentation pass. Returns the pass unless it is complete.
     pub async fn defragment(&self, pass: Pass, visits: usize) -> Option<Pass> {
         self.ask(|answer| AdminRequest::Defragment(pass, visits, answer)).await?
     }
 
     /// Requests a snapshot of what the node has applied now, unless there is one already, and waits
-    /// until it is in place. A snapshot that covers more also counts.
+    /// until it is installed. A snapshot that covers more also counts.
     ///
     /// # Errors
     /// If nothing was applied yet, the disk is full, the state machine fails, or the node stops.
@@ -214,7 +214,7 @@ impl Mailbox {
         self.ask(|to| AdminRequest::Local(request, to)).await.is_some()
     }
 
-    /// Tells the size of the data in bytes, which short commands can make far larger than the log.
+    /// Records the size of the data in bytes. Short commands can make it far larger than the log.
     pub fn note_data_size(&self, bytes: u64) {
         *lock(&self.shared.data_size) = bytes;
     }
@@ -254,14 +254,14 @@ impl Mailbox {
         self.ask(|answer| AdminRequest::Order(order, answer)).await.unwrap_or(Err(NotDone::Stopped))
     }
 
-    /// Asks the leader to transfer leadership, be it this node or another. Only
-    /// [`leadership`](Published::leadership) tells what comes of that.
+    /// Asks the leader, which may be this node, to transfer leadership. The result shows only in
+    /// [`leadership`](Published::leadership).
     pub fn ask_for_transfer(&self) {
         lock(&self.shared.queue).admin_requests.push(AdminRequest::Transfer);
         self.wake();
     }
 
-    /// Makes the node ignore the others, or ends that. Its status shows when that has taken effect.
+    /// Sets whether the node ignores its peers. Its status shows when that has taken effect.
     pub fn detach(&self, is_detached: bool) {
         lock(&self.shared.queue).admin_requests.push(AdminRequest::Detach(is_detached));
         self.wake();
@@ -279,7 +279,7 @@ impl Mailbox {
         self.wake();
     }
 
-    /// Has all nodes compare their data and read their files, and waits for what they find.
+    /// Makes all nodes compare their data and scrub their files, and waits for the results.
     ///
     /// # Errors
     /// If this node does not lead, cannot compare, or stops.
@@ -321,7 +321,7 @@ impl Mailbox {
         self.shared.ended.borrow().clone().unwrap_or(Ok(()))
     }
 
-    /// Publishes the node's end, as the last act of its thread.
+    /// Publishes that the node has exited. This is the last thing that its thread does.
     pub(super) fn end(&self, result: Result<(), WalError>) {
         self.close(&result);
         self.shared.ended.send_replace(Some(result));
@@ -353,7 +353,7 @@ impl Mailbox {
         mem::take(&mut lock(&self.shared.queue).letters)
     }
 
-    /// Takes all requests that are no batches.
+    /// Takes all queued admin requests.
     pub(super) fn take_admin_requests(&self) -> Vec<AdminRequest> {
         mem::take(&mut lock(&self.shared.queue).admin_requests)
     }

@@ -32,7 +32,7 @@ impl HangUp {
     }
 }
 
-/// One who waits for an outcome.
+/// A client that waits for an outcome.
 #[derive(Debug)]
 pub struct Caller {
     /// The channel for the outcome.
@@ -104,8 +104,9 @@ impl Recipient {
     }
 }
 
-/// Adds a batch of independent requests to the letters. One small command joins the latest commands
-/// if it can, and one small linearizable query the latest queries.
+/// Adds a batch of independent requests to the queue. A single small command is merged into the
+/// latest batch of commands if possible, and a single small linearizable query into the latest
+/// batch of queries.
 pub fn add(letters: &mut Vec<Letter>, mut batch: Batch, placement: Placement, to: Caller) {
     let writes = match &batch.operations[..] {
         [Operation::Command(it)] if it.len() <= MAX_REQUEST_BYTES => true,

@@ -1,4 +1,4 @@
-//! Keeps the requests of clients from a node that its lifecycle does not allow to serve.
+//! Rejects client requests while the node's lifecycle does not allow it to serve.
 
 use tokio::sync::watch;
 
@@ -21,7 +21,8 @@ impl Mailbox {
         }
     }
 
-    /// Waits until the node knows whether it serves. If it does not, returns every batch's outcome.
+    /// Waits until the node knows whether it serves. If it does not, returns the outcome with which
+    /// every batch is refused.
     pub async fn refusal(&self, standing: &watch::Receiver<Standing>) -> Option<Outcome> {
         let mut service = standing.borrow().service;
         if service == Service::Pending {

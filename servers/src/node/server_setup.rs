@@ -24,7 +24,7 @@ pub struct LoadedServer<M, D: Disk> {
     pub server: Server<M>,
     /// The gate for frames of other nodes.
     pub gate: Gate,
-    /// This run of the data directory.
+    /// The node's incarnation, which identifies this run of the data directory.
     pub incarnation: Boot,
     /// The log on disk.
     pub wal: Wal<D>,
@@ -36,7 +36,7 @@ pub struct LoadedServer<M, D: Disk> {
 pub(super) struct Preloaded {
     position: LogPosition,
     sessions: Sessions,
-    /// The size of its file.
+    /// The size of the snapshot's file, or the error that restoring it has caused.
     size: Result<u64, OpenError>,
 }
 
@@ -137,7 +137,7 @@ pub(super) fn load_preloaded<M: StateMachine, D: Disk>(
     if kind.holds_data() {
         let loaded =
             load_machine(&mut replicated, &mut wal, &log, recovered.snapshot.as_ref(), preloaded);
-        // That is the cause if the program cannot read the state of a later version.
+        // Check the version first: it explains why a state from a later version could not be read.
         let (own, needed) = (settings.program().version, replicated.1.version());
         if own < needed {
             return Err(WalError::outdated(own, needed).into());

@@ -1,4 +1,4 @@
-//! The time limits of a node's stop, and the status of a node that has ended.
+//! The time limits of a graceful shutdown, and the status of a node that has stopped.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::monitoring::warnings::plain;
 use crate::node::mailbox::Mailbox;
 use crate::storage::WalError;
 
-/// Maximum time that a stop waits for requests under way.
+/// Maximum time that a shutdown waits for requests in progress.
 const LIMIT: Duration = Duration::from_millis(3_500);
 /// Maximum time for the clients' connections to answer what they have read, and then to send the
 /// last replies.
@@ -23,20 +23,20 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub struct Ending {
     /// Clients' connections may still bring batches that they had read before.
     has_clients: bool,
-    /// When no more batches are accepted all the same.
+    /// When the node stops accepting batches, even if client connections remain.
     left_at: Time,
-    /// When the server ends, whatever is under way.
+    /// When the server stops, whatever is still in progress.
     over_at: Time,
 }
 
 impl Ending {
-    /// Begins a stop.
+    /// Begins a shutdown.
     pub fn new(now: Time) -> Ending {
         let left_at = now + LAST_REPLIES_LIMIT.into();
         Ending { has_clients: true, left_at, over_at: now + LIMIT.into() }
     }
 
-    /// Returns whether no more batches are to be accepted.
+    /// Returns whether the node should stop accepting batches.
     pub fn is_left(&mut self, mailbox: &Mailbox, now: Time) -> bool {
         self.has_clients &= !mailbox.is_left() && now < self.left_at;
         !self.has_clients
@@ -47,7 +47,7 @@ impl Ending {
         if self.deadline() > now { self.deadline() } else { now + POLL_INTERVAL.into() }
     }
 
-    /// Returns when the stop goes on, even if nothing happens.
+    /// Returns when the shutdown moves to its next step, even if nothing happens.
     pub fn deadline(&self) -> Time {
         if self.has_clients { self.left_at } else { self.over_at }
     }

@@ -40,7 +40,7 @@ use crate::storage::{
 };
 use crate::transport::{self, Network};
 
-/// The usual [`ServerSettings::verify_every`].
+/// The default of [`ServerSettings::verify_every`].
 pub const VERIFY_EVERY: Duration = Duration::from_secs(600);
 
 /// Maximum size of a log segment for a state machine on disk or a witness, whose log stays short.
@@ -49,8 +49,8 @@ const SHORT_SEGMENT: u64 = 16 << 20;
 /// Maximum size of the applied entries that a witness keeps in memory, in bytes.
 const RESIDENT_AT_WITNESS: usize = 4 << 20;
 
-/// Size from which a snapshot is restored while the log is read, in segments. Reading holds a segment
-/// in memory, which must be little compared with the data.
+/// A snapshot of at least this many segments' size is restored while the log is being read. Reading
+/// holds a segment in memory, which must be small compared with the data.
 const PRELOADED: u64 = 4;
 
 /// Settings of a node.
@@ -59,8 +59,8 @@ pub struct NodeSettings {
     pub directory: PathBuf,
     /// The node that the directory must belong to.
     pub expected: Expected,
-    /// The directory is an older copy, as the other members know a later start of the node. Then
-    /// the node votes for nobody until it has everything.
+    /// Whether the directory is an outdated copy, since other members know a later incarnation of
+    /// the node. The node then does not vote until it has caught up.
     pub is_older: bool,
     /// The node's incarnation must be above this one.
     pub above: Boot,
@@ -68,10 +68,10 @@ pub struct NodeSettings {
     pub log: storage::Options,
     /// The connections to other nodes.
     pub network: Network,
-    /// The members that the configuration lists, by name, if they may be others than the directory
-    /// was created with, or have other addresses than the log states. Otherwise empty.
+    /// The members that the configuration lists, by name, if they may differ from those that the
+    /// directory was created with, or have other addresses than the log records. Otherwise empty.
     pub configured: BTreeMap<String, Configured>,
-    /// Configuration of the rules.
+    /// Configuration of the Raft core.
     pub config: Config,
     /// Settings of the server. Opening the data directory fills in those that it determines.
     pub server: ServerSettings,
@@ -81,7 +81,7 @@ pub struct NodeSettings {
     /// The node runs in an application's process. Its state machine may then block on a runtime of
     /// its own, and no thread outlives the node.
     pub is_guest: bool,
-    /// Makes a start give up that restores a snapshot. The node raises it when it ends.
+    /// Aborts a start that is restoring a snapshot. The node raises it when it exits.
     pub interrupt: Interrupt,
 }
 
@@ -191,7 +191,7 @@ impl RunningNode {
         &self.identity
     }
 
-    /// Returns this run of the data directory.
+    /// Returns the node's incarnation, which identifies this run of the data directory.
     pub fn incarnation(&self) -> Boot {
         self.incarnation
     }

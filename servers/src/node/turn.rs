@@ -15,9 +15,9 @@ use crate::transport::Change;
 /// A moment, by both clocks of a node.
 pub type Moment = (Time, WallTime);
 
-/// The outside of a server, from which a turn takes its inputs.
+/// The environment of a server, from which a turn takes its inputs.
 pub trait Edges {
-    /// Reason why the node cannot go on.
+    /// Reason why the node cannot continue.
     type Error;
 
     /// Adds everything that has arrived since the last turn.
@@ -34,11 +34,11 @@ pub trait Edges {
     fn clock(&mut self) -> Moment;
 }
 
-/// Passes everything that has arrived through the rules. [`Server::apply`] must then end the turn.
+/// Passes everything that has arrived to the server. [`Server::apply`] must then end the turn.
 /// `events` may hold events from other sources, and is empty afterwards.
 ///
 /// # Errors
-/// If nothing can be gathered; then there is no turn.
+/// If gathering the events fails; then there is no turn.
 pub fn take<M: StateMachine, E: Edges>(
     server: &mut Server<M>,
     edges: &mut E,

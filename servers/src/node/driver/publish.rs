@@ -1,4 +1,4 @@
-//! What the driver tells people and clients after a turn: status, warnings and log lines.
+//! What the driver publishes after a turn: status, warnings and log lines.
 
 use states::{Micros, Time};
 
@@ -14,7 +14,7 @@ use crate::os::log::{Level, debug, info, log, warn};
 use crate::peers::registry::LinkState;
 use crate::storage::retention::Outlook;
 
-/// Time after a status in which turns may leave the next one to a later turn.
+/// How long after publishing a status the next one may be deferred.
 const FRESH: Micros = Micros(1_000);
 
 impl<M: StateMachine + 'static> Driver<M> {
@@ -41,8 +41,9 @@ impl<M: StateMachine + 'static> Driver<M> {
         }
     }
 
-    /// Returns whether the turn has only served reads, or has passed requests on that a later one must
-    /// finish. Whoever gets a reply to a write must find its effects in the status.
+    /// Returns whether publishing the status can be deferred: the turn has only served reads, or
+    /// has passed on requests that a later turn must finish. A client that gets the reply to a
+    /// write must find its effects in the status.
     fn can_status_wait(&mut self) -> bool {
         let (server, (published_at, applied)) = (&mut self.parts.server, self.last_status_publish);
         let log = server.replica().log();
@@ -138,7 +139,7 @@ impl<M: StateMachine + 'static> Driver<M> {
         }
     }
 
-    /// Logs and remembers the decisions that the rules have taken.
+    /// Logs and records the decisions that the Raft core has made.
     pub(super) fn log_decisions(&mut self) {
         let DriverParts { server, frame_codec, mailbox, .. } = &mut self.parts;
         let decisions = std::mem::take(&mut server.outbox().decisions);
