@@ -1,6 +1,6 @@
-//! Changes of connections that were not reported yet. Must never report a loss before all frames
-//! that arrived before it were taken, nor keep more than two changes for a peer, however long
-//! nobody asks.
+//! The queue of connection changes that have not been reported yet. Must never report a loss before
+//! all frames that arrived before it were taken, nor keep more than two changes for a peer, however
+//! long nobody asks.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,5 @@
-//! Reasons why a peer cannot be reached, for people. Must never say more than a transport has seen.
+//! Human-readable reasons why a peer cannot be reached. Must never claim more than a transport has
+//! observed.
 
 use std::fmt;
 
@@ -32,7 +33,7 @@ pub enum LinkFailure {
         /// The id that the other node has sent.
         node: NodeId,
     },
-    /// A program answers that is no node, or a node with another transport.
+    /// The program that answers is not a node, or is a node with another transport.
     AnotherService {
         /// The peer's address.
         address: String,

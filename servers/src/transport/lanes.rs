@@ -89,12 +89,12 @@ pub struct Lanes<P> {
     security: Security,
     inbound: Inbound<P>,
     links: BTreeMap<(Lane, NodeId), Link<P>>,
-    /// Ticks when peers are to be asked whether they still respond.
+    /// Fires when peers must be pinged to check that they still respond.
     beat: Option<Timer>,
     record: Record,
-    /// Whether frames waited for a link when all were last polled.
+    /// Whether any link had unsent frames when the links were last polled.
     has_backlog: bool,
-    /// Rings for everything except the frames that arrive.
+    /// Signalled by every event except incoming frames.
     bell: Bell,
 }
 
@@ -172,7 +172,7 @@ impl<P: Protocol> Lanes<P> {
         self.inbound.local_address()
     }
 
-    /// Continues everything except receiving frames.
+    /// Makes progress on everything except receiving frames.
     fn progress(&mut self) {
         let Some(waker) = self.bell.answer() else { return };
         let context = &mut Context::from_waker(&waker);
@@ -193,7 +193,7 @@ impl<P: Protocol> Lanes<P> {
     }
 
     /// Counts what a peer has sent on its control lane as an answer on all its connections. A busy
-    /// node answers no PING, but sends signs of life there.
+    /// node answers no PING, but sends keep-alive messages on that lane.
     fn excuse_busy_peers(&mut self) {
         for ((lane, peer), link) in &mut self.links {
             if self.inbound.hears(&preamble::name(*peer, Lane::Control)) {
@@ -310,7 +310,7 @@ impl<P: Protocol> Transport for Lanes<P> {
     }
 }
 
-/// Returns whether a peer can be called at this address.
+/// Returns whether this is a valid address to connect to.
 fn can_be_called(address: &str) -> bool {
     dns::is_address(address) && !address.ends_with(":0")
 }
@@ -324,7 +324,7 @@ fn open_listeners(listen: &str) -> Result<Listeners, OpenError> {
     claimed.listen().map_err(OpenError::Sockets)
 }
 
-/// Makes the kernel check whether the other host is there while nothing is sent.
+/// Enables TCP keep-alive, so that the kernel detects a dead host while nothing is sent.
 fn keep_alive(stream: &TcpStream) -> io::Result<()> {
     sockopt::set_socket_keepalive(stream, true)?;
     sockopt::set_tcp_keepidle(stream, Duration::from_secs(5))?;

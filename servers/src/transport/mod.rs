@@ -67,19 +67,19 @@ pub enum Change {
     Found(NodeId),
 }
 
-/// A node that has proved the secret or a certificate has called this one's address, but expected
-/// another node there.
+/// A connection from a node that has proved the secret or a certificate, but expected a different
+/// node at this node's address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StrayCall {
     /// The caller.
     pub from: NodeId,
-    /// The node that it expected.
+    /// The node that the caller expected.
     pub to: NodeId,
     /// The caller's cluster has a leader, and counts that node as a member.
     pub is_led: bool,
 }
 
-/// Gets each [`StrayCall`]. It must not block.
+/// A callback for each [`StrayCall`]. It must not block.
 pub type StrayCallListener = Arc<dyn Fn(StrayCall) + Send + Sync>;
 
 /// Sends and receives whole frames. Used by one task, and by another thread while that
@@ -128,7 +128,7 @@ pub trait Transport: Send {
         self.connect(peer, address);
     }
 
-    /// Learns who the members are. Other peers are probably gone, so they need only be called again
+    /// Sets the current members. Other peers are probably gone, so they need only be dialled again
     /// after a frame for them was dropped.
     fn learn_members(&mut self, members: &[NodeId]) {
         let _ = members;
@@ -168,7 +168,7 @@ pub trait Transport: Send {
     fn counts(&self) -> Counts;
 }
 
-/// What a transport over sockets tells its node, apart from frames.
+/// What a socket transport reports to its node, apart from frames.
 #[derive(Default)]
 struct Record {
     counts: Counts,

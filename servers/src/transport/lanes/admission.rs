@@ -16,19 +16,19 @@ pub struct Caller {
     pub accepted: u64,
 }
 
-/// What becomes of a new connection.
+/// The decision on a new inbound connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Admission {
-    /// It is added to the others.
+    /// The connection is added to the others.
     Added,
-    /// It replaces the connection at this index.
+    /// The connection replaces the one at this index.
     Replaces(usize),
-    /// It is refused, since a later one has its place.
+    /// The connection is refused, since a newer one has taken its place.
     Outdated,
 }
 
 impl Caller {
-    /// Decides about this connection, given the present ones.
+    /// Decides whether to admit this connection, given the existing ones.
     pub fn admission<'a>(&self, present: impl Iterator<Item = &'a Caller>) -> Admission {
         let namesakes = Vec::from_iter(present.enumerate().filter(|(_, it)| it.name == self.name));
         let earliest = || namesakes.iter().min_by_key(|(_, other)| other.accepted);

@@ -37,13 +37,15 @@ const ANSWER_LIMIT: Duration = Duration::from_millis(2_000);
 /// Time after which a host that acknowledges nothing counts as dead.
 const HOST_LIMIT: Duration = Duration::from_millis(3_000);
 
-/// An attempt in progress. Its result is the connection, and the peer's address for people.
+/// A connection attempt in progress. Its result is the connection, and the peer's address for
+/// messages.
 pub type Attempt = Pin<Box<dyn Future<Output = Result<(Socket, String), Failed>> + Send>>;
 
-/// An overdue step that continues. If it succeeds, it returns the address that it has marked as slow.
+/// A step that has timed out but keeps running. If it succeeds, it returns the address that it has
+/// marked as slow.
 pub type Probe = Pin<Box<dyn Future<Output = Option<SharedAddress>> + Send>>;
 
-/// What is left of an attempt that has failed.
+/// The result of a failed attempt: the reason, and the probes that keep running.
 pub struct Failed {
     pub failure: LinkFailure,
     pub probes: Vec<(SocketAddr, Probe)>,
@@ -66,7 +68,7 @@ struct Dialing {
     probes: Vec<(SocketAddr, Probe)>,
 }
 
-/// How long the steps at one address may take, and have taken.
+/// The state of the timeouts for the steps at one address.
 struct Timing {
     address: SocketAddr,
     is_known_slow: bool,

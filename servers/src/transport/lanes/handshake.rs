@@ -1,4 +1,4 @@
-//! A connection from another node until it has said who it is. Must never read beyond its hello.
+//! An inbound connection until it has identified itself. Must never read beyond its hello.
 
 use std::io;
 use std::net::SocketAddr;
@@ -21,14 +21,14 @@ pub struct Arrival {
     pub hello: Pin<Box<dyn Future<Output = Arrived> + Send>>,
 }
 
-/// How a connection has begun.
+/// The result of waiting for an inbound connection's hello.
 pub enum Arrived {
     Hello(Socket, Hello),
-    /// Without any bytes: somebody has only tested whether the node listens.
+    /// The other end sent no bytes: it has only tested whether the node listens.
     Silent,
-    /// With bytes of another protocol, or too slowly.
+    /// The other end sent bytes of another protocol, or was too slow.
     Nonsense,
-    /// Without the encryption or the certificate that this node asks for.
+    /// The other end lacks the encryption or the certificate that this node requires.
     Insecure(io::Error),
 }
 

@@ -73,7 +73,7 @@ pub struct Inbound<P> {
 struct Connection<P> {
     protocol: PhantomData<P>,
     stream: Socket,
-    /// Silent while there is no frame, and nothing to read.
+    /// Signalled when there may be a frame, or something to read.
     bell: Bell,
     caller: Caller,
     buffer: BytesMut,
@@ -83,11 +83,11 @@ struct Connection<P> {
     longest: usize,
     /// Whether a message of several parts has begun.
     within: bool,
-    /// Beats since something was read, and the number of them after which the connection is given
-    /// up, if the other end has told one.
+    /// Number of ping intervals since something was read. After `timeout` of them, if the other end
+    /// has announced one, the connection is closed.
     silent: u32,
     timeout: Option<u32>,
-    /// Whether a frame was taken since the last beat, or waited then.
+    /// Whether a frame was taken since the last ping interval ended, or was waiting then.
     has_spoken: bool,
     /// Nothing more will be read, and no whole frame is left: the other end has closed the
     /// connection, or has broken the protocol.
@@ -122,7 +122,7 @@ impl<P: Protocol> Inbound<P> {
         }
     }
 
-    /// Learns the name of a known node's connection.
+    /// Registers the name of a known node's connection.
     pub fn know(&mut self, name: Vec<u8>) {
         self.known.insert(name);
     }
@@ -191,18 +191,19 @@ impl<P: Protocol> Inbound<P> {
         is_there
     }
 
-    /// Gives up connections that were silent for longer than their other end has announced.
+    /// Closes connections that were silent for longer than the timeout that their other end has
+    /// announced.
     pub fn beat(&mut self) {
         self.named.iter_mut().for_each(Connection::beat);
     }
 
-    /// Returns whether the connection of this name has brought a frame since the last beat. A PING
-    /// does not count: ZeroMQ's library sends them even for a node that hangs.
+    /// Returns whether the connection of this name has delivered a frame in the current ping
+    /// interval. A PING does not count: ZeroMQ's library sends them even for a node that hangs.
     pub fn hears(&self, name: &[u8]) -> bool {
         self.named.iter().any(|each| each.caller.name == name && each.has_spoken)
     }
 
-    /// Counts the connection of this name as heard.
+    /// Resets the silence counter of the connection with this name.
     pub fn excuse(&mut self, name: &[u8]) {
         self.named
             .iter_mut()
@@ -362,7 +363,8 @@ impl<P: Protocol> Connection<P> {
         }
     }
 
-    /// Counts a beat without bytes from the other end, unless this node lets it wait.
+    /// Counts a ping interval without bytes from the other end, unless a frame is waiting for this
+    /// node to take it.
     fn beat(&mut self) {
         let waits = matches!(P::next(&self.buffer, self.within), Next::Frame { .. });
         self.has_spoken = waits;

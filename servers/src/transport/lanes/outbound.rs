@@ -37,7 +37,7 @@ const REST: Duration = Duration::from_millis(50);
 const LONGEST_REST: Duration = Duration::from_millis(500);
 /// Time after which a peer that takes nothing from a backlog is given up.
 const STALL_LIMIT: Duration = Duration::from_millis(5_000);
-/// Number of unanswered beats after which a peer is given up.
+/// Number of unanswered pings after which the connection is closed.
 const SILENT_BEATS: u32 = 3;
 /// Maximum size of an incomplete item that a peer may send here, in bytes.
 const LONGEST_ASIDE: usize = 256;
@@ -56,9 +56,9 @@ pub struct Link<P> {
     rest: Duration,
     /// Reason why there is no connection.
     failure: Option<LinkFailure>,
-    /// No attempt has ended since the address was set, or was found to be slow.
+    /// Whether no attempt has ended since the address was set, or was found to be slow.
     is_untried: bool,
-    /// Whether the peer is called even if there is nothing to send.
+    /// Whether the peer is a member, and so is connected to even if there is nothing to send.
     pub is_member: bool,
     /// Whether this node knows a leader.
     pub has_leader: bool,
@@ -77,11 +77,11 @@ enum State<P> {
 struct Connection<P> {
     protocol: PhantomData<P>,
     stream: Socket,
-    /// The peer's address, for people.
+    /// The peer's address, for messages.
     address: String,
-    /// An incomplete item that the peer has sent.
+    /// The bytes of an incomplete item that the peer has sent.
     heard: Vec<u8>,
-    /// Beats since the peer has sent anything.
+    /// Number of ping intervals since the peer last sent anything.
     silent: u32,
     backlog: VecDeque<QueuedFrame>,
     /// Size of the backlog in bytes, overhead included.
@@ -155,7 +155,8 @@ impl<P: Protocol> Link<P> {
         }
     }
 
-    /// Continues everything that is ready, and has the task woken when more is.
+    /// Makes progress on everything that is ready, and arranges for the task to be woken when more
+    /// is.
     pub fn poll(&mut self, context: &mut Context<'_>, record: &mut Record) {
         self.poll_state(context, record);
         if self.poll_probes(context) {
@@ -226,7 +227,7 @@ impl<P: Protocol> Link<P> {
         }
     }
 
-    /// Counts the peer as having answered.
+    /// Resets the silence counter, as if the peer had answered a ping.
     pub fn excuse(&mut self) {
         if let State::Standing(connection) = &mut self.state {
             connection.silent = 0;
@@ -255,7 +256,7 @@ impl<P: Protocol> Link<P> {
         self.rest = (rest * 2).min(LONGEST_REST);
     }
 
-    /// Reports a change if this is the control lane, which stands for the whole peer.
+    /// Reports a change if this is the control lane, whose state represents the whole peer.
     fn tell(&self, change: Change, record: &mut Record) {
         if self.preamble.lane == Lane::Control {
             record.changes.tell(change);
@@ -379,7 +380,7 @@ impl<P: Protocol> Connection<P> {
         }
     }
 
-    /// Continues the connection. Fails when it has ended.
+    /// Makes progress on the connection. Fails once it has ended.
     fn poll(&mut self, context: &mut Context<'_>) -> io::Result<()> {
         while let Poll::Ready(ready) = self.stream.poll_read_ready(context) {
             ready?;
@@ -412,7 +413,7 @@ impl QueuedFrame {
     }
 }
 
-/// Writes bytes. Returns for how many there was room.
+/// Writes without blocking. Returns the number of bytes that the kernel accepted.
 fn write(stream: &mut Socket, slices: &[IoSlice<'_>]) -> io::Result<usize> {
     match stream.try_write_vectored(slices) {
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(0),

@@ -1,5 +1,5 @@
-//! A peer's address by its host name. Must never have more than one look-up under way, nor forget
-//! the last known addresses because no name server answers.
+//! Resolves a peer's host name. Must never have more than one look-up in progress, nor forget the
+//! last known addresses because no name server answers.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -24,18 +24,18 @@ const REMEMBERED: usize = 8;
 /// An address that the lanes to a peer share.
 pub type SharedAddress = Arc<Mutex<PeerAddress>>;
 
-/// The addresses at which a peer was called lately, the present one last. A node may try several in
-/// turn, and a slow lookup must not start over each time.
+/// The addresses at which a peer was recently dialled, the current one last. A node may try several
+/// in turn, and a slow lookup must not start over each time.
 #[derive(Default)]
 pub struct RecentAddresses(Vec<(String, SharedAddress)>);
 
 impl RecentAddresses {
-    /// Returns whether the peer is called at this address now.
+    /// Returns whether this is the peer's current address.
     pub fn is_present(&self, address: &str) -> bool {
         self.0.last().is_some_and(|(present, _)| present == address)
     }
 
-    /// Makes an address the present one, and returns what is known of it.
+    /// Makes an address the current one, and returns its shared state.
     pub fn select(&mut self, address: &str) -> SharedAddress {
         let known = self.0.extract_if(.., |(known, _)| known == address).next();
         let new = || Arc::new(Mutex::new(PeerAddress::new(address.to_owned())));
@@ -51,9 +51,9 @@ pub struct PeerAddress {
     address: String,
     /// The last known addresses.
     known: Vec<SocketAddr>,
-    /// The one at which the peer was last reached.
+    /// The address at which the peer was last reached.
     preferred: Option<SocketAddr>,
-    /// Those that have answered, but late.
+    /// The addresses that have answered, but late.
     slow: BTreeSet<SocketAddr>,
     asked: Option<oneshot::Receiver<Found>>,
     /// Reason why the last look-up found nothing.
@@ -61,7 +61,7 @@ pub struct PeerAddress {
 }
 
 impl PeerAddress {
-    /// Creates a place that was not looked up yet.
+    /// Creates an address that has not been looked up yet.
     fn new(address: String) -> PeerAddress {
         let (known, slow) = Default::default();
         PeerAddress { address, known, preferred: None, slow, asked: None, failure: None }
@@ -127,7 +127,8 @@ impl PeerAddress {
         self.failure.clone().or(of_addresses).unwrap_or_else(nowhere)
     }
 
-    /// Returns an address for people: the configured name, and the address that it stood for.
+    /// Formats an address for messages: the configured name, and the IP address that it resolved
+    /// to.
     pub fn words(&self, address: SocketAddr) -> String {
         match self.address.parse() == Ok(address) {
             true => self.address.clone(),

@@ -24,7 +24,7 @@ pub struct Preamble {
     pub from: NodeId,
     /// The node that the connection is for.
     pub to: NodeId,
-    /// Random number of the opener's transport, drawn when it was opened.
+    /// A random number that identifies the opener's transport, generated when it was opened.
     pub start: u64,
     /// Number of connections of this lane that the transport has tried before.
     pub number: u64,

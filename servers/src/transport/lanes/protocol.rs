@@ -8,7 +8,7 @@ use messages::NodeId;
 
 use super::preamble::Preamble;
 
-/// A protocol. Implemented by types without content.
+/// A wire protocol. Implemented by unit structs.
 pub trait Protocol: Send + 'static {
     /// Interval at which each end asks whether the other still responds, if the protocol can do
     /// that.
@@ -66,7 +66,7 @@ pub enum Next {
         /// Size of the frame, in bytes.
         length: usize,
     },
-    /// A whole item that is no frame, with its size in bytes.
+    /// A complete item that is not a frame, with its size in bytes.
     Aside(usize, Aside),
     /// An incomplete item. At least this many bytes are missing, as far as is known.
     Missing(usize),
@@ -93,7 +93,7 @@ pub enum Aside {
     Other,
 }
 
-/// A few bytes, without an allocation.
+/// A few bytes, stored inline without an allocation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Short {
     bytes: [u8; 23],

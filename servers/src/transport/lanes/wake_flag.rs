@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Wake, Waker};
 
-/// A waker that notes that it was woken, and then wakes the task. A new one has rung.
+/// A waker that sets a flag, and then wakes the task. The flag is initially set.
 pub struct Bell {
     shared: Arc<BellState>,
     waker: Waker,
@@ -42,7 +42,7 @@ impl Default for Bell {
 }
 
 impl Bell {
-    /// Has this task woken from now on.
+    /// Registers the task to wake from now on.
     pub fn pass_on_to(&mut self, context: &Context<'_>) {
         if !self.task.will_wake(context.waker()) {
             self.task = context.waker().clone();
@@ -50,7 +50,7 @@ impl Bell {
         }
     }
 
-    /// Notes that there is something to poll, without waking the task.
+    /// Sets the flag, without waking the task, because there is something to poll.
     pub fn ring(&self) {
         self.shared.has_rung.store(true, Ordering::SeqCst);
     }
@@ -59,7 +59,7 @@ impl Bell {
         self.shared.has_rung.load(Ordering::SeqCst)
     }
 
-    /// If the bell has rung, silences it, and returns the waker with which everything must now be
+    /// If the flag is set, clears it, and returns the waker with which everything must now be
     /// polled.
     pub fn answer(&self) -> Option<Waker> {
         let has_rung = self.has_rung() && self.shared.has_rung.swap(false, Ordering::SeqCst);

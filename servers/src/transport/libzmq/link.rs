@@ -26,7 +26,8 @@ const RECONNECT_MILLIS: i32 = 50;
 const RECONNECT_MAX_MILLIS: i32 = 500;
 const HEARTBEAT_MILLIS: i32 = 250;
 const HEARTBEAT_TIMEOUT_MILLIS: i32 = 750;
-/// Small, because ZeroMQ's PING waits behind it, and closes the connection if it is late.
+/// Size of the kernel's send buffer. It is small, because ZeroMQ's PING waits behind it, and ZeroMQ
+/// closes the connection if the PING is late.
 const SEND_BUFFER: i32 = 256 << 10;
 
 /// One lane to one peer.
