@@ -1,5 +1,6 @@
-//! Whose state machine a data directory holds. An application of the builder has an empty file with
-//! its name. The directories of the store and of `Node::start` have none, as in released versions.
+//! Records whose state machine a data directory holds. An application that uses the builder has an
+//! empty marker file with its name. The directories of the store and of `Node::start` have none, as
+//! in released versions.
 
 use std::fmt;
 use std::path::Path;
@@ -43,7 +44,8 @@ impl Application {
         Some(format!("belongs to {found}, not to {self}. Nothing was changed. {advice}"))
     }
 
-    /// Besides `Node::start`, only `raft run` hashes its ids, and names its nodes by their ports.
+    /// Infers the owner of a directory without a marker file. Besides `Node::start`, only `raft
+    /// run` hashes its ids, and it names its nodes by their ports.
     fn without_file(identity: &Identity) -> Application {
         match has_hashed_ids(identity) && identity.name().parse::<u16>().is_err() {
             true => Application::Unnamed,

@@ -32,7 +32,7 @@ pub enum OpenError {
         /// The expected name of the node.
         name: String,
     },
-    /// Promised bytes are missing, unreadable or changed (exit 65).
+    /// Bytes that were known to be durable are missing, unreadable or changed (exit 65).
     Damaged(Damage),
     /// Another version of this program wrote the file (exit 65).
     Unsupported {
@@ -68,7 +68,8 @@ pub enum OpenError {
     Io(WalError),
 }
 
-/// A place where promised bytes are missing or changed. Such bytes are never cut off.
+/// A place where bytes that were known to be durable are missing or changed. Recovery never
+/// truncates such bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Damage {
     /// The file.
@@ -79,7 +80,7 @@ pub struct Damage {
     pub what: &'static str,
 }
 
-/// The end of the log that was cut off at the start. It lies beyond every recorded sync, so it
+/// The tail of the log that was truncated at startup. It lies beyond every recorded sync, so it
 /// looks like a torn write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cut {
@@ -123,7 +124,8 @@ impl OpenError {
     }
 }
 
-/// What a state machine has expected in an intact snapshot, and its own explanation if it has one.
+/// The error for an intact snapshot that a state machine cannot read: what it expected, and its own
+/// explanation if it has one.
 #[derive(Debug)]
 struct Expected(&'static str, Option<String>);
 
@@ -143,7 +145,8 @@ impl fmt::Display for Expected {
 
 impl std::error::Error for Expected {}
 
-/// The version of the application that a cluster has reached.
+/// The error for a program that is too old. Holds the application version that the cluster has
+/// reached.
 #[derive(Debug)]
 struct MovedTo(u32);
 
@@ -185,7 +188,7 @@ impl WalError {
         WalError::new(program, "run", io::Error::other(MovedTo(needed)))
     }
 
-    /// Returns whether this is such an error.
+    /// Returns whether this error was created by [`outdated`](Self::outdated).
     pub fn is_outdated(&self) -> bool {
         self.error.get_ref().is_some_and(|error| error.is::<MovedTo>())
     }

@@ -12,7 +12,8 @@ use crate::storage::recovery::segment_ids;
 use crate::storage::segment_reader::{BatchStart, Batches};
 use crate::storage::{Disk, WalError};
 
-/// Number of places that are remembered: enough for several followers, each of which may go back.
+/// Number of read positions that are remembered: enough for several followers, each of which may go
+/// back.
 const MARKS: usize = 64;
 
 /// A reader of evicted entries.
@@ -20,7 +21,7 @@ const MARKS: usize = 64;
 pub struct Fetcher {
     /// Number of the last segment that counts, in a log that may be damaged after it.
     last_segment: Option<u64>,
-    /// Where earlier reads have ended, each with an index that is not before that place.
+    /// Where earlier reads have ended, each with the lowest index that can be read from there.
     marks: VecDeque<(LogIndex, SegmentId, BatchStart)>,
 }
 
@@ -29,7 +30,7 @@ impl Fetcher {
         Fetcher { last_segment, marks: VecDeque::new() }
     }
 
-    /// Shows all evicted entries in order, and then those `after` it.
+    /// Calls `show` for all evicted entries in order, and then for the entries in `after`.
     ///
     /// # Errors
     /// If an entry cannot be read, or `show` fails.
@@ -49,7 +50,7 @@ impl Fetcher {
         after.into_iter().try_for_each(show)
     }
 
-    /// Returns the entries of a piece: at least the first.
+    /// Returns the entries of a range: at least the first, but possibly not all.
     pub(crate) fn read(
         &mut self,
         disk: &impl Disk,

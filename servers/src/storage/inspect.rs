@@ -22,7 +22,7 @@ pub struct Inspection {
     pub snapshot: Option<SnapshotMeta>,
     /// The entries after that snapshot that did not fit into memory.
     pub evicted: EvictedEntries,
-    /// The entries after those; if the log is damaged, those before the damage.
+    /// The entries after the evicted ones; if the log is damaged, only those before the damage.
     pub entries: Vec<Entry>,
     /// The log's files, in order.
     pub segments: Vec<SegmentReport>,
@@ -62,7 +62,7 @@ impl Inspection {
         self.span().map(|[_, last]| last).or(covered).unwrap_or_default()
     }
 
-    /// Returns the members that the log states last.
+    /// Returns the membership of the last membership entry in the log.
     pub(crate) fn logged_members(&self) -> Option<&Membership> {
         self.evicted.metadata_entries().iter().chain(&self.entries).rev().find_map(|entry| {
             match &entry.payload {
@@ -76,7 +76,7 @@ impl Inspection {
         Fetcher::up_to(self.segments.last().map(|segment| segment.sequence))
     }
 
-    /// Shows each entry after the snapshot, with what the wall clocks showed then.
+    /// Calls `show` for each entry after the snapshot, with its wall-clock time.
     ///
     /// # Errors
     /// If an entry cannot be read again, or `show` fails.
@@ -115,9 +115,9 @@ pub struct SegmentReport {
 pub enum Verdict {
     /// The log is intact.
     Whole,
-    /// This end of the log is cut off. No promise depends on it.
+    /// Recovery truncates this tail of the log. No acknowledgement or vote depends on it.
     Cut(Cut),
-    /// Promised bytes are missing. The node does not start.
+    /// Bytes that were known to be durable are missing. The node does not start.
     Damaged(Damage),
 }
 

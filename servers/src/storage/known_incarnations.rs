@@ -1,6 +1,6 @@
 //! The incarnations that a data directory knows: those of its own node, and the newest one of each
-//! other node. By them an older copy of a directory is recognized, even if the whole cluster was
-//! stopped meanwhile. Also which level the cluster has reached, since when the node supports a
+//! other node. They reveal an outdated copy of a directory, even if the whole cluster was stopped
+//! meanwhile. Also records which level the cluster has reached, since when the node supports a
 //! higher one, and whether the node's data is suspect.
 
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ const MAX_OTHERS: usize = 64;
 pub struct KnownIncarnations {
     /// The node's own incarnations, in order; the present one is the last.
     own: Vec<Boot>,
-    /// What incarnations before this one have promised is taken for forgotten.
+    /// The promises of incarnations before this one are assumed to be lost.
     forgotten: Boot,
     others: BTreeMap<NodeId, LastIncarnation>,
     is_suspect: bool,
@@ -48,7 +48,7 @@ impl LastIncarnation {
 }
 
 impl KnownIncarnations {
-    /// Returns what the node tells others of its incarnations; `None` if it does not know any.
+    /// Returns the handshake that lists the node's incarnations; `None` if it has none.
     pub fn introduction(&self) -> Option<HandshakeRequest> {
         let (recent_incarnations, incarnations_recovered_before) =
             (self.own.clone(), self.forgotten);
@@ -73,14 +73,14 @@ impl KnownIncarnations {
         }
     }
 
-    /// Takes for forgotten what earlier incarnations than the present one have promised. Returns
-    /// whether that is news.
+    /// Records that the promises of all earlier incarnations must be assumed lost. Returns whether
+    /// anything has changed.
     pub fn forget(&mut self) -> bool {
         let present = self.present();
         std::mem::replace(&mut self.forgotten, present) != present
     }
 
-    /// Returns whether the present incarnation takes for forgotten what earlier ones have promised.
+    /// Returns whether the current incarnation assumes that the promises of earlier ones are lost.
     pub fn is_recovering(&self) -> bool {
         self.own.last() == Some(&self.forgotten)
     }
@@ -115,7 +115,7 @@ impl KnownIncarnations {
         self.others.get(&node).copied().unwrap_or_default()
     }
 
-    /// Remembers the present incarnation of another node. Returns whether that is news.
+    /// Records the current incarnation of another node. Returns whether anything has changed.
     pub fn remember(&mut self, node: NodeId, incarnation: Boot, generation: LogIndex) -> bool {
         let last = self.others.entry(node).or_default();
         let is_news = (last.incarnation, last.generation) != (incarnation, generation);
@@ -131,8 +131,8 @@ impl KnownIncarnations {
         is_news
     }
 
-    /// Remembers how far the log of another node reaches, if an incarnation of it is known. Returns
-    /// whether that is news.
+    /// Records how far the log of another node reaches, if an incarnation of it is known. Returns
+    /// whether anything has changed.
     pub fn note_kept(&mut self, node: NodeId, kept: LogPosition) -> bool {
         let last = self.others.get_mut(&node).filter(|last| last.kept < kept);
         last.map(|last| last.kept = kept).is_some()
@@ -143,8 +143,8 @@ impl KnownIncarnations {
         self.others.values().map(|last| last.kept)
     }
 
-    /// Remembers that the node supports `level` from `now` on, unless it did before. Returns whether
-    /// that is news.
+    /// Records that the node supports `level` from `now` on, unless it did before. Returns whether
+    /// anything has changed.
     pub fn note_support(&mut self, Level(level): Level, now: LogTime) -> bool {
         let is_news = self.support.0 != level;
         if is_news {
@@ -158,20 +158,20 @@ impl KnownIncarnations {
         self.support.1
     }
 
-    /// Remembers an applied level. Returns whether that is news.
+    /// Records an applied level. Returns whether it is higher than the recorded one.
     pub(crate) fn note_level(&mut self, Level(level): Level) -> bool {
         let is_news = level > self.level;
         self.level = self.level.max(level);
         is_news
     }
 
-    /// Returns the level that the cluster has at least, without reading the log.
+    /// Returns a lower bound for the cluster's level, without reading the log.
     pub(crate) fn level(&self) -> Level {
         Level(self.level)
     }
 
     /// Records whether the node's data differs from that of an agreeing majority. Returns whether
-    /// that is news.
+    /// anything has changed.
     pub fn set_suspect(&mut self, is_suspect: bool) -> bool {
         std::mem::replace(&mut self.is_suspect, is_suspect) != is_suspect
     }

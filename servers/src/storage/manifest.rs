@@ -33,7 +33,8 @@ pub(super) struct Manifest {
 }
 
 impl Manifest {
-    /// Takes the snapshots, oldest first, and moves the fallback to the second last place.
+    /// Given the snapshots, oldest first, chooses the fallback and moves it to the second-last
+    /// position.
     pub fn choose_fallback(&mut self, snapshots: &mut [LogPosition]) {
         let [older @ .., _] = snapshots else { return };
         let pinned = self.pinned.filter(|it| Some(*it) >= self.fallback);
@@ -44,12 +45,13 @@ impl Manifest {
     }
 }
 
-/// A manifest for several threads.
+/// A manifest that is shared between threads.
 #[derive(Clone, Debug, Default)]
 pub(super) struct SharedManifest(Arc<Mutex<Manifest>>);
 
 impl SharedManifest {
-    /// The lock must not be held across I/O: the writer takes it after each sync.
+    /// Locks the manifest. The lock must not be held across I/O: the writer takes it after each
+    /// sync.
     pub fn lock(&self) -> MutexGuard<'_, Manifest> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -1,18 +1,18 @@
-//! What a node must never forget: its identity, its log and its snapshots. Nothing here takes a
-//! decision of the protocol.
+//! What a node must never forget: its identity, its log and its snapshots. Nothing here makes a
+//! protocol decision.
 //!
 //! In reading order:
 //! - [`files`]: a flat directory of files, real or simulated;
 //! - [`format`](mod@format): the encoding of batches, segments and snapshots;
-//! - `recovery`: tells what a crash has left from damage;
+//! - `recovery`: distinguishes the torn writes of a crash from damage;
 //! - [`wal`]: the log, synchronous: `stage`, `sync`, `write_sync_marker`; `write_buffer`: its
 //!   buffer; [`writer`]: the thread that owns it;
 //! - [`snapshot_files`]: snapshots that are being written, received or read;
-//! - [`superblock`]: the directory's owner ([`identity`]), the starts that it knows
+//! - [`superblock`]: the directory's owner ([`identity`]), the incarnations that it knows
 //!   ([`KnownIncarnations`]), and how far the log was synced;
 //! - [`application`]: whose state machine the directory holds;
-//! - `inspect`: reads the directory of a stopped node; [`scrub`]: that of a running one, which
-//!   must hold what the `manifest` lists;
+//! - `inspect`: reads the directory of a stopped node; [`scrub`]: verifies the directory of a
+//!   running node, which must hold what the `manifest` lists;
 //! - `fetcher`: finds evicted entries; `segment_reader`: reads a segment for it and for `scrub`;
 //! - [`committed`]: finds committed entries, for archives;
 //! - [`retention`]: obsolete files that stay for point-in-time recovery;
@@ -80,13 +80,14 @@ pub struct Opened<D: Disk> {
     pub identity: Identity,
     /// The level at which the cluster was created.
     pub first_level: Level,
-    /// This run of the directory. It is durable and was never used before.
+    /// The incarnation for this run of the directory. It is durable, and was never used before.
     pub incarnation: Boot,
-    /// The starts that the directory knows.
+    /// The incarnations that the directory has recorded.
     pub known_incarnations: KnownIncarnations,
     /// The directory was empty when the node started, so the node may have been a member before.
     pub is_remade: bool,
-    /// The others know a later start of the node: the directory is an older copy. Not set here.
+    /// Whether the directory is an outdated copy, since other nodes know a later incarnation.
+    /// Opening leaves this false; the caller sets it.
     pub is_older: bool,
     /// The directory has the file [`WRONG_DATA`].
     pub is_wrong: bool,
@@ -100,7 +101,7 @@ pub struct Opened<D: Disk> {
     pub recovered: Recovered,
 }
 
-/// Opens a node's data directory where there is no clock; see [`open_at`].
+/// Opens a node's data directory without a lower bound for the incarnation; see [`open_at`].
 pub fn open<D: Disk>(
     disk: D,
     expected: &Expected,

@@ -1,9 +1,9 @@
-//! Recovery of the log: tells what a crash has left from damage. [`examine`] only reads;
-//! [`Wal`](crate::storage::Wal) makes the changes.
+//! Recovery of the log: distinguishes the torn writes of a crash from damage. [`examine`] only
+//! reads; [`Wal`](crate::storage::Wal) makes the changes.
 //!
-//! Each batch says up to where a sync had returned when it was written. So bad bytes at X are
-//! damage if the superblock or any header after X, wherever it is found, says that X was synced.
-//! Otherwise they look like a torn write, and everything from X on is cut off. This includes whole
+//! Each batch records how far the log was synced when it was written. So bad bytes at X are damage
+//! if the superblock or any header after X, wherever it is found, says that X was synced. Otherwise
+//! they look like a torn write, and everything from X on is truncated. This includes complete
 //! batches, since sectors that were not synced reach the disk in any order. See "The log's tail" in
 //! `docs/internals/design.md`.
 
@@ -34,7 +34,7 @@ pub(crate) struct Examined {
     pub(crate) owner: Option<Owner>,
     /// The segments that stay, in order.
     pub(crate) segments: Vec<Segment>,
-    /// Segments to remove, since no promise depends on them.
+    /// Segments to remove, since no acknowledgement or vote depends on them.
     pub(crate) superfluous: Vec<String>,
     /// Term and vote after the last batch that stays.
     pub(crate) hard_state: HardState,
@@ -63,8 +63,8 @@ pub(crate) struct Examined {
     /// Number of bytes after the end of the log that were written to its last file, as far as that
     /// can be told.
     pub(crate) trailing: u64,
-    /// Damage, if promised bytes are missing. All other fields then only describe what lies before
-    /// it.
+    /// Set if bytes that were known to be durable are missing. All other fields then only describe
+    /// what lies before the damage.
     pub(crate) damage: Option<Damage>,
 }
 
@@ -90,7 +90,7 @@ pub(crate) struct Segment {
     pub(crate) length: u64,
     /// Offset in the file at which the last batch ends.
     pub(crate) end: u64,
-    /// What the file held at the beginning.
+    /// What the file held when it was created.
     pub(crate) blank: Blank,
 }
 
@@ -351,7 +351,7 @@ impl Reader {
         }
     }
 
-    /// Adds a batch to the log if the rules can have written it.
+    /// Adds a batch to the log, unless it violates an invariant of Raft.
     fn take(
         &mut self,
         header: &Header,

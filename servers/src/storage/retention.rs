@@ -25,19 +25,20 @@ use crate::storage::manifest::{Manifest, SharedManifest};
 use crate::storage::segment_reader::Batches;
 use crate::storage::{Disk, OpenError, Options};
 
-/// History takes at most this fraction of the volume.
+/// The history takes at most the volume's size divided by this.
 const SHARE: u64 = 10;
-/// As much should stay free, up to this number of bytes, however little the node needs.
+/// Even if the node needs less, the same share of the volume should stay free, up to this many
+/// bytes.
 const MARGIN: u64 = 1 << 30;
-/// Beginning of the name of the empty file that records the log's last gap.
+/// Prefix of the name of the empty file that records the log's last gap.
 const GAP: &str = "gap-";
 
 /// How much history a node retains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Policy {
-    /// How far it should reach back.
+    /// How far back the history should reach.
     pub period: Micros,
-    /// Its maximum size in bytes.
+    /// The history's maximum size, in bytes.
     pub bytes: u64,
 }
 
@@ -50,7 +51,7 @@ impl Policy {
     }
 }
 
-/// What the node tells from time to time.
+/// The inputs for retention decisions, which the node provides periodically.
 #[derive(Clone, Copy, Debug)]
 pub struct Outlook {
     /// The time by the monotonic clock.
@@ -68,7 +69,7 @@ pub struct DiskUsage {
     pub needed: u64,
     /// The size of the history.
     pub retained: u64,
-    /// Its present limit.
+    /// The current limit on the size of the history.
     pub budget: u64,
     /// The earliest state that can be recovered.
     pub reach: Option<Base>,
@@ -81,13 +82,14 @@ impl DiskUsage {
     }
 }
 
-/// What a file's head says. The log's first segment is a base, too.
+/// What is known about a file from its header. The log's first segment also counts as a base.
 #[derive(Clone, Copy)]
 struct Known {
     segment: Option<Segment>,
     base: Option<Base>,
     size: u64,
-    /// When this process first saw it. No other clock counts, so no jump of one erases anything.
+    /// When this process first saw the file. No other clock is used, so no clock jump erases
+    /// anything.
     since: Time,
 }
 
@@ -99,7 +101,7 @@ pub(super) struct Retention {
     known: BTreeMap<String, Known>,
     /// The gap that this process has made durable.
     recorded_gap: LogIndex,
-    /// The older live snapshot, and since when it is that.
+    /// The older live snapshot, and since when it has been the fallback.
     fallback: Option<(LogPosition, Time)>,
     pub outlook: Option<Outlook>,
 }
@@ -141,7 +143,8 @@ impl Retention {
         is_adopted
     }
 
-    /// A start finds a gap only in live segments, so it is recorded before one is retained.
+    /// Durably records the log's last gap, and returns whether that succeeded. Startup finds a gap
+    /// only in live segments, so it must be recorded before one of them is retained.
     fn record_gap(&mut self, disk: &mut impl Disk) -> bool {
         let gap = self.manifest.lock().gap;
         if gap > self.recorded_gap {
@@ -280,7 +283,7 @@ impl Known {
     }
 }
 
-/// Returns whether an error says nothing about the file.
+/// Returns whether an error is due to a lack of resources, and says nothing about the file.
 fn is_transient(error: &OpenError) -> bool {
     let OpenError::Io(error) = error else { return false };
     matches!(Errno::from_io_error(&error.error), Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM))

@@ -1,5 +1,5 @@
-//! Reads the files of a running node again, to find damage while the node still has its data in
-//! memory. Must never take for damage what the node changes meanwhile: files are removed and
+//! Scrubbing: rereads the files of a running node, to find damage while the node still has its data
+//! in memory. Must never mistake the node's concurrent changes for damage: files are removed and
 //! replaced, and the log grows.
 
 use std::io;
@@ -14,7 +14,7 @@ use crate::storage::recovery::segment_ids;
 use crate::storage::segment_reader::{Batches, READ};
 use crate::storage::{Damage, Disk, OpenError, superblock};
 
-/// Longer than any file.
+/// A length that exceeds that of any file.
 const WHOLE_FILE: u64 = 1 << 60;
 
 /// The damage that was found in a directory.
@@ -29,14 +29,15 @@ pub struct Found {
 }
 
 impl Damage {
-    /// Returns the number of the damaged segment; `None` if the file is no segment.
+    /// Returns the number of the damaged segment; `None` if the file is not a segment.
     pub(crate) fn segment(&self) -> Option<u64> {
         let name = Path::new(&self.file).file_name()?.to_str()?;
         SegmentId::parse(name).map(|id| id.sequence)
     }
 }
 
-/// A reader of a running node's directory. `P` pauses, and returns whether to go on.
+/// Verifies the files of a running node. `P` is called to pause between reads, and returns whether
+/// to continue.
 pub struct Scrubber<D, P> {
     pub(super) disk: D,
     pub(super) cluster: ClusterId,
@@ -98,7 +99,8 @@ impl<D: Disk, P: FnMut() -> bool> Scrubber<D, P> {
         Found { snapshots: Vec::from_iter(newest), log, first_segment }
     }
 
-    /// The page cache is enough while all is well, so an idle node does not read its disk.
+    /// Checks the files that the writer has open. Reads bypass the page cache only after an error,
+    /// so an idle node does not read its disk.
     fn open_files(&mut self) -> Result<(), Damage> {
         let Manifest { segments, last_batch, .. } = self.manifest();
         if self.superblock().is_err() {

@@ -17,7 +17,7 @@ const LONG_BATCH: usize = 4 << 20;
 /// Where a batch begins: its offset in the file, and the chain before it.
 pub(super) type BatchStart = (u64, u64);
 
-/// A reader of one segment. `P` is called before each read, and returns whether to go on.
+/// A reader of one segment. `P` is called before each read, and returns whether to continue.
 pub(super) struct Batches<'a, D, P> {
     disk: &'a D,
     id: SegmentId,

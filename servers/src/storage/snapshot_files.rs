@@ -1,6 +1,6 @@
-//! Files of snapshots, beside the log: taken chunk by chunk, received part by part, read for
-//! others. Synchronous: the caller decides when. Must never put a file in place: the log's owner
-//! does that, in the order of the writes.
+//! Snapshot files: taken chunk by chunk, received part by part, and read for other nodes.
+//! Synchronous: the caller decides when each step runs. Must never install a file: the log's owner
+//! does that, in order with the log's writes.
 
 mod checkpoints;
 mod initial_snapshot;
@@ -29,11 +29,11 @@ use crate::storage::{Disk, OpenError, Options, WalError};
 /// for more.
 const SYNCED: u64 = 256 << 10;
 
-/// The same number while no log waits, or while it must not outgrow a snapshot. Each sync of a file
-/// that grows costs a commit of the file system's journal.
+/// Replaces `SYNC_INTERVAL_BYTES` while no log write waits, or while the log must not outgrow a
+/// snapshot. Each sync of a growing file costs a commit of the file system's journal.
 const SYNCED_IN_HASTE: u64 = 8 << 20;
 
-/// A snapshot's file that is complete and durable, and waits to be put in place.
+/// A snapshot file that is complete and durable, and ready to be installed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Whole {
     /// What the snapshot covers.
@@ -46,7 +46,7 @@ pub struct Whole {
     pub(crate) database: Option<String>,
 }
 
-/// A snapshot that is in place, and the files that are no longer needed.
+/// A snapshot that was installed, and the files that are no longer needed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InstalledSnapshot {
     /// The snapshot.
@@ -103,10 +103,10 @@ pub struct SnapshotFiles<D> {
     /// The snapshot being received, with its sender: two nodes' snapshots of the same position may
     /// have different bytes.
     receiving: Option<(NodeId, Draft)>,
-    /// Snapshots in place that are not removed as long as their holder exists.
+    /// Installed snapshots that are not removed as long as their holder exists.
     held: Vec<(String, Weak<()>)>,
     /// Number of files begun. It makes names unique, since a snapshot may arrive again while its
-    /// first file waits to be put in place.
+    /// first file waits to be installed.
     begun: u64,
     manifest: SharedManifest,
     fetcher: Fetcher,
@@ -118,7 +118,7 @@ struct Taking {
     draft: Draft,
     encoder: Encoder,
     chunks: Box<dyn Chunks>,
-    /// The last encoded chunk. Its memory serves the next one.
+    /// The last encoded chunk. Its buffer is reused for the next one.
     bytes: Vec<u8>,
 }
 
@@ -129,7 +129,7 @@ struct Draft {
     /// Offset up to which the file is written.
     end: u64,
     synced: u64,
-    /// Number of bytes from which on what was written is synced.
+    /// Number of unsynced bytes at which the file is synced.
     unsynced: u64,
 }
 
@@ -164,7 +164,7 @@ impl Draft {
 }
 
 impl<D: Disk> SnapshotFiles<D> {
-    /// Creates the access to the snapshots of an open directory. Unfinished files of earlier runs
+    /// Creates a handle to the snapshots of an open directory. Unfinished files of earlier runs
     /// must have been removed.
     pub fn new(disk: D, cluster: ClusterId) -> SnapshotFiles<D> {
         let (held, manifest, fetcher) = Default::default();
@@ -194,7 +194,7 @@ impl<D: Disk> SnapshotFiles<D> {
         Scrubber { disk: self.disk.another(), cluster, manifest, pause }
     }
 
-    /// Reads a piece of the log. Returns no entries if its first is gone or damaged.
+    /// Reads a range of the log. Returns no entries if the first one is gone or damaged.
     pub fn fetch(&mut self, piece: DiskReadRange) -> Vec<Entry> {
         self.fetcher.fetch(&self.disk, piece)
     }
@@ -262,7 +262,8 @@ impl<D: Disk> SnapshotFiles<D> {
         Draft::begin(&mut self.disk, &format!("{kind}-{}", self.begun), meta)
     }
 
-    /// Lets the files that are being written be synced in large or in small steps.
+    /// Sets whether the files that are being written are synced in large steps, which is faster, or
+    /// in small ones.
     pub(crate) fn hasten(&mut self, hastens: bool) {
         let taken = self.taking.iter_mut().map(|taking| &mut taking.draft);
         for draft in taken.chain(self.receiving.iter_mut().map(|(_, draft)| draft)) {
@@ -351,7 +352,7 @@ impl<D: Disk> SnapshotFiles<D> {
         self.check_received()
     }
 
-    /// Verifies a received file that has its full size. Returns it if it is as it was sent.
+    /// Verifies a received file that has its full size. Returns it if it is intact.
     fn check_received(&mut self) -> Result<Stored, WalError> {
         let (from, draft) = self.receiving.take().expect("it was received");
         let lost = match snapshot::check(&self.disk, &draft.name, self.cluster) {
@@ -385,8 +386,8 @@ impl<D: Disk> SnapshotFiles<D> {
         }
     }
 
-    /// Keeps the snapshot in place that covers the log up to `position` as long as `holder` exists.
-    /// A later snapshot then names it again as obsolete.
+    /// Keeps the installed snapshot at `position` from being removed as long as `holder` exists.
+    /// Installing a later snapshot then lists it as obsolete again.
     pub fn hold(&mut self, position: LogPosition, holder: &Arc<()>) {
         let (name, holder) = (snapshot::name(position), Arc::downgrade(holder));
         self.held.retain(|(_, other)| other.strong_count() > 0 && !other.ptr_eq(&holder));
@@ -455,8 +456,8 @@ impl<D: Disk> SnapshotFiles<D> {
             .map_err(|error| WalError::new(self.disk.describe(name), "remove", error))
     }
 
-    /// Reads at most `length` bytes at `offset` of the snapshot in place that covers the log up to
-    /// `position`. Returns `None` if it no longer exists.
+    /// Reads at most `length` bytes at `offset` of the installed snapshot at `position`. Returns
+    /// `None` if it no longer exists.
     pub fn read(
         &self,
         position: LogPosition,
@@ -475,7 +476,7 @@ impl<D: Disk> SnapshotFiles<D> {
         self.cluster
     }
 
-    /// Returns a reader for a snapshot that waits to be put in place.
+    /// Returns a reader for a complete snapshot that is not installed yet.
     pub fn reader(&self, whole: &Whole) -> Result<Reader<'_, D>, OpenError> {
         Reader::open(&self.disk, &whole.name, self.cluster)
     }

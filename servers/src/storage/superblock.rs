@@ -1,7 +1,7 @@
-//! The superblock: the directory's owner, the starts that it knows, and how far the log was synced.
-//! It has two slots with checksums and the same starts. They are written one after the other, so
-//! that one of them is always whole, and one may be lost later. Must never be written before the
-//! log is known to belong to this node.
+//! The superblock: the directory's owner, the incarnations that it knows, and how far the log was
+//! synced. It has two slots with checksums and the same incarnations. They are written one after
+//! the other, so that one of them is always intact, and one may be lost later. Must never be
+//! written before the log is known to belong to this node.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -25,12 +25,12 @@ pub struct Superblock {
     pub kind: NodeKind,
     /// The newest incarnation; `began` before the first.
     pub incarnation: Boot,
-    /// The incarnation from which on the starts are counted. Zero in a directory that was created
+    /// The incarnation from which this directory counts. Zero in a directory that was created
     /// together with the cluster, or in order to join one. Otherwise the directory was empty when
     /// the node started: the node may have been a member before, under earlier incarnations, and
     /// have forgotten it.
     pub began: Boot,
-    /// The starts that the directory knows. Empty in one that only older programs have used.
+    /// The incarnations that the directory has recorded. Empty if only older programs have used it.
     pub known_incarnations: KnownIncarnations,
     /// Offset in the log up to which a sync has returned; a shorter log is damaged. Unlike an index,
     /// it never falls. Older programs write zero.
@@ -48,7 +48,7 @@ const MAGIC: [u8; 4] = *b"RSUP";
 const VERSION_WITHOUT_LEVEL: u32 = 1;
 /// Version in which the level follows the members.
 const VERSION: u32 = 2;
-/// Version for a node that has joined. Older programs would take it for a first member.
+/// Version for a node that has joined. Older programs would mistake it for an initial member.
 const VERSION_JOINED: u32 = 3;
 
 /// Version for a witness, in which a word after the level says whether it has joined. Older
@@ -191,7 +191,8 @@ impl Superblock {
         self.incarnation != self.began
     }
 
-    /// Durably makes a directory on which no node has run that of a witness, or of a data node.
+    /// Durably sets whether a directory on which no node has run belongs to a witness or to a data
+    /// node.
     pub(crate) fn assign(&mut self, disk: &mut impl Disk, kind: NodeKind) -> Result<(), WalError> {
         assert!(!self.has_started(), "the role is fixed");
         self.write_again(disk)?;
@@ -199,10 +200,9 @@ impl Superblock {
         self.write(disk, 2)
     }
 
-    /// Counts a start. The incarnation of the result was never used before and is durable in both
-    /// slots, so that it is known even if one of them is lost later. Its counter is above the
-    /// directory's own and above that of `present`: the others refuse incarnations below the newest
-    /// they know.
+    /// Begins a new incarnation. It was never used before and is durable in both slots, so that it
+    /// is known even if one of them is lost later. Its counter is above the directory's own and
+    /// above that of `present`: other nodes refuse incarnations below the newest that they know.
     pub fn next_incarnation(
         &self,
         disk: &mut impl Disk,
@@ -216,13 +216,13 @@ impl Superblock {
         next.known_incarnations.add(incarnation);
         self.write_again(disk)?;
         next.write(disk, 2)?;
-        // Long names may leave no room for the starts. The others must then hear of none, since the
-        // next start would not know this one.
+        // Long names may leave no room for the incarnations. Peers must then be told of none, since
+        // the next start would not know this one.
         Superblock::read(disk)
     }
 
-    /// Durably replaces the known incarnations and the synced offset. The incarnation follows if
-    /// the node has counted on while it ran.
+    /// Durably replaces the known incarnations and the synced offset. Also updates the incarnation,
+    /// if the node has moved to a higher one while running.
     pub(in crate::storage) fn update(
         &mut self,
         disk: &mut impl Disk,
@@ -257,9 +257,9 @@ impl Superblock {
         Err(Damage { file, offset: 0, what }.into())
     }
 
-    /// Makes the slot durable that this was read from, before the other one is overwritten. The
-    /// last process may have ended before its sync, or that has failed. The same bytes cannot tear
-    /// what was whole.
+    /// Rewrites and syncs the slot that this superblock was read from, before the other one is
+    /// overwritten. The last process may have exited before its sync, or the sync may have failed.
+    /// Writing the same bytes cannot tear an intact slot.
     fn write_again(&self, disk: &mut impl Disk) -> Result<(), WalError> {
         let bytes =
             disk.read(FILE).map_err(|error| WalError::new(disk.describe(FILE), "read", error))?;
@@ -267,8 +267,8 @@ impl Superblock {
         self.write_slot(disk, slot.unwrap_or_default())
     }
 
-    /// Writes one slot or both. The older one is first, since the newer one must stay whole until
-    /// that is durable.
+    /// Writes one slot or both. The older slot goes first, since the newer one must stay intact
+    /// until that write is durable.
     fn write(&mut self, disk: &mut impl Disk, slots: usize) -> Result<(), WalError> {
         for _ in 0..slots {
             self.generation += 1;

@@ -1,11 +1,11 @@
-//! Batches that wait in memory for one write. They begin at the same place within a page of memory
-//! as within a page of their file, so that the device can read them where they are. That is only
-//! quicker: nothing must depend on it, as a buffer moves when it grows.
+//! Batches that wait in memory for one write. They have the same offset within a page of memory as
+//! within a page of their file, so that the device can read them without a copy. This is only an
+//! optimization: nothing must depend on it, as a buffer moves when it grows.
 
 /// Size of a page of memory and of a file, in bytes.
 pub const PAGE: u64 = 4096;
 
-/// Bytes for the end of a file.
+/// A buffer of bytes to append to a file.
 #[derive(Debug, Default)]
 pub struct Staged {
     buffer: Vec<u8>,

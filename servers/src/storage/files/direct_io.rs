@@ -18,7 +18,7 @@ use crate::storage::files::disk::is_refusal;
 const BLOCK: usize = 4096;
 /// Maximum number of bytes that are copied into the aligned buffer and written at once.
 const CHUNK: usize = 4 << 20;
-/// Number of aligned bytes from which on they are written from the caller's memory, without a copy.
+/// Aligned runs of at least this many bytes are written from the caller's memory, without a copy.
 const UNCOPIED: usize = 32 << 10;
 
 /// An existing file, opened for writing.

@@ -23,8 +23,8 @@ pub fn private_directory(directory: &Path) -> io::Result<()> {
     DirBuilder::new().mode(0o700).create(directory)
 }
 
-/// Closes the files to other users that an earlier version, or a copy, has left open. Not every
-/// file system can do that, and a node runs there all the same.
+/// Removes other users' access to data files that an earlier version, or a copy, has left
+/// accessible. Not every file system can do that, and a node runs there all the same.
 pub(in crate::storage) fn close_files(directory: &Path) {
     let files = directory.read_dir().into_iter().flatten().flatten();
     let has_data = |name: &str| is_ours(name) || retention::is_history(name);

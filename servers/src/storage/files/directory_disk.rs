@@ -156,13 +156,13 @@ impl DirectoryDisk {
         })
     }
 
-    /// Frees some space if an error says that space is short, which a quota does not announce.
-    /// Returns whether there was any to free.
+    /// Frees some space if `error` says that the disk is full; a quota gives no earlier warning.
+    /// Returns whether there was any space to free.
     fn makes_way(&self, error: &io::Error) -> bool {
         is_no_space(error) && self.reclaim()
     }
 
-    /// Frees the files that are worthless, or else one that is retained: the oldest segment first.
+    /// Frees the spare and obsolete files, or else one retained file, oldest segment first.
     fn reclaim(&self) -> bool {
         self.freeing.release_spares()
             || self.freeing.finish()
@@ -174,7 +174,7 @@ impl DirectoryDisk {
             })
     }
 
-    /// Repeats an operation that lacks space as long as some can be freed.
+    /// Retries an operation that fails for lack of space, as long as some can be freed.
     fn with_room(&mut self, act: impl Fn(&mut Self) -> io::Result<()>) -> io::Result<()> {
         loop {
             match act(self) {
@@ -391,7 +391,7 @@ impl Drop for DirectoryDisk {
     }
 }
 
-/// Repeats a read that has met a bad sector, so that a passing error quarantines no files.
+/// Retries a read once after a bad sector, so that a transient error quarantines no files.
 fn read_twice(read: impl Fn() -> io::Result<Vec<u8>>) -> io::Result<Vec<u8>> {
     read().or_else(|error| if is_bad_sector(&error) { read() } else { Err(error) })
 }

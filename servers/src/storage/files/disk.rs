@@ -8,7 +8,7 @@ use rustix::io::Errno;
 
 use crate::os::threads::Interrupt;
 
-/// The content of a new file.
+/// The initial content of a newly created file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Blank {
     /// The file is filled with zeros.
@@ -31,9 +31,9 @@ pub struct Volume {
 /// The number of files that a file system can hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Inodes {
-    /// All of them.
+    /// The total number of inodes.
     pub total: u64,
-    /// Those that are free.
+    /// The number of free inodes.
     pub available: u64,
 }
 
@@ -65,7 +65,7 @@ pub trait Disk: Send {
         None
     }
 
-    /// Returns what tells a state machine's restore from this disk to give up.
+    /// Returns the flag that aborts a state machine's restore from this disk.
     fn interrupt(&self) -> Option<&Interrupt> {
         None
     }
@@ -84,8 +84,8 @@ pub trait Disk: Send {
     /// it. Should be called again from time to time.
     fn prepare(&mut self, length: u64) -> bool;
 
-    /// Returns whether the file system has this much free space, after spare and retained files
-    /// have yielded. If it does not tell, returns true, so that writing is tried.
+    /// Returns whether the file system has this much free space, after freeing spare and retained
+    /// files if necessary. Returns true if the free space is unknown, so that writing is tried.
     fn has_room(&self, _length: u64) -> bool {
         true
     }
@@ -103,8 +103,8 @@ pub trait Disk: Send {
     /// this must never be called again for the same data.
     fn sync(&mut self, name: &str) -> io::Result<()>;
 
-    /// Tells that a file is synced up to `end`, and will not be read soon: it need not stay in
-    /// memory.
+    /// Hints that a file is synced up to `end`, and will not be read soon, so it need not stay in
+    /// the page cache.
     fn uncache(&mut self, _name: &str, _end: u64) {}
 
     /// Makes creations, renames and removals durable.
@@ -130,7 +130,7 @@ pub trait Disk: Send {
         name.into()
     }
 
-    /// Returns the name of the file for people.
+    /// Returns the name of the file as it is shown in messages.
     fn describe(&self, name: &str) -> String {
         name.to_owned()
     }
@@ -164,11 +164,11 @@ impl<D: Disk> Source for D {
     }
 }
 
-/// Ending of the names of files that are being filled, taken, received or removed. Such files are
-/// worthless after a crash.
+/// Suffix of the names of files that are being filled, taken, received or removed. Such files are
+/// useless after a crash.
 pub(in crate::storage) const UNFINISHED: &str = ".unfinished";
 
-/// Ending of the names of files that only point-in-time recovery needs.
+/// Suffix of the names of files that only point-in-time recovery needs.
 pub(in crate::storage) const RETAINED: &str = ".retained";
 
 /// Returns whether an error says that the disk is full, or that the user's quota is used up.

@@ -111,7 +111,7 @@ impl Lock {
     }
 }
 
-/// Locks the lock file. The inner error says that the file system cannot.
+/// Locks the lock file. The inner error means that the file system does not support locks.
 fn lock_file(
     directory: &Path,
     file: File,

@@ -76,13 +76,13 @@ pub(crate) fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
 pub struct Scratch(PathBuf);
 
 impl Scratch {
-    /// Creates one in `parent`.
+    /// Creates a scratch directory in `parent`.
     pub fn new(parent: &Path) -> io::Result<Scratch> {
         let path = parent.join(format!("raft-{:016x}", rand::rng().next_u64()));
         directory::private_directory(&path).map(|()| Scratch(path))
     }
 
-    /// Returns its path.
+    /// Returns the directory's path.
     pub fn path(&self) -> &Path {
         &self.0
     }

@@ -1,7 +1,7 @@
-//! Work on large files beside the log, on threads of their own: filling the next segment with
-//! zeros, and freeing the space of files that are no longer needed, unless they can become later
-//! segments. Must never hurry unless told to, or unless the directory would grow: the disk is there
-//! for the log.
+//! Background work on large files, on threads of their own: filling the next segment with zeros,
+//! and freeing the space of files that are no longer needed, unless they can become later segments.
+//! Must run at a gentle pace unless told otherwise, or unless the directory would grow: the log's
+//! writes have priority on the disk.
 
 use std::fs::{self, OpenOptions};
 use std::io;
@@ -16,7 +16,8 @@ use crate::storage::files::direct_io::Output;
 /// Number of bytes that are filled or freed at once. Filled bytes are synced as often, so that the
 /// log's own syncs never wait for more.
 const CHUNK: u64 = 256 << 10;
-/// The same number if somebody waits for the work. Only larger files are freed in steps.
+/// Replaces `CHUNK` if somebody is waiting for the work. Only files larger than this are freed in
+/// steps.
 pub(in crate::storage) const HASTY_CHUNK: u64 = 1 << 20;
 /// Pause after each step, since all nodes of a machine do this at about the same time. Filling a
 /// segment takes half a second, less than the log needs to use one up.
@@ -24,7 +25,7 @@ const REST: Duration = Duration::from_millis(1);
 /// Number of bytes to free for each byte that is written. The log leaves up to half of its files
 /// unused if its batches are large.
 const FREED_PER_WRITTEN: u64 = 2;
-/// Number of bytes by which freeing may fall behind that. Beyond it, writers wait.
+/// Number of bytes by which freeing may fall behind `FREED_PER_WRITTEN`. Beyond it, writers wait.
 const MOST_OVERDUE: u64 = 256 << 20;
 
 /// The pace of a thread, which another thread can change.
@@ -75,12 +76,13 @@ impl Preparation {
         Some(Preparation { length, pace, thread: Some(thread) })
     }
 
-    /// Waits until the file is complete, now in haste. Returns an error if filling has failed.
+    /// Waits until the file is complete, filling it at full speed. Returns an error if filling has
+    /// failed.
     pub fn finish(&mut self) -> io::Result<()> {
         self.end(Pace::FAST)
     }
 
-    /// Stops the thread. The file is worthless.
+    /// Stops the thread, leaving the file incomplete.
     pub fn stop(&mut self) {
         drop(self.end(Pace::STOP)); // errors no longer matter
     }
@@ -145,9 +147,9 @@ struct Leftovers {
     wanted: u64,
     /// The kept file that the log counts on as its next segment.
     promised: Option<PathBuf>,
-    /// Further files of the wanted length.
+    /// Further kept files of the wanted length.
     spares: Vec<PathBuf>,
-    /// Maximum number of those. One is always allowed.
+    /// Maximum number of spare files. One is always allowed.
     limit: usize,
 }
 
@@ -169,7 +171,7 @@ struct Backlog {
 #[derive(Debug, Default)]
 struct Unfreed {
     queued: u64,
-    /// The part of `queued` that has to go at once, to make up for writes.
+    /// The part of `queued` that must be freed at once, to make up for writes.
     overdue: u64,
 }
 
@@ -187,7 +189,7 @@ impl Backlog {
 }
 
 impl Freeing {
-    /// Sets a kept file of this length aside for `take_spared`, and returns whether there is one.
+    /// Reserves a kept file of this length for `take_spared`, and returns whether there is one.
     /// From now on, only files of this length are kept.
     pub fn promise(&self, length: u64) -> bool {
         let leftovers = &mut *self.lock();
@@ -236,7 +238,7 @@ impl Freeing {
         self.backlog.lock().queued
     }
 
-    /// Waits until the queued files are freed, now in haste. Returns whether there were any.
+    /// Waits until the queued files are freed, at full speed. Returns whether there were any.
     pub fn finish(&self) -> bool {
         let mut bytes = self.backlog.lock();
         bytes.overdue = bytes.queued;
@@ -266,8 +268,8 @@ impl Freeing {
         self.free(path, length)
     }
 
-    /// Has space freed for bytes that will be written, if any is left to free. Waits if freeing
-    /// has fallen far behind.
+    /// Requests that space be freed for `length` bytes that will be written, if any is left to
+    /// free. Waits if freeing has fallen far behind.
     pub fn make_room(&self, length: u64) {
         let mut bytes = self.backlog.lock();
         bytes.overdue = bytes.queued.min(bytes.overdue + FREED_PER_WRITTEN * length);

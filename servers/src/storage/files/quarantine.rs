@@ -20,7 +20,8 @@ pub fn is_half_quarantined(data: &Path) -> bool {
     data.join(UNDER_WAY).exists()
 }
 
-/// Quarantines the files, or goes on with that. Returns the subdirectory that has the files.
+/// Quarantines the files, or resumes an interrupted quarantine. Returns the subdirectory that has
+/// the files.
 ///
 /// # Errors
 /// If a process has the data directory open, or the disk fails.
@@ -49,7 +50,8 @@ pub fn quarantine_locked(data: &Path) -> Result<PathBuf, OpenError> {
     Ok(quarantined)
 }
 
-/// Both directories must name the application, or the old files would pass for the store's.
+/// Copies the application's marker file. Both directories must name the application, or the old
+/// files would be mistaken for the key-value store's.
 fn copy_application(from: &Path, to: &Path) -> io::Result<()> {
     for file in fs::read_dir(from)? {
         let name = file?.file_name();

@@ -7,7 +7,7 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use crate::storage::files::directory_disk::read_part;
 use crate::storage::files::disk::Source;
 
-/// An open file and its name for people.
+/// An open file outside any data directory, and its path for messages.
 #[derive(Debug)]
 pub struct LooseFile {
     file: File,
@@ -25,16 +25,16 @@ pub struct Growth {
 }
 
 impl Growth {
-    /// Stands for the size once nothing more is written.
+    /// The size that signals that the writer has finished.
     pub const ENDED: u64 = u64::MAX;
 
-    /// Tells how many bytes are written.
+    /// Publishes how many bytes have been written.
     pub fn tell(&self, size: u64) {
         *self.size.lock().unwrap_or_else(PoisonError::into_inner) = size;
         self.changed.notify_all();
     }
 
-    /// Waits until at least so many bytes are written. Returns what was told last.
+    /// Waits until at least `wanted` bytes are written. Returns the latest published size.
     pub fn wait_for(&self, wanted: u64) -> u64 {
         let size = self.size.lock().unwrap_or_else(PoisonError::into_inner);
         let size = self.changed.wait_while(size, |size| *size < wanted);
@@ -64,7 +64,8 @@ impl Source for LooseFile {
         if let Some(growth) = &self.growth {
             growth.wait_for(offset.saturating_add(length as u64));
         }
-        // Without its number, the error does not count as damage: only a node's own files heal.
+        // Drop the OS error code, so that this does not count as damage: only a node's own files
+        // heal.
         read_part(&self.file, offset, length).map_err(|error| io::Error::new(error.kind(), error))
     }
 

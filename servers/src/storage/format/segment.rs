@@ -19,7 +19,7 @@ use crate::storage::write_buffer::PAGE;
 
 /// Size of a segment's head, in bytes: one sector.
 pub(crate) const HEAD: usize = 512;
-/// Flag of a segment that began with leftovers; shares a field with the flag of a vote.
+/// Flag of a segment that reuses an old file. It shares a field with the flag of a vote.
 const HAS_LEFTOVERS: u32 = 2;
 /// The only version of the format that this program writes and reads.
 pub(crate) const VERSION: u32 = 2;
@@ -52,7 +52,7 @@ pub(crate) struct Head {
     pub(crate) hard_state: HardState,
     /// Last position of the log when the segment was begun.
     pub(crate) last: LogPosition,
-    /// What the file held at the beginning.
+    /// What the file held when it was created.
     pub(crate) blank: Blank,
 }
 
@@ -71,7 +71,7 @@ impl SegmentId {
         format!("{:010}-{:016x}{SUFFIX}", self.sequence, self.salt)
     }
 
-    /// Parses a file's name. Returns `None` if the file is no segment.
+    /// Parses a file's name. Returns `None` if the file is not a segment.
     pub(crate) fn parse(name: &str) -> Option<SegmentId> {
         let (sequence, salt) = name.strip_suffix(SUFFIX)?.split_once('-')?;
         let sequence = sequence.parse().ok()?;
@@ -154,8 +154,8 @@ impl Head {
 /// Returns all headers from offset `from` on, with their offsets. Searches every possible place,
 /// since the sequence of batches may be broken before a header, and also accepts the salts of other
 /// segments in `ids`, since a file may have been renamed. What a header says about syncs stays true
-/// for ever, so it does not matter whether the header belongs to the sequence or is a copy inside
-/// an entry.
+/// forever, so it does not matter whether the header belongs to the sequence or is a copy inside an
+/// entry.
 pub(crate) fn headers(
     bytes: &[u8],
     from: usize,
@@ -171,14 +171,15 @@ pub(crate) fn headers(
 }
 
 /// Returns the offset up to which zeros are written after a batch that ends at `end`, in a file of
-/// `length` bytes. Among leftovers there are always some, since only they show that the log ends here.
+/// `length` bytes. A reused file always gets some zeros, since only they show that the log ends
+/// here.
 pub(crate) fn padded(end: u64, length: u64, blank: Blank) -> u64 {
     (end + u64::from(blank == Blank::Leftovers)).next_multiple_of(PAGE).min(length)
 }
 
 /// Returns the offset at which the written bytes of a segment end, as far as that can be told. Its
-/// batches end at `from`. Among leftovers, a later write shows by an intact header, or by having
-/// overwritten the zeros after the last batch.
+/// batches end at `from`. In a reused file, a later write is recognized by an intact header, or by
+/// having overwritten the zeros after the last batch.
 pub(crate) fn written(bytes: &[u8], from: usize, id: SegmentId, blank: Blank) -> usize {
     match blank {
         Blank::Zeros => used(bytes),

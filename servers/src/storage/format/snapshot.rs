@@ -45,7 +45,7 @@ pub(crate) fn name(position: LogPosition) -> String {
     format!("{PREFIX}{:020}-{:020}{SUFFIX}", position.index.0, position.term.0)
 }
 
-/// Parses a file's name. Returns the snapshot's position, or `None` if the file is no snapshot.
+/// Parses a file's name. Returns the snapshot's position, or `None` if the file is not a snapshot.
 pub(crate) fn parse(name: &str) -> Option<LogPosition> {
     let (index, term) = name.strip_prefix(PREFIX)?.strip_suffix(SUFFIX)?.split_once('-')?;
     let position =
@@ -53,7 +53,7 @@ pub(crate) fn parse(name: &str) -> Option<LogPosition> {
     (self::name(position) == name).then_some(position)
 }
 
-/// Returns the positions of the snapshots in place, oldest first.
+/// Returns the positions of the installed snapshots, oldest first.
 pub(crate) fn all(disk: &impl Disk) -> Result<Vec<LogPosition>, WalError> {
     let names = disk.list().map_err(|error| WalError::new(disk.describe(""), "list", error))?;
     let mut positions: Vec<LogPosition> = names.iter().filter_map(|name| parse(name)).collect();
@@ -126,8 +126,7 @@ pub(crate) fn head_of(file: &[u8]) -> Option<(usize, ClusterId, SnapshotMeta)> {
     (Encoder::default().head(cluster, &meta) == head).then_some((head.len(), cluster, meta))
 }
 
-/// Returns the chunks of a snapshot's file that is in memory, or `None` if it is not as it was
-/// written.
+/// Returns the chunks of a snapshot file that is in memory, or `None` if the file is damaged.
 pub(crate) fn chunks(file: &[u8]) -> Option<Vec<&[u8]>> {
     let (_, mut rest) = split_head(file)?;
     let (mut encoder, mut chunks) = (Encoder::default(), Vec::new());
@@ -171,8 +170,8 @@ impl<'a, D: Source> Reader<'a, D> {
         Reader::open_of(disk, name, Some(cluster))
     }
 
-    /// Opens a snapshot of this cluster, or without one a snapshot of any cluster. Only a new
-    /// cluster may begin with the snapshot of another.
+    /// Opens a snapshot of `cluster`, or of any cluster if that is `None`. Only a new cluster may
+    /// begin with the snapshot of another.
     pub(crate) fn open_of(
         disk: &'a D,
         name: &str,
@@ -223,7 +222,8 @@ impl<'a, D: Source> Reader<'a, D> {
         self.cluster
     }
 
-    /// Returns whether the file names a database in place of holding a state machine.
+    /// Returns whether the file is a checkpoint, which names a database instead of holding the
+    /// state.
     pub(crate) fn is_checkpoint(&self) -> bool {
         self.encoder.is_checkpoint
     }
@@ -238,8 +238,7 @@ impl<'a, D: Source> Reader<'a, D> {
         self.at + END as u64
     }
 
-    /// Returns the next chunk, or `None` after the last one, if the whole file is as it was
-    /// written.
+    /// Returns the next chunk, or `None` after the last one, once the whole file has proved intact.
     ///
     /// # Errors
     /// If the file cannot be read or was changed.

@@ -1,4 +1,4 @@
-//! Finds the snapshot from which a log goes on, and drops the entries that it covers.
+//! Finds the snapshot that a log continues from, and drops the entries that it covers.
 
 use messages::{ClusterId, Level, LogIndex, LogPosition, Payload, SnapshotMeta, Term};
 
@@ -11,10 +11,10 @@ use crate::storage::{Damage, Disk, OpenError};
 pub enum Reach {
     /// To the newest snapshot, as at a start.
     Newest,
-    /// To the oldest snapshot from which the log goes on, or to the first entry if that is there.
-    /// A damaged log gets its snapshot, too, so that what lies before the damage can be recovered.
+    /// To the oldest snapshot that the log continues from, or to the first entry if that is there.
+    /// A damaged log gets its snapshot too, so that what lies before the damage can be recovered.
     Oldest,
-    /// Likewise, but only to the newest snapshot that ends at this index or before.
+    /// Like `Oldest`, but only to the newest snapshot that ends at this index or before.
     Index(LogIndex),
 }
 
@@ -98,12 +98,12 @@ impl Examined {
         }
     }
 
-    /// Returns whether the log goes on from this position.
+    /// Returns whether the log contains this position, or begins right after it.
     fn holds(&self, position: LogPosition) -> bool {
         if position.index != self.before.index {
             return self.entries.holds(position);
         }
-        // Without a term, nothing known contradicts it.
+        // If the term before the first entry is unknown, nothing contradicts the position.
         self.before.term == Term(0) || self.before == position
     }
 
@@ -121,7 +121,7 @@ impl Examined {
             return;
         }
         if covered.term > self.hard_state.term {
-            // A term is durable before a snapshot of that term is put in place.
+            // A term is durable before a snapshot of that term is installed.
             self.damage
                 .get_or_insert(damage(covered, "the snapshot is of a term above the node's"));
         }

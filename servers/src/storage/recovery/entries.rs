@@ -1,4 +1,5 @@
-//! The entries of a log that is being read. Must never keep more of them in memory than it may.
+//! The entries of a log that is being recovered. Must never keep more of them in memory than the
+//! limit allows.
 
 use std::collections::VecDeque;
 
@@ -12,7 +13,7 @@ pub(crate) struct Entries {
     newest: VecDeque<Entry>,
     /// Memory that `newest` takes, in bytes.
     memory: usize,
-    /// Limit of that.
+    /// The limit on `memory`.
     resident: usize,
 }
 

@@ -3,9 +3,9 @@
 use messages::{LogIndex, LogTime};
 use states::{Micros, WallTime};
 
-/// Bases are kept at this fraction of the budget, so that erasing the oldest costs little reach.
+/// Bases are spaced by the budget divided by this, so that erasing the oldest loses little history.
 const BASES_PER_BUDGET: u64 = 8;
-/// They are also kept at this fraction of the period, so that little is older than the period.
+/// Bases are also spaced by the period divided by this, so that little is older than the period.
 const BASES_PER_PERIOD: u64 = 4;
 
 /// A file of the data directory.
@@ -14,12 +14,12 @@ pub(super) struct File {
     pub name: String,
     pub size: u64,
     pub is_retained: bool,
-    /// It has existed for the whole retention period.
+    /// Whether the file has existed for the whole retention period.
     pub is_old: bool,
 }
 
 impl File {
-    /// Returns what the file takes of the budget.
+    /// Returns how many bytes of the budget the file uses.
     fn cost(&self) -> u64 {
         if self.is_retained { self.size } else { 0 }
     }
@@ -35,9 +35,9 @@ pub(super) struct Segment {
 /// A state from which the log can be replayed: a snapshot, or the empty state at index 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Base {
-    /// The last entry that it covers.
+    /// The last index that the state covers.
     pub index: LogIndex,
-    /// What the wall clocks showed then.
+    /// The wall-clock time at that index.
     pub wall: WallTime,
     pub(super) time: LogTime,
 }
@@ -53,7 +53,7 @@ pub(super) struct Inventory {
 
 #[derive(Debug, Default)]
 pub(super) struct Plan<'a> {
-    /// The retained files that are not among these are erased.
+    /// The files to keep. All other retained files are erased.
     pub kept: Vec<&'a File>,
     /// The oldest base from which the log then continues to its end.
     pub reach: Option<Base>,
@@ -142,7 +142,7 @@ impl Inventory {
         self.bases.iter().filter(|(base, _)| base.index == index).any(|(base, file)| {
             let Some([log @ .., _]) = self.log_after(base) else { return false };
             let bytes = |log: &[(Segment, File)]| log.iter().map(|it| it.1.size).sum::<u64>();
-            // The first and the last segment may hold next to nothing of it.
+            // The first and the last segment may hold almost none of the snapshot's log.
             file.size + bytes(log) > budget && bytes(log.get(1..).unwrap_or(&[])) < file.size
         })
     }

@@ -20,7 +20,8 @@ impl<D: Disk> WithRetained<D> {
     }
 }
 
-/// Tries the live name first, so that a rename meanwhile does no harm.
+/// Reads a file under its live name, or else its retained name. The live name is tried first, so
+/// that a concurrent rename does no harm.
 fn either<T>(name: &str, read: impl Fn(&str) -> io::Result<T>) -> io::Result<T> {
     read(name).or_else(|error| match error.kind() {
         io::ErrorKind::NotFound => read(&format!("{name}{RETAINED}")),

@@ -1,5 +1,5 @@
-//! The files of a state machine on disk. Checkpoints take the place of snapshots. Snapshots are
-//! exports then: they are never put in place, and a start removes them.
+//! The files of an on-disk state machine. Checkpoints take the place of snapshots. Full snapshots
+//! are then only exports: they are never installed, and are removed at startup.
 
 use std::io;
 
@@ -18,10 +18,10 @@ const RESERVE: u64 = 64 << 20;
 
 /// A checkpoint that is to be written.
 pub struct Checkpoint {
-    /// What it covers.
+    /// What the checkpoint covers.
     pub meta: SnapshotMeta,
     pub(crate) directory: String,
-    /// Makes the database durable up to there.
+    /// Makes the database durable up to the checkpoint's position.
     pub(crate) sync: SyncJob,
     pub(crate) chunks: Box<dyn Chunks>,
 }

@@ -16,8 +16,8 @@ use crate::storage::{Disk, WalError};
 const PART: usize = 1 << 20;
 const PARTS: usize = 32;
 
-/// Writes a snapshot into the directories of new nodes. It is encoded once, and a thread for each
-/// directory writes it meanwhile. It is in place and durable when this returns.
+/// Writes a snapshot into the directories of new nodes. It is encoded once, while a thread for each
+/// directory writes it. It is installed and durable when this returns.
 ///
 /// # Errors
 /// If a disk fails or is full.

@@ -6,7 +6,7 @@ use messages::NodeKind;
 use super::SnapshotFiles;
 use crate::storage::Disk;
 
-/// The name ends like that of every file which a start removes.
+/// Name of the reserve file. Its suffix marks it as a file that is removed at startup.
 const FILE: &str = "reserve.unfinished";
 
 const BYTES: usize = 128 << 10;

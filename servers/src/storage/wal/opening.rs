@@ -1,12 +1,12 @@
-//! The writes with which a log is opened.
+//! The writes that repair a log when it is opened.
 
 use super::Wal;
 use crate::storage::recovery::{Examined, Segment};
 use crate::storage::{Cut, Disk, WalError};
 
 impl<D: Disk> Wal<D> {
-    /// Makes the disk hold what was recovered, and nothing else. After a crash in here the next
-    /// recovery finds the same, or less of what no promise depends on.
+    /// Makes the disk hold what was recovered, and nothing else. After a crash in here, the next
+    /// recovery finds the same log, or less of the part that no acknowledgement or vote depends on.
     pub(super) fn settle(&mut self, examined: &Examined) -> Result<Option<Cut>, WalError> {
         for name in &examined.superfluous {
             self.disk.remove(name).map_err(|error| self.wrap_io_error(name, "remove", error))?;
@@ -38,8 +38,8 @@ impl<D: Disk> Wal<D> {
         Ok(())
     }
 
-    /// Writes and syncs again what no header proves. A sync of it may have failed or never have
-    /// been called; the bytes may be readable only from the page cache.
+    /// Rewrites and syncs the bytes that no header proves to be durable. Their sync may have failed
+    /// or never have been called, so they may be readable only from the page cache.
     fn write_again(&mut self, segment: &Segment) -> Result<(), WalError> {
         let current = segment.id == self.active_segment.id;
         if segment.base + segment.end <= self.synced_offset && !current {
