@@ -2,7 +2,8 @@
 
 use states::Micros;
 
-/// The bounds are the powers of two from 1 µs to 18 minutes. Longer times count as that.
+/// Number of buckets. Their bounds are the powers of two from 1 µs to 18 minutes; longer durations
+/// count towards the last.
 const BUCKETS: usize = 31;
 
 /// A distribution of durations.
@@ -38,7 +39,7 @@ impl Histogram {
         self.buckets.iter().sum()
     }
 
-    /// Returns their mean in microseconds, if there are any.
+    /// Returns the mean duration in microseconds, if there are any durations.
     pub fn mean(&self) -> Option<u64> {
         self.sum.checked_div(self.count())
     }
@@ -48,7 +49,7 @@ impl Histogram {
         &self.buckets[..self.buckets.iter().rposition(|count| *count > 0).map_or(0, |at| at + 1)]
     }
 
-    /// Returns bounds in microseconds, each with the number of durations that are no longer.
+    /// Returns each bucket's bound in microseconds, with the number of durations up to that bound.
     pub fn cumulative(&self) -> impl Iterator<Item = (u64, u64)> {
         self.buckets.iter().enumerate().scan(0, |sum, (power, count)| {
             *sum += count;

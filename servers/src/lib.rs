@@ -1,4 +1,4 @@
-//! One node around the rules of Raft (crate `states`) and a user's state [`machine`].
+//! One node around the Raft core (crate `states`) and a user's state [`machine`].
 //!
 //! The modules are layers. Each uses only those that are listed before it:
 //! - [`histogram`]: counts durations;
@@ -11,7 +11,7 @@
 //! - [`lifecycle`]: when a node bootstraps, joins, starts, and quarantines its files;
 //! - [`peers`]: who the other nodes are, and which of their frames may pass;
 //! - [`background`]: the worker for slow tasks, such as writing a snapshot;
-//! - [`monitoring`]: warnings, and what else a node shows to people and clients;
+//! - [`monitoring`]: warnings, and what else a node shows to operators and clients;
 //! - [`node`]: all of this as one process, with its event loop and its queue for requests.
 //!
 //! To follow a request, begin with [`group::server`] and [`node::driver`].

@@ -8,9 +8,10 @@ use std::sync::Arc;
 /// Bytes whose copy takes about as long as a visit.
 const BYTES_PER_VISIT: usize = 256;
 
-/// Something whose allocations can move. Shared ones stay, since a copy would take more memory.
+/// A value whose allocations can be moved. Shared ones stay, since a copy would take more memory.
 pub trait Defragment {
-    /// Moves those in sparse pages. Calls [`Pass::each`] at most once, directly or through a field.
+    /// Moves the allocations that lie in sparse pages. Calls [`Pass::each`] at most once, directly
+    /// or through a field.
     fn defragment(&mut self, pass: &mut Pass);
 }
 
@@ -35,7 +36,7 @@ impl Pass {
         }
     }
 
-    /// Lets `walk` go on for so many visits. Returns whether the pass is complete.
+    /// Runs `walk` for at most `visits` visits. Returns whether the pass is complete.
     pub fn step(&mut self, visits: usize, walk: impl FnOnce(&mut Pass)) -> bool {
         (self.visits, self.is_suspended) = (visits, false);
         walk(self);
@@ -87,7 +88,7 @@ impl Pass {
         }
     }
 
-    /// Likewise for an `Arc`. Returns its content, unless that is shared.
+    /// Like [`relocate`](Self::relocate), for an `Arc`. Returns its content, unless that is shared.
     pub fn relocate_arc<'a, T: ?Sized, C: Into<Arc<T>>>(
         &mut self,
         arc: &'a mut Arc<T>,
@@ -100,7 +101,7 @@ impl Pass {
         Arc::get_mut(arc)
     }
 
-    /// Likewise for the buffer of a vector.
+    /// Like [`relocate`](Self::relocate), for the buffer of a vector.
     pub fn relocate_vec<T>(&mut self, vector: &mut Vec<T>) {
         self.relocate(vector, |old| {
             let mut new = Vec::with_capacity(old.capacity());

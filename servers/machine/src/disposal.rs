@@ -8,11 +8,11 @@ use std::sync::{Mutex, OnceLock, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-/// Bytes that may wait to be freed before more are freed in place. Else filling and flushing in a
-/// loop would outrun the thread.
+/// Maximum number of bytes that may be queued for freeing. Beyond that, callers free their values
+/// themselves, since filling and flushing in a loop would otherwise outrun the thread.
 const MOST_WAITING: usize = 32 << 20;
 
-/// Bytes from which freeing takes some milliseconds.
+/// Size from which freeing a value takes some milliseconds, in bytes.
 const MUCH: usize = 2 << 20;
 
 static WAITING: AtomicUsize = AtomicUsize::new(0);
@@ -20,12 +20,13 @@ static IS_WANTED: AtomicBool = AtomicBool::new(false);
 static WATCHER: Mutex<Option<Waker>> = Mutex::new(None);
 static TRIM: OnceLock<fn()> = OnceLock::new();
 
-/// A value, and about the bytes that it holds.
+/// A value to drop, and its approximate size in bytes.
 type Garbage = (Box<dyn Send>, usize);
 
 static THREAD: OnceLock<Sender<Garbage>> = OnceLock::new();
 
-/// Returns the way to the thread, and starts it if need be. `None` while the system refuses that.
+/// Returns the channel to the disposal thread, and starts the thread if necessary. Returns `None`
+/// while the system refuses a thread.
 fn thread() -> Option<&'static Sender<Garbage>> {
     if let Some(thread) = THREAD.get() {
         return Some(thread);
@@ -62,7 +63,7 @@ fn wake_watcher() -> bool {
         .is_some()
 }
 
-/// Drops a large value, and waits until any thread can have its memory.
+/// Drops a large value, and waits until its memory is available to all threads.
 pub fn dispose_and_wait(value: impl Send + 'static) {
     let (done, freed) = mpsc::channel::<()>();
     dispose((value, done), MUCH);
@@ -72,19 +73,22 @@ pub fn dispose_and_wait(value: impl Send + 'static) {
     wait_while(|| IS_WANTED.load(Relaxed) && wake_watcher());
 }
 
-/// Gives up after about two seconds, since the watcher may have ended.
+/// Sleeps while `holds` returns true. Gives up after about two seconds, since the watcher may have
+/// ended.
 fn wait_while(holds: impl Fn() -> bool) {
     (0..2_000).take_while(|_| holds()).for_each(|_| std::thread::sleep(Duration::from_millis(1)));
 }
 
-/// Is ready while much is being freed. Only the last caller is woken, and should call [`collect`].
+/// Returns ready while a large amount of memory is being freed. Only the last caller is woken, and
+/// should call [`collect`].
 pub fn poll_at_work(cx: &mut Context) -> Poll<()> {
     *WATCHER.lock().unwrap_or_else(PoisonError::into_inner) = Some(cx.waker().clone());
     let is_at_work = WAITING.load(Relaxed) >= MUCH || IS_WANTED.load(Relaxed);
     if is_at_work { Poll::Ready(()) } else { Poll::Pending }
 }
 
-/// Lets the allocator take back what was freed. It is told whether another thread wants that memory.
+/// Calls `allocator` to reclaim what was freed. Its argument says whether another thread is waiting
+/// for that memory.
 pub fn collect(allocator: impl FnOnce(bool)) {
     let is_wanted = IS_WANTED.load(Relaxed);
     allocator(is_wanted);

@@ -1,23 +1,24 @@
-//! How far the process may grow while a copy of the state is read. The copy keeps whatever is changed
-//! meanwhile, which can be all data once more.
+//! Limits how far the process's memory may grow while a copy of the state is read. The copy retains
+//! the old version of whatever is changed meanwhile, which can double the data in memory.
 
 use std::sync::OnceLock;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// Returns the memory that the process has, in bytes.
+/// A function that returns the resident memory of the process, in bytes.
 pub type Gauge = fn() -> u64;
 
 static RESIDENT: OnceLock<Gauge> = OnceLock::new();
 static ALLOWED: AtomicU64 = AtomicU64::new(u64::MAX);
 
-/// Tells how much memory the process may take now. Without that, no ceiling is ever reached.
+/// Sets how much memory the process may use, and how to measure it. Unless this is called, no
+/// ceiling is ever reached.
 pub fn watch(allowed: u64, resident: Gauge) {
     ALLOWED.store(allowed, Relaxed);
     RESIDENT.get_or_init(|| resident);
 }
 
-/// The memory at which a copy must end, or the state must stand still.
+/// The memory use at which a copy must be dropped, or changes to the state must pause.
 #[derive(Clone, Copy, Debug)]
 pub struct Ceiling(u64);
 
@@ -29,13 +30,14 @@ impl Ceiling {
         )
     }
 
-    /// Looks at the process, which takes some microseconds.
+    /// Returns whether the process has reached the ceiling. Measuring that takes some microseconds.
     pub fn is_reached(self) -> bool {
         RESIDENT.get().is_some_and(|resident| resident() >= self.0)
     }
 }
 
-/// What a copy has freed stays with the process, so each may only add a part of what is left.
+/// Returns the ceiling for a copy that is made when the process uses `before` bytes. Memory that a
+/// copy has freed stays with the process, so each copy may add only a part of what is left.
 fn ceiling(allowed: u64, before: u64) -> u64 {
     if before > allowed {
         return u64::MAX; // nothing enforces that limit

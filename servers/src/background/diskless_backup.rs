@@ -64,7 +64,7 @@ impl Stream {
     }
 }
 
-/// The conditions under which a copy of the state may be held.
+/// The conditions under which a copy of the state may be held: enough memory, and a running node.
 struct Lease {
     ceiling: Ceiling,
     node: Weak<()>,

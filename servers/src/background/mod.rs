@@ -1,8 +1,10 @@
-//! Work that takes too long for the node's thread: snapshots, reading the log, and checks of the data.
+//! Work that takes too long for the node's thread: snapshots, reading the log, and checks of the
+//! data.
 //!
-//! The [`worker`] performs the server's [`tasks`] on a thread of its own. [`snapshot_pacing`] decides how much it
-//! rests, and `throttle` balances it against the clients. For backups, [`pinned_snapshots`] keeps a snapshot in
-//! place, and `diskless_backup` makes one from memory.
+//! The [`worker`] performs the server's [`tasks`] on a thread of its own. [`snapshot_pacing`]
+//! decides how much it pauses, and `throttle` balances it against the clients. For backups,
+//! [`pinned_snapshots`] keeps a snapshot from being removed, and `diskless_backup` makes one from
+//! memory.
 
 pub(crate) mod diskless_backup;
 pub mod pinned_snapshots;

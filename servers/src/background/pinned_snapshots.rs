@@ -1,4 +1,4 @@
-//! Snapshots that stay in place while they are read, as for a backup.
+//! Snapshots that are kept on disk while they are read, as for a backup.
 
 use std::sync::{Arc, mpsc};
 
@@ -6,7 +6,7 @@ use tokio::sync::oneshot;
 
 use crate::group::api::Snapshot;
 
-/// A snapshot in place that is not removed as long as this or a clone exists.
+/// An installed snapshot that is not removed as long as this handle or a clone exists.
 #[derive(Clone, Debug)]
 pub struct HeldSnapshot {
     /// The snapshot.
@@ -17,7 +17,7 @@ pub struct HeldSnapshot {
 }
 
 impl HeldSnapshot {
-    /// Holds a snapshot from the first time on that `Mailbox::read_snapshot` finds it.
+    /// Creates a handle that pins the snapshot once `Mailbox::read_snapshot` has first found it.
     pub fn new(snapshot: Snapshot) -> HeldSnapshot {
         HeldSnapshot { snapshot, holder: Arc::default(), source: None }
     }
@@ -31,7 +31,7 @@ impl HeldSnapshot {
     }
 }
 
-/// A request for a part of a snapshot in place, and the channel for its bytes.
+/// A request for a part of an installed snapshot, and the channel for its bytes.
 #[derive(Debug)]
 pub struct PartRequest {
     pub(crate) held: HeldSnapshot,

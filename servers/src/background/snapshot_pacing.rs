@@ -1,57 +1,58 @@
-//! The pace of work on snapshots. The work goes as fast as it can while nobody waits for the node,
-//! and rests in proportion to how much somebody does. So the work yields more when it slows the log
-//! down.
+//! Paces the work on snapshots. The work runs at full speed while no request waits for the node,
+//! and pauses in proportion to how long requests have waited. So it yields more when it slows the
+//! log down.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
 use states::{Micros, Time};
 
-/// Time of work after which a rest is considered.
+/// Microseconds of work after which a pause is considered.
 const SLICE: u64 = 1_000;
-/// The most that a wait for the next part counts as work, which the network and the other end do.
+/// Maximum part of a wait for the next snapshot part that counts as work. The network and the other
+/// node are working during that wait.
 pub const LONGEST_GAP: Micros = Micros(5_000);
-/// Ratio of rest to work if somebody waits all the time.
+/// Ratio of pause to work if requests wait all the time.
 const YIELD: u64 = 7;
-/// The same ratio while a client waits for the work itself, as for a backup.
+/// Replaces `PAUSE_RATIO` while a client waits for the work itself, as for a backup.
 const YIELD_IF_AWAITED: u64 = 2;
-/// Longest rest, since one step of work may have been long.
+/// Maximum pause in microseconds, since one step of work may have been long.
 const LONGEST_REST: u64 = 100_000;
-/// Time without any wait after which nobody is expected to feel long steps.
+/// Time without waiting requests after which long steps are assumed to disturb nobody.
 const CALM: Micros = Micros(500_000);
 
-/// Time for which checks keep resting after somebody has waited. It spans the pauses of a light load,
+/// How long checks keep pausing after a request has waited. This spans the gaps of a light load,
 /// but not those between the reads of an archiver.
 const BUSY_AFTER_WAIT: Micros = Micros(30_000);
 
-/// Bytes by which a snapshot is late when small steps without rests do not suffice.
+/// If a snapshot is this many bytes behind its target, small steps without pauses do not suffice.
 pub const FAR_BEHIND: u64 = 32 << 20;
 
-/// What the node's thread tells the threads that work beside it.
+/// The load figures that the node's thread shares with the background threads, to pace them.
 #[derive(Debug, Default)]
 pub struct Demand {
-    /// For how long a request or a write of the log has been waiting, in all, in microseconds.
+    /// Total time in which a request or a log write has been waiting, in microseconds.
     waited: AtomicU64,
     owed: AtomicU64,
-    /// Until when a client is taken to wait for the work, in microseconds.
+    /// Until when a client is assumed to wait for the background work, in microseconds.
     awaited_until: AtomicU64,
-    /// Bytes of the snapshot that is being taken; 0 without one. The worker tells this to the
+    /// Bytes written of the snapshot in progress; 0 without one. The worker sets this for the
     /// node's thread.
     written: AtomicU64,
 }
 
 impl Demand {
-    /// Adds a time in which somebody has waited.
+    /// Adds a period in which a request or a log write was waiting.
     pub fn note_wait(&self, time: Micros) {
         self.waited.store(self.waited.load(Relaxed) + time.0, Relaxed); // only one thread writes
     }
 
-    /// Tells that a client waits for a snapshot, or for a part of one.
+    /// Records that a client waits for a snapshot, or for a part of one.
     pub fn note_awaited(&self, now: Time) {
         self.awaited_until.store((now + CALM).0, Relaxed);
     }
 
-    /// Tells how many bytes of the present snapshot must be written before there is any rest.
+    /// Sets how many bytes of the current snapshot must be written before the worker may pause.
     pub fn note_owed(&self, bytes: u64) {
         self.owed.store(bytes, Relaxed);
     }
@@ -61,20 +62,21 @@ impl Demand {
         self.written.store(bytes.unwrap_or(0), Relaxed);
     }
 
-    /// Returns whether the log must wait for a snapshot of which so many bytes are due, although
-    /// the snapshot is written at full speed.
+    /// Returns whether the log must wait for the snapshot in progress, which is far behind its
+    /// target of `due` bytes although it is written at full speed.
     pub fn is_outrun(&self, due: u64) -> bool {
         self.written.load(Relaxed) + FAR_BEHIND < due / 3 * 2
     }
 
-    /// Returns whether there is no time to rest, with so many bytes written, or without a snapshot.
+    /// Returns whether the worker must not pause. `written` is the size of the snapshot so far, or
+    /// `None` if there is none.
     pub(super) fn is_urgent(&self, written: Option<u64>) -> bool {
         self.owed.load(Relaxed) > written.unwrap_or(u64::MAX - 1)
     }
 }
 
-/// Decides whether a check of the data or the files rests between its steps. On an idle node, rests
-/// would only delay the result.
+/// Decides whether a check of the data or the files pauses between its steps. On an idle node,
+/// pauses would only delay the result.
 #[derive(Default)]
 pub(super) struct CheckPace {
     /// The time that others had waited at the last step, in microseconds.
@@ -91,23 +93,23 @@ impl CheckPace {
     }
 }
 
-/// Decides the rests of one thread.
+/// Decides how long one background thread pauses.
 #[derive(Default)]
 pub struct Pace {
-    /// When a rest was last considered, and the time waited until then.
+    /// When a pause was last considered, and the total waiting time of requests until then.
     last: (Time, u64),
     worked: u64,
-    /// When somebody was last found to have waited.
+    /// When requests were last found to have waited.
     disturbed: Time,
 }
 
 impl Pace {
-    /// Returns whether the last disturbance was long enough ago.
+    /// Returns whether no request has waited recently.
     pub fn is_calm(&self, now: Time) -> bool {
         now >= self.disturbed + CALM
     }
 
-    /// Notes work that has ended `now`. Returns when the next may begin.
+    /// Records work that has ended at `now`. Returns when the next step may begin.
     pub fn after(&mut self, worked: Micros, now: Time, demand: &Demand) -> Time {
         self.worked += worked.0;
         if self.worked < SLICE {

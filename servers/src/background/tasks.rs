@@ -13,7 +13,7 @@ use crate::storage::{DISPUTED_DATA, Disk, OpenError, WRONG_DATA, WalError};
 use messages::health::{ConsistencyCheck, StateDigest};
 use states::DiskReadRange;
 
-/// Computes a digest, unless `goes_on` returns false between two steps.
+/// Computes a digest, unless `should_continue` returns false between two steps.
 pub(super) fn digest(
     check: ConsistencyCheck,
     steps: DigestSteps,

@@ -1,5 +1,5 @@
-//! Balances a server against the work beside it: that work yields to clients, and the server yields
-//! to a copy of its state that takes too much memory, or that the log would outrun.
+//! Balances a server against its background work: that work yields to clients, and the server
+//! yields to a copy of its state that takes too much memory, or that the log would outrun.
 
 use states::{Micros, Time};
 
@@ -14,7 +14,7 @@ const POLL_INTERVAL: Micros = Micros(2_000);
 
 #[derive(Default)]
 pub struct Throttle {
-    /// The time of the last turn, if somebody was waiting in it.
+    /// The time of the last turn, if a request or a log write was waiting in it.
     waits_since: Option<Time>,
     ceiling: Option<Ceiling>,
     next_look: Time,
@@ -22,6 +22,7 @@ pub struct Throttle {
 }
 
 impl Throttle {
+    /// Pauses or resumes applying entries, depending on memory use and on the snapshot's progress.
     /// Must be called in each turn, before entries are applied.
     pub fn apply_backpressure<M: StateMachine + 'static>(
         &mut self,
@@ -45,7 +46,8 @@ impl Throttle {
         );
     }
 
-    /// Must be called at the end of each turn.
+    /// Tells the background worker how long requests have waited, and how far its snapshot should
+    /// be. Must be called at the end of each turn.
     pub fn tell<M: StateMachine + 'static>(&mut self, server: &Server<M>, thread: &Worker<M>) {
         let (now, log) = (server.now(), server.replica().log());
         let waits = server.pending_request_count() > 0 || log.durable_index() < log.last().index;

@@ -1,6 +1,6 @@
 //! The background worker: a thread that writes, receives, reads and restores snapshots, reads old
 //! entries, and starts checks of the data, so that neither the writer thread nor the node's thread
-//! waits for that many bytes. The disk is there for the log, so the worker must keep its
+//! waits for that many bytes. The log has priority on the disk, so the worker must keep to its
 //! [pace](super::snapshot_pacing).
 
 use std::collections::VecDeque;
@@ -34,7 +34,7 @@ use crate::storage::{Disk, WalError};
 
 /// Pause after each step of a digest, while the node has clients.
 const REST: Duration = Duration::from_millis(2);
-/// Likewise after each 256 KiB that a scrub reads, to limit its load on the disk.
+/// Pause after each 256 KiB that a scrub reads, to limit its load on the disk.
 const REST_OF_READS: Duration = Duration::from_millis(8);
 /// Idle time after which the thread trims its heap, in which other threads have freed the chunks
 /// that it read.
@@ -111,7 +111,7 @@ impl<M: StateMachine + 'static> Worker<M> {
         Worker { assignments, results, demand, copies, is_guest: false, interrupt, thread }
     }
 
-    /// Returns what decides the thread's pace.
+    /// Returns the load figures that determine the thread's pace.
     pub fn demand(&self) -> &Demand {
         &self.demand
     }
@@ -121,7 +121,7 @@ impl<M: StateMachine + 'static> Worker<M> {
         Arc::strong_count(&self.copies) > 1
     }
 
-    /// Has a machine and its copies freed before any later task begins.
+    /// Frees a machine and its copies before any later task begins.
     pub fn free(&self, machine: M) {
         let here = |machine| drop(catch(|| drop(machine))); // a panic was printed
         self.assign(Assignment::Free(machine, if self.is_guest { here } else { dispose_and_wait }));
@@ -149,7 +149,8 @@ impl<M: StateMachine + 'static> Worker<M> {
         self.assign(Assignment::Read(request));
     }
 
-    /// Has the disk examined and the history trimmed. Returns the result of the last time.
+    /// Queues a check of the disk space that also trims the history. Returns the result of the
+    /// previous check.
     pub fn survey(&self, outlook: Outlook) -> DiskUsage {
         self.assign(Assignment::Survey(outlook));
         lock(&self.results).usage
@@ -190,9 +191,9 @@ struct WorkerThread<M, D, W> {
     incoming: mpsc::Receiver<Assignment<M>>,
     results: Arc<Mutex<Results<M>>>,
     demand: Arc<Demand>,
-    /// Assignments that wait for the end of a rest.
+    /// Assignments that wait for the current pause to end.
     queued: VecDeque<Assignment<M>>,
-    /// Stands for the copy of the snapshot that is being taken.
+    /// The clone of [`Worker::copies`] for the snapshot that is being taken.
     copy: Option<Arc<()>>,
     wake: Arc<W>,
     /// Number of digests that were begun. Checks on other threads give up when this is gone.
@@ -239,9 +240,9 @@ where
         }
     }
 
-    /// Takes assignments until the rest is over and there is work. Entries of the log are read at
-    /// once, since a follower must get them faster than the log grows. Returns false at the node's
-    /// end.
+    /// Receives assignments until the pause is over and there is work. Log entries are read at
+    /// once, since a follower must get them faster than the log grows. Returns false when the node
+    /// stops.
     fn gather(&mut self, rests_until: Time) -> Result<bool, WalError> {
         let mut trim_at = Some(now() + UNTIL_TRIM);
         loop {
@@ -336,7 +337,8 @@ where
             BackgroundTask::Scrub(only) => {
                 let (demand, mut pace) = (Arc::clone(&self.demand), CheckPace::default());
                 let reader = self.snapshot_files.scrubber(move || {
-                    // Somebody waits for a single snapshot.
+                    // A scrub of a single snapshot does not pause, because somebody is waiting for
+                    // it.
                     if only.is_none() && pace.should_rest(&demand, now()) {
                         std::thread::sleep(REST_OF_READS);
                     }

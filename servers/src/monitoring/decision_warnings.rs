@@ -1,5 +1,5 @@
-//! Warnings for those decisions of the rules after which a follower gets more data than usual, or
-//! gets it later. Must never repeat a warning about a node that is merely gone.
+//! Warnings for those decisions of the Raft core after which a follower gets more data than usual,
+//! or gets it later. Must never repeat a warning about a node that is merely gone.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use crate::os::log::{info, warn};
 /// Warnings that were given and must not be repeated.
 #[derive(Debug, Default)]
 pub struct Notices {
-    /// Followers whose snapshot was given up, and that have taken nothing since.
+    /// Followers whose snapshot transfer was aborted, and that have not installed one since.
     given_up: BTreeSet<NodeId>,
 }
 

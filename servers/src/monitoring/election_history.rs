@@ -1,5 +1,4 @@
-//! What a node remembers of elections, so that people can be told why a node leads, or why none
-//! does.
+//! A node's history of election events, which tells operators why a node leads, or why none does.
 
 use std::collections::VecDeque;
 
@@ -9,7 +8,7 @@ use states::{Decision, Role, WallTime};
 /// Maximum number of events that are remembered.
 const MOST: usize = 1_000;
 
-/// Something that matters for who leads.
+/// An event that affects who leads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
     /// The node's wall clock.
@@ -23,7 +22,7 @@ pub struct Event {
 /// Kinds of events.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Happened {
-    /// The rules have decided this.
+    /// The Raft core has made this decision.
     Decided(Decision),
     /// The node heard of this leader.
     Follows(NodeId),

@@ -1,5 +1,5 @@
 //! Which members are down, as one node sees them, for clients that choose a node. The detector
-//! needs no leader: a node that has ended closes its connections, and one that hangs stops
+//! needs no leader: a node that has exited closes its connections, and one that hangs stops
 //! reporting. Must never be used for a decision of the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +16,7 @@ use crate::transport::Change;
 /// Silence after which a node is down, unless elections take longer. Nodes report once a second.
 const SILENCE: Micros = Micros(2_500_000);
 
-/// All members, this node included.
+/// The state of each member as one node sees it, including that node itself.
 pub type Presence = BTreeMap<NodeId, Seen>;
 
 /// What a node sees of a member.
@@ -30,7 +30,7 @@ pub struct Seen {
     pub sentinel: Option<String>,
 }
 
-/// Follows the members of one node.
+/// Tracks which members appear to be down, from one node's point of view.
 #[derive(Default)]
 pub(crate) struct FailureDetector {
     connected: BTreeSet<NodeId>,
@@ -45,7 +45,8 @@ impl FailureDetector {
         };
     }
 
-    /// Returns the presence if it has changed. Allocates only then, since each turn asks.
+    /// Returns the members' states if they have changed. Allocates only then, since this is called
+    /// in each turn.
     pub fn look<M: StateMachine>(
         &mut self,
         server: &Server<M>,

@@ -1,7 +1,7 @@
-//! What a node shows to people and clients. Must never influence a decision of the protocol.
+//! What a node shows to operators and clients. Must never influence a decision of the protocol.
 //!
 //! - [`published`]: the node's status, and all else that other threads may read;
-//! - [`warnings`]: problems that last; `decision_warnings`: log lines for single decisions of the rules;
+//! - [`warnings`]: lasting problems; `decision_warnings`: log lines for single Raft decisions;
 //! - [`election_history`]: why a node leads, or why none does;
 //! - [`failure_detector`]: which members are down, for clients that choose a node;
 //! - [`observer`]: messages and latencies, for the live page and `raft doctor`.

@@ -25,10 +25,10 @@ use crate::transport::LinkFailure;
 
 /// Maximum number of steps that wait to be taken.
 const MOST_STEPS: usize = 500;
-/// Maximum number of terms that are told of a log.
+/// Maximum number of terms that are reported for a log.
 const MOST_TERMS: usize = 12;
 
-/// A node's part in the protocol after a turn.
+/// A summary of a node's Raft state after a turn.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stand {
     /// The name of the node's role.
@@ -41,8 +41,8 @@ pub struct Stand {
     pub leader: Option<NodeId>,
     /// The node may have forgotten what it promised.
     pub is_recovering: bool,
-    /// The last entry in the node's snapshot, the last applied, committed, on disk, and the last of
-    /// all.
+    /// In this order: the snapshot's last index, and the applied, commit, durable and last log
+    /// index.
     pub marks: [LogIndex; 5],
     /// The first entry of each of the newest terms that is still in the log, oldest first.
     pub terms: Vec<LogPosition>,
@@ -62,10 +62,10 @@ pub struct Link {
     stopwatch: Stopwatch,
 }
 
-/// Watches one node. Its driver tells it everything.
+/// Records one node's protocol activity, as reported by its driver.
 #[derive(Debug, Default)]
 pub struct Observer {
-    /// How the node stood after its last turn.
+    /// The node's Raft state after its last turn.
     pub stand: Stand,
     /// The time of the node's last turn.
     pub turn: Time,
@@ -75,7 +75,7 @@ pub struct Observer {
     pub heartbeat: Micros,
     /// The links to the other members.
     pub links: BTreeMap<NodeId, Link>,
-    /// The last write that was followed to its end.
+    /// The last write that was traced to its end.
     pub trail: Option<Trail>,
     /// Where the time of requests has gone.
     pub stages: Stages,
@@ -84,10 +84,11 @@ pub struct Observer {
     steps: VecDeque<Step>,
     /// Number of the newest steps whose turn has not ended.
     open: usize,
-    /// Number of steps that nobody has taken in time.
+    /// Number of steps that were dropped because nobody took them in time.
     dropped: u64,
-    /// The last term in which this node has seen an entry committed. Until then, the first append
-    /// and the first reply of each kind are steps; `appends` has those that were.
+    /// The last term in which this node has seen an entry committed. Until that happens in a term,
+    /// the first append and the first reply of each kind are recorded as steps; `appends` lists
+    /// those already recorded.
     settled: Term,
     appends: BTreeSet<(NodeId, &'static str)>,
 }

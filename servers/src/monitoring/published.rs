@@ -115,7 +115,7 @@ impl Published {
         self.presence.send_replace(presence);
     }
 
-    /// Changes what the node remembers.
+    /// Updates the node's election history.
     pub(crate) fn remember(&self, change: impl FnOnce(&mut History)) {
         change(&mut lock(&self.history));
     }

@@ -1,6 +1,6 @@
-//! Problems at a node, or at others as it sees them, that last longer than they should. Each is
-//! logged once when it has lasted for a while, and once when it is over. Must never read a clock,
-//! nor log a problem again and again because it comes and goes.
+//! Lasting problems at a node, or at other nodes as it sees them. Each is logged once when it has
+//! lasted for a while, and once when it is over. The checks run in periodic *polls*. Must never
+//! read a clock, nor log a problem again and again because it comes and goes.
 //!
 //! In reading order: `checks`, a function for each kind of problem; `follower_lag`, which followers
 //! keep up with their leader; `log_suppression`, when a problem is logged and when it is over.
@@ -47,14 +47,14 @@ use crate::storage::Writer;
 use crate::storage::retention::DiskUsage;
 use crate::transport::{self, Transport};
 
-/// Interval at which a node looks for problems.
+/// Interval at which a node polls for problems.
 const POLL_INTERVAL: Micros = Micros(500_000);
 /// Minimum time without a message after which a node counts as silent; longer if the election
 /// timeout is long.
 const SILENCE: Micros = Micros(1_000_000);
-/// Number of looks over which changes of role are counted.
+/// Number of polls over which changes of role are counted.
 const REMEMBERED_LOOKS: usize = 20;
-/// Number of changes of role in the remembered looks above which a node is restless.
+/// Number of changes of role in the remembered polls above which a node is in an election storm.
 const MANY_CHANGES: usize = 12;
 
 /// A line for the log.
@@ -66,18 +66,18 @@ pub enum Notice {
     Over(String),
 }
 
-/// What a node knows at a look in addition to its status.
+/// The inputs of one poll for problems, in addition to the node's status.
 #[derive(Clone, Debug, Default)]
 pub struct Facts {
     /// Facts about each other member.
     pub peers: BTreeMap<NodeId, Peer>,
-    /// Reasons why frames were refused since the last look.
+    /// Reasons why frames were refused since the last poll.
     pub refused: BTreeSet<Refusal>,
-    /// Number of the writer thread's present round, or `None` while it waits for work.
+    /// Number of the writer thread's current loop iteration, or `None` while it waits for work.
     pub disk_round: Option<u64>,
     /// The state of the volume.
     pub disk_usage: DiskUsage,
-    /// The syncs since the last look.
+    /// The latencies of the syncs since the last poll.
     pub syncs: Histogram,
     /// What this node and those that it hears have found out about themselves.
     pub conditions: BTreeMap<NodeId, DataCondition>,
@@ -87,7 +87,7 @@ pub struct Facts {
     pub differing: BTreeMap<NodeId, LogIndex>,
     /// The stage of the dispute about this node's data, if there is one.
     pub dispute: Option<Dispute>,
-    /// What the state machine cannot do.
+    /// The state machine's problems.
     pub machine: MachineWarnings,
     /// The silent members for which this leader waits before it raises the application's version.
     pub awaited_for_version: Vec<NodeId>,
@@ -112,11 +112,11 @@ pub struct Peer {
     pub unreachable: Option<transport::LinkFailure>,
     /// The peer is a follower of this node and waits for a snapshot.
     pub needs_snapshot: bool,
-    /// The round trips to the peer since the last look.
+    /// The round trips to the peer since the last poll.
     pub round_trips: Option<RoundTrips>,
 }
 
-/// The problems at one node.
+/// Detects and tracks the lasting problems of one node.
 #[derive(Debug)]
 pub struct Warnings {
     /// The election timeout.
@@ -127,14 +127,14 @@ pub struct Warnings {
     disk: Disk,
     slow_syncs: SlowSyncs,
     consumption: Consumption,
-    /// Peers that were heard at the last look.
+    /// Peers that were heard at the last poll.
     heard: BTreeSet<NodeId>,
     /// Peers that are not reached, with the number of their frames when that began.
     unreached: BTreeMap<NodeId, u64>,
-    /// Last position of the log at the last look.
+    /// Last position of the log at the last poll.
     end: LogPosition,
     signs: Signs,
-    /// Number of changes of role at each look.
+    /// Number of changes of role in each remembered poll interval.
     changes: VecDeque<usize>,
     episodes: Episodes,
     present: Arc<[Trouble]>,
@@ -142,12 +142,12 @@ pub struct Warnings {
     judged: Option<(Arc<Situation>, Verdict)>,
 }
 
-/// Decisions of the rules since the last look that point to a problem.
+/// Decisions of the Raft core since the last poll that point to a problem.
 #[derive(Debug, Default)]
 struct Signs {
     /// Followers that no longer hold what they had acknowledged, with the ends of their logs.
     recovering: BTreeMap<NodeId, LogPosition>,
-    /// Followers that took nothing of a snapshot that they need.
+    /// Followers whose snapshot transfer has failed.
     given_up: BTreeSet<NodeId>,
     /// A leader, and the index up to which it counts on entries that this node does not hold.
     lacking: Option<(NodeId, LogIndex)>,
@@ -155,7 +155,7 @@ struct Signs {
     impossible: BTreeMap<NodeId, &'static str>,
 }
 
-/// The writer thread's present round, and the time when it was first seen.
+/// The writer thread's current loop iteration, and when it was first seen.
 #[derive(Debug, Default)]
 struct Disk {
     round: Option<u64>,
@@ -230,7 +230,7 @@ impl Warnings {
         self.next_look
     }
 
-    /// Notes a decision of the rules if it points to a problem.
+    /// Records a decision of the Raft core if it points to a problem.
     pub fn note(&mut self, decision: &Decision) {
         match decision {
             Decision::Forgot(who, end) => drop(self.signs.recovering.insert(*who, *end)),
@@ -242,8 +242,8 @@ impl Warnings {
         }
     }
 
-    /// Counts a change of role or leader. Returns whether it should be logged; a restless node only
-    /// logs that it is restless.
+    /// Counts a change of role or leader. Returns whether it should be logged; during an election
+    /// storm, only the storm itself is logged.
     pub fn changes_role(&mut self) -> bool {
         *self.changes.back_mut().expect("there is always a present look") += 1;
         !self.is_restless()
@@ -259,7 +259,7 @@ impl Warnings {
     ) -> Vec<Notice> {
         self.next_look = now + POLL_INTERVAL;
         self.note_unreached(status, facts);
-        // A node may send and yet get nothing, which an idle log does not show.
+        // A node may be able to send but not receive, which an idle log does not reveal.
         let is_deaf = |id: &NodeId| {
             let frames = status.peers.iter().find(|peer| peer.id == *id).map(|peer| peer.frames);
             self.unreached.get(id).is_some_and(|before| frames > Some(*before))

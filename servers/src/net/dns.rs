@@ -78,7 +78,7 @@ pub fn silent() -> io::Error {
 }
 
 /// Looks up an address on a new thread. A numeric address needs neither a thread nor a name server.
-/// Gives `tell` back if the system refuses the thread.
+/// Returns `on_result` if the system refuses the thread.
 fn look_up<F: FnOnce(Found) + Send + 'static>(
     address: &str,
     tell: F,

@@ -17,7 +17,7 @@ use tokio::time::sleep;
 use crate::net::dns::{self, Found, Lookup};
 use crate::os::log::{info, warn};
 
-/// Maximum time that a start waits for a name.
+/// Maximum time that startup waits for a name to resolve.
 const AT_START: Duration = Duration::from_millis(1_000);
 /// Number of times that a start tries a port in use, and the pause between two of them.
 const TRIES: u32 = 50;
@@ -65,7 +65,7 @@ impl Claimed {
     /// Like [`Claimed::claim`], but does not wait for a port in use.
     ///
     /// # Errors
-    /// As there.
+    /// As for [`Claimed::claim`].
     pub fn claim_if_free(address: &str) -> io::Result<Claimed> {
         Claimed::claim_by(address, |_| Ok(()), bind)
     }
@@ -73,7 +73,7 @@ impl Claimed {
     /// Like [`Claimed::claim_if_free`], but waits for the name, so that it listens when it returns.
     ///
     /// # Errors
-    /// As there, and if the name cannot be looked up.
+    /// As for [`Claimed::claim`], and if the name cannot be looked up.
     pub fn claim_at_once(address: &str) -> io::Result<Claimed> {
         let prepare: Prepare = |_| Ok(());
         let sockets = bind(&dns::resolve_within(address, dns::SLOW_LOOKUP)?, prepare)?;
@@ -203,7 +203,7 @@ fn bind_with_retries(
     bind(addresses, prepare)
 }
 
-/// `[::]` stands for all addresses, also on a host without IPv6.
+/// Binds one address. `[::]` stands for all addresses, even on a host without IPv6.
 fn bind_one(address: SocketAddr) -> io::Result<net::TcpListener> {
     if address.ip() != Ipv6Addr::UNSPECIFIED {
         return net::TcpListener::bind(address);
@@ -214,7 +214,8 @@ fn bind_one(address: SocketAddr) -> io::Result<net::TcpListener> {
     })
 }
 
-/// Unlike the standard library, overrules `net.ipv6.bindv6only`.
+/// Binds an IPv6 socket that also accepts IPv4. Unlike the standard library, this overrides
+/// `net.ipv6.bindv6only`.
 fn bind_both_families(address: SocketAddr) -> io::Result<net::TcpListener> {
     let socket = TcpSocket::new_v6()?;
     rustix::net::sockopt::set_ipv6_v6only(&socket, false)?;

@@ -37,7 +37,7 @@ pub trait Encrypted: Send + Sync {
     /// Returns the stream of plain bytes.
     fn stream(&mut self) -> &mut dyn Duplex;
 
-    /// Returns the connection below.
+    /// Returns the underlying TCP connection.
     fn tcp(&self) -> &TcpStream;
 
     /// Returns whether the other end has proved to be the member of this name; for `None`, to be a
@@ -52,7 +52,7 @@ pub trait Encrypted: Send + Sync {
     /// Returns whether this layer, or one below it, is TLS with certificates.
     fn has_certificates(&self) -> bool;
 
-    /// Puts an error of the stream into words for people.
+    /// Turns an error of the stream into a human-readable one.
     fn explain(&self, error: io::Error) -> io::Error {
         error
     }
@@ -64,7 +64,8 @@ pub struct Socket(Kind);
 
 enum Kind {
     Plain(TcpStream),
-    /// With the waker of the task that last waited for readiness, which `try_…` must not displace.
+    /// An encrypted connection, with the waker of the task that last waited for readiness, which
+    /// `try_…` must not displace.
     Encrypted(Box<dyn Encrypted>, Waker),
 }
 
@@ -221,7 +222,8 @@ fn note_read(stream: &TcpStream, count: usize, room: usize) {
     }
 }
 
-/// Does an operation if it need not wait, however much the task has done since it last yielded.
+/// Polls an operation once, ignoring the task's cooperative budget. Fails with `WouldBlock` if it
+/// is not ready.
 fn at_once<T>(waker: &Waker, operation: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     match pin!(unconstrained(operation)).poll(&mut Context::from_waker(waker)) {
         Poll::Ready(result) => result,
@@ -240,8 +242,8 @@ macro_rules! of_stream {
 }
 
 impl AsyncRead for Socket {
-    /// Many clients close without a word in TLS. That is an end like any other, since the protocols
-    /// notice themselves if a message is cut short.
+    /// Many clients close without a TLS `close_notify`. That counts as a normal end of the stream,
+    /// since the protocols themselves notice if a message is cut short.
     fn poll_read(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-/// The file that lists them.
+/// The file that lists the control groups of this process.
 pub const MEMBERSHIP: &str = "/proc/self/cgroup";
 
 /// Returns the directories of the process's cgroup for a controller, and of those above it. In a

@@ -66,8 +66,8 @@ pub fn spawn_when_possible<T: Send + 'static>(
     start_when_possible(work, |work| thread().spawn(move || work.take()()))
 }
 
-/// Work on its way to a new thread. The standard library drops the closure of a thread that the
-/// system refuses, so the closure only holds this.
+/// Work that is being passed to a new thread. The standard library drops the closure of a thread
+/// that the system refuses, so the closure only holds this shared slot.
 pub(crate) struct Handover<F>(Arc<Mutex<Option<F>>>);
 
 impl<F> Handover<F> {
@@ -77,7 +77,8 @@ impl<F> Handover<F> {
     }
 }
 
-/// Has `start` start a thread that runs `work`. Gives the work back if the system refuses the thread.
+/// Calls `start` to start a thread that runs `work`. Returns the work if the system refuses the
+/// thread.
 pub(crate) fn try_start<F, H>(
     work: F,
     start: impl FnOnce(Handover<F>) -> io::Result<H>,

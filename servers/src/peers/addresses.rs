@@ -1,7 +1,8 @@
-//! Which address this node calls. The log and the configuration may both be out of date: a file
-//! after `raft member move`, the log after all hosts got new addresses, or on a node that has missed
-//! a join. So the log's address is called first, then the configured one, and then those that the
-//! node has told. A connection proves who answers. Must never change the log.
+//! Chooses the address at which this node dials each peer. The log and the configuration may both
+//! be out of date: the configuration after `raft member move`, and the log after all hosts got new
+//! addresses, or on a node that has missed a join. So the log's address is dialled first, then the
+//! configured one, and then those that the peer has announced. A connection proves who answers.
+//! Must never change the log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,15 +11,17 @@ use messages::{Contact, Membership, NodeId};
 
 use crate::group::peers::Heard;
 
-/// Number of failures in a row after which an address that has worked is doubted, too. A node that
+/// Number of failures in a row after which even an address that has worked is given up. A node that
 /// restarts is back sooner.
 const TRUST: u32 = 20;
 
-/// Number of looks in a row at a node that is heard and does not answer, after which its connections
-/// are made anew. They may lead to a replaced host that still runs, which no failure would show.
+/// Number of consecutive polls in which a node is heard but does not answer, after which it is
+/// reconnected. Its connections may lead to a replaced host that still runs, which no failure would
+/// show.
 const PATIENCE: u32 = 6;
 
-/// Number of known nodes from which on no further one is called only because it has told its address.
+/// Once this many nodes are known, no further node is dialled only because it has announced its
+/// address.
 const MOST_CALLED: usize = 256;
 
 /// The addresses of a member in the configuration.
@@ -33,29 +36,29 @@ pub struct Configured {
 /// The addresses of other nodes, from all sources.
 #[derive(Debug, Default)]
 pub struct Addresses {
-    /// By the members' names.
+    /// The configured addresses, by member name.
     configured: BTreeMap<String, Configured>,
     nodes: BTreeMap<NodeId, Callee>,
 }
 
-/// The addresses of one node, and what came of calling it.
+/// The candidate addresses of one node, and the results of dialling them.
 #[derive(Debug, Default)]
 struct Callee {
     stated: Option<Contact>,
     configured: Option<Configured>,
     told: Vec<String>,
-    /// The address that is called now.
+    /// The address that is currently dialled.
     called: String,
     /// The last connection was made at the configured address instead of the log's.
     is_overruled: bool,
-    /// Number of failures for which the present address is kept.
+    /// Number of further failures for which the current address is kept.
     trust: u32,
-    /// Number of looks in a row at which the node was heard, and had not answered.
+    /// Number of consecutive polls in which the node was heard, but had not answered.
     unanswered: u32,
 }
 
 impl Callee {
-    /// Returns its different addresses, in the order in which they are tried.
+    /// Returns the node's distinct addresses, in the order in which they are tried.
     fn candidates(&self) -> Vec<&String> {
         let stated = self.stated.iter().map(|it| &it.peer);
         let mut all = Vec::new();
@@ -89,12 +92,13 @@ impl Addresses {
         Addresses { nodes: names.iter().filter_map(callee).collect(), configured }
     }
 
-    /// Returns the address at which a node is called now.
+    /// Returns the address at which a node is currently dialled.
     pub fn called(&self, node: NodeId) -> Option<&str> {
         self.nodes.get(&node).map(|callee| callee.called.as_str())
     }
 
-    /// Learns what the log states of a node. Returns whether that is news, and to be called.
+    /// Records a node's addresses from the log. Returns whether they have changed, so that the node
+    /// must be dialled.
     pub fn learn(&mut self, contact: &Contact) -> bool {
         let callee = self.nodes.entry(contact.node).or_default();
         let is_news = callee.stated.as_ref() != Some(contact);
@@ -109,8 +113,8 @@ impl Addresses {
         is_news
     }
 
-    /// Looks at a node that is heard. Returns the address at which to connect anew, if it had none
-    /// so far, or has long given no answer.
+    /// Handles a node whose frames arrive. Returns the address at which to reconnect, if the node
+    /// had none so far, or has not answered for long.
     pub fn hear(&mut self, Heard { node, addresses, is_needed, is_deaf }: Heard) -> Option<&str> {
         if !self.nodes.contains_key(&node)
             && (addresses.is_empty() || self.nodes.len() >= MOST_CALLED)
@@ -128,7 +132,7 @@ impl Addresses {
         Some(&callee.called)
     }
 
-    /// Forgets the told addresses, which hold only while their node is heard.
+    /// Forgets the announced addresses, which are valid only while their node is heard.
     pub(super) fn forget_told(&mut self) {
         self.nodes.values_mut().for_each(|callee| callee.told.clear());
     }

@@ -1,6 +1,6 @@
 //! Checks incoming frames: only undamaged ones from this cluster, for this node, and from the
 //! sender's newest incarnation may pass. Must never check the content of a frame, nor whether its
-//! sender is a member: that is up to the rules.
+//! sender is a member: that is up to the Raft core.
 
 use std::collections::BTreeSet;
 
@@ -32,7 +32,7 @@ pub struct Gate {
 /// find the cause.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Refusal {
-    /// The bytes are no frame, or a damaged one.
+    /// The bytes are not a frame, or a damaged one.
     Garbage,
     /// The frame has a format that this program does not know.
     Version,
@@ -59,7 +59,7 @@ pub enum Refusal {
 /// noticed first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Refused {
-    /// Bytes that are no frame, or a damaged one.
+    /// Bytes that are not a frame, or a damaged one.
     pub garbage: u64,
     /// Frames of a format that this program does not know.
     pub version: u64,

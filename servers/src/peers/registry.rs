@@ -29,7 +29,7 @@ pub enum LinkState {
 #[derive(Debug, Default)]
 pub struct Directory {
     nodes: BTreeMap<NodeId, Known>,
-    /// Where the nodes are called.
+    /// The addresses at which the nodes are dialled.
     pub addresses: Addresses,
 }
 
@@ -46,7 +46,7 @@ impl Directory {
         Directory { nodes: names.into_iter().map(known).collect(), ..Directory::default() }
     }
 
-    /// Learns what the log states of a node. Returns whether that is news.
+    /// Records a node's name and addresses from the log. Returns whether they have changed.
     pub fn learn(&mut self, contact: &Contact) -> bool {
         self.nodes.entry(contact.node).or_default().name = Some(contact.name.clone());
         self.addresses.learn(contact)
@@ -85,7 +85,7 @@ impl Directory {
         Some(known.incarnation)
     }
 
-    /// Returns what people call a node, such as `node 2`.
+    /// Returns a node's name for messages, such as `node 2`.
     pub fn node(&self, id: NodeId) -> String {
         format!("node {}", self.name(id))
     }

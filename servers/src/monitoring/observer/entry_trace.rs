@@ -1,4 +1,4 @@
-//! One entry of the log, as its leader sees it go from the append to the reply.
+//! Traces one log entry on the leader, from the append to the reply.
 
 use messages::{LogIndex, NodeId};
 use states::{Micros, Time};
@@ -7,29 +7,30 @@ use crate::group::server::Server;
 use crate::machine::StateMachine;
 use crate::os::clock::now;
 
-/// Time from one entry that is followed to the next, and for which one is followed at most.
+/// Interval between two traced entries, and the maximum time for which one is traced.
 const PERIOD: Micros = Micros(1_000_000);
 
-/// The times since an entry was appended.
+/// The timings of one traced entry, measured from when it was appended.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Trail {
     /// The entry.
     pub index: LogIndex,
-    /// Until the leader knew that the entry was on the disks of these nodes.
+    /// For each node, the time until the leader knew that the entry was on that node's disk.
     pub synced: Vec<(NodeId, Micros)>,
-    /// Until the entry was committed, and thereby applied and answered if nothing waited before it.
+    /// The time until the entry was committed, and thereby applied and answered if nothing waited
+    /// before it.
     pub committed: Option<Micros>,
     begun: Time,
 }
 
 impl Trail {
-    /// Returns `None` if the trail before is too young.
+    /// Begins to trace an entry. Returns `None` if the previous trace began too recently.
     pub(super) fn begin(index: LogIndex, now: Time, before: Option<&Trail>) -> Option<Trail> {
         let is_due = before.is_none_or(|before| now >= before.begun + PERIOD);
         is_due.then(|| Trail { index, begun: now, ..Trail::default() })
     }
 
-    /// Notes what a turn has brought. Returns whether the trail has ended.
+    /// Records the entry's progress after a turn. Returns whether the trace has ended.
     pub(super) fn advance<M: StateMachine>(&mut self, server: &Server<M>) -> bool {
         let (replica, passed) = (server.replica(), now() - self.begun);
         let mut is_everywhere = true;

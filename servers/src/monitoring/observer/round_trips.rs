@@ -10,10 +10,10 @@ use crate::os::clock::now;
 /// Time after which a request without a reply counts as lost.
 const LOST: Micros = Micros(5_000_000);
 
-/// Names a request. The request for a vote has round 0, before the heartbeats of its term.
+/// Identifies a timed request. A vote request has round 0, before the heartbeats of its term.
 type Request = (Term, Round);
 
-/// Some round trips to one node.
+/// A summary of the round trips to one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RoundTrips {
     /// The number of round trips.
@@ -32,14 +32,15 @@ impl RoundTrips {
 /// Times one request to a node at a time.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Stopwatch {
-    /// A repetition is not timed, since the reply may answer the original request.
+    /// The newest request sent. A repetition is not timed, since the reply may answer the original.
     newest: Request,
     timed: Option<(Request, Time)>,
     pub measured: Option<RoundTrips>,
 }
 
 impl Stopwatch {
-    /// `turn` is a recent time, which spares most readings of the clock.
+    /// Starts timing a sent request, unless another is being timed. `turn` is a recent time, which
+    /// saves most readings of the clock.
     pub fn on_sent(&mut self, term: Term, message: &Message, turn: Time) {
         let request = match message {
             Message::RequestVote(_) => (term, Round(0)),

@@ -19,7 +19,7 @@ pub struct Step {
     pub about: Option<NodeId>,
     /// The term of the message.
     pub term: Option<Term>,
-    /// How the node stood after the turn, unless the step was a cause of that turn.
+    /// The node's Raft state after the turn, unless the step was an input of that turn.
     pub stand: Option<Stand>,
 }
 
@@ -28,7 +28,7 @@ impl Step {
         Step { at: now(), what, detail, about, term: None, stand: None }
     }
 
-    /// Returns `None` for decisions that are no steps.
+    /// Returns the step for a decision, or `None` if the decision is not shown.
     pub(super) fn of(decision: &Decision) -> Option<Step> {
         let (what, detail, about) = match *decision {
             Decision::Became(role, _) => ("becomes", role.name(), None),

@@ -1,6 +1,6 @@
-//! All kinds of problems, a function in [`CHECKS`] for each, based on what is known at one look.
-//! Must never remember anything, nor wait: [`log_suppression`](super::log_suppression) tracks how long a problem
-//! lasts.
+//! The checks for all kinds of problems, a function in [`CHECKS`] for each, based on what is known
+//! at one poll. Must never remember anything, nor wait: [`log_suppression`](super::log_suppression)
+//! tracks how long a problem lasts.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,19 +19,19 @@ use crate::peers::gate::Refusal;
 use crate::peers::registry::Directory;
 use crate::transport::LinkFailure;
 
-/// Time to wait for problems that are certain, so that they are seen more than once.
+/// Delay before a certain problem is logged, so that it is seen more than once.
 pub(super) const AT_ONCE: Micros = Micros(1_000_000);
-/// Time to wait for problems that may pass by themselves.
+/// Delay before a problem that may pass by itself is logged.
 pub(super) const SOON: Micros = Micros(2_000_000);
-/// Time to wait for what may take a while in a healthy cluster.
+/// Delay before something is logged that may take a while even in a healthy cluster.
 pub(super) const LATER: Micros = Micros(10_000_000);
 
-/// Time after which a problem that is visible at each look counts as over.
+/// How long a problem that is visible at each poll must be absent to count as over.
 const STEADY: Micros = Micros(1_000_000);
-/// Time after which a problem that only shows in single messages counts as over.
+/// How long a problem that only shows in single messages must be absent to count as over.
 pub(super) const SELDOM: Micros = Micros(10_000_000);
 
-/// What is known at a look.
+/// The inputs of the checks at one poll.
 pub(super) struct View<'a> {
     pub now: Time,
     pub status: &'a Status,
@@ -40,16 +40,16 @@ pub(super) struct View<'a> {
     pub verdict: Option<&'a Verdict>,
     /// Time without a message after which a node counts as silent.
     pub silence: Micros,
-    /// Peers that were heard at the previous look.
+    /// Peers that were heard at the previous poll.
     pub heard_before: &'a BTreeSet<NodeId>,
     pub directory: &'a Directory,
     pub pace: &'a Pace,
     pub signs: &'a Signs,
     pub slow_syncs: &'a sync_latency::SlowSyncs,
     pub consumption: &'a witness::Consumption,
-    /// Time that the writer thread has spent in its present round.
+    /// Time that the writer thread has spent in its current loop iteration.
     pub disk_waits: Micros,
-    /// The log ends where it did at the previous look.
+    /// Whether the log ends where it did at the previous poll.
     pub log_rests: bool,
     /// Number of recent changes of role, if there are too many.
     pub role_changes: Option<usize>,
@@ -91,7 +91,7 @@ const CHECKS: [Check; 29] = [
     witness::small_disk,
 ];
 
-/// Returns the findings of all checks. Of several nodes that are no members, only one is reported
+/// Returns the findings of all checks. Of several nodes that are not members, only one is reported
 /// for each kind.
 pub(super) fn all(view: &View<'_>) -> Vec<Finding> {
     let mut findings: Vec<Finding> = CHECKS.iter().flat_map(|check| check(view)).collect();
@@ -156,10 +156,10 @@ impl Finding {
     }
 }
 
-/// A node that is no member, as far as it knows.
+/// Finds that this node is not a member, as far as it knows.
 fn outsider(view: &View<'_>) -> Vec<Finding> {
-    // A node that gets everything again meets older members in the log on its way.
-    // A new one learns of the members only with the data that its leader is sending.
+    // A node that is being refilled passes through older memberships in the log. A new node learns
+    // of the members only with the data that its leader is sending.
     let is_being_filled = view.status.leader.is_some() && view.status.membership.voters.is_empty();
     if view.is_member() || view.status.forgetful || is_being_filled {
         return Vec::new();
@@ -170,8 +170,8 @@ fn outsider(view: &View<'_>) -> Vec<Finding> {
     vec![Finding { what, why, over, ..Finding::new("no-member", None, SOON) }]
 }
 
-/// A node whose configuration gives it other addresses than the log. Nodes may call each other by
-/// different names, so the address for nodes counts only if it seems to matter.
+/// Finds that this node's configuration gives it other addresses than the log. Nodes may reach each
+/// other by different names, so the peer address counts only if it seems to matter.
 fn moved(view: &View<'_>) -> Vec<Finding> {
     let addresses = &view.directory.addresses;
     let Some((stated, configured)) = addresses.difference(view.status.id) else {
@@ -370,7 +370,7 @@ fn impossible(view: &View<'_>) -> Vec<Finding> {
     view.signs.impossible.iter().map(finding).collect()
 }
 
-/// Returns whether a later incarnation of this peer is heard, and was already at the previous look.
+/// Returns whether a later incarnation of this peer is heard, and was already at the previous poll.
 fn runs_newer(view: &View<'_>, peer: NodeId) -> bool {
     view.heard_before.contains(&peer) && view.peers(true).any(|heard| heard.id == peer)
 }

@@ -1,5 +1,5 @@
 //! Finds out which nodes keep up with their leader, that is, have all but the newest entries of its
-//! log on their disks. Must never say that a node is behind if it owes nothing.
+//! log on their disks. Must never say that a node is behind if it lacks no entry.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -10,34 +10,34 @@ use crate::group::api::Status;
 
 /// Time after which a node that lacks an entry no longer keeps up.
 const LATE: Micros = Micros(2_000_000);
-/// Number of remembered ends of the log. They must cover more than [`LATE`], however often a node
-/// looks.
+/// Number of samples of the log's end that are kept. They must cover more than [`MAX_LAG`], however
+/// often a node polls.
 const MARKS: usize = 64;
 
-/// The leader's log and its followers, look by look. Empty on a node that does not lead.
+/// Tracks how far each node lags behind the leader's log. Empty on a node that does not lead.
 #[derive(Debug, Default)]
 pub(super) struct Pace {
     term: Option<Term>,
     now: Time,
-    /// Last index of the log at earlier looks.
+    /// The log's last index at earlier polls.
     marks: VecDeque<(Time, LogIndex)>,
     nodes: BTreeMap<NodeId, Progress>,
 }
 
-/// The state of one node; the leader has one, too.
+/// The replication progress of one node, including the leader itself.
 #[derive(Debug)]
 struct Progress {
-    /// The last look whose log the node holds completely.
+    /// The time of the last poll whose log the node holds completely.
     covered: Time,
     matched: LogIndex,
-    /// Time when the node last took something.
+    /// When the node's match index last changed.
     moved: Time,
-    /// The node cannot take anything at present.
+    /// Whether the node cannot accept entries at present.
     cannot: bool,
 }
 
 impl Pace {
-    /// Updates the state of all nodes. `cannot` returns whether a node cannot take anything at
+    /// Updates the state of all nodes. `is_blocked` returns whether a node cannot accept entries at
     /// present.
     pub fn look(&mut self, now: Time, status: &Status, cannot: impl Fn(&NodeId) -> bool) {
         if status.role != Role::Leader {
@@ -69,7 +69,7 @@ impl Pace {
         self.nodes.get(&node).map(|progress| !progress.cannot && self.now - progress.covered < LATE)
     }
 
-    /// Returns whether a node has taken something lately.
+    /// Returns whether a node has accepted entries recently.
     pub fn moves(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(|progress| self.now - progress.moved < LATE)
     }

@@ -24,10 +24,10 @@ const SUSPECT: &str = "it will not serve clients until its data matches theirs a
 const DIVERGED: &str = "the cluster has lost acknowledged writes that this node has, so it does \
      not participate and keeps its files. See \"A diverged node\" in docs/restoring.md";
 
-/// Time in which one of two nodes that differ has found out that it is the wrong one.
+/// Time that two differing nodes get to find out which of them is wrong, before a warning.
 const UNDECIDED: Micros = Micros(2_000_000);
 
-/// Finds the nodes that know themselves to be unwell.
+/// Finds the nodes that report wrong data or a damaged log.
 pub(super) fn unwell(view: &View<'_>) -> Vec<Finding> {
     let finding = |(node, condition): (&NodeId, &DataCondition)| {
         let about = Some(*node).filter(|node| *node != view.status.id);

@@ -14,10 +14,10 @@ const LONGEST_CALM: Micros = Micros(256_000_000);
 /// Time of absence after which a problem is treated like a new one.
 const FORGOTTEN: Micros = Micros(1_800_000_000);
 
-/// A problem that is present at a look.
+/// A problem that is present at a poll.
 #[derive(Clone, Debug)]
 pub(super) struct Finding {
-    /// Kind of the problem, for programs. A look has at most one finding of a kind about a node.
+    /// Machine-readable kind of the problem. A poll has at most one finding of a kind about a node.
     pub kind: &'static str,
     /// The other node that the problem is about, if there is one.
     pub about: Option<NodeId>,
@@ -25,9 +25,10 @@ pub(super) struct Finding {
     pub timeout: Micros,
     /// Minimum time of absence before the problem can be over. Shorter gaps do not count.
     pub calm: Micros,
-    /// Beginning of the problem, if it is known better than from the first look.
+    /// When the problem began, if that is known more precisely than from the first poll that saw
+    /// it.
     pub since: Option<Time>,
-    /// The term whose leader alone can see the problem, and its end.
+    /// Set if only the leader of this term can see the problem, and its end.
     pub office: Option<Term>,
     /// Another warning reports the problem at the moment. This one then ends without a line, which
     /// would wrongly say that the problem is over.
@@ -49,7 +50,7 @@ pub(super) struct Episodes {
 
 #[derive(Debug)]
 struct Episode {
-    /// The finding at the last look that had it.
+    /// The finding at the last poll that had it.
     finding: Finding,
     first: Time,
     seen: Time,
@@ -68,7 +69,7 @@ enum EpisodeStage {
 }
 
 impl Episodes {
-    /// Updates the problems after a look. `office` is the term that the node leads, if it does.
+    /// Updates the problems after a poll. `led_term` is the term that the node leads, if it does.
     pub fn look(&mut self, now: Time, office: Option<Term>, findings: Vec<Finding>) -> Vec<Notice> {
         self.now = now;
         let mut notices = Vec::new();
@@ -160,7 +161,7 @@ impl Episode {
     }
 }
 
-/// Formats a duration in the unit that people would use.
+/// Formats a duration in a human-readable unit.
 fn span(Micros(micros): Micros) -> String {
     match micros / 1_000_000 {
         seconds @ 0..120 => format!("{seconds} s"),

@@ -12,7 +12,8 @@ use super::log_suppression::Finding;
 use crate::group::api::Status;
 use crate::monitoring::observer::RoundTrips;
 
-/// Time for which a round trip counts. The shortest one shows the distance, the others the load.
+/// How long a measured round trip is kept. The shortest one shows the distance, the others the
+/// load.
 const RECENT: Micros = Micros(6_000_000);
 /// Number of round trips that must fit into an election timeout, and the number that is advised.
 const NEEDED: u64 = 3;
@@ -28,7 +29,8 @@ impl Distances {
         self.0.extend(facts.peers.iter().filter_map(|(id, it)| Some((now, *id, it.round_trips?))));
     }
 
-    /// A single round trip tells nothing, since either node may have been paused in it.
+    /// Returns the shortest recent round trip to `node`. A single sample is ignored, since either
+    /// node may have been paused during it.
     fn to(&self, node: NodeId) -> Option<Micros> {
         let own = self.0.iter().filter(|(_, id, _)| *id == node).map(|(.., times)| *times);
         own.reduce(RoundTrips::and).filter(|all| all.count > 1).map(|all| all.least)
@@ -43,8 +45,8 @@ impl Distances {
     }
 }
 
-/// A follower leaves this check to its leader: the follower has only timed votes, which also wait
-/// for a disk.
+/// Finds that the round trip to a majority is too long for the election timeout. A follower leaves
+/// this check to its leader: the follower has only timed votes, which also wait for a disk.
 pub(super) fn distant(view: &View<'_>) -> Vec<Finding> {
     let follows = view.status.leader.is_some_and(|leader| leader != view.status.id);
     let Some(Micros(time)) = view.excessive_round_trip.filter(|_| !follows) else {

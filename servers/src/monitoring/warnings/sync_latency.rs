@@ -6,7 +6,7 @@ use super::checks::{AT_ONCE, View};
 use super::log_suppression::Finding;
 use crate::histogram::Histogram;
 
-/// The mean time of the syncs between two looks from which they are slow.
+/// Syncs count as slow if their mean time between two polls is at least this.
 const SLOW: Micros = Micros(100_000);
 /// Syncs must be slow for this long, and be this many.
 const MIN_DURATION: Micros = Micros(5_000_000);

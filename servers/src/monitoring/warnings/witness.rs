@@ -21,7 +21,7 @@ pub const REMEDIES: &str = "start it, with an empty data directory if its disk i
 /// Time over which the present rate is measured.
 const WINDOW: Micros = Micros(30_000_000);
 
-/// What a node knows of the witness at a look.
+/// What a node knows of the witness at a poll.
 #[derive(Clone, Debug, Default)]
 pub struct WitnessFacts {
     /// The roles in this node's log.
@@ -34,7 +34,7 @@ pub struct WitnessFacts {
     pub awaited: Vec<NodeId>,
 }
 
-/// The use of the budget at the last looks, since it last fell.
+/// The use of the witness's budget at the recent polls, since it last fell.
 #[derive(Debug, Default)]
 pub(super) struct Consumption(VecDeque<(Time, u64)>);
 
@@ -127,7 +127,7 @@ pub(super) fn abandoned(view: &View<'_>) -> Vec<Finding> {
     view.facts.witness.roles.abandoned.iter().map(finding).collect()
 }
 
-/// Finds a witness that cannot become a voter, or should be none.
+/// Finds a witness that cannot become a voter, or should not be one.
 pub(super) fn misplaced(view: &View<'_>) -> Vec<Finding> {
     let members = &view.status.membership;
     let joining = members.learners.iter().filter(|it| it.joins && it.replaces.is_empty());
