@@ -10,12 +10,12 @@ use std::time::Duration;
 
 /// Maximum number of bytes that may be queued for freeing. Beyond that, callers free their values
 /// themselves, since filling and flushing in a loop would otherwise outrun the thread.
-const MOST_WAITING: usize = 32 << 20;
+const MAX_QUEUED_BYTES: usize = 32 << 20;
 
 /// Size from which freeing a value takes some milliseconds, in bytes.
-const MUCH: usize = 2 << 20;
+const LARGE_VALUE_BYTES: usize = 2 << 20;
 
-static WAITING: AtomicUsize = AtomicUsize::new(0);
+static QUEUED_BYTES: AtomicUsize = AtomicUsize::new(0);
 static IS_WANTED: AtomicBool = AtomicBool::new(false);
 static WATCHER: Mutex<Option<Waker>> = Mutex::new(None);
 static TRIM: OnceLock<fn()> = OnceLock::new();
@@ -36,7 +36,7 @@ fn thread() -> Option<&'static Sender<Garbage>> {
         for (value, bytes) in all {
             // The panic was printed. The thread serves all nodes of the process, and must go on.
             drop(catch_unwind(AssertUnwindSafe(|| drop(value))));
-            WAITING.fetch_sub(bytes, Relaxed);
+            QUEUED_BYTES.fetch_sub(bytes, Relaxed);
         }
     };
     std::thread::Builder::new().name("disposal".into()).spawn(free).ok()?;
@@ -45,10 +45,10 @@ fn thread() -> Option<&'static Sender<Garbage>> {
 
 /// Drops a value that holds about this many bytes, on another thread if that keeps up.
 pub fn dispose(value: impl Send + 'static, bytes: usize) {
-    if let Some(thread) = thread().filter(|_| WAITING.load(Relaxed) <= MOST_WAITING) {
-        WAITING.fetch_add(bytes, Relaxed);
+    if let Some(thread) = thread().filter(|_| QUEUED_BYTES.load(Relaxed) <= MAX_QUEUED_BYTES) {
+        QUEUED_BYTES.fetch_add(bytes, Relaxed);
         drop(thread.send((Box::new(value), bytes))); // if the thread has ended, this frees it
-        if bytes >= MUCH {
+        if bytes >= LARGE_VALUE_BYTES {
             wake_watcher();
         }
     }
@@ -66,9 +66,9 @@ fn wake_watcher() -> bool {
 /// Drops a large value, and waits until its memory is available to all threads.
 pub fn dispose_and_wait(value: impl Send + 'static) {
     let (done, freed) = mpsc::channel::<()>();
-    dispose((value, done), MUCH);
+    dispose((value, done), LARGE_VALUE_BYTES);
     let _ = freed.recv(); // ends when the sender is dropped
-    wait_while(|| WAITING.load(Relaxed) >= MUCH); // its large parts have queued up behind it
+    wait_while(|| QUEUED_BYTES.load(Relaxed) >= LARGE_VALUE_BYTES); // its large parts have queued up behind it
     IS_WANTED.store(true, Relaxed);
     wait_while(|| IS_WANTED.load(Relaxed) && wake_watcher());
 }
@@ -83,7 +83,7 @@ fn wait_while(holds: impl Fn() -> bool) {
 /// should call [`collect`].
 pub fn poll_at_work(cx: &mut Context) -> Poll<()> {
     *WATCHER.lock().unwrap_or_else(PoisonError::into_inner) = Some(cx.waker().clone());
-    let is_at_work = WAITING.load(Relaxed) >= MUCH || IS_WANTED.load(Relaxed);
+    let is_at_work = QUEUED_BYTES.load(Relaxed) >= LARGE_VALUE_BYTES || IS_WANTED.load(Relaxed);
     if is_at_work { Poll::Ready(()) } else { Poll::Pending }
 }
 

@@ -8,18 +8,18 @@ use std::sync::atomic::Ordering::Relaxed;
 use states::{Micros, Time};
 
 /// Microseconds of work after which a pause is considered.
-const SLICE: u64 = 1_000;
+const WORK_SLICE_MICROS: u64 = 1_000;
 /// Maximum part of a wait for the next snapshot part that counts as work. The network and the other
 /// node are working during that wait.
-pub const LONGEST_GAP: Micros = Micros(5_000);
+pub const MAX_COUNTED_WAIT: Micros = Micros(5_000);
 /// Ratio of pause to work if requests wait all the time.
-const YIELD: u64 = 7;
+const PAUSE_RATIO: u64 = 7;
 /// Replaces `PAUSE_RATIO` while a client waits for the work itself, as for a backup.
-const YIELD_IF_AWAITED: u64 = 2;
+const PAUSE_RATIO_IF_AWAITED: u64 = 2;
 /// Maximum pause in microseconds, since one step of work may have been long.
-const LONGEST_REST: u64 = 100_000;
+const MAX_PAUSE_MICROS: u64 = 100_000;
 /// Time without waiting requests after which long steps are assumed to disturb nobody.
-const CALM: Micros = Micros(500_000);
+const QUIET_PERIOD: Micros = Micros(500_000);
 
 /// How long checks keep pausing after a request has waited. This spans the gaps of a light load,
 /// but not those between the reads of an archiver.
@@ -33,7 +33,7 @@ pub const FAR_BEHIND: u64 = 32 << 20;
 pub struct Demand {
     /// Total time in which a request or a log write has been waiting, in microseconds.
     waited: AtomicU64,
-    owed: AtomicU64,
+    target_bytes: AtomicU64,
     /// Until when a client is assumed to wait for the background work, in microseconds.
     awaited_until: AtomicU64,
     /// Bytes written of the snapshot in progress; 0 without one. The worker sets this for the
@@ -49,12 +49,12 @@ impl Demand {
 
     /// Records that a client waits for a snapshot, or for a part of one.
     pub fn note_awaited(&self, now: Time) {
-        self.awaited_until.store((now + CALM).0, Relaxed);
+        self.awaited_until.store((now + QUIET_PERIOD).0, Relaxed);
     }
 
     /// Sets how many bytes of the current snapshot must be written before the worker may pause.
     pub fn note_owed(&self, bytes: u64) {
-        self.owed.store(bytes, Relaxed);
+        self.target_bytes.store(bytes, Relaxed);
     }
 
     /// Records the size of the snapshot that was written, or `None` if there is none.
@@ -71,7 +71,7 @@ impl Demand {
     /// Returns whether the worker must not pause. `written` is the size of the snapshot so far, or
     /// `None` if there is none.
     pub(super) fn is_urgent(&self, written: Option<u64>) -> bool {
-        self.owed.load(Relaxed) > written.unwrap_or(u64::MAX - 1)
+        self.target_bytes.load(Relaxed) > written.unwrap_or(u64::MAX - 1)
     }
 }
 
@@ -85,7 +85,7 @@ pub(super) struct CheckPace {
 }
 
 impl CheckPace {
-    pub fn should_rest(&mut self, demand: &Demand, now: Time) -> bool {
+    pub fn should_pause(&mut self, demand: &Demand, now: Time) -> bool {
         if std::mem::replace(&mut self.waited, demand.waited.load(Relaxed)) < self.waited {
             self.busy_until = now + BUSY_AFTER_WAIT;
         }
@@ -106,13 +106,13 @@ pub struct Pace {
 impl Pace {
     /// Returns whether no request has waited recently.
     pub fn is_calm(&self, now: Time) -> bool {
-        now >= self.disturbed + CALM
+        now >= self.disturbed + QUIET_PERIOD
     }
 
     /// Records work that has ended at `now`. Returns when the next step may begin.
     pub fn after(&mut self, worked: Micros, now: Time, demand: &Demand) -> Time {
         self.worked += worked.0;
-        if self.worked < SLICE {
+        if self.worked < WORK_SLICE_MICROS {
             return now;
         }
         let (since, before) = std::mem::replace(&mut self.last, (now, demand.waited.load(Relaxed)));
@@ -120,9 +120,12 @@ impl Pace {
             self.disturbed = now;
         }
         let share = (self.last.1 - before) as f64 / (now - since).0.max(1) as f64;
-        let ratio =
-            if now.0 < demand.awaited_until.load(Relaxed) { YIELD_IF_AWAITED } else { YIELD };
+        let ratio = if now.0 < demand.awaited_until.load(Relaxed) {
+            PAUSE_RATIO_IF_AWAITED
+        } else {
+            PAUSE_RATIO
+        };
         let rest = (ratio * std::mem::take(&mut self.worked)) as f64 * share.min(1.0);
-        now + Micros(LONGEST_REST.min(rest as u64))
+        now + Micros(MAX_PAUSE_MICROS.min(rest as u64))
     }
 }

@@ -17,9 +17,9 @@ use states::DiskReadRange;
 pub(super) fn digest(
     check: ConsistencyCheck,
     steps: DigestSteps,
-    mut goes_on: impl FnMut() -> bool,
+    mut should_continue: impl FnMut() -> bool,
 ) -> Option<BackgroundEvent> {
-    let mut steps = steps.map(|step| goes_on().then_some(step));
+    let mut steps = steps.map(|step| should_continue().then_some(step));
     let value = steps.try_fold(0, |sum: u64, step| Some(sum.wrapping_add(step?)))?;
     Some(BackgroundEvent::Digested(StateDigest { check, value }))
 }

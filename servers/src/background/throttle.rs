@@ -17,7 +17,7 @@ pub struct Throttle {
     /// The time of the last turn, if a request or a log write was waiting in it.
     waits_since: Option<Time>,
     ceiling: Option<Ceiling>,
-    next_look: Time,
+    next_memory_check: Time,
     has_backpressure: bool,
 }
 
@@ -31,8 +31,8 @@ impl Throttle {
     ) {
         if !thread.holds_copy() {
             (self.ceiling, self.has_backpressure) = (None, false);
-        } else if server.now() >= self.next_look && !self.has_backpressure {
-            self.next_look = server.now() + POLL_INTERVAL;
+        } else if server.now() >= self.next_memory_check && !self.has_backpressure {
+            self.next_memory_check = server.now() + POLL_INTERVAL;
             self.has_backpressure = self.ceiling.get_or_insert_with(Ceiling::now).is_reached();
             if self.has_backpressure {
                 info!(
@@ -42,18 +42,22 @@ impl Throttle {
             }
         }
         server.apply_backpressure(
-            self.has_backpressure || thread.demand().is_outrun(server.due_of_leader()),
+            self.has_backpressure || thread.demand().is_outrun(server.leader_snapshot_min_bytes()),
         );
     }
 
     /// Tells the background worker how long requests have waited, and how far its snapshot should
     /// be. Must be called at the end of each turn.
-    pub fn tell<M: StateMachine + 'static>(&mut self, server: &Server<M>, thread: &Worker<M>) {
+    pub fn report_demand<M: StateMachine + 'static>(
+        &mut self,
+        server: &Server<M>,
+        thread: &Worker<M>,
+    ) {
         let (now, log) = (server.now(), server.replica().log());
         let waits = server.pending_request_count() > 0 || log.durable_index() < log.last().index;
         if let Some(since) = std::mem::replace(&mut self.waits_since, waits.then_some(now)) {
             thread.demand().note_wait(now - since);
         }
-        thread.demand().note_owed(server.owed());
+        thread.demand().note_owed(server.snapshot_pacing_target());
     }
 }

@@ -15,7 +15,7 @@ use messages::SnapshotMeta;
 use states::{Micros, Time};
 
 use crate::background::pinned_snapshots::PartRequest;
-use crate::background::snapshot_pacing::{CheckPace, Demand, FAR_BEHIND, LONGEST_GAP, Pace};
+use crate::background::snapshot_pacing::{CheckPace, Demand, FAR_BEHIND, MAX_COUNTED_WAIT, Pace};
 use crate::background::tasks::{digest, perform, restored};
 use crate::group::apply::applier::hash_state;
 use crate::group::background::{BackgroundEvent, BackgroundTask};
@@ -33,12 +33,12 @@ use crate::storage::snapshot_files::{SnapshotFiles, Whole};
 use crate::storage::{Disk, WalError};
 
 /// Pause after each step of a digest, while the node has clients.
-const REST: Duration = Duration::from_millis(2);
+const DIGEST_PAUSE: Duration = Duration::from_millis(2);
 /// Pause after each 256 KiB that a scrub reads, to limit its load on the disk.
-const REST_OF_READS: Duration = Duration::from_millis(8);
+const SCRUB_PAUSE: Duration = Duration::from_millis(8);
 /// Idle time after which the thread trims its heap, in which other threads have freed the chunks
 /// that it read.
-const UNTIL_TRIM: Micros = Micros(1_000_000);
+const IDLE_TIME_BEFORE_TRIM: Micros = Micros(1_000_000);
 
 /// Result of the thread's work.
 pub enum WorkerReport<M> {
@@ -218,9 +218,9 @@ where
     }
 
     fn work(&mut self) -> Result<(), WalError> {
-        let (mut pace, mut rests_until) = (Pace::default(), Time(0));
+        let (mut pace, mut paused_until) = (Pace::default(), Time(0));
         loop {
-            if !self.gather(rests_until)? {
+            if !self.gather(paused_until)? {
                 return Ok(());
             }
             let begun = now();
@@ -229,25 +229,25 @@ where
                 self.carry_out(assignment)?;
             }
             self.write_chunk()?;
-            let (ended, gap) = (now(), (begun - rests_until.min(begun)).min(LONGEST_GAP));
-            rests_until = pace.after(Micros(gap.0 + (ended - begun).0), ended, &self.demand);
-            let written = self.snapshot_files.taken_so_far();
+            let (ended, gap) = (now(), (begun - paused_until.min(begun)).min(MAX_COUNTED_WAIT));
+            paused_until = pace.after(Micros(gap.0 + (ended - begun).0), ended, &self.demand);
+            let written = self.snapshot_files.bytes_written();
             if self.demand.is_urgent(written) {
-                rests_until = ended;
+                paused_until = ended;
             }
             let is_far_behind = self.demand.is_urgent(written.map(|bytes| bytes + FAR_BEHIND));
-            self.snapshot_files.hasten(is_far_behind || pace.is_calm(ended));
+            self.snapshot_files.set_urgent(is_far_behind || pace.is_calm(ended));
         }
     }
 
     /// Receives assignments until the pause is over and there is work. Log entries are read at
     /// once, since a follower must get them faster than the log grows. Returns false when the node
     /// stops.
-    fn gather(&mut self, rests_until: Time) -> Result<bool, WalError> {
-        let mut trim_at = Some(now() + UNTIL_TRIM);
+    fn gather(&mut self, paused_until: Time) -> Result<bool, WalError> {
+        let mut trim_at = Some(now() + IDLE_TIME_BEFORE_TRIM);
         loop {
             let is_idle = self.queued.is_empty() && !self.snapshot_files.is_taking();
-            let until = if is_idle { trim_at } else { Some(rests_until) };
+            let until = if is_idle { trim_at } else { Some(paused_until) };
             let rest = until.map(|until| Duration::from_micros(until.0.saturating_sub(now().0)));
             match self.incoming.recv_timeout(rest.unwrap_or(Duration::MAX)) {
                 Ok(
@@ -280,7 +280,7 @@ where
             Assignment::Restore(whole, fresh) => self.restore(&whole, fresh)?,
             Assignment::SelfCheck(task, fresh) => {
                 let rebuilt = task.run(&self.snapshot_files, fresh);
-                self.tell(WorkerReport::SelfChecked(rebuilt.map(Box::new)));
+                self.report(WorkerReport::SelfChecked(rebuilt.map(Box::new)));
             }
             Assignment::Read(request) => self.read(request),
             Assignment::Survey(outlook) => {
@@ -301,10 +301,10 @@ where
 
     fn write_chunk(&mut self) -> Result<(), WalError> {
         let taken = self.snapshot_files.go_on()?;
-        self.demand.note_written(self.snapshot_files.taken_so_far());
+        self.demand.note_written(self.snapshot_files.bytes_written());
         self.copy.take_if(|_| !self.snapshot_files.is_taking());
         if let Some(taken) = taken {
-            self.tell(WorkerReport::Event(BackgroundEvent::Taken(taken)));
+            self.report(WorkerReport::Event(BackgroundEvent::Taken(taken)));
         }
         Ok(())
     }
@@ -319,13 +319,13 @@ where
                     let _copy = copy;
                     let is_newest = |begun: Arc<AtomicU64>| begun.load(Ordering::Relaxed) == number;
                     let mut pace = CheckPace::default();
-                    let goes_on = || {
-                        if pace.should_rest(&demand, now()) && !demand.is_urgent(None) {
-                            std::thread::sleep(REST);
+                    let should_continue = || {
+                        if pace.should_pause(&demand, now()) && !demand.is_urgent(None) {
+                            std::thread::sleep(DIGEST_PAUSE);
                         }
                         checks.upgrade().is_some_and(is_newest)
                     };
-                    catch(|| digest(check, steps, goes_on))
+                    catch(|| digest(check, steps, should_continue))
                         .unwrap_or_else(|panic| Some(BackgroundEvent::NotDigested(check, panic.0)))
                 });
             }
@@ -339,8 +339,8 @@ where
                 let reader = self.snapshot_files.scrubber(move || {
                     // A scrub of a single snapshot does not pause, because somebody is waiting for
                     // it.
-                    if only.is_none() && pace.should_rest(&demand, now()) {
-                        std::thread::sleep(REST_OF_READS);
+                    if only.is_none() && pace.should_pause(&demand, now()) {
+                        std::thread::sleep(SCRUB_PAUSE);
                     }
                     checks.strong_count() > 0
                 });
@@ -349,7 +349,7 @@ where
             task => {
                 self.copy = copy.or(self.copy.take());
                 if let Some(told) = perform(&mut self.snapshot_files, task)? {
-                    self.tell(WorkerReport::Event(told));
+                    self.report(WorkerReport::Event(told));
                 }
             }
         }
@@ -394,13 +394,13 @@ where
             }
         });
         if let Some(restored) = done? {
-            self.tell(WorkerReport::Restored(whole.meta.clone(), restored));
+            self.report(WorkerReport::Restored(whole.meta.clone(), restored));
         }
-        self.tell(WorkerReport::Event(BackgroundEvent::Restored));
+        self.report(WorkerReport::Event(BackgroundEvent::Restored));
         Ok(())
     }
 
-    fn tell(&self, report: WorkerReport<M>) {
+    fn report(&self, report: WorkerReport<M>) {
         lock(&self.results).reports.push_back(report);
         (self.wake)();
     }

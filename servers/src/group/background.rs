@@ -82,7 +82,7 @@ pub enum BackgroundTask {
     MarkAsDisputed(bool),
 }
 
-/// Result of a [`BackgroundTask`], or of putting a snapshot in place.
+/// Result of a [`BackgroundTask`], or of installing a snapshot.
 #[derive(Debug)]
 pub enum BackgroundEvent {
     /// A snapshot of this node's state machine is complete, or has failed.

@@ -8,7 +8,7 @@ use messages::{Boot, Forward, HandshakeRequest, NodeId};
 use states::{Micros, Time};
 
 /// Maximum size of an address, in bytes: the longest host name and a port.
-const LONGEST_ADDRESS: usize = 260;
+const MAX_ADDRESS_BYTES: usize = 260;
 
 /// What is known about the other nodes.
 #[derive(Debug, Default)]
@@ -78,7 +78,8 @@ impl Peers {
 
     /// Records the addresses that a peer announces in its handshake.
     pub fn note_addresses(&mut self, peer: NodeId, told: &HandshakeRequest) {
-        let usable = told.sender_addresses.iter().take(2).filter(|it| it.len() <= LONGEST_ADDRESS);
+        let usable =
+            told.sender_addresses.iter().take(2).filter(|it| it.len() <= MAX_ADDRESS_BYTES);
         let addresses = (usable.cloned().collect(), told.members_version);
         self.0.entry(peer).and_modify(|peer| peer.addresses = addresses);
     }
@@ -104,7 +105,7 @@ impl Peers {
     }
 
     /// Returns the last report of a peer, unless it has restarted since.
-    pub fn present_report(&self, peer: NodeId) -> Option<&HealthReport> {
+    pub fn current_report(&self, peer: NodeId) -> Option<&HealthReport> {
         let peer = self.0.get(&peer)?;
         peer.report
             .as_ref()

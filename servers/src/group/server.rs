@@ -39,7 +39,7 @@ use messages::{Content, LogTime, Message, NodeId, Term};
 use states::{Effects, Input, Raft, Replica, Role, Time, WallTime, Write};
 
 pub use self::events::Event;
-use self::read_only_turns::Routine;
+use self::read_only_turns::BookkeepingSchedule;
 use crate::group::admin::AdminTables;
 use crate::group::admin::requests::{ADMIN_REQUEST, Order};
 use crate::group::admission::Admission;
@@ -87,7 +87,7 @@ pub struct Server<M> {
     peers: Peers,
     outbox: Outbox,
     /// Tracks whether periodic bookkeeping is due, so that read-only turns can skip it.
-    bookkeeping_schedule: Routine,
+    bookkeeping_schedule: BookkeepingSchedule,
     /// Monotonic time at the start of the current event loop iteration.
     now: Time,
     /// This node's wall-clock time at the start of the current event loop iteration.
@@ -139,7 +139,7 @@ impl<M: StateMachine> Server<M> {
             admin: AdminTables::new(&settings, now),
             peers: Peers::default(),
             outbox: Outbox::default(),
-            bookkeeping_schedule: Routine::default(),
+            bookkeeping_schedule: BookkeepingSchedule::default(),
             now,
             wall_time,
             leader_log_time: None,
@@ -216,7 +216,7 @@ impl<M: StateMachine> Server<M> {
     /// `apply_budget` operations, and replies to the requests that have finished or timed out. May
     /// be called again if there is more to apply.
     pub fn apply(&mut self) {
-        let commit = self.health.digests.stop_before(self.applicable());
+        let commit = self.health.digests.stop_before(self.last_applicable_index());
         let budget = self.settings.apply_budget;
         let now = self.time_for_reads();
         self.note_waiting_unknown();
@@ -233,7 +233,7 @@ impl<M: StateMachine> Server<M> {
                 self.time_out(id);
             }
         }
-        self.admin.requests.settle(
+        self.admin.requests.complete_finished(
             self.now,
             self.applier.applied(),
             self.applier.level(),
@@ -242,10 +242,10 @@ impl<M: StateMachine> Server<M> {
         self.send_long_reply_parts();
         if self.take_bookkeeping() {
             self.update_upgrade_consent();
-            self.look_after_health();
+            self.run_health_checks();
             self.update_vitals();
             self.update_observations();
-            self.follow_standbys();
+            self.update_standby_lags();
         }
         self.update_machine_timer();
         let (log, commit) = (self.raft.replica.log(), self.raft.replica.commit_index());
@@ -277,7 +277,7 @@ impl<M: StateMachine> Server<M> {
         let deadlines = [
             self.state().deadline(),
             self.requests.pending.deadline(),
-            self.requests.questions.deadline(),
+            self.requests.read_index_requests.deadline(),
             self.snapshots.sending.deadline(),
             self.no_op_deadline(),
             self.leader_log_time.and_then(|time| self.requests.timers.deadline(self.now, time)),
@@ -301,17 +301,18 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns whether `apply` stopped because its budget was used up.
     pub fn has_more_to_apply(&self) -> bool {
-        self.applier.has_more(self.applicable())
+        self.applier.has_more(self.last_applicable_index())
     }
 
     /// Prepares for a shutdown by starting a leadership transfer if this node is the leader. The
-    /// node keeps serving requests until [`stop_accepting_requests`](Server::stop_accepting_requests). Repeated calls do nothing.
+    /// node keeps serving requests until
+    /// [`stop_accepting_requests`](Server::stop_accepting_requests). Repeated calls do nothing.
     pub fn prepare_for_shutdown(&mut self) {
         if !std::mem::replace(&mut self.admin.is_retiring, true)
             && self.state().role() == Role::Leader
         {
             // Record how far the followers' logs reach while this node, as leader, still knows.
-            self.health.handshake.exchange_kept(&self.raft);
+            self.health.handshake.exchange_log_positions(&self.raft);
             // In a dispute, the other node is about to restart as well.
             if !self.health.own.awaits_rebuild() {
                 self.administer(Order::HandOver(self.preferred_successor()));
@@ -325,7 +326,7 @@ impl<M: StateMachine> Server<M> {
     pub fn stop_accepting_requests(&mut self) {
         self.prepare_for_shutdown();
         if !std::mem::replace(&mut self.admin.is_stopping, true) {
-            self.health.handshake.exchange_kept(&self.raft);
+            self.health.handshake.exchange_log_positions(&self.raft);
         }
         for id in self.requests.pending.of_clients() {
             if let RequestStage::Unplaced { .. } = self.requests.pending[id].stage {
@@ -435,7 +436,7 @@ impl<M: StateMachine> Server<M> {
     ) {
         let group = self.settings.group;
         let known_incarnations = self.health.handshake.take_changed(&self.raft.replica);
-        let handshakes = self.health.handshake.take_promises();
+        let handshakes = self.health.handshake.take_deferred_messages();
         if write.is_some()
             || known_incarnations.is_some()
             || !(promises.is_empty() && handshakes.is_empty())

@@ -65,8 +65,8 @@ pub struct ServerSettings {
     pub may_be_quarantined: bool,
     /// The data directory says that its data is [disputed](crate::storage::DISPUTED_DATA).
     pub is_disputed: bool,
-    /// The stage in which a dispute begins. [`Dispute::Found`] needs a lifecycle that can restart the
-    /// node.
+    /// The stage in which a dispute begins. [`Dispute::Found`] needs a lifecycle that can restart
+    /// the node.
     pub first_dispute_stage: Dispute,
     /// The kind of the data directory. Whether a data node is a standby is in the log.
     pub kind: NodeKind,
@@ -84,10 +84,10 @@ pub struct ServerSettings {
     /// The members when the directory was created. The node contacts them until its log names
     /// members.
     pub first_members: Vec<NodeId>,
-    /// Limits that decide when sessions end. They must be the same on all nodes, for ever.
+    /// Limits that decide when sessions end. They must be the same on all nodes, forever.
     pub sessions: Limits,
-    /// How long this node must have supported the newest level before the cluster raises its level by
-    /// itself. `None` holds the level back.
+    /// How long this node must have supported the newest level before the cluster raises its level
+    /// by itself. `None` holds the level back.
     pub auto_upgrade: Option<Micros>,
     /// The last archiver that has reported to this node cannot read entries of the newest level.
     pub has_outdated_archiver: bool,
@@ -96,7 +96,8 @@ pub struct ServerSettings {
     /// What the node tells the others of its port for clients of Redis Sentinel: see
     /// [`HealthReport::sentinel_address`](messages::health::HealthReport::sentinel_address).
     pub sentinel: Option<String>,
-    /// See [`HealthReport::application_version`](messages::health::HealthReport::application_version).
+    /// See
+    /// [`HealthReport::application_version`](messages::health::HealthReport::application_version).
     pub version: u32,
     /// See [`Program::oldest_version`].
     pub oldest_version: u32,

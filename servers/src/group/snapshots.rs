@@ -29,18 +29,18 @@ use crate::storage::format::snapshot;
 use crate::storage::snapshot_files::{Taken, Whole};
 use crate::storage::{Damage, Job};
 
-pub(crate) use self::chunks::{Marked, Part, next_of_database, witness_file};
+pub(crate) use self::chunks::{Part, TaggedChunks, next_database_chunk, witness_file};
 pub use self::chunks::{
     Replicated, all_chunks, file, machine_chunks, of_machine, restore, restore_by, version_in,
 };
 use self::exports::Exports;
-use self::failure_backpressure::Repairs;
-use self::idle_detection::Lull;
-use self::obsolete::Obsolete;
+use self::failure_backpressure::WriteRateLimit;
+use self::idle_detection::IdleDetector;
+use self::obsolete::ObsoleteFiles;
 use self::receiving::Receiving;
 use self::sending::Sending;
 use self::turns::{Seat, Turns};
-use self::witness_snapshots::Passed;
+use self::witness_snapshots::CompactionPoints;
 
 /// Initial delay before a failed snapshot is retried.
 const RETRY_DELAY: Micros = Micros(1_000_000);
@@ -69,9 +69,9 @@ pub(super) struct SnapshotState<M> {
     /// Full copies of a disk-backed state machine, for followers and backups. `None` if in memory.
     pub on_disk_machine_exports: Option<Exports>,
     /// On a witness (a voter without a state machine), the log positions at which it can compact.
-    pub witness_compaction_candidates: Option<Passed>,
+    pub witness_compaction_candidates: Option<CompactionPoints>,
     /// Files that newer snapshots have superseded, kept while a follower still needs them.
-    pub obsolete_files: Obsolete,
+    pub obsolete_files: ObsoleteFiles,
     /// The outgoing snapshot transfer, and the followers that are waiting for one.
     pub sending: Sending,
     /// Witnesses (voters without a state machine) that were sent a snapshot's metadata so that they
@@ -95,8 +95,8 @@ impl<M: StateMachine> SnapshotState<M> {
             local: LocalSnapshots::new(newest, settings, replica.config.pinned_bytes),
             on_disk_machine_exports: is_on_disk.then(Exports::default),
             witness_compaction_candidates: (!settings.kind.holds_data())
-                .then(|| Passed::new(settings)),
-            obsolete_files: Obsolete::default(),
+                .then(|| CompactionPoints::new(settings)),
+            obsolete_files: ObsoleteFiles::default(),
             witness_ack_deadlines: BTreeMap::new(),
             sending: Sending::new(settings, &replica.config),
             receiving: Receiving::new(),
@@ -147,9 +147,9 @@ pub(crate) struct LocalSnapshots {
     /// Log bytes between the newest installed snapshot and the start of the latest attempt.
     log_bytes_from_newest_to_attempt: u64,
     /// Detects periods with almost no writes, in which a snapshot is taken earlier.
-    idle_detector: Lull,
+    idle_detector: IdleDetector,
     /// Rate limit for the writes that are admitted while the log is full and snapshots fail.
-    overdue_write_rate_limit: Repairs,
+    overdue_write_rate_limit: WriteRateLimit,
     /// Staggers the snapshots of a state machine that they block.
     turns: Turns,
 }
@@ -371,8 +371,8 @@ impl LocalSnapshots {
             applier.worked().0
         };
         let grown = applier.logged().max(worked * LOG_BYTES_PER_APPLY_MICROSECOND);
-        let is_lull = self.idle_detector.note(now, grown, self.configured_threshold);
-        let due_after = if is_lull { self.idle_threshold_bytes() } else { self.threshold_bytes() };
+        let is_idle = self.idle_detector.note(now, grown, self.configured_threshold);
+        let due_after = if is_idle { self.idle_threshold_bytes() } else { self.threshold_bytes() };
         let has_turn = || {
             !applier.machine.is_blocked_by_snapshots()
                 || applier.logged() > self.log_bytes_allowed_after_snapshot()

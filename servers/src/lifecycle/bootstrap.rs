@@ -31,7 +31,7 @@ use crate::storage::identity::{has_hashed_ids, hash};
 use crate::storage::{self, Disk, Identity, OpenError, WalError};
 
 /// A ticket is stored in the name of an empty file, after this prefix.
-const TICKET: &str = "ticket-";
+const TICKET_FILE_PREFIX: &str = "ticket-";
 
 /// The answer that a node with an empty directory gives to other nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,7 +92,7 @@ pub struct Bootstrapper {
     id_for_joining: NodeId,
     /// Set if the node may only restore a cluster, and not join a running one. Holds the advice
     /// that is shown to the operator while the node waits.
-    only_restores: Option<String>,
+    restore_only_advice: Option<String>,
 }
 
 /// Returns whether a directory holds no node's files, or only those of an unfinished bootstrap.
@@ -101,7 +101,7 @@ pub struct Bootstrapper {
 /// If the disk fails.
 pub fn is_empty(disk: &impl Disk) -> Result<bool, OpenError> {
     let names = list(disk)?;
-    let is_begun = names.iter().any(|name| ticket_in(name).is_some())
+    let is_begun = names.iter().any(|name| parse_ticket(name).is_some())
         && !names.iter().any(|name| name == storage::superblock::FILE);
     Ok(is_begun || !names.iter().any(|name| storage::is_ours(name)))
 }
@@ -113,39 +113,39 @@ pub fn is_empty(disk: &impl Disk) -> Result<bool, OpenError> {
 /// # Errors
 /// If the disk fails.
 pub fn void_ticket(disk: &mut impl Disk) -> Result<(), OpenError> {
-    let tickets = list(disk)?.into_iter().filter(|name| ticket_in(name).is_some());
+    let tickets = list(disk)?.into_iter().filter(|name| parse_ticket(name).is_some());
     let voided = disk.sync_dir().and_then(|()| {
         tickets.into_iter().try_for_each(|name| disk.remove(&name))?;
         disk.sync_dir()
     });
-    Ok(voided.map_err(|error| WalError::new(disk.describe(TICKET), "remove", error))?)
+    Ok(voided.map_err(|error| WalError::new(disk.describe(TICKET_FILE_PREFIX), "remove", error))?)
 }
 
 fn list(disk: &impl Disk) -> Result<Vec<String>, OpenError> {
     Ok(disk.list().map_err(|error| WalError::new(disk.describe(""), "list", error))?)
 }
 
-fn ticket_in(name: &str) -> Option<NodeId> {
-    u64::from_str_radix(name.strip_prefix(TICKET)?, 16).ok().map(NodeId)
+fn parse_ticket(name: &str) -> Option<NodeId> {
+    u64::from_str_radix(name.strip_prefix(TICKET_FILE_PREFIX)?, 16).ok().map(NodeId)
 }
 
 /// Returns whether a file may hold data, such as quarantined files or the files of a Redis server.
-fn is_content(name: &str) -> bool {
-    !(ticket_in(name).is_some()
+fn may_hold_data(name: &str) -> bool {
+    !(parse_ticket(name).is_some()
         || storage::application::application_from_file_name(name).is_some()
         || name.starts_with('.')
         || ["lock", "lost+found"].contains(&name))
 }
 
 /// Derives a cluster id from the initial members and the description of the restored state.
-fn cluster_of(members: &BTreeMap<NodeId, String>, restores: Option<&str>) -> ClusterId {
+fn derive_cluster_id(members: &BTreeMap<NodeId, String>, restores: Option<&str>) -> ClusterId {
     let words = Vec::from_iter(members.iter().map(|(id, name)| format!("{id} {name}")));
     ClusterId(hash(words.iter().map(String::as_str).chain(restores)))
 }
 
 /// Returns whether an identity shows that its cluster began with an empty state.
 pub fn began_empty(identity: &Identity) -> bool {
-    cluster_of(&identity.members, None) == identity.cluster || has_hashed_ids(identity)
+    derive_cluster_id(&identity.members, None) == identity.cluster || has_hashed_ids(identity)
 }
 
 impl Bootstrapper {
@@ -163,14 +163,15 @@ impl Bootstrapper {
         creation::remove_interrupted_restore(disk)?;
         creation::clear_interrupted(disk)?;
         let names = list(disk)?;
-        let kept = names.iter().find_map(|name| ticket_in(name));
+        let kept = names.iter().find_map(|name| parse_ticket(name));
         let made = match kept {
             Some(_) => Ok(()),
-            None => disk.create(&format!("{TICKET}{random:016x}"), 0).map(drop),
+            None => disk.create(&format!("{TICKET_FILE_PREFIX}{random:016x}"), 0).map(drop),
         };
         let durable = made.and_then(|()| disk.sync_dir());
-        durable.map_err(|error| WalError::new(disk.describe(TICKET), "create", error))?;
-        let content = names.iter().find(|name| is_content(name));
+        durable
+            .map_err(|error| WalError::new(disk.describe(TICKET_FILE_PREFIX), "create", error))?;
+        let content = names.iter().find(|name| may_hold_data(name));
         let objection = match (pinned, content) {
             (Some(id), _) => Some(format!("its cluster.id is {:016x}", id.0)),
             (None, Some(file)) => Some(format!("its data directory holds {file:?}")),
@@ -187,7 +188,12 @@ impl Bootstrapper {
             restores: None,
             kind: NodeKind::Data,
         };
-        Ok(Bootstrapper { offer, pinned, id_for_joining: NodeId(!random), only_restores: None })
+        Ok(Bootstrapper {
+            offer,
+            pinned,
+            id_for_joining: NodeId(!random),
+            restore_only_advice: None,
+        })
     }
 
     /// Tells the others which kind of member this node would be.
@@ -213,18 +219,20 @@ impl Bootstrapper {
     /// differ for different states.
     pub fn restore_only(&mut self, state: String, advice: String) {
         (self.offer.restores, self.offer.objection) = (Some(state), None);
-        self.only_restores = Some(advice);
+        self.restore_only_advice = Some(advice);
     }
 
     /// Returns the cluster that a restoring standby has seen. It must store that before it answers,
     /// since nothing else tells it after a restart which cluster has the restored state.
     pub fn agreed(&self) -> Option<ClusterId> {
-        self.offer.seen.filter(|_| self.only_restores.is_some() && !self.offer.kind.can_vote())
+        self.offer
+            .seen
+            .filter(|_| self.restore_only_advice.is_some() && !self.offer.kind.can_vote())
     }
 
     /// Restores the value that [`agreed`](Bootstrapper::agreed) returned before a restart.
     pub fn recall(&mut self, agreed: Option<ClusterId>) {
-        self.offer.seen = self.offer.seen.or(agreed.filter(|_| self.only_restores.is_some()));
+        self.offer.seen = self.offer.seen.or(agreed.filter(|_| self.restore_only_advice.is_some()));
     }
 
     /// Returns what this node answers until the next round has ended.
@@ -241,10 +249,10 @@ impl Bootstrapper {
     /// Decides the next step at the end of a round. `answers` is keyed by the names of the other
     /// members, each of which must have been asked after the previous round ended.
     pub fn decide(&mut self, answers: &BTreeMap<String, MemberAnswer>) -> Step {
-        match (self.meet_cluster(answers), self.only_restores.clone()) {
+        match (self.step_for_running_cluster(answers), self.restore_only_advice.clone()) {
             (Some(step @ Step::Bootstrap(_)), _) | (Some(step), None) => step,
             (Some(Step::Join(cluster)), _) if self.agreed() == Some(cluster) => Step::Join(cluster),
-            (_, advice) => match (self.agree(answers), advice) {
+            (_, advice) => match (self.try_bootstrap(answers), advice) {
                 (Step::Wait(why), Some(advice)) => Step::Wait(format!("{why}. {advice}")),
                 (step, _) => step,
             },
@@ -252,10 +260,10 @@ impl Bootstrapper {
     }
 
     /// Bootstraps the cluster if all members are empty, and have seen it.
-    fn agree(&mut self, answers: &BTreeMap<String, MemberAnswer>) -> Step {
+    fn try_bootstrap(&mut self, answers: &BTreeMap<String, MemberAnswer>) -> Step {
         let (mut offers, mut reasons) = (Vec::new(), Vec::new());
         for name in &self.offer.members {
-            match self.offer_of(name, answers) {
+            match self.compatible_offer(name, answers) {
                 Ok(offer) => offers.push(offer),
                 Err(why) => reasons.push(format!("node {name} {why}")),
             }
@@ -282,7 +290,8 @@ impl Bootstrapper {
             return Step::Wait(format!("{why}; check node.witness on all members"));
         }
         let data_node = voters.iter().find(|offer| offer.needs_state());
-        let cluster = cluster_of(&members, data_node.and_then(|offer| offer.restores.as_deref()));
+        let cluster =
+            derive_cluster_id(&members, data_node.and_then(|offer| offer.restores.as_deref()));
         let is_agreed = offers.iter().all(|offer| offer.seen == Some(cluster));
         self.offer.seen = Some(cluster);
         match is_agreed && self.offer.kind.can_vote() {
@@ -292,7 +301,7 @@ impl Bootstrapper {
     }
 
     /// Returns the next step if some member already runs in a cluster.
-    fn meet_cluster(&self, answers: &BTreeMap<String, MemberAnswer>) -> Option<Step> {
+    fn step_for_running_cluster(&self, answers: &BTreeMap<String, MemberAnswer>) -> Option<Step> {
         let mut running = answers.iter().filter_map(|(name, answer)| match answer {
             MemberAnswer::Member(cluster, members) => Some((name, *cluster, members)),
             MemberAnswer::Empty(_) | MemberAnswer::Silence(_) => None,
@@ -312,7 +321,7 @@ impl Bootstrapper {
         }
         let is_initial_member = members.contains_key(&self.offer.ticket)
             && (!self.offer.kind.holds_data()
-                || cluster_of(members, self.offer.restores.as_deref()) == cluster);
+                || derive_cluster_id(members, self.offer.restores.as_deref()) == cluster);
         Some(match is_initial_member {
             true => Step::Bootstrap(self.identity(cluster, members.clone())),
             false => Step::Join(cluster),
@@ -320,7 +329,7 @@ impl Bootstrapper {
     }
 
     /// Returns a member's offer if it is compatible with this node's, or else the reason why not.
-    fn offer_of<'a>(
+    fn compatible_offer<'a>(
         &'a self,
         name: &str,
         answers: &'a BTreeMap<String, MemberAnswer>,
@@ -338,7 +347,7 @@ impl Bootstrapper {
         let listed = |offer: &Offer| Vec::from_iter(offer.members.iter().cloned()).join(", ");
         // The staged state says who votes, so a host without it does not know its role.
         let compares = |offer: &Offer| {
-            offer.needs_state() || (self.only_restores.is_some() && offer.kind.holds_data())
+            offer.needs_state() || (self.restore_only_advice.is_some() && offer.kind.holds_data())
         };
         if offer.name != name {
             Err(format!("is not at its address, where node {} answers", offer.name))

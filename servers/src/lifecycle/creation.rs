@@ -42,7 +42,7 @@ pub struct Origin<'a> {
 
 /// Returns the metadata of another cluster's snapshot for a cluster with new members. Drops the
 /// fences and roles, which concern only the old members.
-fn for_members(meta: &SnapshotMeta, members: Membership) -> SnapshotMeta {
+fn meta_with_members(meta: &SnapshotMeta, members: Membership) -> SnapshotMeta {
     let (fences, roles) = Default::default();
     SnapshotMeta { membership: members.into(), fences, roles, ..*meta }
 }
@@ -51,7 +51,7 @@ fn for_members(meta: &SnapshotMeta, members: Membership) -> SnapshotMeta {
 /// it. A random gap of up to the same size is added, since one backup may be restored twice.
 /// Session ids are derived from log positions, and a client that still has a session of the old
 /// cluster must not find another client's session under its id.
-const GAP: u64 = 1 << 32;
+const INDEX_GAP: u64 = 1 << 32;
 
 /// Gap between the last term of a backup and the first term of the cluster restored from it.
 /// Applications send terms to other systems as fencing tokens, so the new cluster must begin above
@@ -79,7 +79,7 @@ pub fn create_cluster_from(
     let mut random = rand::rng();
     if let Some(Origin { meta, .. }) = &mut origin {
         let LogPosition { term, index: LogIndex(index) } = meta.position;
-        let index = index.saturating_add(GAP).saturating_add(random.next_u64() % GAP);
+        let index = index.saturating_add(INDEX_GAP).saturating_add(random.next_u64() % INDEX_GAP);
         meta.position = LogPosition { term: restored_term(term), index: LogIndex(index) };
     }
     let cluster = ClusterId(random.next_u64());
@@ -98,8 +98,8 @@ pub fn create_cluster_from(
         identities.push(identity);
     }
     if let (Some(Origin { meta, chunks }), Some(first)) = (origin, identities.first()) {
-        let meta = for_members(&meta, first.membership());
-        fill(&mut disks, &identities, &meta, &mut *chunks(), options)?;
+        let meta = meta_with_members(&meta, first.membership());
+        write_initial_state(&mut disks, &identities, &meta, &mut *chunks(), options)?;
     }
     Ok(identities)
 }
@@ -131,8 +131,14 @@ pub fn create_restored_application(
         return create_restored(disk, identity, meta, chunks, BTreeSet::new());
     };
     let roles = Arc::new(restored_roles(meta, identity));
-    let meta = SnapshotMeta { position, roles, ..for_members(meta, identity.membership()) };
-    fill(slice::from_mut(disk), slice::from_ref(identity), &meta, chunks, &Options::default())
+    let meta = SnapshotMeta { position, roles, ..meta_with_members(meta, identity.membership()) };
+    write_initial_state(
+        slice::from_mut(disk),
+        slice::from_ref(identity),
+        &meta,
+        chunks,
+        &Options::default(),
+    )
 }
 
 /// Like [`create_restored`], but for a node that carries the state of the cluster `from` into its
@@ -165,10 +171,16 @@ fn create_with_state(
     meta: &SnapshotMeta,
     chunks: &mut dyn Chunks,
 ) -> Result<(), OpenError> {
-    let mut meta = SnapshotMeta { roles: Arc::new(roles), ..for_members(meta, members) };
+    let mut meta = SnapshotMeta { roles: Arc::new(roles), ..meta_with_members(meta, members) };
     meta.position.term = restored_term(meta.position.term);
     meta.position.index = restored_index(meta.position.index, identity.cluster);
-    fill(slice::from_mut(disk), slice::from_ref(identity), &meta, chunks, &Options::default())
+    write_initial_state(
+        slice::from_mut(disk),
+        slice::from_ref(identity),
+        &meta,
+        chunks,
+        &Options::default(),
+    )
 }
 
 /// Returns the first term of a cluster that is restored from a state whose last term is `last`.
@@ -179,7 +191,9 @@ pub fn restored_term(last: Term) -> Term {
 
 /// Returns the first index of a cluster that is restored from a state whose last index is `last`.
 pub fn restored_index(last: LogIndex, cluster: ClusterId) -> LogIndex {
-    LogIndex((last.0 / GAP + 2).saturating_mul(GAP).saturating_add(cluster.0 % GAP))
+    LogIndex(
+        (last.0 / INDEX_GAP + 2).saturating_mul(INDEX_GAP).saturating_add(cluster.0 % INDEX_GAP),
+    )
 }
 
 /// Removes the snapshot of an interrupted [`create_restored`], which its position identifies. The
@@ -187,7 +201,8 @@ pub fn restored_index(last: LogIndex, cluster: ClusterId) -> LogIndex {
 pub(super) fn remove_interrupted_restore(disk: &mut impl Disk) -> Result<(), OpenError> {
     let Some(cluster) = storage::cluster_of(disk) else { return Ok(()) };
     for position in snapshot::all(disk)? {
-        let follows_gap = position.index.0 >= GAP && position.index.0 % GAP == cluster.0 % GAP;
+        let follows_gap =
+            position.index.0 >= INDEX_GAP && position.index.0 % INDEX_GAP == cluster.0 % INDEX_GAP;
         if follows_gap || restore_time::is_first_of(cluster, position) {
             let name = snapshot::name(position);
             disk.remove(&name)
@@ -197,7 +212,7 @@ pub(super) fn remove_interrupted_restore(disk: &mut impl Disk) -> Result<(), Ope
     Ok(())
 }
 
-fn fill(
+fn write_initial_state(
     disks: &mut [impl Disk],
     identities: &[Identity],
     meta: &SnapshotMeta,

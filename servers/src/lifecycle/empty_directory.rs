@@ -5,7 +5,7 @@
 use messages::{Boot, Level, NodeId, NodeKind};
 use states::Micros;
 
-use super::probe_round::Round;
+use super::probe_round::ProbeRound;
 use super::{Action, Context, Creation, Exit, HostAnswer, Origin, Phase, Report, members, roles};
 use crate::lifecycle::bootstrap::{self, Bootstrapper, Offer, Step};
 use crate::lifecycle::takeover::Marks;
@@ -15,7 +15,7 @@ use crate::storage::{Identity, OpenError};
 /// How far a replacement's incarnations begin above all known ones: 1,024 restarts. Peers accept
 /// the highest incarnation, so this keeps the old host from displacing the new one by restarting
 /// unnoticed.
-const HEAD_START: u64 = 1024 << 32;
+const INCARNATION_HEAD_START: u64 = 1024 << 32;
 
 #[expect(clippy::large_enum_variant, reason = "a round has one verdict")]
 enum Verdict {
@@ -32,7 +32,7 @@ pub(super) fn enter(context: &mut Context, mut bootstrapper: Option<Bootstrapper
         (Origin::Hashed(identity), _) => {
             let (identity, level) = (identity.clone(), Level::NEWEST);
             // No peer is asked for this node's earlier incarnations, so the clock must exceed them.
-            let replaces = Some(Boot::at(context.wall_time.0).max(Boot(HEAD_START)));
+            let replaces = Some(Boot::at(context.wall_time.0).max(Boot(INCARNATION_HEAD_START)));
             return context.request_directory_change_and_reinspect(Action::Create(Creation {
                 identity,
                 level,
@@ -40,7 +40,7 @@ pub(super) fn enter(context: &mut Context, mut bootstrapper: Option<Bootstrapper
             }));
         }
         (_, None) if !context.settings.readmits => {
-            return context.exit(Exit::Storage(missing(context)));
+            return context.exit(Exit::Storage(empty_directory_error(context)));
         }
         _ => offer(context, bootstrapper.as_ref(), "this node has no cluster yet".to_owned()),
     }
@@ -50,19 +50,19 @@ pub(super) fn enter(context: &mut Context, mut bootstrapper: Option<Bootstrapper
 pub(super) fn decide(
     context: &mut Context,
     mut bootstrapper: Option<&mut Bootstrapper>,
-    round: Round,
+    round: ProbeRound,
 ) -> Option<Phase> {
     if let Some(phase) = context.give_up_joining(&round) {
         return Some(phase);
     }
     let verdict = match &mut bootstrapper {
         Some(bootstrapper) => bootstrap(context, bootstrapper, round),
-        None => come_back(context, &round),
+        None => decide_readmission(context, &round),
     };
     match verdict {
         Verdict::Create(creation, log) => {
             context.actions.push(log);
-            context.note_admission(false);
+            context.record_admission(false);
             Some(context.request_directory_change_and_reinspect(Action::Create(creation)))
         }
         Verdict::Refuse(why) => Some(context.exit(Exit::Refused(why))),
@@ -81,7 +81,7 @@ pub(super) fn decide(
 /// recovery.
 fn offer(context: &mut Context, bootstrapper: Option<&Bootstrapper>, why: String) {
     if let Some(agreed) = bootstrapper.and_then(Bootstrapper::agreed) {
-        context.mark(Marks { agreed: Some(agreed), ..context.settings.marks.clone() });
+        context.set_marks(Marks { agreed: Some(agreed), ..context.settings.marks.clone() });
     }
     let settings = &context.settings;
     let offer = bootstrapper.map(|it| it.offer().clone()).unwrap_or_else(|| Offer {
@@ -97,7 +97,11 @@ fn offer(context: &mut Context, bootstrapper: Option<&Bootstrapper>, why: String
     context.actions.push(Action::Offer(offer, why));
 }
 
-fn bootstrap(context: &mut Context, bootstrapper: &mut Bootstrapper, mut round: Round) -> Verdict {
+fn bootstrap(
+    context: &mut Context,
+    bootstrapper: &mut Bootstrapper,
+    mut round: ProbeRound,
+) -> Verdict {
     let answers = context.settings.others.iter().filter_map(|host| {
         let silence =
             |why: &str| bootstrap::MemberAnswer::Silence(format!("{}: {why}", host.address));
@@ -152,7 +156,8 @@ fn bootstrap(context: &mut Context, bootstrapper: &mut Bootstrapper, mut round: 
     };
     round.cluster = Some(cluster);
     // The node may have waited for readmission to a cluster that has been replaced since.
-    context.was_member &= context.readmitting.replace(cluster).is_none_or(|it| it == cluster);
+    context.was_member &=
+        context.last_found_cluster.replace(cluster).is_none_or(|it| it == cluster);
     let Some(leader) = round.leader() else {
         return Verdict::Wait(format!(
             "cluster {:016x} runs, but {}",
@@ -167,7 +172,7 @@ fn bootstrap(context: &mut Context, bootstrapper: &mut Bootstrapper, mut round: 
 }
 
 /// Decides whether a node whose directory was created by `raft init` can be readmitted.
-fn come_back(context: &mut Context, round: &Round) -> Verdict {
+fn decide_readmission(context: &mut Context, round: &ProbeRound) -> Verdict {
     let settings = &context.settings;
     let why = match round.leader().map(|it| (it, members::named(round, it, &settings.name))) {
         Some((leader, Some(node))) => return replace(context, round, leader, node),
@@ -177,7 +182,7 @@ fn come_back(context: &mut Context, round: &Round) -> Verdict {
             settings.name
         ),
         None if settings.others.is_empty() => {
-            let missing = missing(context);
+            let missing = empty_directory_error(context);
             return Verdict::Refuse(format!(
                 "{missing}. If others have joined it, name one with --join"
             ));
@@ -197,7 +202,7 @@ fn come_back(context: &mut Context, round: &Round) -> Verdict {
     Verdict::Refuse(format!("{} is empty, and {why}", settings.directory))
 }
 
-fn join(context: &Context, round: &Round, leader: &Report, node: NodeId) -> Verdict {
+fn join(context: &Context, round: &ProbeRound, leader: &Report, node: NodeId) -> Verdict {
     if leader.level < Level::OLDEST_SERVED {
         return wait_for_upgrade(leader);
     }
@@ -227,7 +232,7 @@ fn join(context: &Context, round: &Round, leader: &Report, node: NodeId) -> Verd
 }
 
 /// Decides whether this empty directory may replace the one that the member `node` has lost.
-fn replace(context: &mut Context, round: &Round, leader: &Report, node: NodeId) -> Verdict {
+fn replace(context: &mut Context, round: &ProbeRound, leader: &Report, node: NodeId) -> Verdict {
     if leader.level < Level::OLDEST_SERVED {
         return wait_for_upgrade(leader);
     }
@@ -242,8 +247,8 @@ fn replace(context: &mut Context, round: &Round, leader: &Report, node: NodeId) 
             "{directory} is empty though this node is a member, and cluster.readmit is off"
         ));
     }
-    // A new leader may not have heard a new witness yet, so this is no reason to exit. A learner may
-    // have lost its directory before any leader has heard it.
+    // A new leader may not have heard a new witness yet, so this is no reason to exit. A learner
+    // may have lost its directory before any leader has heard it.
     let kind = leader.kind_of(node);
     if (kind == NodeKind::Witness || leader.voters.contains(&node) || leader.is_changing)
         && let Some(why) = roles::refuse_change(name, kind, settings.kind)
@@ -255,16 +260,16 @@ fn replace(context: &mut Context, round: &Round, leader: &Report, node: NodeId) 
             "until just now, another process was running as node {name}"
         ));
     }
-    if context.was_just_replaced(leader, node) {
+    if context.was_recently_replaced(leader, node) {
         let why = "its directory was empty within the last hour, too. Check the disk; after an \
                    hour this node is readmitted";
         return Verdict::Wait(why.to_owned());
     }
-    let identity = match members::of_replacement(context, round, leader, node) {
+    let identity = match members::replacement_identity(context, round, leader, node) {
         Ok(identity) => identity,
         Err(why) => return Verdict::Wait(why.to_owned()),
     };
-    let above = Boot(round.newest_incarnation(node).0.saturating_add(HEAD_START));
+    let above = Boot(round.newest_incarnation(node).0.saturating_add(INCARNATION_HEAD_START));
     let text = format!(
         "{} was empty: the cluster is readmitting this node. It will vote once it has caught up",
         context.settings.directory
@@ -273,7 +278,8 @@ fn replace(context: &mut Context, round: &Round, leader: &Report, node: NodeId) 
     Verdict::Create(creation, Action::Log(Warn, text))
 }
 
-/// At a lower level, the leader could neither record a new member's role nor fence a lost directory.
+/// At a lower level, the leader could neither record a new member's role nor fence a lost
+/// directory.
 fn wait_for_upgrade(leader: &Report) -> Verdict {
     Verdict::Wait(format!(
         "the cluster is at level {}, and this version needs level {}: run `raft upgrade`",
@@ -282,6 +288,6 @@ fn wait_for_upgrade(leader: &Report) -> Verdict {
     ))
 }
 
-fn missing(context: &Context) -> OpenError {
+fn empty_directory_error(context: &Context) -> OpenError {
     OpenError::Empty { file: context.settings.directory.clone() }
 }

@@ -9,16 +9,16 @@ use states::{Micros, Time};
 use super::HostAnswer;
 
 /// Maximum time that a round waits for a slow host. It covers a slow lookup and a slow connection.
-pub(super) const LONGEST_WAIT: Micros = Micros(60_000_000);
+pub(super) const MAX_SLOW_HOST_WAIT: Micros = Micros(60_000_000);
 
 /// The response history of each host that was asked, by address.
 #[derive(Debug, Default)]
-pub(super) struct Hosts(BTreeMap<String, Host>);
+pub(super) struct HostResponseTimes(BTreeMap<String, Host>);
 
 #[derive(Debug)]
 struct Host {
     /// When each unanswered request was sent, by round.
-    open: BTreeMap<u64, Time>,
+    unanswered: BTreeMap<u64, Time>,
     last: Outcome,
 }
 
@@ -33,19 +33,19 @@ enum Outcome {
     Silent(String),
 }
 
-impl Hosts {
-    pub fn on_question(&mut self, now: Time, round: u64, address: &str) {
-        let new = || Host { open: BTreeMap::new(), last: Outcome::Pending(now) };
+impl HostResponseTimes {
+    pub fn on_request_sent(&mut self, now: Time, round: u64, address: &str) {
+        let new = || Host { unanswered: BTreeMap::new(), last: Outcome::Pending(now) };
         let host = self.0.entry(address.to_owned()).or_insert_with(new);
-        host.open.retain(|_, asked| now < *asked + LONGEST_WAIT);
-        host.open.insert(round, now);
+        host.unanswered.retain(|_, asked| now < *asked + MAX_SLOW_HOST_WAIT);
+        host.unanswered.insert(round, now);
     }
 
     pub fn on_answer(&mut self, now: Time, round: u64, address: &str, answer: &HostAnswer) {
         let Some(host) = self.0.get_mut(address) else { return };
-        let Some(asked) = host.open.remove(&round) else { return };
+        let Some(asked) = host.unanswered.remove(&round) else { return };
         // Earlier requests that are still unanswered can only report an older state of the host.
-        host.open.retain(|other, _| *other > round);
+        host.unanswered.retain(|other, _| *other > round);
         host.last = match answer {
             HostAnswer::Silent(why) => Outcome::Silent(why.clone()),
             _ => Outcome::Answered(now - asked),
@@ -55,7 +55,7 @@ impl Hosts {
     /// Returns how long a round must wait for a host, judging by its last answer.
     pub fn time_needed(&self, address: &str) -> Micros {
         match self.0.get(address).map(|host| &host.last) {
-            Some(Outcome::Answered(took)) => Micros(2 * took.0).min(LONGEST_WAIT),
+            Some(Outcome::Answered(took)) => Micros(2 * took.0).min(MAX_SLOW_HOST_WAIT),
             _ => Micros(0),
         }
     }
@@ -84,6 +84,6 @@ impl Hosts {
 
 impl Host {
     fn is_pending(&self, now: Time) -> bool {
-        matches!(self.last, Outcome::Pending(since) if now < since + LONGEST_WAIT)
+        matches!(self.last, Outcome::Pending(since) if now < since + MAX_SLOW_HOST_WAIT)
     }
 }

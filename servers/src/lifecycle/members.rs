@@ -5,12 +5,15 @@ use std::collections::BTreeMap;
 
 use messages::NodeId;
 
-use super::probe_round::Round;
+use super::probe_round::ProbeRound;
 use super::{Context, Report};
 use crate::storage::Identity;
 
 /// Returns the reports that describe the same membership as the leader's.
-fn agreeing<'a>(round: &'a Round, leader: &Report) -> impl Iterator<Item = &'a Report> {
+fn reports_with_same_membership<'a>(
+    round: &'a ProbeRound,
+    leader: &Report,
+) -> impl Iterator<Item = &'a Report> {
     let wanted = (leader.term, leader.members_version);
     round
         .reports()
@@ -18,9 +21,9 @@ fn agreeing<'a>(round: &'a Round, leader: &Report) -> impl Iterator<Item = &'a R
 }
 
 /// Returns the names of the members, as far as any node knows them.
-pub(super) fn names(round: &Round, leader: &Report) -> BTreeMap<NodeId, String> {
+pub(super) fn names(round: &ProbeRound, leader: &Report) -> BTreeMap<NodeId, String> {
     let mut names = leader.names();
-    for (node, name) in agreeing(round, leader).flat_map(Report::names) {
+    for (node, name) in reports_with_same_membership(round, leader).flat_map(Report::names) {
         if !names.values().any(|known| *known == name) {
             names.entry(node).or_insert(name);
         }
@@ -29,14 +32,14 @@ pub(super) fn names(round: &Round, leader: &Report) -> BTreeMap<NodeId, String> 
 }
 
 /// Returns the member with this name.
-pub(super) fn named(round: &Round, leader: &Report, name: &str) -> Option<NodeId> {
+pub(super) fn named(round: &ProbeRound, leader: &Report, name: &str) -> Option<NodeId> {
     names(round, leader).into_iter().find(|(_, known)| known == name).map(|(node, _)| node)
 }
 
 /// Returns the identity of a directory that replaces a member's, or the reason to wait.
-pub(super) fn of_replacement(
+pub(super) fn replacement_identity(
     context: &mut Context,
-    round: &Round,
+    round: &ProbeRound,
     leader: &Report,
     node: NodeId,
 ) -> Result<Identity, &'static str> {
@@ -50,7 +53,7 @@ pub(super) fn of_replacement(
     }
     // No log entry records the membership, so the directory must name all initial members.
     let is_named = |voter| identity.members.contains_key(voter);
-    if agreeing(round, leader).flat_map(|report| &report.voters).all(is_named) {
+    if reports_with_same_membership(round, leader).flat_map(|report| &report.voters).all(is_named) {
         return Ok(identity);
     }
     Err("the nodes that answer do not know the names of all voters")

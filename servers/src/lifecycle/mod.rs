@@ -35,8 +35,8 @@
 //! - `takeover`: how a forced takeover, a restore or a recovery creates a successor cluster
 //!
 //! All drivers share the operations on a data directory: [`directory`] performs the actions,
-//! [`creation`] fills a new directory, and [`offline_replay`] reads the directory of a stopped node.
-//! [`settings_checks`] has the limits of a node's times.
+//! [`creation`] fills a new directory, and [`offline_replay`] reads the directory of a stopped
+//! node. [`settings_checks`] has the limits of a node's times.
 
 mod api;
 pub mod bootstrap;
@@ -64,10 +64,10 @@ use messages::{ClusterId, LogIndex, Term};
 use states::{Micros, Time, WallTime};
 
 pub use self::api::*;
-use self::host_reachability::Hosts;
-use self::probe_round::Round;
+use self::host_reachability::HostResponseTimes;
+use self::probe_round::ProbeRound;
 use self::runtime_checks::Running;
-use self::startup_checks::Intact;
+use self::startup_checks::StartupChecks;
 use crate::lifecycle::bootstrap::Bootstrapper;
 use crate::os::log::Level::Warn;
 use crate::storage::OpenError;
@@ -100,7 +100,7 @@ enum Phase {
     EmptyDirectory(Option<Bootstrapper>),
     /// The data directory belongs to this node. Before starting, the node checks with other hosts
     /// that it is in the right cluster, is no outdated copy, and is not already running elsewhere.
-    IntactDirectory(Intact),
+    IntactDirectory(StartupChecks),
     /// The node has been started.
     Running(Running),
     /// The data directory cannot be opened, because of this error. Its files are quarantined once a
@@ -120,7 +120,7 @@ struct Context {
     /// new member.
     was_member: bool,
     /// The cluster that this process last found running while its directory was empty.
-    readmitting: Option<ClusterId>,
+    last_found_cluster: Option<ClusterId>,
     /// The listed hosts that were removed from the cluster while this process ran. The member list
     /// is read only at startup, so it still names them.
     removed_hosts: BTreeSet<String>,
@@ -143,11 +143,11 @@ struct Context {
     /// The wall-clock time of the current step.
     wall_time: WallTime,
     /// The round of status requests to other hosts that is in progress, if any.
-    current_probe_round: Option<Round>,
+    current_probe_round: Option<ProbeRound>,
     /// Number of rounds of status requests started so far, which is also the id of the latest.
     probe_rounds_started: u64,
     /// The response times seen from each host, so that later rounds wait longer for slow hosts.
-    host_response_times: Hosts,
+    host_response_times: HostResponseTimes,
     /// When the next [`Fact::Tick`] is due. While a round of status requests is in progress, that
     /// round's deadline applies instead.
     next_tick_at: Option<Time>,
@@ -175,7 +175,7 @@ impl Lifecycle {
             cluster: settings.origin.pinned(),
             settings,
             was_member: false,
-            readmitting: None,
+            last_found_cluster: None,
             removed_hosts: BTreeSet::new(),
             emptied_at: WallTime(0),
             has_bootstrapped: false,
@@ -186,7 +186,7 @@ impl Lifecycle {
             wall_time: WallTime(0),
             current_probe_round: None,
             probe_rounds_started: 0,
-            host_response_times: Hosts::default(),
+            host_response_times: HostResponseTimes::default(),
             next_tick_at: None,
             last_probe_answer_at: Time(0),
             successor_leaderless_since: Time(0),
@@ -210,7 +210,11 @@ impl Lifecycle {
 
     /// Returns when the driver must next pass [`Fact::Tick`], or `None` if no timer is set.
     pub fn deadline(&self) -> Option<Time> {
-        self.context.current_probe_round.as_ref().map(Round::deadline).or(self.context.next_tick_at)
+        self.context
+            .current_probe_round
+            .as_ref()
+            .map(ProbeRound::deadline)
+            .or(self.context.next_tick_at)
     }
 
     /// Advances the state machine by one event, and returns the resulting actions. The driver must
@@ -245,13 +249,13 @@ impl Lifecycle {
         let context = &mut self.context;
         let phase = match directory {
             Directory::Empty(bootstrapper) => empty_directory::enter(context, bootstrapper),
-            Directory::Intact(found) => Phase::IntactDirectory(Intact::new(context, found)),
+            Directory::Intact(found) => Phase::IntactDirectory(StartupChecks::new(context, found)),
             Directory::Diverged(error) => context.exit(Exit::Storage(error)),
             Directory::Damaged { error, .. } if context.has_disputed_data => {
                 context.exit(Exit::Storage(error))
             }
             Directory::Damaged { cluster, error } => quarantine::enter(context, cluster, error),
-            Directory::Succeeded(last) => context.succeed(last),
+            Directory::Succeeded(last) => context.continue_succession(last),
             Directory::HalfQuarantined => {
                 context.request_directory_change_and_reinspect(Action::Quarantine)
             }
@@ -276,7 +280,7 @@ impl Lifecycle {
         let context = &mut self.context;
         match (&mut self.phase, own) {
             (Phase::EmptyDirectory(_) | Phase::DamagedDirectory(_), _) => {
-                context.ask_listed(context.timeout())
+                context.ask_listed(context.probe_timeout())
             }
             (Phase::IntactDirectory(intact), _) => intact.ask(context),
             (Phase::Running(running), Some(own)) => running.on_tick(context, own),
@@ -289,7 +293,7 @@ impl Lifecycle {
     /// current phase, which may choose a new phase. Otherwise does nothing.
     fn finish_probe_round_if_over(&mut self) {
         let context = &mut self.context;
-        let is_over = |round: &mut Round| {
+        let is_over = |round: &mut ProbeRound| {
             round.is_over(context.now)
                 || matches!(&self.phase, Phase::IntactDirectory(intact) if intact.has_heard_enough(round))
         };

@@ -6,17 +6,17 @@ use std::collections::BTreeMap;
 use messages::{Boot, ClusterId, Contact, Level, NodeId};
 use states::{Micros, Time};
 
-use super::host_reachability::Hosts;
+use super::host_reachability::HostResponseTimes;
 use super::{Action, Context, Exit, HostAnswer, Phase, Report};
 use crate::os::log::Level::Warn;
 
 /// The minimum and maximum timeout of a round, unless a host is known to be slower. With TLS and
 /// the cluster secret, an answer takes five round trips.
-const TIMEOUTS: (Micros, Micros) = (Micros(1_500_000), Micros(10_000_000));
+const TIMEOUT_BOUNDS: (Micros, Micros) = (Micros(1_500_000), Micros(10_000_000));
 
 /// The hosts that were asked in one probe round, and their answers so far.
 #[derive(Debug)]
-pub(super) struct Round {
+pub(super) struct ProbeRound {
     /// The cluster whose reports count. While it is unknown, all reports count.
     pub cluster: Option<ClusterId>,
     /// This node's own report, if it is running, taken before the requests were sent.
@@ -30,7 +30,7 @@ pub(super) struct Round {
     deadline: Time,
 }
 
-impl Round {
+impl ProbeRound {
     pub fn deadline(&self) -> Time {
         self.deadline
     }
@@ -40,7 +40,7 @@ impl Round {
     }
 
     /// Fills in why the hosts that have not answered in time are silent, as far as that is known.
-    pub fn explain_silence(&mut self, hosts: &Hosts, now: Time) {
+    pub fn explain_silence(&mut self, hosts: &HostResponseTimes, now: Time) {
         for (address, answer) in &mut self.answers {
             self.has_slow_host |= answer.is_none() && hosts.may_answer_later(address, now);
             answer.get_or_insert_with(|| HostAnswer::Silent(hosts.why_silent(address)));
@@ -65,7 +65,7 @@ impl Round {
     }
 
     /// Returns the cluster of the host at `address`, if it differs from this node's.
-    pub fn foreign(&self, address: &str) -> Option<ClusterId> {
+    pub fn foreign_cluster_at(&self, address: &str) -> Option<ClusterId> {
         match self.answer(address)? {
             HostAnswer::Report(report) if !self.is_ours(report) => Some(report.cluster),
             _ => None,
@@ -105,7 +105,7 @@ impl Round {
     }
 
     /// Returns the advice for the operator if some host runs a version that is too old.
-    pub fn outdated(&self) -> Option<&str> {
+    pub fn outdated_host_advice(&self) -> Option<&str> {
         self.answers().find_map(|answer| match answer {
             HostAnswer::Outdated(advice) => Some(advice.as_str()),
             _ => None,
@@ -137,17 +137,21 @@ impl Round {
 
 impl Context {
     /// Returns how long a probe round waits for answers.
-    pub(super) fn timeout(&self) -> Micros {
-        Micros(2 * self.settings.election.0).clamp(TIMEOUTS.0, TIMEOUTS.1)
+    pub(super) fn probe_timeout(&self) -> Micros {
+        Micros(2 * self.settings.election.0).clamp(TIMEOUT_BOUNDS.0, TIMEOUT_BOUNDS.1)
     }
 
     /// Exits if a host runs a version that is too old to be understood: that host may lead this
     /// node's cluster or a successor, so its data must not be assumed absent. `own` is the level of
     /// this node's directory. A cluster at level 13 has left such hosts behind, so they cannot
     /// block the start.
-    pub(super) fn refuse_outdated(&mut self, round: &Round, own: Option<Level>) -> Option<Phase> {
+    pub(super) fn refuse_outdated(
+        &mut self,
+        round: &ProbeRound,
+        own: Option<Level>,
+    ) -> Option<Phase> {
         let level = round.reports().map(|report| report.level).chain(own).max();
-        let advice = round.outdated().filter(|_| level < Some(Level::OLDEST_SERVED))?;
+        let advice = round.outdated_host_advice().filter(|_| level < Some(Level::OLDEST_SERVED))?;
         Some(self.exit(Exit::Refused(advice.to_owned())))
     }
 
@@ -155,7 +159,7 @@ impl Context {
     pub(super) fn begin_round(&mut self, timeout: Micros, asks_members: bool) {
         self.probe_rounds_started += 1;
         let (cluster, answers, deadline) = (self.cluster, BTreeMap::new(), self.now);
-        self.current_probe_round = Some(Round {
+        self.current_probe_round = Some(ProbeRound {
             cluster,
             own: None,
             has_slow_host: false,
@@ -181,17 +185,17 @@ impl Context {
     /// unknown.
     pub(super) fn ask(&mut self, address: String) {
         let is_new =
-            |round: &&mut Round| !address.is_empty() && !round.answers.contains_key(&address);
+            |round: &&mut ProbeRound| !address.is_empty() && !round.answers.contains_key(&address);
         let Some(round) = self.current_probe_round.as_mut().filter(is_new) else { return };
         round.answers.insert(address.clone(), None);
         let timeout = round.timeout.max(self.host_response_times.time_needed(&address));
         round.deadline = round.deadline.max(self.now + timeout);
-        self.host_response_times.on_question(self.now, self.probe_rounds_started, &address);
+        self.host_response_times.on_request_sent(self.now, self.probe_rounds_started, &address);
         self.actions.push(Action::Ask { round: self.probe_rounds_started, address, timeout });
     }
 
     /// Adds this node's report to the round.
-    pub(super) fn add_own(&mut self, own: Report) {
+    pub(super) fn add_own_report(&mut self, own: Report) {
         self.ask_members(&own);
         if let Some(round) = &mut self.current_probe_round {
             round.own = Some(own);
@@ -248,7 +252,7 @@ impl Context {
     }
 
     /// Returns whether a member's directory was replaced too recently to be replaced again.
-    pub(super) fn was_just_replaced(&self, leader: &Report, node: NodeId) -> bool {
+    pub(super) fn was_recently_replaced(&self, leader: &Report, node: NodeId) -> bool {
         leader.emptied_ago.get(&node).is_some_and(|ago| *ago < self.settings.replacement_interval)
     }
 }

@@ -8,13 +8,13 @@
 use messages::{ClusterId, NodeId};
 use states::quorum;
 
-use super::probe_round::Round;
+use super::probe_round::ProbeRound;
 use super::{Action, Context, Exit, Phase};
 use crate::os::log::Level::Error;
 use crate::storage::OpenError;
 
 /// The reason why a node must not quarantine its files.
-pub(super) enum Blocker {
+pub(super) enum QuarantineBlocker {
     /// Waiting does not help.
     Permanent(&'static str),
     Temporary(String),
@@ -31,14 +31,20 @@ pub(super) fn enter(context: &mut Context, cluster: Option<ClusterId>, error: Op
     Phase::DamagedDirectory(error)
 }
 
-pub(super) fn decide(context: &mut Context, error: &OpenError, round: &Round) -> Option<Phase> {
-    match blocker(context, round) {
+pub(super) fn decide(
+    context: &mut Context,
+    error: &OpenError,
+    round: &ProbeRound,
+) -> Option<Phase> {
+    match find_blocker(context, round) {
         None => {
             context.was_member = true;
             Some(context.request_directory_change_and_reinspect(Action::Quarantine))
         }
-        Some(blocker @ Blocker::Temporary(_)) if !context.has_timed_out_waiting_for_peers() => {
-            explain(context, &blocker);
+        Some(blocker @ QuarantineBlocker::Temporary(_))
+            if !context.has_timed_out_waiting_for_peers() =>
+        {
+            log_blocker(context, &blocker);
             None
         }
         Some(_) => Some(context.exit(Exit::Storage(error.clone()))),
@@ -47,19 +53,19 @@ pub(super) fn decide(context: &mut Context, error: &OpenError, round: &Round) ->
 
 /// Returns why the node must keep its files, given one round's answers, or `None` if it may
 /// quarantine them.
-pub(super) fn blocker(context: &Context, round: &Round) -> Option<Blocker> {
+pub(super) fn find_blocker(context: &Context, round: &ProbeRound) -> Option<QuarantineBlocker> {
     if !context.settings.readmits {
-        return Some(Blocker::Permanent("cluster.readmit is off"));
+        return Some(QuarantineBlocker::Permanent("cluster.readmit is off"));
     }
     if round.own.as_ref().is_some_and(|own| own.is_disputed) {
         let why = "its data differs from that of another data node, and may be the correct one";
-        return Some(Blocker::Temporary(why.to_owned()));
+        return Some(QuarantineBlocker::Temporary(why.to_owned()));
     }
     let Some(leader) = round.leader() else {
-        return Some(Blocker::Temporary(round.why_no_leader().to_owned()));
+        return Some(QuarantineBlocker::Temporary(round.why_no_leader().to_owned()));
     };
     let Some(own) = leader.named(&context.settings.name) else {
-        return Some(Blocker::Permanent("it is not a member"));
+        return Some(QuarantineBlocker::Permanent("it is not a member"));
     };
     // The leader knows who has its log, but only the voter itself knows its current health.
     let is_healthy = |voter: NodeId| {
@@ -76,20 +82,20 @@ pub(super) fn blocker(context: &Context, round: &Round) -> Option<Blocker> {
         )
     } else if leader.is_changing {
         "a membership change is in progress".to_owned()
-    } else if context.was_just_replaced(leader, own.node) {
+    } else if context.was_recently_replaced(leader, own.node) {
         "it already started from an empty directory within the last hour. Check its disk and its \
          memory"
             .to_owned()
     } else {
         return None;
     };
-    Some(Blocker::Temporary(why))
+    Some(QuarantineBlocker::Temporary(why))
 }
 
-pub(super) fn explain(context: &mut Context, blocker: &Blocker) {
+pub(super) fn log_blocker(context: &mut Context, blocker: &QuarantineBlocker) {
     let why = match blocker {
-        Blocker::Permanent(why) => why,
-        Blocker::Temporary(why) => why.as_str(),
+        QuarantineBlocker::Permanent(why) => why,
+        QuarantineBlocker::Temporary(why) => why.as_str(),
     };
     context.log_wait_reason_if_persistent(format!(
         "this node keeps its files for now: {why}. If that lasts, an operator must decide which \

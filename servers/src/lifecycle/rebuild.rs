@@ -10,7 +10,7 @@ use crate::os::log::Level::Warn;
 /// How long a node warns after a rebuild, so that monitoring notices a fault that lasted seconds.
 const WARNING_DURATION: Micros = Micros(600_000_000);
 
-const REBUILT: &str = "this node has rebuilt its state from its files, because it held different \
+const REBUILT_WARNING: &str = "this node has rebuilt its state from its files, because it held different \
                        data than another node. They agree again; test the memory of both hosts";
 
 /// Stops the running node, and lets it start again.
@@ -24,5 +24,6 @@ pub(super) fn restart(context: &mut Context) -> Phase {
 /// Returns the kind and text of the warning about a recent rebuild that has ended a dispute.
 pub(super) fn warning(context: &Context, own: &Report) -> Option<(&'static str, String)> {
     let is_recent = context.now < context.rebuilt_at? + WARNING_DURATION;
-    (is_recent && own.integrity == Integrity::Intact).then(|| ("rebuilt", REBUILT.to_owned()))
+    (is_recent && own.integrity == Integrity::Intact)
+        .then(|| ("rebuilt", REBUILT_WARNING.to_owned()))
 }

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use messages::{ClusterId, Contact, NodeId};
 use states::{Micros, Time};
 
-use super::host_reachability::LONGEST_WAIT;
-use super::probe_round::Round;
+use super::host_reachability::MAX_SLOW_HOST_WAIT;
+use super::probe_round::ProbeRound;
 use super::stray_calls::StrayCalls;
 use super::takeover::Marks;
 use super::{
@@ -28,7 +28,7 @@ const JOIN_GRACE: Micros = Micros(10_000_000);
 /// Time that a node has to learn of removals before it warns of members that its list omits.
 const REMOVAL_GRACE: Micros = Micros(2_000_000);
 
-const REMOVED: &str = "this node is not a member of the cluster: it was removed while it was \
+const REMOVED_WARNING: &str = "this node is not a member of the cluster: it was removed while it was \
                        offline; stop it, and delete its configuration and its data directory";
 
 #[derive(Debug)]
@@ -48,13 +48,13 @@ pub(super) struct Running {
     neighbours: BTreeMap<String, Neighbour>,
     /// Whether a round has completed that began after this node started answering others. So of two
     /// clusters that start at the same time, at least one finds the other.
-    has_asked: bool,
+    has_probed: bool,
     /// Whether the last round did not count, because a possible successor was slow to answer.
     awaits_successor: bool,
     /// Whether another voter was already serving before this node started.
     has_serving_peer: bool,
     /// Whether the startup checks found a cluster that may have replaced this node's.
-    was_warned: bool,
+    may_be_superseded: bool,
     /// Whether the cluster began with an empty state, and so is not one of several restored copies.
     began_empty: bool,
     next_successor_check: Time,
@@ -86,7 +86,7 @@ enum Joining {
 }
 
 impl Running {
-    pub fn new(context: &mut Context, found: &Found, round: &Round) -> Running {
+    pub fn new(context: &mut Context, found: &Found, round: &ProbeRound) -> Running {
         let identity = &found.identity;
         let is_pinned = context.settings.origin.pinned().is_some();
         let leader = round.leader().cloned();
@@ -118,10 +118,10 @@ impl Running {
             seen_members: BTreeSet::new(),
             members_at_start: BTreeSet::new(),
             neighbours: BTreeMap::new(),
-            has_asked: false,
+            has_probed: false,
             awaits_successor: false,
             has_serving_peer,
-            was_warned: context.may_be_replaced(identity.cluster, round),
+            may_be_superseded: context.may_be_replaced(identity.cluster, round),
             began_empty: bootstrap::began_empty(identity),
             next_successor_check: context.now,
             unmigrated,
@@ -144,9 +144,9 @@ impl Running {
         let checks_removal = own.leader.is_none() && context.now >= self.next_removal_check;
         if checks_removal || own.integrity.needs_quarantine() {
             self.next_removal_check = context.now + REMOVAL_INTERVAL;
-            context.ask_listed(context.timeout());
+            context.ask_listed(context.probe_timeout());
         } else {
-            context.begin_round(context.timeout(), false);
+            context.begin_round(context.probe_timeout(), false);
             for host in context.settings.others.clone() {
                 let is_unknown = |node| self.unmigrated.contains_key(&node);
                 if host.member_in(&own).is_none_or(is_unknown) || !has_precedence(context, &own) {
@@ -157,15 +157,15 @@ impl Running {
         // A restore on any member's host may have superseded this cluster. That is rare, so this
         // check does not delay the start.
         let is_due =
-            (self.has_asked || self.was_warned) && context.now >= self.next_successor_check;
+            (self.has_probed || self.may_be_superseded) && context.now >= self.next_successor_check;
         if is_due {
             self.next_successor_check = context.now + REMOVAL_INTERVAL;
         }
         context.ask_for_successor(&own, is_due);
-        if is_due || !self.has_asked {
+        if is_due || !self.has_probed {
             context.ask_old_hosts();
         }
-        context.add_own(own);
+        context.add_own_report(own);
     }
 
     fn join(&mut self, context: &mut Context, own: &Report) {
@@ -196,21 +196,21 @@ impl Running {
         }
     }
 
-    pub fn decide(&mut self, context: &mut Context, round: &Round) -> Option<Phase> {
+    pub fn decide(&mut self, context: &mut Context, round: &ProbeRound) -> Option<Phase> {
         context.schedule_tick_in(POLL_INTERVAL);
         let own = round.own.as_ref()?;
-        let has_served = self.has_asked;
+        let has_served = self.has_probed;
         self.awaits_successor = !has_served && self.must_await_successor(context, own, round);
         let is_starting = self.started.is_some_and(|started| context.now < started + JOIN_GRACE);
         let awaits_old_hosts = context.stop_old_hosts(own, round) && !has_served && is_starting;
-        self.has_asked = !self.awaits_successor && !awaits_old_hosts;
+        self.has_probed = !self.awaits_successor && !awaits_old_hosts;
         for report in round.reports() {
             self.unmigrated.retain(|node, _| *node != report.node && report.members_version == 0);
         }
         self.leader = round.leader().cloned().or(self.leader.take());
         for ListedHost { name, address } in &context.settings.others {
             let is_new = !self.neighbours.contains_key(name);
-            let neighbour = match (round.foreign(address), round.answer(address)) {
+            let neighbour = match (round.foreign_cluster_at(address), round.answer(address)) {
                 (Some(cluster), Some(HostAnswer::Report(its)))
                     if its.takeover.is_configured_standby && !own.superseded.contains(&cluster) =>
                 {
@@ -254,8 +254,8 @@ impl Running {
         if !own.integrity.needs_quarantine() || has_stopped {
             return None;
         }
-        if let Some(blocker) = quarantine::blocker(context, round) {
-            quarantine::explain(context, &blocker);
+        if let Some(blocker) = quarantine::find_blocker(context, round) {
+            quarantine::log_blocker(context, &blocker);
             return None;
         }
         context.actions.push(Action::Stop);
@@ -271,7 +271,7 @@ impl Running {
         if context.settings.marks.unconfirmed.is_some()
             && (has_precedence(context, own) || context.settings.others.iter().all(is_harmless))
         {
-            context.mark(Marks { unconfirmed: None, ..context.settings.marks.clone() });
+            context.set_marks(Marks { unconfirmed: None, ..context.settings.marks.clone() });
         }
     }
 
@@ -279,11 +279,12 @@ impl Running {
     /// has neither answered nor failed. Its name may be slow to resolve if a name server was lost
     /// with the site. If a peer already serves, waiting would prevent nothing, and would prolong a
     /// rolling restart.
-    fn must_await_successor(&self, context: &Context, own: &Report, round: &Round) -> bool {
+    fn must_await_successor(&self, context: &Context, own: &Report, round: &ProbeRound) -> bool {
         round.has_slow_host
             && own.voters.contains(&own.node)
-            && (self.was_warned || (context.expects_successor(own) && !self.has_serving_peer))
-            && self.started.is_some_and(|started| context.now < started + LONGEST_WAIT)
+            && (self.may_be_superseded
+                || (context.expects_successor(own) && !self.has_serving_peer))
+            && self.started.is_some_and(|started| context.now < started + MAX_SLOW_HOST_WAIT)
     }
 
     /// Publishes the standing if it has changed, and logs a new warning.
@@ -323,7 +324,7 @@ impl Running {
             leader.members_version > own.members_version && leader.member(own.node).is_none()
         };
         if is_member && self.leader.as_ref().is_some_and(has_removed) {
-            return (Service::Removed, Some(("no-member", REMOVED.to_owned())));
+            return (Service::Removed, Some(("no-member", REMOVED_WARNING.to_owned())));
         }
         let serves = has_precedence(context, own);
         let others = || context.settings.others.iter();
@@ -354,16 +355,16 @@ impl Running {
             );
             ("listed-no-member", text)
         });
-        let problem = problem.or_else(|| self.unlisted(context, own).filter(|_| is_member));
-        let is_sure = serves && !self.was_warned && !context.expects_successor(own);
+        let problem = problem.or_else(|| self.unlisted_warning(context, own).filter(|_| is_member));
+        let is_sure = serves && !self.may_be_superseded && !context.expects_successor(own);
         let is_sure =
             is_sure && (self.has_serving_peer || context.settings.marks.old_hosts.is_empty());
-        (if is_sure || self.has_asked { Service::Open } else { Service::Pending }, problem)
+        (if is_sure || self.has_probed { Service::Open } else { Service::Pending }, problem)
     }
 
     /// Returns the warning about members that the list omits. A configuration from `raft init` need
     /// not name a member whose address is in the log, since it never bootstraps a cluster.
-    fn unlisted(&self, context: &Context, own: &Report) -> Option<(&'static str, String)> {
+    fn unlisted_warning(&self, context: &Context, own: &Report) -> Option<(&'static str, String)> {
         let settings = &context.settings;
         let listed = settings.others.iter().filter_map(|host| host.member_in(own));
         let listed = BTreeSet::from_iter(listed.chain([own.node]));
@@ -416,7 +417,7 @@ impl Running {
         let must_answer = !serves && member.is_none() && is_unconfirmed(context, own);
         let Some(neighbour) = self.neighbours.get(name) else {
             let why = "it has not answered since this restored node started";
-            return unknown(why).filter(|_| must_answer && self.has_asked);
+            return unknown(why).filter(|_| must_answer && self.has_probed);
         };
         match (neighbour, member) {
             (Neighbour::Foreign(cluster), None) if own.superseded.contains(cluster) => {
@@ -429,7 +430,8 @@ impl Running {
                 other(false, text)
             }
             (Neighbour::Foreign(cluster), Some(node))
-                if own.superseded.contains(cluster) && !own.has_heard(node, takeover::SILENCE) =>
+                if own.superseded.contains(cluster)
+                    && !own.has_heard(node, takeover::SUSPICIOUS_SILENCE) =>
             {
                 let (step, command) = match &context.settings.marks.plan {
                     Some(plan) if plan.upload.is_some() => {

@@ -7,21 +7,21 @@ use std::collections::BTreeSet;
 use messages::{NodeKind, Term};
 use states::{Micros, Time};
 
-use super::probe_round::Round;
+use super::probe_round::ProbeRound;
 use super::runtime_checks::Running;
 use super::takeover::Marks;
 use super::{Action, Context, Exit, Found, Origin, Phase, Start, roles};
 use crate::os::log::Level::Warn;
 
 /// Number of heartbeat intervals within which a leader hears a running follower.
-const HEARTBEATS: u64 = 3;
+const TWIN_CHECK_HEARTBEATS: u64 = 3;
 /// How long the leader must keep hearing from a twin that does not answer status requests, before
 /// this node refuses to start. On a slow network, the frames of a process that has exited keep
 /// arriving for seconds.
-const BACKLOG: Micros = Micros(20_000_000);
+const TWIN_CONFIRMATION_TIME: Micros = Micros(20_000_000);
 
 #[derive(Debug)]
-pub(super) struct Intact {
+pub(super) struct StartupChecks {
     found: Found,
     twin: Option<Twin>,
 }
@@ -35,32 +35,32 @@ struct Twin {
     frames: u64,
 }
 
-impl Intact {
-    pub fn new(context: &mut Context, found: Found) -> Intact {
+impl StartupChecks {
+    pub fn new(context: &mut Context, found: Found) -> StartupChecks {
         context.cluster = Some(found.identity.cluster);
         context.was_member |= !found.identity.joined || found.is_replacement;
         context.has_disputed_data = found.is_suspect;
-        context.note_admission(true);
-        Intact { found, twin: None }
+        context.record_admission(true);
+        StartupChecks { found, twin: None }
     }
 
     pub fn ask(&self, context: &mut Context) {
-        context.ask_listed(context.timeout().min(Micros(2 * context.settings.election.0)));
+        context.ask_listed(context.probe_timeout().min(Micros(2 * context.settings.election.0)));
         if let Some(twin) = &self.twin {
             context.ask(twin.address.clone());
         }
     }
 
-    pub fn has_heard_enough(&self, round: &Round) -> bool {
+    pub fn has_heard_enough(&self, round: &ProbeRound) -> bool {
         round.leader().is_some()
             && self.twin.as_ref().is_none_or(|twin| round.answer(&twin.address).is_some())
     }
 
-    pub fn decide(&mut self, context: &mut Context, round: &Round) -> Option<Phase> {
+    pub fn decide(&mut self, context: &mut Context, round: &ProbeRound) -> Option<Phase> {
         if let Some(exited) = context.refuse_outdated(round, Some(self.found.level)) {
             return Some(exited);
         }
-        let pause = Micros(HEARTBEATS * context.settings.heartbeat.0);
+        let pause = Micros(TWIN_CHECK_HEARTBEATS * context.settings.heartbeat.0);
         self.twin = self.watch_twin(context.now, round, pause);
         let refusal = match context.settings.origin {
             _ if context.settings.is_standalone => self.refuse_member(context),
@@ -78,7 +78,7 @@ impl Intact {
         Some(self.start(context, round))
     }
 
-    fn start(&self, context: &mut Context, round: &Round) -> Phase {
+    fn start(&self, context: &mut Context, round: &ProbeRound) -> Phase {
         let Found { identity, incarnation, .. } = self.found.clone();
         let is_rolled_back = round.has_counted_after(identity.node, incarnation);
         if is_rolled_back {
@@ -100,7 +100,7 @@ impl Intact {
             && context.settings.origin.pinned().is_none()
         {
             let unconfirmed = Some(identity.cluster);
-            context.mark(Marks { unconfirmed, ..context.settings.marks.clone() });
+            context.set_marks(Marks { unconfirmed, ..context.settings.marks.clone() });
         }
         let running = Running::new(context, &self.found, round);
         let is_detached = context.settings.marks.detaches(identity.cluster);
@@ -110,7 +110,7 @@ impl Intact {
     }
 
     /// Returns the suspected twin, as long as one leader keeps receiving new frames from it.
-    fn watch_twin(&self, now: Time, round: &Round, within: Micros) -> Option<Twin> {
+    fn watch_twin(&self, now: Time, round: &ProbeRound, within: Micros) -> Option<Twin> {
         let node = self.found.identity.node;
         let leader = round.leader().filter(|leader| leader.has_heard(node, within))?;
         let (term, frames) = (leader.term, leader.peers.get(&node)?.frames);
@@ -124,7 +124,7 @@ impl Intact {
 
     /// Refuses a configured role that differs from the directory's. A directory from `raft init`
     /// has no role yet.
-    fn refuse_role(&self, context: &Context, round: &Round) -> Option<String> {
+    fn refuse_role(&self, context: &Context, round: &ProbeRound) -> Option<String> {
         let (settings, node) = (&context.settings, self.found.identity.node);
         match self.found.kind {
             Some(kind) => roles::refuse_change(&settings.name, kind, settings.kind),
@@ -138,11 +138,17 @@ impl Intact {
         }
     }
 
-    fn refuse_twin(&self, context: &Context, round: &Round) -> Option<String> {
+    fn refuse_twin(&self, context: &Context, round: &ProbeRound) -> Option<String> {
         let node = self.found.identity.node;
         let address = match round.reports().find(|report| report.node == node) {
             Some(twin) => &twin.member(node)?.client,
-            None => &self.twin.as_ref().filter(|twin| context.now >= twin.since + BACKLOG)?.address,
+            None => {
+                &self
+                    .twin
+                    .as_ref()
+                    .filter(|twin| context.now >= twin.since + TWIN_CONFIRMATION_TIME)?
+                    .address
+            }
         };
         Some(format!(
             "node {} of this cluster is already running, and clients reach it at {address}: {} \
@@ -154,9 +160,9 @@ impl Intact {
 
     /// Refuses the directory if most listed hosts belong to one other cluster, unless one of the
     /// two clusters has superseded the other.
-    fn refuse_foreign(&self, context: &Context, round: &Round) -> Option<String> {
+    fn refuse_foreign(&self, context: &Context, round: &ProbeRound) -> Option<String> {
         let others = &context.settings.others;
-        let foreign = || others.iter().filter_map(|host| round.foreign(&host.address));
+        let foreign = || others.iter().filter_map(|host| round.foreign_cluster_at(&host.address));
         let theirs = foreign()
             .find(|id| 2 * foreign().filter(|other| other == id).count() > others.len() + 1)?;
         let (marks, own) = (&context.settings.marks, self.found.identity.cluster);
@@ -185,7 +191,7 @@ impl Intact {
     }
 
     /// Refuses a list that somebody has edited in the belief that this changes the members.
-    fn refuse_list(&self, context: &Context, round: &Round) -> Option<String> {
+    fn refuse_list(&self, context: &Context, round: &ProbeRound) -> Option<String> {
         if !self.found.contradicts_list || round.reports().any(|report| report.members_version > 0)
         {
             return None;

@@ -11,11 +11,12 @@ use crate::transport::StrayCall;
 
 /// How long a starting node listens for stray calls before it serves. Nodes call an absent member
 /// at least twice a second.
-const LISTEN: Micros = Micros(1_000_000);
+const LISTEN_PERIOD: Micros = Micros(1_000_000);
 /// Time without a call after which the callers count as stopped.
-const QUIET: Micros = Micros(3_000_000);
-/// Number of election timeouts within which the nodes of a stopping cluster all give up their leader.
-const ELECTIONS: u64 = 3;
+const QUIET_PERIOD: Micros = Micros(3_000_000);
+/// Number of election timeouts within which the nodes of a stopping cluster all give up their
+/// leader.
+const STEP_DOWN_ELECTION_TIMEOUTS: u64 = 3;
 
 /// Whether a node serves, and the kind and text of its most serious problem.
 type Assessment = (Service, Option<(&'static str, String)>);
@@ -30,7 +31,7 @@ pub(super) struct StrayCalls {
     listens: bool,
     /// Whether the cluster has just begun without data, and has not served yet. Even callers
     /// without a leader may then hold all the data that clients expect here.
-    is_blank: bool,
+    is_new_and_empty: bool,
     /// When the node first reported.
     started: Option<Time>,
     /// The calls since the last report.
@@ -38,10 +39,10 @@ pub(super) struct StrayCalls {
     /// When the last relevant call arrived.
     last_call: Option<Time>,
     /// When the present series of calls from a cluster with a leader began.
-    led_since: Option<Time>,
+    leader_calls_since: Option<Time>,
     /// Whether the calling cluster is known to serve. Silence then does not end the conflict, or
     /// both clusters would serve during a partition.
-    is_lasting: bool,
+    is_conflict_permanent: bool,
 }
 
 impl StrayCalls {
@@ -54,14 +55,14 @@ impl StrayCalls {
             may_yield,
             // No cluster grows from a standalone node.
             listens: !has_serving_peer && !settings.is_standalone,
-            is_blank: found.kind.is_none()
+            is_new_and_empty: found.kind.is_none()
                 && !found.is_replacement
                 && bootstrap::began_empty(&found.identity),
             started: None,
             unchecked: Vec::new(),
             last_call: None,
-            led_since: None,
-            is_lasting: false,
+            leader_calls_since: None,
+            is_conflict_permanent: false,
         }
     }
 
@@ -79,39 +80,40 @@ impl StrayCalls {
         let is_foreign =
             |call: &&StrayCall| own.member(call.from).or(own.member(call.to)).is_none();
         calls.iter().filter(is_foreign).for_each(|call| self.count(context, own, call.is_led));
-        if self.last_call.take_if(|last| context.now >= *last + QUIET).is_some() {
-            self.led_since = None;
+        if self.last_call.take_if(|last| context.now >= *last + QUIET_PERIOD).is_some() {
+            self.leader_calls_since = None;
         }
         let started = *self.started.get_or_insert(context.now);
         match given {
             (Service::Open | Service::Pending, _)
-                if self.is_lasting || self.last_call.is_some() =>
+                if self.is_conflict_permanent || self.last_call.is_some() =>
             {
-                (Service::OtherCluster, Some(("other-cluster", describe(own))))
+                (Service::OtherCluster, Some(("other-cluster", conflict_warning(own))))
             }
-            (Service::Open, problem) if self.listens && context.now < started + LISTEN => {
+            (Service::Open, problem) if self.listens && context.now < started + LISTEN_PERIOD => {
                 (Service::Pending, problem)
             }
             (service, problem) => {
-                self.is_blank &= service != Service::Open;
+                self.is_new_and_empty &= service != Service::Open;
                 (service, problem)
             }
         }
     }
 
     fn count(&mut self, context: &Context, own: &Report, is_led: bool) {
-        if is_led || self.is_blank {
+        if is_led || self.is_new_and_empty {
             self.last_call = Some(context.now);
         }
         if is_led {
-            let since = *self.led_since.get_or_insert(context.now);
-            let has_lasted = context.now >= since + Micros(ELECTIONS * context.settings.election.0);
-            self.is_lasting |= has_lasted && own.leader.is_some();
+            let since = *self.leader_calls_since.get_or_insert(context.now);
+            let has_lasted = context.now
+                >= since + Micros(STEP_DOWN_ELECTION_TIMEOUTS * context.settings.election.0);
+            self.is_conflict_permanent |= has_lasted && own.leader.is_some();
         }
     }
 }
 
-fn describe(own: &Report) -> String {
+fn conflict_warning(own: &Report) -> String {
     format!(
         "another cluster counts this address as one of its members, so this node is not serving \
          clients. To return to that cluster, add its members to cluster.members, empty the data \

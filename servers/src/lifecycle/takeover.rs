@@ -24,14 +24,14 @@ use states::Micros;
 pub use self::marks::{Marks, Move, Receiver, Request, Stage, Stop, Succession};
 pub use self::peer_reports::Neighbour;
 pub use self::plan::{Plan, Upload};
-use super::probe_round::Round;
+use super::probe_round::ProbeRound;
 use super::{Action, Context, Creation, HostAnswer, Lifecycle, Lineage, Origin, Phase, Report};
 pub use crate::group::health::report::TakeoverSummary as Summary;
 use crate::os::log::Level::Warn;
 
 /// If a member has been silent this long, its host may run a successor. Members report once a
 /// second.
-pub(super) const SILENCE: Micros = Micros(1_500_000);
+pub(super) const SUSPICIOUS_SILENCE: Micros = Micros(1_500_000);
 
 /// The node that gets a request, as its driver sees it.
 #[derive(Clone, Copy, Debug)]
@@ -95,7 +95,7 @@ fn neighbour(report: &Report, has_leader: bool) -> Neighbour<'_> {
 }
 
 impl Context {
-    pub(super) fn mark(&mut self, marks: Marks) {
+    pub(super) fn set_marks(&mut self, marks: Marks) {
         if marks != self.settings.marks {
             self.settings.marks = marks.clone();
             self.actions.push(Action::Mark(marks));
@@ -117,7 +117,7 @@ impl Context {
     }
 
     /// Continues a move to another cluster for a directory whose log ends at `last`.
-    pub(super) fn succeed(&mut self, last: LogIndex) -> Phase {
+    pub(super) fn continue_succession(&mut self, last: LogIndex) -> Phase {
         let (work, marks) = self.settings.marks.next_move(&self.settings.name, last);
         match work {
             None => {}
@@ -129,7 +129,7 @@ impl Context {
             Some(Move::Quarantine) => self.actions.push(Action::Quarantine),
             Some(Move::Return(cluster)) => self.actions.push(Action::Return(cluster)),
         }
-        self.mark(marks);
+        self.set_marks(marks);
         self.adopt_succession();
         self.actions.push(Action::Inspect);
         Phase::InspectingDirectory
@@ -137,17 +137,17 @@ impl Context {
 
     /// Updates the marks when an empty node is about to create its directory, or a joining node has
     /// created it.
-    pub(super) fn note_admission(&mut self, has_directory: bool) {
+    pub(super) fn record_admission(&mut self, has_directory: bool) {
         let is_joining =
             self.settings.marks.succession.as_ref().map(|it| it.stage == Stage::Joining);
         if is_joining == Some(has_directory) {
-            self.mark(self.settings.marks.after_admission());
+            self.set_marks(self.settings.marks.after_admission());
         }
     }
 
     /// Lets an empty node go back to its quarantined files, if it was told to join a cluster that
     /// has had no leader for a while.
-    pub(super) fn give_up_joining(&mut self, round: &Round) -> Option<Phase> {
+    pub(super) fn give_up_joining(&mut self, round: &ProbeRound) -> Option<Phase> {
         if round.leader().is_some() {
             self.successor_leaderless_since = self.now;
         }
@@ -156,7 +156,7 @@ impl Context {
         let text = "the cluster that this node was to join has no leader, so the node is switching \
              back to its earlier files";
         self.actions.push(Action::Log(Warn, text.to_owned()));
-        self.mark(marks);
+        self.set_marks(marks);
         self.adopt_succession();
         self.actions.push(Action::Inspect);
         Some(Phase::InspectingDirectory)
@@ -175,7 +175,7 @@ impl Context {
     }
 
     /// Returns whether a round before the start has found a cluster that may stop this one.
-    pub(super) fn may_be_replaced(&self, cluster: ClusterId, round: &Round) -> bool {
+    pub(super) fn may_be_replaced(&self, cluster: ClusterId, round: &ProbeRound) -> bool {
         let left = self.settings.marks.succession.as_ref().map(|it| it.from);
         round.answers().any(|answer| {
             let HostAnswer::Report(its) = answer else { return false };
@@ -193,7 +193,7 @@ impl Context {
         }
         for member in &own.members {
             let is_wanted = all || !own.heirs.is_empty() || own.standbys.contains(&member.node);
-            if is_wanted && !own.has_heard(member.node, SILENCE) {
+            if is_wanted && !own.has_heard(member.node, SUSPICIOUS_SILENCE) {
                 self.ask(member.client.clone());
                 // An address change in the successor is not in this cluster's log, but may be in
                 // the list.
@@ -206,16 +206,21 @@ impl Context {
     }
 
     /// Updates the marks from what the other nodes of this cluster report about takeovers.
-    pub(super) fn learn_from_peers(&mut self, cluster: ClusterId, round: &Round) {
+    pub(super) fn learn_from_peers(&mut self, cluster: ClusterId, round: &ProbeRound) {
         if self.settings.has_secret {
             let peers = round.reports().map(|report| &report.takeover);
-            self.mark(self.settings.marks.after_peers(cluster, peers));
+            self.set_marks(self.settings.marks.after_peers(cluster, peers));
         }
     }
 
     /// Stops this node if another cluster has taken the place of its own. With a secret, all
     /// answers come from hosts that have proved it.
-    pub(super) fn yield_to_successor(&mut self, own: &Report, round: &Round, has_served: bool) {
+    pub(super) fn yield_to_successor(
+        &mut self,
+        own: &Report,
+        round: &ProbeRound,
+        has_served: bool,
+    ) {
         if !self.settings.has_secret {
             return;
         }
@@ -224,14 +229,14 @@ impl Context {
             _ => None,
         }));
         let own = neighbour(own, has_served && own.leader.is_some());
-        self.mark(self.settings.marks.after_round(own, &others));
+        self.set_marks(self.settings.marks.after_round(own, &others));
     }
 
     /// Stops this node if a host with other credentials has proved that it runs a successor.
-    pub(super) fn yield_to_proof(&mut self, own: &Report, round: &Round) {
+    pub(super) fn yield_to_proof(&mut self, own: &Report, round: &ProbeRound) {
         for answer in round.answers() {
             if let HostAnswer::Successor(successor) = answer {
-                self.mark(self.settings.marks.after_proof(own.cluster, *successor));
+                self.set_marks(self.settings.marks.after_proof(own.cluster, *successor));
             }
         }
     }

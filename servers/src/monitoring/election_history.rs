@@ -6,7 +6,7 @@ use messages::{NodeId, Term};
 use states::{Decision, Role, WallTime};
 
 /// Maximum number of events that are remembered.
-const MOST: usize = 1_000;
+const MAX_EVENTS: usize = 1_000;
 
 /// An event that affects who leads.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,14 +35,14 @@ pub struct History(VecDeque<Event>);
 impl History {
     /// Adds a decision, unless it does not matter for who leads.
     pub fn note(&mut self, at: WallTime, term: Term, decision: &Decision) {
-        if matters(decision) {
+        if affects_leadership(decision) {
             self.add(Event { at, term, what: Happened::Decided(decision.clone()) });
         }
     }
 
     /// Adds an event, and forgets the oldest if there are too many.
     pub fn add(&mut self, event: Event) {
-        if self.0.len() == MOST {
+        if self.0.len() == MAX_EVENTS {
             self.0.pop_front();
         }
         self.0.push_back(event);
@@ -54,7 +54,7 @@ impl History {
     }
 }
 
-fn matters(decision: &Decision) -> bool {
+fn affects_leadership(decision: &Decision) -> bool {
     matches!(
         decision,
         Decision::Became(Role::Leader | Role::Candidate, _)

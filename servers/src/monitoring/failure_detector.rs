@@ -26,7 +26,9 @@ pub struct Seen {
     pub is_down: bool,
     /// The member's kind, which decides whose clients are sent to it.
     pub kind: NodeKind,
-    /// The member's [`HealthReport::sentinel_address`](messages::health::HealthReport::sentinel_address), if it has reported.
+    /// The member's
+    /// [`HealthReport::sentinel_address`](messages::health::HealthReport::sentinel_address), if it
+    /// has reported.
     pub sentinel: Option<String>,
 }
 
@@ -47,7 +49,7 @@ impl FailureDetector {
 
     /// Returns the members' states if they have changed. Allocates only then, since this is called
     /// in each turn.
-    pub fn look<M: StateMachine>(
+    pub fn poll<M: StateMachine>(
         &mut self,
         server: &Server<M>,
         status: &Status,

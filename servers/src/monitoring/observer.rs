@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use messages::{Content, Envelope, LogIndex, LogPosition, Message, NodeId, Term};
 use states::{Decision, Log, Micros, Role, Time};
 
-pub use self::entry_trace::Trail;
+pub use self::entry_trace::EntryTrace;
 pub use self::round_trips::RoundTrips;
 use self::round_trips::Stopwatch;
 pub use self::stages::Stages;
@@ -24,9 +24,9 @@ use crate::monitoring::warnings::Facts;
 use crate::transport::LinkFailure;
 
 /// Maximum number of steps that wait to be taken.
-const MOST_STEPS: usize = 500;
+const MAX_STEPS: usize = 500;
 /// Maximum number of terms that are reported for a log.
-const MOST_TERMS: usize = 12;
+const MAX_TERMS: usize = 12;
 
 /// A summary of a node's Raft state after a turn.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -76,11 +76,11 @@ pub struct Observer {
     /// The links to the other members.
     pub links: BTreeMap<NodeId, Link>,
     /// The last write that was traced to its end.
-    pub trail: Option<Trail>,
+    pub trail: Option<EntryTrace>,
     /// Where the time of requests has gone.
     pub stages: Stages,
     uncommitted: Uncommitted,
-    following: Option<Trail>,
+    following: Option<EntryTrace>,
     steps: VecDeque<Step>,
     /// Number of the newest steps whose turn has not ended.
     open: usize,
@@ -148,7 +148,7 @@ impl Observer {
     }
 
     fn add(&mut self, step: Step) {
-        if self.steps.len() == MOST_STEPS {
+        if self.steps.len() == MAX_STEPS {
             self.steps.pop_front();
             self.dropped += 1;
         }
@@ -179,7 +179,7 @@ impl Observer {
         }
         let mut terms = std::mem::take(&mut self.stand.terms);
         if self.open > 0 || terms.last().map(|first| first.term) != Some(log.last().term) {
-            terms = beginnings(log);
+            terms = term_starts(log);
         }
         let snapshot = replica.snapshot().map(|meta| meta.position.index).unwrap_or_default();
         let [.., before] = self.stand.marks;
@@ -209,7 +209,7 @@ impl Observer {
         );
         self.stages.busy += (ended - self.turn).0;
         if leads && last > before && self.following.is_none() {
-            self.following = Trail::begin(last, self.turn, self.trail.as_ref());
+            self.following = EntryTrace::begin(last, self.turn, self.trail.as_ref());
         }
         if let Some(ended) = self.following.take_if(|trail| trail.advance(server)) {
             self.trail = Some(ended);
@@ -218,7 +218,7 @@ impl Observer {
 }
 
 /// Returns the first entries of the newest terms. The log's base stands for all before it.
-fn beginnings(log: &Log) -> Vec<LogPosition> {
+fn term_starts(log: &Log) -> Vec<LogPosition> {
     let (mut found, base, mut end) = (Vec::new(), log.base().index.0, log.last().index.0);
     while let Some(term) = log.term_at(LogIndex(end)).filter(|_| end > 0) {
         let mut first = base;
@@ -230,7 +230,7 @@ fn beginnings(log: &Log) -> Vec<LogPosition> {
             }
         }
         found.insert(0, LogPosition { term, index: LogIndex(first) });
-        if first == base || found.len() == MOST_TERMS {
+        if first == base || found.len() == MAX_TERMS {
             break;
         }
         end = first - 1;

@@ -25,7 +25,7 @@ use messages::{LogIndex, LogPosition, NodeId};
 use states::{Decision, Micros, Time};
 
 use self::checks::View;
-use self::follower_lag::Pace;
+use self::follower_lag::FollowerLag;
 use self::log_suppression::Episodes;
 pub(crate) use self::log_suppression::plain;
 use self::network_latency::Distances;
@@ -53,7 +53,7 @@ const POLL_INTERVAL: Micros = Micros(500_000);
 /// timeout is long.
 const SILENCE: Micros = Micros(1_000_000);
 /// Number of polls over which changes of role are counted.
-const REMEMBERED_LOOKS: usize = 20;
+const REMEMBERED_POLLS: usize = 20;
 /// Number of changes of role in the remembered polls above which a node is in an election storm.
 const MANY_CHANGES: usize = 12;
 
@@ -121,8 +121,8 @@ pub struct Peer {
 pub struct Warnings {
     /// The election timeout.
     election: Micros,
-    next_look: Time,
-    pace: Pace,
+    next_poll: Time,
+    follower_lag: FollowerLag,
     distances: Distances,
     disk: Disk,
     slow_syncs: SlowSyncs,
@@ -133,7 +133,7 @@ pub struct Warnings {
     unreached: BTreeMap<NodeId, u64>,
     /// Last position of the log at the last poll.
     end: LogPosition,
-    signs: Signs,
+    signs: ProblemSigns,
     /// Number of changes of role in each remembered poll interval.
     changes: VecDeque<usize>,
     episodes: Episodes,
@@ -144,7 +144,7 @@ pub struct Warnings {
 
 /// Decisions of the Raft core since the last poll that point to a problem.
 #[derive(Debug, Default)]
-struct Signs {
+struct ProblemSigns {
     /// Followers that no longer hold what they had acknowledged, with the ends of their logs.
     recovering: BTreeMap<NodeId, LogPosition>,
     /// Followers whose snapshot transfer has failed.
@@ -208,8 +208,8 @@ impl Warnings {
     pub fn new(election: Micros) -> Warnings {
         Warnings {
             election,
-            next_look: Time(0),
-            pace: Pace::default(),
+            next_poll: Time(0),
+            follower_lag: FollowerLag::default(),
             distances: Distances::default(),
             disk: Disk::default(),
             slow_syncs: SlowSyncs::default(),
@@ -217,7 +217,7 @@ impl Warnings {
             heard: BTreeSet::new(),
             unreached: BTreeMap::new(),
             end: LogPosition::ZERO,
-            signs: Signs::default(),
+            signs: ProblemSigns::default(),
             changes: VecDeque::from([0]),
             episodes: Episodes::default(),
             present: Arc::default(),
@@ -227,7 +227,7 @@ impl Warnings {
 
     /// Returns when the next check for problems is due.
     pub fn deadline(&self) -> Time {
-        self.next_look
+        self.next_poll
     }
 
     /// Records a decision of the Raft core if it points to a problem.
@@ -257,18 +257,18 @@ impl Warnings {
         facts: &Facts,
         directory: &Directory,
     ) -> Vec<Notice> {
-        self.next_look = now + POLL_INTERVAL;
+        self.next_poll = now + POLL_INTERVAL;
         self.note_unreached(status, facts);
         // A node may be able to send but not receive, which an idle log does not reveal.
         let is_deaf = |id: &NodeId| {
             let frames = status.peers.iter().find(|peer| peer.id == *id).map(|peer| peer.frames);
             self.unreached.get(id).is_some_and(|before| frames > Some(*before))
         };
-        let cannot = |id: &NodeId| {
+        let is_blocked = |id: &NodeId| {
             let is_full = *id != status.id && facts.evidence.full.contains(id);
             self.signs.recovering.contains_key(id) || is_full || is_deaf(id)
         };
-        self.pace.look(now, status, cannot);
+        self.follower_lag.look(now, status, is_blocked);
         self.distances.look(now, facts);
         self.slow_syncs.record_sample(now, &facts.syncs);
         self.consumption.look(now, facts.witness.budget);
@@ -284,30 +284,30 @@ impl Warnings {
             silence: SILENCE.max(Micros(3 * self.election.0)),
             heard_before: &self.heard,
             directory,
-            pace: &self.pace,
+            follower_lag: &self.follower_lag,
             signs: &self.signs,
             slow_syncs: &self.slow_syncs,
             consumption: &self.consumption,
-            log_rests: std::mem::replace(&mut self.end, status.last) == status.last,
-            disk_waits: self.disk.round.map_or(Micros(0), |_| now - self.disk.since),
+            is_log_unchanged: std::mem::replace(&mut self.end, status.last) == status.last,
+            disk_busy_for: self.disk.round.map_or(Micros(0), |_| now - self.disk.since),
             role_changes: self.is_restless().then(|| self.changes.iter().sum()),
             excessive_round_trip: self.distances.excess(status, self.election),
         };
         let findings = checks::all(&view);
         let heard = view.peers(true).map(|peer| peer.id).collect();
-        let notices = self.episodes.look(now, view.office(), findings);
+        let notices = self.episodes.look(now, view.led_term(), findings);
         self.present = self.episodes.present().into();
         status.troubles = Arc::clone(&self.present);
-        (self.signs, self.heard) = (Signs::default(), heard);
+        (self.signs, self.heard) = (ProblemSigns::default(), heard);
         self.changes.push_back(0);
-        self.changes.drain(..self.changes.len().saturating_sub(REMEMBERED_LOOKS));
+        self.changes.drain(..self.changes.len().saturating_sub(REMEMBERED_POLLS));
         notices
     }
 
     /// Adds the known problems, and what follows from them, to a status.
     pub fn complete(&mut self, status: &mut Status, evidence: Evidence) {
         // A full disk or a one-way link shows here before the log does.
-        let lags = |node| self.pace.keeps_up(node) == Some(false);
+        let lags = |node| self.follower_lag.keeps_up(node) == Some(false);
         status.replicates = status.replicates.map(|is_healthy| is_healthy && !lags(status.id));
         for peer in &mut status.peers {
             peer.replicates = peer.replicates.map(|is_healthy| is_healthy && !lags(peer.id));

@@ -11,8 +11,8 @@ use tokio::sync::oneshot;
 
 use crate::os::threads::{named, refusal, try_start};
 
-/// Maximum time to wait for a lookup whose result is needed. By default, the system's resolver waits
-/// 5 s for each name server that is down, tries up to three of them, and does all that twice.
+/// Maximum time to wait for a lookup whose result is needed. By default, the system's resolver
+/// waits 5 s for each name server that is down, tries up to three of them, and does all that twice.
 pub const SLOW_LOOKUP: Duration = Duration::from_secs(30);
 
 /// Result of a look-up: at least one address, none twice.
@@ -29,8 +29,8 @@ pub fn is_address(address: &str) -> bool {
 /// Looks up the addresses of `host:port` without blocking.
 pub fn ask(address: &str) -> oneshot::Receiver<Found> {
     let (sender, answer) = oneshot::channel();
-    if let Err((tell, error)) = look_up(address, |found| drop(sender.send(found))) {
-        tell(Err(io::Error::other(refusal(&error))));
+    if let Err((on_result, error)) = look_up(address, |found| drop(sender.send(found))) {
+        on_result(Err(io::Error::other(refusal(&error))));
     }
     answer
 }
@@ -48,15 +48,15 @@ pub struct Lookup {
 }
 
 impl Lookup {
-    /// Begins to look up the addresses of `host:port`. If the system refuses a thread, this one does
-    /// the whole lookup.
+    /// Begins to look up the addresses of `host:port`. If the system refuses a thread, this one
+    /// does the whole lookup.
     pub fn start(address: &str) -> Lookup {
         let ((sender, answer), (running, end)) = (oneshot::channel(), mpsc::channel());
-        let tell = move |found| {
+        let on_result = move |found| {
             drop(sender.send(found)); // the receiver may be gone
             drop(running);
         };
-        look_up(address, tell).unwrap_or_else(|(tell, _)| tell(resolve(address)));
+        look_up(address, on_result).unwrap_or_else(|(on_result, _)| on_result(resolve(address)));
         Lookup { answer, end }
     }
 
@@ -81,15 +81,17 @@ pub fn silent() -> io::Error {
 /// Returns `on_result` if the system refuses the thread.
 fn look_up<F: FnOnce(Found) + Send + 'static>(
     address: &str,
-    tell: F,
+    on_result: F,
 ) -> Result<(), (F, io::Error)> {
     if let Ok(address) = address.parse() {
-        tell(Ok(vec![address]));
+        on_result(Ok(vec![address]));
         return Ok(());
     }
     let address = address.to_owned();
-    try_start(tell, |tell| named("resolver").spawn(move || tell.take()(resolve(&address))))
-        .map(drop)
+    try_start(on_result, |on_result| {
+        named("resolver").spawn(move || on_result.take()(resolve(&address)))
+    })
+    .map(drop)
 }
 
 fn resolve(address: &str) -> Found {

@@ -18,12 +18,12 @@ use crate::net::dns::{self, Found, Lookup};
 use crate::os::log::{info, warn};
 
 /// Maximum time that startup waits for a name to resolve.
-const AT_START: Duration = Duration::from_millis(1_000);
+const STARTUP_LOOKUP_TIMEOUT: Duration = Duration::from_millis(1_000);
 /// Number of times that a start tries a port in use, and the pause between two of them.
-const TRIES: u32 = 50;
-const PACE: Duration = Duration::from_millis(20);
+const BIND_ATTEMPTS: u32 = 50;
+const BIND_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// Pause between two later attempts to look up a name.
-const REST: Duration = Duration::from_millis(500);
+const LOOKUP_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Number of connections that may wait to be accepted, as in the standard library.
 const BACKLOG: i32 = 128;
 
@@ -89,7 +89,7 @@ impl Claimed {
             return Err(io::ErrorKind::InvalidInput.into());
         }
         let mut lookup = Lookup::start(address);
-        let found = lookup.wait(AT_START);
+        let found = lookup.wait(STARTUP_LOOKUP_TIMEOUT);
         let lookup = found.is_none().then(|| lookup.into_answer());
         let sockets = match found.unwrap_or_else(|| Err(dns::silent())) {
             Ok(addresses) => bind(&addresses, prepare)?,
@@ -182,7 +182,7 @@ async fn open(
                 last = error;
             }
         }
-        sleep(REST).await;
+        sleep(LOOKUP_RETRY_INTERVAL).await;
     }
 }
 
@@ -194,9 +194,11 @@ fn bind_with_retries(
     addresses: &[SocketAddr],
     prepare: Prepare,
 ) -> io::Result<Vec<net::TcpListener>> {
-    for _ in 1..TRIES {
+    for _ in 1..BIND_ATTEMPTS {
         match bind(addresses, prepare) {
-            Err(error) if error.kind() == io::ErrorKind::AddrInUse => std::thread::sleep(PACE),
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
+                std::thread::sleep(BIND_RETRY_INTERVAL)
+            }
             result => return result,
         }
     }

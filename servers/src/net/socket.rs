@@ -166,7 +166,7 @@ impl Socket {
             Kind::Plain(stream) => {
                 stream.try_read(bytes).inspect(|count| note_read(stream, *count, bytes.len()))
             }
-            Kind::Encrypted(session, waker) => at_once(waker, session.stream().read(bytes)),
+            Kind::Encrypted(session, waker) => poll_once(waker, session.stream().read(bytes)),
         }
     }
 
@@ -177,7 +177,7 @@ impl Socket {
             Kind::Plain(stream) => {
                 stream.try_read_buf(buffer).inspect(|count| note_read(stream, *count, room))
             }
-            Kind::Encrypted(session, waker) => at_once(waker, session.stream().read_buf(buffer)),
+            Kind::Encrypted(session, waker) => poll_once(waker, session.stream().read_buf(buffer)),
         }
     }
 
@@ -186,18 +186,18 @@ impl Socket {
         match &mut self.0 {
             Kind::Plain(stream) => stream.try_write_vectored(slices),
             Kind::Encrypted(session, waker) => {
-                at_once(waker, session.stream().write_vectored(slices))
+                poll_once(waker, session.stream().write_vectored(slices))
             }
         }
     }
 
     /// Writes a few bytes, even before the socket's readiness is known. Returns whether there was
     /// room for all of them.
-    pub(crate) fn say(&mut self, words: &[u8]) -> bool {
+    pub(crate) fn write_short(&mut self, words: &[u8]) -> bool {
         let written = match &mut self.0 {
             _ if words.is_empty() => Some(0),
             Kind::Plain(stream) => rustix::io::write(stream, words).ok(),
-            Kind::Encrypted(session, waker) => at_once(waker, session.stream().write(words)).ok(),
+            Kind::Encrypted(session, waker) => poll_once(waker, session.stream().write(words)).ok(),
         };
         written == Some(words.len())
     }
@@ -208,7 +208,7 @@ impl Drop for Socket {
     /// it, OpenSSL reports an error of the protocol instead of an end.
     fn drop(&mut self) {
         if let Kind::Encrypted(session, _) = &mut self.0 {
-            let _ = at_once(Waker::noop(), session.stream().shutdown());
+            let _ = poll_once(Waker::noop(), session.stream().shutdown());
         }
     }
 }
@@ -224,7 +224,7 @@ fn note_read(stream: &TcpStream, count: usize, room: usize) {
 
 /// Polls an operation once, ignoring the task's cooperative budget. Fails with `WouldBlock` if it
 /// is not ready.
-fn at_once<T>(waker: &Waker, operation: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+fn poll_once<T>(waker: &Waker, operation: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     match pin!(unconstrained(operation)).poll(&mut Context::from_waker(waker)) {
         Poll::Ready(result) => result,
         Poll::Pending => Err(io::ErrorKind::WouldBlock.into()),

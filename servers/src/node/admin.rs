@@ -61,7 +61,7 @@ pub enum AdminRequest {
 
 /// The requests that wait for the server.
 #[derive(Default)]
-pub struct OpenAdminRequests {
+pub struct PendingAdminRequests {
     /// The waiting snapshot requests, each with the index that its snapshot must cover.
     snapshots: Vec<(LogIndex, Sender<Result<Snapshot, SnapshotError>>)>,
     exports: Vec<(LogIndex, Sender<Result<Snapshot, SnapshotError>>)>,
@@ -78,7 +78,7 @@ pub struct OpenAdminRequests {
     local: Vec<(Vec<u8>, Sender<()>)>,
 }
 
-impl OpenAdminRequests {
+impl PendingAdminRequests {
     /// Answers a request at once, or passes it to the server or the background worker.
     pub fn add<M: StateMachine + 'static>(
         &mut self,
@@ -144,7 +144,7 @@ impl OpenAdminRequests {
     }
 
     /// Serves the requests that copy the state, unless an entry is half applied.
-    pub fn lend_state<M: StateMachine>(&mut self, server: &mut Server<M>) {
+    pub fn serve_state_requests<M: StateMachine>(&mut self, server: &mut Server<M>) {
         if !server.is_between_entries() {
             return;
         }
@@ -178,7 +178,7 @@ impl OpenAdminRequests {
         let error = server.take_snapshot_error();
         let of_export = server.take_export_error().or_else(|| error.clone());
         for (waiting, error, newest) in [
-            (&mut self.snapshots, error, server.sound_snapshot()),
+            (&mut self.snapshots, error, server.intact_snapshot()),
             (&mut self.exports, of_export, server.export()),
         ] {
             if let Some(error) = error {
@@ -202,7 +202,7 @@ impl OpenAdminRequests {
     }
 }
 
-impl Drop for OpenAdminRequests {
+impl Drop for PendingAdminRequests {
     fn drop(&mut self) {
         self.backups = Arc::default();
         self.backup_threads.join();

@@ -11,7 +11,7 @@ use crate::group::apply::applier::Change;
 use crate::os::panics::lock;
 
 /// Maximum size of the changes that wait, in bytes. The newest one stays, however large it is.
-const BACKLOG: u64 = 16 << 20;
+const MAX_BACKLOG_BYTES: u64 = 16 << 20;
 /// Memory that a change takes besides its bytes: its slot, spare slots and two allocations.
 const OVERHEAD: usize = 2 * size_of::<Change>() + 64;
 
@@ -53,9 +53,9 @@ impl Feed {
         Subscription { feed: self.clone(), cursor, is_new: true }
     }
 
-    /// Sets the size of the buffer, up to [`BACKLOG`].
+    /// Sets the size of the buffer, up to [`MAX_BACKLOG_BYTES`].
     pub(super) fn limit(&self, bytes: u64) {
-        lock(&self.0.buffer).limit = bytes.min(BACKLOG);
+        lock(&self.0.buffer).limit = bytes.min(MAX_BACKLOG_BYTES);
     }
 
     pub(super) fn has_subscribers(&self) -> bool {

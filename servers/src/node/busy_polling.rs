@@ -12,21 +12,21 @@ use states::{Micros, Role, Time};
 use crate::os::clock::now;
 
 /// Maximum time of polling. A client on the same machine sends its next request sooner.
-const LONGEST: Micros = Micros(60);
+const MAX_POLL_TIME: Micros = Micros(60);
 /// Polling starts only after the node has had no work but its clients' reads for this long.
-const CALM: Micros = Micros(2_000);
+const MIN_READ_ONLY_TIME: Micros = Micros(2_000);
 /// Maximum number of waiting or jointly answered requests at which the node still polls. More
 /// clients share the cost of waking, and need the processor themselves.
 pub const FEW: usize = 4;
 
 /// Decides when to busy-poll, from when the node last had other work and last answered a client.
 #[derive(Debug, Default)]
-pub struct Polling {
+pub struct BusyPolling {
     worked: Time,
     answered: Time,
 }
 
-impl Polling {
+impl BusyPolling {
     /// Records what kind of work a turn has produced.
     pub fn note(&mut self, now: Time, is_other_work: bool, answers: usize) {
         if is_other_work || answers > FEW {
@@ -39,9 +39,12 @@ impl Polling {
 
     /// Returns until when to poll; `None` if the thread is to sleep at once.
     pub fn until(&self, now: Time, role: Role, waiting: usize) -> Option<Time> {
-        let reads = waiting > 0 || now - self.answered < LONGEST;
-        let polls = role == Role::Leader && reads && waiting <= FEW && now - self.worked > CALM;
-        polls.then(|| now + LONGEST)
+        let reads = waiting > 0 || now - self.answered < MAX_POLL_TIME;
+        let polls = role == Role::Leader
+            && reads
+            && waiting <= FEW
+            && now - self.worked > MIN_READ_ONLY_TIME;
+        polls.then(|| now + MAX_POLL_TIME)
     }
 }
 

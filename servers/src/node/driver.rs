@@ -21,13 +21,13 @@ use crate::machine::disposal::dispose;
 use crate::monitoring::decision_warnings::Notices;
 use crate::monitoring::failure_detector::FailureDetector;
 use crate::monitoring::warnings::Warnings;
-use crate::node::admin::OpenAdminRequests;
+use crate::node::admin::PendingAdminRequests;
 use crate::node::alarm::Alarm;
-use crate::node::busy_polling::{self, Polling};
-use crate::node::driver_io::{OutcomeChannels, RealEdges, release, send_all};
+use crate::node::busy_polling::{self, BusyPolling};
+use crate::node::driver_io::{OutcomeChannels, RealTurnInputs, send_all, take_writer_results};
 use crate::node::keep_alive::{KeepAlive, SharedTransport};
 use crate::node::mailbox::Mailbox;
-use crate::node::shutdown::Ending;
+use crate::node::shutdown::Shutdown;
 use crate::node::turn;
 use crate::os::clock::now;
 use crate::os::lazy_timer;
@@ -88,7 +88,7 @@ pub struct Driver<M> {
     /// Events that are queued for the server's next `feed_events_to_server` call.
     events: Vec<Event>,
     /// Arrival time and number of callers of each client batch in this iteration; see
-    /// [`RealEdges::arrivals`].
+    /// [`RealTurnInputs::arrivals`].
     client_batch_arrivals: Vec<(Time, usize)>,
     /// The role, term and leader that were last reported.
     last_reported_leadership: Leadership,
@@ -97,7 +97,7 @@ pub struct Driver<M> {
     /// Whether the node's status has changed since it was last published, so that a later iteration
     /// must publish it.
     is_status_stale: bool,
-    admin_requests: OpenAdminRequests,
+    admin_requests: PendingAdminRequests,
     /// The membership for which peer connections were last set up.
     last_connected_membership: Arc<Membership>,
     /// The heartbeat message that was last given to the keep-alive thread, with the leader and this
@@ -108,7 +108,7 @@ pub struct Driver<M> {
     /// Detects lasting problems, and logs when each begins and ends.
     lasting_problem_warnings: Warnings,
     /// Decides when the event loop busy-polls instead of sleeping, to reduce read latency.
-    busy_polling: Polling,
+    busy_polling: BusyPolling,
     /// Tracks which members appear to be down, for clients that choose a node.
     failure_detector: FailureDetector,
     /// Balances background work, such as snapshots, against client requests.
@@ -132,12 +132,12 @@ impl<M: StateMachine + 'static> Driver<M> {
             last_reported_leadership,
             last_status_publish: Default::default(),
             is_status_stale: false,
-            admin_requests: OpenAdminRequests::default(),
+            admin_requests: PendingAdminRequests::default(),
             last_connected_membership: Arc::default(),
             last_keep_alive_inputs: Default::default(),
             replication_warnings: Notices::default(),
             lasting_problem_warnings,
-            busy_polling: Polling::default(),
+            busy_polling: BusyPolling::default(),
             failure_detector: FailureDetector::default(),
             background_throttle: Throttle::default(),
         }
@@ -185,19 +185,19 @@ impl<M: StateMachine + 'static> Driver<M> {
     /// shutdown, a leader first transfers leadership, while client connections finish the requests
     /// that they have already read.
     async fn run_event_loop(&mut self) -> Result<(), WalError> {
-        let mut ending: Option<Ending> = None;
+        let mut shutdown: Option<Shutdown> = None;
         loop {
-            self.wait_for_events(ending.as_ref().map(|it| it.next_turn(now()))).await;
+            self.wait_for_events(shutdown.as_ref().map(|it| it.next_turn(now()))).await;
             self.yield_to_poll_sockets().await;
             self.run_turn()?;
             if !self.parts.mailbox.is_stopping() {
                 continue;
             }
-            let ending = ending.get_or_insert_with(|| Ending::new(now()));
+            let shutdown = shutdown.get_or_insert_with(|| Shutdown::new(now()));
             self.parts.server.prepare_for_shutdown();
-            if ending.is_left(&self.parts.mailbox, now()) {
+            if shutdown.must_stop_accepting(&self.parts.mailbox, now()) {
                 self.parts.server.stop_accepting_requests();
-                let is_drained = self.parts.server.is_drained() || now() >= ending.deadline();
+                let is_drained = self.parts.server.is_drained() || now() >= shutdown.deadline();
                 let is_saved = is_drained && self.parts.server.save_state();
                 self.parts.background_worker.demand().note_awaited(now());
                 self.dispatch_outbox();
@@ -271,7 +271,7 @@ impl<M: StateMachine + 'static> Driver<M> {
         self.update_keep_alive_frames();
         self.dispatch_outbox(); // send messages before commands are applied
         for request in self.parts.mailbox.take_admin_requests() {
-            self.parts.server.interrupt_routine();
+            self.parts.server.force_bookkeeping();
             self.admin_requests.add(request, &mut self.parts.server, &self.parts.background_worker);
         }
         if self.admin_requests.awaits_snapshot() {
@@ -283,7 +283,7 @@ impl<M: StateMachine + 'static> Driver<M> {
         self.publish(applied_at);
         self.dispatch_outbox();
         self.admin_requests.answer(&mut self.parts.server);
-        self.admin_requests.lend_state(&mut self.parts.server);
+        self.admin_requests.serve_state_requests(&mut self.parts.server);
         lazy_timer::wake_due(applied_at);
         Ok(())
     }
@@ -308,11 +308,11 @@ impl<M: StateMachine + 'static> Driver<M> {
             match report {
                 WorkerReport::Event(event) => self.events.push(Event::Background(event)),
                 WorkerReport::Restored(meta, restored) => {
-                    server.interrupt_routine();
+                    server.force_bookkeeping();
                     server.restored(meta, restored);
                 }
                 WorkerReport::SelfChecked(rebuilt) => {
-                    server.interrupt_routine();
+                    server.force_bookkeeping();
                     server.self_checked(rebuilt.map(|it| *it));
                 }
             }
@@ -321,7 +321,7 @@ impl<M: StateMachine + 'static> Driver<M> {
         server.discard_abandoned_writes(|token| self.reply_channels.have_callers_left(token));
         let (waiting, failure_detector) = (&mut self.reply_channels, &mut self.failure_detector);
         let incarnation = server.incarnation();
-        let mut edges = RealEdges {
+        let mut inputs = RealTurnInputs {
             transport,
             gate,
             incarnation,
@@ -332,7 +332,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             arrivals: &mut self.client_batch_arrivals,
             drained: false,
         };
-        turn::take(server, &mut edges, &mut self.events)?;
+        turn::take(server, &mut inputs, &mut self.events)?;
         server.check_machine()?;
         server.check_replay()?;
         // Check for subscribers only after taking the requests: a client may have subscribed just
@@ -352,7 +352,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             }
             Some(machine) if background_worker.is_guest => background_worker.free(machine),
             Some(machine) => dispose(machine, 0),
-            None if server.is_stranded() => {
+            None if server.has_failed_restore_while_unloaded() => {
                 let why =
                     io::Error::other("the old data is no longer in memory; a restart reloads it");
                 return Err(WalError::new("the leader's snapshot".to_owned(), "restore", why));
@@ -371,11 +371,11 @@ impl<M: StateMachine + 'static> Driver<M> {
         let begun = (has_entries || server.has_more_to_apply()).then(now);
         server.apply();
         for _ in 1..MAX_APPLY_CALLS_PER_TURN {
-            if !server.has_more_to_apply() || server.has_done_enough() {
+            if !server.has_more_to_apply() || server.is_turn_budget_spent() {
                 break;
             }
             let sender = (&*frame_codec, server.incarnation(), &*mailbox);
-            release(writer, transport.lock().as_mut(), sender, &mut self.events)?;
+            take_writer_results(writer, transport.lock().as_mut(), sender, &mut self.events)?;
             server.apply();
         }
         let ended = now();
@@ -392,7 +392,7 @@ impl<M: StateMachine + 'static> Driver<M> {
     /// if the message, the leader or this node's incarnation has changed.
     fn update_keep_alive_frames(&mut self) {
         let DriverParts { server, keep_alive_thread, frame_codec, .. } = &self.parts;
-        let sign = (server.sign_of_life(), server.leadership().leader, server.incarnation());
+        let sign = (server.keep_alive_envelope(), server.leadership().leader, server.incarnation());
         if sign != self.last_keep_alive_inputs {
             let sealed = |to| {
                 Some((
@@ -400,8 +400,9 @@ impl<M: StateMachine + 'static> Driver<M> {
                     frame_codec.seal(server.incarnation(), to, Lane::Control, &[sign.0.clone()?]),
                 ))
             };
-            keep_alive_thread
-                .set_frames(server.watchers().into_iter().filter_map(sealed).collect());
+            keep_alive_thread.set_frames(
+                server.keep_alive_recipients().into_iter().filter_map(sealed).collect(),
+            );
             self.last_keep_alive_inputs = sign;
         }
     }

@@ -13,7 +13,7 @@ use crate::monitoring::failure_detector::FailureDetector;
 use crate::node::keep_alive::SharedTransport;
 use crate::node::mailbox::Mailbox;
 use crate::node::request_batching::Recipient;
-use crate::node::turn::{Edges, Moment};
+use crate::node::turn::{Moment, TurnInputs};
 use crate::os::clock::{now, wall};
 use crate::os::log::{info, warn};
 use crate::peers::gate::Gate;
@@ -21,14 +21,14 @@ use crate::storage::{WalError, Writer};
 use crate::transport::{Change, Lane, Sent, Transport};
 
 /// Maximum number of frames in one turn. More of them wait for the next.
-const FRAMES_A_TURN: usize = 256;
+const MAX_FRAMES_PER_TURN: usize = 256;
 
 /// What sending a frame needs: the gate that encodes it, this node's incarnation, and the mailbox
 /// whose observer records it.
-type Sender<'a> = (&'a Gate, Boot, &'a Mailbox);
+type SendContext<'a> = (&'a Gate, Boot, &'a Mailbox);
 
 /// The disk, clients, peers and clocks of a real node, as inputs to a turn.
-pub struct RealEdges<'a> {
+pub struct RealTurnInputs<'a> {
     pub transport: &'a SharedTransport,
     pub gate: &'a mut Gate,
     pub incarnation: Boot,
@@ -42,13 +42,13 @@ pub struct RealEdges<'a> {
     pub drained: bool,
 }
 
-impl Edges for RealEdges<'_> {
+impl TurnInputs for RealTurnInputs<'_> {
     type Error = WalError;
 
     fn gather(&mut self, events: &mut Vec<Event>) -> Result<(), WalError> {
         let mut transport = self.transport.lock();
         // Messages whose writes are now durable go first, because other nodes wait for them.
-        release(
+        take_writer_results(
             self.writer,
             transport.as_mut(),
             (self.gate, self.incarnation, self.mailbox),
@@ -58,7 +58,7 @@ impl Edges for RealEdges<'_> {
             self.arrivals.push((batch.arrived, sender.count()));
             events.push(self.waiting.add(batch, placement, sender));
         }
-        for _ in 0..FRAMES_A_TURN {
+        for _ in 0..MAX_FRAMES_PER_TURN {
             let Some(frame) = transport.receive() else {
                 self.drained = true;
                 break;
@@ -104,10 +104,10 @@ impl Edges for RealEdges<'_> {
 }
 
 /// Sends the messages whose writes have become durable, and adds the writer's results to `events`.
-pub fn release(
+pub fn take_writer_results(
     writer: &Writer,
     transport: &mut dyn Transport,
-    sender: Sender,
+    sender: SendContext,
     events: &mut Vec<Event>,
 ) -> Result<(), WalError> {
     let done = writer.take_results()?;
@@ -143,19 +143,19 @@ fn log_space(space: Space) {
 /// Sends parcels as frames. Returns the parcels that the transport has definitely dropped.
 pub fn send_all<'a>(
     transport: &mut dyn Transport,
-    (gate, incarnation, mailbox): Sender,
+    (gate, incarnation, mailbox): SendContext,
     parcels: &'a [Parcel],
 ) -> Vec<&'a Parcel> {
-    let mut stayed = Vec::new();
+    let mut dropped = Vec::new();
     for parcel in parcels {
         let (to, lane, envelopes) = parcel;
         mailbox.published().observer().on_frame(true, *to, envelopes);
         let frame = gate.seal(incarnation, *to, *lane, envelopes);
         if transport.send(*to, *lane, frame) == Sent::Dropped {
-            stayed.push(parcel);
+            dropped.push(parcel);
         }
     }
-    stayed
+    dropped
 }
 
 /// Channels for outcomes, by token. A token is reused after its batch was answered.

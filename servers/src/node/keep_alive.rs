@@ -71,7 +71,7 @@ type Thread = JoinHandle<Result<(), Panic>>;
 /// The handle of the keep-alive thread, which ends when this is dropped.
 pub struct KeepAlive {
     frames: Arc<Mutex<Frames>>,
-    pulse: EventLoopActivity,
+    activity: EventLoopActivity,
     thread: Option<(mpsc::Sender<()>, Thread)>,
 }
 
@@ -80,16 +80,16 @@ impl KeepAlive {
     /// less often while the node is asleep. Must be called within the transport's runtime.
     pub fn start(
         transport: SharedTransport,
-        pulse: EventLoopActivity,
+        activity: EventLoopActivity,
         &Config { heartbeat, election, .. }: &Config,
         (max_busy, client_timeout): (Micros, Micros),
         overtime: Overtime,
     ) -> KeepAlive {
         // Keep-alives prevent elections and extend client timeouts, so they must precede both.
-        let (heartbeat, patience) =
+        let (heartbeat, timeout) =
             (heartbeat.0.min(client_timeout.0 / 6), election.min(client_timeout).0);
         let frames: Arc<Mutex<Frames>> = Arc::default();
-        let (signs, EventLoopActivity(beats)) = (Arc::clone(&frames), pulse.clone());
+        let (signs, EventLoopActivity(beats)) = (Arc::clone(&frames), activity.clone());
         let (runtime, (end, ended)) = (Handle::current(), mpsc::channel());
         let watch = move || {
             let _entered = runtime.enter(); // sending may set a timer
@@ -102,7 +102,7 @@ impl KeepAlive {
                     // The first keep-alive is then sent within two thirds of either timeout after
                     // the last heartbeat.
                     (true, true) => {
-                        (patience * 2 / 3).saturating_sub(heartbeat * 3 / 2).max(heartbeat)
+                        (timeout * 2 / 3).saturating_sub(heartbeat * 3 / 2).max(heartbeat)
                     }
                     // The node may have been busy for all of a long pause.
                     (true, false) => heartbeat / 2,
@@ -129,7 +129,7 @@ impl KeepAlive {
             }
         };
         let thread = spawn_when_possible(|| named("keep-alive"), || catch(watch));
-        KeepAlive { frames, pulse, thread: Some((end, thread)) }
+        KeepAlive { frames, activity, thread: Some((end, thread)) }
     }
 
     /// Sets what the thread sends while the node is busy.
@@ -146,8 +146,8 @@ impl KeepAlive {
         if let Some((_, thread)) = self.thread.take_if(|(_, thread)| thread.is_finished()) {
             thread.join().expect("it catches its panics")?;
         }
-        self.pulse.beat();
-        let was_busy = &self.pulse.0.was_busy;
+        self.activity.beat();
+        let was_busy = &self.activity.0.was_busy;
         Ok(was_busy.load(Relaxed) && was_busy.swap(false, Relaxed))
     }
 }

@@ -36,7 +36,7 @@ pub struct Mailbox {
 }
 
 /// A batch, and the channel for its outcome.
-pub type Letter = (Batch, Placement, Recipient);
+pub type QueuedBatch = (Batch, Placement, Recipient);
 
 #[derive(Debug)]
 struct MailboxState {
@@ -53,10 +53,10 @@ struct MailboxState {
 
 #[derive(Debug, Default)]
 struct Queue {
-    letters: Vec<Letter>,
+    batches: Vec<QueuedBatch>,
     admin_requests: Vec<AdminRequest>,
     /// Whether all client connections have ended.
-    is_left: bool,
+    have_clients_left: bool,
     closed: bool,
 }
 
@@ -105,9 +105,9 @@ impl Mailbox {
         let writes = batch.operations.iter().any(Operation::is_command);
         let (sender, outcome) = oneshot::channel();
         let sender = Caller { sender, hang_up };
-        let is_open = self.put(|letters| match shares {
-            true => request_batching::add(letters, batch, placement, sender),
-            false => letters.push((batch, placement, Recipient::One(sender))),
+        let is_open = self.put(|batches| match shares {
+            true => request_batching::add(batches, batch, placement, sender),
+            false => batches.push((batch, placement, Recipient::One(sender))),
         });
         async move {
             outcome.await.unwrap_or(match writes && is_open {
@@ -176,7 +176,8 @@ impl Mailbox {
         self.ask(AdminRequest::Snapshot).await.unwrap_or(Err(SnapshotError::Stopped))
     }
 
-    /// Returns a snapshot for a backup of this cluster. If the disk is full, it is read from memory.
+    /// Returns a snapshot for a backup of this cluster. If the disk is full, it is read from
+    /// memory.
     pub async fn backup(&self, cluster: ClusterId) -> Result<HeldSnapshot, SnapshotError> {
         self.hold_for_backup(self.snapshot().await, cluster).await
     }
@@ -329,13 +330,13 @@ impl Mailbox {
 
     /// Tells the server that all clients' connections have ended.
     pub fn leave(&self) {
-        lock(&self.shared.queue).is_left = true;
+        lock(&self.shared.queue).have_clients_left = true;
         self.wake();
     }
 
     /// Returns whether all clients' connections have ended.
-    pub fn is_left(&self) -> bool {
-        lock(&self.shared.queue).is_left
+    pub fn have_clients_left(&self) -> bool {
+        lock(&self.shared.queue).have_clients_left
     }
 
     /// Wakes the server, from any thread.
@@ -349,8 +350,8 @@ impl Mailbox {
     }
 
     /// Takes all batches. Only for the server.
-    pub fn take(&self) -> Vec<Letter> {
-        mem::take(&mut lock(&self.shared.queue).letters)
+    pub fn take(&self) -> Vec<QueuedBatch> {
+        mem::take(&mut lock(&self.shared.queue).batches)
     }
 
     /// Takes all queued admin requests.
@@ -362,16 +363,16 @@ impl Mailbox {
     /// wait here or come later get the outcome `Stopped`.
     pub(super) fn close(&self, result: &Result<(), WalError>) {
         let (mut status, mut check) = self.published().checked_status();
-        let leadership = shutdown::withdraw(&mut status, &mut check, result);
+        let leadership = shutdown::mark_stopped(&mut status, &mut check, result);
         self.published().set_status(status, check, leadership);
         self.shared.stopping.send_replace(true);
         self.published().wake_all();
         let mut queue = lock(&self.shared.queue);
         queue.closed = true;
-        let letters = mem::take(&mut queue.letters);
+        let batches = mem::take(&mut queue.batches);
         queue.admin_requests.clear(); // dropping the channels tells those who wait
         drop(queue);
-        for (.., sender) in letters {
+        for (.., sender) in batches {
             sender.send(Outcome::Stopped);
         }
     }
@@ -391,13 +392,13 @@ impl Mailbox {
     }
 
     /// Adds a batch. Returns false if the mailbox is closed.
-    fn put(&self, add: impl FnOnce(&mut Vec<Letter>)) -> bool {
+    fn put(&self, add: impl FnOnce(&mut Vec<QueuedBatch>)) -> bool {
         let mut queue = lock(&self.shared.queue);
         if queue.closed {
             return false;
         }
-        let was_empty = queue.letters.is_empty();
-        add(&mut queue.letters);
+        let was_empty = queue.batches.is_empty();
+        add(&mut queue.batches);
         drop(queue);
         if was_empty {
             self.wake();

@@ -12,7 +12,7 @@ use tokio::sync::oneshot::Sender;
 
 use crate::group::api::{Batch, Outcome};
 use crate::group::requests::pending::{Grouping, Placement};
-use crate::node::mailbox::Letter;
+use crate::node::mailbox::QueuedBatch;
 
 /// Maximum number of requests in a shared batch.
 const MAX_REQUESTS: usize = 64;
@@ -107,18 +107,18 @@ impl Recipient {
 /// Adds a batch of independent requests to the queue. A single small command is merged into the
 /// latest batch of commands if possible, and a single small linearizable query into the latest
 /// batch of queries.
-pub fn add(letters: &mut Vec<Letter>, mut batch: Batch, placement: Placement, to: Caller) {
+pub fn add(batches: &mut Vec<QueuedBatch>, mut batch: Batch, placement: Placement, to: Caller) {
     let writes = match &batch.operations[..] {
         [Operation::Command(it)] if it.len() <= MAX_REQUEST_BYTES => true,
         [Operation::Query(it)] if it.len() <= MAX_REQUEST_BYTES && batch.stale.is_none() => false,
-        [_, _, ..] => return letters.push((batch, placement, Recipient::Pipeline(to))),
-        _ => return letters.push((batch, placement, Recipient::One(to))),
+        [_, _, ..] => return batches.push((batch, placement, Recipient::Pipeline(to))),
+        _ => return batches.push((batch, placement, Recipient::One(to))),
     };
-    let is_of_other_kind = |(open, _, recipient): &Letter| {
+    let is_of_other_kind = |(open, _, recipient): &QueuedBatch| {
         matches!(recipient, Recipient::Each(_)) && open.operations[0].is_command() != writes
     };
     if let Some((open, open_placement, Recipient::Each(senders))) =
-        letters.iter_mut().rev().take(2).find(|letter| !is_of_other_kind(letter))
+        batches.iter_mut().rev().take(2).find(|letter| !is_of_other_kind(letter))
         && *open_placement == placement
         && senders.len() < MAX_REQUESTS
         && open.arrived.0.abs_diff(batch.arrived.0) <= MAX_SPREAD.0
@@ -126,5 +126,5 @@ pub fn add(letters: &mut Vec<Letter>, mut batch: Batch, placement: Placement, to
         open.operations.append(&mut batch.operations);
         return senders.push(to);
     }
-    letters.push((batch, placement, Recipient::Each(vec![to])));
+    batches.push((batch, placement, Recipient::Each(vec![to])));
 }

@@ -85,9 +85,9 @@ fn load_machine<M: StateMachine, D: Disk>(
     Ok(size)
 }
 
-/// Creates a server from the content of its directory, and from the addresses of the listed members.
-/// The incarnation in `settings` is replaced by that of the directory. `seed` must be random, and
-/// different at each start.
+/// Creates a server from the content of its directory, and from the addresses of the listed
+/// members. The incarnation in `settings` is replaced by that of the directory. `seed` must be
+/// random, and different at each start.
 ///
 /// # Errors
 /// If the state machine cannot restore the snapshot in the directory, or its database does not fit.
@@ -118,7 +118,7 @@ pub(super) fn load_preloaded<M: StateMachine, D: Disk>(
         first_level,
         incarnation,
         known_incarnations,
-        is_remade,
+        is_replacement,
         is_older,
         is_wrong,
         is_disputed,
@@ -166,14 +166,14 @@ pub(super) fn load_preloaded<M: StateMachine, D: Disk>(
         recovered.snapshot,
         log,
     );
-    if is_older || (is_remade && is_unused) || replica.is_recovering() {
+    if is_older || (is_replacement && is_unused) || replica.is_recovering() {
         replica.init_as_recovering(!is_older && has_hashed_ids(&identity));
     }
     known_incarnations.committed().for_each(|position| replica.init_commit_index(position));
     if let Some(disk) = OnDisk::of(&mut replicated.0) {
         replica.init_commit_index(disk.position());
     }
-    let is_original = !is_remade && !has_hashed_ids(&identity);
+    let is_original = !is_replacement && !has_hashed_ids(&identity);
     let initial_voters = is_original.then(|| identity.membership().voters);
     let addresses = Addresses::of(configured, &identity.members);
     let address = addresses.called(identity.node).unwrap_or_default().to_owned();

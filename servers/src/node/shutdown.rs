@@ -12,33 +12,33 @@ use crate::node::mailbox::Mailbox;
 use crate::storage::WalError;
 
 /// Maximum time that a shutdown waits for requests in progress.
-const LIMIT: Duration = Duration::from_millis(3_500);
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(3_500);
 /// Maximum time for the clients' connections to answer what they have read, and then to send the
 /// last replies.
-pub(super) const LAST_REPLIES_LIMIT: Duration = Duration::from_millis(500);
+pub(super) const LAST_REPLIES_TIMEOUT: Duration = Duration::from_millis(500);
 /// Interval of turns after the last deadline.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The deadlines of a node that is shutting down.
-pub struct Ending {
+pub struct Shutdown {
     /// Clients' connections may still bring batches that they had read before.
     has_clients: bool,
     /// When the node stops accepting batches, even if client connections remain.
-    left_at: Time,
+    stop_accepting_at: Time,
     /// When the server stops, whatever is still in progress.
-    over_at: Time,
+    stop_at: Time,
 }
 
-impl Ending {
+impl Shutdown {
     /// Begins a shutdown.
-    pub fn new(now: Time) -> Ending {
-        let left_at = now + LAST_REPLIES_LIMIT.into();
-        Ending { has_clients: true, left_at, over_at: now + LIMIT.into() }
+    pub fn new(now: Time) -> Shutdown {
+        let stop_accepting_at = now + LAST_REPLIES_TIMEOUT.into();
+        Shutdown { has_clients: true, stop_accepting_at, stop_at: now + DRAIN_TIMEOUT.into() }
     }
 
     /// Returns whether the node should stop accepting batches.
-    pub fn is_left(&mut self, mailbox: &Mailbox, now: Time) -> bool {
-        self.has_clients &= !mailbox.is_left() && now < self.left_at;
+    pub fn must_stop_accepting(&mut self, mailbox: &Mailbox, now: Time) -> bool {
+        self.has_clients &= !mailbox.have_clients_left() && now < self.stop_accepting_at;
         !self.has_clients
     }
 
@@ -49,12 +49,12 @@ impl Ending {
 
     /// Returns when the shutdown moves to its next step, even if nothing happens.
     pub fn deadline(&self) -> Time {
-        if self.has_clients { self.left_at } else { self.over_at }
+        if self.has_clients { self.stop_accepting_at } else { self.stop_at }
     }
 }
 
 /// Turns a node's last status into that of a node that has ended with `result`.
-pub(super) fn withdraw(
+pub(super) fn mark_stopped(
     status: &mut Status,
     check: &mut SelfCheck,
     result: &Result<(), WalError>,

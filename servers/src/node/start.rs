@@ -25,7 +25,7 @@ use crate::node::driver::{Driver, DriverParts, OnLeadership};
 use crate::node::keep_alive::{EventLoopActivity, KeepAlive, SharedTransport};
 use crate::node::mailbox::Mailbox;
 use crate::node::server_setup::{LoadedServer, Preloaded, load_preloaded};
-use crate::node::shutdown::LAST_REPLIES_LIMIT;
+use crate::node::shutdown::LAST_REPLIES_TIMEOUT;
 use crate::os::clock::{now, wall};
 use crate::os::log::{error, info, warn};
 use crate::os::panics::{catch, catch_async};
@@ -47,11 +47,11 @@ pub const VERIFY_EVERY: Duration = Duration::from_secs(600);
 const SHORT_SEGMENT: u64 = 16 << 20;
 
 /// Maximum size of the applied entries that a witness keeps in memory, in bytes.
-const RESIDENT_AT_WITNESS: usize = 4 << 20;
+const WITNESS_RESIDENT_BYTES: usize = 4 << 20;
 
 /// A snapshot of at least this many segments' size is restored while the log is being read. Reading
 /// holds a segment in memory, which must be small compared with the data.
-const PRELOADED: u64 = 4;
+const MIN_PRELOAD_SEGMENTS: u64 = 4;
 
 /// Settings of a node.
 pub struct NodeSettings {
@@ -252,8 +252,8 @@ where
     F: Future<Output = ()> + 'static,
 {
     let _kernel_files = crate::os::polled_file::KeepOpen::new();
-    let pulse = EventLoopActivity::default();
-    let (sleeping, waking) = (pulse.clone(), pulse.clone());
+    let activity = EventLoopActivity::default();
+    let (sleeping, waking) = (activity.clone(), activity.clone());
     let runtime = runtime::Builder::new_current_thread()
         .on_thread_park(move || sleeping.sleep())
         .on_thread_unpark(move || waking.beat())
@@ -269,7 +269,7 @@ where
     }
     settings.log.resident = settings.config.pinned_bytes / 2;
     if !kind.holds_data() {
-        settings.log.resident = settings.log.resident.min(RESIDENT_AT_WITNESS);
+        settings.log.resident = settings.log.resident.min(WITNESS_RESIDENT_BYTES);
         (settings.log.retention, settings.log.kind) = (Policy::NONE, kind);
     }
     settings.server.resident_bytes = settings.log.resident;
@@ -277,7 +277,7 @@ where
     disk.interrupt = settings.interrupt.clone();
     let (opened, machine) = open(disk, &settings, machine)?;
     let opened = Opened { is_older: settings.is_older, ..opened };
-    run_opened((&runtime, pulse), settings, opened, machine, serve, on_started)
+    run_opened((&runtime, activity), settings, opened, machine, serve, on_started)
 }
 
 /// Opens the data directory. That reads and checks the log and the newest snapshot, so a large
@@ -291,7 +291,9 @@ fn open<M: StateMachine>(
     let (files, seed) = (disk.another(), rand::rng().next_u64());
     let open = move || storage::open_at(*above, disk, expected, log, seed);
     let is_large = |position: &LogPosition| {
-        files.size(&snapshot::name(*position)).is_ok_and(|size| size >= PRELOADED * log.segment)
+        files
+            .size(&snapshot::name(*position))
+            .is_ok_and(|size| size >= MIN_PRELOAD_SEGMENTS * log.segment)
     };
     let newest = snapshot::all(&files).unwrap_or_default().pop();
     let is_in_memory = machine.on_disk().is_none() && settings.server.kind.holds_data();
@@ -309,7 +311,7 @@ fn open<M: StateMachine>(
 
 /// Runs the server and the clients' connections until the node ends.
 fn run_opened<M, D, F>(
-    (runtime, pulse): (&LocalRuntime, EventLoopActivity),
+    (runtime, activity): (&LocalRuntime, EventLoopActivity),
     settings: NodeSettings,
     opened: Opened<DirectoryDisk>,
     machine: Starting<M>,
@@ -359,7 +361,7 @@ where
     let (transport, config) = (SharedTransport::new(transport), &server.replica().config);
     let keep_alive_thread = KeepAlive::start(
         transport.clone(),
-        pulse,
+        activity,
         config,
         (max_busy, client_timeout),
         server.overtime(),
@@ -387,7 +389,7 @@ where
         false => runtime.block_on(runtime.spawn_local(driver.run())).expect("its task lives"),
     };
     Ok(runtime.block_on(async move {
-        let Ok(Ok(served)) = tokio::time::timeout(LAST_REPLIES_LIMIT, serve).await else {
+        let Ok(Ok(served)) = tokio::time::timeout(LAST_REPLIES_TIMEOUT, serve).await else {
             warn!("stopped before all replies were delivered");
             return ended;
         };

@@ -16,14 +16,14 @@ use crate::transport::Change;
 pub type Moment = (Time, WallTime);
 
 /// The environment of a server, from which a turn takes its inputs.
-pub trait Edges {
+pub trait TurnInputs {
     /// Reason why the node cannot continue.
     type Error;
 
     /// Adds everything that has arrived since the last turn.
     ///
     /// # Errors
-    /// If the node cannot go on.
+    /// If the node cannot continue.
     fn gather(&mut self, events: &mut Vec<Event>) -> Result<(), Self::Error>;
 
     /// Returns the next change of a connection, in order, or `None` while frames wait that arrived
@@ -39,22 +39,22 @@ pub trait Edges {
 ///
 /// # Errors
 /// If gathering the events fails; then there is no turn.
-pub fn take<M: StateMachine, E: Edges>(
+pub fn take<M: StateMachine, E: TurnInputs>(
     server: &mut Server<M>,
-    edges: &mut E,
+    inputs: &mut E,
     events: &mut Vec<Event>,
 ) -> Result<(), E::Error> {
-    edges.gather(events)?;
-    events.extend(lost(edges).into_iter().map(Event::Lost));
-    let (now, wall) = edges.clock();
+    inputs.gather(events)?;
+    events.extend(lost(inputs).into_iter().map(Event::Lost));
+    let (now, wall) = inputs.clock();
     server.receive(now, wall, events.drain(..));
     Ok(())
 }
 
 /// Returns the peers whose connection was lost and, as far as is known, was not established again.
-fn lost<E: Edges>(edges: &mut E) -> BTreeSet<NodeId> {
+fn lost<E: TurnInputs>(inputs: &mut E) -> BTreeSet<NodeId> {
     let mut lost = BTreeSet::new();
-    while let Some(change) = edges.change() {
+    while let Some(change) = inputs.change() {
         match change {
             Change::Lost(peer) => lost.insert(peer),
             Change::Found(peer) => lost.remove(&peer),

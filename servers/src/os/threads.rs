@@ -68,9 +68,9 @@ pub fn spawn_when_possible<T: Send + 'static>(
 
 /// Work that is being passed to a new thread. The standard library drops the closure of a thread
 /// that the system refuses, so the closure only holds this shared slot.
-pub(crate) struct Handover<F>(Arc<Mutex<Option<F>>>);
+pub(crate) struct WorkSlot<F>(Arc<Mutex<Option<F>>>);
 
-impl<F> Handover<F> {
+impl<F> WorkSlot<F> {
     /// Returns the work, on the new thread.
     pub fn take(self) -> F {
         lock(&self.0).take().expect("a thread that has started keeps its work")
@@ -81,10 +81,10 @@ impl<F> Handover<F> {
 /// thread.
 pub(crate) fn try_start<F, H>(
     work: F,
-    start: impl FnOnce(Handover<F>) -> io::Result<H>,
+    start: impl FnOnce(WorkSlot<F>) -> io::Result<H>,
 ) -> Result<H, (F, io::Error)> {
     let slot = Arc::new(Mutex::new(Some(work)));
-    let started = start(Handover(Arc::clone(&slot)));
+    let started = start(WorkSlot(Arc::clone(&slot)));
     started.map_err(|error| (lock(&slot).take().expect("no thread has taken it"), error))
 }
 
@@ -99,7 +99,7 @@ pub(crate) fn spawn_scoped_when_possible<'scope, T: Send + 'scope>(
 
 fn start_when_possible<F, H>(
     mut work: F,
-    mut start: impl FnMut(Handover<F>) -> io::Result<H>,
+    mut start: impl FnMut(WorkSlot<F>) -> io::Result<H>,
 ) -> H {
     let mut has_warned = false;
     loop {
@@ -144,8 +144,8 @@ impl Wake for Wakeup {
     }
 }
 
-/// Runs a future, and uses the `block_on` of its Tokio runtime only between two polls. So the future
-/// can call an application that blocks, which Tokio forbids inside `block_on`.
+/// Runs a future, and uses the `block_on` of its Tokio runtime only between two polls. So the
+/// future can call an application that blocks, which Tokio forbids inside `block_on`.
 pub fn poll_outside<T>(
     future: impl Future<Output = T>,
     block_on: impl Fn(Pin<&mut dyn Future<Output = ()>>),

@@ -13,16 +13,16 @@ use crate::group::peers::Heard;
 
 /// Number of failures in a row after which even an address that has worked is given up. A node that
 /// restarts is back sooner.
-const TRUST: u32 = 20;
+const MAX_FAILURES: u32 = 20;
 
 /// Number of consecutive polls in which a node is heard but does not answer, after which it is
 /// reconnected. Its connections may lead to a replaced host that still runs, which no failure would
 /// show.
-const PATIENCE: u32 = 6;
+const MAX_UNANSWERED_POLLS: u32 = 6;
 
 /// Once this many nodes are known, no further node is dialled only because it has announced its
 /// address.
-const MOST_CALLED: usize = 256;
+const MAX_DIALLED_NODES: usize = 256;
 
 /// The addresses of a member in the configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,31 +38,33 @@ pub struct Configured {
 pub struct Addresses {
     /// The configured addresses, by member name.
     configured: BTreeMap<String, Configured>,
-    nodes: BTreeMap<NodeId, Callee>,
+    nodes: BTreeMap<NodeId, Candidates>,
 }
 
 /// The candidate addresses of one node, and the results of dialling them.
 #[derive(Debug, Default)]
-struct Callee {
-    stated: Option<Contact>,
+struct Candidates {
+    logged: Option<Contact>,
     configured: Option<Configured>,
-    told: Vec<String>,
+    announced: Vec<String>,
     /// The address that is currently dialled.
     called: String,
     /// The last connection was made at the configured address instead of the log's.
     is_overruled: bool,
     /// Number of further failures for which the current address is kept.
-    trust: u32,
+    failures_left: u32,
     /// Number of consecutive polls in which the node was heard, but had not answered.
     unanswered: u32,
 }
 
-impl Callee {
+impl Candidates {
     /// Returns the node's distinct addresses, in the order in which they are tried.
     fn candidates(&self) -> Vec<&String> {
-        let stated = self.stated.iter().map(|it| &it.peer);
+        let logged = self.logged.iter().map(|it| &it.peer);
         let mut all = Vec::new();
-        for address in stated.chain(self.configured.iter().map(|it| &it.peer)).chain(&self.told) {
+        for address in
+            logged.chain(self.configured.iter().map(|it| &it.peer)).chain(&self.announced)
+        {
             if !all.contains(&address) {
                 all.push(address);
             }
@@ -87,7 +89,7 @@ impl Addresses {
         let callee = |(node, name): (&NodeId, &String)| {
             let listed = configured.get(name)?;
             let (called, configured) = (listed.peer.clone(), Some(listed.clone()));
-            Some((*node, Callee { configured, called, ..Callee::default() }))
+            Some((*node, Candidates { configured, called, ..Candidates::default() }))
         };
         Addresses { nodes: names.iter().filter_map(callee).collect(), configured }
     }
@@ -101,13 +103,13 @@ impl Addresses {
     /// must be dialled.
     pub fn learn(&mut self, contact: &Contact) -> bool {
         let callee = self.nodes.entry(contact.node).or_default();
-        let is_news = callee.stated.as_ref() != Some(contact);
+        let is_news = callee.logged.as_ref() != Some(contact);
         if is_news {
-            *callee = Callee {
-                stated: Some(contact.clone()),
+            *callee = Candidates {
+                logged: Some(contact.clone()),
                 configured: self.configured.get(&contact.name).cloned(),
                 called: contact.peer.clone(),
-                ..Callee::default()
+                ..Candidates::default()
             };
         }
         is_news
@@ -117,15 +119,15 @@ impl Addresses {
     /// had none so far, or has not answered for long.
     pub fn hear(&mut self, Heard { node, addresses, is_needed, is_deaf }: Heard) -> Option<&str> {
         if !self.nodes.contains_key(&node)
-            && (addresses.is_empty() || self.nodes.len() >= MOST_CALLED)
+            && (addresses.is_empty() || self.nodes.len() >= MAX_DIALLED_NODES)
         {
             return None;
         }
         let callee = self.nodes.entry(node).or_default();
-        let is_unknown = callee.stated.is_none() && callee.configured.is_none();
-        callee.told = if is_needed || is_unknown { addresses.to_vec() } else { Vec::new() };
+        let is_unknown = callee.logged.is_none() && callee.configured.is_none();
+        callee.announced = if is_needed || is_unknown { addresses.to_vec() } else { Vec::new() };
         callee.unanswered = if is_deaf { callee.unanswered + 1 } else { 0 };
-        if !callee.called.is_empty() && callee.unanswered < PATIENCE {
+        if !callee.called.is_empty() && callee.unanswered < MAX_UNANSWERED_POLLS {
             return None;
         }
         (callee.called, callee.unanswered) = (callee.next()?, 0);
@@ -133,15 +135,15 @@ impl Addresses {
     }
 
     /// Forgets the announced addresses, which are valid only while their node is heard.
-    pub(super) fn forget_told(&mut self) {
-        self.nodes.values_mut().for_each(|callee| callee.told.clear());
+    pub(super) fn forget_announced(&mut self) {
+        self.nodes.values_mut().for_each(|callee| callee.announced.clear());
     }
 
     /// Notes that a connection to a node was made. Only now can the node be expected to answer.
     pub fn note_reached(&mut self, node: NodeId) {
         if let Some(callee) = self.nodes.get_mut(&node) {
-            (callee.trust, callee.unanswered) = (TRUST, 0);
-            callee.is_overruled = callee.stated.as_ref().is_some_and(|it| it.peer != callee.called)
+            (callee.failures_left, callee.unanswered) = (MAX_FAILURES, 0);
+            callee.is_overruled = callee.logged.as_ref().is_some_and(|it| it.peer != callee.called)
                 && callee.configured.as_ref().is_some_and(|it| it.peer == callee.called);
         }
     }
@@ -150,17 +152,18 @@ impl Addresses {
     /// another.
     pub fn note_failure(&mut self, node: NodeId) -> Option<&str> {
         let callee = self.nodes.get_mut(&node)?;
-        callee.trust = callee.trust.saturating_sub(1);
-        callee.called = callee.next().filter(|next| callee.trust == 0 && *next != callee.called)?;
+        callee.failures_left = callee.failures_left.saturating_sub(1);
+        callee.called =
+            callee.next().filter(|next| callee.failures_left == 0 && *next != callee.called)?;
         Some(&callee.called)
     }
 
     /// Returns what the log and the configuration say of a node, if they differ.
     pub fn difference(&self, node: NodeId) -> Option<(&Contact, &Configured)> {
         let callee = self.nodes.get(&node)?;
-        let (stated, configured) = (callee.stated.as_ref()?, callee.configured.as_ref()?);
-        let is_same = (&stated.peer, &stated.client) == (&configured.peer, &configured.client);
-        (!is_same).then_some((stated, configured))
+        let (logged, configured) = (callee.logged.as_ref()?, callee.configured.as_ref()?);
+        let is_same = (&logged.peer, &logged.client) == (&configured.peer, &configured.client);
+        (!is_same).then_some((logged, configured))
     }
 
     /// Returns whether a member was found at its configured address instead of the log's.

@@ -12,7 +12,7 @@ use crate::peers::registry::Directory;
 use crate::transport::Lane;
 
 /// Maximum number of different refusals that are kept for warnings.
-const MAX_TOLD: usize = 64;
+const MAX_KEPT_REFUSALS: usize = 64;
 
 /// The gate of one node: checks incoming frames, and encodes outgoing ones.
 #[derive(Debug)]
@@ -137,7 +137,7 @@ impl Gate {
             Ok(admitted) => Some(admitted),
             Err(refusal) => {
                 *refusal.counter(&mut self.refused) += 1;
-                if self.refusals.len() < MAX_TOLD {
+                if self.refusals.len() < MAX_KEPT_REFUSALS {
                     self.refusals.insert(refusal);
                 }
                 None
@@ -180,7 +180,7 @@ impl Gate {
 
     fn check(&mut self, frame: &Bytes) -> Result<(NodeId, Boot, Vec<Envelope>), Refusal> {
         let frame::Header { cluster, from, to, .. } =
-            frame::decode_header(frame).map_err(shapeless)?;
+            frame::decode_header(frame).map_err(refusal_for_bad_header)?;
         if cluster != self.cluster {
             return Err(Refusal::OtherCluster(cluster));
         }
@@ -191,7 +191,7 @@ impl Gate {
             return Err(Refusal::FromMyself);
         }
         let (frame::Header { from, incarnation, .. }, _) =
-            frame::verify_and_split(frame).map_err(shapeless)?;
+            frame::verify_and_split(frame).map_err(refusal_for_bad_header)?;
         self.remember(from, incarnation)?;
         let envelopes = frame::decode_envelopes(frame).map_err(|_| Refusal::Body(from))?;
         Ok((from, incarnation, envelopes))
@@ -211,7 +211,7 @@ impl Gate {
 }
 
 /// Returns the refusal of a frame whose header cannot be trusted. The refusal names no sender.
-fn shapeless(error: DecodeError) -> Refusal {
+fn refusal_for_bad_header(error: DecodeError) -> Refusal {
     match error {
         DecodeError::UnsupportedVersion(_) => Refusal::Version,
         DecodeError::FrameTooShort { .. }

@@ -61,7 +61,7 @@ impl Directory {
     ) -> BTreeMap<NodeId, String> {
         let mut calls = BTreeMap::new();
         let mut wanted = BTreeSet::from_iter(server.replica().membership().all());
-        self.addresses.forget_told();
+        self.addresses.forget_announced();
         for mut caller in server.callers() {
             caller.is_deaf &= link(caller.node) != LinkState::Trying;
             wanted.insert(caller.node);

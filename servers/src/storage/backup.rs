@@ -56,7 +56,7 @@ pub fn take_label(file: &mut LooseFile) -> Result<Option<String>, OpenError> {
 /// Returns a reader for the backup of any cluster.
 ///
 /// # Errors
-/// If the file cannot be read, is no snapshot, or has an unknown version or level.
+/// If the file cannot be read, is not a snapshot, or has an unknown version or level.
 pub fn read(file: &LooseFile) -> Result<Reader<'_, LooseFile>, OpenError> {
     let reader = Reader::open_of(file, "", None)?;
     if reader.is_checkpoint() {
@@ -74,8 +74,9 @@ pub fn beginning(file: &LooseFile, length: usize) -> io::Result<Vec<u8>> {
     file.read_part("", 0, length)
 }
 
-/// Records the members' names and addresses in the first bytes of a backup, unless its log has stated
-/// them. A restore needs them to find the old cluster. Does nothing if the bytes hold no intact head.
+/// Records the members' names and addresses in the first bytes of a backup, unless its log has
+/// stated them. A restore needs them to find the old cluster. Does nothing if the bytes hold no
+/// intact head.
 pub fn add_contacts(first_bytes: &mut Vec<u8>, known: &[Contact]) {
     let Some((length, cluster, mut meta)) = snapshot::head_of(first_bytes) else { return };
     if meta.membership.contacts.is_empty() {

@@ -1,5 +1,5 @@
-//! Finds evicted entries in the files of a log, to replay them or for followers that are far behind.
-//! The files also hold entries that were replaced later, which have other terms.
+//! Finds evicted entries in the files of a log, to replay them or for followers that are far
+//! behind. The files also hold entries that were replaced later, which have other terms.
 
 use std::collections::VecDeque;
 use std::io;
@@ -14,7 +14,7 @@ use crate::storage::{Disk, WalError};
 
 /// Number of read positions that are remembered: enough for several followers, each of which may go
 /// back.
-const MARKS: usize = 64;
+const MAX_BOOKMARKS: usize = 64;
 
 /// A reader of evicted entries.
 #[derive(Default)]
@@ -22,12 +22,12 @@ pub struct Fetcher {
     /// Number of the last segment that counts, in a log that may be damaged after it.
     last_segment: Option<u64>,
     /// Where earlier reads have ended, each with the lowest index that can be read from there.
-    marks: VecDeque<(LogIndex, SegmentId, BatchStart)>,
+    bookmarks: VecDeque<(LogIndex, SegmentId, BatchStart)>,
 }
 
 impl Fetcher {
     pub(super) fn up_to(last_segment: Option<u64>) -> Fetcher {
-        Fetcher { last_segment, marks: VecDeque::new() }
+        Fetcher { last_segment, bookmarks: VecDeque::new() }
     }
 
     /// Calls `show` for all evicted entries in order, and then for the entries in `after`.
@@ -72,8 +72,9 @@ impl Fetcher {
         let is_before = |id| open(id).is_some_and(|it| it.head.last.index < next.index);
         for id in &ids[ids.iter().rposition(is_before).unwrap_or(0)..] {
             let Some(mut batches) = open(id) else { break };
-            let marks = self.marks.iter().filter(|(index, of, _)| of == id && *index <= next.index);
-            batches.next = marks.map(|(.., place)| *place).max().unwrap_or(batches.next);
+            let bookmarks =
+                self.bookmarks.iter().filter(|(index, of, _)| of == id && *index <= next.index);
+            batches.next = bookmarks.map(|(.., place)| *place).max().unwrap_or(batches.next);
             while let (place, Ok(entries)) = (batches.next, batches.read()) {
                 let mut is_passed = false;
                 let end = entries.last().map(|entry| entry.position);
@@ -88,8 +89,8 @@ impl Fetcher {
                 if size > max_bytes || next.index > last {
                     let is_used_up = end == found.last().map(|entry| entry.position);
                     let place = if is_used_up { batches.next } else { place };
-                    self.marks.truncate(MARKS);
-                    self.marks.push_front((next.index, *id, place));
+                    self.bookmarks.truncate(MAX_BOOKMARKS);
+                    self.bookmarks.push_front((next.index, *id, place));
                     return found;
                 } else if is_passed {
                     return found;

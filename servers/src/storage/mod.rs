@@ -68,9 +68,9 @@ use messages::{Boot, Level, NodeKind};
 /// Name of the empty file which says that a majority holds other data than this directory.
 pub const WRONG_DATA: &str = "wrong-data";
 
-/// An empty file by which a directory remembers that its data differed from another data node's, and
-/// that no majority could decide between them. While it exists, the node does not heal from others, and
-/// the store serves no client.
+/// An empty file by which a directory remembers that its data differed from another data node's,
+/// and that no majority could decide between them. While it exists, the node does not heal from
+/// others, and the store serves no client.
 pub const DISPUTED_DATA: &str = "disputed-data";
 
 /// A node's data directory after opening. Its content may only change through `wal`.
@@ -85,7 +85,7 @@ pub struct Opened<D: Disk> {
     /// The incarnations that the directory has recorded.
     pub known_incarnations: KnownIncarnations,
     /// The directory was empty when the node started, so the node may have been a member before.
-    pub is_remade: bool,
+    pub is_replacement: bool,
     /// Whether the directory is an outdated copy, since other nodes know a later incarnation.
     /// Opening leaves this false; the caller sets it.
     pub is_older: bool,
@@ -133,13 +133,13 @@ pub fn open_at<D: Disk>(
     wal.manifest.lock().superblock = Some(superblock.clone());
     let Superblock { identity, first_level, incarnation, began, known_incarnations, kind, .. } =
         superblock;
-    let is_remade = began != Boot(0);
+    let is_replacement = began != Boot(0);
     Ok(Opened {
         identity,
         first_level,
         incarnation,
         known_incarnations,
-        is_remade,
+        is_replacement,
         is_older: false,
         is_wrong,
         is_disputed,

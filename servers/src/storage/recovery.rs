@@ -53,7 +53,7 @@ pub(crate) struct Examined {
     /// The log does not have the entry at which the snapshot ends, so the snapshot replaces it.
     pub(crate) contradicted: bool,
     /// The segments, oldest first, each with the highest index of an entry in it.
-    pub(crate) row: VecDeque<(SegmentId, LogIndex)>,
+    pub(crate) segments_with_max_index: VecDeque<(SegmentId, LogIndex)>,
     /// Hash over all batches that stay.
     pub(crate) chain: u64,
     /// Offset in the log at which the last batch ends.
@@ -155,7 +155,7 @@ fn examine_log(disk: &impl Disk, resident: usize) -> Result<Examined, OpenError>
         if broken.is_some() {
             reader.log.superfluous.push(id.name());
         }
-        reader.hear(&ids, &bytes, unread);
+        reader.note_sync_claims(&ids, &bytes, unread);
     }
     Ok(reader.conclude(broken))
 }
@@ -212,7 +212,7 @@ impl Reader {
                 last: LogPosition::ZERO,
                 contradicted: false,
                 gap: LogIndex(0),
-                row: VecDeque::new(),
+                segments_with_max_index: VecDeque::new(),
                 chain: 0,
                 end: 0,
                 proven: 0,
@@ -252,7 +252,7 @@ impl Reader {
             self.begin(&head);
         }
         self.check_head(&head, id, sequence, file, bytes)?;
-        self.log.row.push_back((id, LogIndex(0)));
+        self.log.segments_with_max_index.push_back((id, LogIndex(0)));
         self.log.owner.get_or_insert(head.owner);
         self.log.proven = self.log.proven.max(head.synced);
         self.log.end = head.base + HEAD as u64;
@@ -374,7 +374,7 @@ impl Reader {
         if self.log.last.term > new.term {
             return Err("an entry is of a term above the node's");
         }
-        if let Some((_, highest)) = self.log.row.back_mut() {
+        if let Some((_, highest)) = self.log.segments_with_max_index.back_mut() {
             *highest = self.log.last.index.max(*highest);
         }
         self.log.hard_state = new;
@@ -384,7 +384,7 @@ impl Reader {
 
     /// Takes into account what headers outside the sequence say about syncs. A renamed file may
     /// contain headers of another segment, which are just as valid.
-    fn hear(&mut self, ids: &[SegmentId], bytes: &[u8], unread: usize) {
+    fn note_sync_claims(&mut self, ids: &[SegmentId], bytes: &[u8], unread: usize) {
         let heads = ids.iter().filter_map(|id| Head::decode(bytes, *id).ok());
         let begun = heads.map(|head| head.synced).max().unwrap_or(0);
         let said = headers(bytes, unread, ids).map(|(_, header)| header.synced).max().unwrap_or(0);

@@ -1,5 +1,5 @@
-//! The history for point-in-time recovery: obsolete segments and snapshots, renamed so that no start
-//! and no older program reads them. Nothing about a retained file may ever stop the node.
+//! The history for point-in-time recovery: obsolete segments and snapshots, renamed so that no
+//! start and no older program reads them. Nothing about a retained file may ever stop the node.
 //!
 //! `plan` decides what stays, and `view` reads it. See "Retained history" in
 //! `docs/internals/design.md`.
@@ -26,12 +26,12 @@ use crate::storage::segment_reader::Batches;
 use crate::storage::{Disk, OpenError, Options};
 
 /// The history takes at most the volume's size divided by this.
-const SHARE: u64 = 10;
+const VOLUME_SHARE_DIVISOR: u64 = 10;
 /// Even if the node needs less, the same share of the volume should stay free, up to this many
 /// bytes.
 const MARGIN: u64 = 1 << 30;
 /// Prefix of the name of the empty file that records the log's last gap.
-const GAP: &str = "gap-";
+const GAP_FILE_PREFIX: &str = "gap-";
 
 /// How much history a node retains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,7 +84,7 @@ impl DiskUsage {
 
 /// What is known about a file from its header. The log's first segment also counts as a base.
 #[derive(Clone, Copy)]
-struct Known {
+struct FileInfo {
     segment: Option<Segment>,
     base: Option<Base>,
     size: u64,
@@ -98,7 +98,7 @@ pub(super) struct Retention {
     options: Options,
     cluster: ClusterId,
     manifest: SharedManifest,
-    known: BTreeMap<String, Known>,
+    known: BTreeMap<String, FileInfo>,
     /// The gap that this process has made durable.
     recorded_gap: LogIndex,
     /// The older live snapshot, and since when it has been the fallback.
@@ -107,11 +107,11 @@ pub(super) struct Retention {
 }
 
 fn gap_name(index: LogIndex) -> String {
-    format!("{GAP}{index}{RETAINED}")
+    format!("{GAP_FILE_PREFIX}{index}{RETAINED}")
 }
 
 fn parse_gap(name: &str) -> Option<LogIndex> {
-    name.strip_prefix(GAP)?.strip_suffix(RETAINED)?.parse().ok().map(LogIndex)
+    name.strip_prefix(GAP_FILE_PREFIX)?.strip_suffix(RETAINED)?.parse().ok().map(LogIndex)
 }
 
 fn is_data(name: &str) -> bool {
@@ -158,8 +158,8 @@ impl Retention {
         true
     }
 
-    /// Erases what the plan does not keep. `drafted` bytes of the next snapshot are written. Returns
-    /// `None` if the directory cannot be examined now.
+    /// Erases what the plan does not keep. `drafted` bytes of the next snapshot are written.
+    /// Returns `None` if the directory cannot be examined now.
     pub fn trim(&mut self, disk: &mut impl Disk, drafted: u64) -> Option<DiskUsage> {
         let (Outlook { now, snapshot }, policy) = (self.outlook?, self.options.retention);
         let manifest = self.manifest.lock().clone();
@@ -175,8 +175,9 @@ impl Retention {
         let volume = disk.volume().map(|it| Volume { available: it.available + reclaimable, ..it });
         let segment = inventory.segments.last().map_or(0, |(_, file)| 2 * file.size);
         let needed = snapshot.max(drafted) / 2 * 3 + segment.min(self.options.segment);
-        let needed = needed.max(volume.map_or(0, |it| MARGIN.min(it.size / SHARE)));
-        let room = volume.map(|it| it.available.saturating_sub(needed).min(it.size / SHARE));
+        let needed = needed.max(volume.map_or(0, |it| MARGIN.min(it.size / VOLUME_SHARE_DIVISOR)));
+        let room = volume
+            .map(|it| it.available.saturating_sub(needed).min(it.size / VOLUME_SHARE_DIVISOR));
         let budget = if policy.is_on() { policy.bytes.min(room.unwrap_or(u64::MAX)) } else { 0 };
 
         let plan = inventory.plan(policy.period, budget);
@@ -236,7 +237,7 @@ impl Retention {
                         warn!("a file retained for point-in-time recovery is lost: {error}");
                     }
                     let size = disk.size(name).unwrap_or(0);
-                    Known { segment: None, base: None, size, since: now }
+                    FileInfo { segment: None, base: None, size, since: now }
                 }
             };
             if is_retained || known.segment.is_some() || known.base.is_some() {
@@ -257,14 +258,14 @@ impl Retention {
         name: &str,
         former: &str,
         since: Time,
-    ) -> Result<Known, OpenError> {
+    ) -> Result<FileInfo, OpenError> {
         let Some(id) = SegmentId::parse(former) else {
             let reader = Reader::open(disk, name, self.cluster)?;
             let (meta, size) = (reader.meta(), disk.size(name).unwrap_or(0));
             reader.probe(size)?;
             let wall = WallTime(meta.time.0.saturating_add_signed(meta.wall_ahead()));
             let base = Base { index: meta.position.index, wall, time: meta.time };
-            return Ok(Known { segment: None, base: Some(base), size, since });
+            return Ok(FileInfo { segment: None, base: Some(base), size, since });
         };
         let view = WithRetained::new(disk);
         let mut batches = Batches::open(&view, id, || true)?;
@@ -273,11 +274,11 @@ impl Retention {
         let mut entries = std::iter::from_fn(|| batches.read().ok()).flatten();
         let first = if after == LogIndex(0) { entries.next() } else { None };
         let base = first.map(|it| Base { index: after, wall: WallTime(it.time.0), time: it.time });
-        Ok(Known { segment: Some(Segment { sequence: id.sequence, after }), base, size, since })
+        Ok(FileInfo { segment: Some(Segment { sequence: id.sequence, after }), base, size, since })
     }
 }
 
-impl Known {
+impl FileInfo {
     fn lacks_first_entry(&self) -> bool {
         self.base.is_none() && self.segment.is_some_and(|it| it.after == LogIndex(0))
     }

@@ -11,7 +11,7 @@ use crate::storage::format::segment::SegmentId;
 use crate::storage::format::snapshot::{self, Reader};
 use crate::storage::manifest::{Manifest, SharedManifest};
 use crate::storage::recovery::segment_ids;
-use crate::storage::segment_reader::{Batches, READ};
+use crate::storage::segment_reader::{Batches, READ_BYTES};
 use crate::storage::{Damage, Disk, OpenError, superblock};
 
 /// A length that exceeds that of any file.
@@ -151,7 +151,7 @@ impl<D: Disk, P: FnMut() -> bool> Scrubber<D, P> {
         let mut since_pause = 0;
         while let Some(chunk) = reader.next_chunk()? {
             since_pause += chunk.len();
-            if since_pause >= READ {
+            if since_pause >= READ_BYTES {
                 since_pause = 0;
                 if !(self.pause)() {
                     break;

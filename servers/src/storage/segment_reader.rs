@@ -10,7 +10,7 @@ use crate::storage::format::segment::{HEAD, Head, SegmentId};
 use crate::storage::{Damage, Disk, OpenError, WalError};
 
 /// Number of bytes that are read at once, unless a batch is longer.
-pub(super) const READ: usize = 256 << 10;
+pub(super) const READ_BYTES: usize = 256 << 10;
 /// Size of a batch, in bytes, above which free memory is returned to the system before it is read.
 const LONG_BATCH: usize = 4 << 20;
 
@@ -89,7 +89,7 @@ impl<'a, D: Disk, P: FnMut() -> bool> Batches<'a, D, P> {
                 disposal::trim();
             }
             let read = match (self.pause)() {
-                true => self.disk.read_at(&self.id.name(), at, length.max(READ)),
+                true => self.disk.read_at(&self.id.name(), at, length.max(READ_BYTES)),
                 false => Err(io::ErrorKind::Interrupted.into()),
             };
             self.ahead = (at, read.map_err(|error| read_error(self.disk, self.id, error))?);

@@ -27,11 +27,11 @@ use crate::storage::{Disk, OpenError, Options, WalError};
 
 /// Maximum number of bytes that are written before a sync, so that the log's own syncs never wait
 /// for more.
-const SYNCED: u64 = 256 << 10;
+const SYNC_INTERVAL_BYTES: u64 = 256 << 10;
 
 /// Replaces `SYNC_INTERVAL_BYTES` while no log write waits, or while the log must not outgrow a
 /// snapshot. Each sync of a growing file costs a commit of the file system's journal.
-const SYNCED_IN_HASTE: u64 = 8 << 20;
+const FAST_SYNC_INTERVAL_BYTES: u64 = 8 << 20;
 
 /// A snapshot file that is complete and durable, and ready to be installed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -102,7 +102,7 @@ pub struct SnapshotFiles<D> {
     taking: Option<Taking>,
     /// The snapshot being received, with its sender: two nodes' snapshots of the same position may
     /// have different bytes.
-    receiving: Option<(NodeId, Draft)>,
+    receiving: Option<(NodeId, UnfinishedFile)>,
     /// Installed snapshots that are not removed as long as their holder exists.
     held: Vec<(String, Weak<()>)>,
     /// Number of files begun. It makes names unique, since a snapshot may arrive again while its
@@ -115,7 +115,7 @@ pub struct SnapshotFiles<D> {
 }
 
 struct Taking {
-    draft: Draft,
+    draft: UnfinishedFile,
     encoder: Encoder,
     chunks: Box<dyn Chunks>,
     /// The last encoded chunk. Its buffer is reused for the next one.
@@ -123,33 +123,43 @@ struct Taking {
 }
 
 /// A file that is being written.
-struct Draft {
+struct UnfinishedFile {
     meta: SnapshotMeta,
     name: String,
     /// Offset up to which the file is written.
     end: u64,
     synced: u64,
     /// Number of unsynced bytes at which the file is synced.
-    unsynced: u64,
+    sync_interval: u64,
 }
 
-impl Draft {
+impl UnfinishedFile {
     /// Creates an empty file. No other file of this run may have the same `kind` and position.
-    fn begin<D: Disk>(disk: &mut D, kind: &str, meta: &SnapshotMeta) -> Result<Draft, WalError> {
+    fn begin<D: Disk>(
+        disk: &mut D,
+        kind: &str,
+        meta: &SnapshotMeta,
+    ) -> Result<UnfinishedFile, WalError> {
         let name = format!("{kind}-{}{UNFINISHED}", snapshot::name(meta.position));
         let begun = match disk.remove(&name) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             Ok(()) | Err(_) => disk.create(&name, 0).map(drop),
         };
         begun.map_err(|error| WalError::new(disk.describe(&name), "create", error))?;
-        Ok(Draft { meta: meta.clone(), name, end: 0, synced: 0, unsynced: SYNCED })
+        Ok(UnfinishedFile {
+            meta: meta.clone(),
+            name,
+            end: 0,
+            synced: 0,
+            sync_interval: SYNC_INTERVAL_BYTES,
+        })
     }
 
     fn write<D: Disk>(&mut self, disk: &mut D, bytes: &[u8]) -> Result<(), WalError> {
         disk.write_at(&self.name, self.end, bytes)
             .map_err(|error| WalError::new(disk.describe(&self.name), "write", error))?;
         self.end += bytes.len() as u64;
-        if self.end - self.synced >= self.unsynced { self.sync(disk) } else { Ok(()) }
+        if self.end - self.synced >= self.sync_interval { self.sync(disk) } else { Ok(()) }
     }
 
     fn sync<D: Disk>(&mut self, disk: &mut D) -> Result<(), WalError> {
@@ -182,7 +192,11 @@ impl<D: Disk> SnapshotFiles<D> {
         }
     }
 
-    pub(super) fn beside(self, manifest: SharedManifest, options: Options) -> SnapshotFiles<D> {
+    pub(super) fn with_manifest(
+        self,
+        manifest: SharedManifest,
+        options: Options,
+    ) -> SnapshotFiles<D> {
         let retention = Retention::new(options, self.cluster, manifest.clone());
         SnapshotFiles { manifest, retention, kind: options.kind, ..self }
     }
@@ -199,8 +213,8 @@ impl<D: Disk> SnapshotFiles<D> {
         self.fetcher.fetch(&self.disk, piece)
     }
 
-    /// Durably creates or removes an empty file that marks the directory. Does nothing if the disk has
-    /// no room even for that.
+    /// Durably creates or removes an empty file that marks the directory. Does nothing if the disk
+    /// has no room even for that.
     ///
     /// # Errors
     /// If the disk fails.
@@ -256,18 +270,19 @@ impl<D: Disk> SnapshotFiles<D> {
         self.taking.take().map_or(Ok(()), |taking| self.remove(&taking.draft.name))
     }
 
-    fn begin(&mut self, kind: &str, meta: &SnapshotMeta) -> Result<Draft, WalError> {
+    fn begin(&mut self, kind: &str, meta: &SnapshotMeta) -> Result<UnfinishedFile, WalError> {
         self.use_reserve();
         self.begun += 1;
-        Draft::begin(&mut self.disk, &format!("{kind}-{}", self.begun), meta)
+        UnfinishedFile::begin(&mut self.disk, &format!("{kind}-{}", self.begun), meta)
     }
 
     /// Sets whether the files that are being written are synced in large steps, which is faster, or
     /// in small ones.
-    pub(crate) fn hasten(&mut self, hastens: bool) {
+    pub(crate) fn set_urgent(&mut self, is_urgent: bool) {
         let taken = self.taking.iter_mut().map(|taking| &mut taking.draft);
         for draft in taken.chain(self.receiving.iter_mut().map(|(_, draft)| draft)) {
-            draft.unsynced = if hastens { SYNCED_IN_HASTE } else { SYNCED };
+            draft.sync_interval =
+                if is_urgent { FAST_SYNC_INTERVAL_BYTES } else { SYNC_INTERVAL_BYTES };
         }
     }
 
@@ -277,7 +292,7 @@ impl<D: Disk> SnapshotFiles<D> {
     }
 
     /// Returns the number of bytes that are written of the snapshot that is being taken.
-    pub(crate) fn taken_so_far(&self) -> Option<u64> {
+    pub(crate) fn bytes_written(&self) -> Option<u64> {
         self.taking.as_ref().map(|taking| taking.draft.end)
     }
 
@@ -287,7 +302,7 @@ impl<D: Disk> SnapshotFiles<D> {
     /// # Errors
     /// If the disk fails. A full disk only ends this snapshot.
     pub fn go_on(&mut self) -> Result<Option<Taken>, WalError> {
-        let room = self.leave_room(self.taken_so_far().unwrap_or(0));
+        let room = self.leave_room(self.bytes_written().unwrap_or(0));
         let done = room.and_then(|()| self.write_chunk());
         self.or_no_space(done)
     }
@@ -334,7 +349,7 @@ impl<D: Disk> SnapshotFiles<D> {
 
     fn try_to_store(&mut self, from: NodeId, part: &SnapshotPart) -> Result<Stored, WalError> {
         let is_same =
-            |(sender, draft): &(NodeId, Draft)| *sender == from && draft.meta == part.meta;
+            |(sender, draft): &(NodeId, UnfinishedFile)| *sender == from && draft.meta == part.meta;
         if !self.receiving.as_ref().is_some_and(is_same) {
             self.drop_received()?;
             let draft = self.begin("received", &part.meta)?;
@@ -406,7 +421,7 @@ impl<D: Disk> SnapshotFiles<D> {
     }
 
     fn trim_history(&mut self) -> Option<DiskUsage> {
-        let drafted = self.taken_so_far().unwrap_or(0);
+        let drafted = self.bytes_written().unwrap_or(0);
         self.retention.trim(&mut self.disk, drafted)
     }
 
@@ -426,7 +441,8 @@ impl<D: Disk> SnapshotFiles<D> {
         self.disk.sync_dir().map_err(|error| WalError::new(self.disk.describe(""), "sync", error))
     }
 
-    /// Removes files, except snapshots that are held. Freeing the space of large files takes a while.
+    /// Removes files, except snapshots that are held. Freeing the space of large files takes a
+    /// while.
     pub fn remove_obsolete(&mut self, names: &[String]) -> Result<(), WalError> {
         for name in names {
             if self.is_held(name) {

@@ -21,7 +21,8 @@ pub struct Superblock {
     pub identity: Identity,
     /// The level at which the cluster's first leader begins the log.
     pub first_level: Level,
-    /// The [kind of the directory](NodeKind::data_directory_kind). It is fixed from the first start on.
+    /// The [kind of the directory](NodeKind::data_directory_kind). It is fixed from the first start
+    /// on.
     pub kind: NodeKind,
     /// The newest incarnation; `began` before the first.
     pub incarnation: Boot,
@@ -32,8 +33,8 @@ pub struct Superblock {
     pub began: Boot,
     /// The incarnations that the directory has recorded. Empty if only older programs have used it.
     pub known_incarnations: KnownIncarnations,
-    /// Offset in the log up to which a sync has returned; a shorter log is damaged. Unlike an index,
-    /// it never falls. Older programs write zero.
+    /// Offset in the log up to which a sync has returned; a shorter log is damaged. Unlike an
+    /// index, it never falls. Older programs write zero.
     pub synced: u64,
     /// Number of the last write. Its lowest bit selects the slot.
     generation: u64,
@@ -56,7 +57,7 @@ const VERSION_JOINED: u32 = 3;
 const VERSION_OF_WITNESS: u32 = 4;
 /// Size of the fields before the members, in bytes: magic, CRC32C, version, number of members,
 /// generation, cluster, node, incarnation.
-const FIXED: usize = 48;
+const FIXED_BYTES: usize = 48;
 
 impl Identity {
     /// Returns the node's name.
@@ -104,7 +105,8 @@ impl Superblock {
     /// Creates the superblock of a new directory. It is durable when this returns.
     ///
     /// # Panics
-    /// If the members' names have thousands of bytes and do not fit, or if the node is no member.
+    /// If the members' names have thousands of bytes and do not fit, or if the node is not a
+    /// member.
     pub fn create(
         disk: &mut impl Disk,
         identity: &Identity,
@@ -195,7 +197,7 @@ impl Superblock {
     /// node.
     pub(crate) fn assign(&mut self, disk: &mut impl Disk, kind: NodeKind) -> Result<(), WalError> {
         assert!(!self.has_started(), "the role is fixed");
-        self.write_again(disk)?;
+        self.resync_current_slot(disk)?;
         self.kind = kind.data_directory_kind();
         self.write(disk, 2)
     }
@@ -214,7 +216,7 @@ impl Superblock {
         let incarnation = floor.next(random).max(Boot(floor.0.saturating_add(1)));
         let mut next = Superblock { incarnation, ..self.clone() };
         next.known_incarnations.add(incarnation);
-        self.write_again(disk)?;
+        self.resync_current_slot(disk)?;
         next.write(disk, 2)?;
         // Long names may leave no room for the incarnations. Peers must then be told of none, since
         // the next start would not know this one.
@@ -260,7 +262,7 @@ impl Superblock {
     /// Rewrites and syncs the slot that this superblock was read from, before the other one is
     /// overwritten. The last process may have exited before its sync, or the sync may have failed.
     /// Writing the same bytes cannot tear an intact slot.
-    fn write_again(&self, disk: &mut impl Disk) -> Result<(), WalError> {
+    fn resync_current_slot(&self, disk: &mut impl Disk) -> Result<(), WalError> {
         let bytes =
             disk.read(FILE).map_err(|error| WalError::new(disk.describe(FILE), "read", error))?;
         let slot = bytes.chunks(SLOT).nth((self.generation % 2) as usize);
@@ -334,7 +336,7 @@ impl Superblock {
         if !(VERSION_WITHOUT_LEVEL..=VERSION_OF_WITNESS).contains(&version) {
             return Err(SlotFault::Unsupported(version));
         }
-        let members = read_members(&bytes[FIXED..], get_u32(bytes, 12));
+        let members = read_members(&bytes[FIXED_BYTES..], get_u32(bytes, 12));
         let (members, rest) = members.ok_or(SlotFault::Changed)?;
         let mut rest = rest.chunks_exact(8).map(|number| get_u64(number, 0));
         let first_level = match version {

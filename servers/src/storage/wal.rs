@@ -27,7 +27,7 @@ use crate::storage::format::snapshot;
 use crate::storage::manifest::SharedManifest;
 use crate::storage::recovery::{self, Examined, Reach, Segment};
 use crate::storage::snapshot_files::{InstalledSnapshot, SnapshotFiles, Whole};
-use crate::storage::write_buffer::Staged;
+use crate::storage::write_buffer::WriteBuffer;
 use crate::storage::{Cut, Disk, OpenError, Owner, Superblock, WalError};
 
 /// The Raft state that was read from disk when the log was opened. All of it is durable.
@@ -80,7 +80,7 @@ pub struct Wal<D: Disk> {
     /// Names of earlier segments that still have unsynced bytes. The next `sync` syncs them too.
     unsynced_segments: Vec<String>,
     /// Batches at the end of the segment that are staged but not written.
-    staged: Staged,
+    staged: WriteBuffer,
     /// The I/O error that made the log unusable. All later writes and syncs return it.
     fatal_error: Option<WalError>,
 }
@@ -174,17 +174,17 @@ impl<D: Disk> Wal<D> {
             chain_hash: examined.chain,
             hard_state: examined.hard_state,
             last_position: examined.last,
-            segments_with_max_index: std::mem::take(&mut examined.row),
+            segments_with_max_index: std::mem::take(&mut examined.segments_with_max_index),
             synced_offset: examined.proven,
             last_batch_offset_in_segment: None,
             manifest: SharedManifest::default(),
             needs_sync_marker: true,
             unsynced_segments: Vec::new(),
-            staged: Staged::default(),
+            staged: WriteBuffer::default(),
             fatal_error: None,
         };
         wal.manifest.lock().gap = examined.gap;
-        let truncated_tail = wal.settle(&examined)?;
+        let truncated_tail = wal.persist_recovered_state(&examined)?;
         let Examined { hard_state, snapshot, entries, contradicted, lost, .. } = examined;
         if let Some(meta) = snapshot.as_ref().filter(|_| contradicted) {
             // The log conflicts with the snapshot. Reset it, so that the next entry follows the
@@ -218,7 +218,8 @@ impl<D: Disk> Wal<D> {
         self.synced_offset
     }
 
-    /// Returns whether nothing was staged since the last [`write_sync_marker`](Wal::write_sync_marker).
+    /// Returns whether nothing was staged since the last
+    /// [`write_sync_marker`](Wal::write_sync_marker).
     pub(super) fn ends_with_sync_marker(&self) -> bool {
         !self.needs_sync_marker
     }
@@ -245,7 +246,7 @@ impl<D: Disk> Wal<D> {
     /// Returns a [`SnapshotFiles`] for this directory's snapshots.
     pub fn snapshot_files(&self) -> SnapshotFiles<D> {
         SnapshotFiles::new(self.disk.another(), self.owner.cluster)
-            .beside(self.manifest.clone(), self.options)
+            .with_manifest(self.manifest.clone(), self.options)
     }
 
     /// Appends a write to the in-memory buffer as one batch. It is durable once a later `sync` has

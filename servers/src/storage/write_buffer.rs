@@ -7,13 +7,13 @@ pub const PAGE: u64 = 4096;
 
 /// A buffer of bytes to append to a file.
 #[derive(Debug, Default)]
-pub struct Staged {
+pub struct WriteBuffer {
     buffer: Vec<u8>,
     /// Number of unused bytes at the beginning of the buffer.
     gap: usize,
 }
 
-impl Staged {
+impl WriteBuffer {
     /// Returns a buffer to append to. What is appended belongs at `offset` of the file.
     pub fn tail(&mut self, offset: u64) -> &mut Vec<u8> {
         if self.bytes().is_empty() {

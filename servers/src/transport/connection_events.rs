@@ -11,18 +11,18 @@ use super::Change;
 pub(super) struct Changes {
     waiting: VecDeque<Change>,
     /// Number of the oldest changes that may be reported: no frame waits that arrived before them.
-    ripe: usize,
+    reportable: usize,
     /// Whether a change was added since the last `take_news`.
     is_news: bool,
 }
 
 impl Changes {
     /// Adds a change. A loss replaces all earlier changes of the same peer.
-    pub fn tell(&mut self, change: Change) {
+    pub fn report(&mut self, change: Change) {
         if let Change::Lost(peer) = change {
             let outdated = [Change::Lost(peer), Change::Found(peer)];
-            let ripe = self.waiting.iter().take(self.ripe);
-            self.ripe = ripe.filter(|older| !outdated.contains(older)).count();
+            let reportable = self.waiting.iter().take(self.reportable);
+            self.reportable = reportable.filter(|older| !outdated.contains(older)).count();
             self.waiting.retain(|older| !outdated.contains(older));
         }
         self.waiting.push_back(change);
@@ -30,13 +30,13 @@ impl Changes {
     }
 
     /// Allows all present changes to be reported, because no frame waits that arrived before them.
-    pub fn ripen(&mut self) {
-        self.ripe = self.waiting.len();
+    pub fn mark_reportable(&mut self) {
+        self.reportable = self.waiting.len();
     }
 
     /// Returns the next change that may be reported.
     pub fn next(&mut self) -> Option<Change> {
-        self.ripe = self.ripe.checked_sub(1)?;
+        self.reportable = self.reportable.checked_sub(1)?;
         self.waiting.pop_front()
     }
 

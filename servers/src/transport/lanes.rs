@@ -15,15 +15,15 @@
 //! **Sending** takes one system call for each frame, at once. What the kernel does not accept waits
 //! in a bounded backlog, which is dropped with its connection.
 //!
-//! **Wake-ups.** Every socket rings a `Bell`, which wakes the task that last waited, so each call
-//! can continue whatever is ready. Waiting ends when a whole frame or a change of a connection is
-//! there.
+//! **Wake-ups.** Every socket rings a `WakeFlag`, which wakes the task that last waited, so each
+//! call can continue whatever is ready. Waiting ends when a whole frame or a change of a connection
+//! is there.
 //!
 //! **Lost peers.** When a peer's process ends, its connections close, which this node notices at
 //! once because it also reads from them. A host that falls silent is given up when it acknowledges
-//! nothing for the limit in `connect_attempt`, or no keep-alive. A process that hangs takes nothing from
-//! a backlog, and answers no PING if the protocol has one. Until it is given up, frames for it wait
-//! in its kernel. It reads them when it continues: late, but in order.
+//! nothing for the limit in `connect_attempt`, or no keep-alive. A process that hangs takes nothing
+//! from a backlog, and answers no PING if the protocol has one. Until it is given up, frames for it
+//! wait in its kernel. It reads them when it continues: late, but in order.
 //!
 //! **Host names** are looked up again when a connection has failed, never on the caller's thread.
 //! All addresses of a name are tried, and all of this node's own are listened at. A lookup or a
@@ -63,7 +63,7 @@ use self::peer_address::RecentAddresses;
 use self::preamble::Preamble;
 use self::protocol::Protocol;
 use self::security::Security;
-use self::wake_flag::Bell;
+use self::wake_flag::WakeFlag;
 use super::{
     Change, Counts, Lane, LinkFailure, MAX_FRAME, Network, OpenError, Record, Sent,
     StrayCallListener, Transport,
@@ -95,7 +95,7 @@ pub struct Lanes<P> {
     /// Whether any link had unsent frames when the links were last polled.
     has_backlog: bool,
     /// Signalled by every event except incoming frames.
-    bell: Bell,
+    wake_flag: WakeFlag,
 }
 
 impl<P: Protocol> Lanes<P> {
@@ -152,10 +152,10 @@ impl<P: Protocol> Lanes<P> {
             beat,
             record: Record::default(),
             has_backlog: false,
-            bell: Bell::default(),
+            wake_flag: WakeFlag::default(),
         };
         for (peer, address) in peers {
-            if !can_be_called(&address) {
+            if !is_connectable(&address) {
                 let error = io::ErrorKind::InvalidInput.into();
                 return Err(OpenError::Peer { peer, address, error });
             }
@@ -174,7 +174,7 @@ impl<P: Protocol> Lanes<P> {
 
     /// Makes progress on everything except receiving frames.
     fn progress(&mut self) {
-        let Some(waker) = self.bell.answer() else { return };
+        let Some(waker) = self.wake_flag.take_waker() else { return };
         let context = &mut Context::from_waker(&waker);
         self.inbound.poll_new(context, &mut self.record);
         for link in self.links.values_mut() {
@@ -182,7 +182,7 @@ impl<P: Protocol> Lanes<P> {
         }
         while self.beat.as_mut().is_some_and(|beat| beat.as_mut().poll(context).is_ready()) {
             self.beat = P::BEAT.map(timer);
-            self.excuse_busy_peers();
+            self.reset_silence_of_busy_peers();
             self.inbound.beat();
             for link in self.links.values_mut() {
                 link.beat(&mut self.record);
@@ -194,11 +194,11 @@ impl<P: Protocol> Lanes<P> {
 
     /// Counts what a peer has sent on its control lane as an answer on all its connections. A busy
     /// node answers no PING, but sends keep-alive messages on that lane.
-    fn excuse_busy_peers(&mut self) {
+    fn reset_silence_of_busy_peers(&mut self) {
         for ((lane, peer), link) in &mut self.links {
             if self.inbound.hears(&preamble::name(*peer, Lane::Control)) {
-                link.excuse();
-                self.inbound.excuse(&preamble::name(*peer, *lane));
+                link.reset_silence();
+                self.inbound.reset_silence(&preamble::name(*peer, *lane));
             }
         }
     }
@@ -215,7 +215,7 @@ impl<P: Protocol> Transport for Lanes<P> {
             Some(link) => {
                 let sent = link.send(frame, &mut self.record);
                 if sent == Sent::Dropped || self.has_backlog || link.has_backlog() {
-                    self.bell.ring();
+                    self.wake_flag.set();
                 }
                 sent
             }
@@ -229,7 +229,7 @@ impl<P: Protocol> Transport for Lanes<P> {
     fn receive(&mut self) -> Option<Bytes> {
         let frame = self.inbound.receive(&mut self.record);
         if frame.is_none() {
-            self.record.changes.ripen();
+            self.record.changes.mark_reportable();
         }
         frame
     }
@@ -244,7 +244,7 @@ impl<P: Protocol> Transport for Lanes<P> {
     }
 
     fn poll_readable(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        self.bell.pass_on_to(context);
+        self.wake_flag.register(context);
         self.progress();
         let is_frame = self.inbound.poll_frame(context, &mut self.record);
         let is_news = self.record.changes.take_news();
@@ -258,30 +258,30 @@ impl<P: Protocol> Transport for Lanes<P> {
     }
 
     fn reconnect(&mut self, peer: NodeId, address: &str) {
-        if peer == self.node || !can_be_called(address) {
+        if peer == self.node || !is_connectable(address) {
             return;
         }
-        let place = self.addresses.entry(peer).or_default().select(address);
+        let target = self.addresses.entry(peer).or_default().select(address);
         // The preferred address may be that of a replaced host. The lock is only taken while a
         // connection is being attempted, and the caller repeats this if it does not help.
-        if let Ok(mut place) = place.try_lock() {
-            place.prefer(None);
+        if let Ok(mut target) = target.try_lock() {
+            target.prefer(None);
         }
-        self.bell.ring();
+        self.wake_flag.set();
         for lane in LANES {
             let (from, start, is_led) = (self.node, self.start, self.has_leader);
             let preamble = Preamble { lane, from, to: peer, start, number: 0, is_led };
             self.links
                 .entry((lane, peer))
-                .and_modify(|link| link.reconnect(&place))
-                .or_insert_with(|| Link::new(Arc::clone(&place), self.security.clone(), preamble));
-            self.inbound.know(preamble::name(peer, lane));
+                .and_modify(|link| link.reconnect(&target))
+                .or_insert_with(|| Link::new(Arc::clone(&target), self.security.clone(), preamble));
+            self.inbound.add_known(preamble::name(peer, lane));
         }
     }
 
     fn learn_members(&mut self, members: &[NodeId]) {
         self.links.iter_mut().for_each(|((_, peer), link)| link.is_member = members.contains(peer));
-        self.bell.ring();
+        self.wake_flag.set();
     }
 
     fn learn_leader(&mut self, has_leader: bool) {
@@ -311,7 +311,7 @@ impl<P: Protocol> Transport for Lanes<P> {
 }
 
 /// Returns whether this is a valid address to connect to.
-fn can_be_called(address: &str) -> bool {
+fn is_connectable(address: &str) -> bool {
     dns::is_address(address) && !address.ends_with(":0")
 }
 

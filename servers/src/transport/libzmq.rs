@@ -93,7 +93,7 @@ pub struct LibZmq {
     router: Socket,
     links: BTreeMap<(Lane, NodeId), Link>,
     /// Index of the link whose monitor is read at the next flush.
-    next_followed: usize,
+    next_monitored: usize,
     record: Record,
     _context: zmq::Context,
 }
@@ -134,7 +134,7 @@ impl LibZmq {
         }
         let readiness = watch(&router).map_err(OpenError::Sockets)?;
         let record = Record::default();
-        Ok(LibZmq { readiness, router, links, next_followed: 0, record, _context: context })
+        Ok(LibZmq { readiness, router, links, next_monitored: 0, record, _context: context })
     }
 
     /// Returns the address at which the node listens.
@@ -177,7 +177,7 @@ impl Transport for LibZmq {
     fn receive(&mut self) -> Option<Bytes> {
         for _ in 0..SKIPPED_AT_ONCE {
             let Some(routing_id) = self.receive_part() else {
-                self.record.changes.ripen();
+                self.record.changes.mark_reportable();
                 return None;
             };
             // A routing id that ZeroMQ generates begins with a zero byte; a peer's own never does.
@@ -212,9 +212,9 @@ impl Transport for LibZmq {
             left |= link.holds_frames();
         }
         if !self.links.is_empty() {
-            self.next_followed = (self.next_followed + 1) % self.links.len();
-            if let Some(link) = self.links.values_mut().nth(self.next_followed) {
-                link.follow(record);
+            self.next_monitored = (self.next_monitored + 1) % self.links.len();
+            if let Some(link) = self.links.values_mut().nth(self.next_monitored) {
+                link.read_monitor(record);
             }
         }
         left
@@ -227,7 +227,7 @@ impl Transport for LibZmq {
         if self.record.changes.take_news() {
             return Poll::Ready(());
         }
-        // Errors are left to `receive`. Waiting after one could last for ever.
+        // Errors are left to `receive`. Waiting after one could last forever.
         while self.router.get_events().is_ok_and(|events| !events.contains(POLLIN)) {
             match ready!(self.readiness.poll_read_ready(context)) {
                 Ok(mut guard) => guard.clear_ready(),

@@ -59,11 +59,11 @@ impl Hub {
         let inbox = Arc::new(Mutex::new(Inbox::default()));
         let mut inboxes = lock(&self.inboxes);
         if inboxes.remove(&id).is_some() {
-            tell(&inboxes, Change::Lost(id));
+            report(&inboxes, Change::Lost(id));
         }
-        tell(&inboxes, Change::Found(id));
+        report(&inboxes, Change::Found(id));
         let mut own = lock(&inbox);
-        inboxes.keys().for_each(|peer| own.changes.tell(Change::Found(*peer)));
+        inboxes.keys().for_each(|peer| own.changes.report(Change::Found(*peer)));
         drop(own);
         inboxes.insert(id, Arc::clone(&inbox));
         drop(inboxes);
@@ -78,10 +78,10 @@ impl Hub {
 }
 
 /// Reports a change to all nodes.
-fn tell(inboxes: &BTreeMap<NodeId, Arc<Mutex<Inbox>>>, change: Change) {
+fn report(inboxes: &BTreeMap<NodeId, Arc<Mutex<Inbox>>>, change: Change) {
     for inbox in inboxes.values() {
         let mut inbox = lock(inbox);
-        inbox.changes.tell(change);
+        inbox.changes.report(change);
         let waker = inbox.waker.take();
         drop(inbox);
         if let Some(waker) = waker {
@@ -138,7 +138,7 @@ impl Transport for Memory {
         let frame = inbox.control.pop().or_else(|| inbox.log.pop());
         let frame = frame.or_else(|| inbox.bulk.pop());
         if frame.is_none() {
-            inbox.changes.ripen();
+            inbox.changes.mark_reportable();
         }
         frame.map(Bytes::from)
     }
@@ -172,7 +172,7 @@ impl Drop for Memory {
         let mut inboxes = lock(&self.hub.inboxes);
         if inboxes.get(&self.id).is_some_and(|inbox| Arc::ptr_eq(inbox, &self.inbox)) {
             inboxes.remove(&self.id);
-            tell(&inboxes, Change::Lost(self.id));
+            report(&inboxes, Change::Lost(self.id));
         }
     }
 }

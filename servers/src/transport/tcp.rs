@@ -7,8 +7,8 @@ use std::time::Duration;
 use messages::NodeId;
 
 use super::lanes::Lanes;
-use super::lanes::preamble::{ANSWER, LENGTH, Preamble, answer, hear_answer, may_begin};
-use super::lanes::protocol::{Hello, Next, Protocol, Said, Short};
+use super::lanes::preamble::{ANSWER, LENGTH, Preamble, answer, decode_answer, may_begin};
+use super::lanes::protocol::{Decoded, Hello, Next, Protocol, Short};
 use super::{MAX_FRAME, Network};
 
 /// The transport of one node over plain TCP.
@@ -31,15 +31,15 @@ impl Protocol for Plain {
         preamble.bytes().to_vec()
     }
 
-    fn hear_hello(said: &[u8]) -> Said<Hello> {
-        if !may_begin(said) {
-            return Said::Nonsense;
+    fn decode_hello(received: &[u8]) -> Decoded<Hello> {
+        if !may_begin(received) {
+            return Decoded::Invalid;
         }
-        let Some(bytes) = said.first_chunk::<LENGTH>() else {
-            return Said::Missing(LENGTH - said.len());
+        let Some(bytes) = received.first_chunk::<LENGTH>() else {
+            return Decoded::Missing(LENGTH - received.len());
         };
-        Preamble::read(bytes).map_or(Said::Nonsense, |preamble| {
-            Said::Whole(Hello { name: preamble.name(), preamble: Some(preamble) })
+        Preamble::read(bytes).map_or(Decoded::Invalid, |preamble| {
+            Decoded::Whole(Hello { name: preamble.name(), preamble: Some(preamble) })
         })
     }
 
@@ -47,14 +47,14 @@ impl Protocol for Plain {
         answer(own).to_vec()
     }
 
-    fn hear_answer(said: &[u8]) -> Said<Option<NodeId>> {
-        if !may_begin(said) {
-            return Said::Nonsense;
+    fn decode_answer(received: &[u8]) -> Decoded<Option<NodeId>> {
+        if !may_begin(received) {
+            return Decoded::Invalid;
         }
-        match said.first_chunk::<ANSWER>() {
-            None => Said::Missing(ANSWER - said.len()),
+        match received.first_chunk::<ANSWER>() {
+            None => Decoded::Missing(ANSWER - received.len()),
             Some(bytes) => {
-                hear_answer(bytes).map_or(Said::Nonsense, |node| Said::Whole(Some(node)))
+                decode_answer(bytes).map_or(Decoded::Invalid, |node| Decoded::Whole(Some(node)))
             }
         }
     }

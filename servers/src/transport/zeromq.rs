@@ -12,8 +12,8 @@ use std::time::Duration;
 use messages::NodeId;
 
 use super::lanes::Lanes;
-use super::lanes::preamble::{Preamble, answer, hear_answer};
-use super::lanes::protocol::{Aside, Hello, Next, Protocol, Said, Short};
+use super::lanes::preamble::{Preamble, answer, decode_answer};
+use super::lanes::protocol::{Aside, Decoded, Hello, Next, Protocol, Short};
 use super::{MAX_FRAME, Network};
 
 /// The transport of one node over ZeroMQ's protocol.
@@ -54,16 +54,16 @@ const READY: &[u8] = b"\x05READY";
 const PING: &[u8] = b"\x04PING";
 const PONG: &[u8] = b"\x04PONG";
 /// Maximum number of bytes that the other end may add to a PING and gets back.
-const LONGEST_CONTEXT: usize = 16;
+const MAX_PING_CONTEXT: usize = 16;
 /// Maximum size of a READY command, in bytes.
-const LONGEST_READY: usize = 4096;
+const MAX_READY_BYTES: usize = 4096;
 
 /// Name of the property with a node's preamble or answer.
 const PROPERTY: &[u8] = b"X-Raft";
 
 const BEAT: Duration = Duration::from_millis(1_000);
 /// Time after which a silent end is to be given up, in tenths of a second as on the wire.
-const SILENCE: u16 = 30;
+const PING_TTL: u16 = 30;
 
 impl Protocol for Zmtp {
     const BEAT: Option<Duration> = Some(BEAT);
@@ -74,8 +74,8 @@ impl Protocol for Zmtp {
         [&GREETING[..], &ready].concat()
     }
 
-    fn hear_hello(said: &[u8]) -> Said<Hello> {
-        hear(said, |properties| {
+    fn decode_hello(received: &[u8]) -> Decoded<Hello> {
+        decode_handshake(received, |properties| {
             let is_right = matches!(properties.socket, b"DEALER" | b"REQ" | b"ROUTER" | b"");
             let preamble = properties.own.first_chunk().and_then(Preamble::read);
             is_right.then(|| Hello { name: properties.identity.to_vec(), preamble })
@@ -86,10 +86,10 @@ impl Protocol for Zmtp {
         ready(b"ROUTER", b"", &answer(own))
     }
 
-    fn hear_answer(said: &[u8]) -> Said<Option<NodeId>> {
-        hear(said, |properties| {
+    fn decode_answer(received: &[u8]) -> Decoded<Option<NodeId>> {
+        decode_handshake(received, |properties| {
             let is_right = matches!(properties.socket, b"ROUTER" | b"");
-            is_right.then(|| properties.own.first_chunk().and_then(hear_answer))
+            is_right.then(|| properties.own.first_chunk().and_then(decode_answer))
         })
     }
 
@@ -102,14 +102,14 @@ impl Protocol for Zmtp {
 
     fn ping() -> Short {
         let length = PING.len() as u8 + 2;
-        Short::of(&[&[COMMAND, length], PING, &SILENCE.to_be_bytes()])
+        Short::of(&[&[COMMAND, length], PING, &PING_TTL.to_be_bytes()])
     }
 
     fn next(bytes: &[u8], within: bool) -> Next {
         let (flags, head, length) = match frame(bytes) {
-            Said::Whole(frame) => frame,
-            Said::Missing(missing) => return Next::Missing(missing),
-            Said::Nonsense => return Next::Broken,
+            Decoded::Whole(frame) => frame,
+            Decoded::Missing(missing) => return Next::Missing(missing),
+            Decoded::Invalid => return Next::Broken,
         };
         let Some(body) = bytes[head..].get(..length) else {
             return Next::Missing(head + length - bytes.len());
@@ -126,10 +126,10 @@ impl Protocol for Zmtp {
 
 /// Decodes the beginning of a frame: its flags, the size of this beginning, and the size of the
 /// rest.
-fn frame(bytes: &[u8]) -> Said<(u8, usize, usize)> {
-    let Some(&flags) = bytes.first() else { return Said::Missing(2) };
+fn frame(bytes: &[u8]) -> Decoded<(u8, usize, usize)> {
+    let Some(&flags) = bytes.first() else { return Decoded::Missing(2) };
     if flags & !(MORE | LONG | COMMAND) != 0 || flags & (MORE | COMMAND) == MORE | COMMAND {
-        return Said::Nonsense;
+        return Decoded::Invalid;
     }
     let (head, length) = if flags & LONG == 0 {
         (2, bytes.get(1).map(|length| u64::from(*length)))
@@ -137,9 +137,9 @@ fn frame(bytes: &[u8]) -> Said<(u8, usize, usize)> {
         (9, bytes[1..].first_chunk().map(|length| u64::from_be_bytes(*length)))
     };
     match length {
-        None => Said::Missing(head - bytes.len()),
-        Some(length) if length > MAX_FRAME as u64 => Said::Nonsense,
-        Some(length) => Said::Whole((flags, head, length as usize)),
+        None => Decoded::Missing(head - bytes.len()),
+        Some(length) if length > MAX_FRAME as u64 => Decoded::Invalid,
+        Some(length) => Decoded::Whole((flags, head, length as usize)),
     }
 }
 
@@ -151,7 +151,7 @@ fn command(body: &[u8]) -> Aside {
         return Aside::Other;
     };
     let silence = Duration::from_millis(u64::from(u16::from_be_bytes(*silence)) * 100);
-    let context = &context[..context.len().min(LONGEST_CONTEXT)];
+    let context = &context[..context.len().min(MAX_PING_CONTEXT)];
     let length = (PONG.len() + context.len()) as u8;
     Aside::Ping { silence, pong: Short::of(&[&[COMMAND, length], PONG, context]) }
 }
@@ -178,34 +178,39 @@ fn ready(socket: &[u8], identity: &[u8], own: &[u8]) -> Vec<u8> {
 
 /// Decodes greeting and READY command. `read` turns the properties into the result, or returns
 /// `None` if they are wrong.
-fn hear<T>(said: &[u8], read: impl FnOnce(Properties<'_>) -> Option<T>) -> Said<T> {
-    if !may_greet(said) {
-        return Said::Nonsense;
+fn decode_handshake<T>(
+    received: &[u8],
+    read: impl FnOnce(Properties<'_>) -> Option<T>,
+) -> Decoded<T> {
+    if !may_greet(received) {
+        return Decoded::Invalid;
     }
-    let Some(rest) = said.get(GREETING.len()..) else {
-        return Said::Missing(GREETING.len() - said.len());
+    let Some(rest) = received.get(GREETING.len()..) else {
+        return Decoded::Missing(GREETING.len() - received.len());
     };
     let (head, length) = match frame(rest) {
-        Said::Whole((flags, head, length)) if flags & COMMAND != 0 && length <= LONGEST_READY => {
+        Decoded::Whole((flags, head, length))
+            if flags & COMMAND != 0 && length <= MAX_READY_BYTES =>
+        {
             (head, length)
         }
-        Said::Missing(missing) => return Said::Missing(missing),
-        Said::Whole(_) | Said::Nonsense => return Said::Nonsense,
+        Decoded::Missing(missing) => return Decoded::Missing(missing),
+        Decoded::Whole(_) | Decoded::Invalid => return Decoded::Invalid,
     };
     let Some(body) = rest[head..].get(..length) else {
-        return Said::Missing(head + length - rest.len());
+        return Decoded::Missing(head + length - rest.len());
     };
     let properties = body.strip_prefix(READY).and_then(properties);
-    properties.and_then(read).map_or(Said::Nonsense, Said::Whole)
+    properties.and_then(read).map_or(Decoded::Invalid, Decoded::Whole)
 }
 
 /// Returns whether a greeting may begin with these bytes. It must have this or a later version, and
 /// this mechanism.
-fn may_greet(said: &[u8]) -> bool {
-    let mechanism = said.get(12..).unwrap_or_default();
-    said.first().is_none_or(|byte| *byte == 0xff)
-        && said.get(9).is_none_or(|byte| byte & 1 == 1)
-        && said.get(10).is_none_or(|version| *version >= 3)
+fn may_greet(received: &[u8]) -> bool {
+    let mechanism = received.get(12..).unwrap_or_default();
+    received.first().is_none_or(|byte| *byte == 0xff)
+        && received.get(9).is_none_or(|byte| byte & 1 == 1)
+        && received.get(10).is_none_or(|version| *version >= 3)
         && mechanism.iter().zip(MECHANISM).all(|(byte, expected)| byte == expected)
 }
 

@@ -173,8 +173,8 @@ impl<W: Workload> World<W> {
     pub(crate) fn keep_alive(&mut self, node: usize) -> Result<(), Violation> {
         let server = self.nodes[node].server().filter(|_| !self.nodes[node].is_awake());
         let Some(server) = server else { return Ok(()) };
-        let (sign, heartbeat) = (server.sign_of_life(), server.replica().config.heartbeat);
-        for (to, sign) in server.watchers().into_iter().zip(sign.iter().cycle()) {
+        let (sign, heartbeat) = (server.keep_alive_envelope(), server.replica().config.heartbeat);
+        for (to, sign) in server.keep_alive_recipients().into_iter().zip(sign.iter().cycle()) {
             self.send(node, (to, Lane::Control, vec![sign.clone()]))?;
         }
         self.schedule(self.now + heartbeat.0, Event::KeepAlive { node });

@@ -5,7 +5,7 @@
 use messages::NodeId;
 use servers::transport::Lane;
 use servers::transport::lanes::preamble::Preamble;
-use servers::transport::lanes::protocol::{Aside, Hello, Next, Protocol, Said};
+use servers::transport::lanes::protocol::{Aside, Decoded, Hello, Next, Protocol};
 use servers::transport::zeromq::Zmtp;
 
 use super::{Choices, Marks, Target, within};
@@ -62,15 +62,15 @@ fn check(bytes: &[u8]) -> Marks {
 /// early.
 fn hear<T: PartialEq + std::fmt::Debug>(
     bytes: &[u8],
-    hear: fn(&[u8]) -> Said<T>,
-) -> Option<Said<T>> {
+    hear: fn(&[u8]) -> Decoded<T>,
+) -> Option<Decoded<T>> {
     let mut heard = 0;
-    while let Said::Missing(missing) = hear(bytes.get(..heard)?) {
+    while let Decoded::Missing(missing) = hear(bytes.get(..heard)?) {
         assert!(missing > 0 && missing <= 8 << 10, "{missing} bytes at once");
         let after = heard + missing;
         for less in heard..after.min(bytes.len()) {
             let early = hear(&bytes[..less]);
-            assert!(!matches!(early, Said::Whole(_)), "{less} bytes were enough: {early:?}");
+            assert!(!matches!(early, Decoded::Whole(_)), "{less} bytes were enough: {early:?}");
         }
         heard = after;
     }
@@ -82,12 +82,12 @@ fn any_hello(bytes: &[u8], marks: &mut Marks) {
     let is_greeted = bytes.first().is_some_and(|byte| byte % 2 == 1);
     let greeted = [Zmtp::GREETING, bytes.get(1..).unwrap_or_default()].concat();
     let bytes = if is_greeted { &greeted } else { bytes };
-    marks.insert(match hear(bytes, Zmtp::hear_hello) {
+    marks.insert(match hear(bytes, Zmtp::decode_hello) {
         None => "a hello is not whole",
-        Some(Said::Whole(_)) => "a hello of somebody",
+        Some(Decoded::Whole(_)) => "a hello of somebody",
         Some(_) => "a hello is nonsense",
     });
-    if hear(bytes, Zmtp::hear_answer) == Some(Said::Nonsense) {
+    if hear(bytes, Zmtp::decode_answer) == Some(Decoded::Invalid) {
         marks.insert("an answer is nonsense");
     }
 }
@@ -102,11 +102,11 @@ fn encoded_hello(choices: &mut Choices<'_>, marks: &mut Marks) {
         is_led: false,
     };
     let name = format!("{} {:?}", preamble.from, preamble.lane).into_bytes();
-    let of_node = Said::Whole(Hello { name, preamble: Some(preamble) });
-    assert_eq!(hear(&Zmtp::hello(&preamble), Zmtp::hear_hello), Some(of_node));
+    let of_node = Decoded::Whole(Hello { name, preamble: Some(preamble) });
+    assert_eq!(hear(&Zmtp::hello(&preamble), Zmtp::decode_hello), Some(of_node));
     marks.insert("a hello of a node");
     let taken = [Zmtp::GREETING, &Zmtp::answer(preamble.to)].concat();
-    assert_eq!(hear(&taken, Zmtp::hear_answer), Some(Said::Whole(Some(preamble.to))));
+    assert_eq!(hear(&taken, Zmtp::decode_answer), Some(Decoded::Whole(Some(preamble.to))));
 
     // The handshake of another program: property names in any case, and a property that no node
     // knows.
@@ -124,8 +124,8 @@ fn encoded_hello(choices: &mut Choices<'_>, marks: &mut Marks) {
     let mut bytes = Zmtp::GREETING.to_vec();
     bytes[11] = choices.byte(); // the minor version
     bytes.extend(encoded(4, &body, choices.one_in(2)));
-    let of_somebody = Said::Whole(Hello { name, preamble: None });
-    assert_eq!(hear(&bytes, Zmtp::hear_hello), Some(of_somebody));
+    let of_somebody = Decoded::Whole(Hello { name, preamble: None });
+    assert_eq!(hear(&bytes, Zmtp::decode_hello), Some(of_somebody));
     marks.insert("a hello of somebody");
 }
 

@@ -12,8 +12,8 @@ pub fn busy_for(bench: &mut Bench, millis: u64, ids: &[u64]) {
     bench.pause(ids);
     for _ in 0..millis / 50 {
         for &id in ids {
-            let sign = Vec::from_iter(bench.server(id).sign_of_life());
-            for to in bench.server(id).watchers() {
+            let sign = Vec::from_iter(bench.server(id).keep_alive_envelope());
+            for to in bench.server(id).keep_alive_recipients() {
                 bench.send(id, (to, Lane::Control, sign.clone()));
             }
         }

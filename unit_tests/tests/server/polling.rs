@@ -1,13 +1,13 @@
 //! When the event loop polls instead of sleeping.
 
-use servers::node::busy_polling::{FEW, Polling};
+use servers::node::busy_polling::{BusyPolling, FEW};
 use states::{Role, Time};
 
 #[test]
 fn only_a_leader_with_few_reads_and_no_other_work_polls() {
-    let mut polling = Polling::default();
+    let mut polling = BusyPolling::default();
     let now = Time(1_000_000);
-    let polls = |polling: &Polling, role, waiting| polling.until(now, role, waiting).is_some();
+    let polls = |polling: &BusyPolling, role, waiting| polling.until(now, role, waiting).is_some();
     assert!(!polls(&polling, Role::Leader, 0), "nothing to do");
     assert!(polls(&polling, Role::Leader, 1));
     assert!(!polls(&polling, Role::Follower, 1));
@@ -15,7 +15,7 @@ fn only_a_leader_with_few_reads_and_no_other_work_polls() {
     polling.note(now, false, FEW);
     assert!(polls(&polling, Role::Leader, 0), "the next request comes soon");
     for (is_other_work, answers) in [(true, 0), (false, FEW + 1)] {
-        let mut polling = Polling::default();
+        let mut polling = BusyPolling::default();
         polling.note(now, is_other_work, answers);
         assert!(!polls(&polling, Role::Leader, 1), "after {answers} answers");
     }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use messages::{Operation, Term};
 use servers::group::api::{Batch, Outcome};
 use servers::group::requests::pending::Placement;
-use servers::node::mailbox::Letter;
+use servers::node::mailbox::QueuedBatch;
 use servers::node::request_batching::{self, Caller, Recipient};
 use states::{Micros, Time};
 use tokio::sync::oneshot::{self, Receiver};
@@ -18,13 +18,13 @@ fn query(stale: Option<Micros>) -> Batch {
     Batch { arrived: Time(0), operations: vec![Operation::Query(Bytes::new())], stale }
 }
 
-fn add(letters: &mut Vec<Letter>, batch: Batch, placement: Placement) -> Receiver<Outcome> {
+fn add(letters: &mut Vec<QueuedBatch>, batch: Batch, placement: Placement) -> Receiver<Outcome> {
     let (sender, outcome) = oneshot::channel();
     request_batching::add(letters, batch, placement, Caller { sender, hang_up: None });
     outcome
 }
 
-fn sizes(letters: &[Letter]) -> Vec<usize> {
+fn sizes(letters: &[QueuedBatch]) -> Vec<usize> {
     letters.iter().map(|(batch, ..)| batch.operations.len()).collect()
 }
 

@@ -159,7 +159,7 @@ impl Transfers {
     fn begin(&mut self, to: NodeId) {
         let (meta, now) = (meta(Leading::snapshot()), self.leader.now());
         self.sending.add(vec![to]);
-        let questions = self.sending.ask_how_far(now, Term(1), Some((&meta, 10_000)));
+        let questions = self.sending.probe_offsets(now, Term(1), Some((&meta, 10_000)));
         assert!(questions.iter().any(|(asked, _)| *asked == to), "it has to wait");
         self.has_taken(to, 0);
     }

@@ -2,7 +2,7 @@
 
 use messages::{ClusterId, Entry, LogIndex, LogPosition, LogTime, NodeId, Payload, Term};
 use servers::group::apply::disk_machine::metadata::{
-    AHEAD, BEHIND, CORRUPT, INCOMPLETE, Misfit, Record, check,
+    AHEAD, BEHIND, CORRUPT, DatabaseMismatch, INCOMPLETE, Record, check,
 };
 use servers::machine::Applied;
 use states::Log;
@@ -30,7 +30,7 @@ fn log(checkpoint: u64, last: u64, time: u64) -> Log {
     log
 }
 
-fn revisions(notes: Vec<Vec<u8>>, log: &Log) -> Result<Vec<u64>, Misfit> {
+fn revisions(notes: Vec<Vec<u8>>, log: &Log) -> Result<Vec<u64>, DatabaseMismatch> {
     let (_, replies) = check(notes, ClusterId(5), Some(NodeId(6)), log)?;
     Ok(replies.into_iter().map(|(revision, _)| revision).collect())
 }

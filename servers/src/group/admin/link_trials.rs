@@ -1,8 +1,9 @@
 //! Finds out whether another voter would replicate much faster than the leader ("Giving way" in
 //! `docs/internals/design.md`). Timeouts alone do not show that, since overload causes them too.
 //!
-//! After a timeout, all voters send ever larger probes to each other. A voter's *reach* is the size of
-//! the largest probe that a quorum returns in time. For a follower, that quorum excludes the leader.
+//! After a timeout, all voters send ever larger probes to each other. A voter's *reach* is the size
+//! of the largest probe that a quorum returns in time. For a follower, that quorum excludes the
+//! leader.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +11,7 @@ use messages::{Membership, NodeId};
 use states::{Micros, Time, quorum};
 
 /// Each probe is this many times as large as the one before.
-const GROWTH: u64 = 4;
+const GROWTH_FACTOR: u64 = 4;
 /// Number of times that probes grow.
 const GROWTH_STEPS: u32 = 4;
 /// A probe must return within this fraction of the client timeout.
@@ -18,14 +19,14 @@ const PROBES_PER_TIMEOUT: u64 = 8;
 /// A trial lasts for this fraction of the client timeout.
 const TRIALS_PER_TIMEOUT: u64 = 2;
 /// Number of client timeouts without a trial after no voter has proved better than the leader.
-const REST_TIMEOUTS: u64 = 2;
+const COOLDOWN_TIMEOUTS: u64 = 2;
 /// Number of trials in a row that the leader must lose. A single trial may coincide with the end of
 /// a burst.
 const TRIALS_TO_LOSE: u32 = 2;
 /// A follower must reach this many times as far as the leader.
 const REACH_MARGIN: u64 = 16;
-/// A follower must carry this many times the data that the leader has been replicating. The leader's
-/// probes wait behind that data, so on equal hosts its reach is poor too.
+/// A follower must carry this many times the data that the leader has been replicating. The
+/// leader's probes wait behind that data, so on equal hosts its reach is poor too.
 const THROUGHPUT_MARGIN: u64 = 4;
 
 /// The state of the probes that one voter sends in one trial.
@@ -57,8 +58,8 @@ impl Probing {
         self.awaited.get(&from).filter(|(sent, due)| *sent == size && now <= *due)?;
         self.returned.insert(from, size);
         self.awaited.remove(&from);
-        let next =
-            Some(size * GROWTH).filter(|it| *it <= self.first_size * GROWTH.pow(GROWTH_STEPS))?;
+        let next = Some(size * GROWTH_FACTOR)
+            .filter(|it| *it <= self.first_size * GROWTH_FACTOR.pow(GROWTH_STEPS))?;
         self.awaited.insert(from, (next, now + self.time_limit));
         Some(next)
     }
@@ -74,7 +75,7 @@ impl Probing {
 
 /// A series of consecutive trials that a leader runs.
 #[derive(Debug)]
-pub struct Series {
+pub struct TrialSeries {
     began: Time,
     /// When the present trial ends.
     pub ends: Time,
@@ -98,10 +99,10 @@ pub enum Finding {
     GiveWay(Vec<NodeId>),
 }
 
-impl Series {
-    pub fn new(now: Time) -> Series {
+impl TrialSeries {
+    pub fn new(now: Time) -> TrialSeries {
         let reaches = BTreeMap::new();
-        Series {
+        TrialSeries {
             began: now,
             ends: now,
             lost_trials: 0,
@@ -150,9 +151,9 @@ impl Series {
 pub struct LinkTrials {
     pub probing: Option<Probing>,
     /// The leader's trials, while it holds any.
-    pub series: Option<Series>,
+    pub series: Option<TrialSeries>,
     /// Until when timeouts cause no trial.
-    pub rests_until: Time,
+    pub cooldown_until: Time,
     /// When this follower's forwarded requests began to time out, and when the last one did.
     pub timeouts: Option<(Time, Time)>,
 }
@@ -161,6 +162,6 @@ impl LinkTrials {
     /// Ends the leader's trials and suspends new ones for a while, since probes add to the load.
     pub fn rest(&mut self, now: Time, client_timeout: Micros) {
         (self.series, self.probing) = (None, None);
-        self.rests_until = now + Micros(REST_TIMEOUTS * client_timeout.0);
+        self.cooldown_until = now + Micros(COOLDOWN_TIMEOUTS * client_timeout.0);
     }
 }

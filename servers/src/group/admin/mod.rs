@@ -15,7 +15,7 @@ use messages::NodeId;
 use states::Time;
 
 use self::auto_upgrade::AutoUpgrade;
-use self::leader_priority::Preference;
+use self::leader_priority::LeaderPriority;
 use self::link_trials::LinkTrials;
 use self::requests::AdminRequests;
 use self::slow_disk::SlowDisk;
@@ -24,12 +24,12 @@ use crate::group::settings::ServerSettings;
 /// A server's admin requests, and the state from which it decides to make its own.
 pub(super) struct AdminTables {
     pub requests: AdminRequests,
-    pub preference: Preference,
+    pub preference: LeaderPriority,
     pub slow_disk: SlowDisk,
     pub trials: LinkTrials,
     pub upgrade: AutoUpgrade,
     /// When a leader that is throttled by its snapshots may next try to transfer leadership.
-    pub resigns_at: Time,
+    pub next_resign_attempt: Time,
     /// Since when backpressure has kept this node from applying entries, if it does.
     pub throttled_since: Option<Time>,
     /// This leader cannot serve writes, and does not reach the only nodes that could take over.
@@ -37,9 +37,9 @@ pub(super) struct AdminTables {
     /// The last other node that this node has known as the leader.
     pub previous_leader: Option<NodeId>,
     /// When this node may next propose a version of the application.
-    pub raises_version_at: Time,
+    pub next_version_proposal: Time,
     /// When this node may next try to log the initial members.
-    pub logs_members_at: Time,
+    pub next_log_members_attempt: Time,
     /// The node is about to stop, and gives up leadership if another node can lead.
     pub is_retiring: bool,
     /// The node refuses new batches.
@@ -50,16 +50,16 @@ impl AdminTables {
     pub fn new(settings: &ServerSettings, now: Time) -> AdminTables {
         AdminTables {
             requests: AdminRequests::new(settings.max_busy),
-            preference: Preference::new(settings.priority),
+            preference: LeaderPriority::new(settings.priority),
             slow_disk: SlowDisk::default(),
             trials: LinkTrials::default(),
             upgrade: AutoUpgrade::new(settings),
-            resigns_at: now,
+            next_resign_attempt: now,
             throttled_since: None,
             must_step_down: false,
             previous_leader: None,
-            raises_version_at: now,
-            logs_members_at: now,
+            next_version_proposal: now,
+            next_log_members_attempt: now,
             is_retiring: false,
             is_stopping: false,
         }

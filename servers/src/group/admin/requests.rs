@@ -98,12 +98,12 @@ pub(crate) struct AdminRequests {
     max_busy: Micros,
     /// Number of the next admin request.
     next: u64,
-    open: VecDeque<Open>,
+    open: VecDeque<PendingAdminRequest>,
     done: Vec<(u64, Result<Done, NotDone>)>,
 }
 
 #[derive(Debug)]
-struct Open {
+struct PendingAdminRequest {
     number: u64,
     order: Order,
     stage: AdminStage,
@@ -112,7 +112,7 @@ struct Open {
     /// When the admin request times out.
     until: Time,
     /// For a transfer, the sum of the followers' match indexes at the last attempt.
-    replicated: u64,
+    match_index_sum: u64,
     /// This node is to stop leading even if the transfer fails.
     must_resign: bool,
 }
@@ -140,8 +140,8 @@ impl AdminRequests {
         AdminRequests { max_busy, next: 0, open: VecDeque::new(), done: Vec::new() }
     }
 
-    /// Adds an admin request that ends after `timeout`. Returns its number. An admin request to raise
-    /// the level joins one that is under way.
+    /// Adds an admin request that ends after `timeout`. Returns its number. An admin request to
+    /// raise the level joins one that is under way.
     pub fn add(&mut self, order: Order, now: Time, timeout: Micros) -> u64 {
         if order == Order::RaiseLevel
             && let Some(open) = self.open.iter().find(|it| it.order == order)
@@ -150,14 +150,14 @@ impl AdminRequests {
         }
         let number = self.next;
         self.next += 1;
-        self.open.push_back(Open {
+        self.open.push_back(PendingAdminRequest {
             number,
             order,
             stage: AdminStage::Wanted,
             began: now,
             timeout,
             until: now + timeout,
-            replicated: 0,
+            match_index_sum: 0,
             must_resign: false,
         });
         number
@@ -205,7 +205,7 @@ impl AdminRequests {
                 return Some(Input::Resign(to));
             }
         }
-        (open.stage, open.replicated) = (AdminStage::Asked, replicated(raft));
+        (open.stage, open.match_index_sum) = (AdminStage::Asked, match_index_sum(raft));
         Some(match &open.order {
             Order::HandOver(to) => Input::TransferLeadership(ADMIN_REQUEST, *to),
             Order::Change(wanted) => Input::ChangeMembership(ADMIN_REQUEST, Arc::clone(wanted)),
@@ -238,7 +238,7 @@ impl AdminRequests {
 
     /// Completes the admin requests that have a result or have timed out. Until `busy_until`,
     /// delays are tolerated, because some node is running a long command.
-    pub fn settle(
+    pub fn complete_finished(
         &mut self,
         now: Time,
         applied: LogIndex,
@@ -248,7 +248,7 @@ impl AdminRequests {
         self.open.retain_mut(|open| {
             if matches!(open.order, Order::HandOver(_)) {
                 let latest = open.began + open.timeout + self.max_busy;
-                open.persist(now, raft, busy_until.min(latest));
+                open.retry_transfer_if_backlogged(now, raft, busy_until.min(latest));
             }
             let late = (open.until <= now).then_some(Err(NotDone::Uncertain));
             let result = open.result(applied, level, raft).or(late);
@@ -260,18 +260,18 @@ impl AdminRequests {
     /// Returns when `complete_finished` must be called at the latest. The time is in the past while
     /// a request has yet to be passed to the Raft core.
     pub fn deadline(&self) -> Option<Time> {
-        let due = |open: &Open| if open.is_due() { Time(0) } else { open.until };
+        let due = |open: &PendingAdminRequest| if open.is_due() { Time(0) } else { open.until };
         self.open.iter().map(due).min()
     }
 }
 
 /// Returns a number that grows whenever a follower of this leader stores entries.
-fn replicated(raft: &Raft) -> u64 {
+fn match_index_sum(raft: &Raft) -> u64 {
     let followers = raft.replica.membership().others(raft.replica.id);
     followers.filter_map(|follower| raft.state().match_index(follower)).map(|index| index.0).sum()
 }
 
-impl Open {
+impl PendingAdminRequest {
     /// Returns whether the request must be passed to the Raft core.
     fn is_due(&self) -> bool {
         matches!(
@@ -282,7 +282,7 @@ impl Open {
 
     /// Retries a transfer that has failed only because of a backlog, as long as nodes are busy or
     /// replication makes progress. If the backlog takes too long to drain, the leader steps down.
-    fn persist(&mut self, now: Time, raft: &Raft, busy_until: Time) {
+    fn retry_transfer_if_backlogged(&mut self, now: Time, raft: &Raft, busy_until: Time) {
         let (state, replica) = (raft.state(), &raft.replica);
         if now < busy_until {
             self.until = self.until.max(busy_until + Micros(self.timeout.0 / 2));
@@ -292,7 +292,7 @@ impl Open {
             return;
         }
         let is_draining = replica.commit_index() < replica.log().last().index
-            && replicated(raft) > self.replicated;
+            && match_index_sum(raft) > self.match_index_sum;
         let is_late = now >= self.began + Micros(self.timeout.0 / 2);
         if self.must_resign || (is_draining && is_late && now >= busy_until) {
             (self.stage, self.until) = (AdminStage::Resigning(to), now + self.timeout);

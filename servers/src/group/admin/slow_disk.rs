@@ -10,16 +10,16 @@ use messages::LogIndex;
 use states::{Input, Micros, Replica, Time};
 
 /// The disk counts as slow if it stores an entry this much later than a majority.
-const SLOW: Micros = Micros(100_000);
+const SLOW_THRESHOLD: Micros = Micros(100_000);
 /// Time after which a disk without slow entries is healthy.
-const HEALTHY: Micros = Micros(500_000);
+const HEALTHY_AFTER: Micros = Micros(500_000);
 /// How long the disk must stay slow before another node should lead.
-const TIMEOUT: Micros = Micros(1_000_000);
+const LAGGING_AFTER: Micros = Micros(1_000_000);
 /// Minimum time between two leadership transfers because of a slow disk.
-const REST: Micros = Micros(60_000_000);
+const TRANSFER_COOLDOWN: Micros = Micros(60_000_000);
 /// Number of entries that a disk must store in time to be trusted again. An idle disk proves
 /// nothing.
-const PROOF: u64 = 20;
+const ENTRIES_TO_REGAIN_TRUST: u64 = 20;
 
 /// Detects whether this node's disk is slower than those of a majority.
 #[derive(Debug, Default)]
@@ -28,7 +28,7 @@ pub struct SlowDisk {
     awaited: Option<(LogIndex, Time)>,
     /// Since when the disk has been slow, and when that was last seen.
     slow: Option<(Time, Time)>,
-    rests_until: Time,
+    cooldown_until: Time,
     /// When a disk that has lagged was last slow, and how far the log was committed then.
     doubt: Option<(Time, LogIndex)>,
 }
@@ -44,18 +44,20 @@ impl SlowDisk {
     pub fn look(&mut self, now: Time, commit: LogIndex, durable: LogIndex) {
         match self.awaited {
             Some((index, since)) if durable < index => {
-                if now - since >= SLOW {
+                if now - since >= SLOW_THRESHOLD {
                     let began = self.slow.map_or(since, |(began, _)| began);
                     self.slow = Some((began, now));
                 }
             }
             _ => self.awaited = (commit > durable).then_some((commit, now)),
         }
-        self.slow.take_if(|(_, seen)| now - *seen > HEALTHY);
+        self.slow.take_if(|(_, seen)| now - *seen > HEALTHY_AFTER);
         if self.lags() || (self.is_in_doubt() && self.slow.is_some()) {
             self.doubt = Some((now, commit));
         }
-        self.doubt.take_if(|(at, then)| now >= *at + REST && durable.0 >= then.0 + PROOF);
+        self.doubt.take_if(|(at, then)| {
+            now >= *at + TRANSFER_COOLDOWN && durable.0 >= then.0 + ENTRIES_TO_REGAIN_TRUST
+        });
     }
 
     /// Returns whether the disk has lagged, and has not yet proved that it keeps up. The proof
@@ -65,13 +67,13 @@ impl SlowDisk {
     }
 
     fn lags(&self) -> bool {
-        self.slow.is_some_and(|(began, seen)| seen - began >= TIMEOUT)
+        self.slow.is_some_and(|(began, seen)| seen - began >= LAGGING_AFTER)
     }
 
     /// Returns whether another node is to lead now.
     pub fn should_transfer(&mut self, now: Time) -> bool {
-        if self.lags() && now >= self.rests_until {
-            self.rests_until = now + REST;
+        if self.lags() && now >= self.cooldown_until {
+            self.cooldown_until = now + TRANSFER_COOLDOWN;
             return true;
         }
         false

@@ -14,11 +14,11 @@ pub type Stopwatch = Arc<dyn Fn() -> Time + Send + Sync>;
 /// repeat, so the table would otherwise grow without bound.
 const MAX_KINDS: usize = 4096;
 /// The weight of an existing estimate, in commands, when new measurements are averaged into it.
-const INERTIA: u64 = 7;
+const ESTIMATE_WEIGHT: u64 = 7;
 /// Maximum number of writes of unknown kinds that share one budget.
-const MAX_UNKNOWN: u64 = 1024;
+const MAX_UNKNOWN_WINDOW: u64 = 1024;
 /// How long `unknown_window` keeps its size after a write of an unknown kind last had to wait.
-const TRUST: Micros = Micros(2_000_000);
+const UNKNOWN_WINDOW_LIFETIME: Micros = Micros(2_000_000);
 /// The heaviest light and medium writes take these fractions of a budget.
 const LIGHT_PER_BUDGET: u64 = 128;
 const MEDIUM_PER_BUDGET: u64 = 4;
@@ -62,8 +62,8 @@ pub(crate) struct Costs {
     by_kind: BTreeMap<u64, u64>,
     /// The runs of equal kinds in the entry that is being recorded, each with its length.
     runs: Vec<(u64, u64)>,
-    /// Number of writes of unknown kinds that share one budget. As in TCP's slow start, it grows only
-    /// while such writes wait and prove to be light.
+    /// Number of writes of unknown kinds that share one budget. As in TCP's slow start, it grows
+    /// only while such writes wait and prove to be light.
     unknown_window: u64,
     /// Whether the last unknown kind has not proved to be light.
     was_last_unknown_slow: bool,
@@ -89,8 +89,8 @@ impl Costs {
         (self.stopwatch)()
     }
 
-    /// Estimates a write with commands of these kinds. If they are `of_several_clients`, the heaviest
-    /// one decides the lane, and otherwise their sum.
+    /// Estimates a write with commands of these kinds. If they are `of_several_clients`, the
+    /// heaviest one decides the lane, and otherwise their sum.
     pub fn estimate(&self, kinds: impl Iterator<Item = u64>, of_several_clients: bool) -> Work {
         let (mut sum, mut heaviest, mut last) = (0, 0, None);
         for kind in kinds {
@@ -114,8 +114,8 @@ impl Costs {
         }
     }
 
-    /// Learns from an entry with commands of these kinds. They share its time in proportion to their
-    /// estimates, because timing each would cost more than most commands.
+    /// Learns from an entry with commands of these kinds. They share its time in proportion to
+    /// their estimates, because timing each would cost more than most commands.
     pub fn record(&mut self, kinds: impl Iterator<Item = u64>, took: Micros) {
         let mut runs = std::mem::take(&mut self.runs);
         for kind in kinds {
@@ -141,7 +141,7 @@ impl Costs {
 
     fn update(&mut self, kind: u64, count: u64, each: u64) {
         if let Some(cost) = self.by_kind.get_mut(&kind) {
-            *cost = (*cost * INERTIA + each * count) / (INERTIA + count);
+            *cost = (*cost * ESTIMATE_WEIGHT + each * count) / (ESTIMATE_WEIGHT + count);
             return;
         }
         if self.by_kind.len() == MAX_KINDS {
@@ -150,7 +150,9 @@ impl Costs {
         self.by_kind.insert(kind, each);
         self.was_last_unknown_slow = self.lane_of(each) != Lane::Light;
         self.unknown_window = match self.lane_of(each) {
-            Lane::Light if self.has_waiting_unknown => (self.unknown_window + 1).min(MAX_UNKNOWN),
+            Lane::Light if self.has_waiting_unknown => {
+                (self.unknown_window + 1).min(MAX_UNKNOWN_WINDOW)
+            }
             Lane::Light => self.unknown_window,
             _ => self.unknown_window.min(self.budget / each).max(1),
         };
@@ -159,7 +161,7 @@ impl Costs {
     /// Records whether writes of unknown kinds are waiting for admission. If none has waited for a
     /// while, resets `unknown_window`.
     pub fn set_waiting_unknown(&mut self, has_waiting: bool, now: Time) {
-        if now > self.unknown_waited_at + TRUST {
+        if now > self.unknown_waited_at + UNKNOWN_WINDOW_LIFETIME {
             self.unknown_window = 1;
         }
         self.has_waiting_unknown = has_waiting;
@@ -168,8 +170,8 @@ impl Costs {
         }
     }
 
-    /// Returns whether a write that waits in this lane does so because of overload, and not only out
-    /// of caution.
+    /// Returns whether a write that waits in this lane does so because of overload, and not only
+    /// out of caution.
     pub fn is_overloaded(&self, lane: Lane) -> bool {
         lane != Lane::Unknown || self.was_last_unknown_slow
     }

@@ -37,12 +37,12 @@ use crate::group::apply::sessions::Sessions;
 use crate::group::apply::turn_deadline::Overtime;
 use crate::group::outcomes::verifier::{EntryOutcome, Verifier};
 use crate::group::requests::pending::{Request, Requests};
-use crate::group::snapshots::{Marked, Replicated};
+use crate::group::snapshots::{Replicated, TaggedChunks};
 use crate::machine::{Applied, Chunks, DigestSteps, StateMachine};
 
 /// A turn ends once its replies exceed this many bytes, so that they are sent before more are
 /// produced.
-const REPLIES_A_TURN: usize = 4 << 20;
+const MAX_REPLY_BYTES_PER_TURN: usize = 4 << 20;
 
 /// The state machine and the clients' sessions, how far they are applied, and the requests that
 /// wait for them.
@@ -86,7 +86,7 @@ pub struct Applier<M> {
     reads: BTreeMap<(LogIndex, RequestId), AsOf>,
     interrupted_read: Option<InterruptedRead>,
     /// Reads have used up the last turn, so entries go first in the next one.
-    is_turn_of_entries: bool,
+    entries_go_first: bool,
     replies: Replies,
     /// Number of upcoming items that the state machine has already prefetched.
     prefetched: usize,
@@ -138,7 +138,7 @@ impl<M: StateMachine> Applier<M> {
             proposals: BTreeMap::new(),
             reads: BTreeMap::new(),
             interrupted_read: None,
-            is_turn_of_entries: false,
+            entries_go_first: false,
             replies: Replies::default(),
             prefetched: 0,
             prefetched_reads: 0,
@@ -226,8 +226,8 @@ impl<M: StateMachine> Applier<M> {
     }
 
     /// Returns whether this turn has used up its time budget or its reply budget.
-    pub fn has_done_enough(&self) -> bool {
-        self.overtime.is_raised() || self.replies.taken > REPLIES_A_TURN
+    pub fn is_turn_budget_spent(&self) -> bool {
+        self.overtime.is_raised() || self.replies.taken > MAX_REPLY_BYTES_PER_TURN
     }
 
     /// Returns a copy of state machine and sessions as they are after `applied`, or `None` in the
@@ -237,7 +237,7 @@ impl<M: StateMachine> Applier<M> {
             return None;
         }
         (self.logged, self.worked, self.has_taken_snapshot) = (0, Micros(0), true);
-        Some(Box::new(Marked::of(&mut self.machine, &self.sessions)))
+        Some(Box::new(TaggedChunks::of(&mut self.machine, &self.sessions)))
     }
 
     /// Returns the steps of a digest of state machine and sessions as they are now.
@@ -322,16 +322,16 @@ impl<M: StateMachine> Applier<M> {
         let mut finished = Vec::new();
         let mut left = budget;
         let mut loaded = std::mem::take(&mut self.loaded);
-        let is_turn_of_entries = std::mem::take(&mut self.is_turn_of_entries);
+        let entries_go_first = std::mem::take(&mut self.entries_go_first);
         self.deployment.commit = commit;
-        while left == budget || (left > 0 && !self.has_done_enough()) {
+        while left == budget || (left > 0 && !self.is_turn_budget_spent()) {
             self.check_state();
             let has_entry = self.applied < commit && self.may_apply_next();
-            if !(has_entry && is_turn_of_entries)
+            if !(has_entry && entries_go_first)
                 && let Some(read) = self.next_read()
             {
                 finished.extend(self.run_read(read, log, requests, &mut left, now));
-                self.is_turn_of_entries =
+                self.entries_go_first =
                     self.overtime.is_raised() && self.interrupted_read.is_none();
                 continue;
             }
@@ -349,11 +349,12 @@ impl<M: StateMachine> Applier<M> {
             let done = self.apply_entry(entry, later, requests, &mut left);
             self.record_time(entry, begun, done.as_ref());
             if let Some(done) = done {
-                // Replies that differ from the leader's are as unknown as those of a repeated batch.
+                // Replies that differ from the leader's are as unknown as those of a repeated
+                // batch.
                 let is_repeated = !self.check_outcome(entry, done.outcome) || done.is_repeated;
                 self.logged += entry.size() as u64;
                 let own = self.own_request(entry, requests).filter(|_| !is_repeated);
-                self.settle(entry.position, own, is_repeated, &mut finished);
+                self.complete_proposals(entry.position, own, is_repeated, &mut finished);
                 self.time = entry.time;
                 loaded.pop_front();
             }
@@ -448,7 +449,7 @@ impl<M: StateMachine> Applier<M> {
             }
             progress.operations += 1;
             match (waiting, operation) {
-                (Some(_), Some(_)) => self.replies.cut(),
+                (Some(_), Some(_)) => self.replies.end_reply(),
                 (Some(_), None) => {} // an item without a command: likewise
                 (None, _) => self.replies.clear(),
             }
@@ -460,7 +461,7 @@ impl<M: StateMachine> Applier<M> {
 
     /// Marks the entry at `position` as applied. Completes all proposals that waited at its index,
     /// and the local request `own`, whose batch the entry holds.
-    fn settle(
+    fn complete_proposals(
         &mut self,
         position: LogPosition,
         mut own: Option<RequestId>,

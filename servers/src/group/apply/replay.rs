@@ -13,7 +13,7 @@ pub(crate) struct Replay {
     bytes: usize,
     is_reading: bool,
     /// The index of the first entry in the range that was loaded last.
-    newest: LogIndex,
+    last_range_start: LogIndex,
     /// An entry that is needed and cannot be read. No snapshot can replace it, as the entry is not
     /// applied.
     pub unreadable: Option<LogPosition>,
@@ -22,7 +22,7 @@ pub(crate) struct Replay {
 impl Replay {
     pub fn new(resident_bytes: usize) -> Replay {
         let bytes = DiskReadRange::DEFAULT_MAX_BYTES.min(resident_bytes / 2);
-        Replay { bytes, is_reading: false, newest: LogIndex(0), unreadable: None }
+        Replay { bytes, is_reading: false, last_range_start: LogIndex(0), unreadable: None }
     }
 
     pub fn task(
@@ -31,10 +31,10 @@ impl Replay {
         commit: LogIndex,
         applier: &Applier<impl StateMachine>,
     ) -> Option<BackgroundTask> {
-        if self.is_reading || applier.applied().next() < self.newest {
+        if self.is_reading || applier.applied().next() < self.last_range_start {
             return None;
         }
-        let piece = applier.next_piece(log, commit)?;
+        let piece = applier.next_range_to_load(log, commit)?;
         self.is_reading = true;
         Some(BackgroundTask::Load(DiskReadRange { max_bytes: self.bytes, ..piece }))
     }
@@ -52,7 +52,7 @@ impl Replay {
         if entries.is_empty() {
             self.unreadable = Some(first);
         }
-        self.newest = first.index;
+        self.last_range_start = first.index;
         applier.load(entries);
     }
 }

@@ -14,7 +14,7 @@
 //! | above that | refused, no effect | refused, no effect |
 //!
 //! A session ends when it is closed, when it was not used for [`Limits::idle`], or, the one unused
-//! for longest first, when there are too many. Its outcomes are then unknown for ever. Idle time is
+//! for longest first, when there are too many. Its outcomes are then unknown forever. Idle time is
 //! log time as far as it passes within a term. Nothing counts between the last entry of a term and
 //! the first of the next, so a step of the log's clock at an election ends no session.
 //!
@@ -48,10 +48,10 @@ pub const LONGEST_ANSWER: usize = 4096;
 /// `NotKept`; the limit is needed because reads, too, may be session commands. It does not affect
 /// what the table remembers, which must be the same on all nodes, also on those where nobody waits
 /// for replies.
-const MOST_REPLIES: usize = 64 << 20;
+const MAX_BATCH_REPLY_BYTES: usize = 64 << 20;
 
 /// Maximum number of idle sessions that end with one entry.
-const ENDED_AT_ONCE: usize = 64;
+const MAX_EXPIRED_PER_ENTRY: usize = 64;
 
 /// Limits that decide when sessions end. They decide what a command does, so they must be the same
 /// on every node of every version; only tests change the defaults.
@@ -147,9 +147,9 @@ impl Sessions {
             self.clock.passed = self.clock.passed.saturating_add(since);
         }
         self.clock = Clock { time, term: position.term, ..self.clock };
-        for _ in 0..ENDED_AT_ONCE {
+        for _ in 0..MAX_EXPIRED_PER_ENTRY {
             match self.by_use.first() {
-                Some(&(used, _)) if self.is_over(used) => self.end_longest_unused(),
+                Some(&(used, _)) if self.has_expired(used) => self.evict_least_recently_used(),
                 _ => break,
             }
         }
@@ -182,7 +182,7 @@ impl Sessions {
         let used = self.clock.passed;
         self.table.insert(place, (id, Arc::new(Session { used, ..Session::default() })));
         self.by_use.insert((used, id));
-        self.keep_limits();
+        self.enforce_limits();
         SessionAnswer::Opened(id).write(reply);
     }
 
@@ -216,7 +216,7 @@ impl Sessions {
         let begin = reply.len();
         SessionAnswer::Reply(&[]).write(reply);
         let own = reply.len();
-        if own > MOST_REPLIES / 2 {
+        if own > MAX_BATCH_REPLY_BYTES / 2 {
             // A machine may refuse to add to long replies, and only the node that answers has those
             // replies.
             let mut alone = Vec::new();
@@ -226,10 +226,10 @@ impl Sessions {
             apply(reply);
         }
         let slot = Slot::of_answer(&reply[own..]);
-        slots.see(place, slot);
+        slots.fill(place, slot);
         self.bytes += slot.long_bytes();
-        self.keep_limits();
-        if reply.len() > MOST_REPLIES {
+        self.enforce_limits();
+        if reply.len() > MAX_BATCH_REPLY_BYTES {
             reply.truncate(begin);
             SessionAnswer::NotKept.write(reply);
         }
@@ -243,7 +243,7 @@ impl Sessions {
             Err(refusal) => return refusal.write(reply),
         };
         if slots.get(place) == Slot::Unseen {
-            slots.see(place, Slot::Closed);
+            slots.fill(place, Slot::Closed);
         }
         slots.get(place).answer().write(reply);
     }
@@ -285,17 +285,17 @@ impl Sessions {
         Ok((&mut session.slots, place as usize))
     }
 
-    fn is_over(&self, used: u64) -> bool {
+    fn has_expired(&self, used: u64) -> bool {
         self.clock.passed - used > self.limits.idle.0
     }
 
-    fn keep_limits(&mut self) {
+    fn enforce_limits(&mut self) {
         while self.table.len() > self.limits.sessions || self.bytes > self.limits.bytes {
-            self.end_longest_unused();
+            self.evict_least_recently_used();
         }
     }
 
-    fn end_longest_unused(&mut self) {
+    fn evict_least_recently_used(&mut self) {
         let (_, id) = self.by_use.pop_first().expect("there is one");
         self.end(self.find(id).expect("both know the same sessions"));
     }

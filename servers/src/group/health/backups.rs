@@ -8,14 +8,14 @@ use messages::health::HealthReport;
 use messages::{LogIndex, NodeId};
 use states::{Micros, Time};
 
-use super::digests::TIMEOUT;
+use super::digests::REPORT_TIMEOUT;
 
 /// Number of deep checks whose digests are kept. Others may follow while a backup is read.
-const REMEMBERED: usize = 16;
+const MAX_REMEMBERED_CHECKS: usize = 16;
 /// Time after which a check, or a live node's part in it, is no longer expected to begin.
 const START_TIMEOUT: Micros = Micros(10_000_000);
 /// Maximum time that a snapshot waits for a check, even if the nodes are busy with earlier work.
-const LONGEST_WAIT: Micros = Micros(600_000_000);
+const MAX_SNAPSHOT_WAIT: Micros = Micros(600_000_000);
 
 /// The digests of one deep check.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,13 +45,13 @@ impl CheckResults {
     }
 
     pub fn on_report(&mut self, from: NodeId, report: &HealthReport, now: Time) {
-        self.reports.retain(|_, (heard, _)| now < *heard + TIMEOUT);
+        self.reports.retain(|_, (heard, _)| now < *heard + REPORT_TIMEOUT);
         self.reports.insert(from, (now, report.is_deep_check_running));
         if let Some(deep) = report.digests.iter().find(|digest| digest.check.is_deep()) {
             let result = self.by_index.entry(deep.check.index).or_insert((now, BTreeMap::new()));
             result.1.insert(from, deep.value);
         }
-        while self.by_index.len() > REMEMBERED {
+        while self.by_index.len() > MAX_REMEMBERED_CHECKS {
             self.by_index.pop_first();
         }
     }
@@ -59,7 +59,7 @@ impl CheckResults {
     /// Returns whether a node is computing a digest, or reading its files.
     pub fn is_checking(&self, node: NodeId, now: Time) -> bool {
         let report = self.reports.get(&node);
-        report.is_some_and(|(heard, is_checking)| *is_checking && now < *heard + TIMEOUT)
+        report.is_some_and(|(heard, is_checking)| *is_checking && now < *heard + REPORT_TIMEOUT)
     }
 
     /// Returns the result of the check at an index, by default of the newest.
@@ -104,6 +104,6 @@ impl CheckedSnapshot {
         if is_delayed {
             *delayed = now;
         }
-        now >= *delayed + START_TIMEOUT || now >= *since + LONGEST_WAIT
+        now >= *delayed + START_TIMEOUT || now >= *since + MAX_SNAPSHOT_WAIT
     }
 }

@@ -22,15 +22,15 @@ use crate::group::health::local_state::Finding;
 pub const TICK: Micros = Micros(1_000_000);
 /// Number of recent quick checks that are kept, and so how far nodes may be apart and still be
 /// compared.
-const REMEMBERED: usize = 64;
+const MAX_REMEMBERED_CHECKS: usize = 64;
 /// Time without a report after which a node is not waited for.
-pub(super) const TIMEOUT: Micros = Micros(3_500_000);
+pub(super) const REPORT_TIMEOUT: Micros = Micros(3_500_000);
 /// Without quick digests, the pause after a deep check, as a multiple of its duration: before a
 /// check that a node has requested, and before a check that is due only to new entries.
-const REST_IF_WANTED: u64 = 20;
-const REST_IF_CHANGED: u64 = 1_000;
+const PAUSE_FACTOR_IF_WANTED: u64 = 20;
+const PAUSE_FACTOR_IF_CHANGED: u64 = 1_000;
 /// Minimum interval between deep checks that are due only to new entries.
-const LEAST_REST_IF_CHANGED: Micros = Micros(10_000_000);
+const MIN_PAUSE_IF_CHANGED: Micros = Micros(10_000_000);
 
 /// The properties of a state machine's digests that decide how nodes are compared.
 #[derive(Clone, Copy, Debug)]
@@ -95,7 +95,7 @@ pub struct Digests {
     /// This node's current health report.
     own: HealthReport,
     /// The report that this node last sent.
-    told: Option<HealthReport>,
+    last_sent: Option<HealthReport>,
     next_tick: Time,
     peers: BTreeMap<NodeId, Peer>,
     /// The nodes that have no data. Their digests only show that they have made a check.
@@ -146,12 +146,12 @@ impl Digests {
 
     /// Makes the next report be sent even if nothing has changed.
     pub fn repeat_report(&mut self) {
-        self.told = None;
+        self.last_sent = None;
     }
 
     /// Returns what the others have reported of themselves lately.
     pub fn conditions(&self, now: Time) -> impl Iterator<Item = (NodeId, DataCondition)> {
-        let heard = self.peers.iter().filter(move |(_, peer)| now < peer.heard + TIMEOUT);
+        let heard = self.peers.iter().filter(move |(_, peer)| now < peer.heard + REPORT_TIMEOUT);
         heard.map(|(node, peer)| (*node, peer.report.data_condition))
     }
 
@@ -169,7 +169,7 @@ impl Digests {
     /// Handles a report. `term` is this node's.
     pub fn on_report(&mut self, from: NodeId, report: HealthReport, term: Term, now: Time) {
         self.follow(term);
-        report.requested_checks.iter().take(2).for_each(|check| self.hear(*check));
+        report.requested_checks.iter().take(2).for_each(|check| self.on_check_requested(*check));
         self.peers.insert(from, Peer { report, heard: now });
         self.compare();
     }
@@ -183,8 +183,8 @@ impl Digests {
         }
     }
 
-    fn hear(&mut self, check: ConsistencyCheck) {
-        let is_taken = self.computing == Some(check) || answer(&self.own, check).is_some();
+    fn on_check_requested(&mut self, check: ConsistencyCheck) {
+        let is_taken = self.computing == Some(check) || reported_digest(&self.own, check).is_some();
         if is_taken || self.heard.contains(&check) {
             return;
         }
@@ -193,7 +193,7 @@ impl Digests {
             self.awaited.retain(|other| !other.is_deep());
             self.is_up_to_date = true;
         }
-        if check.is_deep() || self.awaited.len() < REMEMBERED {
+        if check.is_deep() || self.awaited.len() < MAX_REMEMBERED_CHECKS {
             self.awaited.push(check);
         }
     }
@@ -227,7 +227,8 @@ impl Digests {
         if is_tick && depth.is_none() {
             let mut heard = self.peers.values().filter(|peer| now < peer.heard + TICK + TICK);
             let is_wanted = !self.is_up_to_date || heard.any(|peer| peer.report.wants_deep_check);
-            let is_early = if is_quick { is_wanted } else { self.is_worth(is_wanted, index, now) };
+            let is_early =
+                if is_quick { is_wanted } else { self.is_worth_cost(is_wanted, index, now) };
             let is_due = is_early || now >= self.last_deep + self.interval;
             let is_busy = self.computing.is_some() || self.awaited.iter().any(|it| it.is_deep());
             let is_new =
@@ -240,15 +241,15 @@ impl Digests {
         let check = ConsistencyCheck { number: now.0, index, depth };
         self.own.requested_checks.retain(|other| other.is_deep() != check.is_deep());
         self.own.requested_checks.push(check);
-        self.hear(check);
+        self.on_check_requested(check);
     }
 
     /// Returns whether a deep check at `index` is worth its cost before the interval has passed.
-    fn is_worth(&self, is_wanted: bool, index: LogIndex, now: Time) -> bool {
+    fn is_worth_cost(&self, is_wanted: bool, index: LogIndex, now: Time) -> bool {
         let (took, rested) = (self.took.map_or(0, |took| took.0), now - self.last_deep);
         let has_changed = self.deep().is_some_and(|last| last.check.index != index);
-        let rest = Micros(took * REST_IF_CHANGED).max(LEAST_REST_IF_CHANGED);
-        (is_wanted && rested.0 >= took * REST_IF_WANTED) || (has_changed && rested >= rest)
+        let rest = Micros(took * PAUSE_FACTOR_IF_CHANGED).max(MIN_PAUSE_IF_CHANGED);
+        (is_wanted && rested.0 >= took * PAUSE_FACTOR_IF_WANTED) || (has_changed && rested >= rest)
     }
 
     /// Returns how far the log may be applied before a check is taken.
@@ -312,7 +313,8 @@ impl Digests {
         let deep = self.deep();
         let data_nodes = self.peers.iter().filter(|(node, _)| !self.witnesses.contains(node));
         for (node, Peer { report, .. }) in data_nodes {
-            let is_equal = |own: &StateDigest| Some(answer(report, own.check)? == own.value);
+            let is_equal =
+                |own: &StateDigest| Some(reported_digest(report, own.check)? == own.value);
             match self.quick.iter().find_map(is_equal) {
                 Some(true) => drop(self.suspects.remove(node)),
                 Some(false) if self.suspects.insert(*node) => {
@@ -335,7 +337,7 @@ impl Digests {
         let Some(own) = self.deep() else { return false };
         let equal = |node: NodeId| {
             let report = &self.peers.get(&node)?.report;
-            (answer(report, own.check)? == own.value).then_some(report)
+            (reported_digest(report, own.check)? == own.value).then_some(report)
         };
         let others = || members.followers(id).filter(|it| !self.witnesses.contains(it));
         others().filter_map(equal).filter(|report| report.is_data_verified_by_peers).count() >= 2
@@ -348,7 +350,7 @@ impl Digests {
             return Some(self.outvoted(members).map_or(Finding::Contradicted, Finding::Outvoted));
         }
         let own = self.deep()?;
-        let value = |node| answer(&self.peers.get(&node)?.report, own.check);
+        let value = |node| reported_digest(&self.peers.get(&node)?.report, own.check);
         quorum::is_quorum(members, |node| node == id || value(node) == Some(own.value))
             .then_some(Finding::Agreed)
     }
@@ -377,7 +379,7 @@ impl Digests {
             let report = &self.peers.get(&node)?.report;
             let counts =
                 is_credible(report) && report.data_condition != DataCondition::DivergedState;
-            answer(report, own.check).filter(|value| counts && *value != own.value)
+            reported_digest(report, own.check).filter(|value| counts && *value != own.value)
         };
         let has_majority =
             |value| quorum::is_quorum(members, |node| testimony(node) == Some(value));
@@ -407,10 +409,10 @@ impl Digests {
             self.peers.retain(|node, _| members.is_member(*node));
             self.differing.retain(|node, _| members.is_member(*node));
             self.suspects.retain(|node| members.is_member(*node));
-        } else if self.told.as_ref() == Some(&self.own) {
+        } else if self.last_sent.as_ref() == Some(&self.own) {
             return None;
         }
-        self.told = Some(self.own.clone());
+        self.last_sent = Some(self.own.clone());
         Some(self.own.clone())
     }
 
@@ -431,10 +433,11 @@ impl Digests {
                 Some(peer) => (Some(&peer.report), peer.heard),
                 None => (None, asked),
             };
-            let value = own.zip(report).and_then(|(own, report)| answer(report, own.check));
+            let value =
+                own.zip(report).and_then(|(own, report)| reported_digest(report, own.check));
             let is_checking =
-                report.is_some_and(|it| it.is_deep_check_running) && now < heard + TIMEOUT;
-            if self.has_more() || is_checking || (value.is_none() && now < asked + TIMEOUT) {
+                report.is_some_and(|it| it.is_deep_check_running) && now < heard + REPORT_TIMEOUT;
+            if self.has_more() || is_checking || (value.is_none() && now < asked + REPORT_TIMEOUT) {
                 return None;
             }
             if let (Some(own), Some(value), Some(report)) = (own, value, report) {
@@ -446,11 +449,11 @@ impl Digests {
     }
 }
 
-fn answer(report: &HealthReport, check: ConsistencyCheck) -> Option<u64> {
+fn reported_digest(report: &HealthReport, check: ConsistencyCheck) -> Option<u64> {
     report.digests.iter().find(|digest| digest.check == check).map(|digest| digest.value)
 }
 
 fn push_bounded<T>(newest: &mut VecDeque<T>, new: T) {
-    newest.drain(..(newest.len() + 1).saturating_sub(REMEMBERED));
+    newest.drain(..(newest.len() + 1).saturating_sub(MAX_REMEMBERED_CHECKS));
     newest.push_back(new);
 }

@@ -18,12 +18,12 @@ use crate::group::peers::Peers;
 use crate::storage::{KnownIncarnations, LastIncarnation};
 
 /// Interval at which a node reports how far its log reaches, if that has changed.
-const TELL_EVERY: Micros = Micros(250_000);
+const POSITION_REPORT_INTERVAL: Micros = Micros(250_000);
 /// Delay before a node persists that a log has grown. Persisting costs a sync, so the node waits
 /// for the other nodes' reports about the same entries.
-const RECORD_AFTER: Micros = Micros(1_000_000);
+const PERSIST_DELAY: Micros = Micros(1_000_000);
 /// Interval at which a node sends handshakes to silent members.
-const CALL_EVERY: Micros = Micros(1_000_000);
+const SILENT_MEMBER_INTERVAL: Micros = Micros(1_000_000);
 
 /// The state of the handshakes in which this server and its peers exchange incarnations.
 #[derive(Debug, Default)]
@@ -36,12 +36,12 @@ pub(crate) struct Handshake {
     /// The known incarnations have changed since they were last written.
     is_changed: bool,
     /// Whether this node's log or a peer's has grown since the positions were last persisted.
-    has_news: bool,
+    has_unpersisted_positions: bool,
     /// How far this node's log reaches, as each of the others was last told.
     told: BTreeMap<NodeId, LogPosition>,
-    next_telling: Time,
+    next_position_report: Time,
     /// When the new log positions will be persisted.
-    record_at: Option<Time>,
+    persist_at: Option<Time>,
     /// When silent members are called next; `None` before the first turn.
     next_call: Option<Time>,
     /// Whether a peer must remember this incarnation before its messages are accepted.
@@ -55,7 +55,7 @@ pub(crate) struct Handshake {
     /// When each peer was last sent a handshake, within the last heartbeat interval.
     asked: BTreeMap<NodeId, Time>,
     /// Messages to send once the known incarnations are durable.
-    promises: Vec<(NodeId, Content)>,
+    deferred_messages: Vec<(NodeId, Content)>,
 }
 
 impl Handshake {
@@ -124,7 +124,7 @@ impl Handshake {
 
     /// Records the applied level in the data directory.
     pub fn note_level(&mut self, level: Level) {
-        self.has_news |= self.known_incarnations.note_level(level);
+        self.has_unpersisted_positions |= self.known_incarnations.note_level(level);
     }
 
     /// Returns whether messages from `node` may be accepted.
@@ -134,18 +134,18 @@ impl Handshake {
 
     /// Notes how far the log of another node reaches, unless the report is from an incarnation that
     /// does not count.
-    pub fn on_kept(&mut self, node: NodeId, kept: LogPosition) {
+    pub fn on_log_position(&mut self, node: NodeId, kept: LogPosition) {
         let counts = self
             .introduced
             .get(&node)
             .is_none_or(|incarnation| *incarnation == self.known_incarnations.of(node).incarnation);
-        self.has_news |= counts && self.known_incarnations.note_kept(node, kept);
+        self.has_unpersisted_positions |= counts && self.known_incarnations.note_kept(node, kept);
     }
 
     /// Notes that this node's log has grown. The writer records its end when it next writes the
     /// known incarnations.
     pub fn on_written(&mut self) {
-        self.has_news = true;
+        self.has_unpersisted_positions = true;
     }
 
     /// Returns the highest level that this directory has ever applied.
@@ -162,7 +162,7 @@ impl Handshake {
 
     /// Returns whether there is anything to persist or to send.
     pub fn has_more(&self) -> bool {
-        self.is_changed || !self.promises.is_empty()
+        self.is_changed || !self.deferred_messages.is_empty()
     }
 
     /// Returns the known incarnations if they must be persisted. They must be written after this
@@ -173,8 +173,8 @@ impl Handshake {
     }
 
     /// Returns the messages to send once the known incarnations are durable.
-    pub fn take_promises(&mut self) -> Vec<(NodeId, Content)> {
-        std::mem::take(&mut self.promises)
+    pub fn take_deferred_messages(&mut self) -> Vec<(NodeId, Content)> {
+        std::mem::take(&mut self.deferred_messages)
     }
 
     /// Introduces this incarnation to a node that was heard, until that node remembers it.
@@ -190,27 +190,27 @@ impl Handshake {
             && let Some(introduction) = self.introduction(replica)
         {
             self.asked.insert(to, now);
-            self.promises.push((to, Content::HandshakeRequest(introduction)));
+            self.deferred_messages.push((to, Content::HandshakeRequest(introduction)));
         }
     }
 
-    /// Introduces this incarnation to silent members, at intervals. Such a member may hear this node
-    /// and have no address for it, since it has missed the entry by which this node joined or moved.
-    /// `first` stands for the members while the log names none.
+    /// Introduces this incarnation to silent members, at intervals. Such a member may hear this
+    /// node and have no address for it, since it has missed the entry by which this node joined or
+    /// moved. `first` stands for the members while the log names none.
     pub fn call_silent(&mut self, now: Time, replica: &Replica, peers: &Peers, first: &[NodeId]) {
         if self.next_call.is_some_and(|at| now < at) {
             return;
         }
-        self.next_call = Some(now + CALL_EVERY);
+        self.next_call = Some(now + SILENT_MEMBER_INTERVAL);
         let members = replica.membership();
         let unlogged = first.iter().copied().filter(|_| members.voters.is_empty());
-        let is_silent = |at: Time| now >= at + CALL_EVERY + replica.config.election;
+        let is_silent = |at: Time| now >= at + SILENT_MEMBER_INTERVAL + replica.config.election;
         for node in members.all().chain(unlogged).filter(|node| *node != replica.id) {
             if peers.heard(node).is_none_or(is_silent)
                 && let Some(own) = self.introduction(replica)
             {
                 let call = HandshakeRequest { has_not_heard_from_receiver: true, ..own };
-                self.promises.push((node, Content::HandshakeRequest(call)));
+                self.deferred_messages.push((node, Content::HandshakeRequest(call)));
             }
         }
     }
@@ -235,7 +235,7 @@ impl Handshake {
         let call = self.next_call.filter(|_| !replica.membership().all().eq([replica.id]));
         // A node that gets heartbeats has a turn before this, and need not wake for the call.
         let call = call.map(|at| at + Micros(3 * replica.config.heartbeat.0));
-        repeats.chain(call).chain(self.record_at).min()
+        repeats.chain(call).chain(self.persist_at).min()
     }
 
     /// Repeats introductions to nodes that were heard lately. The first introduction often comes
@@ -252,9 +252,9 @@ impl Handshake {
         }
     }
 
-    /// Remembers the incarnation of another node, unless its directory is an older copy. `min_generation_to_supersede` is
-    /// that of the [`HandshakeReply`].
-    pub fn on_introduction(
+    /// Remembers the incarnation of another node, unless its directory is an older copy.
+    /// `min_generation_to_supersede` is that of the [`HandshakeReply`].
+    pub fn on_handshake_request(
         &mut self,
         from: NodeId,
         receiver_incarnation: Boot,
@@ -286,12 +286,12 @@ impl Handshake {
             min_generation_to_supersede,
             no_later_incarnation_in_quorum: false,
         };
-        self.promises.push((from, Content::HandshakeReply(recognition)));
+        self.deferred_messages.push((from, Content::HandshakeReply(recognition)));
     }
 
     /// Learns what another node remembers of this node. This node is recovering if its directory
     /// lacks something.
-    pub fn on_recognition(
+    pub fn on_handshake_reply(
         &mut self,
         from: NodeId,
         its: Boot,
@@ -309,7 +309,7 @@ impl Handshake {
         }
         if incarnation_unknown_to_receiver == Boot(0) {
             self.known_to.insert(from, its);
-            self.repeat_kept(from); // the other node may have been down
+            self.repeat_log_position(from); // the other node may have been down
         }
         // If this incarnation has been recovering, it has already told its peers so, or will.
         let is_news = !self.known_incarnations.is_recovering();
@@ -322,30 +322,32 @@ impl Handshake {
 
     /// Tells a node again how far this log reaches. A node with an empty log must learn of commits
     /// before it votes.
-    pub fn repeat_kept(&mut self, node: NodeId) {
+    pub fn repeat_log_position(&mut self, node: NodeId) {
         self.told.remove(&node);
-        self.next_telling = Time(0);
+        self.next_position_report = Time(0);
     }
 
     /// Runs the steps of [`exchange_log_positions`](Self::exchange_log_positions) that are due.
-    pub fn exchange_kept_if_due(&mut self, now: Time, raft: &Raft) {
-        if now >= self.next_telling {
-            self.next_telling = now + TELL_EVERY;
-            self.tell_kept(raft);
+    pub fn exchange_log_positions_if_due(&mut self, now: Time, raft: &Raft) {
+        if now >= self.next_position_report {
+            self.next_position_report = now + POSITION_REPORT_INTERVAL;
+            self.report_log_position(raft);
         }
-        if self.has_news && now >= *self.record_at.get_or_insert(now + RECORD_AFTER) {
-            self.exchange_kept(raft);
+        if self.has_unpersisted_positions
+            && now >= *self.persist_at.get_or_insert(now + PERSIST_DELAY)
+        {
+            self.exchange_log_positions(raft);
         }
     }
 
     /// Tells the peers how far this node's log reaches, and persists how far theirs do.
-    pub fn exchange_kept(&mut self, raft: &Raft) {
-        self.tell_kept(raft);
-        self.is_changed |= std::mem::take(&mut self.has_news);
-        self.record_at = None;
+    pub fn exchange_log_positions(&mut self, raft: &Raft) {
+        self.report_log_position(raft);
+        self.is_changed |= std::mem::take(&mut self.has_unpersisted_positions);
+        self.persist_at = None;
     }
 
-    fn tell_kept(&mut self, raft: &Raft) {
+    fn report_log_position(&mut self, raft: &Raft) {
         let replica = &raft.replica;
         let commit = replica.commit_index();
         let position = |index| Some(LogPosition { term: replica.log().term_at(index)?, index });
@@ -356,12 +358,12 @@ impl Handshake {
             // A leader knows how far a follower's log reaches sooner than the follower itself.
             let matched = raft.state().match_index(node);
             if let Some(kept) = matched.and_then(|matched| position(matched.min(commit))) {
-                self.on_kept(node, kept);
+                self.on_log_position(node, kept);
             }
             if let Some(own) = position(commit)
                 && self.told.insert(node, own) != Some(own)
             {
-                self.promises.push((node, Content::DurableCommitPosition(own)));
+                self.deferred_messages.push((node, Content::DurableCommitPosition(own)));
             }
         }
     }

@@ -1,5 +1,5 @@
-//! Tracks which members have only just become voters. Health reports list only voters, so the absence
-//! of a new one says nothing about its links until each member has reported again.
+//! Tracks which members have only just become voters. Health reports list only voters, so the
+//! absence of a new one says nothing about its links until each member has reported again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use states::{Micros, Time};
 use super::digests::TICK;
 
 /// Time in which every member learns of a change, and sends its next report.
-const UNTIL_REPORTED: Micros = Micros(2 * TICK.0);
+const REPORT_DELAY: Micros = Micros(2 * TICK.0);
 
 /// The voters that were added lately.
 #[derive(Debug)]
@@ -35,6 +35,6 @@ impl NewVoters {
     }
 
     pub fn contains(&self, node: NodeId, now: Time) -> bool {
-        self.added_at.get(&node).is_some_and(|at| now < *at + UNTIL_REPORTED)
+        self.added_at.get(&node).is_some_and(|at| now < *at + REPORT_DELAY)
     }
 }

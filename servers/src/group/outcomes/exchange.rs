@@ -53,10 +53,10 @@ impl Exchange {
         decided: LogIndex,
         commit: LogIndex,
         now: Time,
-        patience: Micros,
+        timeout: Micros,
     ) -> bool {
         self.stalled.take_if(|(index, _)| *index != decided || commit <= decided);
-        commit > decided && now >= self.stalled.get_or_insert((decided, now)).1 + patience
+        commit > decided && now >= self.stalled.get_or_insert((decided, now)).1 + timeout
     }
 
     /// Returns whether a request may be sent now, and if so counts it as sent.

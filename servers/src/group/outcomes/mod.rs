@@ -1,6 +1,6 @@
 //! Keeps a new program from changing what an application has acknowledged
-//! (`docs/internals/deploys.md`). The first leader that applies an entry *decides* its outcome. Every
-//! other node, and every later replay, must reproduce that outcome before it serves.
+//! (`docs/internals/deploys.md`). The first leader that applies an entry *decides* its outcome.
+//! Every other node, and every later replay, must reproduce that outcome before it serves.
 //!
 //! In reading order:
 //! - [`records`]: the decided outcomes and digests, and their file;
@@ -38,7 +38,8 @@ pub struct Program {
 }
 
 impl Program {
-    /// Returns why this program cannot continue a state with this version in force, if it is too old.
+    /// Returns why this program cannot continue a state with this version in force, if it is too
+    /// old.
     pub fn refusal_of(self, version: u32) -> Option<String> {
         let oldest = self.oldest_version;
         (version < oldest).then(|| {
@@ -66,7 +67,7 @@ pub(super) struct OutcomeTables {
     /// Until when this node leaves the election to nodes whose state is certain.
     pub defers_until: Time,
     /// When this leader last began to transfer leadership to a node of an older version.
-    pub handed_back_at: Option<Time>,
+    pub older_version_transfer_at: Option<Time>,
     /// The version in force in the state that this node has loaded, or has last asked to save.
     pub saved_version: u32,
     /// This node has replayed what it had, and so knows the version in force.

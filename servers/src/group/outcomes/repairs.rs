@@ -8,13 +8,13 @@ use messages::{LogIndex, NodeId};
 use states::{Micros, Time};
 
 /// Interval at which a follower repeats its request.
-const REPEAT: Micros = Micros(250_000);
+const REQUEST_INTERVAL: Micros = Micros(250_000);
 /// Time without a request after which a leader forgets a repair.
 const TIMEOUT: Micros = Micros(2_000_000);
-/// The pause after a repair doubles up to this, so that a program which keeps differing does not keep
-/// its leader busy. After twice as long without a repair, there is no pause again.
-const LONGEST_PAUSE: Micros = Micros(30_000_000);
-const FIRST_PAUSE: Micros = Micros(50_000);
+/// The pause after a repair doubles up to this, so that a program which keeps differing does not
+/// keep its leader busy. After twice as long without a repair, there is no pause again.
+const MAX_BACKOFF: Micros = Micros(30_000_000);
+const INITIAL_BACKOFF: Micros = Micros(50_000);
 
 /// A leader's progress in repairing one follower.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -111,7 +111,7 @@ impl RepairRequests {
     pub fn may_request(&mut self, now: Time) -> bool {
         let may = now >= self.next;
         if may {
-            self.next = now + REPEAT;
+            self.next = now + REQUEST_INTERVAL;
         }
         may
     }
@@ -119,10 +119,10 @@ impl RepairRequests {
     /// Notes the end of a repair, whether it has succeeded or not.
     pub fn on_ended(&mut self, has_failed: bool, now: Time) {
         let pause = match self.last_pause {
-            Some((pause, at)) if now < at + LONGEST_PAUSE + LONGEST_PAUSE => Micros(2 * pause.0),
-            _ => FIRST_PAUSE,
+            Some((pause, at)) if now < at + MAX_BACKOFF + MAX_BACKOFF => Micros(2 * pause.0),
+            _ => INITIAL_BACKOFF,
         };
-        let pause = pause.min(LONGEST_PAUSE);
+        let pause = pause.min(MAX_BACKOFF);
         (self.last_pause, self.next, self.has_failed) =
             (Some((pause, now)), now + pause, has_failed);
     }

@@ -93,7 +93,7 @@ pub struct Verifier {
     /// The last entry that was decided before this process started.
     replay_end: LogIndex,
     /// The last decided index when a leader first sent this process any outcomes.
-    first_told: Option<LogIndex>,
+    first_decided_by_leader: Option<LogIndex>,
     /// The last entry that this node has applied without verification. A leader's digest must
     /// confirm it.
     unconfirmed: Option<LogIndex>,
@@ -132,7 +132,7 @@ impl Verifier {
             is_on_disk,
             trusts_majority: false,
             part: Part::Waits,
-            first_told: None,
+            first_decided_by_leader: None,
             unconfirmed: None,
             difference: None,
             digest_differs: false,
@@ -162,7 +162,7 @@ impl Verifier {
         if self.part == Part::Leads && is_through && !self.has_own_difference() {
             (self.part, self.unconfirmed, self.difference) = (Part::Decides, None, None);
             self.digest_differs = false;
-            self.first_told.get_or_insert(applied);
+            self.first_decided_by_leader.get_or_insert(applied);
         }
     }
 
@@ -182,7 +182,7 @@ impl Verifier {
 
     /// Notes that the leader has decided the log this far.
     pub fn on_told(&mut self, decided: LogIndex) {
-        self.first_told.get_or_insert(decided);
+        self.first_decided_by_leader.get_or_insert(decided);
     }
 
     /// Returns the difference that this node has found.
@@ -200,8 +200,8 @@ impl Verifier {
         self.difference.as_ref().is_some_and(|it| it.awaits_majority)
     }
 
-    /// Returns whether this node applies no entries until it is repaired. A machine on disk must not
-    /// commit what it has applied then.
+    /// Returns whether this node applies no entries until it is repaired. A machine on disk must
+    /// not commit what it has applied then.
     pub fn is_halted(&self) -> bool {
         self.has_own_difference()
             && (self.digest_differs || self.difference.as_ref().is_some_and(|it| it.is_final))
@@ -223,8 +223,8 @@ impl Verifier {
         !self.is_halted() && (self.part == Part::Decides || applied < self.records.decided())
     }
 
-    /// Returns whether reads must wait. Without a leader, an unconfirmed state is the best there is.
-    /// `commit` is how far the log can be applied now.
+    /// Returns whether reads must wait. Without a leader, an unconfirmed state is the best there
+    /// is. `commit` is how far the log can be applied now.
     pub fn holds_reads(&self, applied: LogIndex, commit: LogIndex) -> bool {
         let next = || self.records.last_digest(applied, commit);
         self.difference.is_some()
@@ -265,7 +265,7 @@ impl Verifier {
             self.last_change.1.extend(commands);
         }
         if let Some(why) = unreadable
-            && self.differ(index, Cause::Unreadable(why), 0)
+            && self.record_difference(index, Cause::Unreadable(why), 0)
         {
             return false;
         }
@@ -276,13 +276,14 @@ impl Verifier {
         let recorded = self.records.get(index).map(|it| &it.outcome);
         let recorded = recorded.filter(|it| !it.fields.is_empty());
         // An on-disk machine is exempt: it replays almost nothing, and its digest may take hours.
-        let is_on_trust = recorded.is_none() || self.first_told.is_none_or(|told| index <= told);
+        let is_on_trust =
+            recorded.is_none() || self.first_decided_by_leader.is_none_or(|told| index <= told);
         if is_change && is_on_trust && !self.is_on_disk {
             self.unconfirmed = Some(index);
         }
         match recorded {
             Some(recorded) if replies.compare(recorded) == Agreement::Different => {
-                !self.differ(index, Cause::Replies, recorded.version)
+                !self.record_difference(index, Cause::Replies, recorded.version)
             }
             Some(_) | None => true,
         }
@@ -290,7 +291,7 @@ impl Verifier {
 
     /// Records a difference from a record that the program `version` made. Returns false if the
     /// difference is accepted.
-    fn differ(&mut self, index: LogIndex, cause: Cause, version: u32) -> bool {
+    fn record_difference(&mut self, index: LogIndex, cause: Cause, version: u32) -> bool {
         if self.program.accepts_differences && self.part != Part::Follows {
             warn!("accepted another result for entry {index}, as this node was told to");
             return false;
@@ -407,13 +408,13 @@ impl Verifier {
             Agreement::Unknown if !covers => {}
             Agreement::Unknown | Agreement::Different => {
                 let (cause, version) = (Cause::State(self.agreed_at), recorded.digest.version);
-                self.digest_differs = self.differ(index, cause, version);
+                self.digest_differs = self.record_difference(index, cause, version);
                 if self.digest_differs {
                     return;
                 }
             }
         }
-        if self.first_told.is_some_and(|told| index >= told) {
+        if self.first_decided_by_leader.is_some_and(|told| index >= told) {
             self.unconfirmed.take_if(|unconfirmed| *unconfirmed <= index);
             self.wants_digest = false;
         }

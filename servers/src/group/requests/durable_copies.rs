@@ -1,5 +1,5 @@
-//! Counts the data nodes that have an entry on their disks. Only the leader knows that, so a follower
-//! asks the leader. Must never count a node that lacks the entry.
+//! Counts the data nodes that have an entry on their disks. Only the leader knows that, so a
+//! follower asks the leader. Must never count a node that lacks the entry.
 
 use messages::{LogIndex, NodeId};
 use states::{Micros, Raft, Role, Time};
@@ -7,11 +7,11 @@ use states::{Micros, Raft, Role, Time};
 use crate::group::peers::Peers;
 
 /// Minimum time between two requests to the leader, however many clients wait.
-const PAUSE: Micros = Micros(1_000);
+const MIN_REQUEST_INTERVAL: Micros = Micros(1_000);
 
 /// How far each data node has the log on disk, as last reported by the leader.
 #[derive(Debug, Default)]
-pub(crate) struct Holders {
+pub(crate) struct DurableCopies {
     /// The leader's last result of [`durable_indexes`], and when it arrived.
     told: Option<(Time, Vec<LogIndex>)>,
     next_question: Time,
@@ -20,7 +20,7 @@ pub(crate) struct Holders {
 /// Returns, for the leader and each data node that it hears from, the index up to which the
 /// committed log is on disk; `None` if this node does not lead. Uncommitted entries may still be
 /// replaced.
-pub(crate) fn held(raft: &Raft, peers: &Peers, now: Time) -> Option<Vec<LogIndex>> {
+pub(crate) fn durable_indexes(raft: &Raft, peers: &Peers, now: Time) -> Option<Vec<LogIndex>> {
     let (state, replica) = (raft.state(), &raft.replica);
     let is_heard = |node: &NodeId| {
         peers.heard(*node).is_some_and(|heard| now < heard + replica.config.election)
@@ -38,14 +38,14 @@ pub(crate) fn held(raft: &Raft, peers: &Peers, now: Time) -> Option<Vec<LogIndex
     (state.role() == Role::Leader).then(|| committed.collect())
 }
 
-impl Holders {
-    pub fn on_held(&mut self, held: Vec<LogIndex>, now: Time) {
+impl DurableCopies {
+    pub fn on_durable_indexes(&mut self, held: Vec<LogIndex>, now: Time) {
         self.told = Some((now, held));
     }
 
     /// Returns the number of nodes that are known to hold a committed entry.
     pub fn count(&self, index: LogIndex, raft: &Raft, peers: &Peers, now: Time) -> usize {
-        let (own, election) = (held(raft, peers, now), raft.replica.config.election);
+        let (own, election) = (durable_indexes(raft, peers, now), raft.replica.config.election);
         let told = self.told.as_ref().filter(|(came, _)| now < *came + election);
         let held = own.as_ref().or(told.map(|(_, held)| held));
         held.into_iter().flatten().filter(|held| **held >= index).count()
@@ -55,7 +55,7 @@ impl Holders {
     pub fn ask(&mut self, raft: &Raft, now: Time) -> Option<NodeId> {
         let leader = raft.state().leader(&raft.replica).filter(|node| *node != raft.replica.id)?;
         (!raft.replica.config.is_plain_protocol() && now >= self.next_question).then(|| {
-            self.next_question = now + PAUSE;
+            self.next_question = now + MIN_REQUEST_INTERVAL;
             leader
         })
     }

@@ -11,7 +11,7 @@
 //!
 //! A copy without a reply may only be slow, so a *poll* follows it: a copy without the operations.
 //! A leader that has the batch sends its result to the poll. A leader that lacks the batch takes
-//! the poll for a question, and its read index tells this node to send the batch again.
+//! the poll for a read index request, and its answer tells this node to send the batch again.
 
 use std::collections::BTreeMap;
 
@@ -40,10 +40,10 @@ const LONG_BATCHES_PER_WINDOW: usize = 64;
 
 /// The copies that this node has sent and that may still be answered.
 #[derive(Debug)]
-pub struct Copies {
+pub struct ForwardedCopies {
     /// Number of the next copy.
     next: u64,
-    out: BTreeMap<u64, Out>,
+    out: BTreeMap<u64, InFlightCopy>,
     /// Size of the batches in `out`.
     bytes: usize,
     /// See [`ServerSettings::forward_window_bytes`].
@@ -54,7 +54,7 @@ pub struct Copies {
 
 /// A forwarded copy or poll that may still be answered.
 #[derive(Debug)]
-struct Out {
+struct InFlightCopy {
     request: RequestId,
     bytes: usize,
     /// The numbers of the polls that follow this copy.
@@ -65,9 +65,9 @@ struct Out {
     answer: Vec<u8>,
 }
 
-impl Out {
-    fn new(request: RequestId, bytes: usize, follows: Option<u64>) -> Out {
-        Out { request, bytes, polls: Vec::new(), follows, answer: Vec::new() }
+impl InFlightCopy {
+    fn new(request: RequestId, bytes: usize, follows: Option<u64>) -> InFlightCopy {
+        InFlightCopy { request, bytes, polls: Vec::new(), follows, answer: Vec::new() }
     }
 }
 
@@ -82,11 +82,11 @@ pub enum Replied {
     Missing,
 }
 
-impl Copies {
+impl ForwardedCopies {
     /// Creates an empty collection. Replies name only the number of a copy, so the numbers begin at
     /// a hash of the whole incarnation: two copies of a data directory count the same incarnations.
-    pub fn new(settings: &ServerSettings, heartbeat: Micros) -> Copies {
-        Copies {
+    pub fn new(settings: &ServerSettings, heartbeat: Micros) -> ForwardedCopies {
+        ForwardedCopies {
             next: (mix(settings.incarnation.0) >> 2) + 1,
             out: BTreeMap::new(),
             bytes: 0,
@@ -103,7 +103,7 @@ impl Copies {
 
     /// Returns a new copy of a request for a leader, unless the request avoids that leader or is
     /// held back.
-    pub fn hand_out(
+    pub fn next_copy(
         &mut self,
         requests: &mut Requests,
         id: RequestId,
@@ -123,8 +123,8 @@ impl Copies {
         if is_plain_protocol {
             requests.set_plain(id);
         }
-        let number = self.add(Out::new(id, requests[id].bytes, None));
-        requests.hand_out(id);
+        let number = self.add(InFlightCopy::new(id, requests[id].bytes, None));
+        requests.count_copy(id);
         let repeat = self.overdue_at(&requests[id], now);
         Some(Forward {
             request_id: number,
@@ -153,7 +153,7 @@ impl Copies {
             return None;
         };
         self.out.get_mut(&copy.number)?.polls.push(self.next);
-        let number = self.add(Out::new(id, 0, Some(copy.number)));
+        let number = self.add(InFlightCopy::new(id, 0, Some(copy.number)));
         let repeat = self.overdue_at(&requests[id], now);
         let first = requests.set_forwarded(id, ForwardedCopy { repeat, ..copy });
         let poll = Forward {
@@ -169,7 +169,7 @@ impl Copies {
         Some((copy.to, poll))
     }
 
-    fn add(&mut self, out: Out) -> u64 {
+    fn add(&mut self, out: InFlightCopy) -> u64 {
         self.bytes += out.bytes;
         self.out.insert(self.next, out);
         self.next += 1;
@@ -283,7 +283,7 @@ impl Copies {
     /// unless a part of their reply has arrived. Requests in this node's own log are included only
     /// if there is a new leader, since they may still be committed there.
     pub fn to_requeue(&self, requests: &Requests, is_led: bool) -> Vec<RequestId> {
-        let is_answered = |out: &Out| {
+        let is_answered = |out: &InFlightCopy| {
             !out.answer.is_empty() || out.polls.iter().any(|poll| !self.out[poll].answer.is_empty())
         };
         let unanswered = self.copies().filter(|out| !is_answered(out));
@@ -310,7 +310,7 @@ impl Copies {
         self.copies().count()
     }
 
-    fn copies(&self) -> impl Iterator<Item = &Out> {
+    fn copies(&self) -> impl Iterator<Item = &InFlightCopy> {
         self.out.values().filter(|out| out.follows.is_none())
     }
 }

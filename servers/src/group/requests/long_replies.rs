@@ -16,18 +16,18 @@ use crate::group::settings::ServerSettings;
 
 /// Maximum number of replies to one node that have a part in flight at the same time. With parts of
 /// the usual size, they fill half of the transport's queue for a lane.
-const AT_ONCE: usize = 16;
+const MAX_PARTS_IN_FLIGHT: usize = 16;
 
 /// Total size of the replies in flight, in bytes, above which no more forwarded batches are
 /// accepted. A node with little memory uses a lower limit.
-const MOST_BYTES: u64 = 256 << 20;
+const MAX_TOTAL_BYTES: u64 = 256 << 20;
 
 /// All long replies that are being sent in parts.
 #[derive(Debug)]
-pub struct Answers {
-    nodes: BTreeMap<NodeId, ToNode>,
+pub struct LongReplies {
+    nodes: BTreeMap<NodeId, PeerReplies>,
     bytes: usize,
-    most_bytes: usize,
+    max_bytes: usize,
     /// Maximum size of a part, in bytes.
     part: usize,
     /// Time until a part is sent again. It doubles with each repetition.
@@ -38,12 +38,12 @@ pub struct Answers {
 
 /// The replies to one node, by the number of the batch's first copy.
 #[derive(Debug, Default)]
-struct ToNode {
+struct PeerReplies {
     answers: BTreeMap<u64, OutgoingReply>,
     /// The replies whose next part is ready to be sent, in order. Some may no longer exist.
-    turns: VecDeque<u64>,
+    ready: VecDeque<u64>,
     /// The replies with a part in flight, and when that part will be resent.
-    under_way: BTreeMap<u64, Time>,
+    in_flight: BTreeMap<u64, Time>,
 }
 
 #[derive(Debug)]
@@ -53,19 +53,19 @@ struct OutgoingReply {
     /// The encoded outcome.
     bytes: Bytes,
     /// Offset up to which the receiver has acknowledged the bytes.
-    taken: usize,
+    acknowledged: usize,
     /// Time until the present part is sent again.
     resend_interval: Micros,
     /// Time when the reply is given up if no part is acknowledged before.
     expires: Time,
 }
 
-impl Answers {
-    pub fn new(settings: &ServerSettings, heartbeat: Micros) -> Answers {
+impl LongReplies {
+    pub fn new(settings: &ServerSettings, heartbeat: Micros) -> LongReplies {
         let (part, timeout) = (settings.reply_part, settings.client_timeout);
-        let most_bytes = settings.log_bytes.min(MOST_BYTES) as usize;
+        let max_bytes = settings.log_bytes.min(MAX_TOTAL_BYTES) as usize;
         let resend_interval = Micros(SILENT_HEARTBEATS * heartbeat.0);
-        Answers { nodes: BTreeMap::new(), bytes: 0, most_bytes, part, resend_interval, timeout }
+        LongReplies { nodes: BTreeMap::new(), bytes: 0, max_bytes, part, resend_interval, timeout }
     }
 
     /// Returns the reply to a forwarded batch if it fits into one frame. Returns `None` if the
@@ -101,7 +101,7 @@ impl Answers {
         let answer = OutgoingReply {
             number: copy.number,
             bytes: Bytes::from(bytes),
-            taken: 0,
+            acknowledged: 0,
             resend_interval: self.resend_interval,
             expires: now + self.timeout,
         };
@@ -110,14 +110,20 @@ impl Answers {
 
     /// Redirects the reply for a batch to another copy of it, and restarts from the first part.
     /// Returns whether there is such a reply.
-    pub fn hand_to(&mut self, copy: PeerCopy, now: Time) -> bool {
+    pub fn redirect_reply(&mut self, copy: PeerCopy, now: Time) -> bool {
         let Some(node) = self.nodes.get_mut(&copy.node) else { return false };
         let Some(answer) = node.answers.remove(&copy.first) else { return false };
-        node.under_way.remove(&copy.first);
+        node.in_flight.remove(&copy.first);
         let (resend_interval, expires) = (self.resend_interval, now + self.timeout);
         node.insert(
             copy.first,
-            OutgoingReply { number: copy.number, taken: 0, resend_interval, expires, ..answer },
+            OutgoingReply {
+                number: copy.number,
+                acknowledged: 0,
+                resend_interval,
+                expires,
+                ..answer
+            },
         );
         true
     }
@@ -128,17 +134,17 @@ impl Answers {
         let is_it = |first: &&u64| {
             node.answers.get(first).is_some_and(|answer| answer.number == reply.request_id)
         };
-        let Some(first) = node.under_way.keys().find(is_it).copied() else { return };
+        let Some(first) = node.in_flight.keys().find(is_it).copied() else { return };
         let Some(answer) = node.answers.get_mut(&first) else { return };
-        let taken = usize::try_from(reply.received_bytes).unwrap_or(usize::MAX);
-        if taken <= answer.taken {
+        let acknowledged = usize::try_from(reply.received_bytes).unwrap_or(usize::MAX);
+        if acknowledged <= answer.acknowledged {
             return;
         }
-        node.under_way.remove(&first);
-        if taken < answer.bytes.len() {
-            (answer.taken, answer.resend_interval) = (taken, self.resend_interval);
+        node.in_flight.remove(&first);
+        if acknowledged < answer.bytes.len() {
+            (answer.acknowledged, answer.resend_interval) = (acknowledged, self.resend_interval);
             answer.expires = now + self.timeout;
-            node.turns.push_back(first);
+            node.ready.push_back(first);
         } else {
             self.bytes -= node.forget(first);
             self.nodes.retain(|_, node| !node.answers.is_empty());
@@ -149,14 +155,14 @@ impl Answers {
     pub fn next(&mut self, now: Time) -> Vec<(NodeId, ForwardReplyPart)> {
         let mut parts = Vec::new();
         for (to, node) in &mut self.nodes {
-            node.look_at_late(now);
-            while node.under_way.len() < AT_ONCE
-                && let Some(first) = node.turns.pop_front()
+            node.requeue_timed_out(now);
+            while node.in_flight.len() < MAX_PARTS_IN_FLIGHT
+                && let Some(first) = node.ready.pop_front()
             {
                 match node.answers.get(&first) {
                     Some(answer) if answer.expires <= now => self.bytes -= node.forget(first),
-                    Some(answer) if !node.under_way.contains_key(&first) => {
-                        node.under_way.insert(first, now + answer.resend_interval);
+                    Some(answer) if !node.in_flight.contains_key(&first) => {
+                        node.in_flight.insert(first, now + answer.resend_interval);
                         parts.push((*to, answer.part(self.part)));
                     }
                     Some(_) | None => {}
@@ -169,7 +175,7 @@ impl Answers {
 
     /// Returns when `next` has something to do again.
     pub fn deadline(&self) -> Option<Time> {
-        self.nodes.values().filter_map(ToNode::deadline).min()
+        self.nodes.values().filter_map(PeerReplies::deadline).min()
     }
 
     /// Returns the number of replies.
@@ -179,44 +185,44 @@ impl Answers {
 
     /// Returns whether no more replies can be accepted.
     pub fn is_full(&self) -> bool {
-        self.bytes > self.most_bytes
+        self.bytes > self.max_bytes
     }
 }
 
-impl ToNode {
+impl PeerReplies {
     fn insert(&mut self, first: u64, answer: OutgoingReply) {
         self.answers.insert(first, answer);
-        self.turns.push_back(first);
+        self.ready.push_back(first);
     }
 
     /// Removes a reply. Returns the number of bytes that this frees.
     fn forget(&mut self, first: u64) -> usize {
-        self.under_way.remove(&first);
+        self.in_flight.remove(&first);
         self.answers.remove(&first).map_or(0, |answer| answer.bytes.len())
     }
 
     /// Queues the parts that were not acknowledged in time to be resent, ahead of others.
-    fn look_at_late(&mut self, now: Time) {
-        let late = self.under_way.extract_if(.., |_, due| *due <= now);
+    fn requeue_timed_out(&mut self, now: Time) {
+        let late = self.in_flight.extract_if(.., |_, due| *due <= now);
         for (first, _) in late {
             if let Some(answer) = self.answers.get_mut(&first) {
                 answer.resend_interval = Micros(answer.resend_interval.0 * 2);
-                self.turns.push_front(first);
+                self.ready.push_front(first);
             }
         }
     }
 
     fn deadline(&self) -> Option<Time> {
-        let has_turn = self.under_way.len() < AT_ONCE && !self.turns.is_empty();
-        if has_turn { Some(Time(0)) } else { self.under_way.values().min().copied() }
+        let has_turn = self.in_flight.len() < MAX_PARTS_IN_FLIGHT && !self.ready.is_empty();
+        if has_turn { Some(Time(0)) } else { self.in_flight.values().min().copied() }
     }
 }
 
 impl OutgoingReply {
     fn part(&self, part: usize) -> ForwardReplyPart {
-        let end = self.bytes.len().min(self.taken + part.max(1));
-        let bytes = self.bytes.slice(self.taken..end);
-        let (total_size, offset) = (self.bytes.len() as u64, self.taken as u64);
+        let end = self.bytes.len().min(self.acknowledged + part.max(1));
+        let bytes = self.bytes.slice(self.acknowledged..end);
+        let (total_size, offset) = (self.bytes.len() as u64, self.acknowledged as u64);
         ForwardReplyPart { request_id: self.number, total_size, offset, bytes }
     }
 }

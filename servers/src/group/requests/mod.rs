@@ -21,24 +21,24 @@ pub(super) mod timers;
 use messages::{LogIndex, NodeId, Term};
 use states::{Micros, Time};
 
-use self::durable_copies::Holders;
-use self::forward::Copies;
-use self::long_replies::Answers;
+use self::durable_copies::DurableCopies;
+use self::forward::ForwardedCopies;
+use self::long_replies::LongReplies;
 use self::no_ops::NoOps;
 use self::pending::Requests;
-use self::read_index::Questions;
+use self::read_index::ReadIndexRequests;
 use self::timers::Timers;
 use crate::group::settings::ServerSettings;
 
 /// A server's state concerning pending requests.
 pub(super) struct RequestTables {
     pub pending: Requests,
-    pub forwarded: Copies,
-    pub questions: Questions,
-    pub long_replies: Answers,
+    pub forwarded: ForwardedCopies,
+    pub read_index_requests: ReadIndexRequests,
+    pub long_replies: LongReplies,
     pub no_ops: NoOps,
     pub timers: Timers,
-    pub holders: Holders,
+    pub durable_copies: DurableCopies,
     /// Leader and term when requests were last placed.
     pub led_by: Option<(NodeId, Term)>,
     /// The highest commit index that this node has received in an `AppendEntries`.
@@ -55,12 +55,12 @@ impl RequestTables {
     pub fn new(settings: &ServerSettings, heartbeat: Micros) -> RequestTables {
         RequestTables {
             pending: Requests::new(settings.waiting_bytes),
-            forwarded: Copies::new(settings, heartbeat),
-            questions: Questions::default(),
-            long_replies: Answers::new(settings, heartbeat),
+            forwarded: ForwardedCopies::new(settings, heartbeat),
+            read_index_requests: ReadIndexRequests::default(),
+            long_replies: LongReplies::new(settings, heartbeat),
             no_ops: NoOps::default(),
             timers: Timers::default(),
-            holders: Holders::default(),
+            durable_copies: DurableCopies::default(),
             led_by: None,
             leader_commit: LogIndex(0),
             place_again: false,

@@ -10,10 +10,10 @@ use crate::machine::StateMachine;
 
 /// Time that something due waits for an entry of a client before the leader adds a no-op entry. If
 /// a read asks for what is due, there is no wait.
-const TIMEOUT: Micros = Micros(100_000);
+const NO_OP_DELAY: Micros = Micros(100_000);
 
 /// Time between two no-op entries while more is due than the last one could handle.
-const BACKLOG_PACE: Micros = Micros(5_000);
+const BACKLOG_INTERVAL: Micros = Micros(5_000);
 
 /// Identifies the no-op entries proposed here. No request has this id.
 pub const NO_OP: RequestId = RequestId(0);
@@ -52,11 +52,11 @@ impl NoOps {
             return None;
         }
         if due <= log.last_entry_time() {
-            return Some(self.last + BACKLOG_PACE);
+            return Some(self.last + BACKLOG_INTERVAL);
         }
         let ahead = Micros(due.0.saturating_sub(log_time.0));
         let behind = log_time.0.saturating_sub(due.0);
-        Some(Time((now + ahead + TIMEOUT).0.saturating_sub(behind)))
+        Some(Time((now + ahead + NO_OP_DELAY).0.saturating_sub(behind)))
     }
 
     /// Lets a read wait for a no-op entry, because it asks for something that is due.

@@ -15,14 +15,14 @@ pub use self::request::{
 use crate::group::admission::costs::Work;
 
 /// Maximum number of times that the wait before the next copy doubles.
-const MOST_DOUBLINGS: u32 = 10;
+const MAX_BACKOFF_DOUBLINGS: u32 = 10;
 
 /// All requests that wait.
 #[derive(Debug)]
 pub struct Requests {
     /// Requests by id, consecutively from `first`. The slot of a removed request stays empty until
     /// all older ones are removed.
-    places: VecDeque<Option<Box<Request>>>,
+    slots: VecDeque<Option<Box<Request>>>,
     first: RequestId,
     /// Number of requests that wait.
     count: usize,
@@ -30,9 +30,9 @@ pub struct Requests {
     unplaced: Vec<RequestId>,
     timers: BTreeSet<(Time, RequestId)>,
     /// Requests of other nodes, by node and number of the first copy.
-    of_peers: BTreeMap<(NodeId, u64), RequestId>,
+    from_peers: BTreeMap<(NodeId, u64), RequestId>,
     /// The requests from other nodes that have not been passed to the Raft core yet.
-    new_of_peers: Vec<RequestId>,
+    new_from_peers: Vec<RequestId>,
     bytes: usize,
     limit: usize,
 }
@@ -41,13 +41,13 @@ impl Requests {
     /// Creates an empty collection for at most `limit` bytes of requests.
     pub fn new(limit: usize) -> Requests {
         Requests {
-            places: VecDeque::new(),
+            slots: VecDeque::new(),
             first: RequestId(1),
             count: 0,
             unplaced: Vec::new(),
             timers: BTreeSet::new(),
-            of_peers: BTreeMap::new(),
-            new_of_peers: Vec::new(),
+            from_peers: BTreeMap::new(),
+            new_from_peers: Vec::new(),
             bytes: 0,
             limit,
         }
@@ -62,16 +62,16 @@ impl Requests {
         } else if self.bytes + request.bytes > self.limit && self.count > 0 {
             return None;
         }
-        let id = RequestId(self.first.0 + self.places.len() as u64);
+        let id = RequestId(self.first.0 + self.slots.len() as u64);
         self.bytes += request.bytes;
         self.count += 1;
         self.timers.insert((request.wake, id));
         if let Requester::Peer { copy, .. } = request.requester {
-            self.of_peers.insert((copy.node, copy.first), id);
-            self.new_of_peers.push(id);
+            self.from_peers.insert((copy.node, copy.first), id);
+            self.new_from_peers.push(id);
         }
         self.unplaced.push(id);
-        self.places.push_back(Some(Box::new(request)));
+        self.slots.push_back(Some(Box::new(request)));
         if self.unplaced.len() > 2 * self.count + 64 {
             self.forget_placed();
         }
@@ -83,13 +83,13 @@ impl Requests {
     }
 
     fn waiting_mut(&mut self, id: RequestId) -> &mut Request {
-        let place = self.place(id).and_then(|place| self.places.get_mut(place));
+        let place = self.place(id).and_then(|place| self.slots.get_mut(place));
         place.and_then(Option::as_deref_mut).expect("only a request that waits changes")
     }
 
     /// Returns a request if it still waits.
     pub fn get(&self, id: RequestId) -> Option<&Request> {
-        self.places.get(self.place(id)?)?.as_deref()
+        self.slots.get(self.place(id)?)?.as_deref()
     }
 
     /// Moves a request, which must still wait, to another stage.
@@ -138,14 +138,15 @@ impl Requests {
     }
 
     /// Counts a copy that is about to be sent.
-    pub fn hand_out(&mut self, id: RequestId) {
+    pub fn count_copy(&mut self, id: RequestId) {
         let request = self.waiting_mut(id);
         let is_batch = request.requester != Requester::Reads;
-        request.copies = (request.copies + u32::from(is_batch)).min(MOST_DOUBLINGS);
+        request.copies = (request.copies + u32::from(is_batch)).min(MAX_BACKOFF_DOUBLINGS);
     }
 
     /// Notes that a copy was sent. Returns the number of the first copy for the same leader and
-    /// term. For a question, returns the number of this copy, since each copy is answered.
+    /// term. For a read index request, returns the number of this copy, since each copy is
+    /// answered.
     pub fn set_forwarded(&mut self, id: RequestId, copy: ForwardedCopy) -> u64 {
         self.set(id, RequestStage::Forwarded(copy));
         let request = self.waiting_mut(id);
@@ -158,7 +159,7 @@ impl Requests {
     }
 
     /// Extends a request's timeout to at least `expires`.
-    pub fn put_off(&mut self, id: RequestId, expires: Time) {
+    pub fn postpone_expiry(&mut self, id: RequestId, expires: Time) {
         let request = self.waiting_mut(id);
         request.expires = request.expires.max(expires);
         let stage = request.stage.clone();
@@ -179,8 +180,8 @@ impl Requests {
 
     /// Redirects the reply of a waiting batch to another copy of it. Returns whether such a batch
     /// waits.
-    pub fn hand_to(&mut self, copy: PeerCopy) -> bool {
-        let id = self.of_peers.get(&(copy.node, copy.first)).copied();
+    pub fn redirect_reply(&mut self, copy: PeerCopy) -> bool {
+        let id = self.from_peers.get(&(copy.node, copy.first)).copied();
         match id.map(|id| &mut self.waiting_mut(id).requester) {
             Some(Requester::Peer { copy: waiting, .. }) => {
                 *waiting = copy;
@@ -200,23 +201,23 @@ impl Requests {
     /// Removes a request.
     pub fn remove(&mut self, id: RequestId) -> Option<Box<Request>> {
         let place = self.place(id)?;
-        let request = self.places.get_mut(place)?.take()?;
-        while self.places.front().is_some_and(Option::is_none) {
-            self.places.pop_front();
+        let request = self.slots.get_mut(place)?.take()?;
+        while self.slots.front().is_some_and(Option::is_none) {
+            self.slots.pop_front();
             self.first.0 += 1;
         }
         self.count -= 1;
         self.bytes -= request.bytes;
         self.timers.remove(&(request.wake, id));
         if let Requester::Peer { copy, .. } = request.requester {
-            self.of_peers.remove(&(copy.node, copy.first));
+            self.from_peers.remove(&(copy.node, copy.first));
         }
         Some(request)
     }
 
     /// Returns the requests that other nodes have sent since the last call, and that still wait.
-    pub fn take_new_of_peers(&mut self) -> Vec<RequestId> {
-        let mut new = std::mem::take(&mut self.new_of_peers);
+    pub fn take_new_from_peers(&mut self) -> Vec<RequestId> {
+        let mut new = std::mem::take(&mut self.new_from_peers);
         new.retain(|id| self.get(*id).is_some());
         new
     }
@@ -245,7 +246,7 @@ impl Requests {
     /// Returns all requests of this node's own clients.
     pub fn of_clients(&self) -> Vec<RequestId> {
         let of_client = |each: &Request| matches!(each.requester, Requester::Client(_));
-        let waiting = (self.first.0..).map(RequestId).zip(&self.places);
+        let waiting = (self.first.0..).map(RequestId).zip(&self.slots);
         let mine = waiting.filter(|(_, place)| place.as_deref().is_some_and(of_client));
         mine.map(|(id, _)| id).collect()
     }
@@ -262,7 +263,7 @@ impl Requests {
 
     /// Recounts the waiting requests and their bytes, for consistency checks.
     pub fn load(&self) -> (usize, usize) {
-        let waiting = || self.places.iter().flatten();
+        let waiting = || self.slots.iter().flatten();
         (waiting().count(), waiting().map(|each| each.bytes).sum())
     }
 

@@ -13,11 +13,11 @@ use crate::group::requests::pending::{Placement, Request, RequestStage, Requeste
 
 /// Number of heartbeat intervals after which the leader runs a read itself, if this node has not
 /// applied the log that far.
-const TIMEOUT: u64 = 4;
+const LOCAL_READ_TIMEOUT_HEARTBEATS: u64 = 4;
 
 /// The read index requests that this follower has sent to the leader.
 #[derive(Debug, Default)]
-pub(crate) struct Questions {
+pub(crate) struct ReadIndexRequests {
     /// The requests in flight, each with the reads that wait for its answer.
     open: BTreeMap<RequestId, Vec<RequestId>>,
     /// When the reads that are queued behind the requests in flight may get a request of their own.
@@ -27,7 +27,7 @@ pub(crate) struct Questions {
     answered: Option<(Time, LogIndex)>,
 }
 
-impl Questions {
+impl ReadIndexRequests {
     /// Returns a new request that asks the leader at which index these reads may run. If enough
     /// such requests are in flight, returns `None`, and the reads wait.
     pub fn ask(
@@ -47,12 +47,13 @@ impl Questions {
             self.deadline = next_at;
             return None;
         }
-        let question = requests.add(Request::new(Requester::Reads, Vec::new(), now, expires))?;
+        let index_request =
+            requests.add(Request::new(Requester::Reads, Vec::new(), now, expires))?;
         for read in &reads {
             requests.set(*read, RequestStage::Asked);
         }
-        self.open.insert(question, reads);
-        Some(question)
+        self.open.insert(index_request, reads);
+        Some(index_request)
     }
 
     /// Returns when to ask again for the reads that had to wait.
@@ -81,8 +82,8 @@ impl Questions {
     }
 
     /// Ends a read index request. Returns the reads that still wait for it.
-    pub fn close(&mut self, requests: &Requests, question: RequestId) -> Vec<RequestId> {
-        let mut reads = self.open.remove(&question).unwrap_or_default();
+    pub fn close(&mut self, requests: &Requests, index_request: RequestId) -> Vec<RequestId> {
+        let mut reads = self.open.remove(&index_request).unwrap_or_default();
         reads.retain(|id| requests.get(*id).is_some_and(|read| read.stage == RequestStage::Asked));
         reads
     }
@@ -101,18 +102,18 @@ pub fn may_run_here(request: &Request, replica: &Replica) -> bool {
         && !request.is_for_leader
         && request.placement != Placement::Leader
         && matches!(request.requester, Requester::Client(_))
-        && may_ask(replica)
+        && may_request_read_index(replica)
 }
 
 /// Returns whether this node may send its leader a batch without operations.
-pub fn may_ask(replica: &Replica) -> bool {
+pub fn may_request_read_index(replica: &Replica) -> bool {
     // The leader counts such a request as a heartbeat reply, and a recovering node must not count.
     !replica.is_recovering() && !replica.config.is_plain_protocol()
 }
 
 /// Returns how long a read waits here for its index to be applied before it moves to the leader.
-pub fn end_of_timeout(now: Time, replica: &Replica) -> Time {
-    now + Micros(TIMEOUT * replica.config.heartbeat.0)
+pub fn local_read_deadline(now: Time, replica: &Replica) -> Time {
+    now + Micros(LOCAL_READ_TIMEOUT_HEARTBEATS * replica.config.heartbeat.0)
 }
 
 /// The deadline of a read that no other node could run sooner, and so never moves.

@@ -11,7 +11,7 @@ use crate::machine::typed::Timer;
 use crate::os::log::warn;
 
 /// Minimum time between two commands, since one may leave its timer due.
-const PACE: Micros = Micros(5_000);
+const MIN_PROPOSAL_INTERVAL: Micros = Micros(5_000);
 
 /// What a leader knows of its machine's earliest timer.
 #[derive(Debug, Default)]
@@ -57,7 +57,7 @@ impl Timers {
     pub fn deadline(&self, now: Time, log_time: LogTime) -> Option<Time> {
         let (due, _) = self.next.as_ref()?;
         let at = Time(now.0.saturating_add(due.0.saturating_sub(log_time.0)));
-        Some(at.max(self.proposed_at + PACE))
+        Some(at.max(self.proposed_at + MIN_PROPOSAL_INTERVAL))
     }
 
     /// Returns a proposal if the [`deadline`](Self::deadline) has come.

@@ -13,17 +13,17 @@ use crate::machine::StateMachine;
 
 /// The priority that marks an offer as an operator's request for a transfer. No configuration
 /// allows this value.
-const ASKED_FOR: u64 = u64::MAX;
+const OPERATOR_REQUEST_PRIORITY: u64 = u64::MAX;
 /// Time between two transfer attempts by a leader that is throttled by its snapshots. The next
 /// leader may be no better.
-const RETRY_WHILE_HELD_UP: Micros = Micros(10_000_000);
+const THROTTLED_TRANSFER_INTERVAL: Micros = Micros(10_000_000);
 
 impl<M: StateMachine> Server<M> {
     /// Submits an admin request. Returns its number, under which
     /// [`Server::finished_admin_requests`] has the result.
     pub fn administer(&mut self, order: Order) -> u64 {
         if let Order::Change(wanted) = &order
-            && let Some(voter) = self.obstacle_to(wanted)
+            && let Some(voter) = self.voter_blocking_change(wanted)
         {
             return self.admin.requests.refuse(NotDone::Lags(voter));
         }
@@ -46,7 +46,7 @@ impl<M: StateMachine> Server<M> {
         self.advance_link_trials();
         let is_held_up = self.transfer_if_held_up();
         self.admin.must_step_down = is_held_up && self.has_only_cut_off_successors();
-        self.update_standing_back();
+        self.update_campaign_eligibility();
         self.log_members();
         self.raise_level_if_due();
         self.step_admin_requests();
@@ -76,12 +76,15 @@ impl<M: StateMachine> Server<M> {
         };
         // If all nodes are throttled, each leader waits twice as long as the one before.
         let elected_after = Micros(led_since.0.saturating_sub(since.0));
-        let patience = self.settings.max_busy.max(elected_after);
+        let timeout = self.settings.max_busy.max(elected_after);
         let is_throttled =
-            self.snapshots.is_apply_paused_for_memory && self.now > since.max(led_since) + patience;
+            self.snapshots.is_apply_paused_for_memory && self.now > since.max(led_since) + timeout;
         let is_held_up = is_throttled || self.lacks_snapshots();
-        if is_held_up && !self.admin.requests.has_transfer() && self.now >= self.admin.resigns_at {
-            self.admin.resigns_at = self.now + RETRY_WHILE_HELD_UP;
+        if is_held_up
+            && !self.admin.requests.has_transfer()
+            && self.now >= self.admin.next_resign_attempt
+        {
+            self.admin.next_resign_attempt = self.now + THROTTLED_TRANSFER_INTERVAL;
             // Two throttled nodes must not pass the leadership back and forth.
             let successor = self.next_in_rotation().filter(|_| since < led_since);
             self.administer(Order::HandOver(successor));
@@ -96,7 +99,7 @@ impl<M: StateMachine> Server<M> {
     }
 
     /// Tells the Raft core whether this node must not campaign, because it is unfit to lead.
-    pub(super) fn update_standing_back(&mut self) {
+    pub(super) fn update_campaign_eligibility(&mut self) {
         let (own, is_unfit) = (&self.health.own, self.is_unfit_to_decide());
         let awaits_rebuild = own.awaits_rebuild() && self.state().role() != Role::Leader;
         self.raft.replica.set_campaigning_disabled(
@@ -112,8 +115,8 @@ impl<M: StateMachine> Server<M> {
             && others().all(|voter| self.is_healthy(voter) != Some(true))
     }
 
-    /// Returns the healthy data voter with the next higher id, wrapping around, and passing over the
-    /// previous leader.
+    /// Returns the healthy data voter with the next higher id, wrapping around, and passing over
+    /// the previous leader.
     fn next_in_rotation(&self) -> Option<NodeId> {
         let own = self.replica().id;
         let others = self.roster().data_voters().filter(|voter| {
@@ -124,8 +127,8 @@ impl<M: StateMachine> Server<M> {
         others.min_by_key(|voter| (*voter < own, *voter))
     }
 
-    /// Lets a leader log the initial members once a directory has been replaced. Older versions could
-    /// create that directory with too few members, and the entry overrules them.
+    /// Lets a leader log the initial members once a directory has been replaced. Older versions
+    /// could create that directory with too few members, and the entry overrules them.
     fn log_members(&mut self) {
         let replica = self.replica();
         let members = replica.membership();
@@ -133,10 +136,10 @@ impl<M: StateMachine> Server<M> {
             && members.all().any(|node| replica.log().latest_fence_index(node) > LogIndex(0))
             && self.settings.initial_voters.as_ref() == Some(&members.voters)
             && self.has_committed_as_leader()
-            && self.now >= self.admin.logs_members_at
+            && self.now >= self.admin.next_log_members_attempt
         {
             let members = Arc::clone(members);
-            self.admin.logs_members_at = self.now + replica.config.election;
+            self.admin.next_log_members_attempt = self.now + replica.config.election;
             self.administer(Order::Change(members));
         }
     }
@@ -152,7 +155,7 @@ impl<M: StateMachine> Server<M> {
         let Some(leader) = self.leadership().leader else { return };
         if leader != self.replica().id {
             if !self.replica().config.is_plain_protocol() {
-                self.send(leader, Content::OfferToLeadWithPriority(ASKED_FOR));
+                self.send(leader, Content::OfferToLeadWithPriority(OPERATOR_REQUEST_PRIORITY));
             }
         } else if !self.admin.requests.has_transfer() {
             self.administer(Order::HandOver(None));
@@ -160,7 +163,7 @@ impl<M: StateMachine> Server<M> {
     }
 
     pub(super) fn on_offer(&mut self, from: NodeId, priority: u64) {
-        if priority != ASKED_FOR {
+        if priority != OPERATOR_REQUEST_PRIORITY {
             if !self.runs_newer_version(from)
                 && self.admin.preference.accepts(from, priority, self.now, &self.raft)
             {

@@ -23,7 +23,7 @@ impl<M: StateMachine> Server<M> {
                     .for_each(|exports| exports.database_size = size);
                 self.outbox.jobs.extend(self.snapshots.local.on_write_finished(taken, self.now));
             }
-            BackgroundEvent::InstalledSnapshot(in_place) => self.on_in_place(in_place),
+            BackgroundEvent::InstalledSnapshot(in_place) => self.on_snapshot_installed(in_place),
             BackgroundEvent::Stored { from, term, meta, stored } => {
                 self.on_stored(from, term, &meta, stored)
             }

@@ -36,7 +36,7 @@ impl<M: StateMachine> Server<M> {
                 return true;
             }
             self.outcomes.stop = Some(Stop::Saving);
-            self.update_standing_back();
+            self.update_campaign_eligibility();
             self.want_snapshot();
         }
         self.take_snapshot_if_due();

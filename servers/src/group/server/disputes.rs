@@ -8,8 +8,9 @@ use crate::group::health::digests::WithoutMajority;
 use crate::group::health::local_state::{Dispute, Finding};
 use crate::machine::StateMachine;
 
-/// A follower rebuilds its data this long after the leader, plus the election timeouts below. If the
-/// leader was the wrong one, the follower then usually keeps its data in memory and its connections.
+/// A follower rebuilds its data this long after the leader, plus the election timeouts below. If
+/// the leader was the wrong one, the follower then usually keeps its data in memory and its
+/// connections.
 const FOLLOWER_DELAY: Micros = Micros(2_000_000);
 const FOLLOWER_DELAY_ELECTIONS: u64 = 3;
 
@@ -31,13 +32,13 @@ impl<M: StateMachine> Server<M> {
         let holds_data = |node| Some(node) != witness;
         let members = replica.membership();
         match self.health.digests.without_majority(replica.id, members, holds_data, self.now) {
-            Some(WithoutMajority::Unopposed) => self.find(Finding::Unopposed),
+            Some(WithoutMajority::Unopposed) => self.record_finding(Finding::Unopposed),
             Some(WithoutMajority::Tie)
                 if !self.is_disputed()
                     && !self.health.own.is_wrong_or_suspect()
                     && (stage != Dispute::Tolerated || self.cannot_be_outvoted()) =>
             {
-                self.find(Finding::Disputed(stage));
+                self.record_finding(Finding::Disputed(stage));
                 self.schedule_rebuild();
             }
             Some(WithoutMajority::Tie) | None => {}
@@ -49,7 +50,7 @@ impl<M: StateMachine> Server<M> {
             // Without intact files, the state in memory may be the only correct copy.
             let can_rebuild = self.snapshots.local.is_file_intact();
             let stage = if can_rebuild { Dispute::RebuildDue } else { Dispute::Lasting };
-            self.find(Finding::Disputed(stage));
+            self.record_finding(Finding::Disputed(stage));
         }
     }
 

@@ -95,7 +95,7 @@ impl<M: StateMachine> Server<M> {
         match envelope.content {
             Content::HandshakeRequest(told) => {
                 self.peers.note_addresses(from, &told);
-                self.health.handshake.on_introduction(
+                self.health.handshake.on_handshake_request(
                     from,
                     incarnation,
                     &told,
@@ -103,9 +103,9 @@ impl<M: StateMachine> Server<M> {
                 );
                 self.health.handshake.introduce(from, incarnation, self.now, &self.raft.replica);
             }
-            Content::HandshakeReply(told) => self.on_recognition(from, incarnation, told),
+            Content::HandshakeReply(told) => self.on_handshake_reply(from, incarnation, told),
             Content::DurableCommitPosition(kept) => {
-                self.health.handshake.on_kept(from, kept);
+                self.health.handshake.on_log_position(from, kept);
                 let is_news =
                     kept != LogPosition::ZERO && self.replica().log().last() == LogPosition::ZERO;
                 self.step(is_news.then_some(Input::ClusterEstablished));
@@ -126,17 +126,21 @@ impl<M: StateMachine> Server<M> {
                 if matches!(&message, Message::PreVote(asked) if asked.last == LogPosition::ZERO)
                     && self.replica().commit_index() > LogIndex(0)
                 {
-                    self.health.handshake.repeat_kept(from);
+                    self.health.handshake.repeat_log_position(from);
                 }
                 self.step(Input::Message { from, term, message });
             }
             Content::OfferToLeadWithPriority(priority) => self.on_offer(from, priority),
             Content::DurableIndexesRequest => {
-                if let Some(held) = durable_copies::held(&self.raft, &self.peers, self.now) {
+                if let Some(held) =
+                    durable_copies::durable_indexes(&self.raft, &self.peers, self.now)
+                {
                     self.send(from, Content::DurableIndexesReply(held));
                 }
             }
-            Content::DurableIndexesReply(held) => self.requests.holders.on_held(held, self.now),
+            Content::DurableIndexesReply(held) => {
+                self.requests.durable_copies.on_durable_indexes(held, self.now)
+            }
             Content::Outcomes(message) => self.on_outcome_message(from, message),
             Content::LinkTrial(message) => self.on_trial_message(from, message),
             Content::Forward(forward) => self.on_forward(from, incarnation, forward),

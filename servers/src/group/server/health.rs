@@ -55,7 +55,8 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Returns the nodes whose data differed from this one's when last compared, and at which index.
+    /// Returns the nodes whose data differed from this one's when last compared, and at which
+    /// index.
     pub fn differing(&self) -> &BTreeMap<NodeId, LogIndex> {
         self.health.digests.differing()
     }
@@ -111,7 +112,7 @@ impl<M: StateMachine> Server<M> {
     }
 
     /// Passes a finding to this node's health state, and performs the resulting reactions.
-    pub(super) fn find(&mut self, finding: Finding) {
+    pub(super) fn record_finding(&mut self, finding: Finding) {
         for reaction in self.health.own.step(finding) {
             match reaction {
                 Reaction::MarkSuspect(is_suspect) => self.health.handshake.set_suspect(is_suspect),
@@ -126,12 +127,12 @@ impl<M: StateMachine> Server<M> {
                 Reaction::Log(line) => error!("{line}"),
             }
         }
-        self.update_standing_back();
+        self.update_campaign_eligibility();
     }
 
     pub(super) fn note_divergence(&mut self) {
         if self.replica().is_halted() {
-            self.find(Finding::Diverged);
+            self.record_finding(Finding::Diverged);
         }
     }
 
@@ -141,7 +142,7 @@ impl<M: StateMachine> Server<M> {
     }
 
     /// Runs the health checks, and sends the reports, that are due after entries were applied.
-    pub(super) fn look_after_health(&mut self) {
+    pub(super) fn run_health_checks(&mut self) {
         // A machine may have no digests while it replays the entries of an older level.
         if self.settings.verify_every > Micros(0) && self.applier.level() >= Level::OLDEST_SERVED {
             let machine = self.applier.machine();
@@ -149,19 +150,19 @@ impl<M: StateMachine> Server<M> {
                 is_quick: machine.quick_digest().is_some(),
                 is_stable: machine.has_stable_digest(),
             });
-            self.compare(comparison);
+            self.compare_digests(comparison);
         } else {
             self.advance_checked_snapshot(false);
         }
         // Even without digests, a report tells the leader which voters this node hears.
         if self.exchanges_reports() {
-            self.report();
+            self.send_health_report();
         }
         self.outbox.tasks.extend(self.health.scrub.task(self.now));
         self.outbox.tasks.extend(self.snapshots.local.start_requested_scrub());
     }
 
-    fn compare(&mut self, Comparison { is_quick, is_stable }: Comparison) {
+    fn compare_digests(&mut self, Comparison { is_quick, is_stable }: Comparison) {
         let is_stable = self.trusts_majority(is_stable);
         let (replica, leads) = (&self.raft.replica, self.state().role() == Role::Leader);
         let last = leads.then(|| replica.log().last().index);
@@ -177,14 +178,14 @@ impl<M: StateMachine> Server<M> {
         self.advance_checked_snapshot(is_deep);
         let finding = self.health.digests.finding(self.replica().id, self.replica().membership());
         if let Some(finding) = finding.filter(|it| is_stable || *it == Finding::Agreed) {
-            self.find(finding);
+            self.record_finding(finding);
         }
         if is_stable {
             self.advance_dispute();
         }
     }
 
-    fn report(&mut self) {
+    fn send_health_report(&mut self) {
         let (id, members) = (self.raft.replica.id, self.raft.replica.membership());
         let (condition, scrubs) = (self.health.own.condition(), self.health.scrub.is_busy());
         let Some(report) = self.health.digests.report(id, members, condition, scrubs, self.now)
@@ -236,10 +237,10 @@ impl<M: StateMachine> Server<M> {
     pub(super) fn on_scrub(&mut self, only: Option<LogPosition>, found: Found) {
         self.outbox.tasks.extend(self.snapshots.local.on_scrub_finished(only, found.snapshots));
         if let Some(damage) = found.log {
-            self.find(Finding::Damaged(damage));
+            self.record_finding(Finding::Damaged(damage));
         }
         if let Some(first) = found.first_segment {
-            self.find(Finding::FirstSegment(first));
+            self.record_finding(Finding::FirstSegment(first));
         }
         if !self.settings.may_be_quarantined {
             self.clear_removed_damage();
@@ -249,6 +250,6 @@ impl<M: StateMachine> Server<M> {
     /// Makes the node intact again if compaction has removed all damage that it has found. No
     /// quarantine may be under way.
     pub fn clear_removed_damage(&mut self) {
-        self.find(Finding::QuarantineCalledOff);
+        self.record_finding(Finding::QuarantineCalledOff);
     }
 }

@@ -1,5 +1,5 @@
-//! Gathers what a leader knows for the [verdict](crate::group::health::verdict) on its cluster, from
-//! heartbeat replies and from the health reports that members send once a second.
+//! Gathers what a leader knows for the [verdict](crate::group::health::verdict) on its cluster,
+//! from heartbeat replies and from the health reports that members send once a second.
 
 use messages::{NodeId, NodeKind};
 use states::{Role, Space};
@@ -59,7 +59,7 @@ impl<M: StateMachine> Server<M> {
     /// Returns the voters that a running member hears.
     fn voters_heard_by(&self, node: NodeId) -> Option<&[NodeId]> {
         let is_current = self.hears(node, REPORT_GAP);
-        let report = self.peers.present_report(node).filter(|_| is_current);
+        let report = self.peers.current_report(node).filter(|_| is_current);
         report.map(|report| &report.recently_heard_voters[..])
     }
 
@@ -67,7 +67,7 @@ impl<M: StateMachine> Server<M> {
     fn is_broken(&self, from: NodeId, to: NodeId) -> bool {
         let replica = self.replica();
         if from == replica.id || to == replica.id {
-            return !self.answers(if from == replica.id { to } else { from });
+            return !self.answers_heartbeats(if from == replica.id { to } else { from });
         }
         // Followers send each other nothing but their reports.
         let members = replica.membership();
@@ -75,8 +75,8 @@ impl<M: StateMachine> Server<M> {
             true => !self.health.new_voters.contains(from, self.now),
             false => members.learners.iter().any(|learner| learner.node == from && learner.joins),
         };
-        let should_be_heard =
-            is_listed && (self.peers.present_report(from).is_some() || !self.answers(from));
+        let should_be_heard = is_listed
+            && (self.peers.current_report(from).is_some() || !self.answers_heartbeats(from));
         should_be_heard && self.voters_heard_by(to).is_some_and(|heard| !heard.contains(&from))
     }
 }

@@ -49,7 +49,7 @@ impl<M: StateMachine> Server<M> {
             &self.peers,
             &self.settings.first_members,
         );
-        handshake.exchange_kept_if_due(self.now, &self.raft);
+        handshake.exchange_log_positions_if_due(self.now, &self.raft);
     }
 
     /// Tells a peer whose frame was dropped that it is behind, so that an older copy stops counting
@@ -69,7 +69,7 @@ impl<M: StateMachine> Server<M> {
                     .map_or(NO_GENERATION, |last| last.generation),
                 min_generation_to_supersede: self
                     .displacing_generation(from)
-                    .max(self.outranking(from, incarnation_unknown_to_receiver)),
+                    .max(self.outranking_generation(from, incarnation_unknown_to_receiver)),
                 no_later_incarnation_in_quorum: counted
                     .is_some_and(|last| last.incarnation <= receiver_incarnation),
             };
@@ -81,7 +81,7 @@ impl<M: StateMachine> Server<M> {
     /// reaches only the process at the member's address, so if the newest incarnation is another
     /// process, it cannot be readmitted from here. While it is heard, it keeps its place only if it
     /// counts.
-    fn outranking(&self, node: NodeId, newest: Boot) -> LogIndex {
+    fn outranking_generation(&self, node: NodeId, newest: Boot) -> LogIndex {
         let handshake = &self.health.handshake;
         match handshake.last_counted(node) {
             _ if !self.hears(node, REPORT_GAP) => LogIndex(0),
@@ -95,8 +95,8 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Returns the lowest generation that may take the place of a member's newest incarnation. Only a
-    /// leader lets a replaced directory do so: it knows whether the replacement is gone, and can
+    /// Returns the lowest generation that may take the place of a member's newest incarnation. Only
+    /// a leader lets a replaced directory do so: it knows whether the replacement is gone, and can
     /// readmit the node.
     pub(super) fn displacing_generation(&self, node: NodeId) -> LogIndex {
         if self.state().role() == Role::Leader {
@@ -106,18 +106,18 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    pub(super) fn on_recognition(&mut self, from: NodeId, its: Boot, told: HandshakeReply) {
-        // A slow disk can hold a handshake back until this node has another incarnation. The peer then
-        // misses the present one in it.
+    pub(super) fn on_handshake_reply(&mut self, from: NodeId, its: Boot, told: HandshakeReply) {
+        // A slow disk can hold a handshake back until this node has another incarnation. The peer
+        // then misses the present one in it.
         let is_older = ![Boot(0), self.incarnation()]
             .contains(&told.incarnation_unknown_to_receiver)
             && !told.no_later_incarnation_in_quorum
             && told.receiver_last_counted_generation >= self.replica().directory_generation();
-        let input = self.health.handshake.on_recognition(from, its, told, is_older);
+        let input = self.health.handshake.on_handshake_reply(from, its, told, is_older);
         self.step(input);
         if told.receiver_incarnation == self.incarnation() {
             self.health.digests.repeat_report();
-            self.exceed(
+            self.advance_incarnation_past(
                 told.incarnation_unknown_to_receiver,
                 told.min_generation_to_supersede,
                 is_older.then_some(from),
@@ -135,14 +135,18 @@ impl<M: StateMachine> Server<M> {
             .newest_incarnation(replica.id)
             .filter(|incarnation| *incarnation > self.incarnation());
         if let Some(logged) = logged.filter(|_| self.state().leader(replica).is_some()) {
-            self.exceed(logged, replica.log().latest_fence_index(replica.id), None);
+            self.advance_incarnation_past(
+                logged,
+                replica.log().latest_fence_index(replica.id),
+                None,
+            );
         }
     }
 
     /// Continues as a new incarnation if `known` is above the current one, unless the fence
-    /// excludes this directory. If the peer `witness` reports that `known` may have made promises,
+    /// excludes this directory. If the peer `reporter` reports that `known` may have made promises,
     /// this node has to recover. Pending writes carry the old incarnation, and end as uncertain.
-    fn exceed(&mut self, known: Boot, fence: LogIndex, witness: Option<NodeId>) {
+    fn advance_incarnation_past(&mut self, known: Boot, fence: LogIndex, reporter: Option<NodeId>) {
         if known <= self.incarnation() || self.replica().directory_generation() < fence {
             return;
         }
@@ -154,7 +158,7 @@ impl<M: StateMachine> Server<M> {
         let incarnation = known.next(mix(self.incarnation().0) as u32);
         self.settings.incarnation = incarnation;
         self.applier.set_node(self.raft.replica.id, incarnation);
-        self.step(witness.map(|peer| Input::PeerReportedOurPastState {
+        self.step(reporter.map(|peer| Input::PeerReportedOurPastState {
             peer,
             is_disk_outdated: true,
             committed_position_we_held: LogPosition::ZERO,

@@ -62,7 +62,7 @@ impl<M: StateMachine> Server<M> {
         let (supported, consent) = if node == self.replica().id {
             (Some(Level::NEWEST), self.admin.upgrade.consent())
         } else {
-            let report = self.peers.present_report(node);
+            let report = self.peers.current_report(node);
             (
                 self.state().max_supported_level(node).filter(|_| self.hears(node, REPORT_GAP)),
                 report.map_or(UpgradeConsent::Unknown, |report| report.upgrade_consent),

@@ -7,7 +7,7 @@ use messages::{Content, Level, LogIndex, NodeId};
 use states::{Micros, Role};
 
 use super::Server;
-use crate::group::admin::link_trials::{Finding, LinkTrials, Probing, Series};
+use crate::group::admin::link_trials::{Finding, LinkTrials, Probing, TrialSeries};
 use crate::group::outbox::PARCEL_BYTES;
 use crate::group::requests::pending::{Request, RequestStage};
 use crate::machine::StateMachine;
@@ -48,11 +48,11 @@ impl<M: StateMachine> Server<M> {
     }
 
     fn on_write_timed_out(&mut self, bytes: u64) {
-        if self.state().role() != Role::Leader || self.now < self.admin.trials.rests_until {
+        if self.state().role() != Role::Leader || self.now < self.admin.trials.cooldown_until {
             return;
         }
         if self.admin.trials.series.is_none() {
-            self.admin.trials.series = Some(Series::new(self.now));
+            self.admin.trials.series = Some(TrialSeries::new(self.now));
             self.begin_trial();
         }
         if let Some(series) = &mut self.admin.trials.series {
@@ -146,7 +146,8 @@ impl<M: StateMachine> Server<M> {
             return;
         };
         let (replica, timeout) = (&self.raft.replica, self.settings.client_timeout);
-        // Right after a long request, no follower has answered a heartbeat lately, so none is eligible.
+        // Right after a long request, no follower has answered a heartbeat lately, so none is
+        // eligible.
         if self.now < series.ends + timeout
             && !series.reaches.is_empty()
             && !series.reaches.keys().any(|it| self.can_take_over(*it))

@@ -1,4 +1,5 @@
-//! Gathers the [vitals](crate::group::health::member_health) of this node and, at a leader, of all members.
+//! Gathers the [vitals](crate::group::health::member_health) of this node and, at a leader, of all
+//! members.
 
 use std::sync::Arc;
 
@@ -84,13 +85,13 @@ impl<M: StateMachine> Server<M> {
             let is_current = self.health.watermark.is_reached_by(replica.log().durable_index());
             Vitals { is_current, ..self.own_vitals() }
         } else {
-            let report = self.peers.present_report(node);
+            let report = self.peers.current_report(node);
             Vitals {
                 counts: state.counts_towards_quorum(node)?,
                 is_intact: report.map_or(!self.exchanges_reports(), |it| {
                     it.data_condition == DataCondition::Healthy && it.fitness != Fitness::SetAside
                 }),
-                is_led: self.answers(node),
+                is_led: self.answers_heartbeats(node),
                 is_current: self.health.watermark.is_reached_by(state.match_index(node)?)
                     && !replica.log().roles().abandoned.contains(&node),
             }
@@ -99,23 +100,23 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns whether a node was heard within the longest election timeout plus `slack`.
     pub(super) fn hears(&self, node: NodeId, slack: Micros) -> bool {
-        self.peers.heard(node).is_some_and(|at| self.now < at + self.silence() + slack)
+        self.peers.heard(node).is_some_and(|at| self.now < at + self.max_election_timeout() + slack)
     }
 
-    /// Returns whether a node has answered a heartbeat within the longest election timeout. Being heard
-    /// is not enough, since a node behind a firewall may send without receiving.
-    pub(super) fn answers(&self, node: NodeId) -> bool {
-        self.peers.answered(node).is_some_and(|at| self.now < at + self.silence())
+    /// Returns whether a node has answered a heartbeat within the longest election timeout. Being
+    /// heard is not enough, since a node behind a firewall may send without receiving.
+    pub(super) fn answers_heartbeats(&self, node: NodeId) -> bool {
+        self.peers.answered(node).is_some_and(|at| self.now < at + self.max_election_timeout())
     }
 
-    fn silence(&self) -> Micros {
+    fn max_election_timeout(&self) -> Micros {
         Micros(self.replica().config.election.0 * 3 / 2)
     }
 
     /// Returns a voter that would keep the cluster from committing after a membership change: an
     /// unhealthy one, or one that a broken link cuts off. A change that is invalid for other
     /// reasons is left to the Raft core.
-    pub(super) fn obstacle_to(&self, wanted: &Membership) -> Option<NodeId> {
+    pub(super) fn voter_blocking_change(&self, wanted: &Membership) -> Option<NodeId> {
         let present = self.replica().membership();
         let changes_voters = self.has_committed_as_leader()
             && !present.is_joint()
@@ -170,15 +171,15 @@ impl<M: StateMachine> Server<M> {
             self.raft.defer_promotion(deferred);
         }
         if self.replica().is_recovering() || self.is_unloaded() {
-            self.find(Finding::LacksState);
+            self.record_finding(Finding::LacksState);
         } else if self.health.own.is_warming_up()
             && self.has_caught_up()
             && self.applier.is_trusted()
         {
-            self.find(Finding::CaughtUp);
+            self.record_finding(Finding::CaughtUp);
         }
         if self.health.own.is_warming_up() && self.is_connected() {
-            self.find(Finding::Connected);
+            self.record_finding(Finding::Connected);
         }
     }
 
@@ -193,7 +194,11 @@ impl<M: StateMachine> Server<M> {
                 return false;
             }
         } else if self.state().role() != Role::Leader && !replica.config.is_plain_protocol() {
-            return self.requests.questions.last_index().is_some_and(|index| index <= applied);
+            return self
+                .requests
+                .read_index_requests
+                .last_index()
+                .is_some_and(|index| index <= applied);
         }
         applied >= replica.commit_index() && replica.log().term_at(applied) == Some(replica.term())
     }
@@ -206,7 +211,7 @@ impl<M: StateMachine> Server<M> {
         if leader == replica.id || !self.exchanges_reports() {
             return self.own_vitals().is_current;
         }
-        self.peers.present_report(leader).is_some_and(|report| {
+        self.peers.current_report(leader).is_some_and(|report| {
             let mut others =
                 report.recently_heard_voters.iter().filter(|voter| **voter != replica.id);
             others.all(|voter| self.health.handshake.is_known_to(*voter))

@@ -20,7 +20,7 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns whether the state machine was dropped for a snapshot that then failed to restore.
     /// The old state is still on disk.
-    pub(crate) fn is_stranded(&self) -> bool {
+    pub(crate) fn has_failed_restore_while_unloaded(&self) -> bool {
         self.is_unloaded() && !self.snapshots.receiving.has_file()
     }
 
@@ -39,16 +39,17 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns how many bytes of its snapshot a leader must have written by now to avoid refusing
     /// writes. Zero on other nodes.
-    pub(crate) fn due_of_leader(&self) -> u64 {
+    pub(crate) fn leader_snapshot_min_bytes(&self) -> u64 {
         let leads = self.state().role() == Role::Leader;
         if leads { self.snapshots.local.write_pacing_min_bytes(self.applier.logged()) } else { 0 }
     }
 
     /// Returns the index up to which entries may be applied now.
-    pub(super) fn applicable(&self) -> LogIndex {
+    pub(super) fn last_applicable_index(&self) -> LogIndex {
         let waits =
             self.snapshots.is_apply_paused_for_memory || self.is_unloaded() || self.is_saving();
-        let commit = self.applier.at_hand(self.replica().log(), self.replica().commit_index());
+        let commit =
+            self.applier.last_available_index(self.replica().log(), self.replica().commit_index());
         // A database must not get ahead of the log, from which a start rebuilds the sessions.
         let durable = if self.snapshots.on_disk_machine_exports.is_some() {
             self.replica().log().durable_index()

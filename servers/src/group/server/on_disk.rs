@@ -53,7 +53,7 @@ impl<M: StateMachine> Server<M> {
     /// Returns the newest snapshot that holds the whole state.
     pub fn export(&self) -> Option<Snapshot> {
         let Some(exports) = &self.snapshots.on_disk_machine_exports else {
-            return self.sound_snapshot();
+            return self.intact_snapshot();
         };
         exports.newest().map(|whole| Snapshot { position: whole.meta.position, bytes: whole.size })
     }
@@ -83,7 +83,7 @@ impl<M: StateMachine> Server<M> {
     /// Sets how much log is kept for followers, based on the size of the snapshot that they would
     /// get instead. More is kept from the start of an export, whose size is not known yet, until
     /// the followers have caught up.
-    pub(super) fn limit_log(&mut self) {
+    pub(super) fn update_log_retention(&mut self) {
         let (replica, least) = (&mut self.raft.replica, self.snapshots.local.log_retention_bytes());
         let Some(exports) = &mut self.snapshots.on_disk_machine_exports else {
             return replica.config.pinned_bytes = least;
@@ -116,7 +116,7 @@ impl<M: StateMachine> Server<M> {
         let Some((why, damage)) = failed else { return self.health.digests.on_digest(digest) };
         self.health.digests.on_failure(digest.check, why);
         if let Some(damage) = damage {
-            self.find(Finding::Damaged(damage));
+            self.record_finding(Finding::Damaged(damage));
         }
     }
 
@@ -140,7 +140,7 @@ impl<M: StateMachine> Server<M> {
             return;
         };
         self.outbox.tasks.push(task);
-        let followers = self.snapshots.sending.take_needy();
+        let followers = self.snapshots.sending.take_waiting();
         self.queue_for_snapshot(followers);
     }
 
@@ -166,6 +166,6 @@ impl<M: StateMachine> Server<M> {
             self.outbox.tasks.push(BackgroundTask::Take { meta, chunks: self.applier.export() });
         }
         silent.into_iter().for_each(|node| self.step(Input::SnapshotFailed(node)));
-        self.limit_log();
+        self.update_log_retention();
     }
 }

@@ -1,5 +1,5 @@
-//! Connects the [verifier](crate::group::outcomes::verifier) with the other nodes, with callers, and
-//! with the file of outcomes.
+//! Connects the [verifier](crate::group::outcomes::verifier) with the other nodes, with callers,
+//! and with the file of outcomes.
 
 use messages::field_hashes::FieldHashes;
 use messages::outcomes::{DigestKind, Fitness, OutcomeMessage, OutcomeRange};
@@ -108,7 +108,7 @@ impl<M: StateMachine> Server<M> {
         else {
             return;
         };
-        // Otherwise a node that has stopped taking entries would collect their records for ever.
+        // Otherwise a node that has stopped taking entries would collect their records forever.
         range.through = range.through.min(last.index);
         let (after, through, known) = (range.after, range.through, verifier.records.decided());
         let follows_on = match verifier.part() {
@@ -145,7 +145,7 @@ impl<M: StateMachine> Server<M> {
         if self.records_outcomes() {
             self.request_records();
             self.advance_repairs();
-            self.hand_back();
+            self.transfer_to_older_version();
         }
     }
 
@@ -184,8 +184,8 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Writes the records that have changed, and sends them if this node leads. Must be called before
-    /// the replies of their entries are added to the outbox.
+    /// Writes the records that have changed, and sends them if this node leads. Must be called
+    /// before the replies of their entries are added to the outbox.
     pub(super) fn publish_outcomes(&mut self) {
         self.outbox.tasks.extend(self.applier.take_digest_task());
         let records_outcomes = self.records_outcomes();
@@ -221,7 +221,7 @@ impl<M: StateMachine> Server<M> {
         if std::mem::replace(&mut self.outcomes.fitness, fitness) != fitness {
             self.health.digests.repeat_report();
             self.bookkeeping_schedule.interrupt();
-            self.update_standing_back();
+            self.update_campaign_eligibility();
         }
         self.release_held_replies();
         self.requests.place_again |= self.outcomes.holds_commands && !self.holds_commands();
@@ -244,7 +244,7 @@ impl<M: StateMachine> Server<M> {
             && (verifier.part() != Part::Decides
                 || self.applier.is_pristine()
                 || self.applier.is_outdated()
-                || self.is_handing_back())
+                || self.is_transferring_to_older_version())
     }
 
     /// Replaces the commands of a forwarded batch that this program cannot read with refusals.
@@ -264,7 +264,7 @@ impl<M: StateMachine> Server<M> {
     /// Gives a caller the leader's reply. If the leader runs another version, the caller's type may
     /// have other fields, so it gets this node's own reply if that agrees.
     pub(super) fn on_leaders_reply(&mut self, leader: NodeId, id: RequestId, outcome: Outcome) {
-        let version = self.peers.present_report(leader).map(|it| it.application_version);
+        let version = self.peers.current_report(leader).map(|it| it.application_version);
         let prefers_own = version.is_some_and(|version| version != self.settings.version)
             && matches!(outcome, Outcome::Done { .. })
             && self.records_outcomes()
@@ -300,7 +300,7 @@ impl<M: StateMachine> Server<M> {
             return is_stable;
         }
         let mut reports =
-            self.roster().data_holders().filter_map(|it| self.peers.present_report(it));
+            self.roster().data_holders().filter_map(|it| self.peers.current_report(it));
         let is_mixed = reports.any(|report| report.application_version != self.settings.version);
         drop(reports);
         let is_heard = |node: &NodeId| *node == self.replica().id || self.hears(*node, REPORT_GAP);

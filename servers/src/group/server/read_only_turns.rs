@@ -1,5 +1,5 @@
-//! Recognizes the turns that only pass reads along. They are the most frequent ones when a single client
-//! reads, and they skip the periodic bookkeeping if that has just been done.
+//! Recognizes the turns that only pass reads along. They are the most frequent ones when a single
+//! client reads, and they skip the periodic bookkeeping if that has just been done.
 
 use messages::{Content, LogIndex, Message};
 use states::{Micros, Time};
@@ -9,19 +9,19 @@ use super::{Event, Server};
 use crate::machine::StateMachine;
 
 /// Time after which the bookkeeping is done again, however little has happened.
-const INTERVAL: Micros = Micros(1_000);
+const BOOKKEEPING_INTERVAL: Micros = Micros(1_000);
 
 /// Tracks when the periodic bookkeeping was last done, and whether anything has happened since.
 #[derive(Default)]
-pub(super) struct Routine {
+pub(super) struct BookkeepingSchedule {
     done_at: Time,
-    /// The leadership and the last, committed and applied indexes at that time. `None` after an event
-    /// that needs the bookkeeping.
+    /// The leadership and the last, committed and applied indexes at that time. `None` after an
+    /// event that needs the bookkeeping.
     state: Option<(Leadership, [LogIndex; 3])>,
     is_skipped: bool,
 }
 
-impl Routine {
+impl BookkeepingSchedule {
     /// Notes an input of the present turn.
     pub fn note(&mut self, event: &Event) {
         let is_heartbeat = |content: &Content| {
@@ -49,21 +49,21 @@ impl<M: StateMachine> Server<M> {
             [self.replica().log().last().index, self.replica().commit_index(), self.applied()];
         let state = Some((self.leadership(), indexes));
         let is_due = state != self.bookkeeping_schedule.state
-            || self.now >= self.bookkeeping_schedule.done_at + INTERVAL
+            || self.now >= self.bookkeeping_schedule.done_at + BOOKKEEPING_INTERVAL
             || self.health.digests.has_more();
         let done_at = if is_due { self.now } else { self.bookkeeping_schedule.done_at };
-        self.bookkeeping_schedule = Routine { done_at, state, is_skipped: !is_due };
+        self.bookkeeping_schedule = BookkeepingSchedule { done_at, state, is_skipped: !is_due };
         is_due
     }
 
     /// Makes the current turn do all its bookkeeping, after a change that did not arrive as an
     /// [`Event`].
-    pub(crate) fn interrupt_routine(&mut self) {
+    pub(crate) fn force_bookkeeping(&mut self) {
         self.bookkeeping_schedule.interrupt();
     }
 
     /// Returns whether the last turn has changed nothing that the status must show at once.
-    pub(crate) fn was_routine_turn(&self) -> bool {
+    pub(crate) fn skipped_bookkeeping(&self) -> bool {
         self.bookkeeping_schedule.is_skipped
     }
 }

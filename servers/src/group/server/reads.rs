@@ -1,5 +1,5 @@
-//! The steps that only reads take: running under a lease, waiting for an index, moving to the leader,
-//! and leaving a shared batch.
+//! The steps that only reads take: running under a lease, waiting for an index, moving to the
+//! leader, and leaving a shared batch.
 
 use bytes::Bytes;
 use messages::{LogIndex, LogTime, Operation};
@@ -9,7 +9,7 @@ use super::Server;
 use crate::group::apply::applier::AsOf;
 use crate::group::outbox::Split;
 use crate::group::requests::pending::{Request, RequestStage, Requester};
-use crate::group::requests::read_index::end_of_timeout;
+use crate::group::requests::read_index::local_read_deadline;
 use crate::machine::StateMachine;
 
 impl<M: StateMachine> Server<M> {
@@ -46,7 +46,7 @@ impl<M: StateMachine> Server<M> {
     /// stays: moving the queue to the leader would hold up the whole cluster.
     pub(super) fn on_late_read(&mut self, id: RequestId, index: LogIndex) {
         if self.applier.is_only_queued(index, self.replica().commit_index()) {
-            let until = end_of_timeout(self.now, self.replica());
+            let until = local_read_deadline(self.now, self.replica());
             self.requests.pending.set(id, RequestStage::ReadAt(index, until));
         } else {
             self.leave_to_leader(id);

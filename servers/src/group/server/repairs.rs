@@ -187,7 +187,7 @@ impl<M: StateMachine> Server<M> {
             voter == self.replica().id
                 || self
                     .peers
-                    .present_report(voter)
+                    .current_report(voter)
                     .is_some_and(|it| it.fitness == Fitness::SetAside)
         };
         let why = if self.outcomes.repair_requests.has_failed {

@@ -23,7 +23,9 @@ use crate::group::requests::pending::{
     ForwardedCopy, Grouping, PeerCopy, Placement, Request, RequestStage, Requester,
 };
 use crate::group::requests::proposals::{ask, refused};
-use crate::group::requests::read_index::{NEVER, end_of_timeout, may_ask, may_run_here};
+use crate::group::requests::read_index::{
+    NEVER, local_read_deadline, may_request_read_index, may_run_here,
+};
 use crate::machine::StateMachine;
 
 impl<M: StateMachine> Server<M> {
@@ -68,7 +70,8 @@ impl<M: StateMachine> Server<M> {
         let expires = arrived + self.settings.client_timeout;
         let mut request = Request::new(Requester::Client(token), operations, arrived, expires);
         (request.placement, request.grouping) = (placement, grouping);
-        let is_fresh = |age| self.requests.questions.is_fresh(age, self.now, self.applied());
+        let is_fresh =
+            |age| self.requests.read_index_requests.is_fresh(age, self.now, self.applied());
         let local = !request.writes
             && stale.is_some_and(is_fresh)
             && !self.is_unloaded()
@@ -103,10 +106,10 @@ impl<M: StateMachine> Server<M> {
     /// Returns how many nodes are known to have persisted the committed entry at `index`. A
     /// follower also requests an update from the leader, so a later call may return a higher count.
     pub fn count_durable_replicas(&mut self, index: LogIndex) -> usize {
-        if let Some(leader) = self.requests.holders.ask(&self.raft, self.now) {
+        if let Some(leader) = self.requests.durable_copies.ask(&self.raft, self.now) {
             self.send(leader, Content::DurableIndexesRequest);
         }
-        self.requests.holders.count(index, &self.raft, &self.peers, self.now)
+        self.requests.durable_copies.count(index, &self.raft, &self.peers, self.now)
     }
 
     /// Handles a client batch that another node has forwarded to this one, believing it to be the
@@ -137,8 +140,8 @@ impl<M: StateMachine> Server<M> {
         });
         let copy = PeerCopy { node: from, number, first };
         if first != number
-            && (self.requests.pending.hand_to(copy)
-                || self.requests.long_replies.hand_to(copy, self.now))
+            && (self.requests.pending.redirect_reply(copy)
+                || self.requests.long_replies.redirect_reply(copy, self.now))
         {
             return;
         }
@@ -182,7 +185,7 @@ impl<M: StateMachine> Server<M> {
     /// transferred, and on a follower until the log has reached the minimum level.
     fn dispatch_requests(&mut self) {
         self.requests.place_again = false;
-        self.requests.questions.clear_deadline();
+        self.requests.read_index_requests.clear_deadline();
         self.outcomes.holds_commands = self.holds_commands();
         if self.outcomes.holds_commands {
             return;
@@ -199,7 +202,7 @@ impl<M: StateMachine> Server<M> {
             }
         }
         self.admit_waiting_writes();
-        for id in self.requests.pending.take_new_of_peers() {
+        for id in self.requests.pending.take_new_from_peers() {
             self.submit_to_raft(id);
         }
         let Some((leader, term)) = led_by else { return }; // without a leader the requests wait
@@ -229,10 +232,13 @@ impl<M: StateMachine> Server<M> {
             }
         }
         let expires = self.now + self.settings.client_timeout;
-        if let Some(question) =
-            self.requests.questions.ask(&mut self.requests.pending, reads, self.now, expires)
-        {
-            self.forward_to_leader(question, leader, term);
+        if let Some(index_request) = self.requests.read_index_requests.ask(
+            &mut self.requests.pending,
+            reads,
+            self.now,
+            expires,
+        ) {
+            self.forward_to_leader(index_request, leader, term);
         }
     }
 
@@ -281,7 +287,7 @@ impl<M: StateMachine> Server<M> {
         let to = (leader, term, self.peers.incarnation(leader));
         let is_plain_protocol = self.replica().config.is_plain_protocol();
         let generation = self.replica().directory_generation();
-        if let Some(copy) = self.requests.forwarded.hand_out(
+        if let Some(copy) = self.requests.forwarded.next_copy(
             &mut self.requests.pending,
             id,
             to,
@@ -356,14 +362,18 @@ impl<M: StateMachine> Server<M> {
             self.now,
         ) {
             Some((id, Replied::Outcome(outcome))) => self.on_leaders_reply(from, id, outcome),
-            Some((question, Replied::ReadAt(index, time))) => {
-                let until = end_of_timeout(self.now, self.replica());
-                self.requests.questions.on_index(self.requests.pending[question].arrived, index);
-                for read in self.requests.questions.close(&self.requests.pending, question) {
+            Some((index_request, Replied::ReadAt(index, time))) => {
+                let until = local_read_deadline(self.now, self.replica());
+                self.requests
+                    .read_index_requests
+                    .on_index(self.requests.pending[index_request].arrived, index);
+                for read in
+                    self.requests.read_index_requests.close(&self.requests.pending, index_request)
+                {
                     let stays = self.requests.pending[read].placement == Placement::Here;
                     self.read_at(read, index, AsOf::Then(time), if stays { NEVER } else { until });
                 }
-                self.remove_request(question);
+                self.remove_request(index_request);
             }
             Some((id, Replied::Missing)) => self.requeue(id),
             None => {}
@@ -460,7 +470,7 @@ impl<M: StateMachine> Server<M> {
     fn on_forward_overdue(&mut self, id: RequestId) {
         let replica = &self.raft.replica;
         let is_of_term = |copy: ForwardedCopy| copy.term == replica.term();
-        if may_ask(replica)
+        if may_request_read_index(replica)
             && matches!(self.requests.pending[id].stage, RequestStage::Forwarded(copy) if is_of_term(copy))
             && let Some((leader, poll)) = self.requests.forwarded.poll(
                 &mut self.requests.pending,

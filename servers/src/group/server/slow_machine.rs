@@ -15,8 +15,8 @@ impl<M: StateMachine> Server<M> {
     }
 
     /// Returns whether [`apply`](Server::apply) has done enough for this turn.
-    pub fn has_done_enough(&self) -> bool {
-        self.applier.has_done_enough()
+    pub fn is_turn_budget_spent(&self) -> bool {
+        self.applier.is_turn_budget_spent()
     }
 
     /// Returns whether committed entries wait to be applied.
@@ -44,14 +44,14 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns the keep-alive message that the driver may send while this node is too busy for a
     /// turn.
-    pub fn sign_of_life(&self) -> Option<Envelope> {
+    pub fn keep_alive_envelope(&self) -> Option<Envelope> {
         let (term, message) =
             (self.replica().term(), self.state().keep_alive_message(self.replica())?);
         Some(Envelope { group: self.settings.group, content: Content::Raft { term, message } })
     }
 
     /// Returns the nodes that keep-alive messages are sent to.
-    pub fn watchers(&self) -> Vec<NodeId> {
+    pub fn keep_alive_recipients(&self) -> Vec<NodeId> {
         match self.state().role() {
             Role::Leader => self
                 .replica()
@@ -68,7 +68,7 @@ impl<M: StateMachine> Server<M> {
         let request = &self.requests.pending[id];
         if request.expires <= self.now && self.now < self.requests.no_timeout_until {
             let latest = request.arrived + self.settings.client_timeout + self.settings.max_busy;
-            self.requests.pending.put_off(id, self.requests.no_timeout_until.min(latest));
+            self.requests.pending.postpone_expiry(id, self.requests.no_timeout_until.min(latest));
         }
     }
 }

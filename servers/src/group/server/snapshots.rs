@@ -71,7 +71,7 @@ impl<M: StateMachine> Server<M> {
     }
 
     /// Returns the newest installed snapshot, unless its file is damaged or awaits verification.
-    pub fn sound_snapshot(&self) -> Option<Snapshot> {
+    pub fn intact_snapshot(&self) -> Option<Snapshot> {
         self.snapshot().filter(|_| self.snapshots.local.is_file_intact())
     }
 
@@ -81,7 +81,10 @@ impl<M: StateMachine> Server<M> {
     }
 
     /// Handles a snapshot that the writer has installed: the log may now be compacted.
-    pub(super) fn on_in_place(&mut self, InstalledSnapshot { whole, obsolete }: InstalledSnapshot) {
+    pub(super) fn on_snapshot_installed(
+        &mut self,
+        InstalledSnapshot { whole, obsolete }: InstalledSnapshot,
+    ) {
         self.snapshots.obsolete_files.add(obsolete);
         self.release_notes(whole.meta.position.index);
         if let Some(damaged) = self.snapshots.local.on_installed(&whole) {
@@ -90,7 +93,7 @@ impl<M: StateMachine> Server<M> {
                 self.outbox.tasks.push(BackgroundTask::Remove(vec![snapshot::name(damaged)]));
             }
         }
-        self.limit_log();
+        self.update_log_retention();
         self.step(Input::SnapshotTaken(whole.meta));
         self.compact_outcomes();
     }
@@ -106,7 +109,7 @@ impl<M: StateMachine> Server<M> {
     }
 
     /// Returns whether the log has grown so much that a follower must get its snapshot soon.
-    fn hurries(&self) -> bool {
+    fn is_snapshot_urgent(&self) -> bool {
         self.replica().log().total_bytes() as u64 / 2 >= self.snapshots.local.threshold_bytes()
     }
 
@@ -128,13 +131,14 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns how many bytes of the snapshot in progress should have been written by now, or
     /// `u64::MAX` if work on snapshots must not be throttled.
-    pub(crate) fn owed(&self) -> u64 {
+    pub(crate) fn snapshot_pacing_target(&self) -> u64 {
         let is_exporting = self
             .snapshots
             .on_disk_machine_exports
             .as_ref()
             .is_some_and(|exports| exports.is_taking());
-        let is_late = (is_exporting || self.snapshots.sending.is_active()) && self.hurries();
+        let is_late =
+            (is_exporting || self.snapshots.sending.is_active()) && self.is_snapshot_urgent();
         // A database can be so large that throttling would leave a replica missing for hours.
         let is_refilling = self.snapshots.on_disk_machine_exports.as_ref().is_some_and(|exports| {
             exports.has_followers()
@@ -156,7 +160,7 @@ impl<M: StateMachine> Server<M> {
     pub(super) fn advance_snapshots(&mut self) {
         self.advance_exports();
         self.advance_sending();
-        self.give_up_skipping();
+        self.expire_witness_snapshots();
     }
 
     /// Begins and continues the transfers to followers.
@@ -166,16 +170,16 @@ impl<M: StateMachine> Server<M> {
         if self.withholds_snapshots() {
             self.snapshots.sending.abort().into_iter().for_each(|failed| self.step(failed));
         }
-        let (term, hurries) = (self.replica().term(), self.hurries());
+        let (term, is_urgent) = (self.replica().term(), self.is_snapshot_urgent());
         let newest = match &self.snapshots.on_disk_machine_exports {
             Some(exports) => exports.newest().map(|whole| (&whole.meta, whole.size)),
             None => self.snapshots.local.newest().map(|(meta, size)| (meta, *size)),
         };
-        for (to, part) in self.snapshots.sending.ask_how_far(self.now, term, newest) {
+        for (to, part) in self.snapshots.sending.probe_offsets(self.now, term, newest) {
             self.send(to, Content::SnapshotPart(part));
         }
         let members = self.raft.replica.membership();
-        while let Some(read) = self.snapshots.sending.next_read(self.now, hurries, members) {
+        while let Some(read) = self.snapshots.sending.next_read(self.now, is_urgent, members) {
             self.outbox.tasks.push(read);
         }
     }

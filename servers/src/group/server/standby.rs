@@ -1,5 +1,5 @@
-//! What a server does for a second site: a leader measures the lag of its standbys, and any node can
-//! be *detached*, so that its log stays as it is during and after a forced takeover.
+//! What a server does for a second site: a leader measures the lag of its standbys, and any node
+//! can be *detached*, so that its log stays as it is during and after a forced takeover.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ impl<M: StateMachine> Server<M> {
     /// On a leader, records the time of the oldest entry that each standby lacks. If that entry was
     /// evicted from memory or precedes this term, the last recorded time is kept. A new leader
     /// starts with the time at which it last heard from the standby.
-    pub(super) fn follow_standbys(&mut self) {
+    pub(super) fn update_standby_lags(&mut self) {
         let (replica, state) = (&self.raft.replica, self.raft.state());
         let lacks_since = &mut self.health.lacks_since;
         let Some(now) = self.leader_log_time else { return lacks_since.clear() };

@@ -22,8 +22,9 @@ pub struct Leadership {
     pub leader: Option<NodeId>,
 }
 
-/// The lengths of a server's internal queues, recounted on each call of `Server::queue_lengths`. Used to
-/// check that a server stays within its limits, and that its queues drain when clients are idle.
+/// The lengths of a server's internal queues, recounted on each call of `Server::queue_lengths`.
+/// Used to check that a server stays within its limits, and that its queues drain when clients are
+/// idle.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct QueueLengths {
     /// Number of request batches, from clients or forwarded by other nodes, that await a reply.
@@ -196,7 +197,7 @@ impl<M: StateMachine> Server<M> {
         let (reads_awaiting_no_op, forwarded_batches) =
             (self.requests.no_ops.held().len(), self.requests.forwarded.count());
         let (multipart_replies, read_index_requests) =
-            (self.requests.long_replies.count(), self.requests.questions.count());
+            (self.requests.long_replies.count(), self.requests.read_index_requests.count());
         QueueLengths {
             requests,
             request_bytes,

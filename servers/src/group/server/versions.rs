@@ -16,7 +16,7 @@ use crate::os::log::info;
 use crate::storage::WalError;
 
 /// Time between two attempts to let an older version lead. Commands wait during one that fails.
-const HAND_BACK_PAUSE: Micros = Micros(2_000_000);
+const OLDER_VERSION_TRANSFER_INTERVAL: Micros = Micros(2_000_000);
 
 impl<M: StateMachine> Server<M> {
     /// Checks that the node can continue.
@@ -49,7 +49,7 @@ impl<M: StateMachine> Server<M> {
         if node == self.replica().id {
             return Some(self.settings.version);
         }
-        let report = self.peers.present_report(node)?;
+        let report = self.peers.current_report(node)?;
         self.hears(node, REPORT_GAP).then_some(report.application_version)
     }
 
@@ -60,7 +60,7 @@ impl<M: StateMachine> Server<M> {
         let is_first = self.applier.is_pristine() && self.records_outcomes();
         if (self.settings.version <= applied && !is_first)
             || self.state().role() != Role::Leader
-            || self.now < self.admin.raises_version_at
+            || self.now < self.admin.next_version_proposal
             || (self.records_outcomes() && !self.decides())
             || (is_first && self.applied() < self.replica().log().last().index)
         {
@@ -74,7 +74,7 @@ impl<M: StateMachine> Server<M> {
             false => versions.min().flatten(),
         };
         if let Some(common) = common.filter(|common| is_first || *common > applied) {
-            self.admin.raises_version_at = self.now + election;
+            self.admin.next_version_proposal = self.now + election;
             let items = vec![Item::RaiseApplicationVersion(common)];
             self.step(Input::Propose { id: NO_OP, leader_term: None, items });
         }
@@ -106,7 +106,7 @@ impl<M: StateMachine> Server<M> {
     fn successors(&self) -> impl Iterator<Item = (u32, NodeId)> {
         self.roster().data_voters().filter_map(|voter| {
             let report =
-                self.peers.present_report(voter).filter(|it| it.fitness == Fitness::Fit)?;
+                self.peers.current_report(voter).filter(|it| it.fitness == Fitness::Fit)?;
             let answers = self.is_healthy(voter) == Some(true)
                 || (self.outcomes.exchange.has_answered(voter) && !self.has_led_for_a_timeout());
             answers.then_some((report.application_version, voter))
@@ -121,7 +121,7 @@ impl<M: StateMachine> Server<M> {
     /// Returns the voter that should lead next, if the programs of the voters make a difference.
     pub(super) fn preferred_successor(&self) -> Option<NodeId> {
         let is_special = |voter| {
-            self.peers.present_report(voter).is_some_and(|report| {
+            self.peers.current_report(voter).is_some_and(|report| {
                 report.fitness != Fitness::Fit
                     || report.application_version != self.settings.version
             })
@@ -137,9 +137,11 @@ impl<M: StateMachine> Server<M> {
 
     /// Transfers leadership to a node that runs an older version, while this node's version is not
     /// in force yet. Such a leader refuses the commands that older nodes cannot read.
-    pub(super) fn hand_back(&mut self) {
-        let may_try =
-            self.outcomes.handed_back_at.is_none_or(|at| self.now >= at + HAND_BACK_PAUSE);
+    pub(super) fn transfer_to_older_version(&mut self) {
+        let may_try = self
+            .outcomes
+            .older_version_transfer_at
+            .is_none_or(|at| self.now >= at + OLDER_VERSION_TRANSFER_INTERVAL);
         if self.settings.version > self.applier.sessions().version()
             && self.state().role() == Role::Leader
             && may_try
@@ -148,12 +150,13 @@ impl<M: StateMachine> Server<M> {
             && version < self.settings.version
         {
             info!("transferring leadership to a node that still runs version {version}");
-            self.outcomes.handed_back_at = Some(self.now);
+            self.outcomes.older_version_transfer_at = Some(self.now);
             self.administer(Order::HandOver(Some(voter)));
         }
     }
 
-    pub(super) fn is_handing_back(&self) -> bool {
-        self.outcomes.handed_back_at == Some(self.now) && self.admin.requests.has_transfer()
+    pub(super) fn is_transferring_to_older_version(&self) -> bool {
+        self.outcomes.older_version_transfer_at == Some(self.now)
+            && self.admin.requests.has_transfer()
     }
 }

@@ -31,7 +31,7 @@ impl<M: StateMachine> Server<M> {
 
     fn reports_wrong_data(&self, voter: NodeId) -> bool {
         self.peers
-            .present_report(voter)
+            .current_report(voter)
             .is_some_and(|it| it.data_condition == DataCondition::DivergedState)
     }
 
@@ -45,15 +45,15 @@ impl<M: StateMachine> Server<M> {
         if self.peers.heard(voter) > Some(silent_from) && self.hears(voter, REPORT_GAP) {
             return true;
         }
-        // A report lists the voters that its sender has heard within this time. So it can list a voter
-        // that has just died, but not for long.
+        // A report lists the voters that its sender has heard within this time. So it can list a
+        // voter that has just died, but not for long.
         let memory = Micros(replica.config.election.0 * 3 / 2 + REPORT_GAP.0);
         let is_conclusive = |at: Time| at > silent_from + memory && self.now < at + memory;
         replica.membership().others(replica.id).any(|reporter| {
             self.peers.reported_at(reporter).is_some_and(is_conclusive)
                 && self
                     .peers
-                    .present_report(reporter)
+                    .current_report(reporter)
                     .is_some_and(|it| it.recently_heard_voters.contains(&voter))
         })
     }

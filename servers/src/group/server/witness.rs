@@ -9,16 +9,16 @@ use super::Server;
 use crate::group::snapshots::witness_file;
 use crate::machine::StateMachine;
 
-/// Disk space that a witness needs besides its budget: for uncommitted entries, for the next segment,
-/// and for released entries that it has not deleted yet.
+/// Disk space that a witness needs besides its budget: for uncommitted entries, for the next
+/// segment, and for released entries that it has not deleted yet.
 const DISK_HEADROOM: u64 = 256 << 20;
 
 /// The smallest budget, as in the configuration.
 const SMALLEST_BUDGET: u64 = 1 << 20;
 
 impl<M: StateMachine> Server<M> {
-    /// Returns the kind of a member, as far as this node knows it. A witness and its leader know that
-    /// before the log states it.
+    /// Returns the kind of a member, as far as this node knows it. A witness and its leader know
+    /// that before the log states it.
     pub(crate) fn kind_of(&self, node: NodeId) -> NodeKind {
         let replica = self.replica();
         if (node == replica.id && replica.is_witness()) || self.state().is_witness(replica, node) {
@@ -43,8 +43,9 @@ impl<M: StateMachine> Server<M> {
         self.replica().witness_budget().or_else(|| self.state().witness_disk_budget(self.replica()))
     }
 
-    /// Lowers a witness's budget to what its disk can hold, or raises it again, given the free space in
-    /// bytes. A full disk would stop writes without the leader ever applying `witness.abandon_after`.
+    /// Lowers a witness's budget to what its disk can hold, or raises it again, given the free
+    /// space in bytes. A full disk would stop writes without the leader ever applying
+    /// `witness.abandon_after`.
     pub fn fit_budget_to_disk(&mut self, available: u64) {
         let Some(budget) = self.replica().witness_budget() else { return };
         let room = available.saturating_add(budget.used);
@@ -63,10 +64,10 @@ impl<M: StateMachine> Server<M> {
         let (own, replica) = (&mut self.snapshots.local, &mut self.raft.replica);
         self.outbox.tasks.extend(match &mut self.snapshots.witness_compaction_candidates {
             None => own.take_if_due((self.now, self.wall_time), replica, &mut self.applier),
-            Some(passed) => {
-                passed.advance(replica, &mut self.applier);
-                replica.set_witness_bytes_used(passed.unreleased(replica, &self.applier));
-                own.take_witness_snapshot(self.now, passed.next(replica))
+            Some(points) => {
+                points.advance(replica, &mut self.applier);
+                replica.set_witness_bytes_used(points.unreleased(replica, &self.applier));
+                own.take_witness_snapshot(self.now, points.next(replica))
             }
         });
     }
@@ -85,7 +86,7 @@ impl<M: StateMachine> Server<M> {
 
     /// Reports a failed snapshot for each witness that has not acknowledged its metadata in time,
     /// so that the Raft core tries again.
-    pub(super) fn give_up_skipping(&mut self) {
+    pub(super) fn expire_witness_snapshots(&mut self) {
         let late =
             self.snapshots.witness_ack_deadlines.extract_if(.., |_, until| *until <= self.now);
         for (witness, _) in Vec::from_iter(late) {

@@ -41,7 +41,7 @@ impl Part {
 }
 
 /// Restores the session chunks that come next, and returns the first chunk of another kind.
-pub(crate) fn next_of_database<D: Source>(
+pub(crate) fn next_database_chunk<D: Source>(
     reader: &mut Reader<D>,
     sessions: &mut Sessions,
 ) -> Result<Option<Part>, OpenError> {
@@ -61,29 +61,32 @@ pub(crate) fn next_of_database<D: Source>(
 }
 
 /// All chunks of a snapshot with their tags: first the sessions, then the state machine.
-pub(crate) struct Marked {
+pub(crate) struct TaggedChunks {
     parts: VecDeque<(u8, Box<dyn Chunks>)>,
     error: Option<io::Error>,
 }
 
-impl Marked {
+impl TaggedChunks {
     /// Returns a copy of state machine and sessions as they are now.
-    pub fn of(machine: &mut impl StateMachine, sessions: &Sessions) -> Marked {
-        let mark = if machine.on_disk().is_some() { EXPORT } else { MACHINE };
-        Marked::new(sessions, mark, machine.snapshot())
+    pub fn of(machine: &mut impl StateMachine, sessions: &Sessions) -> TaggedChunks {
+        let tag = if machine.on_disk().is_some() { EXPORT } else { MACHINE };
+        TaggedChunks::new(sessions, tag, machine.snapshot())
     }
 
     /// Returns a copy of the sessions, and the name of the database that goes with them.
-    pub fn checkpoint(sessions: &Sessions, directory: &str) -> Marked {
-        Marked::new(sessions, DIRECTORY, one_chunk(directory.into()))
+    pub fn checkpoint(sessions: &Sessions, directory: &str) -> TaggedChunks {
+        TaggedChunks::new(sessions, DIRECTORY, one_chunk(directory.into()))
     }
 
-    fn new(sessions: &Sessions, mark: u8, machine: Box<dyn Chunks>) -> Marked {
-        Marked { parts: [(SESSIONS, sessions.snapshot()), (mark, machine)].into(), error: None }
+    fn new(sessions: &Sessions, tag: u8, machine: Box<dyn Chunks>) -> TaggedChunks {
+        TaggedChunks {
+            parts: [(SESSIONS, sessions.snapshot()), (tag, machine)].into(),
+            error: None,
+        }
     }
 }
 
-impl Chunks for Marked {
+impl Chunks for TaggedChunks {
     fn next(&mut self) -> Option<Vec<u8>> {
         while let Some((kind, chunks)) = self.parts.front_mut() {
             if let Some(mut chunk) = chunks.next() {
@@ -104,7 +107,7 @@ impl Chunks for Marked {
 
 /// Returns a copy of state machine and sessions as they are now, as a snapshot holds them.
 pub fn all_chunks<M: StateMachine>((machine, sessions): &mut Replicated<M>) -> Box<dyn Chunks> {
-    Box::new(Marked::of(machine, sessions))
+    Box::new(TaggedChunks::of(machine, sessions))
 }
 
 /// Returns the file of a snapshot whose state machine has these chunks, and which has no sessions.
@@ -162,7 +165,7 @@ pub fn restore<M: StateMachine, D: Source>(
 /// If the snapshot cannot be read.
 pub fn version_in<D: Source>(reader: &mut Reader<D>) -> Result<u32, OpenError> {
     let mut sessions = Sessions::default();
-    next_of_database(reader, &mut sessions).map(|_| sessions.version())
+    next_database_chunk(reader, &mut sessions).map(|_| sessions.version())
 }
 
 /// Returns the content of a snapshot's chunk if it is one of the state machine.

@@ -16,7 +16,7 @@ use crate::storage::snapshot_files::{Taken, Whole};
 /// Time for which an unused export stays, so that an interrupted transfer can resume.
 const LINGER: Micros = Micros(10_000_000);
 /// Time after which a waiting follower that is not heard from is dropped.
-const TIMEOUT: Micros = Micros(2_000_000);
+const SILENT_FOLLOWER_TIMEOUT: Micros = Micros(2_000_000);
 /// The pause after a failed export is this many times as long as the attempt.
 const PAUSE_FACTOR: u64 = 4;
 
@@ -26,7 +26,8 @@ pub(crate) struct Exports {
     files: Vec<Export>,
     /// When the export in progress began.
     begun: Option<Time>,
-    /// The followers that wait, each with the index from which the log is kept for it, and since when.
+    /// The followers that wait, each with the index from which the log is kept for it, and since
+    /// when.
     followers: BTreeMap<NodeId, (LogIndex, Time)>,
     /// The index that a backup needs, until an export covers it.
     wanted: Option<LogIndex>,
@@ -87,8 +88,9 @@ impl Exports {
     /// Removes and returns the waiting followers that have been silent too long, so that the log is
     /// not kept for them.
     pub fn take_silent(&mut self, now: Time, is_heard: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
-        let silent =
-            self.followers.extract_if(.., |node, (_, at)| now >= *at + TIMEOUT && !is_heard(*node));
+        let silent = self.followers.extract_if(.., |node, (_, at)| {
+            now >= *at + SILENT_FOLLOWER_TIMEOUT && !is_heard(*node)
+        });
         silent.map(|(node, _)| node).collect()
     }
 

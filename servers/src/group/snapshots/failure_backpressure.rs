@@ -13,12 +13,12 @@ const SECOND: Micros = Micros(1_000_000);
 
 /// A token bucket whose capacity is one second's worth of bytes.
 #[derive(Default)]
-pub(super) struct Repairs {
+pub(super) struct WriteRateLimit {
     /// When the admitted bytes will have been paid for.
     paid_at: Time,
 }
 
-impl Repairs {
+impl WriteRateLimit {
     /// Returns whether the batch may be appended, and counts it if so.
     pub fn admit(&mut self, batch: &[Operation], now: Time) -> bool {
         if self.paid_at > now + SECOND || batch.iter().any(|it| it.size() > MAX_COMMAND) {

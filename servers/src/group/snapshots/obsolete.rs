@@ -1,5 +1,5 @@
-//! Files that newer snapshots have made obsolete. They stay while a follower is sent what they hold,
-//! or it would have to begin again after every second snapshot.
+//! Files that newer snapshots have made obsolete. They stay while a follower is sent what they
+//! hold, or it would have to begin again after every second snapshot.
 
 use messages::LogPosition;
 
@@ -8,9 +8,9 @@ use crate::storage::files::machine;
 use crate::storage::format::snapshot;
 
 #[derive(Default)]
-pub(crate) struct Obsolete(Vec<String>);
+pub(crate) struct ObsoleteFiles(Vec<String>);
 
-impl Obsolete {
+impl ObsoleteFiles {
     /// Adds files, which must be removed in this order.
     pub fn add(&mut self, names: Vec<String>) {
         self.0.retain(|name| !names.contains(name));

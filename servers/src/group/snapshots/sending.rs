@@ -1,7 +1,7 @@
 //! Sending snapshots to followers whose next entry is no longer in the log: in parts, and continued
 //! where a connection broke. Each follower has its own transfer, so none waits for a slow one, and
-//! all share one rate. Must never send anything in a term that this node does not lead, nor give up a
-//! follower that makes progress.
+//! all share one rate. Must never send anything in a term that this node does not lead, nor give up
+//! a follower that makes progress.
 
 use std::collections::BTreeSet;
 
@@ -22,14 +22,14 @@ const WINDOW: (u64, u64) = (4, 64);
 /// timeout if that is longer.
 const SILENCE: Micros = Micros(500_000);
 /// Number of silent periods after which a transfer fails.
-const TIMEOUT: u64 = 4;
+const MAX_SILENT_PERIODS: u64 = 4;
 /// Bytes of a complete snapshot that a follower verifies per microsecond, on a slow disk.
-const CHECKED: u64 = 32;
+const VERIFIED_BYTES_PER_MICROSECOND: u64 = 32;
 
 /// The followers that need a snapshot, and their transfers.
 pub struct Sending {
     /// Followers whose transfers begin at the end of this turn.
-    needy: Vec<NodeId>,
+    waiting: Vec<NodeId>,
     /// The transfers in progress. The one whose last part was read longest ago comes first.
     transfers: Vec<Transfer>,
     /// Followers that have the entries, but need a snapshot because their state differs.
@@ -51,7 +51,7 @@ struct Transfer {
     meta: SnapshotMeta,
     size: u64,
     /// Offset up to which the follower has the snapshot.
-    taken: u64,
+    acknowledged: u64,
     /// Offset up to which the snapshot was sent, or is being read for sending.
     sent: u64,
     /// Offset up to which parts have left this node.
@@ -72,7 +72,7 @@ impl Sending {
     pub fn new(settings: &ServerSettings, config: &Config) -> Sending {
         let part = settings.snapshot_part.max(1);
         Sending {
-            needy: Vec::new(),
+            waiting: Vec::new(),
             transfers: Vec::new(),
             repairs: BTreeSet::new(),
             part,
@@ -86,7 +86,7 @@ impl Sending {
     /// Returns when a transfer needs attention.
     pub fn deadline(&self) -> Option<Time> {
         let due = |transfer: &Transfer| {
-            let repeat = (transfer.last + self.silence).min(transfer.end_of_timeout(self.silence));
+            let repeat = (transfer.last + self.silence).min(transfer.expires_at(self.silence));
             if transfer.has_room(self.window) { self.next.min(repeat) } else { repeat }
         };
         self.transfers.iter().map(due).min()
@@ -94,11 +94,11 @@ impl Sending {
 
     /// Returns whether a transfer can begin.
     pub fn has_more(&self) -> bool {
-        !self.needy.is_empty()
+        !self.waiting.is_empty()
     }
 
-    pub(crate) fn take_needy(&mut self) -> Vec<NodeId> {
-        std::mem::take(&mut self.needy)
+    pub(crate) fn take_waiting(&mut self) -> Vec<NodeId> {
+        std::mem::take(&mut self.waiting)
     }
 
     /// Returns whether any snapshot is being sent.
@@ -114,7 +114,7 @@ impl Sending {
     /// Returns how many bytes of the snapshot a follower has received, and the snapshot's size.
     pub fn progress(&self, to: NodeId) -> Option<Filled> {
         let transfer = self.transfers.iter().find(|transfer| transfer.to == to)?;
-        Some(Filled { used: transfer.taken, limit: transfer.size })
+        Some(Filled { used: transfer.acknowledged, limit: transfer.size })
     }
 
     /// Returns a voter whose snapshot is getting through. A transfer that stalls ends by itself.
@@ -135,7 +135,7 @@ impl Sending {
 
     /// Returns whether a follower is being sent a snapshot, or is about to be.
     pub(crate) fn includes(&self, follower: NodeId) -> bool {
-        self.needy.contains(&follower) || self.progress(follower).is_some()
+        self.waiting.contains(&follower) || self.progress(follower).is_some()
     }
 
     /// Ends the transfer to a follower that needs a newer snapshot.
@@ -147,7 +147,7 @@ impl Sending {
     pub fn add(&mut self, followers: Vec<NodeId>) {
         for follower in followers {
             if !self.includes(follower) {
-                self.needy.push(follower);
+                self.waiting.push(follower);
             }
         }
     }
@@ -155,32 +155,32 @@ impl Sending {
     /// Forgets the followers that no longer need a snapshot, and fails the transfers that make no
     /// progress. Returns the inputs for the Raft core.
     pub fn give_up(&mut self, now: Time, state: &State) -> Vec<Input> {
-        self.needy.retain(|peer| is_needed(&self.repairs, *peer, state));
+        self.waiting.retain(|peer| is_needed(&self.repairs, *peer, state));
         self.transfers.retain(|each| is_needed(&self.repairs, each.to, state));
-        let given_up =
-            self.transfers.extract_if(.., |each| now >= each.end_of_timeout(self.silence));
+        let given_up = self.transfers.extract_if(.., |each| now >= each.expires_at(self.silence));
         given_up.map(|transfer| Input::SnapshotFailed(transfer.to)).collect()
     }
 
     /// Returns the empty parts that begin transfers, or continue them after silence. Their replies
     /// tell how much each follower has, perhaps from an earlier connection.
-    pub fn ask_how_far(
+    pub fn probe_offsets(
         &mut self,
         now: Time,
         term: Term,
         newest: Option<(&SnapshotMeta, u64)>,
     ) -> Vec<(NodeId, SnapshotPart)> {
         let first_new = self.transfers.len();
-        let new = self.needy.drain(..).filter_map(|to| Some(Transfer::new(to, newest?, now)));
+        let new = self.waiting.drain(..).filter_map(|to| Some(Transfer::new(to, newest?, now)));
         self.transfers.extend(new);
-        let mut questions = Vec::new();
+        let mut probes = Vec::new();
         for (place, transfer) in self.transfers.iter_mut().enumerate() {
             if place >= first_new || now >= transfer.last + self.silence {
                 (transfer.asked, transfer.last) = (true, now);
-                questions.push((transfer.to, transfer.part(term, transfer.taken, Bytes::new())));
+                probes
+                    .push((transfer.to, transfer.part(term, transfer.acknowledged, Bytes::new())));
             }
         }
-        questions
+        probes
     }
 
     /// Returns the task that reads the next part, if one is due. The rate limit does not apply if
@@ -191,10 +191,10 @@ impl Sending {
     pub fn next_read(
         &mut self,
         now: Time,
-        hurries: bool,
+        is_urgent: bool,
         members: &Membership,
     ) -> Option<BackgroundTask> {
-        if !hurries && now < self.next {
+        if !is_urgent && now < self.next {
             return None;
         }
         let ready =
@@ -259,19 +259,19 @@ impl Sending {
             position: reply.position,
             received_bytes: wanted,
         };
-        let accepted = (wanted > transfer.taken).then_some(accepted);
-        if wanted > transfer.taken || wanted == transfer.size {
+        let accepted = (wanted > transfer.acknowledged).then_some(accepted);
+        if wanted > transfer.acknowledged || wanted == transfer.size {
             transfer.progress = now;
         }
-        if wanted > transfer.taken {
-            // This may be the late reply to a part. The reply to the question then follows later.
+        if wanted > transfer.acknowledged {
+            // This may be the late reply to a part. The reply to the probe then follows later.
             transfer.last = now;
             transfer.has_advanced |= !transfer.asked;
             transfer.asked &= wanted < transfer.sent;
-        } else if std::mem::take(&mut transfer.asked) || wanted < transfer.taken {
+        } else if std::mem::take(&mut transfer.asked) || wanted < transfer.acknowledged {
             transfer.sent = wanted; // what was sent got lost, or the follower has lost its part
         }
-        transfer.taken = wanted;
+        transfer.acknowledged = wanted;
         transfer.sent = transfer.sent.max(wanted);
         transfer.transmitted = transfer.transmitted.min(transfer.sent);
         accepted
@@ -288,7 +288,7 @@ impl Transfer {
             to,
             meta: meta.clone(),
             size,
-            taken: 0,
+            acknowledged: 0,
             sent: 0,
             transmitted: 0,
             asked: false,
@@ -298,10 +298,10 @@ impl Transfer {
         }
     }
 
-    fn end_of_timeout(&self, silence: Micros) -> Time {
-        let is_being_checked = self.sent == self.size && self.taken < self.size;
-        let check = if is_being_checked { self.size / CHECKED } else { 0 };
-        self.progress + Micros(TIMEOUT * silence.0 + check)
+    fn expires_at(&self, silence: Micros) -> Time {
+        let is_being_checked = self.sent == self.size && self.acknowledged < self.size;
+        let check = if is_being_checked { self.size / VERIFIED_BYTES_PER_MICROSECOND } else { 0 };
+        self.progress + Micros(MAX_SILENT_PERIODS * silence.0 + check)
     }
 
     fn part(&self, term: Term, offset: u64, bytes: Bytes) -> SnapshotPart {
@@ -310,11 +310,11 @@ impl Transfer {
 
     /// Returns whether the follower has acknowledged all that it was sent, and needs more.
     fn awaits_leader(&self) -> bool {
-        !self.asked && self.transmitted <= self.taken && self.taken < self.size
+        !self.asked && self.transmitted <= self.acknowledged && self.acknowledged < self.size
     }
 
     /// Returns whether another part may be sent before the next reply.
     fn has_room(&self, window: u64) -> bool {
-        !self.asked && self.sent < self.size && self.sent < self.taken + window
+        !self.asked && self.sent < self.size && self.sent < self.acknowledged + window
     }
 }

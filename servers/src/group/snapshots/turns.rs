@@ -1,16 +1,17 @@
-//! Lets the nodes take turns with snapshots that block their state machines, so that a majority keeps
-//! answering, and limits the share of time that each node spends on them.
+//! Lets the nodes take turns with snapshots that block their state machines, so that a majority
+//! keeps answering, and limits the share of time that each node spends on them.
 //!
-//! Time is divided into slots, which the members get in the order of their ids. No message is needed:
-//! the nodes' snapshots take about equally long, and a slot's length is rounded to a power of two. A
-//! wrong clock only makes two snapshots coincide.
+//! Time is divided into slots, which the members get in the order of their ids. No message is
+//! needed: the nodes' snapshots take about equally long, and a slot's length is rounded to a power
+//! of two. A wrong clock only makes two snapshots coincide.
 
 use states::{Micros, Replica, Time, WallTime};
 
 /// Length of a slot until a snapshot has been timed, and its minimum.
-const SHORTEST_SLOT_MICROS: u64 = 1 << 20;
-/// Minimum number of slots in a round. A snapshot takes at most half a slot, and so a tenth of the time.
-const FEWEST_SLOTS: u64 = 5;
+const MIN_SLOT_MICROS: u64 = 1 << 20;
+/// Minimum number of slots in a round. A snapshot takes at most half a slot, and so a tenth of the
+/// time.
+const MIN_SLOTS: u64 = 5;
 
 /// A node's rank among the members, which determines its time slot.
 #[derive(Clone, Copy, Debug)]
@@ -51,8 +52,8 @@ impl Turns {
     /// Returns whether this is the first half of the node's slot, and the node has not used the
     /// slot yet.
     pub fn may_begin(&self, now: Time, wall: WallTime, Seat { rank, members }: Seat) -> bool {
-        let slot = (2 * self.last_duration.0).next_power_of_two().max(SHORTEST_SLOT_MICROS);
-        let slots = members.max(FEWEST_SLOTS);
+        let slot = (2 * self.last_duration.0).next_power_of_two().max(MIN_SLOT_MICROS);
+        let slots = members.max(MIN_SLOTS);
         let has_rested = self.begun.is_none_or(|begun| (now - begun).0 >= (slots - 1) * slot);
         has_rested && wall.0 / slot % slots == rank % slots && wall.0 % slot < slot / 2
     }

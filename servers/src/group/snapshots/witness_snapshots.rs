@@ -12,32 +12,32 @@ use crate::group::settings::ServerSettings;
 use crate::machine::StateMachine;
 
 /// Minimum number of compaction points in a log that fills the budget.
-const STEPS: u64 = 16;
+const MIN_POINTS_PER_BUDGET: u64 = 16;
 
 /// The positions in a witness's log at which it can take a snapshot once they are released.
-pub(crate) struct Passed {
+pub(crate) struct CompactionPoints {
     /// Maximum size of the entries between two compaction points, in bytes.
-    longest_step: u64,
+    max_distance: u64,
     /// The compaction points, oldest first, each with the size of the entries since the previous
     /// one.
-    places: VecDeque<(SnapshotMeta, u64)>,
+    points: VecDeque<(SnapshotMeta, u64)>,
 }
 
-impl Passed {
-    pub fn new(settings: &ServerSettings) -> Passed {
-        Passed { longest_step: settings.snapshot_bytes, places: VecDeque::new() }
+impl CompactionPoints {
+    pub fn new(settings: &ServerSettings) -> CompactionPoints {
+        CompactionPoints { max_distance: settings.snapshot_bytes, points: VecDeque::new() }
     }
 
     /// Adds a compaction point at the applied index if one is due, and forgets those that a
     /// snapshot covers.
     pub fn advance(&mut self, replica: &Replica, applier: &mut Applier<impl StateMachine>) {
         let covered = replica.snapshot().map_or(LogIndex(0), |meta| meta.position.index);
-        while self.places.pop_front_if(|(meta, _)| meta.position.index <= covered).is_some() {}
+        while self.points.pop_front_if(|(meta, _)| meta.position.index <= covered).is_some() {}
         let budget = replica.witness_budget().map_or(u64::MAX, |budget| budget.limit);
-        if applier.logged() >= self.longest_step.min(budget / STEPS).max(1)
+        if applier.logged() >= self.max_distance.min(budget / MIN_POINTS_PER_BUDGET).max(1)
             && let Some(meta) = meta_at_applied_index(replica.log(), applier)
         {
-            self.places.push_back((meta, applier.take_logged()));
+            self.points.push_back((meta, applier.take_logged()));
         }
     }
 
@@ -47,7 +47,7 @@ impl Passed {
         if applier.applied() < replica.log().last_evicted().index {
             return replica.log().total_bytes() as u64;
         }
-        let kept = self.places.iter().skip(self.released(replica).count());
+        let kept = self.points.iter().skip(self.released(replica).count());
         kept.map(|(_, bytes)| bytes).sum::<u64>() + applier.logged()
     }
 
@@ -55,11 +55,11 @@ impl Passed {
     /// them, so a long stretch takes two.
     pub fn next(&self, replica: &Replica) -> Option<SnapshotMeta> {
         let place = self.released(replica).count().checked_sub(1)?.saturating_sub(1);
-        Some(self.places[place].0.clone())
+        Some(self.points[place].0.clone())
     }
 
     fn released(&self, replica: &Replica) -> impl Iterator<Item = &(SnapshotMeta, u64)> {
-        self.places
+        self.points
             .iter()
             .take_while(|(meta, _)| meta.position.index <= replica.witness_discard_index())
     }

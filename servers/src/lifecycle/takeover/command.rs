@@ -1,6 +1,6 @@
-//! The decisions of `raft takeover`, `raft restore --cluster` and `raft recover`: from what the nodes
-//! report to the next [`Step`]. All progress is stored at the nodes, so a command can be repeated
-//! wherever an earlier one has stopped.
+//! The decisions of `raft takeover`, `raft restore --cluster` and `raft recover`: from what the
+//! nodes report to the next [`Step`]. All progress is stored at the nodes, so a command can be
+//! repeated wherever an earlier one has stopped.
 
 mod force;
 mod rejoin;
@@ -202,7 +202,7 @@ pub struct Command {
     /// The cluster that is replaced or kept, or for [`Goal::Rejoin`] joined.
     cluster: ClusterId,
     /// The nodes that have been sent a request. They do not answer while they move their files.
-    ordered: BTreeSet<String>,
+    requested_nodes: BTreeSet<String>,
     /// The successors that this command has planned. For `--cancel` and `--resume`, the successors
     /// that may be abandoned.
     successors: BTreeSet<ClusterId>,
@@ -229,16 +229,16 @@ impl Command {
         if let Some(unknown) = without.difference(&known).next() {
             return Err(format!(
                 "--without {unknown}: there is no such node; the names are {}",
-                list(&known)
+                join_names(&known)
             ));
         }
-        let (at, ordered) = (first.name().to_owned(), BTreeSet::new());
+        let (at, requested_nodes) = (first.name().to_owned(), BTreeSet::new());
         let planned = hosts.iter().filter_map(|host| Some(host.marks.plan.as_ref()?.to));
         let found = planned.chain(hosts.iter().map(|host| host.cluster));
         let successors = found.filter(|_| goal != Goal::Force && !replaces_all).collect();
         let (cluster, planned, source) = (first.cluster, None, None);
         let mut command =
-            Command { goal, at, without, cluster, ordered, successors, planned, source };
+            Command { goal, at, without, cluster, requested_nodes, successors, planned, source };
         let hosts = &Vec::from_iter(hosts.iter().filter(|host| !host.is_empty).cloned());
         command.cluster = match goal {
             Goal::Restore | Goal::Recover => cluster,
@@ -283,18 +283,18 @@ impl Command {
         };
         let step = step.unwrap_or_else(Step::Blocked);
         if let Step::Order(orders) = &step {
-            if orders.iter().any(|(_, request)| self.works_against_another(request)) {
+            if orders.iter().any(|(_, request)| self.conflicts_with_another_command(request)) {
                 let why = "another takeover or restore is already running. Wait for it to finish, \
                      then check `raft status`";
                 return Step::Blocked(why.to_owned());
             }
-            self.ordered.extend(orders.iter().map(|(name, _)| name.clone()));
+            self.requested_nodes.extend(orders.iter().map(|(name, _)| name.clone()));
         }
         step
     }
 
     /// Returns whether a request suggests that two commands undo each other's steps.
-    fn works_against_another(&mut self, request: &Request) -> bool {
+    fn conflicts_with_another_command(&mut self, request: &Request) -> bool {
         match (self.goal, request) {
             (_, Request::Prepare(plan)) => {
                 self.planned = Some(plan.to);
@@ -319,7 +319,7 @@ impl Command {
         }
         let as_old = Command { cluster: earlier, ..self.clone() };
         let view = View { command: &as_old, hosts, empty: &[] };
-        if view.is_void(first) {
+        if view.may_discard_entries(first) {
             let is_resumed = self.goal == Goal::Resume && first.stopped_for().is_some();
             return if is_resumed { own } else { earlier };
         }
@@ -340,10 +340,10 @@ pub fn agreed_clock(clocks: impl IntoIterator<Item = i64>) -> i64 {
     clocks.get(clocks.len().saturating_sub(1) / 2).copied().unwrap_or_default()
 }
 
-fn list<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
+fn join_names<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
     Vec::from_iter(names.into_iter().map(String::as_str)).join(", ")
 }
 
-fn orders(orders: impl IntoIterator<Item = (String, Request)>) -> Option<Step> {
+fn request_step(orders: impl IntoIterator<Item = (String, Request)>) -> Option<Step> {
     Some(Vec::from_iter(orders)).filter(|orders| !orders.is_empty()).map(Step::Order)
 }

@@ -28,8 +28,8 @@ pub struct Marks {
     pub old_hosts: BTreeSet<String>,
     /// The cluster that this standby has agreed to restore. It joins no other.
     pub agreed: Option<ClusterId>,
-    /// The node's cluster, if that was restored without asking the other listed hosts, and they have
-    /// not answered since. They may have restored clusters of their own.
+    /// The node's cluster, if that was restored without asking the other listed hosts, and they
+    /// have not answered since. They may have restored clusters of their own.
     pub unconfirmed: Option<ClusterId>,
 }
 
@@ -181,7 +181,8 @@ impl Marks {
         self.abandoned.iter().filter(move |(kept, _)| *kept == cluster).map(|(_, other)| *other)
     }
 
-    /// Returns whether a node of this cluster must ignore the others: it has stopped, or is leaving.
+    /// Returns whether a node of this cluster must ignore the others: it has stopped, or is
+    /// leaving.
     pub fn detaches(&self, cluster: ClusterId) -> bool {
         self.stop_of(cluster).is_some() || self.is_moving(cluster)
     }
@@ -252,7 +253,7 @@ impl Marks {
                 succession.ok_or("this node has no earlier files to return to")?.stage =
                     Stage::Leaving;
                 if is_void {
-                    next.turn_back(None);
+                    next.reverse_last_move(None);
                 }
             }
             Request::Resume { .. } if accepted.is_some() => {
@@ -298,7 +299,7 @@ impl Marks {
     }
 
     /// Reverses the last move. The node will be stopped in its earlier cluster.
-    fn turn_back(&mut self, successor: Option<ClusterId>) {
+    fn reverse_last_move(&mut self, successor: Option<ClusterId>) {
         let Some(Succession { from, to, hosts, .. }) = self.succession.take() else { return };
         self.withdrawn.extend(self.plan.take().filter(|plan| plan.to == to).map(|plan| plan.to));
         self.stop = Some(Stop { cluster: from, successor, is_for_rival: false });
@@ -333,7 +334,7 @@ impl Marks {
             }
             Stage::Leaving if self.has_entries(to, last) => None,
             Stage::Leaving => {
-                next.turn_back(None);
+                next.reverse_last_move(None);
                 None
             }
             Stage::Returning => Some(Move::Return(to)),
@@ -346,7 +347,7 @@ impl Marks {
         let can_return = |it: &&Succession| it.stage == Stage::Joining && it.left_at.is_some();
         let successor = self.succession.as_ref().filter(can_return)?.to;
         let mut next = self.clone();
-        next.turn_back(Some(successor));
+        next.reverse_last_move(Some(successor));
         Some(next)
     }
 

@@ -3,7 +3,7 @@
 //! addresses.
 
 use super::Marks;
-use crate::lifecycle::probe_round::Round;
+use crate::lifecycle::probe_round::ProbeRound;
 use crate::lifecycle::{Action, Context, HostAnswer, Report};
 
 impl Context {
@@ -18,7 +18,11 @@ impl Context {
 
     /// Stops the old nodes that have answered, and forgets the hosts that have none any more.
     /// Returns whether an old node may still serve.
-    pub(in crate::lifecycle) fn stop_old_hosts(&mut self, own: &Report, round: &Round) -> bool {
+    pub(in crate::lifecycle) fn stop_old_hosts(
+        &mut self,
+        own: &Report,
+        round: &ProbeRound,
+    ) -> bool {
         let marks = &self.settings.marks;
         let may_serve = |its: &Report| {
             own.superseded.contains(&its.cluster)
@@ -43,7 +47,7 @@ impl Context {
             }
         }
         old_hosts.retain(|address| own.members.iter().all(|member| member.client != *address));
-        self.mark(Marks { old_hosts, ..self.settings.marks.clone() });
+        self.set_marks(Marks { old_hosts, ..self.settings.marks.clone() });
         is_any_serving
     }
 }

@@ -12,7 +12,7 @@ const PERIOD: Micros = Micros(1_000_000);
 
 /// The timings of one traced entry, measured from when it was appended.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Trail {
+pub struct EntryTrace {
     /// The entry.
     pub index: LogIndex,
     /// For each node, the time until the leader knew that the entry was on that node's disk.
@@ -23,11 +23,15 @@ pub struct Trail {
     begun: Time,
 }
 
-impl Trail {
+impl EntryTrace {
     /// Begins to trace an entry. Returns `None` if the previous trace began too recently.
-    pub(super) fn begin(index: LogIndex, now: Time, before: Option<&Trail>) -> Option<Trail> {
+    pub(super) fn begin(
+        index: LogIndex,
+        now: Time,
+        before: Option<&EntryTrace>,
+    ) -> Option<EntryTrace> {
         let is_due = before.is_none_or(|before| now >= before.begun + PERIOD);
-        is_due.then(|| Trail { index, begun: now, ..Trail::default() })
+        is_due.then(|| EntryTrace { index, begun: now, ..EntryTrace::default() })
     }
 
     /// Records the entry's progress after a turn. Returns whether the trace has ended.

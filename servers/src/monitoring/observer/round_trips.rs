@@ -8,7 +8,7 @@ use states::{Micros, Time};
 use crate::os::clock::now;
 
 /// Time after which a request without a reply counts as lost.
-const LOST: Micros = Micros(5_000_000);
+const REPLY_TIMEOUT: Micros = Micros(5_000_000);
 
 /// Identifies a timed request. A vote request has round 0, before the heartbeats of its term.
 type Request = (Term, Round);
@@ -47,7 +47,7 @@ impl Stopwatch {
             Message::Heartbeat(beat) => (term, beat.round),
             _ => return,
         };
-        if request > self.newest && self.timed.is_none_or(|(_, sent)| turn > sent + LOST) {
+        if request > self.newest && self.timed.is_none_or(|(_, sent)| turn > sent + REPLY_TIMEOUT) {
             self.timed = Some((request, now()));
         }
         self.newest = request;

@@ -8,10 +8,11 @@ use std::time::Duration;
 use messages::{LogIndex, NodeId, Term};
 use states::{Decision, Micros, Role, Space, Time};
 
-use super::follower_lag::Pace;
+use super::follower_lag::FollowerLag;
 use super::log_suppression::Finding;
 use super::{
-    Facts, Signs, disk_space, health, network_latency, overload, replication, sync_latency, witness,
+    Facts, ProblemSigns, disk_space, health, network_latency, overload, replication, sync_latency,
+    witness,
 };
 use crate::group::api::{PeerStatus, Status, WrongClock};
 use crate::group::health::verdict::{Obstacle, Verdict};
@@ -20,16 +21,16 @@ use crate::peers::registry::Directory;
 use crate::transport::LinkFailure;
 
 /// Delay before a certain problem is logged, so that it is seen more than once.
-pub(super) const AT_ONCE: Micros = Micros(1_000_000);
+pub(super) const SHORT_DELAY: Micros = Micros(1_000_000);
 /// Delay before a problem that may pass by itself is logged.
-pub(super) const SOON: Micros = Micros(2_000_000);
+pub(super) const MEDIUM_DELAY: Micros = Micros(2_000_000);
 /// Delay before something is logged that may take a while even in a healthy cluster.
-pub(super) const LATER: Micros = Micros(10_000_000);
+pub(super) const LONG_DELAY: Micros = Micros(10_000_000);
 
 /// How long a problem that is visible at each poll must be absent to count as over.
-const STEADY: Micros = Micros(1_000_000);
+const CLEAR_DELAY: Micros = Micros(1_000_000);
 /// How long a problem that only shows in single messages must be absent to count as over.
-pub(super) const SELDOM: Micros = Micros(10_000_000);
+pub(super) const LONG_CLEAR_DELAY: Micros = Micros(10_000_000);
 
 /// The inputs of the checks at one poll.
 pub(super) struct View<'a> {
@@ -43,14 +44,14 @@ pub(super) struct View<'a> {
     /// Peers that were heard at the previous poll.
     pub heard_before: &'a BTreeSet<NodeId>,
     pub directory: &'a Directory,
-    pub pace: &'a Pace,
-    pub signs: &'a Signs,
+    pub follower_lag: &'a FollowerLag,
+    pub signs: &'a ProblemSigns,
     pub slow_syncs: &'a sync_latency::SlowSyncs,
     pub consumption: &'a witness::Consumption,
     /// Time that the writer thread has spent in its current loop iteration.
-    pub disk_waits: Micros,
+    pub disk_busy_for: Micros,
     /// Whether the log ends where it did at the previous poll.
-    pub log_rests: bool,
+    pub is_log_unchanged: bool,
     /// Number of recent changes of role, if there are too many.
     pub role_changes: Option<usize>,
     /// The round-trip time to a majority, if it is too long.
@@ -60,7 +61,7 @@ pub(super) struct View<'a> {
 type Check = fn(&View<'_>) -> Vec<Finding>;
 
 const CHECKS: [Check; 29] = [
-    outsider,
+    not_a_member,
     moved,
     no_leader,
     restless,
@@ -80,7 +81,7 @@ const CHECKS: [Check; 29] = [
     lacking,
     refused,
     wrong_clocks,
-    health::unwell,
+    health::wrong_data_or_damaged_log,
     health::disputed,
     health::undecided,
     health::machine,
@@ -103,7 +104,7 @@ pub(super) fn all(view: &View<'_>) -> Vec<Finding> {
 
 impl View<'_> {
     /// Returns the term that this node leads, if it does.
-    pub fn office(&self) -> Option<Term> {
+    pub fn led_term(&self) -> Option<Term> {
         (self.status.role == Role::Leader).then_some(self.status.term)
     }
 
@@ -151,13 +152,13 @@ impl View<'_> {
 impl Finding {
     pub(super) fn new(kind: &'static str, about: Option<NodeId>, timeout: Micros) -> Finding {
         let (what, why, over) = Default::default();
-        let (calm, since, office) = (STEADY, None, None);
-        Finding { kind, about, timeout, calm, since, office, is_superseded: false, what, why, over }
+        let (calm, since, led_term, is_superseded) = (CLEAR_DELAY, None, None, false);
+        Finding { kind, about, timeout, calm, since, led_term, is_superseded, what, why, over }
     }
 }
 
 /// Finds that this node is not a member, as far as it knows.
-fn outsider(view: &View<'_>) -> Vec<Finding> {
+fn not_a_member(view: &View<'_>) -> Vec<Finding> {
     // A node that is being refilled passes through older memberships in the log. A new node learns
     // of the members only with the data that its leader is sending.
     let is_being_filled = view.status.leader.is_some() && view.status.membership.voters.is_empty();
@@ -167,7 +168,7 @@ fn outsider(view: &View<'_>) -> Vec<Finding> {
     let what = "this node is not a member of the cluster".to_owned();
     let why = "add it with `raft member add`, or stop it if it was removed".to_owned();
     let over = "this node is a member of the cluster".to_owned();
-    vec![Finding { what, why, over, ..Finding::new("no-member", None, SOON) }]
+    vec![Finding { what, why, over, ..Finding::new("no-member", None, MEDIUM_DELAY) }]
 }
 
 /// Finds that this node's configuration gives it other addresses than the log. Nodes may reach each
@@ -192,7 +193,7 @@ fn moved(view: &View<'_>) -> Vec<Finding> {
             stated.client, stated.peer
         ),
         over: "this node's addresses match the log again".to_owned(),
-        ..Finding::new("moved", None, SOON)
+        ..Finding::new("moved", None, MEDIUM_DELAY)
     }]
 }
 
@@ -232,7 +233,7 @@ fn no_leader(view: &View<'_>) -> Vec<Finding> {
         what: "no leader".to_owned(),
         why,
         over: "there is a leader".to_owned(),
-        ..Finding::new("no-leader", None, SOON.max(view.silence))
+        ..Finding::new("no-leader", None, MEDIUM_DELAY.max(view.silence))
     }]
 }
 
@@ -245,27 +246,27 @@ fn restless(view: &View<'_>) -> Vec<Finding> {
              changes are no longer logged"
         ),
         over: "this node's role is stable again".to_owned(),
-        ..Finding::new("restless", None, AT_ONCE)
+        ..Finding::new("restless", None, SHORT_DELAY)
     });
     found.into_iter().collect()
 }
 
 fn own_disk(view: &View<'_>) -> Vec<Finding> {
-    if view.disk_waits < AT_ONCE {
+    if view.disk_busy_for < SHORT_DELAY {
         return Vec::new();
     }
     vec![Finding {
-        since: Some(Time(view.now.0.saturating_sub(view.disk_waits.0))),
+        since: Some(Time(view.now.0.saturating_sub(view.disk_busy_for.0))),
         what: "this node's disk has not finished a write".to_owned(),
         why: format!("it is hung or very slow{}", view.survives()),
         over: "this node's disk is completing writes again".to_owned(),
-        ..Finding::new("disk-hangs", None, SOON)
+        ..Finding::new("disk-hangs", None, MEDIUM_DELAY)
     }]
 }
 
 /// Finds silent peers. Only a leader hears all others.
 fn silent(view: &View<'_>) -> Vec<Finding> {
-    if view.office().is_none() {
+    if view.led_term().is_none() {
         return Vec::new();
     }
     let finding = |peer: &PeerStatus| {
@@ -275,11 +276,11 @@ fn silent(view: &View<'_>) -> Vec<Finding> {
         let reason = view.unreachable(peer.id).unwrap_or_else(|| unknown.to_owned());
         Finding {
             since: peer.heard_ago.map(|ago| Time(view.now.0.saturating_sub(ago))),
-            office: view.office(),
+            led_term: view.led_term(),
             what: format!("{node} has been silent"),
             why: reason + &view.survives(),
             over: format!("{node} is responding again"),
-            ..Finding::new("silent", Some(peer.id), SOON)
+            ..Finding::new("silent", Some(peer.id), MEDIUM_DELAY)
         }
     };
     view.peers(false).filter(|peer| !is_refused(view, peer.id)).map(finding).collect()
@@ -290,7 +291,7 @@ fn silent(view: &View<'_>) -> Vec<Finding> {
 fn unreached(view: &View<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
     for peer in &view.status.peers {
-        let told_otherwise = view.office().is_some() && !view.is_heard(peer);
+        let told_otherwise = view.led_term().is_some() && !view.is_heard(peer);
         if let Some(why) = view.unreachable(peer.id) {
             let node = view.node(peer.id);
             findings.push(Finding {
@@ -298,7 +299,7 @@ fn unreached(view: &View<'_>) -> Vec<Finding> {
                 what: format!("{node} has been unreachable"),
                 why: why + &view.survives(),
                 over: format!("{node} is reachable again"),
-                ..Finding::new("unreached", Some(peer.id), SOON)
+                ..Finding::new("unreached", Some(peer.id), MEDIUM_DELAY)
             });
         }
     }
@@ -310,7 +311,7 @@ fn recovering(view: &View<'_>) -> Vec<Finding> {
     let finding = |(id, end): (&NodeId, &messages::LogPosition)| {
         let node = view.node(*id);
         Finding {
-            office: view.office(),
+            led_term: view.led_term(),
             what: format!("{node} has been missing acknowledged entries"),
             why: format!(
                 "its data directory is out of date, and its log ends at {end}: an old copy was \
@@ -318,7 +319,7 @@ fn recovering(view: &View<'_>) -> Vec<Finding> {
                 view.survives()
             ),
             over: format!("{node} has all acknowledged entries again"),
-            ..Finding::new("older-folder", Some(*id), AT_ONCE)
+            ..Finding::new("older-folder", Some(*id), SHORT_DELAY)
         }
     };
     view.signs.recovering.iter().map(finding).collect()
@@ -328,7 +329,7 @@ fn recovering(view: &View<'_>) -> Vec<Finding> {
 /// correct node sends.
 fn lacking(view: &View<'_>) -> Vec<Finding> {
     // A node with a full disk takes no entries, so it lacks those that a leader has sent ahead.
-    let is_unexplained = view.log_rests && view.status.space == Space::Enough;
+    let is_unexplained = view.is_log_unchanged && view.status.space == Space::Enough;
     // If this log reaches that far with other entries, the leader may be the one with the old copy.
     let is_beyond_end = |(_, at): &(NodeId, LogIndex)| *at > view.status.last.index;
     let Some((leader, at)) = view.signs.lacking.filter(|it| is_unexplained && is_beyond_end(it))
@@ -343,7 +344,7 @@ fn lacking(view: &View<'_>) -> Vec<Finding> {
              out of date, because an old copy was restored"
         ),
         over: "this node has the missing entries again".to_owned(),
-        ..Finding::new("own-older-folder", None, AT_ONCE)
+        ..Finding::new("own-older-folder", None, SHORT_DELAY)
     }]
 }
 
@@ -357,14 +358,14 @@ fn impossible(view: &View<'_>) -> Vec<Finding> {
                       nodes; `raft recover` from this node's directory alone keeps those writes"
                     .to_owned(),
                 over: format!("{node} no longer asks this node to discard acknowledged writes"),
-                ..Finding::new("two-pasts", Some(*from), AT_ONCE)
+                ..Finding::new("two-pasts", Some(*from), SHORT_DELAY)
             };
         }
         Finding {
             what: format!("{node} has violated the protocol"),
             why: (*why).to_owned(),
             over: format!("{node} follows the protocol again"),
-            ..Finding::new("nonsense", Some(*from), AT_ONCE)
+            ..Finding::new("nonsense", Some(*from), SHORT_DELAY)
         }
     };
     view.signs.impossible.iter().map(finding).collect()
@@ -393,7 +394,7 @@ fn wrong_clocks(view: &View<'_>) -> Vec<Finding> {
                  NTP"
             ),
             over: format!("{whose} is correct again"),
-            ..Finding::new("wrong-clock", (!is_own).then_some(wrong.node), SOON)
+            ..Finding::new("wrong-clock", (!is_own).then_some(wrong.node), MEDIUM_DELAY)
         }
     };
     view.status.wrong_clocks.iter().map(finding).collect()
@@ -486,5 +487,5 @@ fn refusal_finding(view: &View<'_>, refusal: Refusal) -> Finding {
         Some(about) => format!("messages from {} are accepted again", view.node(about)),
         None => "such messages are no longer arriving".to_owned(),
     };
-    Finding { calm: SELDOM, what, why, over, ..Finding::new(kind, about, AT_ONCE) }
+    Finding { calm: LONG_CLEAR_DELAY, what, why, over, ..Finding::new(kind, about, SHORT_DELAY) }
 }

@@ -9,18 +9,18 @@ use states::{Micros, Role, Time};
 use crate::group::api::Status;
 
 /// Time after which a node that lacks an entry no longer keeps up.
-const LATE: Micros = Micros(2_000_000);
+const MAX_LAG: Micros = Micros(2_000_000);
 /// Number of samples of the log's end that are kept. They must cover more than [`MAX_LAG`], however
 /// often a node polls.
-const MARKS: usize = 64;
+const MAX_SAMPLES: usize = 64;
 
 /// Tracks how far each node lags behind the leader's log. Empty on a node that does not lead.
 #[derive(Debug, Default)]
-pub(super) struct Pace {
+pub(super) struct FollowerLag {
     term: Option<Term>,
     now: Time,
     /// The log's last index at earlier polls.
-    marks: VecDeque<(Time, LogIndex)>,
+    samples: VecDeque<(Time, LogIndex)>,
     nodes: BTreeMap<NodeId, Progress>,
 }
 
@@ -33,32 +33,32 @@ struct Progress {
     /// When the node's match index last changed.
     moved: Time,
     /// Whether the node cannot accept entries at present.
-    cannot: bool,
+    is_blocked: bool,
 }
 
-impl Pace {
+impl FollowerLag {
     /// Updates the state of all nodes. `is_blocked` returns whether a node cannot accept entries at
     /// present.
-    pub fn look(&mut self, now: Time, status: &Status, cannot: impl Fn(&NodeId) -> bool) {
+    pub fn look(&mut self, now: Time, status: &Status, is_blocked: impl Fn(&NodeId) -> bool) {
         if status.role != Role::Leader {
-            *self = Pace::default();
+            *self = FollowerLag::default();
             return;
         }
         if self.term != Some(status.term) {
-            *self = Pace { term: Some(status.term), ..Pace::default() };
+            *self = FollowerLag { term: Some(status.term), ..FollowerLag::default() };
         }
         self.now = now;
-        self.marks.push_back((now, status.last.index));
-        self.marks.drain(..self.marks.len().saturating_sub(MARKS));
+        self.samples.push_back((now, status.last.index));
+        self.samples.drain(..self.samples.len().saturating_sub(MAX_SAMPLES));
         let followers = status.peers.iter().filter_map(|peer| Some((peer.id, peer.matched?)));
         for (id, matched) in followers.chain([(status.id, status.durable)]) {
-            let new = Progress { covered: now, matched, moved: now, cannot: false };
+            let new = Progress { covered: now, matched, moved: now, is_blocked: false };
             let progress = self.nodes.entry(id).or_insert(new);
             if matched != progress.matched {
                 (progress.matched, progress.moved) = (matched, now);
             }
-            progress.cannot = cannot(&id);
-            let covered = self.marks.iter().rev().find(|(_, last)| *last <= matched);
+            progress.is_blocked = is_blocked(&id);
+            let covered = self.samples.iter().rev().find(|(_, last)| *last <= matched);
             progress.covered = covered.map_or(progress.covered, |(at, _)| *at);
         }
     }
@@ -66,11 +66,13 @@ impl Pace {
     /// Returns whether a node has all but the newest entries on its disk, or `None` if this node
     /// does not lead.
     pub fn keeps_up(&self, node: NodeId) -> Option<bool> {
-        self.nodes.get(&node).map(|progress| !progress.cannot && self.now - progress.covered < LATE)
+        self.nodes
+            .get(&node)
+            .map(|progress| !progress.is_blocked && self.now - progress.covered < MAX_LAG)
     }
 
     /// Returns whether a node has accepted entries recently.
-    pub fn moves(&self, node: NodeId) -> bool {
-        self.nodes.get(&node).is_some_and(|progress| self.now - progress.moved < LATE)
+    pub fn is_advancing(&self, node: NodeId) -> bool {
+        self.nodes.get(&node).is_some_and(|progress| self.now - progress.moved < MAX_LAG)
     }
 }

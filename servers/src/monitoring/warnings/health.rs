@@ -25,10 +25,10 @@ const DIVERGED: &str = "the cluster has lost acknowledged writes that this node 
      not participate and keeps its files. See \"A diverged node\" in docs/restoring.md";
 
 /// Time that two differing nodes get to find out which of them is wrong, before a warning.
-const UNDECIDED: Micros = Micros(2_000_000);
+const DIFFERENCE_DELAY: Micros = Micros(2_000_000);
 
 /// Finds the nodes that report wrong data or a damaged log.
-pub(super) fn unwell(view: &View<'_>) -> Vec<Finding> {
+pub(super) fn wrong_data_or_damaged_log(view: &View<'_>) -> Vec<Finding> {
     let finding = |(node, condition): (&NodeId, &DataCondition)| {
         let about = Some(*node).filter(|node| *node != view.status.id);
         let who = about.map_or_else(|| "this node".to_owned(), |node| view.directory.node(node));
@@ -112,7 +112,7 @@ pub(super) fn undecided(view: &View<'_>) -> Vec<Finding> {
                  the wrong one, move its files away and start it"
             ),
             over: format!("{who} is no longer known to differ from this node"),
-            ..Finding::new("differs", Some(*node), UNDECIDED)
+            ..Finding::new("differs", Some(*node), DIFFERENCE_DELAY)
         }
     };
     // After a restart, only the mark in the directory is left until the next comparison.
@@ -124,7 +124,7 @@ pub(super) fn undecided(view: &View<'_>) -> Vec<Finding> {
              differ\" in docs/witness.md"
                 .to_owned(),
         over: "this node's data is no longer disputed".to_owned(),
-        ..Finding::new("differs", None, UNDECIDED)
+        ..Finding::new("differs", None, DIFFERENCE_DELAY)
     });
     differing
         .filter(|(node, _)| is_right(*node) && is_right(&view.status.id))
@@ -168,7 +168,7 @@ pub(super) fn other_results(view: &View<'_>) -> Vec<Finding> {
         what: "this node has been set aside".to_owned(),
         why: format!("{difference}. It votes, but answers no query until it has the right state"),
         over: "this node is no longer set aside".to_owned(),
-        ..Finding::new(SET_ASIDE, None, UNDECIDED)
+        ..Finding::new(SET_ASIDE, None, DIFFERENCE_DELAY)
     });
     let repaired = machine.repaired.as_ref().map(|difference| Finding {
         what: "this node has run on a replaced state".to_owned(),

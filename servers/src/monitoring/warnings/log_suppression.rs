@@ -10,9 +10,9 @@ use states::{Micros, Time};
 use super::{Notice, Trouble};
 
 /// Maximum time that a problem must be absent before it counts as over.
-const LONGEST_CALM: Micros = Micros(256_000_000);
+const MAX_CLEAR_DELAY: Micros = Micros(256_000_000);
 /// Time of absence after which a problem is treated like a new one.
-const FORGOTTEN: Micros = Micros(1_800_000_000);
+const FORGET_AFTER: Micros = Micros(1_800_000_000);
 
 /// A problem that is present at a poll.
 #[derive(Clone, Debug)]
@@ -29,7 +29,7 @@ pub(super) struct Finding {
     /// it.
     pub since: Option<Time>,
     /// Set if only the leader of this term can see the problem, and its end.
-    pub office: Option<Term>,
+    pub led_term: Option<Term>,
     /// Another warning reports the problem at the moment. This one then ends without a line, which
     /// would wrongly say that the problem is over.
     pub is_superseded: bool,
@@ -70,7 +70,12 @@ enum EpisodeStage {
 
 impl Episodes {
     /// Updates the problems after a poll. `led_term` is the term that the node leads, if it does.
-    pub fn look(&mut self, now: Time, office: Option<Term>, findings: Vec<Finding>) -> Vec<Notice> {
+    pub fn look(
+        &mut self,
+        now: Time,
+        led_term: Option<Term>,
+        findings: Vec<Finding>,
+    ) -> Vec<Notice> {
         self.now = now;
         let mut notices = Vec::new();
         for finding in findings {
@@ -79,7 +84,7 @@ impl Episodes {
             notices.extend(episode.see(now, finding));
         }
         for episode in self.episodes.values_mut().filter(|episode| episode.seen != now) {
-            notices.extend(episode.miss(now, office));
+            notices.extend(episode.miss(now, led_term));
         }
         self.episodes.retain(|_, episode| !episode.is_forgotten(now));
         notices
@@ -118,12 +123,12 @@ impl Episode {
         Some(Notice::Wrong(self.text()))
     }
 
-    fn miss(&mut self, now: Time, office: Option<Term>) -> Option<Notice> {
+    fn miss(&mut self, now: Time, led_term: Option<Term>) -> Option<Notice> {
         let doublings = self.times.saturating_sub(1).min(10);
-        let calm = Micros(self.finding.calm.0 << doublings).min(LONGEST_CALM);
+        let calm = Micros(self.finding.calm.0 << doublings).min(MAX_CLEAR_DELAY);
         let gone = now - self.seen;
         // This node can no longer see whether the problem is over; the next leader can.
-        let is_out_of_sight = self.finding.office.is_some_and(|known| Some(known) != office);
+        let is_out_of_sight = self.finding.led_term.is_some_and(|known| Some(known) != led_term);
         match self.stage {
             EpisodeStage::Begun if gone >= self.finding.calm || is_out_of_sight => {
                 self.stage = EpisodeStage::Over
@@ -131,7 +136,7 @@ impl Episode {
             EpisodeStage::Logged if is_out_of_sight => self.stage = EpisodeStage::Over,
             EpisodeStage::Logged if gone >= calm => {
                 self.stage = EpisodeStage::Over;
-                let lasted = span(self.lasts());
+                let lasted = format_duration(self.lasts());
                 return Some(Notice::Over(plain(&format!(
                     "{}, after {lasted}",
                     self.finding.over
@@ -143,7 +148,7 @@ impl Episode {
     }
 
     fn is_forgotten(&self, now: Time) -> bool {
-        self.stage == EpisodeStage::Over && (self.times == 0 || now - self.seen >= FORGOTTEN)
+        self.stage == EpisodeStage::Over && (self.times == 0 || now - self.seen >= FORGET_AFTER)
     }
 
     fn lasts(&self) -> Micros {
@@ -152,7 +157,7 @@ impl Episode {
 
     fn text(&self) -> String {
         let Finding { what, why, .. } = &self.finding;
-        plain(&format!("{what} for {}: {why}", span(self.lasts())))
+        plain(&format!("{what} for {}: {why}", format_duration(self.lasts())))
     }
 
     fn warning(&self) -> Trouble {
@@ -162,7 +167,7 @@ impl Episode {
 }
 
 /// Formats a duration in a human-readable unit.
-fn span(Micros(micros): Micros) -> String {
+fn format_duration(Micros(micros): Micros) -> String {
     match micros / 1_000_000 {
         seconds @ 0..120 => format!("{seconds} s"),
         seconds @ 120..7_200 => format!("{} min", seconds / 60),

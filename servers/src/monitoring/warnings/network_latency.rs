@@ -7,17 +7,17 @@ use messages::NodeId;
 use states::{Micros, Time, quorum};
 
 use super::Facts;
-use super::checks::{AT_ONCE, SELDOM, View};
+use super::checks::{LONG_CLEAR_DELAY, SHORT_DELAY, View};
 use super::log_suppression::Finding;
 use crate::group::api::Status;
 use crate::monitoring::observer::RoundTrips;
 
 /// How long a measured round trip is kept. The shortest one shows the distance, the others the
 /// load.
-const RECENT: Micros = Micros(6_000_000);
+const SAMPLE_LIFETIME: Micros = Micros(6_000_000);
 /// Number of round trips that must fit into an election timeout, and the number that is advised.
-const NEEDED: u64 = 3;
-const ADVISED: u64 = 10;
+const MIN_ROUND_TRIPS: u64 = 3;
+const ADVISED_ROUND_TRIPS: u64 = 10;
 
 /// The recent round trips to the other nodes.
 #[derive(Debug, Default)]
@@ -25,23 +25,23 @@ pub(super) struct Distances(VecDeque<(Time, NodeId, RoundTrips)>);
 
 impl Distances {
     pub fn look(&mut self, now: Time, facts: &Facts) {
-        while self.0.pop_front_if(|(at, ..)| *at + RECENT <= now).is_some() {}
+        while self.0.pop_front_if(|(at, ..)| *at + SAMPLE_LIFETIME <= now).is_some() {}
         self.0.extend(facts.peers.iter().filter_map(|(id, it)| Some((now, *id, it.round_trips?))));
     }
 
     /// Returns the shortest recent round trip to `node`. A single sample is ignored, since either
     /// node may have been paused during it.
-    fn to(&self, node: NodeId) -> Option<Micros> {
+    fn round_trip_to(&self, node: NodeId) -> Option<Micros> {
         let own = self.0.iter().filter(|(_, id, _)| *id == node).map(|(.., times)| *times);
         own.reduce(RoundTrips::and).filter(|all| all.count > 1).map(|all| all.least)
     }
 
     /// Returns the round trip to the nearest majority, if it is too long for this election timeout.
     pub fn excess(&self, status: &Status, election: Micros) -> Option<Micros> {
-        let to = |node| if node == status.id { Some(Micros(0)) } else { self.to(node) };
+        let to = |node| if node == status.id { Some(Micros(0)) } else { self.round_trip_to(node) };
         let Reverse(time) =
             quorum::highest_reached_by_quorum(&status.membership, |node| to(node).map(Reverse))?;
-        (NEEDED * time.0 > election.0).then_some(time)
+        (MIN_ROUND_TRIPS * time.0 > election.0).then_some(time)
     }
 }
 
@@ -54,7 +54,7 @@ pub(super) fn distant(view: &View<'_>) -> Vec<Finding> {
     };
     let millis = time.div_ceil(1_000);
     let heartbeat = millis.next_multiple_of(10);
-    let election = ADVISED * heartbeat;
+    let election = ADVISED_ROUND_TRIPS * heartbeat;
     let timeout = 3 * election.div_ceil(1_000);
     vec![Finding {
         what: "the round-trip time has been too long for the election timeout".to_owned(),
@@ -64,7 +64,7 @@ pub(super) fn distant(view: &View<'_>) -> Vec<Finding> {
              {timeout}s"
         ),
         over: "the round-trip time measured by this node is no longer too long".to_owned(),
-        calm: SELDOM,
-        ..Finding::new("distant", None, AT_ONCE)
+        calm: LONG_CLEAR_DELAY,
+        ..Finding::new("distant", None, SHORT_DELAY)
     }]
 }

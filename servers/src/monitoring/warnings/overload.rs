@@ -1,6 +1,6 @@
 //! The check for writes that wait outside the log.
 
-use super::checks::{AT_ONCE, View};
+use super::checks::{SHORT_DELAY, View};
 use super::log_suppression::Finding;
 use crate::group::admission::Overload;
 
@@ -15,7 +15,7 @@ pub(super) fn writes_wait(view: &View<'_>) -> Vec<Finding> {
             Overload::Replicating => "earlier ones take too long to reach a majority".to_owned(),
         },
         over: "writes are admitted without delay again".to_owned(),
-        ..Finding::new(OVERLOADED, None, AT_ONCE)
+        ..Finding::new(OVERLOADED, None, SHORT_DELAY)
     };
     Vec::from_iter(view.facts.overload.map(finding))
 }

@@ -1,15 +1,16 @@
-//! The checks for entries that do not reach a follower's disk, and requests that do not reach the leader.
+//! The checks for entries that do not reach a follower's disk, and requests that do not reach the
+//! leader.
 
 use messages::{Level, NodeId};
 
-use super::checks::{AT_ONCE, LATER, SOON, View};
+use super::checks::{LONG_DELAY, MEDIUM_DELAY, SHORT_DELAY, View};
 use super::log_suppression::Finding;
 use crate::group::api::PeerStatus;
 
 /// Finds followers that are heard, but do not have on their disks what they should.
 pub(super) fn behind(view: &View<'_>) -> Vec<Finding> {
     let is_behind = |peer: &&PeerStatus| {
-        view.pace.keeps_up(peer.id) == Some(false)
+        view.follower_lag.keeps_up(peer.id) == Some(false)
             && !view.signs.recovering.contains_key(&peer.id)
             && view.unreachable(peer.id).is_none()
     };
@@ -21,26 +22,26 @@ pub(super) fn behind(view: &View<'_>) -> Vec<Finding> {
         let (timeout, what, why) = if is_outdated {
             let why = "its program is too old for this cluster, whose level was raised: it cannot \
                  participate until it is upgraded";
-            (SOON, "has accepted no entries", why.to_owned())
+            (MEDIUM_DELAY, "has accepted no entries", why.to_owned())
         } else if view.facts.evidence.full.contains(&peer.id) {
-            (SOON, "has accepted no writes", "its disk is full".to_owned())
+            (MEDIUM_DELAY, "has accepted no writes", "its disk is full".to_owned())
         } else if facts.needs_snapshot || view.signs.given_up.contains(&peer.id) {
             (
-                LATER,
+                LONG_DELAY,
                 "has been waiting for a snapshot",
                 "the log no longer holds the entries that it needs".into(),
             )
-        } else if view.pace.moves(peer.id) {
+        } else if view.follower_lag.is_advancing(peer.id) {
             let why =
                 format!("it is missing {missing} entries: it is catching up, or its disk is slow");
-            (LATER, "has been behind", why)
+            (LONG_DELAY, "has been behind", why)
         } else {
             let why = "it responds, but it is busy with a long request, its disk is hung, or the \
                  network is dropping large packets, for example because of a wrong MTU";
-            (SOON, "has accepted no entries", why.to_owned())
+            (MEDIUM_DELAY, "has accepted no entries", why.to_owned())
         };
         Finding {
-            office: view.office(),
+            led_term: view.led_term(),
             what: format!("{node} {what}"),
             why: why + &view.survives(),
             over: format!("{node} is keeping up again"),
@@ -52,7 +53,7 @@ pub(super) fn behind(view: &View<'_>) -> Vec<Finding> {
 
 /// Finds this node if it has stepped down because it made no progress as the leader.
 pub(super) fn entries_lost(view: &View<'_>) -> Vec<Finding> {
-    if !view.facts.yields || view.office().is_some() {
+    if !view.facts.yields || view.led_term().is_some() {
         return Vec::new();
     }
     vec![Finding {
@@ -62,7 +63,7 @@ pub(super) fn entries_lost(view: &View<'_>) -> Vec<Finding> {
               the network, especially the speed and the MTU of this host's links"
                 .to_owned(),
         over: "this node can become the leader again".to_owned(),
-        ..Finding::new("entries-lost", None, AT_ONCE)
+        ..Finding::new("entries-lost", None, SHORT_DELAY)
     }]
 }
 
@@ -77,7 +78,7 @@ pub(super) fn requests_lost(view: &View<'_>) -> Vec<Finding> {
                   is dropping large packets, for example because of a wrong MTU"
                     .to_owned(),
             over: format!("requests forwarded to {node} no longer time out"),
-            ..Finding::new("requests-lost", Some(leader), AT_ONCE)
+            ..Finding::new("requests-lost", Some(leader), SHORT_DELAY)
         }
     };
     Vec::from_iter(view.facts.unresponsive_leader.map(finding))
@@ -88,12 +89,12 @@ pub(super) fn upgrade_waits(view: &View<'_>) -> Vec<Finding> {
     let finding = |id: &NodeId| {
         let node = view.node(*id);
         Finding {
-            office: view.office(),
+            led_term: view.led_term(),
             what: format!("the application's new version has been waiting for {node}"),
             why: "all other members run it. Start that node with the new program, or remove it"
                 .to_owned(),
             over: format!("the application's new version is no longer waiting for {node}"),
-            ..Finding::new("upgrade-waits", Some(*id), SOON)
+            ..Finding::new("upgrade-waits", Some(*id), MEDIUM_DELAY)
         }
     };
     view.facts.awaited_for_version.iter().map(finding).collect()
@@ -110,7 +111,7 @@ pub(super) fn level_too_low(view: &View<'_>) -> Vec<Finding> {
             view.status.level
         ),
         over: "the cluster's level is high enough for this node".to_owned(),
-        ..Finding::new("level-too-low", None, SOON)
+        ..Finding::new("level-too-low", None, MEDIUM_DELAY)
     };
     Vec::from_iter(view.facts.is_level_too_low.then(finding))
 }

@@ -2,12 +2,12 @@
 
 use states::{Micros, Time};
 
-use super::checks::{AT_ONCE, View};
+use super::checks::{SHORT_DELAY, View};
 use super::log_suppression::Finding;
 use crate::histogram::Histogram;
 
 /// Syncs count as slow if their mean time between two polls is at least this.
-const SLOW: Micros = Micros(100_000);
+const SLOW_THRESHOLD: Micros = Micros(100_000);
 /// Syncs must be slow for this long, and be this many.
 const MIN_DURATION: Micros = Micros(5_000_000);
 const MIN_SYNCS: u64 = 3;
@@ -27,7 +27,7 @@ impl SlowSyncs {
     /// extends the current period of slow syncs. A fast mean, or no sync for `IDLE`, resets it.
     pub fn record_sample(&mut self, now: Time, new: &Histogram) {
         match new.mean() {
-            Some(mean) if mean >= SLOW.0 => {
+            Some(mean) if mean >= SLOW_THRESHOLD.0 => {
                 if self.times.count() == 0 {
                     self.first = now;
                 }
@@ -52,6 +52,6 @@ pub(super) fn slow(view: &View<'_>) -> Vec<Finding> {
             mean / 1_000
         ),
         over: "this node no longer measures slow disk syncs".to_owned(),
-        ..Finding::new("slow-disk", None, AT_ONCE)
+        ..Finding::new("slow-disk", None, SHORT_DELAY)
     }]
 }

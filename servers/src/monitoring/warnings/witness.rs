@@ -1,5 +1,5 @@
-//! The problems of a cluster with a witness while a data node is missing: the budget runs out, writes
-//! are refused, or they have one copy less.
+//! The problems of a cluster with a witness while a data node is missing: the budget runs out,
+//! writes are refused, or they have one copy less.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use messages::{MemberRoles, NodeId, WitnessDiskBudget};
 use states::{Micros, Time, quorum};
 
-use super::checks::{AT_ONCE, LATER, SOON, View};
+use super::checks::{LONG_DELAY, MEDIUM_DELAY, SHORT_DELAY, View};
 use super::log_suppression::Finding;
 
 /// Kind of the problem of a cluster that refuses writes because its witness's budget is used up.
@@ -70,17 +70,17 @@ fn roughly(seconds: u64) -> String {
 pub(super) fn budget(view: &View<'_>) -> Vec<Finding> {
     let (WitnessFacts { roles, budget, awaited, .. }, members) =
         (&view.facts.witness, &view.status.membership);
-    let Some(budget) = budget.filter(|_| view.office().is_some()) else { return Vec::new() };
+    let Some(budget) = budget.filter(|_| view.led_term().is_some()) else { return Vec::new() };
     if !awaited.is_empty() {
         return vec![Finding {
-            office: view.office(),
+            led_term: view.led_term(),
             what: "writes have been refused".to_owned(),
             why: format!(
                 "the witness's budget is used up, and {} lacks its entries: {REMEDIES}",
                 names(view, awaited.iter().copied())
             ),
             over: "writes no longer wait for the witness".to_owned(),
-            ..Finding::new(WITNESS_FULL, None, AT_ONCE)
+            ..Finding::new(WITNESS_FULL, None, SHORT_DELAY)
         }];
     }
     let is_data_node = |node: &NodeId| !roles.witnesses.contains(node);
@@ -103,11 +103,11 @@ pub(super) fn budget(view: &View<'_>) -> Vec<Finding> {
     };
     let [used, limit] = [budget.used, budget.limit].map(|bytes| bytes as f64 / f64::from(1 << 20));
     vec![Finding {
-        office: view.office(),
+        led_term: view.led_term(),
         what: format!("the witness has been retaining new writes for {missing}"),
         why: format!("it has used {used:.1} of {limit:.1} MiB, and {lasts}; after that, {then}"),
         over: "the witness is no longer retaining writes for a data node".to_owned(),
-        ..Finding::new("witness-filling", None, SOON)
+        ..Finding::new("witness-filling", None, MEDIUM_DELAY)
     }]
 }
 
@@ -136,12 +136,12 @@ pub(super) fn misplaced(view: &View<'_>) -> Vec<Finding> {
     let why = quorum::witness_rule_violation(&voters, |node| {
         view.facts.witness.roles.witnesses.contains(&node)
     });
-    let finding = why.filter(|_| view.office().is_some()).map(|why| Finding {
-        office: view.office(),
+    let finding = why.filter(|_| view.led_term().is_some()).map(|why| Finding {
+        led_term: view.led_term(),
         what: "the set of voters has been unsuitable for a witness".to_owned(),
         why: format!("{why}; correct that with `raft member`"),
         over: "the set of voters is suitable for a witness again".to_owned(),
-        ..Finding::new("witness-misplaced", None, LATER)
+        ..Finding::new("witness-misplaced", None, LONG_DELAY)
     });
     finding.into_iter().collect()
 }

@@ -15,19 +15,19 @@ use crate::peers::registry::LinkState;
 use crate::storage::retention::Outlook;
 
 /// How long after publishing a status the next one may be deferred.
-const FRESH: Micros = Micros(1_000);
+const MAX_STATUS_DELAY: Micros = Micros(1_000);
 
 impl<M: StateMachine + 'static> Driver<M> {
     /// Publishes what the turn has changed.
     pub(super) fn publish(&mut self, applied_at: Time) {
-        self.background_throttle.tell(&self.parts.server, &self.parts.background_worker);
+        self.background_throttle.report_demand(&self.parts.server, &self.parts.background_worker);
         self.parts.mailbox.published().observer().after_turn(&self.parts.server, applied_at);
         let leadership = self.parts.server.leadership();
         if leadership != self.last_reported_leadership || !self.can_status_wait() {
             self.publish_status(leadership);
             self.is_status_stale = false;
         } else {
-            self.is_status_stale |= !self.parts.server.was_routine_turn();
+            self.is_status_stale |= !self.parts.server.skipped_bookkeeping();
         }
         self.parts
             .mailbox
@@ -51,9 +51,10 @@ impl<M: StateMachine + 'static> Driver<M> {
             || log.durable_index() < log.last().index)
             && server.outbox().replies.is_empty()
             && server.outbox().splits.is_empty();
-        (is_unfinished || (server.was_routine_turn() && !self.is_status_stale))
+        (is_unfinished || (server.skipped_bookkeeping() && !self.is_status_stale))
             && server.applied() == applied
-            && server.now() < self.lasting_problem_warnings.deadline().min(published_at + FRESH)
+            && server.now()
+                < self.lasting_problem_warnings.deadline().min(published_at + MAX_STATUS_DELAY)
             && self.admin_requests.is_empty()
     }
 
@@ -65,7 +66,7 @@ impl<M: StateMachine + 'static> Driver<M> {
         self.update_warnings(&mut status);
         let DriverParts { server, frame_codec, mailbox, .. } = &mut self.parts;
         frame_codec.directory.addresses.correct(&mut status.membership, status.id);
-        if let Some(presence) = self.failure_detector.look(server, &status) {
+        if let Some(presence) = self.failure_detector.poll(server, &status) {
             mailbox.published().set_presence(presence);
         }
         self.last_status_publish = (server.now(), status.applied_index);

@@ -19,7 +19,7 @@ const BLOCK: usize = 4096;
 /// Maximum number of bytes that are copied into the aligned buffer and written at once.
 const CHUNK: usize = 4 << 20;
 /// Aligned runs of at least this many bytes are written from the caller's memory, without a copy.
-const UNCOPIED: usize = 32 << 10;
+const MIN_ZERO_COPY_BYTES: usize = 32 << 10;
 
 /// An existing file, opened for writing.
 #[derive(Debug)]
@@ -188,7 +188,7 @@ fn split(offset: u64, bytes: &[u8]) -> (&[u8], &[u8], &[u8]) {
     let before = (offset.next_multiple_of(BLOCK as u64) - offset) as usize;
     match bytes.split_at_checked(before) {
         Some((before, rest))
-            if rest.len() >= UNCOPIED && rest.as_ptr().addr().is_multiple_of(BLOCK) =>
+            if rest.len() >= MIN_ZERO_COPY_BYTES && rest.as_ptr().addr().is_multiple_of(BLOCK) =>
         {
             let (blocks, after) = rest.split_at(rest.len() - rest.len() % BLOCK);
             (before, blocks, after)

@@ -25,7 +25,7 @@ pub fn private_directory(directory: &Path) -> io::Result<()> {
 
 /// Removes other users' access to data files that an earlier version, or a copy, has left
 /// accessible. Not every file system can do that, and a node runs there all the same.
-pub(in crate::storage) fn close_files(directory: &Path) {
+pub(in crate::storage) fn restrict_permissions(directory: &Path) {
     let files = directory.read_dir().into_iter().flatten().flatten();
     let has_data = |name: &str| is_ours(name) || retention::is_history(name);
     for file in files.filter(|file| has_data(&file.file_name().to_string_lossy())) {

@@ -15,15 +15,15 @@ use crate::storage::files::disk::{
     Blank, Disk, Inodes, UNFINISHED, Volume, is_bad_sector, is_no_space,
 };
 use crate::storage::files::lock::Lock;
-use crate::storage::files::preallocation::{self, Freeing, HASTY_CHUNK, Preparation};
+use crate::storage::files::preallocation::{self, FAST_CHUNK, Freeing, Preparation};
 use crate::storage::files::{directory, in_place, machine};
 use crate::storage::{OpenError, WalError, retention};
 
 /// Space that is left to others on a file system that is nearly full, in bytes.
-const SPARED: u64 = 64 << 10;
+const MIN_FREE_BYTES: u64 = 64 << 10;
 /// Maximum number of files that are kept open. The log writes to one, and to two while it begins a
 /// segment.
-const HANDLES: usize = 4;
+const MAX_OPEN_FILES: usize = 4;
 
 /// Real files in a directory that stays locked while this exists.
 #[derive(Debug)]
@@ -56,7 +56,7 @@ impl DirectoryDisk {
             return Err(OpenError::Empty { file: directory.display().to_string() });
         }
         let lock = Lock::to_write(directory)?;
-        directory::close_files(directory);
+        directory::restrict_permissions(directory);
         let disk = DirectoryDisk::unlocked(directory, Arc::default(), Some(lock));
         let failed =
             |doing| move |error| WalError::new(directory.display().to_string(), doing, error);
@@ -125,7 +125,7 @@ impl DirectoryDisk {
             }
             None => {
                 let file = Output::open(&self.directory.join(name))?;
-                if self.handles.len() == HANDLES {
+                if self.handles.len() == MAX_OPEN_FILES {
                     self.handles.remove(0);
                 }
                 self.handles.push((name.to_owned(), file));
@@ -152,13 +152,13 @@ impl DirectoryDisk {
 
     fn is_free(&self, length: u64) -> bool {
         statvfs(&self.directory).map_or(true, |system| {
-            system.f_bavail.saturating_mul(system.f_frsize) >= length.saturating_add(SPARED)
+            system.f_bavail.saturating_mul(system.f_frsize) >= length.saturating_add(MIN_FREE_BYTES)
         })
     }
 
     /// Frees some space if `error` says that the disk is full; a quota gives no earlier warning.
     /// Returns whether there was any space to free.
-    fn makes_way(&self, error: &io::Error) -> bool {
+    fn reclaim_if_full(&self, error: &io::Error) -> bool {
         is_no_space(error) && self.reclaim()
     }
 
@@ -175,10 +175,13 @@ impl DirectoryDisk {
     }
 
     /// Retries an operation that fails for lack of space, as long as some can be freed.
-    fn with_room(&mut self, act: impl Fn(&mut Self) -> io::Result<()>) -> io::Result<()> {
+    fn retry_while_reclaiming(
+        &mut self,
+        act: impl Fn(&mut Self) -> io::Result<()>,
+    ) -> io::Result<()> {
         loop {
             match act(self) {
-                Err(error) if self.makes_way(&error) => {}
+                Err(error) if self.reclaim_if_full(&error) => {}
                 Err(error) if is_no_space(&error) => return act(self), // others may have freed some
                 done => return done,
             }
@@ -250,7 +253,7 @@ impl Disk for DirectoryDisk {
         } else if self.has_room(length) {
             let unfinished = format!("{name}{UNFINISHED}");
             let source = self.directory.join(&unfinished);
-            self.with_room(|disk| {
+            self.retry_while_reclaiming(|disk| {
                 preallocation::fill(&source, length)
                     .inspect_err(|_| disk.remove_unused(&unfinished))
             })?;
@@ -273,7 +276,7 @@ impl Disk for DirectoryDisk {
             return true;
         }
         if let Some(preparation) = &mut self.preparation {
-            if preparation.fills() {
+            if preparation.is_filling() {
                 return true;
             }
             match preparation.finish() {
@@ -316,12 +319,13 @@ impl Disk for DirectoryDisk {
     fn write_at(&mut self, name: &str, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.verify_lock()?;
         self.freeing.make_room(bytes.len() as u64);
-        self.with_room(|disk| disk.handle(name)?.write_at(offset, bytes))
+        self.retry_while_reclaiming(|disk| disk.handle(name)?.write_at(offset, bytes))
     }
 
     fn sync(&mut self, name: &str) -> io::Result<()> {
-        self.handle(name)?.sync().inspect_err(|error| _ = self.makes_way(error))?;
-        // A process that has started meanwhile may not have read this, so it must not be acknowledged.
+        self.handle(name)?.sync().inspect_err(|error| _ = self.reclaim_if_full(error))?;
+        // A process that has started meanwhile may not have read this, so it must not be
+        // acknowledged.
         self.verify_lock()
     }
 
@@ -339,7 +343,9 @@ impl Disk for DirectoryDisk {
         self.verify_lock()?;
         self.forget_handle(from);
         self.forget_handle(to);
-        self.with_room(|disk| fs::rename(disk.directory.join(from), disk.directory.join(to)))
+        self.retry_while_reclaiming(|disk| {
+            fs::rename(disk.directory.join(from), disk.directory.join(to))
+        })
     }
 
     fn remove(&mut self, name: &str) -> io::Result<()> {
@@ -350,7 +356,7 @@ impl Disk for DirectoryDisk {
             return fs::remove_dir_all(path);
         }
         let length = fs::metadata(&path)?.len();
-        if length <= HASTY_CHUNK {
+        if length <= FAST_CHUNK {
             return fs::remove_file(path);
         }
         let gone = self.directory.join(format!("gone-{name}{UNFINISHED}"));
@@ -359,7 +365,7 @@ impl Disk for DirectoryDisk {
         // Keeps no file if space is short, or if the file system does not overwrite the file in
         // place.
         self.yield_spares(length);
-        match self.is_free(length) && in_place::written_elsewhere(&gone).is_none() {
+        match self.is_free(length) && in_place::copy_on_write_file_system(&gone).is_none() {
             true => self.freeing.spare_or_free(gone, length),
             false => self.freeing.free(gone, length),
         }

@@ -20,11 +20,11 @@ pub enum Blank {
 /// The file system that holds a directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Volume {
-    /// Its size in bytes.
+    /// The total size, in bytes.
     pub size: u64,
     /// The bytes that are free, or that the node frees when it needs them.
     pub available: u64,
-    /// Its inodes, unless it has no such limit.
+    /// The inode counts, unless the file system has no such limit.
     pub inodes: Option<Inodes>,
 }
 

@@ -16,15 +16,15 @@ use crate::storage::superblock;
 
 const BTRFS: u32 = 0x9123_683e;
 /// File systems that never overwrite in place, with their numbers in Linux.
-const ELSEWHERE: [(u32, &str); 4] =
+const COPY_ON_WRITE_FILE_SYSTEMS: [(u32, &str); 4] =
     [(BTRFS, "btrfs"), (0x2fc1_2fc1, "zfs"), (0xca45_1a4e, "bcachefs"), (0x3434, "nilfs2")];
 /// Number of bytes that are copied at once.
 const CHUNK: usize = 1 << 20;
 
 /// Returns the name of the file system if it does not overwrite this file in place.
-pub(in crate::storage) fn written_elsewhere(path: &Path) -> Option<&'static str> {
+pub(in crate::storage) fn copy_on_write_file_system(path: &Path) -> Option<&'static str> {
     let number = statfs(path).ok()?.f_type as u32;
-    let (_, name) = ELSEWHERE.iter().find(|(known, _)| *known == number)?;
+    let (_, name) = COPY_ON_WRITE_FILE_SYSTEMS.iter().find(|(known, _)| *known == number)?;
     let is_told = File::open(path).is_ok_and(os::is_copy_on_write_disabled);
     (!is_told).then_some(*name)
 }
@@ -32,7 +32,10 @@ pub(in crate::storage) fn written_elsewhere(path: &Path) -> Option<&'static str>
 /// Returns the name of a data directory's file system if a node cannot continue there on a full
 /// disk, because overwriting needs new space.
 pub fn needs_room_to_overwrite(directory: &Path) -> Option<&'static str> {
-    overwritten(directory).ok()?.iter().find_map(|name| written_elsewhere(&directory.join(name)))
+    overwritten(directory)
+        .ok()?
+        .iter()
+        .find_map(|name| copy_on_write_file_system(&directory.join(name)))
 }
 
 /// Returns the names of the files in a directory that are overwritten: the last of the log, and the
@@ -59,7 +62,7 @@ pub(in crate::storage) fn renew(directory: &Path, unfinished: &str) -> io::Resul
     let mut is_renewed = false;
     for name in overwritten(directory)? {
         let path = directory.join(&name);
-        if written_elsewhere(&path) != Some("btrfs") {
+        if copy_on_write_file_system(&path) != Some("btrfs") {
             continue;
         }
         let copy = directory.join(format!("{name}{unfinished}"));

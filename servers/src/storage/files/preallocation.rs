@@ -18,15 +18,15 @@ use crate::storage::files::direct_io::Output;
 const CHUNK: u64 = 256 << 10;
 /// Replaces `CHUNK` if somebody is waiting for the work. Only files larger than this are freed in
 /// steps.
-pub(in crate::storage) const HASTY_CHUNK: u64 = 1 << 20;
+pub(in crate::storage) const FAST_CHUNK: u64 = 1 << 20;
 /// Pause after each step, since all nodes of a machine do this at about the same time. Filling a
 /// segment takes half a second, less than the log needs to use one up.
-const REST: Duration = Duration::from_millis(1);
+const STEP_PAUSE: Duration = Duration::from_millis(1);
 /// Number of bytes to free for each byte that is written. The log leaves up to half of its files
 /// unused if its batches are large.
 const FREED_PER_WRITTEN: u64 = 2;
 /// Number of bytes by which freeing may fall behind `FREED_PER_WRITTEN`. Beyond it, writers wait.
-const MOST_OVERDUE: u64 = 256 << 20;
+const MAX_OVERDUE_BYTES: u64 = 256 << 20;
 
 /// The pace of a thread, which another thread can change.
 #[derive(Debug)]
@@ -47,7 +47,7 @@ impl Pace {
 
     fn rest(&self) {
         if self.get() == Pace::GENTLE {
-            thread::park_timeout(REST);
+            thread::park_timeout(STEP_PAUSE);
         }
     }
 
@@ -94,7 +94,7 @@ impl Preparation {
     }
 
     /// Returns whether the thread is still filling the file.
-    pub fn fills(&self) -> bool {
+    pub fn is_filling(&self) -> bool {
         self.thread.as_ref().is_some_and(|thread| !thread.is_finished())
     }
 }
@@ -109,7 +109,7 @@ pub(in crate::storage) fn fill(path: &Path, length: u64) -> io::Result<()> {
 /// when their space is only reserved, but that is not worth waiting for.
 fn fill_at(path: &Path, length: u64, pace: &Pace) -> io::Result<()> {
     let mut file = Output::create(path, length)?;
-    let zeros = vec![0; HASTY_CHUNK as usize];
+    let zeros = vec![0; FAST_CHUNK as usize];
     let mut filled = 0;
     while filled < length {
         if filled > 0 && pace.get() == Pace::FAST && file.reserve(filled, length - filled)? {
@@ -118,7 +118,7 @@ fn fill_at(path: &Path, length: u64, pace: &Pace) -> io::Result<()> {
         let most = match pace.get() {
             Pace::STOP => return Err(io::ErrorKind::Interrupted.into()),
             Pace::GENTLE => CHUNK,
-            _ => HASTY_CHUNK,
+            _ => FAST_CHUNK,
         };
         let chunk = (length - filled).min(most);
         file.write_at(filled, &zeros[..chunk as usize])?;
@@ -273,7 +273,7 @@ impl Freeing {
     pub fn make_room(&self, length: u64) {
         let mut bytes = self.backlog.lock();
         bytes.overdue = bytes.queued.min(bytes.overdue + FREED_PER_WRITTEN * length);
-        drop(self.backlog.shrunk.wait_while(bytes, |bytes| bytes.overdue > MOST_OVERDUE));
+        drop(self.backlog.shrunk.wait_while(bytes, |bytes| bytes.overdue > MAX_OVERDUE_BYTES));
     }
 
     fn lock(&self) -> MutexGuard<'_, Leftovers> {

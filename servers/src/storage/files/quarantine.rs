@@ -13,11 +13,11 @@ use crate::storage::{
 };
 
 /// Name of the quarantine subdirectory until all files are in it.
-const UNDER_WAY: &str = "aside-under-way";
+const IN_PROGRESS_DIRECTORY: &str = "aside-under-way";
 
 /// Returns whether a crash has interrupted [`quarantine`].
 pub fn is_half_quarantined(data: &Path) -> bool {
-    data.join(UNDER_WAY).exists()
+    data.join(IN_PROGRESS_DIRECTORY).exists()
 }
 
 /// Quarantines the files, or resumes an interrupted quarantine. Returns the subdirectory that has
@@ -34,7 +34,7 @@ pub fn quarantine(data: &Path) -> Result<PathBuf, OpenError> {
 pub fn quarantine_locked(data: &Path) -> Result<PathBuf, OpenError> {
     let failed =
         |error| WalError::new(data.display().to_string(), "quarantine the files of", error);
-    let under_way = data.join(UNDER_WAY);
+    let under_way = data.join(IN_PROGRESS_DIRECTORY);
     directory::make(&under_way)?;
     copy_application(data, &under_way).map_err(failed)?;
     // Without its identity, no version of the program takes the data directory for that of a node.

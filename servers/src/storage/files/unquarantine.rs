@@ -9,7 +9,7 @@ use crate::storage::files::lock::Lock;
 use crate::storage::{OpenError, WalError, is_identity, is_ours, quarantine_locked};
 
 /// Name of the quarantine subdirectory while its files move out of it.
-const UNDER_WAY: &str = "aside-returning";
+const IN_PROGRESS_DIRECTORY: &str = "aside-returning";
 
 /// Quarantines the present files, and puts those of an earlier quarantine in their place. After a
 /// crash, [`finish_unquarantine`] must be called first.
@@ -22,7 +22,7 @@ pub fn unquarantine(data: &Path, quarantined: &Path) -> Result<(), OpenError> {
     if files.any(|file| is_ours(&file.file_name().to_string_lossy())) {
         quarantine_locked(data)?;
     }
-    let renamed = fs::rename(quarantined, data.join(UNDER_WAY));
+    let renamed = fs::rename(quarantined, data.join(IN_PROGRESS_DIRECTORY));
     let moved = renamed.and_then(|()| directory::sync(data)).and_then(|()| move_back(data));
     moved.map_err(|error| failed(data, error))
 }
@@ -33,7 +33,7 @@ pub fn unquarantine(data: &Path, quarantined: &Path) -> Result<(), OpenError> {
 /// If a process has the data directory open, or the disk fails.
 pub fn finish_unquarantine(data: &Path) -> Result<bool, OpenError> {
     let _lock = Lock::to_write(data)?;
-    let is_under_way = data.join(UNDER_WAY).exists();
+    let is_under_way = data.join(IN_PROGRESS_DIRECTORY).exists();
     if is_under_way {
         move_back(data).map_err(|error| failed(data, error))?;
     }
@@ -41,7 +41,7 @@ pub fn finish_unquarantine(data: &Path) -> Result<bool, OpenError> {
 }
 
 fn move_back(data: &Path) -> io::Result<()> {
-    let from = data.join(UNDER_WAY);
+    let from = data.join(IN_PROGRESS_DIRECTORY);
     let names =
         from.read_dir()?.map(|file| Ok(file?.file_name())).collect::<io::Result<Vec<_>>>()?;
     let (identity, others): (Vec<_>, Vec<_>) =

@@ -1,4 +1,4 @@
-//! The encoding of a batch: one write of the rules, whole or absent. Must never trust a length or a
+//! The encoding of a batch: one atomic write of the Raft core. Must never trust a length or a
 //! count before its checksum was verified.
 //!
 //! ```text

@@ -26,14 +26,14 @@ const VERSION: u32 = 2;
 /// Version of checkpoints, which older programs must not take for the snapshot of an empty machine.
 const CHECKPOINT: u32 = 3;
 /// Size of the head before the meta, in bytes.
-const FIXED: usize = 24;
+const FIXED_BYTES: usize = 24;
 const CHUNK_HEAD: usize = 8;
 const END: usize = 16;
 const END_MARK: u32 = u32::MAX;
 /// Maximum size of a valid meta, in bytes.
-const LONGEST_META: usize = 1 << 16;
+const MAX_META_BYTES: usize = 1 << 16;
 /// Size of a read in bytes, unless a chunk is longer.
-const READ: usize = 256 << 10;
+const READ_BYTES: usize = 256 << 10;
 
 const CORRUPT_CHUNK: &str = "a chunk of the snapshot is corrupt";
 
@@ -76,9 +76,9 @@ impl Encoder {
 
     /// Returns the encoded head.
     pub(crate) fn head(&self, cluster: ClusterId, meta: &SnapshotMeta) -> Vec<u8> {
-        let mut bytes = vec![0; FIXED];
+        let mut bytes = vec![0; FIXED_BYTES];
         encode(meta, &mut bytes);
-        let length = u32::try_from(bytes.len() - FIXED).expect("a meta is short");
+        let length = u32::try_from(bytes.len() - FIXED_BYTES).expect("a meta is short");
         bytes[..4].copy_from_slice(&MAGIC);
         let version = match meta.level {
             _ if self.is_checkpoint => CHECKPOINT,
@@ -114,7 +114,8 @@ impl Encoder {
 
 /// Splits a snapshot's first bytes after its head, if that is intact.
 fn split_head(file: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (head, rest) = file.split_at_checked(FIXED + get_u32(file.get(..FIXED)?, 12) as usize)?;
+    let (head, rest) =
+        file.split_at_checked(FIXED_BYTES + get_u32(file.get(..FIXED_BYTES)?, 12) as usize)?;
     (head[..4] == MAGIC && crc32c(&head[8..]) == get_u32(head, 4)).then_some((head, rest))
 }
 
@@ -122,7 +123,7 @@ fn split_head(file: &[u8]) -> Option<(&[u8], &[u8])> {
 /// program would write just that head.
 pub(crate) fn head_of(file: &[u8]) -> Option<(usize, ClusterId, SnapshotMeta)> {
     let (head, _) = split_head(file)?;
-    let (cluster, meta) = (ClusterId(get_u64(head, 16)), decode(&head[FIXED..]).ok()?);
+    let (cluster, meta) = (ClusterId(get_u64(head, 16)), decode(&head[FIXED_BYTES..]).ok()?);
     (Encoder::default().head(cluster, &meta) == head).then_some((head.len(), cluster, meta))
 }
 
@@ -183,13 +184,13 @@ impl<'a, D: Source> Reader<'a, D> {
             let bytes = disk.read_part(name, 0, length);
             bytes.map_err(|error| WalError::new(file.clone(), "read", error))
         };
-        let fixed = read(FIXED)?;
-        if fixed.len() < FIXED || fixed[..4] != MAGIC {
+        let fixed = read(FIXED_BYTES)?;
+        if fixed.len() < FIXED_BYTES || fixed[..4] != MAGIC {
             return Err(damage("the snapshot's header is corrupt").into());
         }
         let length = get_u32(&fixed, 12) as usize;
-        let head = read(FIXED + length.min(LONGEST_META))?;
-        if head.len() < FIXED + length || crc32c(&head[8..]) != get_u32(&head, 4) {
+        let head = read(FIXED_BYTES + length.min(MAX_META_BYTES))?;
+        if head.len() < FIXED_BYTES + length || crc32c(&head[8..]) != get_u32(&head, 4) {
             return Err(damage("the snapshot's header is corrupt").into());
         }
         let version = get_u32(&head, 8);
@@ -200,8 +201,8 @@ impl<'a, D: Source> Reader<'a, D> {
         if cluster.is_some_and(|cluster| cluster != found) {
             return Err(damage("the snapshot belongs to another cluster").into());
         }
-        let meta: SnapshotMeta =
-            decode(&head[FIXED..]).map_err(|_| damage("the snapshot's metadata is invalid"))?;
+        let meta: SnapshotMeta = decode(&head[FIXED_BYTES..])
+            .map_err(|_| damage("the snapshot's metadata is invalid"))?;
         if meta.level > Level::NEWEST {
             return Err(OpenError::Outdated { file, level: meta.level });
         }
@@ -283,7 +284,7 @@ impl<'a, D: Source> Reader<'a, D> {
             let (length, mut checksum) = (get_u32(&head, 0) as usize, 0);
             let corrupt = self.damage(CORRUPT_CHUNK);
             self.pass_head(&head);
-            for part in (0..length).step_by(READ).map(|done| READ.min(length - done)) {
+            for part in (0..length).step_by(READ_BYTES).map(|done| READ_BYTES.min(length - done)) {
                 checksum = crc32c_append(checksum, self.peek(part)?);
                 self.pass(part);
                 progress(self.at);
@@ -327,7 +328,7 @@ impl<'a, D: Source> Reader<'a, D> {
     /// Returns the next bytes without consuming them.
     fn peek(&mut self, length: usize) -> Result<&[u8], OpenError> {
         if self.ahead.len() - self.used < length {
-            let more = self.disk.read_part(&self.name, self.at, length.max(READ));
+            let more = self.disk.read_part(&self.name, self.at, length.max(READ_BYTES));
             self.ahead = more.map_err(|error| self.error(error))?;
             self.used = 0;
         }
@@ -342,8 +343,8 @@ impl<'a, D: Source> Reader<'a, D> {
         }
     }
 
-    /// Returns the error for a chunk whose content its reader does not accept. Reads the rest of the
-    /// file, to tell whether it is intact.
+    /// Returns the error for a chunk whose content its reader does not accept. Reads the rest of
+    /// the file, to tell whether it is intact.
     pub(crate) fn unreadable(&mut self, wanted: &'static str) -> OpenError {
         self.unreadable_because(wanted, None)
     }

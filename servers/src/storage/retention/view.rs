@@ -22,7 +22,7 @@ impl<D: Disk> WithRetained<D> {
 
 /// Reads a file under its live name, or else its retained name. The live name is tried first, so
 /// that a concurrent rename does no harm.
-fn either<T>(name: &str, read: impl Fn(&str) -> io::Result<T>) -> io::Result<T> {
+fn read_live_or_retained<T>(name: &str, read: impl Fn(&str) -> io::Result<T>) -> io::Result<T> {
     read(name).or_else(|error| match error.kind() {
         io::ErrorKind::NotFound => read(&format!("{name}{RETAINED}")),
         _ => Err(error),
@@ -49,11 +49,11 @@ impl<D: Disk> Disk for WithRetained<D> {
     }
 
     fn read(&self, name: &str) -> io::Result<Vec<u8>> {
-        either(name, |name| self.disk.read(name))
+        read_live_or_retained(name, |name| self.disk.read(name))
     }
 
     fn read_at(&self, name: &str, offset: u64, length: usize) -> io::Result<Vec<u8>> {
-        either(name, |name| self.disk.read_at(name, offset, length))
+        read_live_or_retained(name, |name| self.disk.read_at(name, offset, length))
     }
 
     fn another(&self) -> Self {
@@ -95,5 +95,6 @@ impl<D: Disk> Disk for WithRetained<D> {
 
 /// Returns the name that a file has now.
 pub(in crate::storage) fn present_name(disk: &impl Disk, name: &str) -> String {
-    either(name, |name| disk.size(name).map(|_| name.to_owned())).unwrap_or_else(|_| name.into())
+    read_live_or_retained(name, |name| disk.size(name).map(|_| name.to_owned()))
+        .unwrap_or_else(|_| name.into())
 }

@@ -5,7 +5,7 @@ use std::io;
 
 use messages::{LogPosition, NodeId, SnapshotMeta};
 
-use super::{Draft, SnapshotFiles, Taken, Whole};
+use super::{SnapshotFiles, Taken, UnfinishedFile, Whole};
 use crate::machine::Chunks;
 use crate::machine::disk::SyncJob;
 use crate::storage::files::disk::UNFINISHED;
@@ -84,7 +84,11 @@ impl<D: Disk> SnapshotFiles<D> {
         written.map(|()| Whole { database: Some(directory.to_owned()), ..draft.into_whole() })
     }
 
-    fn fill(&mut self, draft: &mut Draft, chunks: &mut dyn Chunks) -> Result<(), WalError> {
+    fn fill(
+        &mut self,
+        draft: &mut UnfinishedFile,
+        chunks: &mut dyn Chunks,
+    ) -> Result<(), WalError> {
         let mut encoder = Encoder::of_checkpoint();
         let mut bytes = encoder.head(self.cluster, &draft.meta);
         while let Some(chunk) = chunks.next() {

@@ -5,7 +5,7 @@ use std::thread;
 
 use messages::{ClusterId, SnapshotMeta};
 
-use super::Draft;
+use super::UnfinishedFile;
 use crate::machine::Chunks;
 use crate::os::threads::spawn_scoped_when_possible;
 use crate::storage::format::snapshot::{self, Encoder};
@@ -35,24 +35,25 @@ pub(crate) fn put<D: Disk>(
         };
         let (senders, writers): (Vec<_>, Vec<_>) = disks.iter_mut().map(begin).unzip();
         let mut encoder = Encoder::default();
-        let (mut bytes, mut goes_on) = (encoder.head(cluster, meta), true);
-        while goes_on {
+        let (mut bytes, mut should_continue) = (encoder.head(cluster, meta), true);
+        while should_continue {
             match chunks.next() {
                 Some(chunk) => encoder.chunk(&chunk, &mut bytes),
                 None => {
                     encoder.end(&mut bytes);
-                    goes_on = false;
+                    should_continue = false;
                 }
             }
-            if bytes.len() >= PART || !goes_on {
+            if bytes.len() >= PART || !should_continue {
                 let part =
                     Arc::new(std::mem::replace(&mut bytes, Vec::with_capacity(PART * 9 / 8)));
-                goes_on &= senders.iter().all(|sender| sender.send(Arc::clone(&part)).is_ok());
+                should_continue &=
+                    senders.iter().all(|sender| sender.send(Arc::clone(&part)).is_ok());
             }
         }
         drop(senders);
         let written = writers.into_iter().map(|writer| writer.join().expect("it does not panic"));
-        written.collect::<Result<Vec<Draft>, _>>()
+        written.collect::<Result<Vec<UnfinishedFile>, _>>()
     })?;
     if let Some(error) = chunks.take_read_error() {
         return Err(WalError::new("the backup".to_owned(), "read", error));
@@ -69,9 +70,10 @@ fn write_restored<D: Disk>(
     disk: &mut D,
     meta: &SnapshotMeta,
     parts: mpsc::Receiver<Arc<Vec<u8>>>,
-) -> Result<Draft, WalError> {
-    let unsynced = (PARTS * PART) as u64; // no log waits for these syncs
-    let mut draft = Draft { unsynced, ..Draft::begin(disk, "restored", meta)? };
+) -> Result<UnfinishedFile, WalError> {
+    let sync_interval = (PARTS * PART) as u64; // no log waits for these syncs
+    let mut draft =
+        UnfinishedFile { sync_interval, ..UnfinishedFile::begin(disk, "restored", meta)? };
     for part in parts {
         draft.write(disk, &part)?;
         if draft.synced == draft.end {

@@ -7,7 +7,10 @@ use crate::storage::{Cut, Disk, WalError};
 impl<D: Disk> Wal<D> {
     /// Makes the disk hold what was recovered, and nothing else. After a crash in here, the next
     /// recovery finds the same log, or less of the part that no acknowledgement or vote depends on.
-    pub(super) fn settle(&mut self, examined: &Examined) -> Result<Option<Cut>, WalError> {
+    pub(super) fn persist_recovered_state(
+        &mut self,
+        examined: &Examined,
+    ) -> Result<Option<Cut>, WalError> {
         for name in &examined.superfluous {
             self.disk.remove(name).map_err(|error| self.wrap_io_error(name, "remove", error))?;
         }
@@ -18,7 +21,7 @@ impl<D: Disk> Wal<D> {
         let end = self.active_segment.end;
         self.zero(&name, end, self.active_segment.padded(end + examined.trailing) - end)?;
         for segment in &examined.segments {
-            self.write_again(segment)?;
+            self.rewrite_unproven(segment)?;
         }
         self.disk.sync_dir().map_err(|error| self.wrap_io_error("", "sync", error))?;
         self.note_synced(examined.end);
@@ -40,7 +43,7 @@ impl<D: Disk> Wal<D> {
 
     /// Rewrites and syncs the bytes that no header proves to be durable. Their sync may have failed
     /// or never have been called, so they may be readable only from the page cache.
-    fn write_again(&mut self, segment: &Segment) -> Result<(), WalError> {
+    fn rewrite_unproven(&mut self, segment: &Segment) -> Result<(), WalError> {
         let current = segment.id == self.active_segment.id;
         if segment.base + segment.end <= self.synced_offset && !current {
             return Ok(());

@@ -3,7 +3,7 @@
 
 /// Maximum number of processes of one node that are connected at once. The connections of a host
 /// that has lost power stay for some seconds.
-const MOST_PROCESSES: usize = 4;
+const MAX_PROCESSES_PER_NODE: usize = 4;
 
 /// What is known of a connection when it has sent its hello.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,7 +33,7 @@ impl Caller {
         let namesakes = Vec::from_iter(present.enumerate().filter(|(_, it)| it.name == self.name));
         let earliest = || namesakes.iter().min_by_key(|(_, other)| other.accepted);
         let rival = namesakes.iter().find(|(_, other)| !self.is_of_another_process(other));
-        match rival.or_else(|| earliest().filter(|_| namesakes.len() >= MOST_PROCESSES)) {
+        match rival.or_else(|| earliest().filter(|_| namesakes.len() >= MAX_PROCESSES_PER_NODE)) {
             None => Admission::Added,
             Some((place, other)) if self.follows(other) => Admission::Replaces(*place),
             Some(_) => Admission::Outdated,

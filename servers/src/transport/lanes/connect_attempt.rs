@@ -3,8 +3,9 @@
 //!
 //! Each step of an attempt has a short time limit, so that a peer is found soon after a network has
 //! recovered. A step that exceeds it fails the attempt, but continues as a [`Probe`]. If the probe
-//! succeeds, the address is slow rather than dead, and later attempts wait longer for it. The probe's
-//! own connection is not used: the peer may have replaced it with that of a later attempt by then.
+//! succeeds, the address is slow rather than dead, and later attempts wait longer for it. The
+//! probe's own connection is not used: the peer may have replaced it with that of a later attempt
+//! by then.
 
 use std::future::Future;
 use std::io;
@@ -21,7 +22,7 @@ use tokio::time::timeout;
 use super::keep_alive;
 use super::peer_address::{self, SharedAddress};
 use super::preamble::Preamble;
-use super::protocol::{Protocol, Said};
+use super::protocol::{Decoded, Protocol};
 use super::security::Security;
 use crate::net::SLOW_CONNECTION;
 use crate::net::socket::Socket;
@@ -31,11 +32,11 @@ use crate::transport::{Lane, LinkFailure};
 /// lanes to the link, unless a size is set.
 const CONTROL_BUFFER: u32 = 256 << 10;
 /// Maximum time to open a TCP connection, unless the address is known to be slow.
-const CONNECT_LIMIT: Duration = Duration::from_millis(1_000);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_000);
 /// Maximum time until the peer has answered the hello, unless the address is known to be slow.
-const ANSWER_LIMIT: Duration = Duration::from_millis(2_000);
+const HELLO_TIMEOUT: Duration = Duration::from_millis(2_000);
 /// Time after which a host that acknowledges nothing counts as dead.
-const HOST_LIMIT: Duration = Duration::from_millis(3_000);
+const DEAD_HOST_TIMEOUT: Duration = Duration::from_millis(3_000);
 
 /// A connection attempt in progress. Its result is the connection, and the peer's address for
 /// messages.
@@ -53,16 +54,16 @@ pub struct Failed {
 
 /// Creates an attempt to connect to the peer at any of its addresses.
 pub fn begin<P: Protocol>(
-    place: &SharedAddress,
+    target: &SharedAddress,
     security: &Security,
     preamble: Preamble,
 ) -> Attempt {
-    let (place, security) = (Arc::clone(place), security.clone());
-    Box::pin(Dialing { place, security, preamble, probes: Vec::new() }.run::<P>())
+    let (target, security) = (Arc::clone(target), security.clone());
+    Box::pin(Dialing { target, security, preamble, probes: Vec::new() }.run::<P>())
 }
 
 struct Dialing {
-    place: SharedAddress,
+    target: SharedAddress,
     security: Security,
     preamble: Preamble,
     probes: Vec<(SocketAddr, Probe)>,
@@ -77,56 +78,56 @@ struct Timing {
 
 impl Dialing {
     async fn run<P: Protocol>(mut self) -> Result<(Socket, String), Failed> {
-        let addresses = self.place.lock().await.addresses(self.preamble.lane).await;
-        let mut telling = None;
+        let addresses = self.target.lock().await.addresses(self.preamble.lane).await;
+        let mut best_failure = None;
         for address in addresses {
-            let (words, is_known_slow) = {
-                let place = self.place.lock().await;
-                (place.words(address), place.is_slow(address))
+            let (description, is_known_slow) = {
+                let target = self.target.lock().await;
+                (target.describe(address), target.is_slow(address))
             };
             let mut timing = Timing { address, is_known_slow, was_overdue: false };
-            let result = self.connect::<P>(&mut timing, &words).await;
-            let mut place = self.place.lock().await;
+            let result = self.connect::<P>(&mut timing, &description).await;
+            let mut target = self.target.lock().await;
             if is_known_slow && (result.is_err() || !timing.was_overdue) {
-                place.set_slow(address, false);
+                target.set_slow(address, false);
             }
             match result {
                 Ok(stream) => {
-                    place.prefer(Some(address));
-                    return Ok((stream, words));
+                    target.prefer(Some(address));
+                    return Ok((stream, description));
                 }
                 // An answer from the wrong node or service says more than no answer.
-                Err(failure) if telling.is_none() || was_answered(&failure) => {
-                    telling = Some(failure);
+                Err(failure) if best_failure.is_none() || was_answered(&failure) => {
+                    best_failure = Some(failure);
                 }
                 Err(_) => {}
             }
         }
-        let failure = self.place.lock().await.failure(telling);
+        let failure = self.target.lock().await.failure(best_failure);
         Err(Failed { failure, probes: self.probes })
     }
 
     async fn connect<P: Protocol>(
         &mut self,
         timing: &mut Timing,
-        words: &str,
+        description: &str,
     ) -> Result<Socket, LinkFailure> {
-        let failed = |error: io::Error| peer_address::failure(words.to_owned(), &error);
+        let failed = |error: io::Error| peer_address::failure(description.to_owned(), &error);
         let (security, preamble) = (self.security.clone(), self.preamble);
         let opening = open(timing.address, preamble.lane);
-        let stream = self.step(timing, CONNECT_LIMIT, opening).await.map_err(failed)?;
+        let stream = self.step(timing, CONNECT_TIMEOUT, opening).await.map_err(failed)?;
         let greeting = async move {
             let mut stream = security.connect(stream, preamble.to).await?;
             greet::<P>(&mut stream, &preamble).await.map(|answer| (stream, answer))
         };
-        let (stream, answer) = self.step(timing, ANSWER_LIMIT, greeting).await.map_err(failed)?;
+        let (stream, answer) = self.step(timing, HELLO_TIMEOUT, greeting).await.map_err(failed)?;
         match answer {
             // Nodes of other programs do not tell their ids.
-            Said::Whole(node) if node.is_none_or(|node| node == preamble.to) => Ok(stream),
-            Said::Whole(Some(node)) => {
-                Err(LinkFailure::AnotherNode { address: words.to_owned(), node })
+            Decoded::Whole(node) if node.is_none_or(|node| node == preamble.to) => Ok(stream),
+            Decoded::Whole(Some(node)) => {
+                Err(LinkFailure::AnotherNode { address: description.to_owned(), node })
             }
-            _ => Err(LinkFailure::AnotherService { address: words.to_owned() }),
+            _ => Err(LinkFailure::AnotherService { address: description.to_owned() }),
         }
     }
 
@@ -146,11 +147,11 @@ impl Dialing {
         if timing.is_known_slow {
             return step.await?;
         }
-        let (place, address) = (Arc::clone(&self.place), timing.address);
+        let (target, address) = (Arc::clone(&self.target), timing.address);
         let probe = async move {
             drop(step.await.ok()?.ok()?);
-            place.lock().await.set_slow(address, true);
-            Some(place)
+            target.lock().await.set_slow(address, true);
+            Some(target)
         };
         self.probes.push((address, Box::pin(probe)));
         Err(io::ErrorKind::TimedOut.into())
@@ -176,7 +177,7 @@ async fn open(address: SocketAddr, lane: Lane) -> io::Result<TcpStream> {
     }
     stream.set_nodelay(true)?;
     keep_alive(&stream)?;
-    crate::os::limit_unacknowledged(&stream, HOST_LIMIT)?;
+    crate::os::limit_unacknowledged(&stream, DEAD_HOST_TIMEOUT)?;
     Ok(stream)
 }
 
@@ -184,22 +185,22 @@ async fn open(address: SocketAddr, lane: Lane) -> io::Result<TcpStream> {
 async fn greet<P: Protocol>(
     stream: &mut Socket,
     preamble: &Preamble,
-) -> io::Result<Said<Option<NodeId>>> {
+) -> io::Result<Decoded<Option<NodeId>>> {
     stream.write_all(&P::hello(preamble)).await?;
     stream.flush().await?;
-    let mut said = Vec::new();
+    let mut received = Vec::new();
     loop {
-        let missing = match P::hear_answer(&said) {
-            Said::Missing(missing) => missing,
+        let missing = match P::decode_answer(&received) {
+            Decoded::Missing(missing) => missing,
             whole => return Ok(whole),
         };
         // Reads no more than the answer, since other code handles what follows.
-        let heard = said.len();
-        said.resize(heard + missing, 0);
-        let count = stream.read(&mut said[heard..]).await?;
+        let heard = received.len();
+        received.resize(heard + missing, 0);
+        let count = stream.read(&mut received[heard..]).await?;
         if count == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        said.truncate(heard + count);
+        received.truncate(heard + count);
     }
 }

@@ -8,67 +8,75 @@ use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::time::{Sleep, sleep};
 
-use super::protocol::{Hello, Protocol, Said};
+use super::protocol::{Decoded, Hello, Protocol};
 use super::security::Security;
 use crate::net::SLOW_CONNECTION;
 use crate::net::socket::{Handshake, Socket};
 
 /// A connection that has not sent its whole hello.
-pub struct Arrival {
+pub struct PendingConnection {
     pub from: Option<SocketAddr>,
     /// Number of connections accepted up to this one.
     pub accepted: u64,
-    pub hello: Pin<Box<dyn Future<Output = Arrived> + Send>>,
+    pub hello: Pin<Box<dyn Future<Output = HelloResult> + Send>>,
 }
 
 /// The result of waiting for an inbound connection's hello.
-pub enum Arrived {
+pub enum HelloResult {
     Hello(Socket, Hello),
     /// The other end sent no bytes: it has only tested whether the node listens.
     Silent,
     /// The other end sent bytes of another protocol, or was too slow.
-    Nonsense,
+    Invalid,
     /// The other end lacks the encryption or the certificate that this node requires.
     Insecure(io::Error),
 }
 
-impl Arrival {
-    pub fn new<P: Protocol>(stream: TcpStream, security: &Security, accepted: u64) -> Arrival {
+impl PendingConnection {
+    pub fn new<P: Protocol>(
+        stream: TcpStream,
+        security: &Security,
+        accepted: u64,
+    ) -> PendingConnection {
         let from = stream.peer_addr().ok();
-        Arrival { from, accepted, hello: Box::pin(hear_hello::<P>(security.accept(stream))) }
+        PendingConnection {
+            from,
+            accepted,
+            hello: Box::pin(read_hello::<P>(security.accept(stream))),
+        }
     }
 }
 
-async fn hear_hello<P: Protocol>(handshake: Handshake) -> Arrived {
+async fn read_hello<P: Protocol>(handshake: Handshake) -> HelloResult {
     let mut limit = pin!(sleep(SLOW_CONNECTION));
-    let mut socket = match before(limit.as_mut(), handshake).await {
+    let mut socket = match with_deadline(limit.as_mut(), handshake).await {
         Some(Ok(socket)) => socket,
         Some(Err(error)) if error.kind() == io::ErrorKind::PermissionDenied => {
-            return Arrived::Insecure(error);
+            return HelloResult::Insecure(error);
         }
-        Some(Err(_)) | None => return Arrived::Silent,
+        Some(Err(_)) | None => return HelloResult::Silent,
     };
-    let (mut said, mut greeting) = (Vec::new(), P::GREETING);
+    let (mut received, mut greeting) = (Vec::new(), P::GREETING);
     loop {
-        let heard = said.len();
-        match P::hear_hello(&said) {
-            Said::Missing(missing) => said.resize(heard + missing, 0),
-            Said::Whole(hello) => return Arrived::Hello(socket, hello),
-            Said::Nonsense => return Arrived::Nonsense,
+        let heard = received.len();
+        match P::decode_hello(&received) {
+            Decoded::Missing(missing) => received.resize(heard + missing, 0),
+            Decoded::Whole(hello) => return HelloResult::Hello(socket, hello),
+            Decoded::Invalid => return HelloResult::Invalid,
         }
         if heard > 0 {
-            socket.say(std::mem::take(&mut greeting));
+            socket.write_short(std::mem::take(&mut greeting));
         }
-        match before(limit.as_mut(), socket.read(&mut said[heard..])).await {
-            Some(Ok(count @ 1..)) => said.truncate(heard + count),
-            _ if heard == 0 => return Arrived::Silent,
-            _ => return Arrived::Nonsense,
+        match with_deadline(limit.as_mut(), socket.read(&mut received[heard..])).await {
+            Some(Ok(count @ 1..)) => received.truncate(heard + count),
+            _ if heard == 0 => return HelloResult::Silent,
+            _ => return HelloResult::Invalid,
         }
     }
 }
 
 /// Returns the result of a step, or `None` if the time for all steps is over first.
-async fn before<T>(limit: Pin<&mut Sleep>, step: impl Future<Output = T>) -> Option<T> {
+async fn with_deadline<T>(limit: Pin<&mut Sleep>, step: impl Future<Output = T>) -> Option<T> {
     tokio::select! {
         biased;
         result = step => Some(result),

@@ -17,25 +17,25 @@ use rustix::net::{Shutdown, shutdown};
 use tokio::time::{Sleep, sleep};
 
 use super::admission::{Admission, Caller};
-use super::handshake::{Arrival, Arrived};
+use super::handshake::{HelloResult, PendingConnection};
 use super::protocol::{Aside, Hello, Next, Protocol};
 use super::security::Security;
-use super::wake_flag::Bell;
+use super::wake_flag::WakeFlag;
 use super::{LANES, Record, keep_alive, preamble};
 use crate::net::listen::Listeners;
 use crate::net::socket::Socket;
 use crate::os::log::{debug, warn};
 
 /// Maximum number of connections without a hello. One more replaces the oldest.
-const MOST_UNNAMED: usize = 64;
+const MAX_UNNAMED: usize = 64;
 /// Maximum number of connections of nodes that this one does not know. One more is refused.
-const MOST_UNKNOWN: usize = 16;
+const MAX_UNKNOWN: usize = 16;
 /// Maximum number of reasons for refusals that are logged as warnings.
-const MOST_TOLD: usize = 64;
+const MAX_LOGGED_REASONS: usize = 64;
 /// Maximum number of connections that are accepted at once.
 const ACCEPTED_AT_ONCE: usize = 16;
 /// Pause after accepting a connection has failed, for example because there was no file descriptor.
-const PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Maximum number of frames, and of their bytes, that are taken from a connection before it is the
 /// next one's turn.
@@ -44,7 +44,7 @@ const TAKEN_AT_ONCE: (u32, usize) = (64, 256 << 10);
 const READ_AT_ONCE: usize = 1 << 20;
 /// Usual size of a buffer, in bytes, and minimum space for a read.
 const BUFFER: usize = 64 << 10;
-const LEAST_ROOM: usize = 16 << 10;
+const MIN_READ_SPACE: usize = 16 << 10;
 /// Size below which a received frame is copied, in bytes. A larger one shares the buffer and keeps
 /// it in memory.
 const COPIED_BELOW: usize = 4096;
@@ -59,14 +59,14 @@ pub struct Inbound<P> {
     pause: Option<Pin<Box<Sleep>>>,
     /// Number of connections accepted so far.
     accepted: u64,
-    unnamed: VecDeque<Arrival>,
+    unnamed: VecDeque<PendingConnection>,
     named: Vec<Connection<P>>,
     /// Index of the named connection whose turn it is, and the frames and bytes taken from it in
     /// this turn.
     turn: usize,
     taken: (u32, usize),
     /// Reasons for refusals that were logged as warnings.
-    told: BTreeSet<String>,
+    logged_reasons: BTreeSet<String>,
 }
 
 /// A connection that carries a lane from a node.
@@ -74,7 +74,7 @@ struct Connection<P> {
     protocol: PhantomData<P>,
     stream: Socket,
     /// Signalled when there may be a frame, or something to read.
-    bell: Bell,
+    wake_flag: WakeFlag,
     caller: Caller,
     buffer: BytesMut,
     /// Whether the buffer is larger than usual.
@@ -88,20 +88,20 @@ struct Connection<P> {
     silent: u32,
     timeout: Option<u32>,
     /// Whether a frame was taken since the last ping interval ended, or was waiting then.
-    has_spoken: bool,
+    has_sent_frame: bool,
     /// Nothing more will be read, and no whole frame is left: the other end has closed the
     /// connection, or has broken the protocol.
     ended: bool,
 }
 
 /// Result of a read.
-enum Reading {
+enum ReadResult {
     /// A whole frame is there: the number of bytes before it, and its size.
     Frame(usize, usize),
     /// There is no frame, and the socket is empty or closed.
-    Dry,
+    Drained,
     /// There is no frame yet, but it is another connection's turn.
-    Enough,
+    Yield,
 }
 
 impl<P: Protocol> Inbound<P> {
@@ -118,12 +118,12 @@ impl<P: Protocol> Inbound<P> {
             named: Vec::new(),
             turn: 0,
             taken: (0, 0),
-            told: BTreeSet::new(),
+            logged_reasons: BTreeSet::new(),
         }
     }
 
     /// Registers the name of a known node's connection.
-    pub fn know(&mut self, name: Vec<u8>) {
+    pub fn add_known(&mut self, name: Vec<u8>) {
         self.known.insert(name);
     }
 
@@ -167,12 +167,12 @@ impl<P: Protocol> Inbound<P> {
             };
             let Some(unnamed) = self.unnamed.remove(place) else { return };
             let named = match arrived {
-                Arrived::Hello(stream, hello) => {
+                HelloResult::Hello(stream, hello) => {
                     self.name(stream, unnamed.accepted, hello, record).map_err(str::to_owned)
                 }
-                Arrived::Silent => Ok(()),
-                Arrived::Nonsense => Err("it uses a different protocol".to_owned()),
-                Arrived::Insecure(error) => Err(error.to_string()),
+                HelloResult::Silent => Ok(()),
+                HelloResult::Invalid => Err("it uses a different protocol".to_owned()),
+                HelloResult::Insecure(error) => Err(error.to_string()),
             };
             if let Err(why) = named {
                 record.counts.unnamed += 1;
@@ -200,11 +200,11 @@ impl<P: Protocol> Inbound<P> {
     /// Returns whether the connection of this name has delivered a frame in the current ping
     /// interval. A PING does not count: ZeroMQ's library sends them even for a node that hangs.
     pub fn hears(&self, name: &[u8]) -> bool {
-        self.named.iter().any(|each| each.caller.name == name && each.has_spoken)
+        self.named.iter().any(|each| each.caller.name == name && each.has_sent_frame)
     }
 
     /// Resets the silence counter of the connection with this name.
-    pub fn excuse(&mut self, name: &[u8]) {
+    pub fn reset_silence(&mut self, name: &[u8]) {
         self.named
             .iter_mut()
             .filter(|each| each.caller.name == name)
@@ -222,10 +222,10 @@ impl<P: Protocol> Inbound<P> {
             match self.listeners.poll_accept(context) {
                 Poll::Ready(Ok(stream)) => {
                     self.accepted += 1;
-                    if self.unnamed.len() == MOST_UNNAMED {
+                    if self.unnamed.len() == MAX_UNNAMED {
                         self.unnamed.pop_front();
                     }
-                    self.unnamed.push_back(Arrival::new::<P>(
+                    self.unnamed.push_back(PendingConnection::new::<P>(
                         stream,
                         &self.security,
                         self.accepted,
@@ -233,7 +233,7 @@ impl<P: Protocol> Inbound<P> {
                 }
                 Poll::Ready(Err(error)) => {
                     debug!("a connection could not be accepted: {error}");
-                    let mut pause = Box::pin(sleep(PAUSE));
+                    let mut pause = Box::pin(sleep(ACCEPT_BACKOFF));
                     if pause.as_mut().poll(context).is_pending() {
                         self.pause = Some(pause);
                     }
@@ -253,14 +253,14 @@ impl<P: Protocol> Inbound<P> {
         hello: Hello,
         record: &mut Record,
     ) -> Result<(), &'static str> {
-        if !self.security.believes(&stream, hello.preamble.map(|preamble| preamble.from)) {
+        if !self.security.accepts_identity(&stream, hello.preamble.map(|preamble| preamble.from)) {
             return Err("its certificate does not name the member that it claims to be");
         }
         if let Some(preamble) = hello.preamble.filter(|preamble| preamble.to != self.own) {
             if let Some(listener) = record.stray_calls.as_ref().filter(|_| stream.is_member()) {
                 listener(preamble.into());
             }
-            stream.say(&P::answer(self.own)); // tells the other end whom it has reached
+            stream.write_short(&P::answer(self.own)); // tells the other end whom it has reached
             return Err("it is meant for another node");
         }
         if LANES.iter().any(|lane| hello.name == preamble::name(self.own, *lane)) {
@@ -295,14 +295,16 @@ impl<P: Protocol> Inbound<P> {
     fn is_crowded(&self, name: &[u8]) -> bool {
         let is_unknown = |name: &[u8]| !self.known.contains(name);
         let unknown = self.named.iter().filter(|other| is_unknown(&other.caller.name));
-        is_unknown(name) && unknown.count() >= MOST_UNKNOWN
+        is_unknown(name) && unknown.count() >= MAX_UNKNOWN
     }
 
     /// Logs the first refusal for each reason as a warning. Anybody could cause any number of
     /// further ones.
     fn warn(&mut self, why: &str, from: Option<SocketAddr>) {
         let from = from.map_or("a peer".to_owned(), |from| from.ip().to_canonical().to_string());
-        match self.told.len() < MOST_TOLD && self.told.insert(why.to_owned()) {
+        match self.logged_reasons.len() < MAX_LOGGED_REASONS
+            && self.logged_reasons.insert(why.to_owned())
+        {
             true => warn!(
                 "refused a connection from {from}: {why}; similar refusals are counted \
                  but not logged"
@@ -318,7 +320,7 @@ impl<P: Protocol> Connection<P> {
         Connection {
             protocol: PhantomData,
             stream,
-            bell: Bell::default(),
+            wake_flag: WakeFlag::default(),
             caller: Caller { name: hello.name, origin, accepted },
             buffer: BytesMut::new(),
             has_grown: false,
@@ -326,23 +328,23 @@ impl<P: Protocol> Connection<P> {
             within: false,
             silent: 0,
             timeout: None,
-            has_spoken: false,
+            has_sent_frame: false,
             ended: false,
         }
     }
 
     /// Tells the other end that the connection is accepted.
     fn send_acceptance(&mut self, own: NodeId) -> bool {
-        self.stream.say(&P::answer(own)) && keep_alive(self.stream.tcp()).is_ok()
+        self.stream.write_short(&P::answer(own)) && keep_alive(self.stream.tcp()).is_ok()
     }
 
     /// Returns the next frame, and reads if necessary.
     fn take(&mut self, record: &mut Record) -> Option<Bytes> {
-        if !self.bell.has_rung() {
+        if !self.wake_flag.is_set() {
             return None;
         }
-        let Reading::Frame(head, length) = self.read(record) else { return None };
-        self.has_spoken = true;
+        let ReadResult::Frame(head, length) = self.read(record) else { return None };
+        self.has_sent_frame = true;
         self.longest = self.longest.max(length);
         self.buffer.advance(head);
         Some(if length < COPIED_BELOW {
@@ -367,26 +369,26 @@ impl<P: Protocol> Connection<P> {
     /// node to take it.
     fn beat(&mut self) {
         let waits = matches!(P::next(&self.buffer, self.within), Next::Frame { .. });
-        self.has_spoken = waits;
+        self.has_sent_frame = waits;
         self.silent = if waits { 0 } else { self.silent + 1 };
         self.ended |= self.timeout.is_some_and(|timeout| self.silent > timeout);
     }
 
     fn poll_frame(&mut self, context: &Context<'_>, record: &mut Record) -> bool {
-        self.bell.pass_on_to(context);
-        let Some(waker) = self.bell.answer() else { return false };
+        self.wake_flag.register(context);
+        let Some(waker) = self.wake_flag.take_waker() else { return false };
         let context = &mut Context::from_waker(&waker);
         loop {
             match self.read(record) {
-                Reading::Frame(..) => {
-                    self.bell.ring();
+                ReadResult::Frame(..) => {
+                    self.wake_flag.set();
                     return true;
                 }
-                Reading::Enough => {
+                ReadResult::Yield => {
                     waker.wake();
                     return false;
                 }
-                Reading::Dry => {
+                ReadResult::Drained => {
                     if self.ended || self.stream.poll_read_ready(context).is_pending() {
                         return false;
                     }
@@ -402,14 +404,14 @@ impl<P: Protocol> Connection<P> {
             match P::next(&self.buffer, self.within) {
                 Next::Aside(length, aside) => {
                     self.buffer.advance(length);
-                    self.hear(aside, record);
+                    self.handle_aside(aside, record);
                 }
                 next => return next,
             }
         }
     }
 
-    fn hear(&mut self, aside: Aside, record: &mut Record) {
+    fn handle_aside(&mut self, aside: Aside, record: &mut Record) {
         match aside {
             Aside::Part { is_last } => {
                 self.within = !is_last;
@@ -419,7 +421,7 @@ impl<P: Protocol> Connection<P> {
                 self.timeout = P::BEAT
                     .filter(|_| !silence.is_zero())
                     .map(|beat| silence.as_millis().div_ceil(beat.as_millis()) as u32);
-                if !self.stream.say(&pong) {
+                if !self.stream.write_short(&pong) {
                     // The other end does not read the answers that it asks for. What it has sent is
                     // still read, but no more.
                     let _ = shutdown(self.stream.tcp(), Shutdown::Both);
@@ -430,29 +432,31 @@ impl<P: Protocol> Connection<P> {
     }
 
     /// Reads until a whole frame is there or the socket is empty.
-    fn read(&mut self, record: &mut Record) -> Reading {
+    fn read(&mut self, record: &mut Record) -> ReadResult {
         let mut left = READ_AT_ONCE;
         loop {
             let missing = match self.next(record) {
-                Next::Frame { head, length } => return Reading::Frame(head, length),
+                Next::Frame { head, length } => return ReadResult::Frame(head, length),
                 Next::Missing(missing) => missing,
                 Next::Aside(..) | Next::Broken => {
                     record.counts.malformed += 1;
                     self.buffer = BytesMut::new();
                     self.ended = true;
-                    return Reading::Dry;
+                    return ReadResult::Drained;
                 }
             };
             if self.ended {
-                return Reading::Dry;
+                return ReadResult::Drained;
             }
             if left == 0 {
-                return Reading::Enough;
+                return ReadResult::Yield;
             }
             match self.read_once(missing) {
                 Ok(0) => self.ended = true,
                 Ok(count) => left = left.saturating_sub(count),
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Reading::Dry,
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    return ReadResult::Drained;
+                }
                 Err(_) => self.ended = true,
             }
         }
@@ -479,7 +483,7 @@ impl<P: Protocol> Connection<P> {
             return self.buffer.reserve(if capacity == 0 {
                 BUFFER
             } else {
-                missing.max(LEAST_ROOM)
+                missing.max(MIN_READ_SPACE)
             });
         }
         let is_credible = missing <= arrived.max(self.longest) + BUFFER;

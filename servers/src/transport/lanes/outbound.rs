@@ -29,23 +29,23 @@ const BACKLOG_BYTES: usize = MAX_FRAME;
 /// Memory that a waiting frame takes in addition to its bytes.
 const FRAME_OVERHEAD: usize = 64;
 /// Maximum number of frames that are passed to the kernel at once.
-const GATHERED: usize = 32;
+const MAX_FRAMES_PER_WRITE: usize = 32;
 
 /// Pause before the first reconnect. It doubles with each failure.
-const REST: Duration = Duration::from_millis(50);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
 /// Maximum pause between two attempts to connect.
-const LONGEST_REST: Duration = Duration::from_millis(500);
+const MAX_BACKOFF: Duration = Duration::from_millis(500);
 /// Time after which a peer that takes nothing from a backlog is given up.
-const STALL_LIMIT: Duration = Duration::from_millis(5_000);
+const STALL_TIMEOUT: Duration = Duration::from_millis(5_000);
 /// Number of unanswered pings after which the connection is closed.
-const SILENT_BEATS: u32 = 3;
+const MAX_UNANSWERED_PINGS: u32 = 3;
 /// Maximum size of an incomplete item that a peer may send here, in bytes.
-const LONGEST_ASIDE: usize = 256;
+const MAX_ASIDE_BYTES: usize = 256;
 
 /// One lane to one peer.
 pub struct Link<P> {
     /// The peer's address.
-    place: SharedAddress,
+    target: SharedAddress,
     security: Security,
     /// The preamble of the present or next connection.
     preamble: Preamble,
@@ -53,7 +53,7 @@ pub struct Link<P> {
     /// The oldest overdue step at each IP address, which shows whether that is merely slow.
     probes: BTreeMap<SocketAddr, Probe>,
     /// Pause after the next attempt that fails.
-    rest: Duration,
+    backoff: Duration,
     /// Reason why there is no connection.
     failure: Option<LinkFailure>,
     /// Whether no attempt has ended since the address was set, or was found to be slow.
@@ -68,9 +68,9 @@ pub struct Link<P> {
 
 enum State<P> {
     /// Waiting for the next attempt.
-    Resting(Pin<Box<Sleep>>),
+    BackingOff(Pin<Box<Sleep>>),
     Connecting(Attempt),
-    Standing(Connection<P>),
+    Connected(Connection<P>),
 }
 
 /// A connection that the peer has accepted.
@@ -80,7 +80,7 @@ struct Connection<P> {
     /// The peer's address, for messages.
     address: String,
     /// The bytes of an incomplete item that the peer has sent.
-    heard: Vec<u8>,
+    received: Vec<u8>,
     /// Number of ping intervals since the peer last sent anything.
     silent: u32,
     backlog: VecDeque<QueuedFrame>,
@@ -98,15 +98,15 @@ struct QueuedFrame {
 }
 
 impl<P: Protocol> Link<P> {
-    /// Creates a link to the peer that the preamble names, at the address in `place`.
-    pub fn new(place: SharedAddress, security: Security, preamble: Preamble) -> Link<P> {
+    /// Creates a link to the peer that the preamble names, at the address in `target`.
+    pub fn new(target: SharedAddress, security: Security, preamble: Preamble) -> Link<P> {
         Link {
-            state: State::Connecting(connect_attempt::begin::<P>(&place, &security, preamble)),
-            place,
+            state: State::Connecting(connect_attempt::begin::<P>(&target, &security, preamble)),
+            target,
             security,
             preamble,
             probes: BTreeMap::new(),
-            rest: REST,
+            backoff: INITIAL_BACKOFF,
             failure: None,
             is_untried: true,
             is_member: true,
@@ -117,10 +117,11 @@ impl<P: Protocol> Link<P> {
 
     /// Gives up the present connection, and connects at this address. If that is the present one,
     /// an attempt in progress continues. A known failure stays until a connection is established.
-    pub fn reconnect(&mut self, place: &SharedAddress) {
+    pub fn reconnect(&mut self, target: &SharedAddress) {
         self.is_member = true;
-        if !Arc::ptr_eq(&self.place, place) || matches!(self.state, State::Standing(_)) {
-            (self.place, self.rest, self.is_untried) = (Arc::clone(place), REST, true);
+        if !Arc::ptr_eq(&self.target, target) || matches!(self.state, State::Connected(_)) {
+            (self.target, self.backoff, self.is_untried) =
+                (Arc::clone(target), INITIAL_BACKOFF, true);
             self.begin_attempt();
         }
     }
@@ -137,7 +138,7 @@ impl<P: Protocol> Link<P> {
 
     /// Sends a frame, which must not exceed the size limit.
     pub fn send(&mut self, frame: Vec<u8>, record: &mut Record) -> Sent {
-        let State::Standing(connection) = &mut self.state else {
+        let State::Connected(connection) = &mut self.state else {
             record.counts.unconnected += 1;
             self.is_wanted = true;
             return Sent::Dropped;
@@ -171,7 +172,7 @@ impl<P: Protocol> Link<P> {
         let mut is_slow = false;
         self.probes.retain(|_, probe| {
             let Poll::Ready(slow) = probe.as_mut().poll(context) else { return true };
-            is_slow |= slow.is_some_and(|slow| Arc::ptr_eq(&slow, &self.place));
+            is_slow |= slow.is_some_and(|slow| Arc::ptr_eq(&slow, &self.target));
             false
         });
         is_slow
@@ -181,36 +182,36 @@ impl<P: Protocol> Link<P> {
         self.preamble.number += 1;
         self.preamble.is_led = self.has_leader && self.is_member;
         self.is_wanted = false;
-        let attempt = connect_attempt::begin::<P>(&self.place, &self.security, self.preamble);
+        let attempt = connect_attempt::begin::<P>(&self.target, &self.security, self.preamble);
         self.state = State::Connecting(attempt);
     }
 
     fn poll_state(&mut self, context: &mut Context<'_>, record: &mut Record) {
         loop {
             match &mut self.state {
-                State::Resting(_) if !self.is_member && !self.is_wanted => return,
-                State::Resting(rest) => match rest.as_mut().poll(context) {
+                State::BackingOff(_) if !self.is_member && !self.is_wanted => return,
+                State::BackingOff(backoff) => match backoff.as_mut().poll(context) {
                     Poll::Ready(()) => self.begin_attempt(),
                     Poll::Pending => return,
                 },
                 State::Connecting(attempt) => match attempt.as_mut().poll(context) {
                     Poll::Ready(Ok((stream, address))) => {
-                        self.state = State::Standing(Connection::new(stream, address));
-                        self.rest = REST;
+                        self.state = State::Connected(Connection::new(stream, address));
+                        self.backoff = INITIAL_BACKOFF;
                         (self.failure, self.is_wanted, self.is_untried) = (None, false, false);
                         self.probes.clear();
-                        self.tell(Change::Found(self.preamble.to), record);
+                        self.report(Change::Found(self.preamble.to), record);
                     }
                     Poll::Ready(Err(Failed { failure, probes })) => {
                         for (address, probe) in probes {
                             self.probes.entry(address).or_insert(probe);
                         }
                         self.is_untried = false;
-                        self.rest(failure);
+                        self.back_off(failure);
                     }
                     Poll::Pending => return,
                 },
-                State::Standing(connection) => match connection.poll(context) {
+                State::Connected(connection) => match connection.poll(context) {
                     Ok(()) => return,
                     Err(error) => self.lose(&error, record),
                 },
@@ -220,7 +221,7 @@ impl<P: Protocol> Link<P> {
 
     /// Asks the peer whether it still responds, if the protocol can do that.
     pub fn beat(&mut self, record: &mut Record) {
-        if let State::Standing(connection) = &mut self.state
+        if let State::Connected(connection) = &mut self.state
             && let Err(error) = connection.ping_or_time_out()
         {
             self.lose(&error, record);
@@ -228,38 +229,38 @@ impl<P: Protocol> Link<P> {
     }
 
     /// Resets the silence counter, as if the peer had answered a ping.
-    pub fn excuse(&mut self) {
-        if let State::Standing(connection) = &mut self.state {
+    pub fn reset_silence(&mut self) {
+        if let State::Connected(connection) = &mut self.state {
             connection.silent = 0;
         }
     }
 
     /// Returns whether frames wait.
     pub fn has_backlog(&self) -> bool {
-        matches!(&self.state, State::Standing(connection) if !connection.backlog.is_empty())
+        matches!(&self.state, State::Connected(connection) if !connection.backlog.is_empty())
     }
 
     fn lose(&mut self, error: &io::Error, record: &mut Record) {
-        if let State::Standing(connection) = &mut self.state {
+        if let State::Connected(connection) = &mut self.state {
             record.counts.lost += connection.backlog.len() as u64;
             let failure = peer_address::failure(std::mem::take(&mut connection.address), error);
-            self.tell(Change::Lost(self.preamble.to), record);
-            self.rest(failure);
+            self.report(Change::Lost(self.preamble.to), record);
+            self.back_off(failure);
         }
     }
 
-    fn rest(&mut self, failure: LinkFailure) {
-        let (peer, lane, rest) = (self.preamble.to, self.preamble.lane, self.rest);
+    fn back_off(&mut self, failure: LinkFailure) {
+        let (peer, lane, backoff) = (self.preamble.to, self.preamble.lane, self.backoff);
         debug!("no connection to {peer} for {lane:?}: {failure}");
         self.failure = Some(failure);
-        self.state = State::Resting(Box::pin(sleep(rest)));
-        self.rest = (rest * 2).min(LONGEST_REST);
+        self.state = State::BackingOff(Box::pin(sleep(backoff)));
+        self.backoff = (backoff * 2).min(MAX_BACKOFF);
     }
 
     /// Reports a change if this is the control lane, whose state represents the whole peer.
-    fn tell(&self, change: Change, record: &mut Record) {
+    fn report(&self, change: Change, record: &mut Record) {
         if self.preamble.lane == Lane::Control {
-            record.changes.tell(change);
+            record.changes.report(change);
         }
     }
 }
@@ -270,7 +271,7 @@ impl<P: Protocol> Connection<P> {
             protocol: PhantomData,
             stream,
             address,
-            heard: Vec::new(),
+            received: Vec::new(),
             silent: 0,
             backlog: VecDeque::new(),
             bytes: 0,
@@ -297,7 +298,7 @@ impl<P: Protocol> Connection<P> {
                 return Ok(Sent::Queued);
             }
             self.written = written;
-            self.stall = Some(Box::pin(sleep(STALL_LIMIT)));
+            self.stall = Some(Box::pin(sleep(STALL_TIMEOUT)));
         } else if self.bytes + waiting.cost() > BACKLOG_BYTES {
             return Ok(Sent::Dropped);
         }
@@ -309,7 +310,7 @@ impl<P: Protocol> Connection<P> {
     /// Writes the backlog as far as the kernel accepts it.
     fn write_backlog(&mut self) -> io::Result<()> {
         while !self.backlog.is_empty() {
-            let first = self.backlog.iter().take(GATHERED);
+            let first = self.backlog.iter().take(MAX_FRAMES_PER_WRITE);
             let mut slices: Vec<IoSlice<'_>> = first
                 .flat_map(|waiting| [IoSlice::new(&waiting.head), IoSlice::new(&waiting.frame)])
                 .collect();
@@ -319,13 +320,13 @@ impl<P: Protocol> Connection<P> {
             if written == 0 {
                 return Ok(());
             }
-            self.forget(written);
+            self.consume_written(written);
         }
         Ok(())
     }
 
     /// Removes the next `bytes` bytes from the backlog, since they are written.
-    fn forget(&mut self, bytes: usize) {
+    fn consume_written(&mut self, bytes: usize) {
         self.written += bytes;
         while let Some(first) = self.backlog.front().filter(|first| first.length() <= self.written)
         {
@@ -334,7 +335,7 @@ impl<P: Protocol> Connection<P> {
             self.backlog.pop_front();
         }
         let left = !self.backlog.is_empty();
-        self.stall = left.then(|| Box::pin(sleep(STALL_LIMIT)));
+        self.stall = left.then(|| Box::pin(sleep(STALL_TIMEOUT)));
     }
 
     /// Asks whether the peer still responds. Fails if it has not answered for too long. Does
@@ -343,36 +344,36 @@ impl<P: Protocol> Connection<P> {
         if !self.backlog.is_empty() {
             return Ok(());
         }
-        if self.silent >= SILENT_BEATS {
+        if self.silent >= MAX_UNANSWERED_PINGS {
             return Err(io::Error::new(io::ErrorKind::TimedOut, "the peer does not respond"));
         }
         self.silent += 1;
-        self.say(P::ping())
+        self.send_short(P::ping())
     }
 
-    fn say(&mut self, words: Short) -> io::Result<()> {
+    fn send_short(&mut self, words: Short) -> io::Result<()> {
         self.write_or_keep(QueuedFrame { head: words, frame: Vec::new() }).map(|_| ())
     }
 
     /// Reads what the peer sends. It is little, since a peer only receives on this connection.
-    fn hear(&mut self) -> io::Result<()> {
-        let mut bytes = [0; LONGEST_ASIDE];
+    fn read_from_peer(&mut self) -> io::Result<()> {
+        let mut bytes = [0; MAX_ASIDE_BYTES];
         let count = match self.stream.try_read(&mut bytes) {
             Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
             result => result?,
         };
         self.silent = 0;
-        self.heard.extend_from_slice(&bytes[..count]);
+        self.received.extend_from_slice(&bytes[..count]);
         loop {
-            match P::next(&self.heard, false) {
-                Next::Missing(_) if P::BEAT.is_some() && self.heard.len() < LONGEST_ASIDE => {
+            match P::next(&self.received, false) {
+                Next::Missing(_) if P::BEAT.is_some() && self.received.len() < MAX_ASIDE_BYTES => {
                     return Ok(());
                 }
                 Next::Aside(length, aside @ (Aside::Ping { .. } | Aside::Other)) => {
-                    self.heard.drain(..length);
+                    self.received.drain(..length);
                     if let Aside::Ping { pong, .. } = aside {
-                        self.say(pong)?;
+                        self.send_short(pong)?;
                     }
                 }
                 _ => return Err(io::Error::other("the peer sent unexpected data")),
@@ -384,7 +385,7 @@ impl<P: Protocol> Connection<P> {
     fn poll(&mut self, context: &mut Context<'_>) -> io::Result<()> {
         while let Poll::Ready(ready) = self.stream.poll_read_ready(context) {
             ready?;
-            self.hear()?;
+            self.read_from_peer()?;
         }
         while !self.backlog.is_empty() {
             match self.stream.poll_write_ready(context) {

@@ -15,11 +15,11 @@ use crate::transport::{Lane, LinkFailure};
 
 /// Maximum time that an attempt waits for a look-up if earlier addresses are known, and if none
 /// are. The look-up continues, and the next attempt uses its result.
-const SHORT: Duration = Duration::from_millis(200);
-const LONG: Duration = Duration::from_millis(1_000);
+const REFRESH_TIMEOUT: Duration = Duration::from_millis(200);
+const FIRST_LOOKUP_TIMEOUT: Duration = Duration::from_millis(1_000);
 
 /// Number of addresses of one peer whose lookups are remembered.
-const REMEMBERED: usize = 8;
+const MAX_RECENT_ADDRESSES: usize = 8;
 
 /// An address that the lanes to a peer share.
 pub type SharedAddress = Arc<Mutex<PeerAddress>>;
@@ -41,7 +41,7 @@ impl RecentAddresses {
         let new = || Arc::new(Mutex::new(PeerAddress::new(address.to_owned())));
         let shared = known.map_or_else(new, |(_, shared)| shared);
         self.0.push((address.to_owned(), Arc::clone(&shared)));
-        self.0.drain(..self.0.len().saturating_sub(REMEMBERED));
+        self.0.drain(..self.0.len().saturating_sub(MAX_RECENT_ADDRESSES));
         shared
     }
 }
@@ -79,7 +79,7 @@ impl PeerAddress {
     }
 
     async fn look_up(&mut self) {
-        let time_limit = if self.known.is_empty() { LONG } else { SHORT };
+        let time_limit = if self.known.is_empty() { FIRST_LOOKUP_TIMEOUT } else { REFRESH_TIMEOUT };
         let asked = self.asked.get_or_insert_with(|| dns::ask(&self.address));
         let found = match timeout(time_limit, asked).await {
             Ok(answer) => {
@@ -129,7 +129,7 @@ impl PeerAddress {
 
     /// Formats an address for messages: the configured name, and the IP address that it resolved
     /// to.
-    pub fn words(&self, address: SocketAddr) -> String {
+    pub fn describe(&self, address: SocketAddr) -> String {
         match self.address.parse() == Ok(address) {
             true => self.address.clone(),
             false => format!("{} ({})", self.address, address.ip()),

@@ -1,6 +1,6 @@
 //! The beginning of a connection between nodes: the node that opens it, the node and lane that it
-//! is for, and its number; and the answer of the node that accepts it. Specified in `docs/internals/wire.md`.
-//! Must never be taken as proof of an identity.
+//! is for, and its number; and the answer of the node that accepts it. Specified in
+//! `docs/internals/wire.md`. Must never be taken as proof of an identity.
 
 use messages::NodeId;
 
@@ -13,7 +13,7 @@ pub const ANSWER: usize = 16;
 
 /// Magic bytes and version. ZeroMQ, HTTP and Redis never begin with a zero, and ZeroMQ closes a
 /// connection that does.
-const OPENING: [u8; 5] = [0, b'R', b'F', b'T', 1];
+const MAGIC: [u8; 5] = [0, b'R', b'F', b'T', 1];
 
 /// The first bytes on a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +36,7 @@ impl Preamble {
     /// Encodes the preamble.
     pub fn bytes(&self) -> [u8; LENGTH] {
         let mut bytes = [0; LENGTH];
-        bytes[..5].copy_from_slice(&OPENING);
+        bytes[..5].copy_from_slice(&MAGIC);
         bytes[5] = match self.lane {
             Lane::Control => 0,
             Lane::Log => 1,
@@ -86,18 +86,18 @@ pub fn name(node: NodeId, lane: Lane) -> Vec<u8> {
 /// Returns the answer of a node to a preamble.
 pub fn answer(node: NodeId) -> [u8; ANSWER] {
     let mut bytes = [0; ANSWER];
-    bytes[..5].copy_from_slice(&OPENING);
+    bytes[..5].copy_from_slice(&MAGIC);
     bytes[8..].copy_from_slice(&node.0.to_le_bytes());
     bytes
 }
 
-/// Decodes an answer. Returns the node that has sent it, or `None` if the bytes are no answer.
-pub fn hear_answer(bytes: &[u8; ANSWER]) -> Option<NodeId> {
+/// Decodes an answer. Returns the node that has sent it, or `None` if the bytes are invalid.
+pub fn decode_answer(bytes: &[u8; ANSWER]) -> Option<NodeId> {
     let node = NodeId(u64::from_le_bytes(*bytes[8..].first_chunk()?));
     (*bytes == answer(node)).then_some(node)
 }
 
 /// Returns whether a preamble may begin with these bytes.
 pub fn may_begin(bytes: &[u8]) -> bool {
-    bytes.iter().zip(OPENING).all(|(byte, expected)| *byte == expected)
+    bytes.iter().zip(MAGIC).all(|(byte, expected)| *byte == expected)
 }

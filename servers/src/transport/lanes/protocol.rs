@@ -19,13 +19,13 @@ pub trait Protocol: Send + 'static {
     /// Returns the bytes that the opener of a connection sends first.
     fn hello(preamble: &Preamble) -> Vec<u8>;
     /// Decodes what the opener of a connection has sent.
-    fn hear_hello(said: &[u8]) -> Said<Hello>;
+    fn decode_hello(received: &[u8]) -> Decoded<Hello>;
 
     /// Returns the bytes that a receiver sends after its greeting when it accepts a connection, or
     /// before it closes one that was meant for another node.
     fn answer(own: NodeId) -> Vec<u8>;
     /// Decodes greeting and answer. Returns the node that has answered, if it has told its id.
-    fn hear_answer(said: &[u8]) -> Said<Option<NodeId>>;
+    fn decode_answer(received: &[u8]) -> Decoded<Option<NodeId>>;
 
     /// Returns the bytes before a frame of this length, which must not exceed the limit.
     fn head(length: usize) -> Short;
@@ -38,13 +38,13 @@ pub trait Protocol: Send + 'static {
 
 /// Result of decoding bytes that may be incomplete.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Said<T> {
+pub enum Decoded<T> {
     /// The bytes are valid so far, and at least this many more will follow.
     Missing(usize),
     /// The bytes are complete.
     Whole(T),
     /// The bytes are invalid.
-    Nonsense,
+    Invalid,
 }
 
 /// The beginning of a connection.

@@ -42,7 +42,7 @@ impl Security {
     /// Returns whether the other end may be the node that it claims to be. An unknown node only has
     /// to prove that it is a node: it may have joined, and become leader, since this node was last
     /// up to date.
-    pub fn believes(&self, socket: &Socket, claimed: Option<NodeId>) -> bool {
+    pub fn accepts_identity(&self, socket: &Socket, claimed: Option<NodeId>) -> bool {
         socket.may_be_member(claimed.and_then(|node| self.name(node)).as_deref())
     }
 

@@ -7,43 +7,44 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Wake, Waker};
 
 /// A waker that sets a flag, and then wakes the task. The flag is initially set.
-pub struct Bell {
-    shared: Arc<BellState>,
+pub struct WakeFlag {
+    shared: Arc<WakeFlagState>,
     waker: Waker,
     /// The same task as in `shared`, to compare it without a lock.
     task: Waker,
 }
 
-struct BellState {
-    has_rung: AtomicBool,
+struct WakeFlagState {
+    is_set: AtomicBool,
     task: Mutex<Waker>,
 }
 
-impl BellState {
+impl WakeFlagState {
     fn task(&self) -> MutexGuard<'_, Waker> {
         self.task.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Wake for BellState {
+impl Wake for WakeFlagState {
     fn wake(self: Arc<Self>) {
-        self.has_rung.store(true, Ordering::SeqCst);
+        self.is_set.store(true, Ordering::SeqCst);
         self.task().wake_by_ref();
     }
 }
 
-impl Default for Bell {
-    fn default() -> Bell {
+impl Default for WakeFlag {
+    fn default() -> WakeFlag {
         let task = Waker::noop().clone();
-        let shared = BellState { has_rung: AtomicBool::new(true), task: Mutex::new(task.clone()) };
+        let shared =
+            WakeFlagState { is_set: AtomicBool::new(true), task: Mutex::new(task.clone()) };
         let shared = Arc::new(shared);
-        Bell { waker: Arc::clone(&shared).into(), shared, task }
+        WakeFlag { waker: Arc::clone(&shared).into(), shared, task }
     }
 }
 
-impl Bell {
+impl WakeFlag {
     /// Registers the task to wake from now on.
-    pub fn pass_on_to(&mut self, context: &Context<'_>) {
+    pub fn register(&mut self, context: &Context<'_>) {
         if !self.task.will_wake(context.waker()) {
             self.task = context.waker().clone();
             self.shared.task().clone_from(&self.task);
@@ -51,18 +52,18 @@ impl Bell {
     }
 
     /// Sets the flag, without waking the task, because there is something to poll.
-    pub fn ring(&self) {
-        self.shared.has_rung.store(true, Ordering::SeqCst);
+    pub fn set(&self) {
+        self.shared.is_set.store(true, Ordering::SeqCst);
     }
 
-    pub fn has_rung(&self) -> bool {
-        self.shared.has_rung.load(Ordering::SeqCst)
+    pub fn is_set(&self) -> bool {
+        self.shared.is_set.load(Ordering::SeqCst)
     }
 
     /// If the flag is set, clears it, and returns the waker with which everything must now be
     /// polled.
-    pub fn answer(&self) -> Option<Waker> {
-        let has_rung = self.has_rung() && self.shared.has_rung.swap(false, Ordering::SeqCst);
-        has_rung.then(|| self.waker.clone())
+    pub fn take_waker(&self) -> Option<Waker> {
+        let is_set = self.is_set() && self.shared.is_set.swap(false, Ordering::SeqCst);
+        is_set.then(|| self.waker.clone())
     }
 }

@@ -37,7 +37,7 @@ pub(super) struct Link {
     /// The monitor's readiness, if its changes are reported at once.
     watch: Option<AsyncFd<Descriptor>>,
     monitor: Socket,
-    standing: Standing,
+    state: ConnectionState,
     backlog: VecDeque<Vec<u8>>,
     backlog_bytes: usize,
     context: zmq::Context,
@@ -61,7 +61,7 @@ pub(super) struct Names {
 
 /// State of a link's connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Standing {
+enum ConnectionState {
     /// ZeroMQ is trying to connect.
     Connecting,
     Connected,
@@ -101,7 +101,7 @@ impl Link {
             dealer,
             watch,
             monitor,
-            standing: Standing::Connecting,
+            state: ConnectionState::Connecting,
             backlog: VecDeque::new(),
             backlog_bytes: 0,
             context: context.clone(),
@@ -115,10 +115,10 @@ impl Link {
             self.flush(record);
         }
         if self.backlog.is_empty() && self.has_room() {
-            return self.hand_over(frame, record);
+            return self.send_now(frame, record);
         }
-        self.follow(record);
-        if self.standing != Standing::Connected {
+        self.read_monitor(record);
+        if self.state != ConnectionState::Connected {
             record.counts.unconnected += 1;
             self.missed();
             return Sent::Dropped;
@@ -134,11 +134,11 @@ impl Link {
 
     /// Sends as much of the backlog as there is space for.
     pub fn flush(&mut self, record: &mut Record) {
-        self.follow(record);
+        self.read_monitor(record);
         while !self.backlog.is_empty() && self.has_room() {
             if let Some(frame) = self.backlog.pop_front() {
                 self.backlog_bytes -= frame.len();
-                let lost = self.hand_over(frame, record) == Sent::Dropped;
+                let lost = self.send_now(frame, record) == Sent::Dropped;
                 record.counts.lost += u64::from(lost);
             }
         }
@@ -150,7 +150,7 @@ impl Link {
 
     /// Passes a frame to ZeroMQ, which had space a moment ago. If it has none now, the connection
     /// is gone, and the frame with it.
-    fn hand_over(&self, frame: Vec<u8>, record: &mut Record) -> Sent {
+    fn send_now(&self, frame: Vec<u8>, record: &mut Record) -> Sent {
         match self.dealer.send(frame, DONTWAIT) {
             Ok(()) => Sent::Queued,
             Err(_) => {
@@ -161,7 +161,7 @@ impl Link {
     }
 
     /// Reads the monitor and updates the state of the connection.
-    pub fn follow(&mut self, record: &mut Record) {
+    pub fn read_monitor(&mut self, record: &mut Record) {
         while let Ok(event) = self.monitor.recv_msg(DONTWAIT) {
             if !event.get_more() {
                 continue; // the endpoint, which is the second part of each event
@@ -170,15 +170,15 @@ impl Link {
                 continue;
             };
             if kind == SocketEvent::HANDSHAKE_SUCCEEDED.to_raw() {
-                self.standing = Standing::Connected;
-                self.tell(Change::Found, record);
+                self.state = ConnectionState::Connected;
+                self.report(Change::Found, record);
             } else if kind == SocketEvent::CONNECT_RETRIED.to_raw() {
-                self.standing = Standing::Connecting;
+                self.state = ConnectionState::Connecting;
             } else {
-                if self.standing == Standing::Connected {
-                    self.tell(Change::Lost, record);
+                if self.state == ConnectionState::Connected {
+                    self.report(Change::Lost, record);
                 }
-                self.standing = Standing::Lost { dropped: 0 };
+                self.state = ConnectionState::Lost { dropped: 0 };
                 record.counts.lost += self.backlog.len() as u64;
                 self.backlog.clear();
                 self.backlog_bytes = 0;
@@ -192,15 +192,15 @@ impl Link {
         while let Some(watch) = &self.watch
             && let Poll::Ready(Ok(mut guard)) = watch.poll_read_ready(context)
         {
-            guard.clear_ready(); // before `follow`: later events signal again
+            guard.clear_ready(); // before `read_monitor`: later events signal again
             drop(guard);
-            self.follow(record);
+            self.read_monitor(record);
         }
     }
 
-    fn tell(&self, change: fn(NodeId) -> Change, record: &mut Record) {
+    fn report(&self, change: fn(NodeId) -> Change, record: &mut Record) {
         if let Some(peer) = self.names.watched {
-            record.changes.tell(change(peer));
+            record.changes.report(change(peer));
         }
     }
 
@@ -212,7 +212,7 @@ impl Link {
     /// Counts a frame that found no connection. If ZeroMQ no longer tries to connect, opens the
     /// link again after a number of them.
     fn missed(&mut self) {
-        let Standing::Lost { dropped } = &mut self.standing else { return };
+        let ConnectionState::Lost { dropped } = &mut self.state else { return };
         *dropped += 1;
         if *dropped < REOPEN_AFTER {
             return;

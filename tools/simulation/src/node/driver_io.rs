@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use servers::group::server::Event;
-use servers::node::turn::{Edges, Moment};
+use servers::node::turn::{Moment, TurnInputs};
 use servers::transport::Change;
 use states::{Time, WallTime};
 
@@ -40,7 +40,7 @@ pub(super) struct SimulatedEdges<'a> {
     pub(super) read: Option<u64>,
 }
 
-impl Edges for SimulatedEdges<'_> {
+impl TurnInputs for SimulatedEdges<'_> {
     type Error = Violation;
 
     fn gather(&mut self, events: &mut Vec<Event>) -> Result<(), Violation> {

@@ -6,7 +6,7 @@ use states::{DiskReadRange, Log, Micros};
 
 use super::Applier;
 use crate::group::apply::disk_machine::{OnDisk, Replies};
-use crate::group::snapshots::Marked;
+use crate::group::snapshots::TaggedChunks;
 use crate::machine::{Applied, Chunks, StateMachine, Unreadable};
 use crate::storage::WalError;
 use crate::storage::snapshot_files::Checkpoint;
@@ -19,7 +19,7 @@ impl<M: StateMachine> Applier<M> {
         read: impl FnMut(DiskReadRange) -> Result<Vec<Entry>, WalError>,
     ) -> Result<(), WalError> {
         let Some(disk) = OnDisk::of(&mut self.machine) else { return Ok(()) };
-        let recorded = Recorded(std::mem::take(&mut disk.recovered));
+        let recorded = RecordedReplies(std::mem::take(&mut disk.recovered));
         let noted: usize = recorded.0.iter().map(|(_, reply)| reply.len()).sum();
         let mut replay = Applier::new((recorded, std::mem::take(&mut self.sessions)), None);
         (replay.applied, replay.level, replay.time) = (self.applied, self.level, self.time);
@@ -52,7 +52,7 @@ impl<M: StateMachine> Applier<M> {
         let disk = OnDisk::of(&mut self.machine).filter(|_| is_trusted)?;
         let (directory, sync) = (disk.name(), disk.sync()?);
         (self.logged, self.worked) = (0, Micros(0));
-        let chunks = Box::new(Marked::checkpoint(&self.sessions, &directory));
+        let chunks = Box::new(TaggedChunks::checkpoint(&self.sessions, &directory));
         Some(Checkpoint { meta, directory, sync, chunks })
     }
 
@@ -62,15 +62,15 @@ impl<M: StateMachine> Applier<M> {
 
     /// Returns the machine's data and the sessions as they are after `applied`.
     pub(crate) fn export(&mut self) -> Box<dyn Chunks> {
-        Box::new(Marked::of(&mut self.machine, &self.sessions))
+        Box::new(TaggedChunks::of(&mut self.machine, &self.sessions))
     }
 }
 
 /// A stand-in state machine that returns the replies recorded in the notes. A replay calls only
 /// `apply`.
-struct Recorded(Replies);
+struct RecordedReplies(Replies);
 
-impl StateMachine for Recorded {
+impl StateMachine for RecordedReplies {
     fn apply(&mut self, at: Applied, _: &[u8], reply: &mut Vec<u8>) {
         if let Some((_, noted)) = self.0.pop_front_if(|(revision, _)| *revision == at.revision()) {
             reply.extend(noted);
@@ -81,7 +81,7 @@ impl StateMachine for Recorded {
         unreachable!()
     }
 
-    fn fresh(&self) -> Recorded {
+    fn fresh(&self) -> RecordedReplies {
         unreachable!()
     }
 

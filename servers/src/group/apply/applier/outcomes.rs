@@ -16,7 +16,7 @@ use crate::os::panics::catch;
 use crate::storage::WalError;
 
 /// Maximum number of commands that the description of an entry names.
-const NAMED_COMMANDS: usize = 3;
+const MAX_NAMED_COMMANDS: usize = 3;
 
 /// The applier's state concerning the application's program and the version in force.
 pub(super) struct Deployment {
@@ -181,7 +181,7 @@ impl<M: StateMachine> Applier<M> {
             verifier.records.skip_to(entry.position.index);
             return true;
         };
-        let commands = items_of(entry).iter().filter_map(Item::command).take(NAMED_COMMANDS);
+        let commands = items_of(entry).iter().filter_map(Item::command).take(MAX_NAMED_COMMANDS);
         let agrees = verifier.on_entry(entry.position.index, outcome, commands.cloned());
         self.deployment.owes_reset |= !agrees;
         agrees

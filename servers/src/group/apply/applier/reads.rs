@@ -62,7 +62,7 @@ impl<M: StateMachine> Applier<M> {
 
     /// Returns whether a read at this index waits only because other reads are ahead of it.
     pub fn is_only_queued(&self, index: LogIndex, commit: LogIndex) -> bool {
-        let is_busy_reading = self.is_turn_of_entries || self.interrupted_read.is_some();
+        let is_busy_reading = self.entries_go_first || self.interrupted_read.is_some();
         !self.is_unloaded
             && self.is_trusted()
             && index <= if is_busy_reading { commit } else { self.applied }
@@ -160,7 +160,8 @@ impl<M: StateMachine> Applier<M> {
         Some(Finished::Read { id: read.key.1, replies: self.replies.take() })
     }
 
-    /// Returns for each query its reply, unless it asks for something that is due or the turn has ended.
+    /// Returns for each query its reply, unless it asks for something that is due or the turn has
+    /// ended.
     fn run_those_not_due(
         &mut self,
         queries: &[Operation],
@@ -196,7 +197,7 @@ impl<M: StateMachine> Applier<M> {
         now: LogTime,
     ) -> Option<Vec<Bytes>> {
         let time = Some(now.max(self.time));
-        if !self.is_readable_at(index) || self.has_done_enough() || self.is_due(query, time) {
+        if !self.is_readable_at(index) || self.is_turn_budget_spent() || self.is_due(query, time) {
             return None;
         }
         self.run_queries(std::slice::from_ref(query), time);
@@ -227,7 +228,7 @@ impl<M: StateMachine> Applier<M> {
                 (Some(query), None) => self.machine.query(query, reply),
                 (None, _) => {}
             }
-            self.replies.cut();
+            self.replies.end_reply();
         }
         queries.len()
     }

@@ -16,13 +16,13 @@ impl<M: StateMachine> Applier<M> {
     }
 
     /// Returns how far towards `commit` entries can be applied without another disk read.
-    pub(crate) fn at_hand(&self, log: &Log, commit: LogIndex) -> LogIndex {
+    pub(crate) fn last_available_index(&self, log: &Log, commit: LogIndex) -> LogIndex {
         let loaded = self.loaded_up_to();
         if loaded < log.last_evicted().index { commit.min(loaded) } else { commit }
     }
 
     /// Returns the next range to read from disk, if one is needed to reach `commit`.
-    pub(crate) fn next_piece(&self, log: &Log, commit: LogIndex) -> Option<DiskReadRange> {
+    pub(crate) fn next_range_to_load(&self, log: &Log, commit: LogIndex) -> Option<DiskReadRange> {
         let piece = log.evicted().read_range_from(self.loaded_up_to().next())?;
         (piece.first.index <= commit)
             .then(|| DiskReadRange { last: piece.last.min(commit), ..piece })
@@ -42,10 +42,18 @@ impl<M: StateMachine> Applier<M> {
         mut read: impl FnMut(DiskReadRange) -> Result<Vec<Entry>, WalError>,
     ) -> Result<(), WalError> {
         while self.has_more(last) {
-            if let Some(piece) = self.next_piece(log, last).filter(|_| self.loaded.is_empty()) {
+            if let Some(piece) =
+                self.next_range_to_load(log, last).filter(|_| self.loaded.is_empty())
+            {
                 self.load(read(piece)?);
             }
-            self.apply(log, &Requests::new(0), self.at_hand(log, last), budget, self.time);
+            self.apply(
+                log,
+                &Requests::new(0),
+                self.last_available_index(log, last),
+                budget,
+                self.time,
+            );
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 /// Maximum capacity of the buffer that is kept between batches, in bytes.
-const KEPT_BUFFER: usize = 1 << 20;
+const MAX_RETAINED_CAPACITY: usize = 1 << 20;
 
 /// Replies of one batch, one after the other in a buffer that is reused.
 #[derive(Default)]
@@ -17,21 +17,21 @@ pub struct Replies {
 
 impl Replies {
     /// Ends the current reply.
-    pub fn cut(&mut self) {
+    pub fn end_reply(&mut self) {
         self.ends.push(self.buffer.len());
     }
 
     /// Drops the replies, for which nobody waits.
     pub fn clear(&mut self) {
         self.buffer.clear();
-        self.buffer.shrink_to(KEPT_BUFFER);
+        self.buffer.shrink_to(MAX_RETAINED_CAPACITY);
         self.ends.clear();
     }
 
     /// Takes the replies, as slices of one allocation.
     pub fn take(&mut self) -> Vec<Bytes> {
         self.taken += self.buffer.len();
-        let mut rest = if self.buffer.len() > KEPT_BUFFER {
+        let mut rest = if self.buffer.len() > MAX_RETAINED_CAPACITY {
             self.buffer.shrink_to_fit();
             Bytes::from(std::mem::take(&mut self.buffer))
         } else {

@@ -44,29 +44,32 @@ pub struct Record {
 
 /// Why a database cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Misfit {
+pub enum DatabaseMismatch {
     /// The database is damaged, or does not match the log, for this reason.
     Damaged(&'static str),
     /// A newer program has written a note of this version.
     Version(u8),
 }
 
-pub(super) const MISSING: Misfit =
-    Misfit::Damaged("the state machine's database is missing or empty");
+pub(super) const MISSING: DatabaseMismatch =
+    DatabaseMismatch::Damaged("the state machine's database is missing or empty");
 /// A note fails its checksum, or cannot be decoded.
-pub const CORRUPT: Misfit = Misfit::Damaged("a note in the database is corrupt");
-const OTHER_CLUSTER: Misfit = Misfit::Damaged("the database belongs to another cluster");
-const OTHER_NODE: Misfit = Misfit::Damaged("the database belongs to another node");
+pub const CORRUPT: DatabaseMismatch =
+    DatabaseMismatch::Damaged("a note in the database is corrupt");
+const OTHER_CLUSTER: DatabaseMismatch =
+    DatabaseMismatch::Damaged("the database belongs to another cluster");
+const OTHER_NODE: DatabaseMismatch =
+    DatabaseMismatch::Damaged("the database belongs to another node");
 /// The database lacks entries that the log no longer has.
-pub const BEHIND: Misfit = Misfit::Damaged(
+pub const BEHIND: DatabaseMismatch = DatabaseMismatch::Damaged(
     "the database is behind the checkpoint: it is an older copy, or has lost synced commits",
 );
 /// The database includes entries that the log does not have.
-pub const AHEAD: Misfit =
-    Misfit::Damaged("the database has applied an entry that is not in the log");
+pub const AHEAD: DatabaseMismatch =
+    DatabaseMismatch::Damaged("the database has applied an entry that is not in the log");
 /// One of the linked notes is missing.
-pub const INCOMPLETE: Misfit =
-    Misfit::Damaged("the database has lost a note that the sessions need");
+pub const INCOMPLETE: DatabaseMismatch =
+    DatabaseMismatch::Damaged("the database has lost a note that the sessions need");
 
 impl Record {
     /// Returns the first record of a database.
@@ -121,10 +124,10 @@ impl Record {
     }
 
     /// Decodes a note, and verifies its version and checksum.
-    pub fn decode(note: &[u8]) -> Result<Record, Misfit> {
+    pub fn decode(note: &[u8]) -> Result<Record, DatabaseMismatch> {
         match note.split_first_chunk().filter(|(sum, rest)| **sum == crc32c(rest).to_le_bytes()) {
             Some((_, [VERSION, fields @ ..])) => Record::decode_fields(fields).ok_or(CORRUPT),
-            Some((_, [version, ..])) => Err(Misfit::Version(*version)),
+            Some((_, [version, ..])) => Err(DatabaseMismatch::Version(*version)),
             _ => Err(CORRUPT),
         }
     }
@@ -150,7 +153,7 @@ pub fn check(
     cluster: ClusterId,
     node: Option<NodeId>,
     log: &Log,
-) -> Result<(Record, Replies), Misfit> {
+) -> Result<(Record, Replies), DatabaseMismatch> {
     let records = notes.into_iter().map(|note| Record::decode(&note));
     let mut records = records.collect::<Result<Vec<_>, _>>()?;
     records.sort_unstable_by_key(|record| record.position.index);

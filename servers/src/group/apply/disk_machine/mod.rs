@@ -149,7 +149,7 @@ impl OnDisk {
     }
 
     /// Like [`run`](Self::run), for a call that changes nothing.
-    fn ask<T>(&self, call: impl FnOnce(&dyn Database) -> io::Result<T>) -> Option<T> {
+    fn run_read_only<T>(&self, call: impl FnOnce(&dyn Database) -> io::Result<T>) -> Option<T> {
         if self.is_unused || self.failure.get().is_some() {
             return None;
         }
@@ -230,7 +230,7 @@ impl StateMachine for OnDisk {
     }
 
     fn query_at(&self, query: &[u8], now: LogTime, reply: &mut Vec<u8>) {
-        self.ask(|database| database.query(query, (now, self.time_of_day(now)), reply));
+        self.run_read_only(|database| database.query(query, (now, self.time_of_day(now)), reply));
     }
 
     fn is_typed(&self) -> bool {
@@ -242,7 +242,7 @@ impl StateMachine for OnDisk {
     }
 
     fn next_timer(&self, version: u32) -> Option<Timer> {
-        self.ask(|database| database.next_timer(version))?
+        self.run_read_only(|database| database.next_timer(version))?
     }
 
     fn fresh(&self) -> OnDisk {

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use messages::{ClusterId, LogIndex, LogPosition, NodeId, SnapshotMeta};
 use states::{DiskReadRange, Log};
 
-use super::metadata::{self, Misfit, Record};
+use super::metadata::{self, DatabaseMismatch, Record};
 use super::{CORRUPT, OnDisk};
 use crate::group::apply::sessions::Sessions;
-use crate::group::snapshots::{Marked, Part, next_of_database};
+use crate::group::snapshots::{Part, TaggedChunks, next_database_chunk};
 use crate::os::log::{info, warn};
 use crate::storage::files::machine::{self, FIRST, MARKER, Scratch};
 use crate::storage::format::snapshot::Reader;
@@ -26,7 +26,7 @@ const WRONG_EXPORT: &str = "the leader's export does not show the snapshot's las
 
 /// How a starting node obtains its database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Plan {
+enum OpenPlan {
     /// The database must be there.
     Open,
     /// The node has never run. A directory can only be left from an interrupted attempt.
@@ -35,15 +35,15 @@ enum Plan {
     Refuse,
 }
 
-fn plan(names: &[String], has_checkpoint: bool, log: &Log) -> Plan {
+fn plan(names: &[String], has_checkpoint: bool, log: &Log) -> OpenPlan {
     if has_checkpoint || names.iter().any(|name| name == MARKER) {
-        Plan::Open
+        OpenPlan::Open
     } else if log.last() == log.base() {
-        Plan::Create
+        OpenPlan::Create
     } else if names.iter().any(|name| machine::is_directory(name)) {
-        Plan::Open
+        OpenPlan::Open
     } else {
-        Plan::Refuse
+        OpenPlan::Refuse
     }
 }
 
@@ -58,7 +58,7 @@ pub(crate) fn refuse_directory(disk: &impl Disk) -> Result<(), WalError> {
 }
 
 /// A snapshot file that has been read up to where the state machine's data begins.
-struct Contents<'a, D> {
+struct SnapshotContents<'a, D> {
     reader: Reader<'a, D>,
     /// The name of the database's directory, if this is a checkpoint.
     directory: Option<String>,
@@ -67,18 +67,18 @@ struct Contents<'a, D> {
     error: Option<OpenError>,
 }
 
-impl<'a, D: Disk> Contents<'a, D> {
+impl<'a, D: Disk> SnapshotContents<'a, D> {
     fn read(mut reader: Reader<'a, D>, sessions: &mut Sessions) -> Result<Self, OpenError> {
-        let (directory, chunk) = match next_of_database(&mut reader, sessions)? {
+        let (directory, chunk) = match next_database_chunk(&mut reader, sessions)? {
             Some(Part::Directory(name)) if machine::is_directory(&name) => (Some(name), Vec::new()),
             Some(Part::Export(chunk)) => (None, chunk),
             _ => return Err(reader.unreadable(ON_DISK)),
         };
-        Ok(Contents { reader, directory, chunk: Cursor::new(chunk), error: None })
+        Ok(SnapshotContents { reader, directory, chunk: Cursor::new(chunk), error: None })
     }
 
     fn next_chunk(&mut self) -> Result<Option<Vec<u8>>, OpenError> {
-        match next_of_database(&mut self.reader, &mut Sessions::default())? {
+        match next_database_chunk(&mut self.reader, &mut Sessions::default())? {
             Some(Part::Export(chunk)) => Ok(Some(chunk)),
             Some(_) => Err(self.reader.unreadable(ON_DISK)),
             None => Ok(None),
@@ -102,7 +102,7 @@ impl<'a, D: Disk> Contents<'a, D> {
     }
 }
 
-impl<D: Disk> Read for Contents<'_, D> {
+impl<D: Disk> Read for SnapshotContents<'_, D> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.chunk.position() == self.chunk.get_ref().len() as u64 {
             match self.next_chunk() {
@@ -176,7 +176,7 @@ impl OnDisk {
         cluster: ClusterId,
         node: Option<NodeId>,
         log: &Log,
-    ) -> Result<Result<(), Misfit>, WalError> {
+    ) -> Result<Result<(), DatabaseMismatch>, WalError> {
         let failed =
             |error| WalError::new(directory.display().to_string(), "open the database in", error);
         let opened = self
@@ -188,7 +188,7 @@ impl OnDisk {
             Ok(None) => return Ok(Err(metadata::MISSING)),
             Err(error) if error.error.kind() == io::ErrorKind::InvalidData => {
                 warn!("{error}");
-                return Ok(Err(Misfit::Damaged(CORRUPT)));
+                return Ok(Err(DatabaseMismatch::Damaged(CORRUPT)));
             }
             Err(error) => return Err(error),
         };
@@ -205,11 +205,11 @@ impl OnDisk {
     }
 }
 
-impl Misfit {
+impl DatabaseMismatch {
     fn at(self, file: String) -> OpenError {
         match self {
-            Misfit::Damaged(what) => Damage { file, offset: 0, what }.into(),
-            Misfit::Version(version) => OpenError::Unsupported {
+            DatabaseMismatch::Damaged(what) => Damage { file, offset: 0, what }.into(),
+            DatabaseMismatch::Version(version) => OpenError::Unsupported {
                 file,
                 version: version.into(),
                 known: metadata::VERSION.into(),
@@ -224,8 +224,8 @@ fn base<'a, D: Disk>(
     cluster: ClusterId,
     position: LogPosition,
     sessions: &mut Sessions,
-) -> Result<Option<Contents<'a, D>>, OpenError> {
-    let read = || Contents::read(storage::snapshot(disk, cluster, position)?, sessions);
+) -> Result<Option<SnapshotContents<'a, D>>, OpenError> {
+    let read = || SnapshotContents::read(storage::snapshot(disk, cluster, position)?, sessions);
     (position != LogPosition::ZERO).then(read).transpose()
 }
 
@@ -245,14 +245,14 @@ pub(crate) fn open<D: Disk>(
     let plan = plan(&names, named.is_some(), log);
     let name = named.unwrap_or_else(|| FIRST.to_owned());
     match plan {
-        Plan::Refuse => return Err(WalError::unreadable(disk.describe(""), ON_DISK).into()),
-        Plan::Open => {
+        OpenPlan::Refuse => return Err(WalError::unreadable(disk.describe(""), ON_DISK).into()),
+        OpenPlan::Open => {
             let loaded = machine.load(disk.path(&name), owner.cluster, Some(owner.node), log)?;
-            loaded.map_err(|misfit| misfit.at(disk.describe(&name)))?;
+            loaded.map_err(|mismatch| mismatch.at(disk.describe(&name)))?;
             machine.check_time(&disk, &name, log)?;
             info!("the database in {name} has applied the log up to {}", machine.position());
         }
-        Plan::Create => {
+        OpenPlan::Create => {
             files.remove_obsolete(std::slice::from_ref(&name))?;
             match contents {
                 None => machine.create(disk.path(&name), None, (owner.cluster, owner.node), log)?,
@@ -279,7 +279,7 @@ fn checkpoint<D: Disk>(
     sessions: &Sessions,
     name: &str,
 ) -> Result<Whole, WalError> {
-    files.write_checkpoint(meta, name, &mut Marked::checkpoint(sessions, name))
+    files.write_checkpoint(meta, name, &mut TaggedChunks::checkpoint(sessions, name))
 }
 
 /// Imports a leader's export into a new directory, and writes a checkpoint that names that
@@ -291,7 +291,7 @@ pub(crate) fn import<D: Disk>(
     whole: &Whole,
 ) -> Result<(), OpenError> {
     let (name, node) = files.next_directory()?;
-    let imported = Contents::read(files.reader(whole)?, sessions)?
+    let imported = SnapshotContents::read(files.reader(whole)?, sessions)?
         .import(machine, files.disk().path(&name), node)
         .and_then(|()| Ok(checkpoint(files, &whole.meta, sessions, &name)?));
     if imported.is_err() {
@@ -321,13 +321,13 @@ pub(crate) fn open_copy(
     };
     let Some(name) = &contents.directory else { return contents.import(machine, copy, NodeId(0)) };
     machine::copy_tree(&disk.path(name), &copy).map_err(failed)?;
-    machine.load(copy, cluster, None, log)?.map_err(|misfit| match misfit {
+    machine.load(copy, cluster, None, log)?.map_err(|mismatch| match mismatch {
         metadata::AHEAD => {
             let why = "it has applied later entries, which cannot be undone. Use a backup";
             WalError::new(disk.describe(name), "recover the database in", io::Error::other(why))
                 .into()
         }
-        misfit => misfit.at(disk.describe(name)),
+        mismatch => mismatch.at(disk.describe(name)),
     })?;
     machine.check_time(disk, name, log)
 }

@@ -38,7 +38,7 @@ impl Pipe {
 fn start(source: Source) -> Running {
     let (sender, chunks) = mpsc::sync_channel(1);
     let work = move || {
-        let mut inlet = Inlet { chunk: Vec::new(), sender };
+        let mut inlet = PipeWriter { chunk: Vec::new(), sender };
         source(&mut inlet)?;
         inlet.send()
     };
@@ -72,19 +72,19 @@ impl Drop for Pipe {
     }
 }
 
-struct Inlet {
+struct PipeWriter {
     chunk: Vec<u8>,
     sender: SyncSender<Vec<u8>>,
 }
 
-impl Inlet {
+impl PipeWriter {
     fn send(&mut self) -> io::Result<()> {
         let sent = self.sender.send(std::mem::take(&mut self.chunk));
         sent.map_err(|_| io::ErrorKind::BrokenPipe.into())
     }
 }
 
-impl Write for Inlet {
+impl Write for PipeWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.chunk.len() == CHUNK && !bytes.is_empty() {
             self.send()?;

@@ -19,9 +19,9 @@ pub(super) const KIND: u8 = 3;
 
 /// Maximum distance between the oldest pending batch number and a new one. No correct node sends a
 /// number beyond that.
-const SPAN: u64 = 1 << 24;
+const MAX_SPAN: u64 = 1 << 24;
 
-const WORD: u64 = 64;
+const WORD_BITS: u64 = 64;
 
 /// The batches that have taken effect, for the newest incarnation of each node that has written.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -44,7 +44,7 @@ impl Start {
 
     fn raise(&mut self, floor: u64) {
         if floor > self.floor {
-            let gone = floor / WORD - self.floor / WORD;
+            let gone = floor / WORD_BITS - self.floor / WORD_BITS;
             self.seen.drain(..self.seen.len().min(usize::try_from(gone).unwrap_or(usize::MAX)));
             self.floor = floor;
         }
@@ -52,14 +52,14 @@ impl Start {
 
     /// Records a batch number. Returns whether it is new.
     fn note(&mut self, number: u64) -> bool {
-        if number < self.floor || number - self.floor >= SPAN {
+        if number < self.floor || number - self.floor >= MAX_SPAN {
             return false;
         }
-        let place = (number / WORD - self.floor / WORD) as usize;
+        let place = (number / WORD_BITS - self.floor / WORD_BITS) as usize;
         if place >= self.seen.len() {
             self.seen.resize(place + 1, 0);
         }
-        let bit = 1 << (number % WORD);
+        let bit = 1 << (number % WORD_BITS);
         let is_new = self.seen[place] & bit == 0;
         self.seen[place] |= bit;
         is_new

@@ -22,7 +22,7 @@ const SESSIONS: u8 = 2;
 const VERSION: u8 = 4;
 
 /// Size of a chunk after which the next one begins, in bytes.
-const CHUNK: usize = 64 << 10;
+const CHUNK_BYTES: usize = 64 << 10;
 
 pub(super) const UNREADABLE: Unreadable = Unreadable("sessions");
 
@@ -41,10 +41,10 @@ impl Chunks for TableChunks {
             return Some(clock_chunk(clock));
         }
         let mut chunk = vec![SESSIONS];
-        while chunk.len() < CHUNK {
+        while chunk.len() < CHUNK_BYTES {
             let Some((id, session)) = self.sessions.next() else { break };
             match self.omits_replies {
-                true => put_outline(id, &session, &mut chunk),
+                true => put_session_without_replies(id, &session, &mut chunk),
                 false => put_session(id, &session, &mut chunk),
             }
         }
@@ -65,7 +65,8 @@ impl Sessions {
         self.chunks(false)
     }
 
-    /// Like [`snapshot`](Self::snapshot). Without the replies, the chunks are only good for a digest.
+    /// Like [`snapshot`](Self::snapshot). Without the replies, the chunks are only good for a
+    /// digest.
     fn chunks(&self, omits_replies: bool) -> Box<dyn Chunks> {
         let sessions = self.table.clone().into_iter();
         let (origins, version) = (self.origins.clone(), self.version);
@@ -94,7 +95,7 @@ impl Sessions {
             SESSIONS => {
                 while !rest.is_empty() {
                     let (id, session) = take_session(&mut rest)?;
-                    self.take_in(id, session)?;
+                    self.add_restored(id, session)?;
                 }
                 Ok(())
             }
@@ -110,7 +111,7 @@ impl Sessions {
         }
     }
 
-    fn take_in(&mut self, id: SessionId, session: Session) -> Result<(), Unreadable> {
+    fn add_restored(&mut self, id: SessionId, session: Session) -> Result<(), Unreadable> {
         let follows = self.table.back().is_none_or(|(last, _)| *last < id);
         if !follows || session.used > self.clock.passed {
             return Err(UNREADABLE);
@@ -176,7 +177,7 @@ fn put_session(id: SessionId, session: &Session, chunk: &mut Vec<u8>) {
 }
 
 /// Like `put_session`, but writes only whether each number is unseen, closed or applied.
-fn put_outline(id: SessionId, session: &Session, chunk: &mut Vec<u8>) {
+fn put_session_without_replies(id: SessionId, session: &Session, chunk: &mut Vec<u8>) {
     chunk.extend([id.0, session.used, session.highest].map(u64::to_le_bytes).as_flattened());
     chunk.extend(session.slots.iter().map(|slot| match slot {
         Slot::Unseen => 0,

@@ -10,15 +10,15 @@ use super::LONGEST_ANSWER;
 use super::answer::SessionAnswer;
 
 /// Size above which a reply counts towards [`Limits::bytes`](super::Limits::bytes), in bytes.
-const SHORT: usize = 22;
+const MAX_UNCOUNTED_REPLY_BYTES: usize = 22;
 
 /// Step by which memory is reserved, in bytes. It is small because a copy that is made while a
 /// snapshot is written begins without spare room.
-const STEP: usize = 64;
+const GROWTH_STEP: usize = 64;
 
 /// Maximum number of bytes of forgotten slots that stay at the front of the buffer, so that not
 /// every command has to move the remaining slots.
-const LEFT_OVER: usize = 128;
+const MAX_STALE_PREFIX_BYTES: usize = 128;
 
 const UNSEEN: u8 = 0;
 const ANSWERED: u8 = 1;
@@ -34,7 +34,7 @@ pub enum Slot<'a> {
     Answered(&'a [u8]),
     /// The command was applied, with a reply that is too long to be remembered.
     NotKept,
-    /// The command was not applied, and the number is refused for ever.
+    /// The command was not applied, and the number is refused forever.
     Closed,
 }
 
@@ -58,7 +58,7 @@ impl<'a> Slot<'a> {
     /// Returns the size that counts towards the limit, in bytes.
     pub fn long_bytes(self) -> usize {
         match self {
-            Slot::Answered(bytes) if bytes.len() > SHORT => bytes.len(),
+            Slot::Answered(bytes) if bytes.len() > MAX_UNCOUNTED_REPLY_BYTES => bytes.len(),
             Slot::Answered(_) | Slot::Unseen | Slot::NotKept | Slot::Closed => 0,
         }
     }
@@ -128,7 +128,7 @@ impl Slots {
 
     /// Returns the slot at this index.
     pub fn get(&self, place: usize) -> Slot<'_> {
-        Slot::read(&self.bytes[self.begin(place)..]).expect("as it was written").0
+        Slot::read(&self.bytes[self.offset_of(place)..]).expect("as it was written").0
     }
 
     /// Adds an unseen slot at the end.
@@ -146,7 +146,7 @@ impl Slots {
         let forgotten = slot.long_bytes();
         self.first += length;
         self.count -= 1;
-        if self.first >= LEFT_OVER {
+        if self.first >= MAX_STALE_PREFIX_BYTES {
             self.bytes.drain(..self.first);
             self.first = 0;
         }
@@ -154,8 +154,8 @@ impl Slots {
     }
 
     /// Fills the slot at this index, which must be unseen.
-    pub fn see(&mut self, place: usize, slot: Slot<'_>) {
-        let begin = self.begin(place);
+    pub fn fill(&mut self, place: usize, slot: Slot<'_>) {
+        let begin = self.offset_of(place);
         assert_eq!(self.bytes[begin], UNSEEN, "a number is seen once");
         match slot {
             Slot::Unseen => {}
@@ -176,7 +176,7 @@ impl Slots {
     }
 
     /// Returns the offset of the slot at this index.
-    fn begin(&self, place: usize) -> usize {
+    fn offset_of(&self, place: usize) -> usize {
         assert!(place < usize::from(self.count), "within the window");
         if place + 1 == usize::from(self.count) {
             return self.last;
@@ -191,7 +191,7 @@ impl Slots {
     /// Reserves memory for more bytes, without doubling the capacity.
     fn reserve(&mut self, more: usize) {
         if self.bytes.capacity() - self.bytes.len() < more {
-            self.bytes.reserve_exact(more.next_multiple_of(STEP));
+            self.bytes.reserve_exact(more.next_multiple_of(GROWTH_STEP));
         }
     }
 }

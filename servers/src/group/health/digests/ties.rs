@@ -9,7 +9,7 @@ use messages::health::DataCondition;
 use messages::{Membership, NodeId};
 use states::{Time, quorum};
 
-use super::{Digests, TIMEOUT, answer};
+use super::{Digests, REPORT_TIMEOUT, reported_digest};
 
 /// The result of a deep check in which no digest has a majority.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,11 +42,11 @@ impl Digests {
                 is_expected = true; // this node may have just started
                 continue;
             };
-            match answer(&peer.report, own.check) {
+            match reported_digest(&peer.report, own.check) {
                 _ if peer.report.data_condition == DataCondition::DivergedState => {}
                 Some(value) if value == own.value => drop(agreeing.insert(node)),
                 Some(_) => has_rival = true,
-                None if now < peer.heard + TIMEOUT => {
+                None if now < peer.heard + REPORT_TIMEOUT => {
                     is_expected = true;
                     is_computing |= peer.report.is_deep_check_running;
                 }
@@ -63,7 +63,7 @@ impl Digests {
         };
         // A node that is far behind may never answer.
         let since = *self.undecided_since.get_or_insert(now);
-        if is_computing || (is_expected && now < since + TIMEOUT) {
+        if is_computing || (is_expected && now < since + REPORT_TIMEOUT) {
             return None;
         }
         self.undecided_since = None;

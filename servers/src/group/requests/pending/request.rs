@@ -10,7 +10,7 @@ use crate::group::api::Token;
 
 /// Bytes charged for each operation in addition to its size, so that many small operations count
 /// too.
-const OPERATION_BYTES: usize = 64;
+const OPERATION_OVERHEAD_BYTES: usize = 64;
 
 /// A batch that waits for its reply.
 #[derive(Debug)]
@@ -169,7 +169,7 @@ impl Request {
         arrived: Time,
         expires: Time,
     ) -> Request {
-        let bytes = operations.iter().map(|each| OPERATION_BYTES + each.size()).sum();
+        let bytes = operations.iter().map(|each| OPERATION_OVERHEAD_BYTES + each.size()).sum();
         let writes = operations.iter().any(Operation::is_command);
         let repeatable = is_safe_to_retry(&operations);
         Request {
@@ -194,7 +194,8 @@ impl Request {
         }
     }
 
-    /// Returns whether this node has tried to send the request to the leader, and waits for the reply.
+    /// Returns whether this node has tried to send the request to the leader, and waits for the
+    /// reply.
     pub(crate) fn was_sent_without_reply(&self) -> bool {
         match self.stage {
             RequestStage::Forwarded(_) => true,

@@ -106,7 +106,7 @@ impl<M: StateMachine> Server<M> {
             self.requests.place_again |= self.admission.of_clients.has_waiting_in(work.lane);
         }
         if request.requester == Requester::Reads {
-            for read in self.requests.questions.close(&self.requests.pending, id) {
+            for read in self.requests.read_index_requests.close(&self.requests.pending, id) {
                 self.requests.pending.set(read, RequestStage::Unplaced { avoid: None });
             }
             // Other reads may also have been waiting for this read-index request to finish.

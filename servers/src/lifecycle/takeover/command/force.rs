@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use messages::{ClusterId, LogPosition, Sites};
 
 use super::view::{Decision, View};
-use super::{Host, Role, Step, agreed_clock, orders};
+use super::{Host, Role, Step, agreed_clock, request_step};
 use crate::lifecycle::takeover::{Plan, Request};
 
 /// How far the new voters' clocks may be ahead of most other clocks, in microseconds. It is well
@@ -24,7 +24,7 @@ impl View<'_> {
             it.role() == Some(Role::Standby) || it.leader.as_deref() == Some(it.name())
         };
         if let Some(leader) =
-            self.old().filter(knows).filter(is_sure).find_map(|it| it.leader.as_ref())
+            self.old_cluster_hosts().filter(knows).filter(is_sure).find_map(|it| it.leader.as_ref())
         {
             return Err(format!(
                 "node {leader} is still the leader. Use `raft takeover` without --force, or stop \
@@ -47,7 +47,7 @@ impl View<'_> {
         let (plan, from) = (self.plan(site, &hosts)?, self.command.cluster);
         let is_unprepared = |it: &&&Host| it.marks.accepted(from).map(|it| it.to) != Some(plan.to);
         let prepare = |host: &&Host| (host.name().to_owned(), Request::Prepare(plan.clone()));
-        if let Some(step) = orders(hosts.iter().filter(is_unprepared).map(prepare)) {
+        if let Some(step) = request_step(hosts.iter().filter(is_unprepared).map(prepare)) {
             return Ok(step);
         }
         // Only now can no leader of the old cluster advance a log any more.
@@ -67,7 +67,7 @@ impl View<'_> {
                     && host.came_from().is_some()
                     && self.is_included(host.name())
                     && self.is_viable(plan)
-                    && !self.is_void(host)
+                    && !self.may_discard_entries(host)
                     && !host.is_stopped()
             })
         })
@@ -86,7 +86,7 @@ impl View<'_> {
         if !standbys.is_empty() {
             return Ok(standbys);
         }
-        match self.old().max_by_key(|host| host.last) {
+        match self.old_cluster_hosts().max_by_key(|host| host.last) {
             Some(newest)
                 if !newest.superseded.is_empty() && self.is_left_without_majority(newest) =>
             {
@@ -194,14 +194,14 @@ impl View<'_> {
             it.marks.accepted(it.cluster).is_some_and(|plan| plan.to == to && it.last <= plan.last)
         };
         let enter = |host: &&Host| (host.name().to_owned(), Request::Enter { from, to });
-        if let Some(step) = orders(outside.iter().filter(is_prepared).map(enter)) {
+        if let Some(step) = request_step(outside.iter().filter(is_prepared).map(enter)) {
             return Ok(step);
         }
-        let Some(leader) = self.server(to) else { return self.await_leader(known) };
+        let Some(leader) = self.serving_leader(to) else { return self.await_leader(known) };
         if let Some(step) = self.bring_back(&outside)? {
             return Ok(step);
         }
-        let began = self.beginning_of(to);
+        let began = self.last_inherited_position(to);
         let join = |host: &&Host| {
             let name = host.name();
             if began.is_none_or(|began| host.last > began) {
@@ -215,20 +215,21 @@ impl View<'_> {
             let (up_to, hosts) = (began, leader.addresses.clone());
             Ok((name.to_owned(), Request::Join { from, to, votes: true, up_to, hosts }))
         };
-        match orders(outside.iter().map(join).collect::<Result<Vec<_>, _>>()?) {
+        match request_step(outside.iter().map(join).collect::<Result<Vec<_>, _>>()?) {
             Some(step) => Ok(step),
             None => self.await_members(leader, &names),
         }
     }
 
     /// Returns the last entry of the old cluster that a successor is known to have.
-    fn beginning_of(self, successor: ClusterId) -> Option<LogPosition> {
+    fn last_inherited_position(self, successor: ClusterId) -> Option<LogPosition> {
         let from = self.command.cluster;
         match self.plan_of(successor) {
             Some(plan) => (plan.from == from).then_some(plan.last),
             // The marks that 0.4.0 wrote have no plan, and their first voter is the founder.
             None => {
-                let moves = self.of(successor).filter_map(|host| host.marks.succession.as_ref());
+                let moves =
+                    self.hosts_in(successor).filter_map(|host| host.marks.succession.as_ref());
                 moves.filter(|it| it.from == from && it.votes).filter_map(|it| it.left_at).max()
             }
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use messages::ClusterId;
 
 use super::view::{Decision, View};
-use super::{Host, Role, Step, orders};
+use super::{Host, Role, Step, request_step};
 use crate::lifecycle::takeover::Request;
 
 /// Returns whether the cluster of `host` has replaced the cluster of `other`.
@@ -46,7 +46,7 @@ pub(super) fn target(hosts: &[Host]) -> Result<ClusterId, String> {
 impl View<'_> {
     pub(super) fn rejoin(self) -> Decision {
         let to = self.command.cluster;
-        let Some(leader) = self.server(to) else {
+        let Some(leader) = self.serving_leader(to) else {
             return Ok(Step::Wait(format!("cluster {:016x} has elected a leader", to.0)));
         };
         let is_left = |host: &&Host| {
@@ -54,7 +54,7 @@ impl View<'_> {
                 && self.is_included(host.name())
                 && host.role() != Some(Role::Other)
                 && (host.role().is_some() || !host.has_entries())
-                && self.of(to).any(|it| replaces(it, host))
+                && self.hosts_in(to).any(|it| replaces(it, host))
         };
         let left = self.hosts.iter().filter(is_left);
         let join = |host: &Host| {
@@ -62,12 +62,12 @@ impl View<'_> {
             let hosts = leader.addresses.clone();
             (host.name().to_owned(), Request::Join { from, to, votes, up_to: None, hosts })
         };
-        if let Some(step) = orders(left.map(join)) {
+        if let Some(step) = request_step(left.map(join)) {
             return Ok(step);
         }
         // A host that is neither listed nor a member any more is not expected back.
         let is_expected = |name: &&String| self.hosts.iter().any(|it| it.listed.contains(*name));
-        let sites = self.of(to).flat_map(|host| &host.sites).flatten().filter(is_expected);
+        let sites = self.hosts_in(to).flat_map(|host| &host.sites).flatten().filter(is_expected);
         let mut names = BTreeSet::from_iter(sites.cloned());
         if names.is_empty() && leader.groups.is_empty() {
             names.clone_from(&leader.listed);
@@ -79,7 +79,7 @@ impl View<'_> {
                 && self.all().all(|host| host.name() != name || host.kind.holds_data())
                 && self.named(name).is_none_or(|host| host.role() != Some(Role::Other))
         });
-        names.extend(self.command.ordered.iter().cloned());
+        names.extend(self.command.requested_nodes.iter().cloned());
         if let Some(stranger) =
             names.iter().filter_map(|it| self.named(it)).find(|it| it.cluster != to)
         {

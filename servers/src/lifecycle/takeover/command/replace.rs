@@ -8,12 +8,12 @@ use messages::{ClusterId, NodeKind};
 
 use super::rejoin::replaces;
 use super::view::{Decision, View};
-use super::{Goal, Host, Role, Source, Step, list, orders, roles};
+use super::{Goal, Host, Role, Source, Step, join_names, request_step, roles};
 use crate::lifecycle::takeover::{Plan, Request, Upload};
 
 impl<'a> View<'a> {
     pub(super) fn replace(self) -> Decision {
-        if let Some(plan) = self.begun()
+        if let Some(plan) = self.plan_in_progress()
             && let Some(step) = self.complete(plan)?
         {
             return Ok(step);
@@ -39,7 +39,7 @@ impl<'a> View<'a> {
         let source = match (&self.command.source, newest) {
             (Some(source), _) if !is_recovery => source,
             (Some(source), Some(it)) if source.read_at == Some((it.cluster, it.last)) => source,
-            (_, Some(newest)) => return Ok(Step::Read(survivors(&hosts, newest))),
+            (_, Some(newest)) => return Ok(Step::Read(nodes_to_replay(&hosts, newest))),
             (_, None) => {
                 return Err("no host that answers has any data. Restore a backup with `raft \
                      restore SOURCE --cluster`"
@@ -59,19 +59,21 @@ impl<'a> View<'a> {
             let own = Plan { from: host.cluster, ..plan.clone() };
             (host.name().to_owned(), Request::Prepare(own))
         };
-        if let Some(step) = orders(hosts.iter().filter(|it| !it.has_accepted(&plan)).map(prepare)) {
+        if let Some(step) =
+            request_step(hosts.iter().filter(|it| !it.has_accepted(&plan)).map(prepare))
+        {
             return Ok(step);
         }
         // Only now can no leader of an old cluster advance a log any more.
         if let Some(busy) = hosts.iter().find(|host| !host.is_settled) {
             return Ok(Step::Wait(format!("node {} has stopped following", busy.name())));
         }
-        Ok(Step::Order(self.entries(&plan)))
+        Ok(Step::Order(self.enter_requests(&plan)))
     }
 
     /// Returns a plan whose successor exists, if this command is to complete it. A repeated restore
     /// begins anew, since that successor may have taken writes.
-    fn begun(self) -> Option<&'a Plan> {
+    fn plan_in_progress(self) -> Option<&'a Plan> {
         let is_replaced = |host: &Host| self.hosts.iter().any(|other| replaces(other, host));
         let entered =
             self.hosts.iter().filter(|it| self.is_included(it.name()) && !is_replaced(it));
@@ -85,9 +87,9 @@ impl<'a> View<'a> {
         plans.filter(is_wanted).max_by_key(|plan| plan.replaces.len())
     }
 
-    /// Returns the requests with which the nodes that have accepted a plan enter its successor. A node
-    /// of the old cluster goes first, so that it decides a race with `--cancel`.
-    fn entries(self, plan: &Plan) -> Vec<(String, Request)> {
+    /// Returns the requests with which the nodes that have accepted a plan enter its successor. A
+    /// node of the old cluster goes first, so that it decides a race with `--cancel`.
+    fn enter_requests(self, plan: &Plan) -> Vec<(String, Request)> {
         let prepared = self.all().filter(|it| self.is_included(it.name()) && it.has_accepted(plan));
         let mut prepared = Vec::from_iter(prepared);
         prepared.sort_by_key(|host| (host.is_empty, !host.kind.holds_data()));
@@ -97,16 +99,17 @@ impl<'a> View<'a> {
 
     /// Returns the next step for a successor that exists, unless that is to be replaced in turn.
     fn complete(self, plan: &Plan) -> Result<Option<Step>, String> {
-        if let Some(step) = orders(self.entries(plan)) {
+        if let Some(step) = request_step(self.enter_requests(plan)) {
             return Ok(Some(step));
         }
         let is_own = self.command.planned == Some(plan.to);
-        if let Some(leader) = self.server(plan.to) {
-            let is_wanted = is_own || plan.continues_log() || !self.command.ordered.is_empty();
+        if let Some(leader) = self.serving_leader(plan.to) {
+            let is_wanted =
+                is_own || plan.continues_log() || !self.command.requested_nodes.is_empty();
             return is_wanted.then(|| self.await_all_members(leader)).transpose();
         }
-        let is_new = is_own || self.of(plan.to).all(|host| !host.has_entries());
-        let runs = |name: &str| self.of(plan.to).any(|host| host.name() == name);
+        let is_new = is_own || self.hosts_in(plan.to).all(|host| !host.has_entries());
+        let runs = |name: &str| self.hosts_in(plan.to).any(|host| host.name() == name);
         if is_new && plan.has_majority(runs) {
             return Ok(Some(Step::Wait(format!("cluster {:016x} has a leader", plan.to.0))));
         }
@@ -115,7 +118,7 @@ impl<'a> View<'a> {
             return Err(format!(
                 "the new cluster has no majority, since it lacks {}. Start them, and repeat the \
                  command. If they are lost, add --without for each",
-                list(missing)
+                join_names(missing)
             ));
         }
         Ok(None)
@@ -128,14 +131,16 @@ impl<'a> View<'a> {
         self.await_members(leader, &names)
     }
 
-    /// Fails if a cluster serves. Waits for nodes that have not yet noticed that their leader is gone.
+    /// Fails if a cluster serves. Waits for nodes that have not yet noticed that their leader is
+    /// gone.
     fn await_loss_of_leader(self) -> Result<Option<Step>, String> {
         let running = self.hosts.iter().filter(|host| !host.is_stopped());
         let keeps_majority = |leader: &Host| {
             let mut voters = leader.with_role(Role::Voter);
             let witnesses = self.all().filter(|host| host.kind == NodeKind::Witness);
             voters.extend(witnesses.map(|host| host.name().to_owned()));
-            // The leader may have readmitted an emptied node, which cannot catch up without a majority.
+            // The leader may have readmitted an emptied node, which cannot catch up without a
+            // majority.
             let is_lost = |name: &str| self.all().any(|it| it.name() == name && !it.has_log());
             let left = voters.iter().filter(|name| self.is_included(name) && !is_lost(name));
             2 * left.count() > voters.len()
@@ -279,7 +284,7 @@ impl<'a> View<'a> {
 
 /// Returns the nodes whose files are needed to replay the newest log. A witness has no state, and a
 /// node that has failed a check is compared with the others.
-fn survivors(hosts: &[&Host], newest: &Host) -> Vec<String> {
+fn nodes_to_replay(hosts: &[&Host], newest: &Host) -> Vec<String> {
     if newest.kind.holds_data() && newest.is_intact {
         return vec![newest.name().to_owned()];
     }

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use super::view::{Decision, View};
-use super::{Goal, Host, Role, Step, list, orders};
+use super::{Goal, Host, Role, Step, join_names, request_step};
 use crate::lifecycle::takeover::Request;
 
 impl View<'_> {
@@ -18,10 +18,10 @@ impl View<'_> {
                 successor.cluster.0, successor.contact.client
             ));
         }
-        let mut names = self.command.ordered.clone();
-        let accepted = self.old().filter_map(|host| host.marks.accepted(cluster));
+        let mut names = self.command.requested_nodes.clone();
+        let accepted = self.old_cluster_hosts().filter_map(|host| host.marks.accepted(cluster));
         for plan in accepted.filter(|plan| plan.upload.is_some()) {
-            if let Some(entered) = self.of(plan.to).next() {
+            if let Some(entered) = self.hosts_in(plan.to).next() {
                 return Err(format!(
                     "node {} has entered the new cluster already. To complete that, run `raft \
                      recover`",
@@ -37,7 +37,8 @@ impl View<'_> {
         self.require(&names)?;
         let included = self.hosts.iter().filter(|host| self.is_included(host.name()));
         let away = included.clone().filter(|host| {
-            host.came_from() == Some(cluster) && (!host.has_entries() || self.is_void(host))
+            host.came_from() == Some(cluster)
+                && (!host.has_entries() || self.may_discard_entries(host))
         });
         if let Some(step) = self.bring_back(&Vec::from_iter(away))? {
             return Ok(step);
@@ -47,14 +48,15 @@ impl View<'_> {
             let to = host.marks.accepted(cluster)?.to;
             Some((host.name().to_owned(), Request::Withdraw { from: cluster, to }))
         };
-        if let Some(step) = orders(old.clone().filter_map(withdraw)) {
+        if let Some(step) = request_step(old.clone().filter_map(withdraw)) {
             return Ok(step);
         }
         // A node may have withdrawn from the plan that has created this very cluster.
         let given_up =
             old.clone().flat_map(|it| it.marks.withdrawn.iter().copied().chain(it.stopped_for()));
         let abandoned = BTreeSet::from_iter(given_up.filter(|other| *other != cluster));
-        let is_unfinished = old.clone().any(Host::is_stopped) || !self.command.ordered.is_empty();
+        let is_unfinished =
+            old.clone().any(Host::is_stopped) || !self.command.requested_nodes.is_empty();
         let is_due = |host: &&Host| {
             let knows = abandoned.iter().all(|it| host.marks.abandoned.contains(&(cluster, *it)));
             host.is_stopped() || (is_unfinished && !knows)
@@ -65,7 +67,7 @@ impl View<'_> {
         // The stopped nodes come last, so that a repeated command finds something left to do.
         let (stopped, running): (Vec<_>, Vec<_>) =
             old.filter(is_due).partition(|it| it.is_stopped());
-        if let Some(step) = orders(running.into_iter().chain(stopped).map(resume)) {
+        if let Some(step) = request_step(running.into_iter().chain(stopped).map(resume)) {
             return Ok(step);
         }
         match self.command.goal {
@@ -92,13 +94,14 @@ impl View<'_> {
             "no node of this cluster has seen a successor, so there is none to abandon. If {} have \
              taken over, they will stop this cluster when they start. To keep this cluster, move \
              their data directories away first",
-            list(&silent)
+            join_names(&silent)
         ))
     }
 
-    /// Fails if a silent voter may have stopped for a successor. It would pass that on when it starts.
+    /// Fails if a silent voter may have stopped for a successor. It would pass that on when it
+    /// starts.
     fn refuse_silent_voters(self) -> Result<(), String> {
-        let newest = self.old().max_by_key(|host| host.last);
+        let newest = self.old_cluster_hosts().max_by_key(|host| host.last);
         let mut silent = newest.map(|host| host.with_role(Role::Voter)).unwrap_or_default();
         silent.retain(|name| self.is_included(name) && self.named(name).is_none());
         if silent.is_empty() {
@@ -108,21 +111,23 @@ impl View<'_> {
             "no running node has seen a successor, but these voters do not answer, and may have: {}. \
              Start them, and repeat the command; or empty their data directories, and add --without \
              for each",
-            list(&silent)
+            join_names(&silent)
         ))
     }
 
     fn await_service(self) -> Decision {
         let cluster = self.command.cluster;
-        if let Some(leader) = self.server(cluster) {
+        if let Some(leader) = self.serving_leader(cluster) {
             return self.await_members(leader, &BTreeSet::new());
         }
         let newest = self
-            .old()
+            .old_cluster_hosts()
             .max_by_key(|host| host.last)
             .ok_or("none of the cluster's nodes responds")?;
         let voters = newest.with_role(Role::Voter);
-        let runs = |name: &&String| self.old().any(|it| it.name() == *name && !it.is_stopped());
+        let runs = |name: &&String| {
+            self.old_cluster_hosts().any(|it| it.name() == *name && !it.is_stopped())
+        };
         let (running, missing): (Vec<_>, Vec<_>) = voters.iter().partition(runs);
         // With a witness, half of the data nodes may be a majority.
         if running.len() < missing.len() {
@@ -130,7 +135,7 @@ impl View<'_> {
                 "cluster {:016x} is allowed to resume, but has no majority. Start {}, and repeat \
                  the command",
                 cluster.0,
-                list(missing)
+                join_names(missing)
             ));
         }
         Ok(Step::Wait(format!("cluster {:016x} has elected a leader", cluster.0)))

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use messages::{ClusterId, NodeKind, site_votes};
 
-use super::{Command, Goal, Host, Role, Step, list, orders};
+use super::{Command, Goal, Host, Role, Step, join_names, request_step};
 use crate::lifecycle::takeover::{Plan, Request};
 
 /// The next step, or why the command is [blocked](Step::Blocked).
@@ -31,13 +31,13 @@ impl<'a> View<'a> {
     }
 
     /// Returns the nodes of a cluster.
-    pub fn of(self, cluster: ClusterId) -> impl Iterator<Item = &'a Host> + Clone {
+    pub fn hosts_in(self, cluster: ClusterId) -> impl Iterator<Item = &'a Host> + Clone {
         self.hosts.iter().filter(move |host| host.cluster == cluster)
     }
 
     /// Returns the nodes of the cluster that is replaced or kept.
-    pub fn old(self) -> impl Iterator<Item = &'a Host> + Clone {
-        self.of(self.command.cluster)
+    pub fn old_cluster_hosts(self) -> impl Iterator<Item = &'a Host> + Clone {
+        self.hosts_in(self.command.cluster)
     }
 
     pub fn named(self, name: &str) -> Option<&'a Host> {
@@ -49,8 +49,8 @@ impl<'a> View<'a> {
     }
 
     /// Returns the node that is serving as the leader of `cluster`.
-    pub fn server(self, cluster: ClusterId) -> Option<&'a Host> {
-        self.of(cluster).filter(|it| it.serves && !it.is_stopped()).max_by_key(|it| it.last)
+    pub fn serving_leader(self, cluster: ClusterId) -> Option<&'a Host> {
+        self.hosts_in(cluster).filter(|it| it.serves && !it.is_stopped()).max_by_key(|it| it.last)
     }
 
     /// Returns the clusters that an operator has abandoned in favour of the old one.
@@ -75,9 +75,9 @@ impl<'a> View<'a> {
 
     /// Returns whether the entries of a node's cluster may be dropped: that cluster was abandoned
     /// in favour of the old one, or has committed nothing and never will.
-    pub fn is_void(self, host: &Host) -> bool {
+    pub fn may_discard_entries(self, host: &Host) -> bool {
         let is_kept = self
-            .of(host.cluster)
+            .hosts_in(host.cluster)
             .any(|it| it.marks.abandoned.contains(&(host.cluster, self.command.cluster)));
         let is_dead = |plan: &Plan| !plan.has_majority(|name| !self.has_withdrawn(name, plan));
         (self.abandoned().contains(&host.cluster) && !is_kept)
@@ -89,7 +89,7 @@ impl<'a> View<'a> {
     pub fn is_left_without_majority(self, host: &Host) -> bool {
         let voters = host.with_role(Role::Voter);
         let left = voters.iter().filter(|name| self.is_included(name)).count();
-        2 * left <= voters.len() && self.of(host.cluster).all(|it| it.leader.is_none())
+        2 * left <= voters.len() && self.hosts_in(host.cluster).all(|it| it.leader.is_none())
     }
 
     /// Returns the best-informed node of a cluster that has replaced the old one, and may have
@@ -103,9 +103,9 @@ impl<'a> View<'a> {
         let is_successor = |host: &&Host| {
             host.cluster != old
                 && (host.superseded.contains(&old)
-                    || self.old().any(|it| it.stopped_for() == Some(host.cluster)))
+                    || self.old_cluster_hosts().any(|it| it.stopped_for() == Some(host.cluster)))
                 && (self.is_included(host.name()) || host.leader.is_some())
-                && !self.is_void(host)
+                && !self.may_discard_entries(host)
                 && !is_replaced(host)
         };
         active.clone().filter(is_successor).max_by_key(|host| (host.serves, host.last))
@@ -113,7 +113,7 @@ impl<'a> View<'a> {
 
     /// Fails if a node has stopped for a successor, which may have acknowledged writes.
     pub fn refuse_superseded(self, is_exempt: impl Fn(ClusterId) -> bool) -> Result<(), String> {
-        let included = self.old().filter(|host| self.is_included(host.name()));
+        let included = self.old_cluster_hosts().filter(|host| self.is_included(host.name()));
         let mut successors = included.filter_map(Host::stopped_for);
         match successors.find(|it| !self.abandoned().contains(it) && !is_exempt(*it)) {
             Some(successor) => Err(format!(
@@ -127,7 +127,10 @@ impl<'a> View<'a> {
 
     /// Returns the standbys of the old cluster. An older log may lack one that has newer writes.
     pub fn standbys(self) -> BTreeSet<String> {
-        let newest = self.old().filter(|host| !host.groups.is_empty()).max_by_key(|it| it.last);
+        let newest = self
+            .old_cluster_hosts()
+            .filter(|host| !host.groups.is_empty())
+            .max_by_key(|it| it.last);
         let group = newest.and_then(|newest| {
             let with = |name: &str| newest.groups.iter().find(|group| group.contains(name));
             with(&self.command.at).or(with(newest.name())).or(newest.groups.first())
@@ -160,7 +163,8 @@ impl<'a> View<'a> {
     pub fn bring_back(self, hosts: &[&Host]) -> Result<Option<Step>, String> {
         let old = self.command.cluster;
         let order = |host: &&Host| {
-            let (name, cluster, is_void) = (host.name(), host.cluster, self.is_void(host));
+            let (name, cluster, is_void) =
+                (host.name(), host.cluster, self.may_discard_entries(host));
             if host.came_from() == Some(old) && (is_void || !host.has_entries()) {
                 return Ok((name.to_owned(), Request::Return { cluster, is_void }));
             }
@@ -171,7 +175,7 @@ impl<'a> View<'a> {
             ))
         };
         let away = hosts.iter().filter(|host| host.cluster != old);
-        Ok(orders(away.map(order).collect::<Result<Vec<_>, _>>()?))
+        Ok(request_step(away.map(order).collect::<Result<Vec<_>, _>>()?))
     }
 
     /// Returns whether the host `name` should be a voter in the cluster of `target`, which must be
@@ -187,7 +191,7 @@ impl<'a> View<'a> {
         match target.members.get(name) {
             Some(Role::Voter) => true,
             Some(Role::Standby) => false,
-            _ => self.of(target.cluster).find_map(by_sites).unwrap_or_else(is_beside),
+            _ => self.hosts_in(target.cluster).find_map(by_sites).unwrap_or_else(is_beside),
         }
     }
 
@@ -205,7 +209,7 @@ impl<'a> View<'a> {
             let request = Request::Join { from, to, votes, up_to: None, hosts: hosts.clone() };
             (host.name().to_owned(), request)
         };
-        if let Some(step) = orders(self.empty.iter().filter(is_untold).map(join)) {
+        if let Some(step) = request_step(self.empty.iter().filter(is_untold).map(join)) {
             return Ok(step);
         }
         let find = |name: &String| self.all().find(|host| host.name() == name);
@@ -228,7 +232,7 @@ impl<'a> View<'a> {
             return Err(format!(
                 "the restored cluster serves, but these nodes do not answer: {}. Start them, and run \
                  `raft recover` if one does not join. Another restore would discard new writes",
-                list(missing)
+                join_names(missing)
             ));
         }
         if let Some(first) = missing.first() {
@@ -236,20 +240,20 @@ impl<'a> View<'a> {
                 "cluster {:016x} is available, but these nodes do not answer: {}. Start them and \
                  repeat the command, or exclude each one, as in --without {first}",
                 leader.cluster.0,
-                list(missing.iter().copied())
+                join_names(missing.iter().copied())
             ));
         }
         let mut voters = leader.with_role(Role::Voter);
-        let witnesses = self.of(to).filter(|host| host.kind == NodeKind::Witness);
+        let witnesses = self.hosts_in(to).filter(|host| host.kind == NodeKind::Witness);
         voters.extend(witnesses.map(|host| host.name().to_owned()).filter(|it| names.contains(it)));
         let verb = if voters.len() == 1 { "votes" } else { "vote" };
-        Ok(Step::Done(format!("{} {verb}", list(&voters))))
+        Ok(Step::Done(format!("{} {verb}", join_names(&voters))))
     }
 
     /// Waits for an election in this node's cluster, unless too few of its voters answer.
     pub fn await_leader(self, host: &Host) -> Decision {
         let (voters, cluster) = (host.with_role(Role::Voter), host.cluster);
-        let runs = |name: &&String| self.of(cluster).any(|it| it.name() == *name);
+        let runs = |name: &&String| self.hosts_in(cluster).any(|it| it.name() == *name);
         let (running, missing): (Vec<_>, Vec<_>) = voters.iter().partition(runs);
         if running.len() > missing.len() {
             return Ok(Step::Wait(format!("a majority of cluster {:016x} has started", cluster.0)));
@@ -259,7 +263,7 @@ impl<'a> View<'a> {
              permanently lost, run `raft takeover --force` on node {}, with --without for each of \
              them",
             cluster.0,
-            list(missing),
+            join_names(missing),
             host.name()
         ))
     }
