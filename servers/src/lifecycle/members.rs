@@ -1,16 +1,19 @@
-//! The members with which an empty directory is created. Must never leave out a voter, even one
-//! that the lists of the answering nodes omit.
+//! Determines the members with which an empty directory is created. Must never leave out a voter,
+//! even one that is missing from the member lists of the nodes that answer.
 
 use std::collections::BTreeMap;
 
 use messages::NodeId;
 
-use super::probe_round::Round;
+use super::probe_round::ProbeRound;
 use super::{Context, Report};
 use crate::storage::Identity;
 
 /// Returns the reports that describe the same membership as the leader's.
-fn agreeing<'a>(round: &'a Round, leader: &Report) -> impl Iterator<Item = &'a Report> {
+fn reports_with_same_membership<'a>(
+    round: &'a ProbeRound,
+    leader: &Report,
+) -> impl Iterator<Item = &'a Report> {
     let wanted = (leader.term, leader.members_version);
     round
         .reports()
@@ -18,9 +21,9 @@ fn agreeing<'a>(round: &'a Round, leader: &Report) -> impl Iterator<Item = &'a R
 }
 
 /// Returns the names of the members, as far as any node knows them.
-pub(super) fn names(round: &Round, leader: &Report) -> BTreeMap<NodeId, String> {
+pub(super) fn names(round: &ProbeRound, leader: &Report) -> BTreeMap<NodeId, String> {
     let mut names = leader.names();
-    for (node, name) in agreeing(round, leader).flat_map(Report::names) {
+    for (node, name) in reports_with_same_membership(round, leader).flat_map(Report::names) {
         if !names.values().any(|known| *known == name) {
             names.entry(node).or_insert(name);
         }
@@ -29,14 +32,14 @@ pub(super) fn names(round: &Round, leader: &Report) -> BTreeMap<NodeId, String> 
 }
 
 /// Returns the member with this name.
-pub(super) fn named(round: &Round, leader: &Report, name: &str) -> Option<NodeId> {
+pub(super) fn named(round: &ProbeRound, leader: &Report, name: &str) -> Option<NodeId> {
     names(round, leader).into_iter().find(|(_, known)| known == name).map(|(node, _)| node)
 }
 
 /// Returns the identity of a directory that replaces a member's, or the reason to wait.
-pub(super) fn of_replacement(
+pub(super) fn replacement_identity(
     context: &mut Context,
-    round: &Round,
+    round: &ProbeRound,
     leader: &Report,
     node: NodeId,
 ) -> Result<Identity, &'static str> {
@@ -48,19 +51,20 @@ pub(super) fn of_replacement(
             false => Err("a membership change is not committed yet"),
         };
     }
-    // No entry states the members, so the directory needs all initial ones.
+    // No log entry records the membership, so the directory must name all initial members.
     let is_named = |voter| identity.members.contains_key(voter);
-    if agreeing(round, leader).flat_map(|report| &report.voters).all(is_named) {
+    if reports_with_same_membership(round, leader).flat_map(|report| &report.voters).all(is_named) {
         return Ok(identity);
     }
     Err("the nodes that answer do not know the names of all voters")
 }
 
 impl Context {
-    /// Returns whether a leader has committed the entry that states its members. A lost entry would
-    /// leave the new directory without members.
+    /// Returns whether the leader has committed its membership entry. If that entry were lost, the
+    /// new directory would be left without members.
     fn has_committed_members(&mut self, leader: &Report) -> bool {
-        // A busy leader always has uncommitted entries, so its first report sets the goal.
+        // A busy leader always has uncommitted entries, so wait for the last index of its first
+        // report.
         self.awaited_membership_commit.take_if(|(term, _)| *term != leader.term);
         leader.commit >= self.awaited_membership_commit.get_or_insert((leader.term, leader.last)).1
     }

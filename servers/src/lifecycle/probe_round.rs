@@ -1,36 +1,36 @@
-//! One round of questions to the other nodes. Must never use an answer to an earlier round, nor
-//! take silence for evidence.
+//! A probe round: one set of status requests to other nodes, and their answers. Must never use an
+//! answer to an earlier round, nor treat silence as evidence.
 
 use std::collections::BTreeMap;
 
 use messages::{Boot, ClusterId, Contact, Level, NodeId};
 use states::{Micros, Time};
 
-use super::host_reachability::Hosts;
+use super::host_reachability::HostResponseTimes;
 use super::{Action, Context, Exit, HostAnswer, Phase, Report};
 use crate::os::log::Level::Warn;
 
-/// Bounds of the time for an answer, unless its host is known to be slower. With TLS and the secret,
-/// one takes five round trips.
-const TIMEOUTS: (Micros, Micros) = (Micros(1_500_000), Micros(10_000_000));
+/// The minimum and maximum timeout of a round, unless a host is known to be slower. With TLS and
+/// the cluster secret, an answer takes five round trips.
+const TIMEOUT_BOUNDS: (Micros, Micros) = (Micros(1_500_000), Micros(10_000_000));
 
-/// The questions of a round, and the answers so far.
+/// The hosts that were asked in one probe round, and their answers so far.
 #[derive(Debug)]
-pub(super) struct Round {
-    /// The cluster whose reports count; all do while it is unknown.
+pub(super) struct ProbeRound {
+    /// The cluster whose reports count. While it is unknown, all reports count.
     pub cluster: Option<ClusterId>,
-    /// The report of this node, if it runs, from before the questions were sent.
+    /// This node's own report, if it is running, taken before the requests were sent.
     pub own: Option<Report>,
     /// A host has missed the deadline, but may answer in a later round.
     pub has_slow_host: bool,
     answers: BTreeMap<String, Option<HostAnswer>>,
-    /// Members that are not listed are asked, too.
+    /// Whether members that reports name are asked too, even if they are not listed.
     asks_members: bool,
     timeout: Micros,
     deadline: Time,
 }
 
-impl Round {
+impl ProbeRound {
     pub fn deadline(&self) -> Time {
         self.deadline
     }
@@ -40,7 +40,7 @@ impl Round {
     }
 
     /// Fills in why the hosts that have not answered in time are silent, as far as that is known.
-    pub fn explain_silence(&mut self, hosts: &Hosts, now: Time) {
+    pub fn explain_silence(&mut self, hosts: &HostResponseTimes, now: Time) {
         for (address, answer) in &mut self.answers {
             self.has_slow_host |= answer.is_none() && hosts.may_answer_later(address, now);
             answer.get_or_insert_with(|| HostAnswer::Silent(hosts.why_silent(address)));
@@ -64,15 +64,15 @@ impl Round {
         reports.chain(&self.own)
     }
 
-    /// Returns the cluster of a host, if that is another one.
-    pub fn foreign(&self, address: &str) -> Option<ClusterId> {
+    /// Returns the cluster of the host at `address`, if it differs from this node's.
+    pub fn foreign_cluster_at(&self, address: &str) -> Option<ClusterId> {
         match self.answer(address)? {
             HostAnswer::Report(report) if !self.is_ours(report) => Some(report.cluster),
             _ => None,
         }
     }
 
-    /// Returns whether any host's cluster has replaced this one.
+    /// Returns whether any host reports that its cluster has superseded `cluster`.
     pub fn is_superseded(&self, cluster: ClusterId) -> bool {
         self.answers()
             .any(|it| matches!(it, HostAnswer::Report(its) if its.superseded.contains(&cluster)))
@@ -104,8 +104,8 @@ impl Round {
         }
     }
 
-    /// Returns what to do about a host that runs too old a version.
-    pub fn outdated(&self) -> Option<&str> {
+    /// Returns the advice for the operator if some host runs a version that is too old.
+    pub fn outdated_host_advice(&self) -> Option<&str> {
         self.answers().find_map(|answer| match answer {
             HostAnswer::Outdated(advice) => Some(advice.as_str()),
             _ => None,
@@ -119,7 +119,8 @@ impl Round {
         })
     }
 
-    /// Returns whether anybody knows a later incarnation of a node that may have counted.
+    /// Returns whether any report knows a later incarnation of `node` that may have counted towards
+    /// a quorum.
     pub fn has_counted_after(&self, node: NodeId, incarnation: Boot) -> bool {
         let mut known = self.reports().filter_map(|report| report.peers.get(&node));
         known.any(|peer| peer.counted_incarnation.or(peer.incarnation) > Some(incarnation))
@@ -135,25 +136,30 @@ impl Round {
 }
 
 impl Context {
-    /// Returns the time for the answers of a round.
-    pub(super) fn timeout(&self) -> Micros {
-        Micros(2 * self.settings.election.0).clamp(TIMEOUTS.0, TIMEOUTS.1)
+    /// Returns how long a probe round waits for answers.
+    pub(super) fn probe_timeout(&self) -> Micros {
+        Micros(2 * self.settings.election.0).clamp(TIMEOUT_BOUNDS.0, TIMEOUT_BOUNDS.1)
     }
 
-    /// Ends the start of a node that has met too old a version: that host may lead this node's cluster,
-    /// or a successor, and its data must not be taken for absent. `own` is the level of this node's
-    /// directory. A cluster at level 13 has left such hosts behind, so they cannot hold it up.
-    pub(super) fn refuse_outdated(&mut self, round: &Round, own: Option<Level>) -> Option<Phase> {
+    /// Exits if a host runs a version that is too old to be understood: that host may lead this
+    /// node's cluster or a successor, so its data must not be assumed absent. `own` is the level of
+    /// this node's directory. A cluster at level 13 has left such hosts behind, so they cannot
+    /// block the start.
+    pub(super) fn refuse_outdated(
+        &mut self,
+        round: &ProbeRound,
+        own: Option<Level>,
+    ) -> Option<Phase> {
         let level = round.reports().map(|report| report.level).chain(own).max();
-        let advice = round.outdated().filter(|_| level < Some(Level::OLDEST_SERVED))?;
+        let advice = round.outdated_host_advice().filter(|_| level < Some(Level::OLDEST_SERVED))?;
         Some(self.exit(Exit::Refused(advice.to_owned())))
     }
 
-    /// Begins a round without questions.
+    /// Begins a probe round in which no host has been asked yet.
     pub(super) fn begin_round(&mut self, timeout: Micros, asks_members: bool) {
         self.probe_rounds_started += 1;
         let (cluster, answers, deadline) = (self.cluster, BTreeMap::new(), self.now);
-        self.current_probe_round = Some(Round {
+        self.current_probe_round = Some(ProbeRound {
             cluster,
             own: None,
             has_slow_host: false,
@@ -175,27 +181,29 @@ impl Context {
         }
     }
 
-    /// Adds a question to the round, unless it has that one, or the address is unknown.
+    /// Asks a host in the current round, unless it has been asked already or its address is
+    /// unknown.
     pub(super) fn ask(&mut self, address: String) {
         let is_new =
-            |round: &&mut Round| !address.is_empty() && !round.answers.contains_key(&address);
+            |round: &&mut ProbeRound| !address.is_empty() && !round.answers.contains_key(&address);
         let Some(round) = self.current_probe_round.as_mut().filter(is_new) else { return };
         round.answers.insert(address.clone(), None);
         let timeout = round.timeout.max(self.host_response_times.time_needed(&address));
         round.deadline = round.deadline.max(self.now + timeout);
-        self.host_response_times.on_question(self.now, self.probe_rounds_started, &address);
+        self.host_response_times.on_request_sent(self.now, self.probe_rounds_started, &address);
         self.actions.push(Action::Ask { round: self.probe_rounds_started, address, timeout });
     }
 
     /// Adds this node's report to the round.
-    pub(super) fn add_own(&mut self, own: Report) {
+    pub(super) fn add_own_report(&mut self, own: Report) {
         self.ask_members(&own);
         if let Some(round) = &mut self.current_probe_round {
             round.own = Some(own);
         }
     }
 
-    /// Asks those in a report that have joined or moved since the list was written.
+    /// Also asks the members in `report`, which may have joined or moved since the member list was
+    /// written.
     fn ask_members(&mut self, report: &Report) {
         if !self.current_probe_round.as_ref().is_some_and(|round| round.asks_members) {
             return;
@@ -210,7 +218,7 @@ impl Context {
         }
     }
 
-    /// Handles the answer to a question of this round or an earlier one.
+    /// Handles the answer to a request of this round or an earlier one.
     pub(super) fn on_answer(&mut self, asked_in: u64, address: String, answer: HostAnswer) {
         self.host_response_times.on_answer(self.now, asked_in, &address, &answer);
         let Some(round) =
@@ -243,8 +251,8 @@ impl Context {
         }
     }
 
-    /// Returns whether a member has come back with an empty directory too recently to do so again.
-    pub(super) fn was_just_replaced(&self, leader: &Report, node: NodeId) -> bool {
+    /// Returns whether a member's directory was replaced too recently to be replaced again.
+    pub(super) fn was_recently_replaced(&self, leader: &Report, node: NodeId) -> bool {
         leader.emptied_ago.get(&node).is_some_and(|ago| *ago < self.settings.replacement_interval)
     }
 }

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use messages::{Content, Envelope, LogIndex, LogPosition, Message, NodeId, Term};
 use states::{Decision, Log, Micros, Role, Time};
 
-pub use self::entry_trace::Trail;
+pub use self::entry_trace::EntryTrace;
 pub use self::round_trips::RoundTrips;
 use self::round_trips::Stopwatch;
 pub use self::stages::Stages;
@@ -24,11 +24,11 @@ use crate::monitoring::warnings::Facts;
 use crate::transport::LinkFailure;
 
 /// Maximum number of steps that wait to be taken.
-const MOST_STEPS: usize = 500;
-/// Maximum number of terms that are told of a log.
-const MOST_TERMS: usize = 12;
+const MAX_STEPS: usize = 500;
+/// Maximum number of terms that are reported for a log.
+const MAX_TERMS: usize = 12;
 
-/// A node's part in the protocol after a turn.
+/// A summary of a node's Raft state after a turn.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stand {
     /// The name of the node's role.
@@ -41,8 +41,8 @@ pub struct Stand {
     pub leader: Option<NodeId>,
     /// The node may have forgotten what it promised.
     pub is_recovering: bool,
-    /// The last entry in the node's snapshot, the last applied, committed, on disk, and the last of
-    /// all.
+    /// In this order: the snapshot's last index, and the applied, commit, durable and last log
+    /// index.
     pub marks: [LogIndex; 5],
     /// The first entry of each of the newest terms that is still in the log, oldest first.
     pub terms: Vec<LogPosition>,
@@ -62,10 +62,10 @@ pub struct Link {
     stopwatch: Stopwatch,
 }
 
-/// Watches one node. Its driver tells it everything.
+/// Records one node's protocol activity, as reported by its driver.
 #[derive(Debug, Default)]
 pub struct Observer {
-    /// How the node stood after its last turn.
+    /// The node's Raft state after its last turn.
     pub stand: Stand,
     /// The time of the node's last turn.
     pub turn: Time,
@@ -75,19 +75,20 @@ pub struct Observer {
     pub heartbeat: Micros,
     /// The links to the other members.
     pub links: BTreeMap<NodeId, Link>,
-    /// The last write that was followed to its end.
-    pub trail: Option<Trail>,
+    /// The last write that was traced to its end.
+    pub trail: Option<EntryTrace>,
     /// Where the time of requests has gone.
     pub stages: Stages,
     uncommitted: Uncommitted,
-    following: Option<Trail>,
+    following: Option<EntryTrace>,
     steps: VecDeque<Step>,
     /// Number of the newest steps whose turn has not ended.
     open: usize,
-    /// Number of steps that nobody has taken in time.
+    /// Number of steps that were dropped because nobody took them in time.
     dropped: u64,
-    /// The last term in which this node has seen an entry committed. Until then, the first append
-    /// and the first reply of each kind are steps; `appends` has those that were.
+    /// The last term in which this node has seen an entry committed. Until that happens in a term,
+    /// the first append and the first reply of each kind are recorded as steps; `appends` lists
+    /// those already recorded.
     settled: Term,
     appends: BTreeSet<(NodeId, &'static str)>,
 }
@@ -147,7 +148,7 @@ impl Observer {
     }
 
     fn add(&mut self, step: Step) {
-        if self.steps.len() == MOST_STEPS {
+        if self.steps.len() == MAX_STEPS {
             self.steps.pop_front();
             self.dropped += 1;
         }
@@ -178,7 +179,7 @@ impl Observer {
         }
         let mut terms = std::mem::take(&mut self.stand.terms);
         if self.open > 0 || terms.last().map(|first| first.term) != Some(log.last().term) {
-            terms = beginnings(log);
+            terms = term_starts(log);
         }
         let snapshot = replica.snapshot().map(|meta| meta.position.index).unwrap_or_default();
         let [.., before] = self.stand.marks;
@@ -208,7 +209,7 @@ impl Observer {
         );
         self.stages.busy += (ended - self.turn).0;
         if leads && last > before && self.following.is_none() {
-            self.following = Trail::begin(last, self.turn, self.trail.as_ref());
+            self.following = EntryTrace::begin(last, self.turn, self.trail.as_ref());
         }
         if let Some(ended) = self.following.take_if(|trail| trail.advance(server)) {
             self.trail = Some(ended);
@@ -217,7 +218,7 @@ impl Observer {
 }
 
 /// Returns the first entries of the newest terms. The log's base stands for all before it.
-fn beginnings(log: &Log) -> Vec<LogPosition> {
+fn term_starts(log: &Log) -> Vec<LogPosition> {
     let (mut found, base, mut end) = (Vec::new(), log.base().index.0, log.last().index.0);
     while let Some(term) = log.term_at(LogIndex(end)).filter(|_| end > 0) {
         let mut first = base;
@@ -229,7 +230,7 @@ fn beginnings(log: &Log) -> Vec<LogPosition> {
             }
         }
         found.insert(0, LogPosition { term, index: LogIndex(first) });
-        if first == base || found.len() == MOST_TERMS {
+        if first == base || found.len() == MAX_TERMS {
             break;
         }
         end = first - 1;

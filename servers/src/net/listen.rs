@@ -17,13 +17,13 @@ use tokio::time::sleep;
 use crate::net::dns::{self, Found, Lookup};
 use crate::os::log::{info, warn};
 
-/// Maximum time that a start waits for a name.
-const AT_START: Duration = Duration::from_millis(1_000);
+/// Maximum time that startup waits for a name to resolve.
+const STARTUP_LOOKUP_TIMEOUT: Duration = Duration::from_millis(1_000);
 /// Number of times that a start tries a port in use, and the pause between two of them.
-const TRIES: u32 = 50;
-const PACE: Duration = Duration::from_millis(20);
+const BIND_ATTEMPTS: u32 = 50;
+const BIND_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// Pause between two later attempts to look up a name.
-const REST: Duration = Duration::from_millis(500);
+const LOOKUP_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Number of connections that may wait to be accepted, as in the standard library.
 const BACKLOG: i32 = 128;
 
@@ -65,7 +65,7 @@ impl Claimed {
     /// Like [`Claimed::claim`], but does not wait for a port in use.
     ///
     /// # Errors
-    /// As there.
+    /// As for [`Claimed::claim`].
     pub fn claim_if_free(address: &str) -> io::Result<Claimed> {
         Claimed::claim_by(address, |_| Ok(()), bind)
     }
@@ -73,7 +73,7 @@ impl Claimed {
     /// Like [`Claimed::claim_if_free`], but waits for the name, so that it listens when it returns.
     ///
     /// # Errors
-    /// As there, and if the name cannot be looked up.
+    /// As for [`Claimed::claim`], and if the name cannot be looked up.
     pub fn claim_at_once(address: &str) -> io::Result<Claimed> {
         let prepare: Prepare = |_| Ok(());
         let sockets = bind(&dns::resolve_within(address, dns::SLOW_LOOKUP)?, prepare)?;
@@ -89,7 +89,7 @@ impl Claimed {
             return Err(io::ErrorKind::InvalidInput.into());
         }
         let mut lookup = Lookup::start(address);
-        let found = lookup.wait(AT_START);
+        let found = lookup.wait(STARTUP_LOOKUP_TIMEOUT);
         let lookup = found.is_none().then(|| lookup.into_answer());
         let sockets = match found.unwrap_or_else(|| Err(dns::silent())) {
             Ok(addresses) => bind(&addresses, prepare)?,
@@ -182,7 +182,7 @@ async fn open(
                 last = error;
             }
         }
-        sleep(REST).await;
+        sleep(LOOKUP_RETRY_INTERVAL).await;
     }
 }
 
@@ -194,16 +194,18 @@ fn bind_with_retries(
     addresses: &[SocketAddr],
     prepare: Prepare,
 ) -> io::Result<Vec<net::TcpListener>> {
-    for _ in 1..TRIES {
+    for _ in 1..BIND_ATTEMPTS {
         match bind(addresses, prepare) {
-            Err(error) if error.kind() == io::ErrorKind::AddrInUse => std::thread::sleep(PACE),
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
+                std::thread::sleep(BIND_RETRY_INTERVAL)
+            }
             result => return result,
         }
     }
     bind(addresses, prepare)
 }
 
-/// `[::]` stands for all addresses, also on a host without IPv6.
+/// Binds one address. `[::]` stands for all addresses, even on a host without IPv6.
 fn bind_one(address: SocketAddr) -> io::Result<net::TcpListener> {
     if address.ip() != Ipv6Addr::UNSPECIFIED {
         return net::TcpListener::bind(address);
@@ -214,7 +216,8 @@ fn bind_one(address: SocketAddr) -> io::Result<net::TcpListener> {
     })
 }
 
-/// Unlike the standard library, overrules `net.ipv6.bindv6only`.
+/// Binds an IPv6 socket that also accepts IPv4. Unlike the standard library, this overrides
+/// `net.ipv6.bindv6only`.
 fn bind_both_families(address: SocketAddr) -> io::Result<net::TcpListener> {
     let socket = TcpSocket::new_v6()?;
     rustix::net::sockopt::set_ipv6_v6only(&socket, false)?;

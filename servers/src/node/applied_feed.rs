@@ -11,7 +11,7 @@ use crate::group::apply::applier::Change;
 use crate::os::panics::lock;
 
 /// Maximum size of the changes that wait, in bytes. The newest one stays, however large it is.
-const BACKLOG: u64 = 16 << 20;
+const MAX_BACKLOG_BYTES: u64 = 16 << 20;
 /// Memory that a change takes besides its bytes: its slot, spare slots and two allocations.
 const OVERHEAD: usize = 2 * size_of::<Change>() + 64;
 
@@ -28,7 +28,7 @@ struct Shared {
 #[derive(Debug, Default)]
 struct Buffer {
     changes: VecDeque<Change>,
-    /// The number of the first change.
+    /// The sequence number of the first change in `changes`.
     first: u64,
     bytes: u64,
     limit: u64,
@@ -39,7 +39,7 @@ struct Buffer {
 #[derive(Debug)]
 pub struct Subscription {
     feed: Feed,
-    /// The number of its next change.
+    /// The sequence number of the subscriber's next change.
     cursor: Arc<AtomicU64>,
     is_new: bool,
 }
@@ -53,9 +53,9 @@ impl Feed {
         Subscription { feed: self.clone(), cursor, is_new: true }
     }
 
-    /// Sets the size of the buffer, up to [`BACKLOG`].
+    /// Sets the size of the buffer, up to [`MAX_BACKLOG_BYTES`].
     pub(super) fn limit(&self, bytes: u64) {
-        lock(&self.0.buffer).limit = bytes.min(BACKLOG);
+        lock(&self.0.buffer).limit = bytes.min(MAX_BACKLOG_BYTES);
     }
 
     pub(super) fn has_subscribers(&self) -> bool {
@@ -108,7 +108,8 @@ impl Subscription {
         }
     }
 
-    /// A subscriber that has missed changes continues with the newest, or it would soon miss more.
+    /// Takes the next change. A subscriber that has missed changes gets a reset, and continues with
+    /// the newest, or it would soon miss more.
     fn take(&self) -> Option<Change> {
         let (buffer, cursor) = (lock(&self.feed.0.buffer), self.cursor.load(Ordering::Relaxed));
         let (change, next) = match cursor.checked_sub(buffer.first) {

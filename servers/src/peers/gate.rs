@@ -1,6 +1,6 @@
 //! Checks incoming frames: only undamaged ones from this cluster, for this node, and from the
 //! sender's newest incarnation may pass. Must never check the content of a frame, nor whether its
-//! sender is a member: that is up to the rules.
+//! sender is a member: that is up to the Raft core.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use crate::peers::registry::Directory;
 use crate::transport::Lane;
 
 /// Maximum number of different refusals that are kept for warnings.
-const MAX_TOLD: usize = 64;
+const MAX_KEPT_REFUSALS: usize = 64;
 
 /// The gate of one node: checks incoming frames, and encodes outgoing ones.
 #[derive(Debug)]
@@ -32,7 +32,7 @@ pub struct Gate {
 /// find the cause.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Refusal {
-    /// The bytes are no frame, or a damaged one.
+    /// The bytes are not a frame, or a damaged one.
     Garbage,
     /// The frame has a format that this program does not know.
     Version,
@@ -59,7 +59,7 @@ pub enum Refusal {
 /// noticed first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Refused {
-    /// Bytes that are no frame, or a damaged one.
+    /// Bytes that are not a frame, or a damaged one.
     pub garbage: u64,
     /// Frames of a format that this program does not know.
     pub version: u64,
@@ -137,7 +137,7 @@ impl Gate {
             Ok(admitted) => Some(admitted),
             Err(refusal) => {
                 *refusal.counter(&mut self.refused) += 1;
-                if self.refusals.len() < MAX_TOLD {
+                if self.refusals.len() < MAX_KEPT_REFUSALS {
                     self.refusals.insert(refusal);
                 }
                 None
@@ -180,7 +180,7 @@ impl Gate {
 
     fn check(&mut self, frame: &Bytes) -> Result<(NodeId, Boot, Vec<Envelope>), Refusal> {
         let frame::Header { cluster, from, to, .. } =
-            frame::decode_header(frame).map_err(shapeless)?;
+            frame::decode_header(frame).map_err(refusal_for_bad_header)?;
         if cluster != self.cluster {
             return Err(Refusal::OtherCluster(cluster));
         }
@@ -191,7 +191,7 @@ impl Gate {
             return Err(Refusal::FromMyself);
         }
         let (frame::Header { from, incarnation, .. }, _) =
-            frame::verify_and_split(frame).map_err(shapeless)?;
+            frame::verify_and_split(frame).map_err(refusal_for_bad_header)?;
         self.remember(from, incarnation)?;
         let envelopes = frame::decode_envelopes(frame).map_err(|_| Refusal::Body(from))?;
         Ok((from, incarnation, envelopes))
@@ -211,7 +211,7 @@ impl Gate {
 }
 
 /// Returns the refusal of a frame whose header cannot be trusted. The refusal names no sender.
-fn shapeless(error: DecodeError) -> Refusal {
+fn refusal_for_bad_header(error: DecodeError) -> Refusal {
     match error {
         DecodeError::UnsupportedVersion(_) => Refusal::Version,
         DecodeError::FrameTooShort { .. }

@@ -1,6 +1,6 @@
-//! Files of snapshots, beside the log: taken chunk by chunk, received part by part, read for
-//! others. Synchronous: the caller decides when. Must never put a file in place: the log's owner
-//! does that, in the order of the writes.
+//! Snapshot files: taken chunk by chunk, received part by part, and read for other nodes.
+//! Synchronous: the caller decides when each step runs. Must never install a file: the log's owner
+//! does that, in order with the log's writes.
 
 mod checkpoints;
 mod initial_snapshot;
@@ -27,13 +27,13 @@ use crate::storage::{Disk, OpenError, Options, WalError};
 
 /// Maximum number of bytes that are written before a sync, so that the log's own syncs never wait
 /// for more.
-const SYNCED: u64 = 256 << 10;
+const SYNC_INTERVAL_BYTES: u64 = 256 << 10;
 
-/// The same number while no log waits, or while it must not outgrow a snapshot. Each sync of a file
-/// that grows costs a commit of the file system's journal.
-const SYNCED_IN_HASTE: u64 = 8 << 20;
+/// Replaces `SYNC_INTERVAL_BYTES` while no log write waits, or while the log must not outgrow a
+/// snapshot. Each sync of a growing file costs a commit of the file system's journal.
+const FAST_SYNC_INTERVAL_BYTES: u64 = 8 << 20;
 
-/// A snapshot's file that is complete and durable, and waits to be put in place.
+/// A snapshot file that is complete and durable, and ready to be installed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Whole {
     /// What the snapshot covers.
@@ -46,7 +46,7 @@ pub struct Whole {
     pub(crate) database: Option<String>,
 }
 
-/// A snapshot that is in place, and the files that are no longer needed.
+/// A snapshot that was installed, and the files that are no longer needed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InstalledSnapshot {
     /// The snapshot.
@@ -102,11 +102,11 @@ pub struct SnapshotFiles<D> {
     taking: Option<Taking>,
     /// The snapshot being received, with its sender: two nodes' snapshots of the same position may
     /// have different bytes.
-    receiving: Option<(NodeId, Draft)>,
-    /// Snapshots in place that are not removed as long as their holder exists.
+    receiving: Option<(NodeId, UnfinishedFile)>,
+    /// Installed snapshots that are not removed as long as their holder exists.
     held: Vec<(String, Weak<()>)>,
     /// Number of files begun. It makes names unique, since a snapshot may arrive again while its
-    /// first file waits to be put in place.
+    /// first file waits to be installed.
     begun: u64,
     manifest: SharedManifest,
     fetcher: Fetcher,
@@ -115,41 +115,51 @@ pub struct SnapshotFiles<D> {
 }
 
 struct Taking {
-    draft: Draft,
+    draft: UnfinishedFile,
     encoder: Encoder,
     chunks: Box<dyn Chunks>,
-    /// The last encoded chunk. Its memory serves the next one.
+    /// The last encoded chunk. Its buffer is reused for the next one.
     bytes: Vec<u8>,
 }
 
 /// A file that is being written.
-struct Draft {
+struct UnfinishedFile {
     meta: SnapshotMeta,
     name: String,
     /// Offset up to which the file is written.
     end: u64,
     synced: u64,
-    /// Number of bytes from which on what was written is synced.
-    unsynced: u64,
+    /// Number of unsynced bytes at which the file is synced.
+    sync_interval: u64,
 }
 
-impl Draft {
+impl UnfinishedFile {
     /// Creates an empty file. No other file of this run may have the same `kind` and position.
-    fn begin<D: Disk>(disk: &mut D, kind: &str, meta: &SnapshotMeta) -> Result<Draft, WalError> {
+    fn begin<D: Disk>(
+        disk: &mut D,
+        kind: &str,
+        meta: &SnapshotMeta,
+    ) -> Result<UnfinishedFile, WalError> {
         let name = format!("{kind}-{}{UNFINISHED}", snapshot::name(meta.position));
         let begun = match disk.remove(&name) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             Ok(()) | Err(_) => disk.create(&name, 0).map(drop),
         };
         begun.map_err(|error| WalError::new(disk.describe(&name), "create", error))?;
-        Ok(Draft { meta: meta.clone(), name, end: 0, synced: 0, unsynced: SYNCED })
+        Ok(UnfinishedFile {
+            meta: meta.clone(),
+            name,
+            end: 0,
+            synced: 0,
+            sync_interval: SYNC_INTERVAL_BYTES,
+        })
     }
 
     fn write<D: Disk>(&mut self, disk: &mut D, bytes: &[u8]) -> Result<(), WalError> {
         disk.write_at(&self.name, self.end, bytes)
             .map_err(|error| WalError::new(disk.describe(&self.name), "write", error))?;
         self.end += bytes.len() as u64;
-        if self.end - self.synced >= self.unsynced { self.sync(disk) } else { Ok(()) }
+        if self.end - self.synced >= self.sync_interval { self.sync(disk) } else { Ok(()) }
     }
 
     fn sync<D: Disk>(&mut self, disk: &mut D) -> Result<(), WalError> {
@@ -164,7 +174,7 @@ impl Draft {
 }
 
 impl<D: Disk> SnapshotFiles<D> {
-    /// Creates the access to the snapshots of an open directory. Unfinished files of earlier runs
+    /// Creates a handle to the snapshots of an open directory. Unfinished files of earlier runs
     /// must have been removed.
     pub fn new(disk: D, cluster: ClusterId) -> SnapshotFiles<D> {
         let (held, manifest, fetcher) = Default::default();
@@ -182,7 +192,11 @@ impl<D: Disk> SnapshotFiles<D> {
         }
     }
 
-    pub(super) fn beside(self, manifest: SharedManifest, options: Options) -> SnapshotFiles<D> {
+    pub(super) fn with_manifest(
+        self,
+        manifest: SharedManifest,
+        options: Options,
+    ) -> SnapshotFiles<D> {
         let retention = Retention::new(options, self.cluster, manifest.clone());
         SnapshotFiles { manifest, retention, kind: options.kind, ..self }
     }
@@ -194,13 +208,13 @@ impl<D: Disk> SnapshotFiles<D> {
         Scrubber { disk: self.disk.another(), cluster, manifest, pause }
     }
 
-    /// Reads a piece of the log. Returns no entries if its first is gone or damaged.
+    /// Reads a range of the log. Returns no entries if the first one is gone or damaged.
     pub fn fetch(&mut self, piece: DiskReadRange) -> Vec<Entry> {
         self.fetcher.fetch(&self.disk, piece)
     }
 
-    /// Durably creates or removes an empty file that marks the directory. Does nothing if the disk has
-    /// no room even for that.
+    /// Durably creates or removes an empty file that marks the directory. Does nothing if the disk
+    /// has no room even for that.
     ///
     /// # Errors
     /// If the disk fails.
@@ -256,17 +270,19 @@ impl<D: Disk> SnapshotFiles<D> {
         self.taking.take().map_or(Ok(()), |taking| self.remove(&taking.draft.name))
     }
 
-    fn begin(&mut self, kind: &str, meta: &SnapshotMeta) -> Result<Draft, WalError> {
+    fn begin(&mut self, kind: &str, meta: &SnapshotMeta) -> Result<UnfinishedFile, WalError> {
         self.use_reserve();
         self.begun += 1;
-        Draft::begin(&mut self.disk, &format!("{kind}-{}", self.begun), meta)
+        UnfinishedFile::begin(&mut self.disk, &format!("{kind}-{}", self.begun), meta)
     }
 
-    /// Lets the files that are being written be synced in large or in small steps.
-    pub(crate) fn hasten(&mut self, hastens: bool) {
+    /// Sets whether the files that are being written are synced in large steps, which is faster, or
+    /// in small ones.
+    pub(crate) fn set_urgent(&mut self, is_urgent: bool) {
         let taken = self.taking.iter_mut().map(|taking| &mut taking.draft);
         for draft in taken.chain(self.receiving.iter_mut().map(|(_, draft)| draft)) {
-            draft.unsynced = if hastens { SYNCED_IN_HASTE } else { SYNCED };
+            draft.sync_interval =
+                if is_urgent { FAST_SYNC_INTERVAL_BYTES } else { SYNC_INTERVAL_BYTES };
         }
     }
 
@@ -276,7 +292,7 @@ impl<D: Disk> SnapshotFiles<D> {
     }
 
     /// Returns the number of bytes that are written of the snapshot that is being taken.
-    pub(crate) fn taken_so_far(&self) -> Option<u64> {
+    pub(crate) fn bytes_written(&self) -> Option<u64> {
         self.taking.as_ref().map(|taking| taking.draft.end)
     }
 
@@ -286,7 +302,7 @@ impl<D: Disk> SnapshotFiles<D> {
     /// # Errors
     /// If the disk fails. A full disk only ends this snapshot.
     pub fn go_on(&mut self) -> Result<Option<Taken>, WalError> {
-        let room = self.leave_room(self.taken_so_far().unwrap_or(0));
+        let room = self.leave_room(self.bytes_written().unwrap_or(0));
         let done = room.and_then(|()| self.write_chunk());
         self.or_no_space(done)
     }
@@ -333,7 +349,7 @@ impl<D: Disk> SnapshotFiles<D> {
 
     fn try_to_store(&mut self, from: NodeId, part: &SnapshotPart) -> Result<Stored, WalError> {
         let is_same =
-            |(sender, draft): &(NodeId, Draft)| *sender == from && draft.meta == part.meta;
+            |(sender, draft): &(NodeId, UnfinishedFile)| *sender == from && draft.meta == part.meta;
         if !self.receiving.as_ref().is_some_and(is_same) {
             self.drop_received()?;
             let draft = self.begin("received", &part.meta)?;
@@ -351,7 +367,7 @@ impl<D: Disk> SnapshotFiles<D> {
         self.check_received()
     }
 
-    /// Verifies a received file that has its full size. Returns it if it is as it was sent.
+    /// Verifies a received file that has its full size. Returns it if it is intact.
     fn check_received(&mut self) -> Result<Stored, WalError> {
         let (from, draft) = self.receiving.take().expect("it was received");
         let lost = match snapshot::check(&self.disk, &draft.name, self.cluster) {
@@ -385,8 +401,8 @@ impl<D: Disk> SnapshotFiles<D> {
         }
     }
 
-    /// Keeps the snapshot in place that covers the log up to `position` as long as `holder` exists.
-    /// A later snapshot then names it again as obsolete.
+    /// Keeps the installed snapshot at `position` from being removed as long as `holder` exists.
+    /// Installing a later snapshot then lists it as obsolete again.
     pub fn hold(&mut self, position: LogPosition, holder: &Arc<()>) {
         let (name, holder) = (snapshot::name(position), Arc::downgrade(holder));
         self.held.retain(|(_, other)| other.strong_count() > 0 && !other.ptr_eq(&holder));
@@ -405,7 +421,7 @@ impl<D: Disk> SnapshotFiles<D> {
     }
 
     fn trim_history(&mut self) -> Option<DiskUsage> {
-        let drafted = self.taken_so_far().unwrap_or(0);
+        let drafted = self.bytes_written().unwrap_or(0);
         self.retention.trim(&mut self.disk, drafted)
     }
 
@@ -425,7 +441,8 @@ impl<D: Disk> SnapshotFiles<D> {
         self.disk.sync_dir().map_err(|error| WalError::new(self.disk.describe(""), "sync", error))
     }
 
-    /// Removes files, except snapshots that are held. Freeing the space of large files takes a while.
+    /// Removes files, except snapshots that are held. Freeing the space of large files takes a
+    /// while.
     pub fn remove_obsolete(&mut self, names: &[String]) -> Result<(), WalError> {
         for name in names {
             if self.is_held(name) {
@@ -455,8 +472,8 @@ impl<D: Disk> SnapshotFiles<D> {
             .map_err(|error| WalError::new(self.disk.describe(name), "remove", error))
     }
 
-    /// Reads at most `length` bytes at `offset` of the snapshot in place that covers the log up to
-    /// `position`. Returns `None` if it no longer exists.
+    /// Reads at most `length` bytes at `offset` of the installed snapshot at `position`. Returns
+    /// `None` if it no longer exists.
     pub fn read(
         &self,
         position: LogPosition,
@@ -475,7 +492,7 @@ impl<D: Disk> SnapshotFiles<D> {
         self.cluster
     }
 
-    /// Returns a reader for a snapshot that waits to be put in place.
+    /// Returns a reader for a complete snapshot that is not installed yet.
     pub fn reader(&self, whole: &Whole) -> Result<Reader<'_, D>, OpenError> {
         Reader::open(&self.disk, &whole.name, self.cluster)
     }

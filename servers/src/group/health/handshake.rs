@@ -1,11 +1,11 @@
-//! Nodes remember each other's incarnations, so that one whose data directory is an older copy is
-//! recognized, even if the whole cluster was stopped meanwhile. Must never let a message of the
-//! rules in whose sender does not remember the present incarnation of this node: a peer with which
-//! this node votes and stores entries must be able to say so later, when this node's directory was
+//! Nodes remember each other's incarnations, so that a node whose data directory is an outdated
+//! copy is detected, even if the whole cluster was stopped in between. Must never accept a Raft
+//! message from a sender that does not remember this node's current incarnation: a peer with which
+//! this node votes and stores entries must be able to say so later, if this node's directory is
 //! replaced.
 //!
-//! A copy that was made while its node ran knows the newest incarnation. So nodes also remember how
-//! far each other's logs reach.
+//! A copy that was made while its node was running has the newest incarnation. So nodes also
+//! remember how far each other's logs reach.
 
 use std::collections::BTreeMap;
 
@@ -17,34 +17,34 @@ use states::{Config, Input, Micros, Raft, Replica, Time};
 use crate::group::peers::Peers;
 use crate::storage::{KnownIncarnations, LastIncarnation};
 
-/// Interval at which a node tells how far its log reaches, if that has changed.
-const TELL_EVERY: Micros = Micros(250_000);
-/// Time after which a node writes down that a log has grown. That costs a sync, so it waits for what
-/// the others tell about the same entries.
-const RECORD_AFTER: Micros = Micros(1_000_000);
-/// Interval at which a node calls silent members.
-const CALL_EVERY: Micros = Micros(1_000_000);
+/// Interval at which a node reports how far its log reaches, if that has changed.
+const POSITION_REPORT_INTERVAL: Micros = Micros(250_000);
+/// Delay before a node persists that a log has grown. Persisting costs a sync, so the node waits
+/// for the other nodes' reports about the same entries.
+const PERSIST_DELAY: Micros = Micros(1_000_000);
+/// Interval at which a node sends handshakes to silent members.
+const SILENT_MEMBER_INTERVAL: Micros = Micros(1_000_000);
 
-/// What a server has told other nodes of its incarnations, and they to it.
+/// The state of the handshakes in which this server and its peers exchange incarnations.
 #[derive(Debug, Default)]
 pub(crate) struct Handshake {
-    /// This incarnation.
+    /// This node's current incarnation.
     incarnation: Boot,
     /// This node's address in its configuration; may be empty.
     address: String,
     known_incarnations: KnownIncarnations,
     /// The known incarnations have changed since they were last written.
     is_changed: bool,
-    /// This log or that of another node reaches further than is written down.
-    has_news: bool,
+    /// Whether this node's log or a peer's has grown since the positions were last persisted.
+    has_unpersisted_positions: bool,
     /// How far this node's log reaches, as each of the others was last told.
     told: BTreeMap<NodeId, LogPosition>,
-    next_telling: Time,
-    /// When the news is written down.
-    record_at: Option<Time>,
+    next_position_report: Time,
+    /// When the new log positions will be persisted.
+    persist_at: Option<Time>,
     /// When silent members are called next; `None` before the first turn.
     next_call: Option<Time>,
-    /// Whether others must remember this incarnation before they are listened to.
+    /// Whether a peer must remember this incarnation before its messages are accepted.
     is_strict: bool,
     /// The incarnations of the nodes that remember this incarnation.
     known_to: BTreeMap<NodeId, Boot>,
@@ -52,10 +52,10 @@ pub(crate) struct Handshake {
     generation: LogIndex,
     /// The incarnation that has introduced itself last for each other node.
     introduced: BTreeMap<NodeId, Boot>,
-    /// When others were asked, within the last heartbeat interval.
+    /// When each peer was last sent a handshake, within the last heartbeat interval.
     asked: BTreeMap<NodeId, Time>,
-    /// Messages that leave when the known incarnations are durable.
-    promises: Vec<(NodeId, Content)>,
+    /// Messages to send once the known incarnations are durable.
+    deferred_messages: Vec<(NodeId, Content)>,
 }
 
 impl Handshake {
@@ -78,7 +78,7 @@ impl Handshake {
         }
     }
 
-    /// Begins anew for the next incarnation of a running node.
+    /// Resets the handshakes for the next incarnation of a running node.
     pub fn restart(&mut self, incarnation: Boot, replica: &Replica) {
         let mut known_incarnations = std::mem::take(&mut self.known_incarnations);
         known_incarnations.add(incarnation);
@@ -94,7 +94,8 @@ impl Handshake {
         self.known_to.contains_key(&node) || self.known_incarnations.introduction().is_none()
     }
 
-    /// Returns whether this node waits for an incarnation of another one to answer its introduction.
+    /// Returns whether this node is waiting for the given incarnation of `node` to answer its
+    /// handshake.
     pub fn awaits(&self, node: NodeId, incarnation: Boot, replica: &Replica) -> bool {
         self.known_to.get(&node) != Some(&incarnation) && self.introduction(replica).is_some()
     }
@@ -116,35 +117,35 @@ impl Handshake {
         self.known_incarnations.has_fences().then(|| self.known_incarnations.of(node))
     }
 
-    /// Has the directory remember whether its data is suspect.
+    /// Records in the data directory whether its data is suspect.
     pub fn set_suspect(&mut self, is_suspect: bool) {
         self.is_changed |= self.known_incarnations.set_suspect(is_suspect);
     }
 
-    /// Has the directory remember the applied level.
+    /// Records the applied level in the data directory.
     pub fn note_level(&mut self, level: Level) {
-        self.has_news |= self.known_incarnations.note_level(level);
+        self.has_unpersisted_positions |= self.known_incarnations.note_level(level);
     }
 
-    /// Returns whether a node may be listened to.
+    /// Returns whether messages from `node` may be accepted.
     pub fn admits(&self, node: NodeId) -> bool {
         !self.is_strict || self.known_to.contains_key(&node)
     }
 
     /// Notes how far the log of another node reaches, unless the report is from an incarnation that
     /// does not count.
-    pub fn on_kept(&mut self, node: NodeId, kept: LogPosition) {
+    pub fn on_log_position(&mut self, node: NodeId, kept: LogPosition) {
         let counts = self
             .introduced
             .get(&node)
             .is_none_or(|incarnation| *incarnation == self.known_incarnations.of(node).incarnation);
-        self.has_news |= counts && self.known_incarnations.note_kept(node, kept);
+        self.has_unpersisted_positions |= counts && self.known_incarnations.note_kept(node, kept);
     }
 
     /// Notes that this node's log has grown. The writer records its end when it next writes the
     /// known incarnations.
     pub fn on_written(&mut self) {
-        self.has_news = true;
+        self.has_unpersisted_positions = true;
     }
 
     /// Returns the highest level that this directory has ever applied.
@@ -159,21 +160,21 @@ impl Handshake {
         self.known_incarnations.supported_since()
     }
 
-    /// Returns whether something waits to be written or told.
+    /// Returns whether there is anything to persist or to send.
     pub fn has_more(&self) -> bool {
-        self.is_changed || !self.promises.is_empty()
+        self.is_changed || !self.deferred_messages.is_empty()
     }
 
-    /// Returns the known incarnations if they must be written, after what else is to be written
-    /// now.
+    /// Returns the known incarnations if they must be persisted. They must be written after this
+    /// turn's other writes.
     pub fn take_changed(&mut self, replica: &Replica) -> Option<KnownIncarnations> {
         self.is_changed |= replica.is_recovering() && self.known_incarnations.forget();
         std::mem::take(&mut self.is_changed).then(|| self.known_incarnations.clone())
     }
 
-    /// Returns the messages that may leave when the known incarnations are durable.
-    pub fn take_promises(&mut self) -> Vec<(NodeId, Content)> {
-        std::mem::take(&mut self.promises)
+    /// Returns the messages to send once the known incarnations are durable.
+    pub fn take_deferred_messages(&mut self) -> Vec<(NodeId, Content)> {
+        std::mem::take(&mut self.deferred_messages)
     }
 
     /// Introduces this incarnation to a node that was heard, until that node remembers it.
@@ -181,7 +182,7 @@ impl Handshake {
         if std::mem::replace(&mut self.generation, replica.directory_generation())
             != self.generation
         {
-            // All nodes are told again.
+            // The generation has changed, so all peers need a new handshake.
             self.known_to.values_mut().for_each(|incarnation| *incarnation = Boot(0));
         }
         if self.known_to.get(&to) != Some(&its_incarnation)
@@ -189,27 +190,27 @@ impl Handshake {
             && let Some(introduction) = self.introduction(replica)
         {
             self.asked.insert(to, now);
-            self.promises.push((to, Content::HandshakeRequest(introduction)));
+            self.deferred_messages.push((to, Content::HandshakeRequest(introduction)));
         }
     }
 
-    /// Introduces this incarnation to silent members, at intervals. Such a member may hear this node
-    /// and have no address for it, since it has missed the entry by which this node joined or moved.
-    /// `first` stands for the members while the log names none.
+    /// Introduces this incarnation to silent members, at intervals. Such a member may hear this
+    /// node and have no address for it, since it has missed the entry by which this node joined or
+    /// moved. `first` stands for the members while the log names none.
     pub fn call_silent(&mut self, now: Time, replica: &Replica, peers: &Peers, first: &[NodeId]) {
         if self.next_call.is_some_and(|at| now < at) {
             return;
         }
-        self.next_call = Some(now + CALL_EVERY);
+        self.next_call = Some(now + SILENT_MEMBER_INTERVAL);
         let members = replica.membership();
         let unlogged = first.iter().copied().filter(|_| members.voters.is_empty());
-        let is_silent = |at: Time| now >= at + CALL_EVERY + replica.config.election;
+        let is_silent = |at: Time| now >= at + SILENT_MEMBER_INTERVAL + replica.config.election;
         for node in members.all().chain(unlogged).filter(|node| *node != replica.id) {
             if peers.heard(node).is_none_or(is_silent)
                 && let Some(own) = self.introduction(replica)
             {
                 let call = HandshakeRequest { has_not_heard_from_receiver: true, ..own };
-                self.promises.push((node, Content::HandshakeRequest(call)));
+                self.deferred_messages.push((node, Content::HandshakeRequest(call)));
             }
         }
     }
@@ -228,13 +229,13 @@ impl Handshake {
         Some(HandshakeRequest { directory_generation, sender_addresses, members_version, ..starts })
     }
 
-    /// Returns when an introduction may be due, or the ends of logs are to be written down.
+    /// Returns when a handshake may be due, or the log positions must be persisted.
     pub fn deadline(&self, replica: &Replica) -> Option<Time> {
         let repeats = self.asked.values().map(|at| *at + replica.config.heartbeat);
         let call = self.next_call.filter(|_| !replica.membership().all().eq([replica.id]));
         // A node that gets heartbeats has a turn before this, and need not wake for the call.
         let call = call.map(|at| at + Micros(3 * replica.config.heartbeat.0));
-        repeats.chain(call).chain(self.record_at).min()
+        repeats.chain(call).chain(self.persist_at).min()
     }
 
     /// Repeats introductions to nodes that were heard lately. The first introduction often comes
@@ -251,9 +252,9 @@ impl Handshake {
         }
     }
 
-    /// Remembers the incarnation of another node, unless its directory is an older copy. `min_generation_to_supersede` is
-    /// that of the [`HandshakeReply`].
-    pub fn on_introduction(
+    /// Remembers the incarnation of another node, unless its directory is an older copy.
+    /// `min_generation_to_supersede` is that of the [`HandshakeReply`].
+    pub fn on_handshake_request(
         &mut self,
         from: NodeId,
         receiver_incarnation: Boot,
@@ -285,12 +286,12 @@ impl Handshake {
             min_generation_to_supersede,
             no_later_incarnation_in_quorum: false,
         };
-        self.promises.push((from, Content::HandshakeReply(recognition)));
+        self.deferred_messages.push((from, Content::HandshakeReply(recognition)));
     }
 
     /// Learns what another node remembers of this node. This node is recovering if its directory
     /// lacks something.
-    pub fn on_recognition(
+    pub fn on_handshake_reply(
         &mut self,
         from: NodeId,
         its: Boot,
@@ -308,9 +309,9 @@ impl Handshake {
         }
         if incarnation_unknown_to_receiver == Boot(0) {
             self.known_to.insert(from, its);
-            self.repeat_kept(from); // the other node may have been down
+            self.repeat_log_position(from); // the other node may have been down
         }
-        // A node that was recovering in this incarnation has told that, or will.
+        // If this incarnation has been recovering, it has already told its peers so, or will.
         let is_news = !self.known_incarnations.is_recovering();
         is_news.then_some(Input::PeerReportedOurPastState {
             peer: from,
@@ -321,30 +322,32 @@ impl Handshake {
 
     /// Tells a node again how far this log reaches. A node with an empty log must learn of commits
     /// before it votes.
-    pub fn repeat_kept(&mut self, node: NodeId) {
+    pub fn repeat_log_position(&mut self, node: NodeId) {
         self.told.remove(&node);
-        self.next_telling = Time(0);
+        self.next_position_report = Time(0);
     }
 
-    /// Takes the steps of [`exchange_kept`](Self::exchange_kept) whose time has come.
-    pub fn exchange_kept_if_due(&mut self, now: Time, raft: &Raft) {
-        if now >= self.next_telling {
-            self.next_telling = now + TELL_EVERY;
-            self.tell_kept(raft);
+    /// Runs the steps of [`exchange_log_positions`](Self::exchange_log_positions) that are due.
+    pub fn exchange_log_positions_if_due(&mut self, now: Time, raft: &Raft) {
+        if now >= self.next_position_report {
+            self.next_position_report = now + POSITION_REPORT_INTERVAL;
+            self.report_log_position(raft);
         }
-        if self.has_news && now >= *self.record_at.get_or_insert(now + RECORD_AFTER) {
-            self.exchange_kept(raft);
+        if self.has_unpersisted_positions
+            && now >= *self.persist_at.get_or_insert(now + PERSIST_DELAY)
+        {
+            self.exchange_log_positions(raft);
         }
     }
 
-    /// Tells the others how far this node's log reaches, and writes down how far theirs do.
-    pub fn exchange_kept(&mut self, raft: &Raft) {
-        self.tell_kept(raft);
-        self.is_changed |= std::mem::take(&mut self.has_news);
-        self.record_at = None;
+    /// Tells the peers how far this node's log reaches, and persists how far theirs do.
+    pub fn exchange_log_positions(&mut self, raft: &Raft) {
+        self.report_log_position(raft);
+        self.is_changed |= std::mem::take(&mut self.has_unpersisted_positions);
+        self.persist_at = None;
     }
 
-    fn tell_kept(&mut self, raft: &Raft) {
+    fn report_log_position(&mut self, raft: &Raft) {
         let replica = &raft.replica;
         let commit = replica.commit_index();
         let position = |index| Some(LogPosition { term: replica.log().term_at(index)?, index });
@@ -355,12 +358,12 @@ impl Handshake {
             // A leader knows how far a follower's log reaches sooner than the follower itself.
             let matched = raft.state().match_index(node);
             if let Some(kept) = matched.and_then(|matched| position(matched.min(commit))) {
-                self.on_kept(node, kept);
+                self.on_log_position(node, kept);
             }
             if let Some(own) = position(commit)
                 && self.told.insert(node, own) != Some(own)
             {
-                self.promises.push((node, Content::DurableCommitPosition(own)));
+                self.deferred_messages.push((node, Content::DurableCommitPosition(own)));
             }
         }
     }

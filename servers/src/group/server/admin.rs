@@ -1,5 +1,5 @@
-//! Connects admin requests with the rules: those of an operator, of a follower that wants another
-//! leader, and of the server itself.
+//! Passes admin requests to the Raft core. They come from an operator, from a follower that wants
+//! another leader, or from the server itself.
 
 use std::sync::Arc;
 
@@ -11,17 +11,19 @@ use crate::group::admin::requests::{Done, NotDone, Order};
 use crate::group::health::member_health::Integrity;
 use crate::machine::StateMachine;
 
-/// The priority of an offer that passes on a person's wish. No configuration allows it.
-const ASKED_FOR: u64 = u64::MAX;
-/// Time between two transfers of a leader that its snapshots hold up. The next leader may be no better.
-const RETRY_WHILE_HELD_UP: Micros = Micros(10_000_000);
+/// The priority that marks an offer as an operator's request for a transfer. No configuration
+/// allows this value.
+const OPERATOR_REQUEST_PRIORITY: u64 = u64::MAX;
+/// Time between two transfer attempts by a leader that is throttled by its snapshots. The next
+/// leader may be no better.
+const THROTTLED_TRANSFER_INTERVAL: Micros = Micros(10_000_000);
 
 impl<M: StateMachine> Server<M> {
     /// Submits an admin request. Returns its number, under which
     /// [`Server::finished_admin_requests`] has the result.
     pub fn administer(&mut self, order: Order) -> u64 {
         if let Order::Change(wanted) = &order
-            && let Some(voter) = self.obstacle_to(wanted)
+            && let Some(voter) = self.voter_blocking_change(wanted)
         {
             return self.admin.requests.refuse(NotDone::Lags(voter));
         }
@@ -33,7 +35,8 @@ impl<M: StateMachine> Server<M> {
         self.admin.requests.take_results()
     }
 
-    /// Lets a better node lead if there is one, and passes waiting admin requests to the rules.
+    /// Transfers leadership to a better node if there is one, and passes pending admin requests to
+    /// the Raft core.
     pub(super) fn advance_admin(&mut self) {
         let disk = self.admin.slow_disk.input(self.now, &self.raft.replica);
         self.step(disk);
@@ -43,7 +46,7 @@ impl<M: StateMachine> Server<M> {
         self.advance_link_trials();
         let is_held_up = self.transfer_if_held_up();
         self.admin.must_step_down = is_held_up && self.has_only_cut_off_successors();
-        self.update_standing_back();
+        self.update_campaign_eligibility();
         self.log_members();
         self.raise_level_if_due();
         self.step_admin_requests();
@@ -61,7 +64,8 @@ impl<M: StateMachine> Server<M> {
     }
 
     /// Transfers leadership if this node refuses writes because its snapshots fail, or has applied
-    /// nothing for too long because it waits for one. Returns whether it leads in such a state.
+    /// nothing for too long because it waits for a snapshot. Returns whether it leads in such a
+    /// state.
     fn transfer_if_held_up(&mut self) -> bool {
         let since = self.admin.throttled_since.unwrap_or(self.now);
         self.admin.throttled_since = self.snapshots.is_apply_paused_for_memory.then_some(since);
@@ -72,12 +76,15 @@ impl<M: StateMachine> Server<M> {
         };
         // If all nodes are throttled, each leader waits twice as long as the one before.
         let elected_after = Micros(led_since.0.saturating_sub(since.0));
-        let patience = self.settings.max_busy.max(elected_after);
+        let timeout = self.settings.max_busy.max(elected_after);
         let is_throttled =
-            self.snapshots.is_apply_paused_for_memory && self.now > since.max(led_since) + patience;
+            self.snapshots.is_apply_paused_for_memory && self.now > since.max(led_since) + timeout;
         let is_held_up = is_throttled || self.lacks_snapshots();
-        if is_held_up && !self.admin.requests.has_transfer() && self.now >= self.admin.resigns_at {
-            self.admin.resigns_at = self.now + RETRY_WHILE_HELD_UP;
+        if is_held_up
+            && !self.admin.requests.has_transfer()
+            && self.now >= self.admin.next_resign_attempt
+        {
+            self.admin.next_resign_attempt = self.now + THROTTLED_TRANSFER_INTERVAL;
             // Two throttled nodes must not pass the leadership back and forth.
             let successor = self.next_in_rotation().filter(|_| since < led_since);
             self.administer(Order::HandOver(successor));
@@ -91,8 +98,8 @@ impl<M: StateMachine> Server<M> {
             && self.snapshots.local.is_log_over_twice_budget(self.applier.logged())
     }
 
-    /// Tells the rules whether this node is unfit to lead.
-    pub(super) fn update_standing_back(&mut self) {
+    /// Tells the Raft core whether this node must not campaign, because it is unfit to lead.
+    pub(super) fn update_campaign_eligibility(&mut self) {
         let (own, is_unfit) = (&self.health.own, self.is_unfit_to_decide());
         let awaits_rebuild = own.awaits_rebuild() && self.state().role() != Role::Leader;
         self.raft.replica.set_campaigning_disabled(
@@ -100,16 +107,16 @@ impl<M: StateMachine> Server<M> {
         );
     }
 
-    /// Returns whether no transfer can succeed, but a data voter is running that this leader does not
-    /// reach. That one can be elected once the leader has stepped down, with a witness's vote.
+    /// Returns whether no transfer can succeed, but a data voter is running that this leader cannot
+    /// reach. That voter can be elected with a witness's vote once the leader has stepped down.
     fn has_only_cut_off_successors(&self) -> bool {
         let others = || self.roster().data_voters().filter(|voter| *voter != self.replica().id);
         others().any(|voter| self.is_cut_off(voter))
             && others().all(|voter| self.is_healthy(voter) != Some(true))
     }
 
-    /// Returns the healthy data voter with the next higher id, wrapping around, and passing over the
-    /// previous leader.
+    /// Returns the healthy data voter with the next higher id, wrapping around, and passing over
+    /// the previous leader.
     fn next_in_rotation(&self) -> Option<NodeId> {
         let own = self.replica().id;
         let others = self.roster().data_voters().filter(|voter| {
@@ -120,8 +127,8 @@ impl<M: StateMachine> Server<M> {
         others.min_by_key(|voter| (*voter < own, *voter))
     }
 
-    /// Lets a leader log the initial members once a directory has been replaced. Older versions could
-    /// create that directory with too few members, and the entry overrules them.
+    /// Lets a leader log the initial members once a directory has been replaced. Older versions
+    /// could create that directory with too few members, and the entry overrules them.
     fn log_members(&mut self) {
         let replica = self.replica();
         let members = replica.membership();
@@ -129,10 +136,10 @@ impl<M: StateMachine> Server<M> {
             && members.all().any(|node| replica.log().latest_fence_index(node) > LogIndex(0))
             && self.settings.initial_voters.as_ref() == Some(&members.voters)
             && self.has_committed_as_leader()
-            && self.now >= self.admin.logs_members_at
+            && self.now >= self.admin.next_log_members_attempt
         {
             let members = Arc::clone(members);
-            self.admin.logs_members_at = self.now + replica.config.election;
+            self.admin.next_log_members_attempt = self.now + replica.config.election;
             self.administer(Order::Change(members));
         }
     }
@@ -143,12 +150,12 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Asks the leader to transfer leadership, be it this node or another. Nothing answers that.
+    /// Asks the leader, which may be this node, to transfer leadership. There is no reply.
     pub fn ask_for_transfer(&mut self) {
         let Some(leader) = self.leadership().leader else { return };
         if leader != self.replica().id {
             if !self.replica().config.is_plain_protocol() {
-                self.send(leader, Content::OfferToLeadWithPriority(ASKED_FOR));
+                self.send(leader, Content::OfferToLeadWithPriority(OPERATOR_REQUEST_PRIORITY));
             }
         } else if !self.admin.requests.has_transfer() {
             self.administer(Order::HandOver(None));
@@ -156,7 +163,7 @@ impl<M: StateMachine> Server<M> {
     }
 
     pub(super) fn on_offer(&mut self, from: NodeId, priority: u64) {
-        if priority != ASKED_FOR {
+        if priority != OPERATOR_REQUEST_PRIORITY {
             if !self.runs_newer_version(from)
                 && self.admin.preference.accepts(from, priority, self.now, &self.raft)
             {

@@ -1,4 +1,4 @@
-//! The results of background tasks, and which table or rule handles each.
+//! Routes the results of background tasks to the table that handles each, or to the Raft core.
 
 use messages::{Content, Entry};
 use states::{Fetch, Input};
@@ -23,7 +23,7 @@ impl<M: StateMachine> Server<M> {
                     .for_each(|exports| exports.database_size = size);
                 self.outbox.jobs.extend(self.snapshots.local.on_write_finished(taken, self.now));
             }
-            BackgroundEvent::InstalledSnapshot(in_place) => self.on_in_place(in_place),
+            BackgroundEvent::InstalledSnapshot(in_place) => self.on_snapshot_installed(in_place),
             BackgroundEvent::Stored { from, term, meta, stored } => {
                 self.on_stored(from, term, &meta, stored)
             }
@@ -58,7 +58,8 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Passes entries from the disk to the rules. No entries mean that the log could not be read.
+    /// Passes entries that were read from disk to the Raft core. Empty if the log could not be
+    /// read.
     fn on_fetched(&mut self, fetch: Fetch, entries: Vec<Entry>) {
         let covered = self.snapshot().map(|newest| newest.position.index);
         let is_unapplied = fetch.first.index > self.applied()

@@ -1,6 +1,7 @@
-//! A node that is behind an earlier incarnation of itself, because its directory was emptied or
-//! rolled back. Peers drop its frames, and the log ignores its writes, so it counts on from there.
-//! Must never displace an incarnation that peers still hear, unless that one does not count.
+//! Handles a node whose incarnation is lower than an earlier one of its own, because its directory
+//! was emptied or rolled back. Peers drop its frames, and the log ignores its writes, so it
+//! continues with a higher incarnation. Must never displace an incarnation that peers still hear,
+//! unless that one does not count towards quorums.
 
 use messages::{Boot, Content, HandshakeReply, LogIndex, LogPosition, NodeId};
 use states::{Input, Micros, Role};
@@ -15,7 +16,7 @@ use crate::storage::format::record::mix;
 /// report a second.
 pub(super) const REPORT_GAP: Micros = Micros(1_500_000);
 
-/// Above every generation.
+/// A generation that is higher than every real one.
 const NO_GENERATION: LogIndex = LogIndex(u64::MAX);
 
 impl<M: StateMachine> Server<M> {
@@ -24,7 +25,8 @@ impl<M: StateMachine> Server<M> {
         self.settings.incarnation
     }
 
-    /// Returns what the nodes that are heard now show about the way back to them.
+    /// Returns the nodes that this node currently hears, with the addresses that they have
+    /// announced.
     pub(crate) fn callers(&self) -> impl Iterator<Item = Heard<'_>> {
         let (replica, has_leader) = (self.replica(), self.leadership().leader.is_some());
         let heard = self.peers.addresses().filter(|(node, ..)| self.hears(*node, REPORT_GAP));
@@ -47,7 +49,7 @@ impl<M: StateMachine> Server<M> {
             &self.peers,
             &self.settings.first_members,
         );
-        handshake.exchange_kept_if_due(self.now, &self.raft);
+        handshake.exchange_log_positions_if_due(self.now, &self.raft);
     }
 
     /// Tells a peer whose frame was dropped that it is behind, so that an older copy stops counting
@@ -67,7 +69,7 @@ impl<M: StateMachine> Server<M> {
                     .map_or(NO_GENERATION, |last| last.generation),
                 min_generation_to_supersede: self
                     .displacing_generation(from)
-                    .max(self.outranking(from, incarnation_unknown_to_receiver)),
+                    .max(self.outranking_generation(from, incarnation_unknown_to_receiver)),
                 no_later_incarnation_in_quorum: counted
                     .is_some_and(|last| last.incarnation <= receiver_incarnation),
             };
@@ -75,10 +77,11 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Returns the lowest generation that outranks a member's newest incarnation. The answer reaches
-    /// only the process at the member's address, so a newest one that is another cannot be
-    /// readmitted from here. While it is heard, it keeps its place only if it counts.
-    fn outranking(&self, node: NodeId, newest: Boot) -> LogIndex {
+    /// Returns the lowest generation that outranks a member's newest incarnation. The answer
+    /// reaches only the process at the member's address, so if the newest incarnation is another
+    /// process, it cannot be readmitted from here. While it is heard, it keeps its place only if it
+    /// counts.
+    fn outranking_generation(&self, node: NodeId, newest: Boot) -> LogIndex {
         let handshake = &self.health.handshake;
         match handshake.last_counted(node) {
             _ if !self.hears(node, REPORT_GAP) => LogIndex(0),
@@ -92,8 +95,8 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Returns the lowest generation that may take the place of a member's newest incarnation. Only a
-    /// leader lets a replaced directory do so: it knows whether the replacement is gone, and can
+    /// Returns the lowest generation that may take the place of a member's newest incarnation. Only
+    /// a leader lets a replaced directory do so: it knows whether the replacement is gone, and can
     /// readmit the node.
     pub(super) fn displacing_generation(&self, node: NodeId) -> LogIndex {
         if self.state().role() == Role::Leader {
@@ -103,18 +106,18 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    pub(super) fn on_recognition(&mut self, from: NodeId, its: Boot, told: HandshakeReply) {
-        // A slow disk can hold a handshake back until this node has another incarnation. The peer then
-        // misses the present one in it.
+    pub(super) fn on_handshake_reply(&mut self, from: NodeId, its: Boot, told: HandshakeReply) {
+        // A slow disk can hold a handshake back until this node has another incarnation. The peer
+        // then misses the present one in it.
         let is_older = ![Boot(0), self.incarnation()]
             .contains(&told.incarnation_unknown_to_receiver)
             && !told.no_later_incarnation_in_quorum
             && told.receiver_last_counted_generation >= self.replica().directory_generation();
-        let input = self.health.handshake.on_recognition(from, its, told, is_older);
+        let input = self.health.handshake.on_handshake_reply(from, its, told, is_older);
         self.step(input);
         if told.receiver_incarnation == self.incarnation() {
             self.health.digests.repeat_report();
-            self.exceed(
+            self.advance_incarnation_past(
                 told.incarnation_unknown_to_receiver,
                 told.min_generation_to_supersede,
                 is_older.then_some(from),
@@ -122,9 +125,9 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Exceeds the incarnation whose writes the applied log has recorded last. That is no
-    /// reason to recover: a lost or recovering directory forwards writes too, and peers remember the
-    /// incarnations that have counted.
+    /// Moves to an incarnation above the last one whose writes the applied log has recorded. That
+    /// is no reason to recover: a lost or recovering directory forwards writes too, and peers
+    /// remember the incarnations that have counted.
     pub(super) fn exceed_logged_incarnation(&mut self) {
         let replica = self.replica();
         let logged = self
@@ -132,14 +135,18 @@ impl<M: StateMachine> Server<M> {
             .newest_incarnation(replica.id)
             .filter(|incarnation| *incarnation > self.incarnation());
         if let Some(logged) = logged.filter(|_| self.state().leader(replica).is_some()) {
-            self.exceed(logged, replica.log().latest_fence_index(replica.id), None);
+            self.advance_incarnation_past(
+                logged,
+                replica.log().latest_fence_index(replica.id),
+                None,
+            );
         }
     }
 
-    /// Goes on as a new incarnation if `known` is above this one, unless the fence excludes it. If a
-    /// witness says that the other may have made promises, this node has to recover. Open writes carry
-    /// the old number, and end as uncertain.
-    fn exceed(&mut self, known: Boot, fence: LogIndex, witness: Option<NodeId>) {
+    /// Continues as a new incarnation if `known` is above the current one, unless the fence
+    /// excludes this directory. If the peer `reporter` reports that `known` may have made promises,
+    /// this node has to recover. Pending writes carry the old incarnation, and end as uncertain.
+    fn advance_incarnation_past(&mut self, known: Boot, fence: LogIndex, reporter: Option<NodeId>) {
         if known <= self.incarnation() || self.replica().directory_generation() < fence {
             return;
         }
@@ -151,7 +158,7 @@ impl<M: StateMachine> Server<M> {
         let incarnation = known.next(mix(self.incarnation().0) as u32);
         self.settings.incarnation = incarnation;
         self.applier.set_node(self.raft.replica.id, incarnation);
-        self.step(witness.map(|peer| Input::PeerReportedOurPastState {
+        self.step(reporter.map(|peer| Input::PeerReportedOurPastState {
             peer,
             is_disk_outdated: true,
             committed_position_we_held: LogPosition::ZERO,

@@ -1,5 +1,5 @@
-//! Holds [link trials](crate::group::admin::link_trials) when writes time out, and lets a leader that
-//! loses them give way.
+//! Runs [link trials](crate::group::admin::link_trials) when writes time out, and makes a leader
+//! that loses them transfer leadership.
 
 use bytes::Bytes;
 use messages::link_trials::TrialMessage;
@@ -7,7 +7,7 @@ use messages::{Content, Level, LogIndex, NodeId};
 use states::{Micros, Role};
 
 use super::Server;
-use crate::group::admin::link_trials::{Finding, LinkTrials, Probing, Series};
+use crate::group::admin::link_trials::{Finding, LinkTrials, Probing, TrialSeries};
 use crate::group::outbox::PARCEL_BYTES;
 use crate::group::requests::pending::{Request, RequestStage};
 use crate::machine::StateMachine;
@@ -42,17 +42,17 @@ impl<M: StateMachine> Server<M> {
         leader.filter(|_| is_repeated && self.now < latest + TIMEOUT_MEMORY)
     }
 
-    /// Forgets what concerns the previous leader.
+    /// Clears the state of link trials, which applies only to the previous leader.
     pub(super) fn reset_link_trials(&mut self) {
         self.admin.trials = LinkTrials::default();
     }
 
     fn on_write_timed_out(&mut self, bytes: u64) {
-        if self.state().role() != Role::Leader || self.now < self.admin.trials.rests_until {
+        if self.state().role() != Role::Leader || self.now < self.admin.trials.cooldown_until {
             return;
         }
         if self.admin.trials.series.is_none() {
-            self.admin.trials.series = Some(Series::new(self.now));
+            self.admin.trials.series = Some(TrialSeries::new(self.now));
             self.begin_trial();
         }
         if let Some(series) = &mut self.admin.trials.series {
@@ -146,7 +146,8 @@ impl<M: StateMachine> Server<M> {
             return;
         };
         let (replica, timeout) = (&self.raft.replica, self.settings.client_timeout);
-        // Right after a long request, no follower has answered a heartbeat lately, so none is eligible.
+        // Right after a long request, no follower has answered a heartbeat lately, so none is
+        // eligible.
         if self.now < series.ends + timeout
             && !series.reaches.is_empty()
             && !series.reaches.keys().any(|it| self.can_take_over(*it))

@@ -1,5 +1,5 @@
-//! The content of a snapshot, chunk by chunk. Each chunk begins with a mark, so that chunks of
-//! state machine and sessions are never confused.
+//! The content of a snapshot, chunk by chunk. Each chunk begins with a tag byte, so that chunks of
+//! the state machine and of the sessions are never confused.
 
 use std::collections::VecDeque;
 use std::io;
@@ -16,16 +16,16 @@ use crate::storage::{OpenError, WalError, format};
 /// The replicated state: the state machine and the clients' sessions.
 pub type Replicated<M> = (M, Sessions);
 
-/// Mark of a chunk of the state machine.
+/// Tag of a chunk of the state machine.
 const MACHINE: u8 = 1;
-/// Mark of a chunk of the table of sessions.
+/// Tag of a chunk of the session table.
 const SESSIONS: u8 = 2;
-/// Mark of a chunk of a database's export.
+/// Tag of a chunk of a database's export.
 const EXPORT: u8 = 4;
-/// Mark of the last chunk of a checkpoint, which names the database's directory.
+/// Tag of the last chunk of a checkpoint, which names the database's directory.
 const DIRECTORY: u8 = 5;
 
-/// The only chunk of a witness's snapshot, which must never pass for that of an empty machine.
+/// The only chunk of a witness's snapshot, which must never be mistaken for an empty machine's.
 const NO_STATE: u8 = 6;
 
 /// A chunk as a state machine on disk sees it.
@@ -36,12 +36,12 @@ pub(crate) enum Part {
 }
 
 impl Part {
-    /// What a machine in memory expects instead.
+    /// Describes what an in-memory state machine expects, for the error when it finds on-disk data.
     pub const IN_MEMORY: &str = "the data of a state machine in memory, not of one on disk";
 }
 
-/// Restores sessions up to the next chunk that is not theirs, and returns that.
-pub(crate) fn next_of_database<D: Source>(
+/// Restores the session chunks that come next, and returns the first chunk of another kind.
+pub(crate) fn next_database_chunk<D: Source>(
     reader: &mut Reader<D>,
     sessions: &mut Sessions,
 ) -> Result<Option<Part>, OpenError> {
@@ -60,30 +60,33 @@ pub(crate) fn next_of_database<D: Source>(
     Ok(None)
 }
 
-/// All chunks of a snapshot with their marks: first the sessions, then the state machine.
-pub(crate) struct Marked {
+/// All chunks of a snapshot with their tags: first the sessions, then the state machine.
+pub(crate) struct TaggedChunks {
     parts: VecDeque<(u8, Box<dyn Chunks>)>,
     error: Option<io::Error>,
 }
 
-impl Marked {
+impl TaggedChunks {
     /// Returns a copy of state machine and sessions as they are now.
-    pub fn of(machine: &mut impl StateMachine, sessions: &Sessions) -> Marked {
-        let mark = if machine.on_disk().is_some() { EXPORT } else { MACHINE };
-        Marked::new(sessions, mark, machine.snapshot())
+    pub fn of(machine: &mut impl StateMachine, sessions: &Sessions) -> TaggedChunks {
+        let tag = if machine.on_disk().is_some() { EXPORT } else { MACHINE };
+        TaggedChunks::new(sessions, tag, machine.snapshot())
     }
 
     /// Returns a copy of the sessions, and the name of the database that goes with them.
-    pub fn checkpoint(sessions: &Sessions, directory: &str) -> Marked {
-        Marked::new(sessions, DIRECTORY, one_chunk(directory.into()))
+    pub fn checkpoint(sessions: &Sessions, directory: &str) -> TaggedChunks {
+        TaggedChunks::new(sessions, DIRECTORY, one_chunk(directory.into()))
     }
 
-    fn new(sessions: &Sessions, mark: u8, machine: Box<dyn Chunks>) -> Marked {
-        Marked { parts: [(SESSIONS, sessions.snapshot()), (mark, machine)].into(), error: None }
+    fn new(sessions: &Sessions, tag: u8, machine: Box<dyn Chunks>) -> TaggedChunks {
+        TaggedChunks {
+            parts: [(SESSIONS, sessions.snapshot()), (tag, machine)].into(),
+            error: None,
+        }
     }
 }
 
-impl Chunks for Marked {
+impl Chunks for TaggedChunks {
     fn next(&mut self) -> Option<Vec<u8>> {
         while let Some((kind, chunks)) = self.parts.front_mut() {
             if let Some(mut chunk) = chunks.next() {
@@ -104,7 +107,7 @@ impl Chunks for Marked {
 
 /// Returns a copy of state machine and sessions as they are now, as a snapshot holds them.
 pub fn all_chunks<M: StateMachine>((machine, sessions): &mut Replicated<M>) -> Box<dyn Chunks> {
-    Box::new(Marked::of(machine, sessions))
+    Box::new(TaggedChunks::of(machine, sessions))
 }
 
 /// Returns the file of a snapshot whose state machine has these chunks, and which has no sessions.
@@ -138,8 +141,7 @@ fn encode(
     file
 }
 
-/// Returns the chunks of the state machine in a snapshot's file, or `None` if the file is not as it
-/// was written.
+/// Returns the state machine's chunks in a snapshot file, or `None` if the file is damaged.
 pub fn machine_chunks(file: &[u8]) -> Option<Vec<&[u8]>> {
     let chunks = format::snapshot::chunks(file)?;
     Some(chunks.into_iter().filter_map(of_machine).collect())
@@ -163,7 +165,7 @@ pub fn restore<M: StateMachine, D: Source>(
 /// If the snapshot cannot be read.
 pub fn version_in<D: Source>(reader: &mut Reader<D>) -> Result<u32, OpenError> {
     let mut sessions = Sessions::default();
-    next_of_database(reader, &mut sessions).map(|_| sessions.version())
+    next_database_chunk(reader, &mut sessions).map(|_| sessions.version())
 }
 
 /// Returns the content of a snapshot's chunk if it is one of the state machine.

@@ -1,8 +1,9 @@
-//! A cluster calls the hosts of those that it has superseded, until each node there has stopped. An
-//! old node asks only its own members, so it would never find a successor at new addresses.
+//! A cluster contacts the hosts of the clusters that it has superseded, until each node there has
+//! stopped. An old node asks only its own members, so it would never find a successor at new
+//! addresses.
 
 use super::Marks;
-use crate::lifecycle::probe_round::Round;
+use crate::lifecycle::probe_round::ProbeRound;
 use crate::lifecycle::{Action, Context, HostAnswer, Report};
 
 impl Context {
@@ -17,7 +18,11 @@ impl Context {
 
     /// Stops the old nodes that have answered, and forgets the hosts that have none any more.
     /// Returns whether an old node may still serve.
-    pub(in crate::lifecycle) fn stop_old_hosts(&mut self, own: &Report, round: &Round) -> bool {
+    pub(in crate::lifecycle) fn stop_old_hosts(
+        &mut self,
+        own: &Report,
+        round: &ProbeRound,
+    ) -> bool {
         let marks = &self.settings.marks;
         let may_serve = |its: &Report| {
             own.superseded.contains(&its.cluster)
@@ -42,7 +47,7 @@ impl Context {
             }
         }
         old_hosts.retain(|address| own.members.iter().all(|member| member.client != *address));
-        self.mark(Marks { old_hosts, ..self.settings.marks.clone() });
+        self.set_marks(Marks { old_hosts, ..self.settings.marks.clone() });
         is_any_serving
     }
 }

@@ -1,4 +1,4 @@
-//! What the driver tells people and clients after a turn: status, warnings and log lines.
+//! What the driver publishes after a turn: status, warnings and log lines.
 
 use states::{Micros, Time};
 
@@ -14,20 +14,20 @@ use crate::os::log::{Level, debug, info, log, warn};
 use crate::peers::registry::LinkState;
 use crate::storage::retention::Outlook;
 
-/// Time after a status in which turns may leave the next one to a later turn.
-const FRESH: Micros = Micros(1_000);
+/// How long after publishing a status the next one may be deferred.
+const MAX_STATUS_DELAY: Micros = Micros(1_000);
 
 impl<M: StateMachine + 'static> Driver<M> {
     /// Publishes what the turn has changed.
     pub(super) fn publish(&mut self, applied_at: Time) {
-        self.background_throttle.tell(&self.parts.server, &self.parts.background_worker);
+        self.background_throttle.report_demand(&self.parts.server, &self.parts.background_worker);
         self.parts.mailbox.published().observer().after_turn(&self.parts.server, applied_at);
         let leadership = self.parts.server.leadership();
         if leadership != self.last_reported_leadership || !self.can_status_wait() {
             self.publish_status(leadership);
             self.is_status_stale = false;
         } else {
-            self.is_status_stale |= !self.parts.server.was_routine_turn();
+            self.is_status_stale |= !self.parts.server.skipped_bookkeeping();
         }
         self.parts
             .mailbox
@@ -41,8 +41,9 @@ impl<M: StateMachine + 'static> Driver<M> {
         }
     }
 
-    /// Returns whether the turn has only served reads, or has passed requests on that a later one must
-    /// finish. Whoever gets a reply to a write must find its effects in the status.
+    /// Returns whether publishing the status can be deferred: the turn has only served reads, or
+    /// has passed on requests that a later turn must finish. A client that gets the reply to a
+    /// write must find its effects in the status.
     fn can_status_wait(&mut self) -> bool {
         let (server, (published_at, applied)) = (&mut self.parts.server, self.last_status_publish);
         let log = server.replica().log();
@@ -50,9 +51,10 @@ impl<M: StateMachine + 'static> Driver<M> {
             || log.durable_index() < log.last().index)
             && server.outbox().replies.is_empty()
             && server.outbox().splits.is_empty();
-        (is_unfinished || (server.was_routine_turn() && !self.is_status_stale))
+        (is_unfinished || (server.skipped_bookkeeping() && !self.is_status_stale))
             && server.applied() == applied
-            && server.now() < self.lasting_problem_warnings.deadline().min(published_at + FRESH)
+            && server.now()
+                < self.lasting_problem_warnings.deadline().min(published_at + MAX_STATUS_DELAY)
             && self.admin_requests.is_empty()
     }
 
@@ -64,7 +66,7 @@ impl<M: StateMachine + 'static> Driver<M> {
         self.update_warnings(&mut status);
         let DriverParts { server, frame_codec, mailbox, .. } = &mut self.parts;
         frame_codec.directory.addresses.correct(&mut status.membership, status.id);
-        if let Some(presence) = self.failure_detector.look(server, &status) {
+        if let Some(presence) = self.failure_detector.poll(server, &status) {
             mailbox.published().set_presence(presence);
         }
         self.last_status_publish = (server.now(), status.applied_index);
@@ -138,7 +140,7 @@ impl<M: StateMachine + 'static> Driver<M> {
         }
     }
 
-    /// Logs and remembers the decisions that the rules have taken.
+    /// Logs and records the decisions that the Raft core has made.
     pub(super) fn log_decisions(&mut self) {
         let DriverParts { server, frame_codec, mailbox, .. } = &mut self.parts;
         let decisions = std::mem::take(&mut server.outbox().decisions);

@@ -13,14 +13,15 @@ use crate::storage::{
 };
 
 /// Name of the quarantine subdirectory until all files are in it.
-const UNDER_WAY: &str = "aside-under-way";
+const IN_PROGRESS_DIRECTORY: &str = "aside-under-way";
 
 /// Returns whether a crash has interrupted [`quarantine`].
 pub fn is_half_quarantined(data: &Path) -> bool {
-    data.join(UNDER_WAY).exists()
+    data.join(IN_PROGRESS_DIRECTORY).exists()
 }
 
-/// Quarantines the files, or goes on with that. Returns the subdirectory that has the files.
+/// Quarantines the files, or resumes an interrupted quarantine. Returns the subdirectory that has
+/// the files.
 ///
 /// # Errors
 /// If a process has the data directory open, or the disk fails.
@@ -33,7 +34,7 @@ pub fn quarantine(data: &Path) -> Result<PathBuf, OpenError> {
 pub fn quarantine_locked(data: &Path) -> Result<PathBuf, OpenError> {
     let failed =
         |error| WalError::new(data.display().to_string(), "quarantine the files of", error);
-    let under_way = data.join(UNDER_WAY);
+    let under_way = data.join(IN_PROGRESS_DIRECTORY);
     directory::make(&under_way)?;
     copy_application(data, &under_way).map_err(failed)?;
     // Without its identity, no version of the program takes the data directory for that of a node.
@@ -49,7 +50,8 @@ pub fn quarantine_locked(data: &Path) -> Result<PathBuf, OpenError> {
     Ok(quarantined)
 }
 
-/// Both directories must name the application, or the old files would pass for the store's.
+/// Copies the application's marker file. Both directories must name the application, or the old
+/// files would be mistaken for the key-value store's.
 fn copy_application(from: &Path, to: &Path) -> io::Result<()> {
     for file in fs::read_dir(from)? {
         let name = file?.file_name();

@@ -1,5 +1,5 @@
-//! A peer's address by its host name. Must never have more than one look-up under way, nor forget
-//! the last known addresses because no name server answers.
+//! Resolves a peer's host name. Must never have more than one look-up in progress, nor forget the
+//! last known addresses because no name server answers.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -15,33 +15,33 @@ use crate::transport::{Lane, LinkFailure};
 
 /// Maximum time that an attempt waits for a look-up if earlier addresses are known, and if none
 /// are. The look-up continues, and the next attempt uses its result.
-const SHORT: Duration = Duration::from_millis(200);
-const LONG: Duration = Duration::from_millis(1_000);
+const REFRESH_TIMEOUT: Duration = Duration::from_millis(200);
+const FIRST_LOOKUP_TIMEOUT: Duration = Duration::from_millis(1_000);
 
 /// Number of addresses of one peer whose lookups are remembered.
-const REMEMBERED: usize = 8;
+const MAX_RECENT_ADDRESSES: usize = 8;
 
 /// An address that the lanes to a peer share.
 pub type SharedAddress = Arc<Mutex<PeerAddress>>;
 
-/// The addresses at which a peer was called lately, the present one last. A node may try several in
-/// turn, and a slow lookup must not start over each time.
+/// The addresses at which a peer was recently dialled, the current one last. A node may try several
+/// in turn, and a slow lookup must not start over each time.
 #[derive(Default)]
 pub struct RecentAddresses(Vec<(String, SharedAddress)>);
 
 impl RecentAddresses {
-    /// Returns whether the peer is called at this address now.
+    /// Returns whether this is the peer's current address.
     pub fn is_present(&self, address: &str) -> bool {
         self.0.last().is_some_and(|(present, _)| present == address)
     }
 
-    /// Makes an address the present one, and returns what is known of it.
+    /// Makes an address the current one, and returns its shared state.
     pub fn select(&mut self, address: &str) -> SharedAddress {
         let known = self.0.extract_if(.., |(known, _)| known == address).next();
         let new = || Arc::new(Mutex::new(PeerAddress::new(address.to_owned())));
         let shared = known.map_or_else(new, |(_, shared)| shared);
         self.0.push((address.to_owned(), Arc::clone(&shared)));
-        self.0.drain(..self.0.len().saturating_sub(REMEMBERED));
+        self.0.drain(..self.0.len().saturating_sub(MAX_RECENT_ADDRESSES));
         shared
     }
 }
@@ -51,9 +51,9 @@ pub struct PeerAddress {
     address: String,
     /// The last known addresses.
     known: Vec<SocketAddr>,
-    /// The one at which the peer was last reached.
+    /// The address at which the peer was last reached.
     preferred: Option<SocketAddr>,
-    /// Those that have answered, but late.
+    /// The addresses that have answered, but late.
     slow: BTreeSet<SocketAddr>,
     asked: Option<oneshot::Receiver<Found>>,
     /// Reason why the last look-up found nothing.
@@ -61,7 +61,7 @@ pub struct PeerAddress {
 }
 
 impl PeerAddress {
-    /// Creates a place that was not looked up yet.
+    /// Creates an address that has not been looked up yet.
     fn new(address: String) -> PeerAddress {
         let (known, slow) = Default::default();
         PeerAddress { address, known, preferred: None, slow, asked: None, failure: None }
@@ -79,7 +79,7 @@ impl PeerAddress {
     }
 
     async fn look_up(&mut self) {
-        let time_limit = if self.known.is_empty() { LONG } else { SHORT };
+        let time_limit = if self.known.is_empty() { FIRST_LOOKUP_TIMEOUT } else { REFRESH_TIMEOUT };
         let asked = self.asked.get_or_insert_with(|| dns::ask(&self.address));
         let found = match timeout(time_limit, asked).await {
             Ok(answer) => {
@@ -127,8 +127,9 @@ impl PeerAddress {
         self.failure.clone().or(of_addresses).unwrap_or_else(nowhere)
     }
 
-    /// Returns an address for people: the configured name, and the address that it stood for.
-    pub fn words(&self, address: SocketAddr) -> String {
+    /// Formats an address for messages: the configured name, and the IP address that it resolved
+    /// to.
+    pub fn describe(&self, address: SocketAddr) -> String {
         match self.address.parse() == Ok(address) {
             true => self.address.clone(),
             false => format!("{} ({})", self.address, address.ip()),

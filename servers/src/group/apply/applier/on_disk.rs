@@ -1,25 +1,25 @@
-//! What the applier does for a state machine on disk: it commits between entries, and after a start
-//! it brings the sessions from the checkpoint to where the database is.
+//! The applier's support for on-disk state machines: it commits between entries, and after a
+//! restart it advances the sessions from the checkpoint to the database's position.
 
 use messages::{Entry, LogPosition, SnapshotMeta};
 use states::{DiskReadRange, Log, Micros};
 
 use super::Applier;
 use crate::group::apply::disk_machine::{OnDisk, Replies};
-use crate::group::snapshots::Marked;
+use crate::group::snapshots::TaggedChunks;
 use crate::machine::{Applied, Chunks, StateMachine, Unreadable};
 use crate::storage::WalError;
 use crate::storage::snapshot_files::Checkpoint;
 
 impl<M: StateMachine> Applier<M> {
-    /// Runs the entries that a database has applied already through the sessions alone.
+    /// Replays the entries that the database has already applied, updating only the sessions.
     pub(crate) fn replay(
         &mut self,
         log: &Log,
         read: impl FnMut(DiskReadRange) -> Result<Vec<Entry>, WalError>,
     ) -> Result<(), WalError> {
         let Some(disk) = OnDisk::of(&mut self.machine) else { return Ok(()) };
-        let recorded = Recorded(std::mem::take(&mut disk.recovered));
+        let recorded = RecordedReplies(std::mem::take(&mut disk.recovered));
         let noted: usize = recorded.0.iter().map(|(_, reply)| reply.len()).sum();
         let mut replay = Applier::new((recorded, std::mem::take(&mut self.sessions)), None);
         (replay.applied, replay.level, replay.time) = (self.applied, self.level, self.time);
@@ -33,7 +33,8 @@ impl<M: StateMachine> Applier<M> {
         Ok(())
     }
 
-    /// Commits what was applied. Notes count as log, since only checkpoints let them go.
+    /// Commits the applied entries to the database. The notes count towards the log's size, since
+    /// only a checkpoint frees them.
     pub(super) fn commit(&mut self, log: &Log) {
         let is_wrong = self.is_halted() || self.deployment.failure.is_some();
         if let Some(disk) = OnDisk::of(&mut self.machine)
@@ -51,7 +52,7 @@ impl<M: StateMachine> Applier<M> {
         let disk = OnDisk::of(&mut self.machine).filter(|_| is_trusted)?;
         let (directory, sync) = (disk.name(), disk.sync()?);
         (self.logged, self.worked) = (0, Micros(0));
-        let chunks = Box::new(Marked::checkpoint(&self.sessions, &directory));
+        let chunks = Box::new(TaggedChunks::checkpoint(&self.sessions, &directory));
         Some(Checkpoint { meta, directory, sync, chunks })
     }
 
@@ -61,14 +62,15 @@ impl<M: StateMachine> Applier<M> {
 
     /// Returns the machine's data and the sessions as they are after `applied`.
     pub(crate) fn export(&mut self) -> Box<dyn Chunks> {
-        Box::new(Marked::of(&mut self.machine, &self.sessions))
+        Box::new(TaggedChunks::of(&mut self.machine, &self.sessions))
     }
 }
 
-/// Gives the replies from the notes. A replay only applies commands.
-struct Recorded(Replies);
+/// A stand-in state machine that returns the replies recorded in the notes. A replay calls only
+/// `apply`.
+struct RecordedReplies(Replies);
 
-impl StateMachine for Recorded {
+impl StateMachine for RecordedReplies {
     fn apply(&mut self, at: Applied, _: &[u8], reply: &mut Vec<u8>) {
         if let Some((_, noted)) = self.0.pop_front_if(|(revision, _)| *revision == at.revision()) {
             reply.extend(noted);
@@ -79,7 +81,7 @@ impl StateMachine for Recorded {
         unreachable!()
     }
 
-    fn fresh(&self) -> Recorded {
+    fn fresh(&self) -> RecordedReplies {
         unreachable!()
     }
 

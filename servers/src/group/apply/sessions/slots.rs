@@ -1,31 +1,31 @@
-//! What a session remembers of its numbers, in one piece of memory to save space: there are 64
-//! numbers in each of 10,000 sessions, and while a snapshot is written, there may be two copies.
+//! The per-command state of a session, packed into one buffer to save space: there are 64 command
+//! numbers in each of 10,000 sessions, and there may be two copies while a snapshot is written.
 //! Must never count bytes differently than before, since limits in bytes decide what a log entry
 //! does.
 //!
-//! A number takes one byte for its kind. A reply follows with its length (two bytes) and its bytes.
-//! Snapshots hold the same bytes.
+//! Each number takes one byte for its kind. A reply follows with its length (two bytes) and its
+//! bytes. Snapshots hold the same bytes.
 
 use super::LONGEST_ANSWER;
 use super::answer::SessionAnswer;
 
 /// Size above which a reply counts towards [`Limits::bytes`](super::Limits::bytes), in bytes.
-const SHORT: usize = 22;
+const MAX_UNCOUNTED_REPLY_BYTES: usize = 22;
 
 /// Step by which memory is reserved, in bytes. It is small because a copy that is made while a
 /// snapshot is written begins without spare room.
-const STEP: usize = 64;
+const GROWTH_STEP: usize = 64;
 
-/// Maximum number of bytes of forgotten numbers that stay before the remembered slots, so that not
-/// each command has to move those slots.
-const LEFT_OVER: usize = 128;
+/// Maximum number of bytes of forgotten slots that stay at the front of the buffer, so that not
+/// every command has to move the remaining slots.
+const MAX_STALE_PREFIX_BYTES: usize = 128;
 
 const UNSEEN: u8 = 0;
 const ANSWERED: u8 = 1;
 const NOT_KEPT: u8 = 2;
 const CLOSED: u8 = 3;
 
-/// What is remembered of a number.
+/// What a session remembers about one command number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Slot<'a> {
     /// The number was not used yet.
@@ -34,7 +34,7 @@ pub enum Slot<'a> {
     Answered(&'a [u8]),
     /// The command was applied, with a reply that is too long to be remembered.
     NotKept,
-    /// The command was not applied, and the number is refused for ever.
+    /// The command was not applied, and the number is refused forever.
     Closed,
 }
 
@@ -44,8 +44,8 @@ impl<'a> Slot<'a> {
         if answer.len() > LONGEST_ANSWER { Slot::NotKept } else { Slot::Answered(answer) }
     }
 
-    /// Returns the answer to a command or question with this number. An unseen number must be
-    /// closed before.
+    /// Returns the answer to a command or outcome query with this number. An unseen slot must be
+    /// filled or closed first.
     pub fn answer(self) -> SessionAnswer<'a> {
         match self {
             Slot::Unseen => unreachable!("what is unseen is applied or closed before it is told"),
@@ -58,7 +58,7 @@ impl<'a> Slot<'a> {
     /// Returns the size that counts towards the limit, in bytes.
     pub fn long_bytes(self) -> usize {
         match self {
-            Slot::Answered(bytes) if bytes.len() > SHORT => bytes.len(),
+            Slot::Answered(bytes) if bytes.len() > MAX_UNCOUNTED_REPLY_BYTES => bytes.len(),
             Slot::Answered(_) | Slot::Unseen | Slot::NotKept | Slot::Closed => 0,
         }
     }
@@ -128,7 +128,7 @@ impl Slots {
 
     /// Returns the slot at this index.
     pub fn get(&self, place: usize) -> Slot<'_> {
-        Slot::read(&self.bytes[self.begin(place)..]).expect("as it was written").0
+        Slot::read(&self.bytes[self.offset_of(place)..]).expect("as it was written").0
     }
 
     /// Adds an unseen slot at the end.
@@ -146,7 +146,7 @@ impl Slots {
         let forgotten = slot.long_bytes();
         self.first += length;
         self.count -= 1;
-        if self.first >= LEFT_OVER {
+        if self.first >= MAX_STALE_PREFIX_BYTES {
             self.bytes.drain(..self.first);
             self.first = 0;
         }
@@ -154,8 +154,8 @@ impl Slots {
     }
 
     /// Fills the slot at this index, which must be unseen.
-    pub fn see(&mut self, place: usize, slot: Slot<'_>) {
-        let begin = self.begin(place);
+    pub fn fill(&mut self, place: usize, slot: Slot<'_>) {
+        let begin = self.offset_of(place);
         assert_eq!(self.bytes[begin], UNSEEN, "a number is seen once");
         match slot {
             Slot::Unseen => {}
@@ -176,7 +176,7 @@ impl Slots {
     }
 
     /// Returns the offset of the slot at this index.
-    fn begin(&self, place: usize) -> usize {
+    fn offset_of(&self, place: usize) -> usize {
         assert!(place < usize::from(self.count), "within the window");
         if place + 1 == usize::from(self.count) {
             return self.last;
@@ -191,7 +191,7 @@ impl Slots {
     /// Reserves memory for more bytes, without doubling the capacity.
     fn reserve(&mut self, more: usize) {
         if self.bytes.capacity() - self.bytes.len() < more {
-            self.bytes.reserve_exact(more.next_multiple_of(STEP));
+            self.bytes.reserve_exact(more.next_multiple_of(GROWTH_STEP));
         }
     }
 }

@@ -1,16 +1,16 @@
-//! What all forms of the command conclude from the nodes' reports.
+//! Queries over the nodes' reports that all forms of the takeover command share.
 
 use std::collections::BTreeSet;
 
 use messages::{ClusterId, NodeKind, site_votes};
 
-use super::{Command, Goal, Host, Role, Step, list, orders};
+use super::{Command, Goal, Host, Role, Step, join_names, request_step};
 use crate::lifecycle::takeover::{Plan, Request};
 
 /// The next step, or why the command is [blocked](Step::Blocked).
 pub(super) type Decision = Result<Step, String>;
 
-/// A command, and the nodes that answer now.
+/// A command, together with the current reports of the nodes that answer.
 #[derive(Clone, Copy)]
 pub(super) struct View<'a> {
     pub command: &'a Command,
@@ -31,13 +31,13 @@ impl<'a> View<'a> {
     }
 
     /// Returns the nodes of a cluster.
-    pub fn of(self, cluster: ClusterId) -> impl Iterator<Item = &'a Host> + Clone {
+    pub fn hosts_in(self, cluster: ClusterId) -> impl Iterator<Item = &'a Host> + Clone {
         self.hosts.iter().filter(move |host| host.cluster == cluster)
     }
 
     /// Returns the nodes of the cluster that is replaced or kept.
-    pub fn old(self) -> impl Iterator<Item = &'a Host> + Clone {
-        self.of(self.command.cluster)
+    pub fn old_cluster_hosts(self) -> impl Iterator<Item = &'a Host> + Clone {
+        self.hosts_in(self.command.cluster)
     }
 
     pub fn named(self, name: &str) -> Option<&'a Host> {
@@ -48,12 +48,12 @@ impl<'a> View<'a> {
         !self.command.without.contains(name)
     }
 
-    /// Returns the node that serves a cluster as its leader.
-    pub fn server(self, cluster: ClusterId) -> Option<&'a Host> {
-        self.of(cluster).filter(|it| it.serves && !it.is_stopped()).max_by_key(|it| it.last)
+    /// Returns the node that is serving as the leader of `cluster`.
+    pub fn serving_leader(self, cluster: ClusterId) -> Option<&'a Host> {
+        self.hosts_in(cluster).filter(|it| it.serves && !it.is_stopped()).max_by_key(|it| it.last)
     }
 
-    /// Returns the clusters that an operator has abandoned for the old one.
+    /// Returns the clusters that an operator has abandoned in favour of the old one.
     pub fn abandoned(self) -> BTreeSet<ClusterId> {
         let old = self.command.cluster;
         self.hosts.iter().flat_map(|host| host.marks.abandoned_for(old)).collect()
@@ -73,26 +73,27 @@ impl<'a> View<'a> {
         plan.has_majority(|name| self.is_included(name) && !self.has_withdrawn(name, plan))
     }
 
-    /// Returns whether the entries of a node's cluster may be dropped: it was abandoned for the old
-    /// one, or it has committed nothing and never will.
-    pub fn is_void(self, host: &Host) -> bool {
+    /// Returns whether the entries of a node's cluster may be dropped: that cluster was abandoned
+    /// in favour of the old one, or has committed nothing and never will.
+    pub fn may_discard_entries(self, host: &Host) -> bool {
         let is_kept = self
-            .of(host.cluster)
+            .hosts_in(host.cluster)
             .any(|it| it.marks.abandoned.contains(&(host.cluster, self.command.cluster)));
         let is_dead = |plan: &Plan| !plan.has_majority(|name| !self.has_withdrawn(name, plan));
         (self.abandoned().contains(&host.cluster) && !is_kept)
             || self.plan_of(host.cluster).is_some_and(is_dead)
     }
 
-    /// Returns whether a successor has no leader, and can get none without those that are left out.
+    /// Returns whether the host's cluster has no leader, and cannot elect one without the excluded
+    /// nodes.
     pub fn is_left_without_majority(self, host: &Host) -> bool {
         let voters = host.with_role(Role::Voter);
         let left = voters.iter().filter(|name| self.is_included(name)).count();
-        2 * left <= voters.len() && self.of(host.cluster).all(|it| it.leader.is_none())
+        2 * left <= voters.len() && self.hosts_in(host.cluster).all(|it| it.leader.is_none())
     }
 
-    /// Returns the node that knows most of a cluster which has taken the place of the old one, and
-    /// may have acknowledged writes.
+    /// Returns the best-informed node of a cluster that has replaced the old one, and may have
+    /// acknowledged writes.
     pub fn successor(self) -> Option<&'a Host> {
         let old = self.command.cluster;
         let is_active = |host: &&Host| host.has_entries() && host.stopped_for().is_none();
@@ -102,9 +103,9 @@ impl<'a> View<'a> {
         let is_successor = |host: &&Host| {
             host.cluster != old
                 && (host.superseded.contains(&old)
-                    || self.old().any(|it| it.stopped_for() == Some(host.cluster)))
+                    || self.old_cluster_hosts().any(|it| it.stopped_for() == Some(host.cluster)))
                 && (self.is_included(host.name()) || host.leader.is_some())
-                && !self.is_void(host)
+                && !self.may_discard_entries(host)
                 && !is_replaced(host)
         };
         active.clone().filter(is_successor).max_by_key(|host| (host.serves, host.last))
@@ -112,7 +113,7 @@ impl<'a> View<'a> {
 
     /// Fails if a node has stopped for a successor, which may have acknowledged writes.
     pub fn refuse_superseded(self, is_exempt: impl Fn(ClusterId) -> bool) -> Result<(), String> {
-        let included = self.old().filter(|host| self.is_included(host.name()));
+        let included = self.old_cluster_hosts().filter(|host| self.is_included(host.name()));
         let mut successors = included.filter_map(Host::stopped_for);
         match successors.find(|it| !self.abandoned().contains(it) && !is_exempt(*it)) {
             Some(successor) => Err(format!(
@@ -126,7 +127,10 @@ impl<'a> View<'a> {
 
     /// Returns the standbys of the old cluster. An older log may lack one that has newer writes.
     pub fn standbys(self) -> BTreeSet<String> {
-        let newest = self.old().filter(|host| !host.groups.is_empty()).max_by_key(|it| it.last);
+        let newest = self
+            .old_cluster_hosts()
+            .filter(|host| !host.groups.is_empty())
+            .max_by_key(|it| it.last);
         let group = newest.and_then(|newest| {
             let with = |name: &str| newest.groups.iter().find(|group| group.contains(name));
             with(&self.command.at).or(with(newest.name())).or(newest.groups.first())
@@ -154,11 +158,13 @@ impl<'a> View<'a> {
         with_data.filter(|name| self.is_included(name)).map(find).collect()
     }
 
-    /// Brings those of these nodes back to the old cluster that have entered a failed successor.
+    /// Returns the requests that bring those `hosts` that have entered a failed successor back to
+    /// the old cluster.
     pub fn bring_back(self, hosts: &[&Host]) -> Result<Option<Step>, String> {
         let old = self.command.cluster;
         let order = |host: &&Host| {
-            let (name, cluster, is_void) = (host.name(), host.cluster, self.is_void(host));
+            let (name, cluster, is_void) =
+                (host.name(), host.cluster, self.may_discard_entries(host));
             if host.came_from() == Some(old) && (is_void || !host.has_entries()) {
                 return Ok((name.to_owned(), Request::Return { cluster, is_void }));
             }
@@ -169,10 +175,11 @@ impl<'a> View<'a> {
             ))
         };
         let away = hosts.iter().filter(|host| host.cluster != old);
-        Ok(orders(away.map(order).collect::<Result<Vec<_>, _>>()?))
+        Ok(request_step(away.map(order).collect::<Result<Vec<_>, _>>()?))
     }
 
-    /// Returns whether a host is to vote in the cluster of which this node knows most.
+    /// Returns whether the host `name` should be a voter in the cluster of `target`, which must be
+    /// that cluster's best-informed node.
     pub fn votes_in(self, name: &str, target: &Host) -> bool {
         let voters = target.with_role(Role::Voter);
         let by_sites = |it: &Host| site_votes(&it.sites, name, |it| voters.contains(it));
@@ -184,14 +191,15 @@ impl<'a> View<'a> {
         match target.members.get(name) {
             Some(Role::Voter) => true,
             Some(Role::Standby) => false,
-            _ => self.of(target.cluster).find_map(by_sites).unwrap_or_else(is_beside),
+            _ => self.hosts_in(target.cluster).find_map(by_sites).unwrap_or_else(is_beside),
         }
     }
 
-    /// Returns the result once these nodes have the leader's data and their roles.
+    /// Waits until the named nodes have the leader's data and their roles, and then returns the
+    /// result.
     pub fn await_members(self, leader: &Host, names: &BTreeSet<String>) -> Decision {
         let (to, hosts) = (leader.cluster, &leader.addresses);
-        // Its settings may name the old cluster, so it would not join by itself.
+        // An empty node's settings may name the old cluster, so it would not join by itself.
         let is_untold = |host: &&Host| {
             let is_told = host.marks.succession.as_ref().is_some_and(|it| it.to == to);
             names.contains(host.name()) && !is_told
@@ -201,7 +209,7 @@ impl<'a> View<'a> {
             let request = Request::Join { from, to, votes, up_to: None, hosts: hosts.clone() };
             (host.name().to_owned(), request)
         };
-        if let Some(step) = orders(self.empty.iter().filter(is_untold).map(join)) {
+        if let Some(step) = request_step(self.empty.iter().filter(is_untold).map(join)) {
             return Ok(step);
         }
         let find = |name: &String| self.all().find(|host| host.name() == name);
@@ -224,7 +232,7 @@ impl<'a> View<'a> {
             return Err(format!(
                 "the restored cluster serves, but these nodes do not answer: {}. Start them, and run \
                  `raft recover` if one does not join. Another restore would discard new writes",
-                list(missing)
+                join_names(missing)
             ));
         }
         if let Some(first) = missing.first() {
@@ -232,20 +240,20 @@ impl<'a> View<'a> {
                 "cluster {:016x} is available, but these nodes do not answer: {}. Start them and \
                  repeat the command, or exclude each one, as in --without {first}",
                 leader.cluster.0,
-                list(missing.iter().copied())
+                join_names(missing.iter().copied())
             ));
         }
         let mut voters = leader.with_role(Role::Voter);
-        let witnesses = self.of(to).filter(|host| host.kind == NodeKind::Witness);
+        let witnesses = self.hosts_in(to).filter(|host| host.kind == NodeKind::Witness);
         voters.extend(witnesses.map(|host| host.name().to_owned()).filter(|it| names.contains(it)));
         let verb = if voters.len() == 1 { "votes" } else { "vote" };
-        Ok(Step::Done(format!("{} {verb}", list(&voters))))
+        Ok(Step::Done(format!("{} {verb}", join_names(&voters))))
     }
 
     /// Waits for an election in this node's cluster, unless too few of its voters answer.
     pub fn await_leader(self, host: &Host) -> Decision {
         let (voters, cluster) = (host.with_role(Role::Voter), host.cluster);
-        let runs = |name: &&String| self.of(cluster).any(|it| it.name() == *name);
+        let runs = |name: &&String| self.hosts_in(cluster).any(|it| it.name() == *name);
         let (running, missing): (Vec<_>, Vec<_>) = voters.iter().partition(runs);
         if running.len() > missing.len() {
             return Ok(Step::Wait(format!("a majority of cluster {:016x} has started", cluster.0)));
@@ -255,7 +263,7 @@ impl<'a> View<'a> {
              permanently lost, run `raft takeover --force` on node {}, with --without for each of \
              them",
             cluster.0,
-            list(missing),
+            join_names(missing),
             host.name()
         ))
     }
