@@ -121,8 +121,14 @@ impl Large {
     }
 
     pub fn remove(&mut self, places: Range<usize>) {
-        self.size -=
-            self.shown().elements(places.clone()).map(Element::encoded_size).sum::<usize>();
+        let (shown, len) = (self.shown(), self.shown().len());
+        let size_of = |places| shown.elements(places).map(Element::encoded_size).sum::<usize>();
+        // Visits the smaller part, so that trimming a long list to a few elements is cheap.
+        self.size = if places.len() > len / 2 {
+            size_of(0..places.start) + size_of(places.end..len)
+        } else {
+            self.size - size_of(places.clone())
+        };
         match self.kind {
             Kind::Hash | Kind::Set => self.by_cursor.remove(places),
             Kind::List => self.in_order.remove(places),
