@@ -146,19 +146,26 @@ impl Subject {
         Ok(result)
     }
 
-    /// Returns the time that the server's threads have run, once they all sleep. Until then, the
-    /// kernel has not counted the current time slice, and the server may still be freeing memory.
+    /// Returns the CPU time of the server, once all its threads sleep. Until then, the kernel has
+    /// not counted the current time slice, and the server may still be freeing memory.
     fn cpu_time(&self) -> anyhow::Result<Duration> {
         let tasks = fs::read_dir(format!("/proc/{}/task", self.process))?;
-        let tasks = Vec::from_iter(tasks.flatten().map(|task| task.path()));
-        let read = |file: &str| {
-            Vec::from_iter(tasks.iter().flat_map(|task| fs::read_to_string(task.join(file))))
-        };
-        while read("stat").iter().any(|stat| stat.contains(") R ")) {
+        let stats = Vec::from_iter(tasks.flatten().map(|task| task.path().join("stat")));
+        while stats.iter().flat_map(fs::read_to_string).any(|stat| stat.contains(") R ")) {
             std::thread::sleep(Duration::from_micros(100));
         }
-        let nanos = |line: &String| line.split(' ').next()?.parse::<u64>().ok();
-        let total = read("schedstat").iter().map(nanos).sum::<Option<u64>>();
-        total.map(Duration::from_nanos).context("cannot read the server's CPU time")
+        process_cpu_time(self.process).context("cannot read the server's CPU time")
     }
+}
+
+/// Reads the process's clock, which includes threads that have exited, unlike their `schedstat`.
+#[cfg(target_os = "linux")]
+fn process_cpu_time(process: u32) -> anyhow::Result<Duration> {
+    let process = nix::unistd::Pid::from_raw(process.try_into()?);
+    Ok(nix::time::clock_getcpuclockid(process)?.now()?.into())
+}
+
+#[cfg(not(target_os = "linux"))]
+fn process_cpu_time(_: u32) -> anyhow::Result<Duration> {
+    bail!("this benchmark needs Linux")
 }
