@@ -77,8 +77,8 @@ impl<W: Workload> World<W> {
             let before = self.served_writes();
             let served = self.await_progress(has_served)?
                 || (self.ask_members(excluded) && self.await_progress(has_served)?);
-            // "The leader is slow, but makes progress" in `docs/guarantees.md`: each write then gets
-            // the whole time.
+            // "The leader is slow, but makes progress" in `docs/internals/failures.md`: each write
+            // then gets the whole time.
             if served || self.served_writes() == before || !self.has_slow_leader() {
                 break served;
             }
