@@ -10,6 +10,14 @@ target/debug/random_operator --raft target/debug/raft --release "$program" --job
     --replay 'sites,secret,from-release upgrade:1 upgrade:2 takeover:1 raise-level:1 restore:1' \
     --replay 'init,tls,pinned,from-release upgrade:1 upgrade:2 raise-level:1 move:1 rotate-authority:1 restore-elsewhere:1'
 
+step "the examples of $(newest_release), from git history, with today's library"
+examples=target/released/examples
+rm -rf "$examples"
+mkdir -p "$examples"
+git archive "$(newest_release):examples" | tar -x --touch -C "$examples"
+sed -i 's|"\.\./raft/library"|"../../../raft/library"|' "$examples/Cargo.toml"
+cargo test --manifest-path "$examples/Cargo.toml" --target-dir target/examples
+
 if [ -x "$released/check" ]; then
     step "data, flags and users' programs of the released versions"
     # Those programs reuse this project's built dependencies. The check `wheel` runs the Python program.
