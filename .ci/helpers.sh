@@ -81,6 +81,14 @@ conda() {
     echo "${packages[*]}" >"$prefix/pinned"
 }
 
+# Puts Node.js 26 on the PATH, unless that or a newer version is there.
+nodejs() {
+    if ! command -v npm >/dev/null || [ "$(node -p 'parseInt(process.versions.node)')" -lt 26 ]; then
+        conda node nodejs=26
+        PATH=$PWD/target/node/bin:$PATH
+    fi
+}
+
 # pypi DIRECTORY ARGUMENT...: runs `pip install` in the virtual environment target/DIRECTORY.
 pypi() {
     debian python3-venv

@@ -2,7 +2,7 @@ build
 
 step "the live page in Chromium"
 debian chromium firefox-esr fonts-dejavu-core
-command -v npm >/dev/null || debian npm
+nodejs
 echo "Installing into target/browser from npm: Playwright and ESLint"
 behavioral_tests/browser/run target/debug/raft
 

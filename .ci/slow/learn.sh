@@ -6,7 +6,7 @@ cargo clippy --locked -p learn --features tools --examples -- -D warnings
 
 step "its lessons in Chromium"
 debian chromium firefox-esr fonts-dejavu-core
-command -v npm >/dev/null || debian npm
+nodejs
 echo "Installing into target/browser from npm: Playwright and ESLint"
 behavioral_tests/browser/run learn
 

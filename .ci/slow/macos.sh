@@ -1,6 +1,6 @@
 step "toolchain for macOS"
 target=aarch64-apple-darwin
-version=1.96.0 # conda-forge has no standard library of 1.95 for that target
+version=1.96.0 # conda-forge has no newer standard library for that target
 folder=$PWD/target/macos
 
 # Without their dependencies, which are a second C toolchain.
@@ -24,4 +24,4 @@ chmod +x "$folder/cc" "$folder/ar"
 
 step "type check for macOS, which links nothing and compiles no C"
 env "PATH=$folder/rust/bin:$PATH" "TARGET_CC=$folder/cc" "TARGET_AR=$folder/ar" RUSTFLAGS="-D warnings" \
-    cargo check --locked --workspace --all-targets --keep-going --target "$target" --target-dir "$folder"
+    cargo check --locked --ignore-rust-version --workspace --all-targets --keep-going --target "$target" --target-dir "$folder"

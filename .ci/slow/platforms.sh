@@ -7,13 +7,13 @@ conda platforms/helm kubernetes-helm=4.2.0
 # Each has glibc 2.17, the oldest that the packages claim.
 conda platforms/glibc --no-deps sysroot_linux-64=2.17 sysroot_linux-aarch64=2.17
 
-# conda-forge has no standard library of 1.95 for ARM64. So that processor gets the compiler 1.94, with the features that
-# 1.95 has stabilized, and it tells Cargo that it is 1.95.
+# conda-forge has no standard library for ARM64 that is newer than 1.94. So that processor gets this compiler, with the
+# features that the code needs from later versions, and it tells Cargo that it is 1.100.
 conda platforms/rust --no-deps rust=1.94.0 rust-std-{x86_64,aarch64}-unknown-linux-gnu=1.94.0
 cat >"$folder/rustc" <<'END'
 #!/usr/bin/env bash
 rustc=${0%/*}/rust/bin/rustc
-[ "$*" != -vV ] || { "$rustc" -vV | sed 's/^release: 1.94/release: 1.95/' && exit; }
+[ "$*" != -vV ] || { "$rustc" -vV | sed 's/^release: 1.94/release: 1.100/' && exit; }
 case ${CARGO_PKG_NAME:-} in
 raft*) features=if_let_guard,cfg_select,cold_path,atomic_try_update,push_mut ;;
 rustyline) features=if_let_guard,cfg_select ;;

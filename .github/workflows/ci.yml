@@ -31,7 +31,7 @@ jobs:
     timeout-minutes: 60
     container: &container
       # The checks use Debian 12's packages, and install the binary on a Debian 12, whose glibc is older than the runner's.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # Tests mount file systems, create namespaces and leave orphans to reap.
       # Some keep clusters in /dev/shm, which has 64 MiB by default.
       # In a private cgroup namespace, the top cgroup holds the job's processes, so Podman could not limit memory below it.
@@ -130,8 +130,8 @@ jobs:
 
       - name: The book, with the page that teaches Raft
         run: |
-          rustup toolchain install 1.95 --profile minimal --target wasm32-unknown-unknown
-          RUSTUP_TOOLCHAIN=1.95 docs/book
+          rustup toolchain install 1.100 --profile minimal --target wasm32-unknown-unknown
+          RUSTUP_TOOLCHAIN=1.100 docs/book
 
       - uses: actions/upload-pages-artifact@v4
         with:

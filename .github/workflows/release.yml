@@ -29,7 +29,7 @@ jobs:
     timeout-minutes: 120
     container: &container
       # The image gets its shell and its libraries from this Debian. Buildah needs the privileges.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     steps:
       - &checkout

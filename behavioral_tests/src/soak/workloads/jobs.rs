@@ -22,7 +22,7 @@ pub fn install() -> Result<PathBuf> {
     let directory =
         run_to_end(Command::new(format!("{PROGRAMS}/install")).stderr(Stdio::inherit()));
     let directory =
-        directory.context("BullMQ needs Node 20 or newer with npm, and Python with venv")?;
+        directory.context("BullMQ needs Node.js 26 or newer with npm, and Python with venv")?;
     Ok(Path::new(directory.trim()).join("node_modules"))
 }
 
