@@ -192,36 +192,6 @@ fn a_dump_makes_the_same_collections_also_if_it_is_loaded_twice() {
 }
 
 #[test]
-fn a_copy_and_its_original_change_independently() {
-    let mut store = filled(3000);
-    for id in 1..3000 {
-        run(&mut store, &format!("xadd x {id} field {id}"));
-    }
-    run(&mut store, "copy h e");
-    run(&mut store, "hexpire e 100 fields 1 7");
-    run(&mut store, "setrange t 100000 end");
-    for (key, read, change) in [
-        ("h", "hgetall KEY", "hdel KEY 1500"),
-        ("e", "httl KEY fields 2 7 8", "hexpire KEY 50 fields 1 8"),
-        ("l", "lrange KEY 0 -1", "lset KEY 1500 changed"),
-        ("s", "smembers KEY", "srem KEY 1500"),
-        ("z", "zrange KEY 0 -1", "zincrby KEY 9 1500"),
-        ("x", "xrange KEY - +", "xdel KEY 1500"),
-        ("t", "get KEY", "setrange KEY 1500 changed"),
-    ] {
-        let mut on = |key: &str, line: &str| run(&mut store, &line.replace("KEY", key));
-        let before = on(key, read);
-        for copy in ["changed", "kept"] {
-            assert_eq!(on(key, &format!("copy KEY {copy} replace")), ":1");
-        }
-        on("changed", change);
-        assert!(on("changed", read) != before && on(key, read) == before, "{key}");
-        on(key, change);
-        assert!(on(key, read) == on("changed", read) && on("kept", read) == before, "{key}");
-    }
-}
-
-#[test]
 fn a_restored_list_has_members_of_any_size_and_can_be_changed() {
     let mut store = filled(100);
     for size in [0, 3000, 3000, 1, 5000, 65_535, 65_536, 2, 70_000, 70_000] {

@@ -95,13 +95,12 @@ fn copy(store: &mut Store, call: &mut Call) -> Result {
     }
     let is_free = replaces || !store.view().of_database(target).contains(new);
     let copied = store.pair(old).filter(|_| is_free).cloned();
-    let is_copied = copied.is_some();
-    if let Some(pair) = copied {
+    if let Some(pair) = &copied {
         store.check_room(counted(pair.memory(), pair.overcounted(), store.state.level))?;
         store.view().spend(work_costs::of(pair.value()));
-        store.in_database(target, |store| store.put(new, pair.renamed(new)));
+        store.in_database(target, |store| store.put(new, pair.copied(new)));
     }
-    reply::boolean(call.reply, is_copied);
+    reply::boolean(call.reply, copied.is_some());
     Ok(())
 }
 

@@ -94,13 +94,20 @@ impl Pair {
 
     /// Returns value and deadline under another key.
     pub fn renamed(self, key: &[u8]) -> Pair {
-        let deadline = self.deadline();
         match self.body {
-            Body::Short(short) => {
-                Pair { body: Body::new(key, short.string(), deadline), version: 0 }
-            }
+            Body::Short(_) => self.copied(key),
             Body::Lasting(value) => Pair::holding(value.renamed(key), None),
-            Body::Expiring(both) => Pair::holding(both.0.renamed(key), deadline),
+            Body::Expiring(both) => Pair::holding(both.0.renamed(key), Some(both.1)),
+        }
+    }
+
+    /// Returns a copy of value and deadline for another key. It shares no memory.
+    pub fn copied(&self, key: &[u8]) -> Pair {
+        match self.body.form() {
+            Form::Short(short) => {
+                Pair { body: Body::new(key, short.string(), self.deadline()), version: 0 }
+            }
+            Form::Value(value) => Pair::holding(value.copied(key), self.deadline()),
         }
     }
 

@@ -70,6 +70,14 @@ impl Collection {
         })
     }
 
+    /// Like [`renamed`](Self::renamed), but shares no memory.
+    pub fn copied(&self, key: &[u8]) -> Collection {
+        match &self.0 {
+            Form::Packed(_) => self.renamed(key),
+            Form::Large(large) => Collection(Form::Large(Arc::new(large.copied(key)))),
+        }
+    }
+
     /// Returns whether this is a hash, a list, a set or a sorted set.
     pub fn kind(&self) -> Kind {
         match &self.0 {

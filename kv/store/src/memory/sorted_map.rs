@@ -57,6 +57,11 @@ impl Sorted {
         self.size + self.len() * OF_ELEMENT
     }
 
+    /// Returns a copy that shares no memory.
+    pub fn copied(&self) -> Sorted {
+        Sorted { tree: self.tree.copied(), size: self.size }
+    }
+
     pub fn get(&self, key: &[u8]) -> Option<&[u8]> {
         self.tree.search(tag(key), key).1
     }

@@ -133,6 +133,10 @@ impl Made for Collection {
         Collection::renamed(&self, key)
     }
 
+    fn copied(&self, key: &[u8]) -> Collection {
+        self.copied(key)
+    }
+
     fn of_rdb(key: &[u8], form: u8, decoder: &mut Decoder) -> Option<Decoded<Self>> {
         serialized::read(key, form, decoder)
     }

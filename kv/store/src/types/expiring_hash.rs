@@ -111,6 +111,10 @@ impl Made for Arc<ExpiringHash> {
         })
     }
 
+    fn copied(&self, key: &[u8]) -> Self {
+        Arc::new(ExpiringHash { fields: self.fields.copied(key), map: self.map.copied(), ..**self })
+    }
+
     fn of_rdb(key: &[u8], form: u8, decoder: &mut Decoder) -> Option<Decoded<Self>> {
         Some(serialized::read(key, form, decoder)?.map(Arc::new))
     }

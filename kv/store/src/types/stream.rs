@@ -141,6 +141,10 @@ impl Made for Arc<Stream> {
         Arc::new(Stream { key: key.into(), ..Stream::clone(&self) })
     }
 
+    fn copied(&self, key: &[u8]) -> Self {
+        Arc::new(Stream { key: key.into(), map: self.map.copied(), ..**self })
+    }
+
     fn of_rdb(key: &[u8], form: u8, decoder: &mut Decoder) -> Option<Decoded<Self>> {
         Some(serialized::read(key, form, decoder)?.map(Arc::new))
     }

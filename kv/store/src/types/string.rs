@@ -167,6 +167,10 @@ impl Made for Long {
         self
     }
 
+    fn copied(&self, key: &[u8]) -> Long {
+        Long::new(key, self.string().to_vec())
+    }
+
     fn of_rdb(key: &[u8], form: u8, decoder: &mut Decoder) -> Option<Decoded<Self>> {
         (form == STRING).then(|| {
             let mut string = decoder.string()?;

@@ -51,9 +51,11 @@ pub trait Type {
 
 /// The ways in which a value of a type comes about, other than by its commands.
 pub trait Made: Sized {
-    /// Returns the value for another key. It may share memory with clones, which is safe for `COPY`
-    /// too: the memory limit counts each in full, as a restart needs it.
+    /// Returns the value for another key, which may share memory with this one.
     fn renamed(self, key: &[u8]) -> Self;
+
+    /// Returns a copy for another key that shares no memory, since a restart would not share it.
+    fn copied(&self, key: &[u8]) -> Self;
 
     /// Decodes what [`Type::dump`] or Redis wrote behind the number of a type, `form`; `None` if
     /// that is another type.

@@ -42,6 +42,12 @@ macro_rules! types {
                 }
             }
 
+            pub fn copied(&self, key: &[u8]) -> Value {
+                match self {
+                    $(Value::$name(value) => Value::$name(value.copied(key)),)*
+                }
+            }
+
             pub fn of_rdb(key: &[u8], form: u8, decoder: &mut Decoder) -> Decoded<Value> {
                 $(if let Some(value) = <$held>::of_rdb(key, form, decoder) {
                     return value.map(Value::$name);

@@ -60,6 +60,12 @@ impl Large {
         Large { kind: Kind::List, key: key.into(), size, by_cursor: Tree::default(), in_order }
     }
 
+    /// Returns a copy for another key that shares no node.
+    pub fn copied(&self, key: &[u8]) -> Large {
+        let (by_cursor, in_order) = (self.by_cursor.copied(), self.in_order.copied());
+        Large { kind: self.kind, key: key.into(), size: self.size, by_cursor, in_order }
+    }
+
     /// The elements in the order that replies show.
     pub fn shown(&self) -> &Tree {
         match self.kind {

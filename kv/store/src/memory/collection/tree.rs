@@ -64,6 +64,17 @@ impl Tree {
         }
     }
 
+    /// Returns a copy that shares no node.
+    pub fn copied(&self) -> Tree {
+        match &self.node {
+            _ if self.len == 0 => Tree::default(),
+            TreeNode::Leaf(leaf) => Tree::of_leaf(Leaf::clone(leaf)),
+            TreeNode::Branch(children) => {
+                Tree::of_children(children.iter().map(Tree::copied).collect())
+            }
+        }
+    }
+
     /// Returns whether dropping the tree would free so many elements that another thread should do
     /// it. Looks at the top two levels only.
     pub fn is_expensive_to_free(&self) -> bool {
