@@ -51,7 +51,7 @@ impl Restored {
                 let named = members.split(',').zip(1..).map(|(at, name)| format!("{name}={at}"));
                 serve.env("RAFT_CLUSTER_MEMBERS", Vec::from_iter(named).join(","));
                 serve.env("RAFT_NAME", name).env("RAFT_CLUSTER_SECRET", "7c1f09b2e4d6a8350b9d");
-                serve.envs(Some(WITNESS).filter(|_| shape == Shape::Witness && name == "3"));
+                serve.envs((shape == Shape::Witness && name == "3").then_some(WITNESS));
                 Process::start(serve.envs(CALM).envs(shape.node_variables(name)))
             };
             return Restored {
@@ -65,7 +65,7 @@ impl Restored {
             let (mut command, config) = (raft(), directory.path().join(format!("n{number}.toml")));
             command.arg(subcommand).arg("--config").arg(config).envs(CALM);
             command.envs(shape.node_variables(&number.to_string()));
-            command.envs(Some(WITNESS).filter(|_| shape == Shape::Witness && number == 3));
+            command.envs((shape == Shape::Witness && number == 3).then_some(WITNESS));
             command
         };
         if shape == Shape::Witness {

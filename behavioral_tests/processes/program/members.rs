@@ -63,7 +63,7 @@ impl Club {
         let mut serve = serve();
         serve.arg("--config").arg(self.file(number)).envs(CALM);
         serve.envs(Shape::current().node_variables(&number.to_string()));
-        serve.envs(Some(WITNESS).filter(|_| self.witness == Some(number)));
+        serve.envs((self.witness == Some(number)).then_some(WITNESS));
         serve
     }
 

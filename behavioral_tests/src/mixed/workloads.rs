@@ -72,9 +72,9 @@ fn pipelines(connection: &mut Connection, _: usize) -> Result<()> {
     let mut commands =
         [vec!["INCR", &key], vec!["GET", &key]].into_iter().cycle().take(500).collect::<Vec<_>>();
     commands.push(vec!["DEL", &key]);
-    for (count, replies) in (1..).zip(connection.pipeline(&commands)?.chunks_exact(2)) {
+    for (count, replies) in (1..).zip(connection.pipeline(&commands)?.as_chunks::<2>().0) {
         let expected = [Reply::Integer(count), Reply::Bulk(count.to_string().into())];
-        ensure!(replies == expected, "pair {count} of a pipeline has the replies {replies:?}");
+        ensure!(*replies == expected, "pair {count} of a pipeline has the replies {replies:?}");
     }
     let lengths = connection.pipeline(&vec![vec!["SCARD", "monday"]; 500])?;
     ensure!(lengths.iter().all(|it| *it == Reply::Integer(MEMBERS)), "a pipelined read is wrong");

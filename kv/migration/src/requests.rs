@@ -85,8 +85,8 @@ pub fn number(reply: &Reply) -> Option<i64> {
 
 /// Looks up a field in an array of alternating names and values.
 pub fn field<'a>(reply: &'a Reply, name: &str) -> Option<&'a Reply> {
-    let pair = items(reply).chunks_exact(2).find(|pair| bytes(&pair[0]) == name.as_bytes());
-    pair.map(|pair| &pair[1])
+    let (pairs, _) = items(reply).as_chunks();
+    pairs.iter().find(|[key, _]| bytes(key) == name.as_bytes()).map(|[_, value]| value)
 }
 
 /// Selects a database. Returns whether the server has it.

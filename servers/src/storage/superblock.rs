@@ -338,7 +338,7 @@ impl Superblock {
         }
         let members = read_members(&bytes[FIXED_BYTES..], get_u32(bytes, 12));
         let (members, rest) = members.ok_or(SlotFault::Changed)?;
-        let mut rest = rest.chunks_exact(8).map(|number| get_u64(number, 0));
+        let mut rest = rest.as_chunks::<8>().0.iter().map(|number| get_u64(number, 0));
         let first_level = match version {
             VERSION_WITHOUT_LEVEL => Level::FIRST,
             _ => Level(rest.next().ok_or(SlotFault::Changed)?),

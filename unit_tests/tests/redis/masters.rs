@@ -113,7 +113,8 @@ fn contents(client: &mut Client<impl Read + Write>, version: Version) -> Vec<Str
             }
             for group in ["g", "h"].iter().filter(|_| kind.starts_with("+stream")) {
                 let pending = words(&ask(&format!("xpending {key} {group} - + 9999")));
-                let without_idle = pending.chunks_exact(4).map(|it| [&it[0], &it[1], &it[3]]);
+                let without_idle =
+                    pending.as_chunks::<4>().0.iter().map(|it| [&it[0], &it[1], &it[3]]);
                 all.push(format!("{key} {group}: {:?}", BTreeSet::from_iter(without_idle)));
             }
             let groups = words(&ask(&format!("xinfo groups {key}")));

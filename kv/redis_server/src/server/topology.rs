@@ -112,7 +112,7 @@ impl Topology {
         let reported_sentinel = |id| presence.get(&id).and_then(|seen| seen.sentinel.as_deref());
         // For a node that has not reported its Sentinel port, assume the default only if this node
         // uses the default too.
-        let assumed = Some("").filter(|_| reported_sentinel(status.id).is_none_or(str::is_empty));
+        let assumed = reported_sentinel(status.id).is_none_or(str::is_empty).then_some("");
         let kind_of = |id| presence.get(&id).map_or(NodeKind::Data, |seen| seen.kind);
         let own_kind = kind_of(status.id);
         let host = |id| {

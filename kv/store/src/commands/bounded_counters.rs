@@ -126,8 +126,8 @@ impl<'a> Options<'a> {
             Change::Integer { by, lower, upper } => {
                 let old = integer(old)?;
                 let bounded = old.saturating_add(by).clamp(lower, upper);
-                let new = Some(bounded)
-                    .filter(|_| self.saturates || old.checked_add(by) == Some(bounded));
+                let new =
+                    (self.saturates || old.checked_add(by) == Some(bounded)).then_some(bounded);
                 let applied = new.unwrap_or(old).checked_sub(old);
                 reply::integer(reply, new.unwrap_or(old));
                 reply::integer(reply, applied.ok_or("ERR applied increment would overflow")?);
@@ -140,7 +140,7 @@ impl<'a> Options<'a> {
                 }
                 let (sum, largest) = ((old + by).value, LongDouble::largest());
                 let bounded = sum.max(lower).min(upper).max(-largest).min(largest);
-                let new = Some(bounded).filter(|_| self.saturates || sum == bounded);
+                let new = (self.saturates || sum == bounded).then_some(bounded);
                 let applied = (new.unwrap_or(old) - old).value;
                 if !applied.is_finite() {
                     return Err("ERR applied increment would be Infinity".into());

@@ -471,7 +471,7 @@ impl Maintenance {
         let Some([_, last]) = self.hole.take() else { return };
         let rest = found.as_ref().map(|found| [found.piece.last.index, last]);
         self.hole = rest.filter(|[after, _]| *after < last);
-        self.tried_hole = Some(last).filter(|_| self.hole.is_none());
+        self.tried_hole = self.hole.is_none().then_some(last);
         let Some(UnstoredPiece { piece, anchor, excerpts }) = found else { return };
         let (place, reserve) = (self.place.clone(), self.reserve());
         let store = move || {

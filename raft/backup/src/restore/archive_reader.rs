@@ -208,7 +208,7 @@ impl Archive {
             } else if is_fresh || (failed.is_empty() && self.catalog.gap_after(index).is_some()) {
                 failed.retain(|(piece, _)| self.catalog.has(*piece));
                 let Some((piece, failure)) = failed.into_iter().next() else { return Ok(None) };
-                self.damaged.extend(Some(piece).filter(|_| failure.code() == exit::DATA));
+                self.damaged.extend((failure.code() == exit::DATA).then_some(piece));
                 return Err(failure);
             }
             self.refresh()?;

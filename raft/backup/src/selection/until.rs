@@ -119,7 +119,8 @@ fn timestamp(text: &str) -> Result<Timestamp, String> {
     };
     if text.ends_with(']') {
         // A timestamp would ignore the region, even if the offset contradicts it.
-        let zoned = PARSER.parse_zoned(&text).map_err(|error| format!("{EXPECTED}: {error}"))?;
+        let zoned =
+            PARSER.parse_zoned_datetime(&text).map_err(|error| format!("{EXPECTED}: {error}"))?;
         return Ok(zoned.timestamp());
     }
     PARSER.parse_timestamp(&text).map_err(|_| match PARSER.parse_datetime(&text) {
@@ -136,7 +137,7 @@ pub fn time(at: WallTime) -> String {
 /// Formats a time in UTC, and in this host's time zone.
 pub fn time_with_local_zone(at: WallTime) -> String {
     let Ok(instant) = Timestamp::from_microsecond(at.0.cast_signed()) else { return time(at) };
-    let local = instant.to_zoned(TimeZone::system());
+    let local = instant.to_zoned_datetime(TimeZone::system());
     format!("{} (local time {})", time(at), local.strftime("%Y-%m-%d %H:%M:%S %:z"))
 }
 

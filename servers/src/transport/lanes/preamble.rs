@@ -44,8 +44,8 @@ impl Preamble {
         };
         bytes[6] = u8::from(self.is_led);
         let numbers = [self.from.0, self.to.0, self.start, self.number];
-        for (place, number) in bytes[8..].chunks_exact_mut(8).zip(numbers) {
-            place.copy_from_slice(&number.to_le_bytes());
+        for (place, number) in bytes[8..].as_chunks_mut().0.iter_mut().zip(numbers) {
+            *place = number.to_le_bytes();
         }
         bytes
     }
@@ -58,7 +58,7 @@ impl Preamble {
             2 => Lane::Bulk,
             _ => return None,
         };
-        let mut numbers = bytes[8..].chunks_exact(8).filter_map(|place| place.first_chunk());
+        let mut numbers = bytes[8..].as_chunks().0.iter();
         let mut number = || numbers.next().map(|bytes| u64::from_le_bytes(*bytes));
         let (from, to) = (NodeId(number()?), NodeId(number()?));
         let (start, number) = (number()?, number()?);
