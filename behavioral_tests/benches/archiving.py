@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """What `raft archive` costs three nodes under pipelined SET, how far it is behind, and how fast it is replayed."""
 
 import argparse
@@ -10,9 +9,8 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from launcher import Launcher, Server, release_build
 from page.requests import of_redis_protocol
-from page.servers import Bed, Server
-from release_build import release_build
 
 
 def rate(raft: str, leader: Server, seconds: int) -> float:
@@ -33,9 +31,9 @@ def catch_up(place: Path) -> None:
 
 def archived(raft: str, leader: Server, seconds: int) -> tuple[float, float, float]:
     """The rate of writes while the leader is archived, the longest lag, and the seconds for a restore."""
-    with Bed(raft) as bed, ThreadPoolExecutor() as pool:
-        place, address, lag = bed.folder / "archive", f"{leader.host}:{leader.port}", 0.0
-        bed.start([raft, "archive", place, "--at", address])
+    with Launcher(raft) as launcher, ThreadPoolExecutor() as pool:
+        place, address, lag = launcher.directory / "archive", leader.address, 0.0
+        launcher.add(Server("raft archive", 0), [raft, "archive", place, "--at", address]).start()
         catch_up(place)
         load = pool.submit(rate, raft, leader, seconds)
         while not load.done():
@@ -44,14 +42,14 @@ def archived(raft: str, leader: Server, seconds: int) -> tuple[float, float, flo
         catch_up(place)
         assert len(list(place.glob("*/*.raft"))) == 1, "there was a gap"
         begun = time.monotonic()
-        subprocess.check_output([raft, "restore", place, bed.folder / "restored", "--members", address])
+        subprocess.check_output([raft, "restore", place, launcher.directory / "restored", "--members", address])
         return load.result(), lag, time.monotonic() - begun
 
 
 def measure(raft: str, rounds: int, seconds: int) -> None:
     rows = []
-    with Bed(raft) as bed:
-        leader = bed.ours("Raft")
+    with Launcher(raft) as launcher:
+        leader = launcher.cluster().start()
         rate(raft, leader, seconds)  # a young log is still filling its files
         after = rate(raft, leader, seconds)
         for _ in range(rounds):
@@ -65,7 +63,7 @@ def measure(raft: str, rounds: int, seconds: int) -> None:
         print(f"| {name} | {statistics.median(values):{form}} | {min(values):{form}} | {max(values):{form}} |")
 
 
-if __name__ == "__main__":
+def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("raft", type=release_build)
     parser.add_argument("--rounds", type=int, default=7)

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """The speed of one program `raft` as a share of another's, exact to a few per cent. Takes ten minutes.
 
 A shared machine changes its speed within seconds, so the two clusters take turns every tenth of a second.
@@ -12,23 +11,20 @@ import http.client
 import itertools
 import json
 import math
-import os
 import signal
-import socket
 import statistics
 import subprocess
 import sys
-import tempfile
 import threading
 import time
 import urllib.parse
 from collections.abc import Callable, Iterator
 
-from release_build import release_build
+from launcher import Cluster, Launcher, release_build
+from page.requests import Load
 
-# Operation, clients, requests in flight on each: the rows of `raft bench compare`, and HSET.
-Load = tuple[str, int, int]
 HEAVIEST: Load = ("set", 256, 16)
+# The rows of `raft bench compare`, and HSET.
 LOADS: list[Load] = [
     ("set", 1, 1),
     ("set", 50, 1),
@@ -44,45 +40,6 @@ LOADS: list[Load] = [
 HSETS = 30_000
 # Where a cluster's memory happens to lie counts, too.
 CLUSTERS = 4
-# A node's port for other nodes is this far above that for clients.
-PEERS = 10_000
-
-
-def is_free(port: int) -> bool:
-    try:
-        with socket.create_server(("127.0.0.1", port)), socket.create_server(("127.0.0.1", port + PEERS)):
-            return True
-    except OSError:
-        return False
-
-
-def leader(ports: list[int]) -> int:
-    for _ in range(200):
-        for port in ports:
-            with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port), 5) as node:
-                node.sendall(b"INFO replication\r\n")
-                if b"role:master" in node.recv(4096):
-                    return port
-        time.sleep(0.05)
-    sys.exit(f"no node leads at the ports {ports}")
-
-
-@contextlib.contextmanager
-def cluster(raft: str, transport: str, free: Iterator[int], settings: list[str]) -> Iterator[list[int]]:
-    variables = os.environ | dict(setting.split("=", 1) for setting in settings)
-    ports = [next(free) for _ in range(3)]
-    members = ",".join(f"127.0.0.1:{port}" for port in ports)
-    with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as nodes:
-        init = [raft, "init", folder, "--members", members, "--transport", transport]
-        # Versions before 0.6.0 generate no secret, and do not have this flag.
-        if b"--insecure" in subprocess.check_output([raft, "init", "--help"]):
-            init.append("--insecure")
-        subprocess.run(init, check=True, stdout=subprocess.DEVNULL)
-        for number in (1, 2, 3):
-            serve = [raft, "serve", "--config", f"{folder}/n{number}.toml"]
-            node = subprocess.Popen(serve, env=variables, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-            nodes.callback(nodes.enter_context(node).kill)
-        yield ports
 
 
 @contextlib.contextmanager
@@ -119,12 +76,12 @@ def viewers(raft: str, port: int, count: int) -> Iterator[Callable[[bool], None]
             server.kill()
 
 
-def rate(raft: str, ports: list[int], load: Load, span: str = "100ms") -> float:
+def rate(raft: str, cluster: Cluster, load: Load, span: str = "100ms") -> float:
     operation, clients, pipeline = load
     if operation == "hset":
-        flags = f"-p {leader(ports)} -t hset -c {clients} -P {pipeline} -r 10000 -n {HSETS} --csv"
+        flags = f"-p {cluster.leader().port} -t hset -c {clients} -P {pipeline} -r 10000 -n {HSETS} --csv"
         return float(subprocess.check_output(["redis-benchmark", *flags.split()]).splitlines()[-1].split(b'"')[3])
-    flags = f"--at 127.0.0.1:{leader(ports)} --op {operation} --clients {clients} --pipeline {pipeline}"
+    flags = f"--at {cluster.leader().address} --op {operation} --clients {clients} --pipeline {pipeline}"
     command = [raft, "bench", *flags.split(), "--time", span, "--warm-up", "30ms", "-o", "json"]
     return float(json.loads(subprocess.check_output(command))["operations_per_second"])
 
@@ -137,13 +94,17 @@ def measure(options: argparse.Namespace) -> dict[Load, list[tuple[float, float]]
     old, new, transport = options.old, options.new, options.transport
     loads = [load for load in LOADS if name(load) in (options.only or [name(load)])]
     rates: dict[Load, list[tuple[float, float]]] = {load: [] for load in loads}
-    free = filter(is_free, range(7700, 9000))
+    variables = dict(setting.split("=", 1) for setting in options.set)
     for number in range(CLUSTERS):
         print(f"clusters {number + 1} of {CLUSTERS}", file=sys.stderr)
-        with cluster(old, transport, free, []) as olds, cluster(new, transport, free, options.set) as news:
-            for ports in (olds, news):
-                rate(old, ports, HEAVIEST, "8s")
-            with viewers(new, leader(news), options.viewers) as switch:
+        with Launcher(old) as launcher:
+            olds = launcher.cluster("old", transport=transport)
+            news = launcher.cluster("new", program=new, transport=transport, variables=variables)
+            for cluster in (olds, news):
+                cluster.start()
+            for cluster in (olds, news):
+                rate(old, cluster, HEAVIEST, "8s")
+            with viewers(new, news.leader().port, options.viewers) as switch:
                 for turn, load in itertools.product(range(options.rounds), loads):
                     found = {}
                     for is_new in (turn % 2 == 0, turn % 2 == 1):
@@ -172,7 +133,3 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=40, help=f"for each of the {CLUSTERS} pairs of clusters")
     for (operation, clients, pipeline), rates in measure(parser.parse_args()).items():
         print(f"{operation.upper()} {clients} × {pipeline}: {share(rates)}")
-
-
-if __name__ == "__main__":
-    main()

@@ -1,5 +1,4 @@
-#!/usr/bin/env python3
-"""client_gaps.py RAFT [WORD...]: kills each node in turn while Redis clients work, and measures their longest gaps.
+"""Kills each node in turn while Redis clients work, and measures their longest gaps.
 
 Writes the table of docs/internals/benchmarks.md. With words, such as `ioredis GLIDE Cluster`, it only prints the rows of these clients and ways.
 Needs what gaps/install needs, and the right to make user namespaces: all runs in a network of its own.
@@ -8,6 +7,7 @@ The programs in gaps/ print their client's version. Then they repeat SET, GET an
 `wrong` if they read another value, or the error.
 """
 
+import argparse
 import itertools
 import os
 import subprocess
@@ -18,9 +18,9 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from jobs.servers import HOSTS, PORT, SENTINEL_PORT, Raft, go_apart
+from launcher import PORT, SENTINEL_PORT, Cluster, Launcher, Server, release_build
+from network import Network, install_and_isolate
 from page import sections
-from release_build import release_build
 
 GAPS = Path(__file__).resolve().parent / "gaps"
 ROUNDS = 2
@@ -95,28 +95,27 @@ def wait(holds: Callable[[], bool], seconds: float) -> None:
         time.sleep(0.05)
 
 
-def kill_leader(servers: Raft, victim: str, clients: list[Client]) -> None:
-    servers.kill(victim)
+def kill_leader(servers: Cluster, victim: Server, clients: list[Client]) -> None:
+    victim.kill()
     killed = time.monotonic()
     time.sleep(AWAY)
     wait(lambda: all(client.works(killed) for client in clients), PATIENCE - AWAY)
     for client in clients:
         client.has_stayed |= not client.works(killed)
-    servers.start(victim)
+    victim.start()
     servers.leader()
     time.sleep(1)
 
 
 def play(raft: str, kind: str, rows: list[tuple[str, str]]) -> dict[tuple[str, str], str]:
     """Runs the clients of one kind at the same time. Those with one address have the last node, which lives on."""
-    os.environ["RAFT_CLIENT_MODE"] = MODES[kind]
-    hosts, victims = (HOSTS[-1:], HOSTS[:-1]) if kind == "address" else (HOSTS, HOSTS)
-    addresses = [f"{host}:{SENTINEL_PORT if kind == 'Sentinel' else PORT}" for host in hosts]
-    with tempfile.TemporaryDirectory() as folder:
-        servers = Raft(Path(folder), raft)
-        for host in HOSTS:
-            servers.start(host)
-        servers.transfer(HOSTS[0])
+    with Launcher(raft, Network()) as launcher:
+        servers = launcher.cluster(variables={"RAFT_CLIENT_MODE": MODES[kind]})
+        nodes = servers.nodes
+        known, victims = (nodes[-1:], nodes[:-1]) if kind == "address" else (nodes, nodes)
+        addresses = [f"{node.host}:{SENTINEL_PORT if kind == 'Sentinel' else PORT}" for node in known]
+        servers.start()
+        servers.transfer(nodes[0])
         clients = [Client(name, way, addresses) for name, way in rows]
         wait(lambda: all(client.works(0) for client in clients), 60)
         begun = time.monotonic()
@@ -128,18 +127,18 @@ def play(raft: str, kind: str, rows: list[tuple[str, str]]) -> dict[tuple[str, s
                 left.remove(victim)
                 time.sleep(0.5)
                 kill_leader(servers, victim, clients)
-        table = {(client.name, client.way): client.stop(begun) for client in clients}
-        for host in HOSTS:
-            servers.kill(host)
-    return table
+        return {(client.name, client.way): client.stop(begun) for client in clients}
 
 
 def main() -> None:
-    words = set(sys.argv[2:])
-    if len(sys.argv) < 2 or words - {*CLIENTS, *MODES}:
-        sys.exit(f"{__doc__}\nWords: {' '.join([*CLIENTS, *MODES])}")
-    raft = release_build(sys.argv[1])
-    go_apart(GAPS / "install", "GAPS_INSTALLED")
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("raft", type=release_build)
+    parser.add_argument("words", nargs="*", help=f"among {', '.join([*CLIENTS, *MODES])}")
+    options = parser.parse_args()
+    raft, words = options.raft, set(options.words)
+    if unknown := words - {*CLIENTS, *MODES}:
+        parser.error(f"unknown words: {', '.join(unknown)}")
+    install_and_isolate(GAPS / "install", "GAPS_INSTALLED")
     rows = [(name, way) for name, (_, ways) in CLIENTS.items() for way in ways if name in (words & {*CLIENTS} or CLIENTS)]
     played: dict[tuple[str, str], str] = {}
     for kind in words & {*MODES} or MODES:
@@ -150,6 +149,3 @@ def main() -> None:
     print(table, end="")
     if not words:
         sections.write("internals/benchmarks.md", "gaps", table, {"Raft": raft})
-
-
-main()

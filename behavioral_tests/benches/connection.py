@@ -5,6 +5,10 @@ import socket
 Reply = bytes | None | list["Reply"]
 
 
+def encode(*words: object) -> bytes:
+    return (f"*{len(words)}\r\n" + "".join(f"${len(word)}\r\n{word}\r\n" for word in map(str, words))).encode()
+
+
 class Connection:
     def __init__(self, port: int, host: str = "127.0.0.1") -> None:
         self.stream = socket.create_connection((host, port))

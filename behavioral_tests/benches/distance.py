@@ -1,5 +1,4 @@
-#!/usr/bin/env python3
-"""Compares with etcd over delayed and narrow links, and on slow disks. Prints tables, which figures.py puts into the manual.
+"""Compares with etcd over delayed and narrow links, and on slow disks. Prints tables, which the benchmark `figures` puts into the manual.
 
 Needs root, iproute2, mkfs.ext4, h2load, and a kernel with TUN, FUSE and loop devices. It runs in namespaces of its own.
 """
@@ -19,13 +18,12 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
-from connection import Connection
 from distant.clusters import Cluster
 from distant.disks import slow_disk
 from distant.links import GIGABIT, DistantNetwork
-from jobs.servers import PORT, enter_namespaces, until
+from launcher import Server, release_build, until
+from network import enter_namespaces
 from page import disk, requests
-from release_build import release_build
 
 MIB = 1 << 20
 NEAR, FAR = 0.001, 0.04  # round-trip times in seconds
@@ -63,7 +61,7 @@ def calibration(lab: Lab) -> Iterator[str]:
 def throughput(lab: Lab) -> Iterator[str]:
     yield "| 1 ms, slow disks | Raft | etcd | ratio | p99 of Raft | of etcd |\n|---|---:|---:|---|---:|---:|"
     with lab.network.apart(NEAR), contextlib.ExitStack() as stack:
-        servers = [stack.enter_context(cluster).as_server() for cluster in lab.clusters(slow_disks=True)]
+        servers = [stack.enter_context(cluster.running()).leader for cluster in lab.clusters(slow_disks=True)]
         for clients in 1, 256:
             load = "set", clients, 1
             rounds = [[requests.sample(lab.programs["Raft"], server, load, 5) for server in servers] for _ in range(requests.ROUNDS)]
@@ -83,12 +81,12 @@ def round_trips_of(request: Callable[[], object]) -> str:
     return f"{statistics.median(times) / FAR:.2f}"
 
 
-def latencies_at(cluster: Cluster, host: str) -> tuple[str, str, str]:
-    client = cluster.client(host)
+def latencies_at(cluster: Cluster, node: Server) -> tuple[str, str, str]:
+    client = cluster.client(node.host)
     write, read = round_trips_of(lambda: client.set("key", "value")), round_trips_of(lambda: client.exists("key"))
     if cluster.name == "etcd":
         return write, read, "-"
-    worker = Connection(PORT, host)
+    worker = node.connect()
     worker.text("LPUSH jobs" + " job" * 100)
     return write, read, round_trips_of(lambda: worker.send(["BRPOP jobs 0"]))
 
@@ -97,8 +95,8 @@ def latency(lab: Lab) -> Iterator[str]:
     yield "| 40 ms, in round trips | Raft: leader | follower | etcd: leader | follower |\n|---|---:|---:|---:|---:|"
     columns = [("a write", "a linearizable read", "`BRPOP` of a list with jobs")]
     for cluster in lab.clusters():
-        with lab.network.apart(FAR), cluster:
-            columns += [latencies_at(cluster, host) for host in (cluster.leader, cluster.follower)]
+        with lab.network.apart(FAR), cluster.running():
+            columns += [latencies_at(cluster, node) for node in (cluster.leader, cluster.follower)]
     yield from (f"| {' | '.join(row)} |" for row in zip(*columns))
 
 
@@ -118,8 +116,8 @@ def large_values(lab: Lab) -> Iterator[str]:
     yield "|---|---|---:|---:|---:|"
     for round_trip, rate in (0.08, GIGABIT), (0.02, GIGABIT / 50):
         for cluster in lab.clusters():
-            with lab.network.apart(round_trip, rate), cluster:
-                client, value, before = cluster.client(cluster.leader), incompressible(MIB), lab.network.sent()
+            with lab.network.apart(round_trip, rate), cluster.running():
+                client, value, before = cluster.client(cluster.leader.host), incompressible(MIB), lab.network.sent()
                 tried, acknowledged, end = 0, 0, time.monotonic() + 20
                 while time.monotonic() < end:
                     tried += 1
@@ -135,15 +133,15 @@ def large_values(lab: Lab) -> Iterator[str]:
 def catch_up_time(cluster: Cluster, network: DistantNetwork, size: int) -> float:
     """Returns the seconds from the start of a follower until it has applied what it has missed."""
     with contextlib.ExitStack() as distance:
-        with cluster.servers.killed(cluster.follower):
-            client = cluster.client(cluster.leader)
+        with cluster.follower.killed():
+            client = cluster.client(cluster.leader.host)
             for number in range(size // MIB):
                 client.set(f"key:{number}", incompressible(MIB))
             last = client.revision()
             os.sync()
             distance.enter_context(network.apart(FAR))
             begun = time.monotonic()
-        until(lambda: cluster.client(cluster.follower).revision() >= last)
+        until(lambda: cluster.client(cluster.follower.host).revision() >= last)
         return time.monotonic() - begun
 
 
@@ -153,7 +151,7 @@ def catch_up(lab: Lab) -> Iterator[str]:
         plain = lab.network.transfer_time(200 * MIB)
     yield f"| plain TCP | {plain:.1f} s | |"
     for cluster in lab.clusters():
-        with cluster:
+        with cluster.running():
             seconds = catch_up_time(cluster, lab.network, 200 * MIB)
         yield f"| {cluster.name} | {seconds:.1f} s | {plain / seconds:.2f} |"
 
@@ -163,7 +161,7 @@ def write_all(cluster: Cluster, size: int, passes: int) -> int:
     writers, value = 16, 16 << 10
 
     def write(first: int) -> None:
-        client = cluster.client(cluster.leader)
+        client = cluster.client(cluster.leader.host)
         for number in range(first, passes * size // value, writers):
             client.set(f"key:{number % (size // value)}", incompressible(value))
 
@@ -179,11 +177,11 @@ def amplification(lab: Lab) -> Iterator[str]:
     ours.variables["RAFT_MEMORY"] = "512 MiB"
     # Our log takes four passes to reach its full size, and the history five more. etcd has no such cycle.
     for cluster, warm_up, passes, phases in (ours, 4, 5, (", while its history grows", "")), (theirs, 1, 2, ("",)):
-        with cluster:
+        with cluster.running():
             totals = [write_all(cluster, size, count) for count in (warm_up, *[passes] * len(phases))]
             name = cluster.name
             if cluster is ours:
-                used, limit = (int(Connection(PORT, cluster.leader).info(field)) for field in ("used_memory", "maxmemory"))
+                used, limit = (int(cluster.leader.connect().info(field)) for field in ("used_memory", "maxmemory"))
                 name += f" at {used / limit:.0%} of its memory limit"
         for place, phase in enumerate(phases):
             yield f"| {name}{phase} | {(totals[place + 1] - totals[place]) / (passes * size):.2f} |"
@@ -200,13 +198,9 @@ def main() -> None:
     parser.add_argument("--only", action="append", choices=TABLES)
     options = parser.parse_args()
     if os.geteuid():
-        sys.exit("distance.py needs root, to mount its disks")
+        sys.exit("this benchmark needs root, to mount its disks")
     enter_namespaces()
     lab = Lab({"Raft": options.raft, "etcd": options.etcd}, DistantNetwork())
     for name in options.only or TABLES:
         print(f"measuring: {name}", file=sys.stderr)
         print(*TABLES[name](lab), sep="\n", end="\n\n", flush=True)
-
-
-if __name__ == "__main__":
-    main()

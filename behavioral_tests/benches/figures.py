@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Compares with Redis, Valkey and etcd, and updates the tables of docs/figures.md and docs/internals/figures.md, which says what this needs."""
 
 import argparse
@@ -11,9 +10,8 @@ import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
+from launcher import Launcher, Server, release_build
 from page import costs, disk, quiet, requests, sections
-from page.servers import Bed, Server
-from release_build import release_build
 
 HERE = Path(__file__).resolve().parent
 Options = argparse.Namespace
@@ -30,8 +28,8 @@ SERIES = {
 BRIEF = ("| restart |", "| backup, under load |")
 
 
-def script(name: str, *words: str) -> str:
-    return subprocess.check_output([HERE / name, *words], text=True)
+def benchmark(name: str, *words: str) -> str:
+    return subprocess.check_output([sys.executable, HERE / "run.py", name, *words], text=True)
 
 
 def growth(options: Options, *words: str) -> str:
@@ -40,12 +38,20 @@ def growth(options: Options, *words: str) -> str:
 
 
 def small(options: Options) -> Iterator[str]:
-    with Bed(options.raft) as bed:
-        baselines = [bed.redis(f"Redis `{fsync}`", fsync=fsync) for fsync in ("always", "everysec")]
-        others = [bed.ours("Raft"), bed.ours("Raft with a lease of 25 ms", lease="25ms"), bed.ours("Raft with TLS", tls=True)]
-        others += [bed.ours(f"Raft {sections.version(options.previous)}", program=options.previous)] if options.previous else []
-        others += [bed.redis("Redis `always` with TLS", tls=True), bed.redis("Valkey `always`", options.valkey)]
-        others += [bed.etcd(options.etcd)] if options.etcd else []
+    with Launcher(options.raft) as launcher:
+        baselines = [launcher.durable_redis(f"Redis `{fsync}`", fsync=fsync) for fsync in ("always", "everysec")]
+        others = [launcher.cluster().start()]
+        leased = launcher.cluster("Raft with a lease of 25 ms")
+        others.append(leased.start())
+        subprocess.check_output([options.raft, "set", "lease", "25ms", "--at", leased.addresses])
+        others.append(launcher.cluster("Raft with TLS", tls=True).start())
+        if options.previous:
+            name = f"Raft {sections.version(options.previous)}"
+            others.append(launcher.cluster(name, program=options.previous).start())
+        others.append(launcher.durable_redis("Redis `always` with TLS", tls=True))
+        others.append(launcher.durable_redis("Valkey `always`", options.valkey))
+        if options.etcd:
+            others.append(launcher.etcd_cluster(options.etcd).start())
         others += [Server(name, int(port), int(pid)) for name, port, pid in options.peer]
         yield from requests.table(options.raft, baselines, others)
 
@@ -59,7 +65,7 @@ def failover(options: Options) -> Iterator[str]:
     yield "| the leader | failover: median | p90 | worst | longest client wait: median | worst | errors |"
     yield "|---|---:|---:|---:|---:|---:|---:|"
     for fault, name in FAULTS.items():
-        found = json.loads(script(options.raft, "bench", "failover", "--times", "20", "--fault", fault, "-o", "json"))
+        found = json.loads(subprocess.check_output([options.raft, "bench", "failover", "--times", "20", "--fault", fault, "-o", "json"]))
         waits = found["longest_wait_ms"]
         times = found["median_ms"], found["p90_ms"], found["worst_ms"], waits["median"], waits["worst"]
         yield f"| {name} | {' | '.join(f'{time:.0f} ms' for time in times)} | {sum(found['errors'].values())} |"
@@ -84,13 +90,13 @@ def restart(options: Options) -> Iterator[str]:
 
 
 def distance(options: Options) -> Iterator[str]:
-    yield script("distance.py", options.raft, *([f"--etcd={options.etcd}"] if options.etcd else []))
+    yield benchmark("distance", options.raft, *([f"--etcd={options.etcd}"] if options.etcd else []))
 
 
 def migration(options: Options) -> Iterator[str]:
-    yield f"Importing an RDB file into the data directories of three nodes:\n\n{script('loading.py', options.raft)}"
-    yield f"Replicating from a running Redis with `raft follow`:\n\n```text\n{script('following.py', options.raft)}```\n"
-    yield f"Switching over and rolling back while a client writes:\n\n{script('switching.py', options.raft, 'pause')}"
+    yield f"Importing an RDB file into the data directories of three nodes:\n\n{benchmark('loading', options.raft)}"
+    yield f"Replicating from a running Redis with `raft follow`:\n\n```text\n{benchmark('following', options.raft)}```\n"
+    yield f"Switching over and rolling back while a client writes:\n\n{benchmark('switching', options.raft, 'pause')}"
 
 
 # Each section's tables, and the programs in them. Failover comes before those that leave the disk with gigabytes to free.
@@ -101,7 +107,7 @@ SECTIONS: dict[str, tuple[Callable[[Options], Iterator[str]], list[str]]] = {
     "sparse": (sparse, ["Raft", "Redis"]),
     "expensive": (lambda options: costs.table(options.raft), ["Raft", "Redis"]),
     "jobs": (lambda options: costs.jobs(options.raft), ["Raft", "Redis"]),
-    "archive": (lambda options: iter([script("archiving.py", options.raft)]), ["Raft"]),
+    "archive": (lambda options: iter([benchmark("archiving", options.raft)]), ["Raft"]),
     "restart": (restart, ["Raft", "Redis"]),
     "large": (large, ["Raft", "Redis"]),
     "migration": (migration, ["Raft", "Redis"]),
@@ -114,19 +120,17 @@ def main() -> None:
     parser.add_argument("raft", type=release_build)
     parser.add_argument("--only", action="append", choices=SECTIONS, help="leaves the other sections as they are")
     valkey = shutil.which("valkey-server")
-    parser.add_argument("--valkey", type=os.path.abspath, default=valkey, required=not valkey, help="valkey-server")
+    parser.add_argument("--valkey", type=os.path.abspath, default=valkey, help="valkey-server")
     parser.add_argument("--etcd", type=os.path.abspath, default=shutil.which("etcd"), help="with etcdctl in the same directory")
     parser.add_argument("--previous", type=release_build, metavar="RAFT", help="an earlier version, for the sections small and sparse")
     running = "a server of Redis's protocol that runs on this machine, such as the leader of RedisRaft"
     parser.add_argument("--peer", action="append", default=[], nargs=3, metavar=("NAME", "PORT", "PID"), help=running)
     options = parser.parse_args()
+    if "small" in (options.only or SECTIONS) and not options.valkey:
+        parser.error("the section small needs valkey-server: install it, or pass --valkey")
     paths = {"Raft": options.raft, "Redis": "redis-server", "Valkey": options.valkey, "etcd": options.etcd}
     for name in options.only or SECTIONS:
         print(f"measuring: {name}", file=sys.stderr)
         measure, programs = SECTIONS[name]
         page = "figures.md" if name in ("small", "sparse", "failover") else "internals/figures.md"
         sections.write(page, name, "\n".join(measure(options)), {each: paths[each] for each in programs if paths[each]})
-
-
-if __name__ == "__main__":
-    main()

@@ -1,23 +1,18 @@
-#!/usr/bin/env python3
 """How far three nodes are behind a Redis that `raft follow` follows, at a steady rate of writes.
 
 The lag is what a reader sees: every 50 ms the time is written to Redis, and read at our leader until it is there.
 """
 
 import argparse
-import contextlib
 import random
 import socket
 import statistics
-import subprocess
 import sys
-import tempfile
 import threading
 import time
 
-from beside_version import cluster, is_free, leader
 from connection import Connection
-from release_build import release_build
+from launcher import Launcher, release_build
 
 # Batches of writes in a second.
 BATCHES = 200
@@ -58,32 +53,21 @@ def main() -> None:
     parser.add_argument("--seconds", type=int, default=30)
     parser.add_argument("--keys", type=int, default=1_000_000, help="in the full copy")
     options = parser.parse_args()
-    free = filter(is_free, range(7700, 9000))
-    port = next(free)
-    with contextlib.ExitStack() as running:
-        settings = f"--bind 127.0.0.1 --port {port} --enable-debug-command yes --repl-diskless-sync-delay 0"
-        server = ["redis-server", *settings.split(), "--repl-backlog-size", "256mb", "--save", ""]
-        folder = running.enter_context(tempfile.TemporaryDirectory())
-        running.callback(running.enter_context(subprocess.Popen(server, cwd=folder, stdout=subprocess.DEVNULL)).kill)
-        ports = running.enter_context(cluster(options.raft, "tcp", free, []))
-        ours, old = Connection(leader(ports)), Connection(port)
+    with Launcher(options.raft) as launcher:
+        settings = "--enable-debug-command yes --repl-diskless-sync-delay 0 --repl-backlog-size 256mb"
+        redis, cluster = launcher.redis(*settings.split()), launcher.cluster(transport="tcp")
+        ours, old = cluster.start().connect(), redis.connect()
         old.send([f"DEBUG POPULATE {options.keys} key 64"])
         began = time.monotonic()
-        at = ",".join(f"127.0.0.1:{port}" for port in ports)
-        follower = subprocess.Popen([options.raft, "follow", f"redis://127.0.0.1:{port}", "--at", at])
-        running.callback(running.enter_context(follower).kill)
+        follower = launcher.spawn(options.raft, "follow", f"redis://{redis.address}", "--at", cluster.addresses, stdout=None)
         while old.send(["SET probe 0", "WAIT 1 1000"])[1] != b"1" or ours.info("link_phase") != "following":
             if follower.poll() is not None:
                 sys.exit("raft follow has ended")
         print(f"the copy of {options.keys:,} keys took {time.monotonic() - began:.1f} s")
-        writer = threading.Thread(target=load, args=(port, options.rate, options.seconds), daemon=True)
+        writer = threading.Thread(target=load, args=(redis.port, options.rate, options.seconds), daemon=True)
         writer.start()
         lags = []
         while writer.is_alive():
             lags.append(1000 * lag(old, ours))
             time.sleep(0.05)
         print(f"replication lag: median {statistics.median(lags):.0f} ms, maximum {max(lags):.0f} ms")
-
-
-if __name__ == "__main__":
-    main()

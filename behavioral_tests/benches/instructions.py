@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Counts the user-space instructions that three nodes execute for small requests, and compares them with the recorded ones.
 
 The nodes run under callgrind, one at a time and with stopped clocks, so the counts do not depend on the machine's load.
@@ -15,11 +14,11 @@ import statistics
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 from connection import Connection
-from page.servers import FREE, Bed, Server, first, output
+from launcher import Launcher, Server, output, until
 
 HERE = Path(__file__).resolve().parent
 RECORDED = HERE / "counts/recorded.json"
@@ -39,14 +38,6 @@ def build() -> str:
     return str(HERE.parents[1] / "target/counts/raft")
 
 
-def wait_until(what: str, is_done: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + 60
-    while not is_done():
-        if time.monotonic() > deadline:
-            sys.exit(f"timed out waiting until {what}")
-        time.sleep(0.001)
-
-
 def is_idle(pid: int) -> bool:
     """Whether all threads sleep. Looks twice, since one may wake another between two reads."""
 
@@ -64,7 +55,7 @@ def is_idle(pid: int) -> bool:
 
 
 def stop_when_idle(node: Server) -> None:
-    wait_until(f"{node.name} is idle", lambda: is_idle(node.pid))
+    until(lambda: is_idle(node.pid), timeout=60, interval=0.001)
     os.kill(node.pid, signal.SIGSTOP)
     os.waitpid(node.pid, os.WUNTRACED)
 
@@ -76,22 +67,25 @@ def step(node: Server) -> None:
 
 
 class Cluster:
-    def __init__(self, bed: Bed) -> None:
-        self.folder, self.dumps = bed.folder, 0
-        library, ports = self.folder / "lockstep.so", [next(FREE) for _ in range(3)]
+    def __init__(self, launcher: Launcher) -> None:
+        self.folder, self.dumps = launcher.directory, 0
+        library = self.folder / "lockstep.so"
         subprocess.run(["cc", "-O2", "-shared", "-fPIC", "-o", library, HERE / "counts/lockstep.c"], check=True)
-        members = ",".join(f"127.0.0.1:{it}" for it in ports)
-        subprocess.check_output([bed.raft, "init", self.folder / "nodes", "--insecure", "--members", members])
         variables = {"LD_PRELOAD": str(library), "GLIBC_TUNABLES": TUNABLES, "RAFT_ELECTION": "3s", "RAFT_HEARTBEAT": "200ms"}
-        nodes = []
-        for number, port in enumerate(ports, 1):
-            callgrind = ["valgrind", "--tool=callgrind", "--instr-atstart=no", f"--callgrind-out-file={self.folder}/n{number}"]
-            serve = [bed.raft, "serve", "--config", self.folder / f"nodes/n{number}.toml"]
-            nodes.append(Server(f"n{number}", port, bed.start([*callgrind, *serve], variables)))
-        write = [bed.raft, "cli", "--at"]
+        nodes = launcher.cluster(variables=variables).nodes
+        for number, node in enumerate(nodes, 1):
+            node.name = f"n{number}"
+            node.commands[0][:0] = ["valgrind", "--tool=callgrind", "--instr-atstart=no", f"--callgrind-out-file={self.folder}/{node.name}"]
+            node.start()
+
+        def first(candidates: list[Server], command: str, reply: str) -> Server:
+            """Waits for a node that gives this reply."""
+            cli = launcher.raft, "cli", "--at"
+            return until(lambda: next((it for it in candidates if reply in output(*cli, it.address, *command.split())), None))
+
         for node in nodes:
-            first([node], lambda it: "OK" in output(*write, f"{it.host}:{it.port}", "set", "a", "b"))
-        self.leader = bed.master(nodes, tls=False)
+            first([node], "set a b", "OK")
+        self.leader = first(nodes, "role", "master")
         self.followers = [node for node in nodes if node is not self.leader]
         self.clients = {node.name: [Connection(node.port) for _ in range(CLIENTS)] for node in (self.leader, self.followers[0])}
         for client in itertools.chain(*self.clients.values()):
@@ -154,8 +148,8 @@ def main() -> None:
     options = parser.parse_args()
     if options.profiles:
         options.profiles.mkdir(parents=True, exist_ok=True)
-    with Bed(build()) as bed:
-        counts = dict(measure(Cluster(bed), options.profiles))
+    with Launcher(build()) as launcher:
+        counts = dict(measure(Cluster(launcher), options.profiles))
     toolchain = f"{output('rustc', '--version').split()[1]} on {platform.machine()}"
     if options.record:
         RECORDED.write_text(json.dumps({"rust": toolchain, "counts": counts}, indent=2) + "\n")
@@ -167,7 +161,3 @@ def main() -> None:
         print(f"The counts were recorded with Rust {recorded['rust']}, but this is {toolchain}.")
     if max(changes.values()) > TOLERANCE:
         sys.exit(f"A count has risen by over {TOLERANCE:.0%}. Find the cause with --profiles, or accept it with --record.")
-
-
-if __name__ == "__main__":
-    main()

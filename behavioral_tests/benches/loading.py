@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """The time and the memory that `raft restore` takes for an RDB file, beside redis-server, which has written it.
 
 Redis's time ends when it serves. That of `raft restore` ends when the folders of all nodes are on disk, so a plain
@@ -9,14 +8,13 @@ The folder needs room for five times the file, and the machine memory for about 
 import argparse
 import os
 import shutil
-import socket
 import subprocess
 import sys
 import tempfile
 import time
 from pathlib import Path
 
-from release_build import release_build
+from launcher import FREE_PORTS, Launcher, redis_command, release_build
 
 # Lua that makes the key `key`. `text(n)` gives n bytes that hardly compress.
 SHAPES = {
@@ -39,17 +37,12 @@ while made < 4e6 do i = i + 1; local key = 'key:' .. ARGV[1] .. ':' .. i; %s end
 """
 
 
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return int(listener.getsockname()[1])
-
-
-def start(program: str, folder: Path, port: int) -> subprocess.Popen[bytes]:
-    words = [program, "--bind", "127.0.0.1", "--port", str(port), "--save", "", "--dir", str(folder)]
-    server = subprocess.Popen(words, stdout=subprocess.PIPE)
+def load(launcher: Launcher, program: str) -> subprocess.Popen[bytes]:
+    """Starts a Redis on the file. Its log tells when it is ready, more exactly than polling would."""
+    server = launcher.spawn(*redis_command(program, next(FREE_PORTS)), stdout=subprocess.PIPE)
     assert server.stdout
     if not any(b"Ready to accept" in line for line in server.stdout):
-        sys.exit(f"{program} has ended")
+        sys.exit(f"{program} has exited")
     return server
 
 
@@ -60,23 +53,19 @@ def peak(process: subprocess.Popen[bytes]) -> tuple[int, float]:
     return process.returncode, usage.ru_maxrss * 1024 / 1e6
 
 
-def write(program: str, folder: Path, shapes: list[str], size: float) -> None:
+def write(launcher: Launcher, program: str, shapes: list[str], size: float) -> None:
     """Lets Redis write a file of about this size, to which the shapes add in turns."""
-    port, rounds = free_port(), 0
-    server = start(program, folder, port)
-    cli = ["redis-cli", "-e", "-p", str(port)]
-    try:
-        wanted = len(shapes)
-        for _ in range(2):  # the first file tells how much a round adds
-            while rounds < wanted:
-                script = SCRIPT % SHAPES[shapes[rounds % len(shapes)]]
-                subprocess.run([*cli, "eval", script, "0", str(rounds)], check=True, stdout=subprocess.DEVNULL)
-                rounds += 1
-            subprocess.run([*cli, "save"], check=True, stdout=subprocess.DEVNULL)
-            wanted = round(rounds * size / (folder / "dump.rdb").stat().st_size)
-    finally:
-        server.kill()
-        server.wait()
+    server = launcher.redis("--dir", launcher.directory, program=program)
+    cli = ["redis-cli", "-e", "-p", str(server.port)]
+    rounds, wanted = 0, len(shapes)
+    for _ in range(2):  # the first file tells how much a round adds
+        while rounds < wanted:
+            script = SCRIPT % SHAPES[shapes[rounds % len(shapes)]]
+            subprocess.run([*cli, "eval", script, "0", str(rounds)], check=True, stdout=subprocess.DEVNULL)
+            rounds += 1
+        subprocess.run([*cli, "save"], check=True, stdout=subprocess.DEVNULL)
+        wanted = round(rounds * size / (launcher.directory / "dump.rdb").stat().st_size)
+    server.kill()
 
 
 def disk_seconds(folder: Path, size: int) -> float:
@@ -89,21 +78,22 @@ def disk_seconds(folder: Path, size: int) -> float:
         return time.monotonic() - began
 
 
-def measure(options: argparse.Namespace, folder: Path, shape: str) -> None:
-    write(options.redis, folder, list(SHAPES) if shape == "mixed" else [shape], options.megabytes * 1e6)
+def measure(options: argparse.Namespace, launcher: Launcher, shape: str) -> None:
+    folder = launcher.directory
+    write(launcher, options.redis, list(SHAPES) if shape == "mixed" else [shape], options.megabytes * 1e6)
     file, new = folder / "dump.rdb", folder / "new"
     with file.open("rb") as cached:
         while cached.read(1 << 20):
             pass
     began = time.monotonic()
-    server = start(options.redis, folder, free_port())
+    server = load(launcher, options.redis)
     theirs = time.monotonic() - began
     server.kill()
     _, their_memory = peak(server)
     members = ",".join(f"127.0.0.1:{7001 + node}" for node in range(options.nodes))
     began = time.monotonic()
     words = [options.raft, "restore", file, new, "--members", members]
-    code, memory = peak(subprocess.Popen(words, stdout=subprocess.DEVNULL))
+    code, memory = peak(launcher.spawn(*words))
     ours = time.monotonic() - began
     if code != 0:
         sys.exit("raft restore has failed")
@@ -128,9 +118,5 @@ def main() -> None:
     print("| keys | file | Redis | `raft restore` | ratio | disk alone | Redis memory | `raft restore` memory |")
     print("|---|---:|---:|---:|---:|---:|---:|---:|")
     for shape in options.shapes or ["mixed", "strings"]:
-        with tempfile.TemporaryDirectory(dir=options.folder) as folder:
-            measure(options, Path(folder), shape)
-
-
-if __name__ == "__main__":
-    main()
+        with Launcher(options.raft, parent=options.folder) as launcher:
+            measure(options, launcher, shape)

@@ -1,32 +1,19 @@
-#!/usr/bin/env python3
-"""lost_jobs.py RAFT [WORD...]: sends jobs through BullMQ and Celery while servers fail, and counts what becomes of them.
+"""Sends jobs through BullMQ and Celery while servers fail, and counts what becomes of them.
 
 Prints a table; with words, such as `Celery partitioned`, only the rows that have them all. Reports on stderr when jobs were lost.
 Needs redis-server, iproute2, what jobs/install needs, and permission to create user namespaces: it runs in a network of its own.
 """
 
+import argparse
 import collections
 import itertools
 import sys
-import tempfile
 import time
 from dataclasses import dataclass
-from pathlib import Path
 
-from connection import Connection
-from jobs.network import RoutedNetwork
 from jobs.programs import JOBS, Program
-from jobs.servers import (
-    PORT,
-    SENTINEL_PORT,
-    Raft,
-    Redis,
-    Servers,
-    WithWitness,
-    go_apart,
-    until,
-)
-from release_build import release_build
+from launcher import SENTINEL_PORT, Cluster, Launcher, RaftCluster, Server, release_build, until
+from network import RoutedNetwork, install_and_isolate
 
 QUEUES = "BullMQ", "Celery"
 JOBS_PER_ROUND = 1000
@@ -79,12 +66,12 @@ class Worker:
             time.sleep(0.02)
 
 
-def has_jobs(host: str) -> bool:
+def has_jobs(leader: Server) -> bool:
     lengths = ["LLEN celery", "HLEN unacked", "LLEN bull:jobs:wait", "LLEN bull:jobs:active"]
-    return Connection(PORT, host).send(lengths) != [b"0"] * len(lengths)
+    return leader.connect().send(lengths) != [b"0"] * len(lengths)
 
 
-def drain(worker: Worker, servers: Servers) -> None:
+def drain(worker: Worker, servers: Cluster) -> None:
     restarted = 0.0
     while has_jobs(servers.leader()):
         worker.supervise(0.5)
@@ -94,24 +81,25 @@ def drain(worker: Worker, servers: Servers) -> None:
     worker.programs[-1].stop()
 
 
-def play_round(row: Row, servers: Servers, network: RoutedNetwork, turn: int) -> tuple[int, int, int, float]:
+def play_round(row: Row, servers: Cluster, network: RoutedNetwork, turn: int) -> tuple[int, int, int, float]:
     """Returns the jobs lost, the jobs done twice, the worker's exits, and the longest time in which no job was acknowledged."""
-    if isinstance(servers, WithWitness):  # each host in turn; the data nodes while they lead
-        victim = network.hosts[turn]
+    if row.servers == "Raft+witness":  # each host in turn; the data nodes while they lead
+        assert isinstance(servers, RaftCluster)
+        victim = servers.nodes[turn]
         leader = servers.leader()
         if turn < 2 and leader != victim:
             leader = servers.transfer(victim)
     else:
         victim = leader = servers.leader()
-    others = [host for host in network.hosts if host != victim]
+    others = [node for node in servers.nodes if node is not victim]
     # Clients ask the Sentinels in order, and a partitioned one may name the old leader. So it takes each position once.
-    sentinels = ",".join(f"{host}:{SENTINEL_PORT}" for host in [*others[:turn], victim, *others[turn:]])
-    worker = Worker(row.queue, sentinels if row.worker == "leader" else f"{others[0]}:{PORT}")
+    sentinels = ",".join(f"{node.host}:{SENTINEL_PORT}" for node in [*others[:turn], victim, *others[turn:]])
+    worker = Worker(row.queue, sentinels if row.worker == "leader" else others[0].address)
     until(lambda: worker.programs[0].is_ready)
     producer = Program(row.queue, "produce", sentinels, str(turn), str(JOBS_PER_ROUND), str(RATE))
     until(lambda: len(producer.jobs) >= FAULT_AFTER)
     assert servers.leader() == leader, "the leader changed before the fault: the machine is too busy"
-    with servers.killed(victim) if row.fault == "killed" else network.partitioned(victim):
+    with victim.killed() if row.fault == "killed" else network.partitioned(victim.host):
         fault = time.monotonic()
         worker.supervise(FAULT_SECONDS)
     while producer.reader.is_alive():
@@ -130,29 +118,26 @@ def play_round(row: Row, servers: Servers, network: RoutedNetwork, turn: int) ->
 
 
 def play(row: Row, raft: str, network: RoutedNetwork) -> list[str]:
-    with tempfile.TemporaryDirectory() as name:
-        folder = Path(name)
-        ours = {"Raft": Raft, "Raft+witness": WithWitness}.get(row.servers)
-        servers = ours(folder, raft, network) if ours else Redis(folder, network, REDIS_SETTINGS[row.servers])
-        for host in network.hosts:
-            servers.start(host)
+    with Launcher(raft, network) as launcher:
+        servers = launcher.sentinel_cluster(REDIS_SETTINGS[row.servers]) if row.servers in REDIS_SETTINGS else launcher.cluster()
+        if row.servers == "Raft+witness":
+            servers.nodes[-1].commands[0].append("--witness")
+        servers.start()
         lost, twice, exits, pauses = zip(*(play_round(row, servers, network, turn) for turn in range(len(network.hosts))))
-        for host in network.hosts:
-            servers.kill(host)
     return [f"{sum(lost):,}", ", ".join(map(str, lost)), f"{sum(twice):,}", str(sum(exits)), f"{max(pauses):.1f} s"]
 
 
 def main() -> None:
-    rows = [row for row in TABLE if set(sys.argv[2:]) <= set(vars(row).values())]
-    if len(sys.argv) < 2 or not rows:
-        sys.exit(__doc__)
-    raft = release_build(sys.argv[1])
-    go_apart(JOBS / "install", "JOBS_INSTALLED")
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("raft", type=release_build)
+    parser.add_argument("words", nargs="*")
+    options = parser.parse_args()
+    rows = [row for row in TABLE if set(options.words) <= set(vars(row).values())]
+    if not rows:
+        parser.error("no row has all of these words")
+    install_and_isolate(JOBS / "install", "JOBS_INSTALLED")
     network = RoutedNetwork()
     print("| the leader is | queue | servers | worker at | lost | by round | done twice | worker exits | producer's longest wait |")
     print("|---|---|---|---|---:|---:|---:|---:|---:|")
     for row in rows:
-        print("|", " | ".join([*vars(row).values(), *play(row, raft, network)]), "|", flush=True)
-
-
-main()
+        print("|", " | ".join([*vars(row).values(), *play(row, options.raft, network)]), "|", flush=True)

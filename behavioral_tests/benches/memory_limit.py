@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Three nodes in cgroups of their own, under all workloads that strain memory at once. Needs root.
 
 Fails if the kernel kills a node, if the digests differ afterwards, or if writes do not work after FLUSHALL.
@@ -14,19 +13,15 @@ import resource
 import socket
 import subprocess
 import sys
-import tempfile
 import threading
 import time
 from collections.abc import Callable
 from pathlib import Path
 
-from beside_version import is_free
-from connection import Connection
-from release_build import release_build
+from connection import Connection, encode
+from launcher import SENTINEL_OFFSET, Launcher, Server, release_build, until
 
 MIB = 1 << 20
-# A node's port for clients of Sentinel is this far above that for others.
-SENTINEL = 20_000
 SIZES = [40, 700, 100, 1000, 300, 1500, 2000, 3000, 6000, 20_000]
 # How each type adds and removes the element `n` of the family `k`, with the value `v`.
 TYPES = {
@@ -38,10 +33,6 @@ TYPES = {
 }
 
 
-def encoded(*words: object) -> bytes:
-    return (f"*{len(words)}\r\n" + "".join(f"${len(word)}\r\n{word}\r\n" for word in map(str, words))).encode()
-
-
 def connect(port: int) -> Connection:
     client = Connection(port)
     client.stream.settimeout(30)
@@ -49,46 +40,30 @@ def connect(port: int) -> Connection:
 
 
 def call(client: Connection, *words: object) -> object:
-    client.stream.sendall(encoded(*words))
+    client.stream.sendall(encode(*words))
     return client.reply()
 
 
-def retry(attempt: Callable[[], object]) -> object:
-    for _ in range(240):
-        with contextlib.suppress(OSError):
-            return attempt()
-        time.sleep(0.5)
-    return attempt()
+def retry(node: Server, *words: object) -> object:
+    return until(lambda: call(connect(node.port), *words), timeout=120, interval=0.5)
 
 
-class Node:
-    def __init__(self, raft: str, config: Path, port: int, memory: int) -> None:
-        self.command, self.port, self.log = [raft, "serve", "--config", str(config)], port, config.with_suffix(".log")
-        own = dict(line.split(":")[1:] for line in Path("/proc/self/cgroup").read_text().split())
-        is_old = "memory" in own
-        self.cgroup = Path(f"/sys/fs/cgroup/memory{own['memory']}" if is_old else "/sys/fs/cgroup") / f"raft-{port}"
-        self.cgroup.mkdir()
-        (self.cgroup / ("memory.limit_in_bytes" if is_old else "memory.max")).write_text(str(memory))
-        self.start()
+def confine(launcher: Launcher, node: Server, memory: int) -> None:
+    """Makes a node start in a cgroup of its own, with this memory limit."""
+    own = dict(line.split(":")[1:] for line in Path("/proc/self/cgroup").read_text().split())
+    is_old = "memory" in own
+    cgroup = Path(f"/sys/fs/cgroup/memory{own['memory']}" if is_old else "/sys/fs/cgroup") / f"raft-{node.port}"
+    cgroup.mkdir()
+    launcher.callback(cgroup.rmdir)
+    (cgroup / ("memory.limit_in_bytes" if is_old else "memory.max")).write_text(str(memory))
+    node.commands[0][:0] = ["sh", "-c", 'echo $$ > "$0/cgroup.procs" && exec "$@"', cgroup]
 
-    def start(self) -> None:
-        enter = ["sh", "-c", 'echo $$ > "$0/cgroup.procs" && exec "$@"', str(self.cgroup)]
-        with self.log.open("a") as log:
-            self.process = subprocess.Popen(enter + self.command, stdout=log, stderr=log)
 
-    def kill(self) -> None:
-        self.process.kill()
-        self.process.wait()
-
-    def close(self) -> None:
-        self.kill()
-        self.cgroup.rmdir()
-
-    def resident(self) -> int:
-        status = Path(f"/proc/{self.process.pid}/status").read_text()
-        if "RssAnon:" not in status:
-            sys.exit(f"{self.log.read_text()[-3000:]}\nthe node at {self.port} has ended with {self.process.wait()}")
-        return int(status.split("RssAnon:")[1].split()[0]) << 10
+def resident(node: Server) -> int:
+    status = Path(f"/proc/{node.pid}/status").read_text()
+    if "RssAnon:" not in status:
+        sys.exit(f"{node.log()[-3000:]}\nthe node at {node.port} has exited with {node.processes[0].wait()}")
+    return int(status.split("RssAnon:")[1].split()[0]) << 10
 
 
 def shift(client: Connection, kind: str, size: int) -> None:
@@ -141,26 +116,26 @@ def crowd(count: int, requests: bytes, offset: int = 0) -> Callable[[int], None]
 
 def workloads() -> dict[str, Callable[[int], None]]:
     prefixes = itertools.chain.from_iterable(("prefix", f"p{n:05}") for n in range(20_000))
-    channels = b"".join(encoded(("subscribe", "psubscribe")[n % 2], f"{n:16000}") for n in range(128))
+    channels = b"".join(encode(("subscribe", "psubscribe")[n % 2], f"{n:16000}") for n in range(128))
     streams = ["streams", *range(10_000)]
     return {
         "shifting sizes": shifting_sizes,
         "shrunk collections": shrunk_collections,
         "stream workers": stream_workers,
-        "idle connections": crowd(3000, encoded("get", "k" * 48) * 300),
-        "Sentinel's channels": crowd(100, channels, SENTINEL),
-        "a long group": crowd(1, encoded("xreadgroup", "group", "g" * 50_000, "c", "block", 0, *streams, *">" * 10_000)),
-        "many streams": crowd(5, encoded("xread", "block", 0, *streams, *"$" * 10_000)),
-        "many lists": crowd(1, encoded("blpop", *range(900_000), 0)),
-        "prefixes": crowd(100, encoded("client", "tracking", "on", "bcast", *prefixes)),
-        "subscriptions": crowd(3, encoded("subscribe", *range(30_000)) + encoded("subscribe", *range(500_000))),
-        "own replies": crowd(1, encoded("multi") + encoded("info") * 100_000 + encoded("exec")),
-        "unread replies": crowd(100, encoded("setrange", "large", 2 * MIB, "x") + encoded("get", "large") * 3),
-        "monitors": crowd(1, encoded("monitor")),
+        "idle connections": crowd(3000, encode("get", "k" * 48) * 300),
+        "Sentinel's channels": crowd(100, channels, SENTINEL_OFFSET),
+        "a long group": crowd(1, encode("xreadgroup", "group", "g" * 50_000, "c", "block", 0, *streams, *">" * 10_000)),
+        "many streams": crowd(5, encode("xread", "block", 0, *streams, *"$" * 10_000)),
+        "many lists": crowd(1, encode("blpop", *range(900_000), 0)),
+        "prefixes": crowd(100, encode("client", "tracking", "on", "bcast", *prefixes)),
+        "subscriptions": crowd(3, encode("subscribe", *range(30_000)) + encode("subscribe", *range(500_000))),
+        "own replies": crowd(1, encode("multi") + encode("info") * 100_000 + encode("exec")),
+        "unread replies": crowd(100, encode("setrange", "large", 2 * MIB, "x") + encode("get", "large") * 3),
+        "monitors": crowd(1, encode("monitor")),
     }
 
 
-def strain(raft: str, nodes: list[Node], minutes: float) -> None:
+def strain(raft: str, nodes: list[Server], minutes: float) -> None:
     end, rounds, peak = time.time() + 60 * minutes, collections.Counter[str](), 0
 
     def repeat(name: str, workload: Callable[[int], None]) -> None:
@@ -175,7 +150,7 @@ def strain(raft: str, nodes: list[Node], minutes: float) -> None:
         thread.start()
     while (left := end - time.time()) > 0:
         for _ in range(int(10 * min(left, 45))):
-            peak = max(peak, *(node.resident() for node in nodes))
+            peak = max(peak, *(resident(node) for node in nodes))
             time.sleep(0.1)
         for node in random.sample(nodes, random.choice([1, 1, 1, 3])):
             node.kill()
@@ -186,32 +161,32 @@ def strain(raft: str, nodes: list[Node], minutes: float) -> None:
     for thread in threads:
         thread.join()
     for node in nodes:
-        node.resident()
-        retry(lambda port=node.port: call(connect(port), "dbsize"))
-    print(dict(rounds), "pressure:", [node.log.read_text().count("has enough memory again") for node in nodes])
+        resident(node)
+        retry(node, "dbsize")
+    print(dict(rounds), "pressure:", [node.log().count("has enough memory again") for node in nodes])
     if missing := workloads().keys() - rounds.keys():
         sys.exit(f"these workloads never ran to their end: {missing}")
     subprocess.run([raft, "verify", "--at", f"127.0.0.1:{nodes[0].port}"], check=True)
-    retry(lambda: call(connect(nodes[0].port), "flushall"))
-    print("after FLUSHALL:", [retry(lambda port=node.port: call(connect(port), "set", "a", 1)) for node in nodes])
+    retry(nodes[0], "flushall")
+    print("after FLUSHALL:", [retry(node, "set", "a", 1) for node in nodes])
 
 
-def figures(nodes: list[Node]) -> None:
+def figures(nodes: list[Server]) -> None:
     client, count = connect(nodes[0].port), 5000
     call(client, "set", "k" * 48, "v" * 60)
-    before = nodes[0].resident()
+    before = resident(nodes[0])
     idle = [connect(nodes[0].port) for _ in range(count)]
     for each in idle:
         each.send(["get " + "k" * 48] * 300)
-    print(f"an idle connection: {(nodes[0].resident() - before) / count / 1024:.1f} KiB", flush=True)
+    print(f"an idle connection: {(resident(nodes[0]) - before) / count / 1024:.1f} KiB", flush=True)
     idle.clear()
     for kind in TYPES:
         call(client, "flushall")
         for size in SIZES:
             shift(client, kind, size)
         time.sleep(60)
-        used, resident = int(client.info("used_memory")), max(node.resident() for node in nodes)
-        print(f"{kind}: {resident // MIB} MiB resident for {used // MIB}: {resident / used:.2f}", flush=True)
+        used, most = int(client.info("used_memory")), max(resident(node) for node in nodes)
+        print(f"{kind}: {most // MIB} MiB resident for {used // MIB}: {most / used:.2f}", flush=True)
 
 
 def main() -> None:
@@ -222,20 +197,13 @@ def main() -> None:
     parser.add_argument("--figures", action="store_true")
     options = parser.parse_args()
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
-    ports = list(itertools.islice(filter(is_free, itertools.count(random.randrange(7100, 9000))), 3))
-    with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as running:
-        members = ",".join(f"127.0.0.1:{port}" for port in ports)
-        subprocess.run([options.raft, "init", folder, "--members", members], check=True, stdout=subprocess.DEVNULL)
-        nodes = []
-        for number, port in enumerate(ports, 1):
-            nodes.append(Node(options.raft, Path(f"{folder}/n{number}.toml"), port, options.memory * MIB))
-            running.callback(nodes[-1].close)
-        retry(lambda: call(connect(ports[0]), "set", "a", 1))
+    with Launcher(options.raft) as launcher:
+        nodes = launcher.cluster(secret=True).nodes
+        for node in nodes:
+            confine(launcher, node, options.memory * MIB)
+            node.start()
+        retry(nodes[0], "set", "a", 1)
         if options.figures:
             figures(nodes)
         else:
             strain(options.raft, nodes, options.minutes)
-
-
-if __name__ == "__main__":
-    main()

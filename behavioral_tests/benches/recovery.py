@@ -1,9 +1,9 @@
-#!/usr/bin/env python3
 """Times the procedures for disasters on a large dataset, and prints a table.
 Needs redis-benchmark, 8 GiB of memory, and 25 GiB of disk space under /var/tmp.
 """
 
 import argparse
+import functools
 import json
 import os
 import shutil
@@ -16,22 +16,11 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from connection import Connection
-from page.servers import FREE, Bed, output
-from release_build import release_build
-
-TIMEOUT_SECONDS = 600
+from launcher import FREE_PORTS, Launcher, Server, output, release_build, until
 
 
 def wait_until(holds: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    while time.monotonic() < deadline:
-        try:
-            if holds():
-                return
-        except OSError:
-            pass  # The node is starting, or has no leader.
-        time.sleep(0.05)
-    raise TimeoutError(f"not reached within {TIMEOUT_SECONDS} s")
+    until(holds, timeout=600, interval=0.05)
 
 
 def timed(*words: object, variables: dict[str, str] | None = None) -> float:
@@ -52,18 +41,20 @@ def fill(port: int, keys: int, size: int) -> str:
 
 def take_over(program: str, keys: int) -> list[float]:
     """Loses the only voter. Returns the seconds until the first standby serves, and until the command is done."""
-    ports = {name: next(FREE) for name in "adef"}
-    with Bed(program) as bed:
+    ports = {name: next(FREE_PORTS) for name in "adef"}
+    with Launcher(program) as launcher:
         shared = {
             "RAFT_CLUSTER_MEMBERS": ",".join(f"{name}=127.0.0.1:{port}" for name, port in ports.items()),
             "RAFT_CLUSTER_SECRET": "the secret of both sites",
             "RAFT_MEMORY": "5GiB",
         }
         variables = {
-            name: shared | {"RAFT_NAME": name, "RAFT_DATA": str(bed.folder / name), "RAFT_STANDBY": str(name != "a").lower()}
+            name: shared | {"RAFT_NAME": name, "RAFT_DATA": str(launcher.directory / name), "RAFT_STANDBY": str(name != "a").lower()}
             for name in ports
         }
-        voter, *_ = [bed.start([program, "serve"], own) for own in variables.values()]
+        nodes = {name: launcher.node(Server(name, port, environment=variables[name])) for name, port in ports.items()}
+        for node in nodes.values():
+            node.start()
 
         def have_caught_up() -> bool:
             lags = json.loads(Connection(ports["a"]).text("RAFT.STATUS")).get("standby_lag_ms", {})
@@ -74,7 +65,7 @@ def take_over(program: str, keys: int) -> list[float]:
         wait_until(have_caught_up)
         for name in "def":
             timed(program, "snapshot", "--at", f"127.0.0.1:{ports[name]}", variables=variables[name])
-        os.kill(voter, signal.SIGKILL)
+        nodes["a"].kill()
         command = [program, "takeover", "--force"]
         wait_until(lambda: "nothing was changed" in output(*command, "--plan", variables=variables["d"]))
         os.sync()
@@ -95,12 +86,16 @@ def compare_takeovers(options: argparse.Namespace) -> None:
         print(f"| {name} | {old:.1f} s | {new:.1f} s |")
 
 
+def has_keys(node: Server, count: int) -> bool:
+    return int(node.connect().text("DBSIZE")) >= count
+
+
 def time_backups(program: str, keys: int, rounds: int) -> dict[str, float]:
     """Returns the median seconds of each command on an idle cluster of three nodes."""
     times: dict[str, list[float]] = {}
     has_drills = "--drill" in output(program, "restore", "--help")
-    with Bed(program) as bed:
-        leader, place, data = bed.ours("raft"), bed.folder / "backups", bed.folder / "restored"
+    with Launcher(program) as launcher:
+        leader, place, data = launcher.cluster().start(), launcher.directory / "backups", launcher.directory / "restored"
         count, at = fill(leader.port, keys, 250), ("--at", f"127.0.0.1:{leader.port}")
         place.mkdir()
 
@@ -114,11 +109,14 @@ def time_backups(program: str, keys: int, rounds: int) -> dict[str, float]:
             if has_drills:
                 measure("`raft restore --drill`", "restore", place, "--drill", *at)
             measure("`raft restore`, and a start", "restore", next(place.glob("*.raft")), "--data", data)
-            port, begun = next(FREE), time.monotonic()
-            node = bed.start([program, "serve", "--standalone", "--data", data], {"RAFT_CLIENT_LISTEN": f"127.0.0.1:{port}"})
-            wait_until(lambda port=port: int(Connection(port).text("DBSIZE")) >= int(count))
+            port = next(FREE_PORTS)
+            listen = {"RAFT_CLIENT_LISTEN": f"127.0.0.1:{port}"}
+            node = launcher.node(Server("restored", port, environment=listen), "--standalone", "--data", data)
+            begun = time.monotonic()
+            node.start()
+            wait_until(functools.partial(has_keys, node, int(count)))
             times["`raft restore`, and a start"][-1] += time.monotonic() - begun
-            os.kill(node, signal.SIGKILL)
+            node.kill()
             shutil.rmtree(data)
     return {name: statistics.median(each) for name, each in times.items()}
 
@@ -133,36 +131,29 @@ def compare_backups(options: argparse.Namespace) -> None:
 class ThreeHosts:
     """Three nodes with one list of members, on which the manual's procedures run."""
 
-    def __init__(self, bed: Bed) -> None:
-        self.bed, self.ports, self.commands = bed, {name: next(FREE) for name in "abc"}, 0
-        self.processes: dict[str, int] = {}
+    def __init__(self, launcher: Launcher) -> None:
+        self.launcher, self.ports, self.commands = launcher, {name: next(FREE_PORTS) for name in "abc"}, 0
+        self.nodes = {name: launcher.node(Server(name, port, environment=self.variables(name))) for name, port in self.ports.items()}
 
     def variables(self, name: str) -> dict[str, str]:
         members = ",".join(f"{name}=127.0.0.1:{port}" for name, port in self.ports.items())
-        own = {"RAFT_NAME": name, "RAFT_DATA": str(self.bed.folder / name), "RAFT_MEMORY": "5GiB"}
+        own = {"RAFT_NAME": name, "RAFT_DATA": str(self.launcher.directory / name), "RAFT_MEMORY": "5GiB"}
         return own | {"RAFT_CLUSTER_MEMBERS": members, "RAFT_CLUSTER_SECRET": "the secret of all three"}
-
-    def start(self, name: str) -> None:
-        self.processes[name] = self.bed.start([self.bed.raft, "serve"], self.variables(name))
-
-    def stop(self, name: str, how: signal.Signals = signal.SIGTERM) -> None:
-        os.kill(self.processes[name], how)
-        os.waitid(os.P_PID, self.processes.pop(name), os.WEXITED | os.WNOWAIT)
 
     def run(self, name: str, *words: object) -> None:
         self.commands += 1
-        command = list(map(str, [self.bed.raft, *words]))
+        command = list(map(str, [self.launcher.raft, *words]))
         subprocess.run(command, env=os.environ | self.variables(name), check=True, stdout=subprocess.DEVNULL)
 
     def restore_host_by_host(self, file: Path) -> None:
         """Works on all hosts at the same time, which is the fastest way to follow that procedure."""
 
         def restore(name: str) -> None:
-            if name in self.processes:
-                self.stop(name)
+            if self.nodes[name].processes:
+                self.nodes[name].kill(signal.SIGTERM)
                 self.commands += 1
             self.run(name, "restore", file)
-            self.start(name)
+            self.nodes[name].start()
             self.commands += 1
 
         with ThreadPoolExecutor() as pool:
@@ -184,10 +175,10 @@ class ThreeHosts:
 def time_disasters(program: str, keys: int) -> list[tuple[int, float]]:
     """Restores a backup, and then recovers from two lost disks, in the way that this version's manual gives."""
     has_one_command = "--cluster" in output(program, "restore", "--help")
-    with Bed(program) as bed:
-        hosts, backup, recovered = ThreeHosts(bed), bed.folder / "monday.raft", bed.folder / "recovered.raft"
+    with Launcher(program) as launcher:
+        hosts, backup, recovered = ThreeHosts(launcher), launcher.directory / "monday.raft", launcher.directory / "recovered.raft"
         for name in "abc":
-            hosts.start(name)
+            hosts.nodes[name].start()
         wait_until(lambda: Connection(hosts.ports["a"]).text("DBSIZE") == "0")
         count = fill(hosts.ports["a"], keys, 250)
         hosts.run("a", "backup", backup)
@@ -203,17 +194,17 @@ def time_disasters(program: str, keys: int) -> list[tuple[int, float]]:
             if has_one_command:
                 hosts.run("a", "recover", "--yes")
             else:
-                hosts.stop("a")
+                hosts.nodes["a"].kill(signal.SIGTERM)
                 hosts.commands += 1
-                hosts.run("a", "recover", "--from", bed.folder / "a", "--save", recovered)
+                hosts.run("a", "recover", "--from", launcher.directory / "a", "--save", recovered)
                 hosts.restore_host_by_host(recovered)
 
         restored = hosts.time_until_served(count, restore)
         for name in "bc":
-            hosts.stop(name, signal.SIGKILL)
-            shutil.rmtree(bed.folder / name)
+            hosts.nodes[name].kill()
+            shutil.rmtree(launcher.directory / name)
             if has_one_command:
-                hosts.start(name)
+                hosts.nodes[name].start()
         wait_until(lambda: not json.loads(Connection(hosts.ports["a"]).text("RAFT.STATUS")).get("leader"))
         return [restored, hosts.time_until_served(count, recover)]
 
@@ -238,7 +229,3 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=3, help="number of measurements")
     options = parser.parse_args()
     figures[options.figure](options)
-
-
-if __name__ == "__main__":
-    main()

@@ -1,5 +1,4 @@
-#!/usr/bin/env python3
-"""switching.py RAFT jobs | pause [NUMBER...] [FLAG...]: moves from a Redis to three nodes and back, by the commands of docs/from-redis.md.
+"""Moves from a Redis to three nodes and back, by the commands of docs/from-redis.md.
 
 jobs:  a running BullMQ application with 10,000 waiting jobs is moved. Fails unless each job is done.
 pause: prints for how long a client could not write; with numbers, only the rows that have them all.
@@ -8,28 +7,26 @@ Flags, such as --pause=20s, go to `raft switch`.
 Needs redis-server, iproute2, what jobs/install needs, and the right to make user namespaces: all runs in a network of its own.
 """
 
+import argparse
 import collections
 import contextlib
 import itertools
-import os
 import random
 import re
 import subprocess
 import sys
-import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 
 from connection import Connection
 from jobs.programs import JOBS, Program
-from jobs.servers import HOSTS, PORT, Raft, go_apart, until
-from release_build import release_build
+from launcher import PORT, Launcher, release_build, until
+from network import Network, install_and_isolate
 
 PAGE = Path(__file__).resolve().parents[2] / "docs/from-redis.md"
-OLD, NEW = ("127.0.0.1", 6379), (HOSTS[1], PORT)  # a node that does not lead
-FLAGS = [word for word in sys.argv[3:] if word.startswith("--")]
+OLD, NEW = ("127.0.0.1", 6379), (Network.hosts[1], PORT)  # a node that does not lead
 WAITING = 10_000
 RATE = 400  # jobs a second, which is more than a worker does
 JOB_MS = "3"
@@ -44,15 +41,18 @@ def connect(address: tuple[str, int]) -> Connection:
 class Move:
     """A Redis and a cluster, and the commands of the page for them."""
 
-    def __init__(self, folder: Path, raft: str) -> None:
-        self.folder, self.raft = folder, raft
+    def __init__(self, launcher: Launcher, flags: list[str]) -> None:
+        self.launcher, self.flags, self.cluster = launcher, flags, launcher.cluster()
+        launcher.redis("--enable-debug-command", "yes", "--repl-backlog-size", "256mb", port=OLD[1])
+        self.cluster.start()
+        self.cluster.transfer(self.cluster.nodes[0])
         found = re.findall(r"^\$ raft ((?:follow|switch) [^#\n]*)", PAGE.read_text(), re.MULTILINE)
         self.plan, self.follow, self.switch, self.back = (line.replace("old.example", OLD[0]).split() for line in found)
 
     def start(self, words: list[str]) -> subprocess.Popen[bytes]:
-        at = {"RAFT_AT": ",".join(f"{host}:{PORT}" for host in HOSTS)}
+        at = {"RAFT_AT": self.cluster.addresses}
         print("$ raft", *words, file=sys.stderr)
-        return subprocess.Popen([self.raft, *words], cwd=self.folder, env=os.environ | at, stdout=sys.stderr)
+        return self.launcher.spawn(self.launcher.raft, *words, variables=at, stdout=sys.stderr.fileno())
 
     def run(self, words: list[str]) -> None:
         assert self.start(words).wait() == 0, words
@@ -63,30 +63,8 @@ class Move:
         until(lambda: connect(NEW).info("link_phase") == "following")
 
     def switch_to(self, address: tuple[str, int]) -> None:
-        self.run([*(self.switch if address == NEW else self.back), "--yes", *FLAGS])
+        self.run([*(self.switch if address == NEW else self.back), "--yes", *self.flags])
         assert self.follower.wait() == 0
-
-
-@contextlib.contextmanager
-def servers(raft: str) -> Iterator[Move]:
-    with tempfile.TemporaryDirectory() as folder:
-        cluster = Raft(Path(folder), raft)
-        settings = ["--save", "", "--enable-debug-command", "yes", "--repl-backlog-size", "256mb"]
-        redis = subprocess.Popen(["redis-server", *settings], cwd=folder, stdout=subprocess.DEVNULL)
-        for host in HOSTS:
-            cluster.start(host)
-        cluster.transfer(HOSTS[0])
-        until(lambda: connect(OLD).text("PING"))
-        try:
-            yield Move(Path(folder), raft)
-        except Exception:
-            subprocess.run(["tail", "-n", "20", *Path(folder).glob("*.log")], stdout=sys.stderr, check=False)
-            raise
-        finally:
-            redis.kill()
-            redis.wait()
-            for host in HOSTS:
-                cluster.kill(host)
 
 
 def jobs(move: Move) -> None:
@@ -179,19 +157,18 @@ def pause(move: Move, keys: int, rate: int, fields: int) -> str:
 
 
 def main() -> None:
-    if len(sys.argv) < 3 or sys.argv[2] not in ("jobs", "pause"):
-        sys.exit(__doc__)
-    raft = release_build(sys.argv[1])
-    go_apart(JOBS / "install", "JOBS_INSTALLED")
-    if sys.argv[2] == "jobs":
-        with servers(raft) as move:
-            return jobs(move)
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter, allow_abbrev=False)
+    parser.add_argument("raft", type=release_build)
+    parser.add_argument("part", choices=["jobs", "pause"])
+    parser.add_argument("numbers", type=int, nargs="*")
+    options, flags = parser.parse_known_args()
+    install_and_isolate(JOBS / "install", "JOBS_INSTALLED")
+    if options.part == "jobs":
+        with Launcher(options.raft, Network()) as launcher:
+            return jobs(Move(launcher, flags))
     print("| keys | writes/s | fields of a busy hash | switchover | its longest pause | rollback | its longest pause |")
     print("|---:|---:|---:|---:|---:|---:|---:|")
     for row in ROWS:
-        if set(sys.argv[3:]) <= {*map(str, row), *FLAGS}:
-            with servers(raft) as move:
-                print(pause(move, *row), flush=True)
-
-
-main()
+        if set(options.numbers) <= set(row):
+            with Launcher(options.raft, Network()) as launcher:
+                print(pause(Move(launcher, flags), *row), flush=True)

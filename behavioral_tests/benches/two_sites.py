@@ -1,16 +1,15 @@
-#!/usr/bin/env python3
 """Follows docs/sites.md with six nodes in network namespaces, 80 ms between the sites, and prints the figures.
 
-Usage, as root: two_sites.py PROGRAM. Fails if a write is lost, or if the superseded site acknowledges one.
+Needs root. Fails if a write is lost, or if the superseded site acknowledges one.
 """
 
+import argparse
 import contextlib
 import itertools
 import json
+import os
 import statistics
 import subprocess
-import sys
-import tempfile
 import threading
 import time
 from collections.abc import Iterator
@@ -18,8 +17,8 @@ from pathlib import Path
 
 from connection import Connection
 from distant.links import DistantNetwork
-from jobs.network import ip
-from jobs.servers import PORT, Servers, enter_namespaces, until
+from launcher import PORT, Launcher, Server, release_build, until
+from network import enter_namespaces, ip
 
 FIRST, SECOND = (tuple(f"10.0.{number}.2" for number in numbers) for numbers in ((1, 2, 3), (4, 5, 6)))
 PASSWORD = "the-password"
@@ -27,7 +26,7 @@ ROUND_TRIP = 0.08
 
 
 class TwoSites(DistantNetwork):
-    hosts = FIRST + SECOND  # type: ignore[assignment]
+    hosts = FIRST + SECOND
 
     def __init__(self) -> None:
         super().__init__()
@@ -41,25 +40,25 @@ class TwoSites(DistantNetwork):
         ip(*(f"rule del {rule}" for rule in rules))
 
 
-class Nodes(Servers):
-    def __init__(self, folder: Path, program: str, network: TwoSites, listed: tuple[str, ...]) -> None:
-        super().__init__(folder, network)
-        self.program = program
-        folder.mkdir()
-        self.environment |= {"RAFT_CLUSTER_MEMBERS": ",".join(listed), "RAFT_CLUSTER_SECRET": "the secret of both sites", "RAFT_CLIENT_PASSWORD": PASSWORD}
-        for host in listed:
-            self.start(host)
+class Nodes:
+    """A running node on each of these hosts."""
 
-    def data(self, host: str) -> Path:
-        """The second site is in memory, or its syncs would compete with the first one's for the only disk."""
-        return Path("/run", self.folder.name, host) if host in SECOND else super().data(host)
-
-    def commands(self, host: str) -> list[list[str]]:
-        return [["env", f"RAFT_STANDBY={str(host in SECOND).lower()}", self.program, "serve", "--data", str(self.data(host))]]
+    def __init__(self, launcher: Launcher, hosts: tuple[str, ...]) -> None:
+        self.launcher = launcher
+        self.environment = {"RAFT_CLUSTER_MEMBERS": ",".join(hosts), "RAFT_CLUSTER_SECRET": "the secret of both sites", "RAFT_CLIENT_PASSWORD": PASSWORD}
+        self.at: dict[str, Server] = {}
+        for host in hosts:
+            is_standby = host in SECOND
+            # The second site is in memory, or its syncs would compete with the first one's for the only disk.
+            data = Path("/run", launcher.directory.name, host) if is_standby else launcher.directory / host
+            environment = self.environment | {"RAFT_STANDBY": str(is_standby).lower()}
+            self.at[host] = launcher.node(Server("Raft", PORT, host=host, environment=environment), "--data", data)
+            self.at[host].start()
 
     def run(self, host: str, line: str) -> str:
-        words = [*self.network.prefix(host), self.program, *line.split()]
-        return subprocess.run(words, env=self.environment, check=True, stdout=subprocess.PIPE, text=True, timeout=60).stdout
+        assert self.launcher.network
+        words = [*self.launcher.network.prefix(host), self.launcher.raft, *line.split()]
+        return subprocess.check_output(words, env=os.environ | self.environment, text=True, timeout=60)
 
 
 def connect(host: str) -> Connection:
@@ -77,26 +76,23 @@ def lags(connection: Connection) -> list[int]:
     return list(json.loads(connection.text("RAFT.STATUS")).get("standby_lag_ms", {}).values())
 
 
-def latency(folder: Path, program: str, network: TwoSites, listed: tuple[str, ...]) -> float:
+def latency(program: str, network: TwoSites, listed: tuple[str, ...]) -> float:
     """Returns the median of one client's writes to a new cluster, in milliseconds."""
-    nodes = Nodes(folder, program, network, listed)
-    try:
+    with Launcher(program, network) as launcher:
+        Nodes(launcher, listed)
         until(lambda: lags(connect(leader(FIRST))) == [0 for host in listed if host in SECOND])
         connection, times = connect(leader(FIRST)), [time.monotonic()]
         while times[-1] < times[0] + 3:
             connection.text("SET key value")
             times.append(time.monotonic())
-    finally:
-        for host in listed:
-            nodes.kill(host)
     return statistics.median(later - earlier for earlier, later in itertools.pairwise(times)) * 1000
 
 
-def compare_latency(folder: Path, program: str, network: TwoSites) -> None:
+def compare_latency(program: str, network: TwoSites) -> None:
     ratios = []
-    for number in range(7):
-        alone = latency(folder / f"alone-{number}", program, network, FIRST)
-        both = latency(folder / f"both-{number}", program, network, FIRST + SECOND)
+    for _ in range(7):
+        alone = latency(program, network, FIRST)
+        both = latency(program, network, FIRST + SECOND)
         print(f"median latency of a write: {both:.3f} ms, and {alone:.3f} ms without standbys")
         ratios.append(both / alone)
     print(f"FIGURE latency with standbys, relative: {statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})")
@@ -154,9 +150,9 @@ def planned(nodes: Nodes, name: str) -> None:
 
 
 def forced(nodes: Nodes, network: TwoSites) -> None:
-    nodes.kill(SECOND[0])
+    nodes.at[SECOND[0]].kill()
     begun = time.monotonic()
-    nodes.start(SECOND[0])
+    nodes.at[SECOND[0]].start()
     until(lambda: connect(SECOND[0]).text("EXISTS key"))
     restart = time.monotonic() - begun
     writers = [Writer(host, f"waited-{host}", waits=True) for host in FIRST]
@@ -164,7 +160,7 @@ def forced(nodes: Nodes, network: TwoSites) -> None:
     with network.cut():
         time.sleep(2)
         for host in FIRST:
-            nodes.kill(host)
+            nodes.at[host].kill()
         confirmed = [key for writer in writers for key in writer.finish()]
         writers, begun = [Writer(host, f"new-{host}") for host in SECOND], time.monotonic()
         print(nodes.run(SECOND[0], "takeover --force --yes"), end="")
@@ -178,7 +174,7 @@ def forced(nodes: Nodes, network: TwoSites) -> None:
 def rejoin(nodes: Nodes) -> None:
     writers = [Writer(host, f"old-{host}") for host in FIRST]
     for host in FIRST:
-        nodes.start(host)
+        nodes.at[host].start()
     until(lambda: all("superseded this one" in connect(host).text("RAFT.STATUS") for host in FIRST))
     time.sleep(2)
     acknowledged = [writer.finish() for writer in writers]
@@ -188,27 +184,19 @@ def rejoin(nodes: Nodes) -> None:
     print(nodes.run(SECOND[0], "status"), end="")
 
 
-def main(program: str) -> None:
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("raft", type=release_build)
+    program = parser.parse_args().raft
     enter_namespaces()
     network = TwoSites()
-    with tempfile.TemporaryDirectory(dir="/var/tmp") as folder, network.apart(ROUND_TRIP):
-        compare_latency(Path(folder), program, network)
-        nodes = Nodes(Path(folder, "both"), program, network, FIRST + SECOND)
-        try:
+    with network.apart(ROUND_TRIP):
+        compare_latency(program, network)
+        with Launcher(program, network) as launcher:
+            nodes = Nodes(launcher, FIRST + SECOND)
             until(lambda: lags(connect(leader(FIRST))) == [0, 0, 0])
             print(f"FIGURE lag of the standbys: {lag_under_load(leader(FIRST))}")
             planned(nodes, "there")
             planned(nodes, "back")
             forced(nodes, network)
             rejoin(nodes)
-        except BaseException:
-            for log in sorted(nodes.folder.glob("*.log")):
-                print(log.name, *log.read_text().splitlines()[-12:], sep="\n", file=sys.stderr)
-            raise
-        finally:
-            for host in list(nodes.processes):
-                nodes.kill(host)
-
-
-if __name__ == "__main__":
-    main(str(Path(sys.argv[1]).resolve()))

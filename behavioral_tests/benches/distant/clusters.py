@@ -4,19 +4,13 @@ import base64
 import contextlib
 import http.client
 import json
-import tempfile
-from collections.abc import Callable
-from pathlib import Path
+from collections.abc import Callable, Iterator
 from typing import Any, Protocol, Self
 
-from connection import Connection
+from connection import Connection, encode
 from distant.disks import slow_disk
-from jobs.network import Network
-from jobs.servers import PORT, Raft, Servers, until
-from page.servers import Server, etcd_command, etcd_leads
-from repeat import encode
-
-ETCD_PORT = 2379
+from launcher import ETCD_PORT, PORT, Launcher, until
+from network import Network
 
 
 class Client(Protocol):
@@ -71,49 +65,23 @@ class EtcdClient:
         return int(self.post("range", {"serializable": True}, key="none")["header"]["revision"])
 
 
-class Etcd(Servers):
-    def __init__(self, folder: Path, program: str, network: Network) -> None:
-        super().__init__(folder, network)
-        self.program = program
-        for host in self.hosts:
-            self.data(host).mkdir(0o700)
-
-    def commands(self, host: str) -> list[list[str]]:
-        peers = {f"{each}:{ETCD_PORT}": f"{each}:{ETCD_PORT + 1}" for each in self.hosts}
-        return [[*etcd_command(self.program, f"{host}:{ETCD_PORT}", peers), "--data-dir", str(self.data(host))]]
-
-    def leader(self) -> str:
-        until(lambda: all(not EtcdClient(host).exists("none") for host in self.hosts))
-        return until(lambda: next((host for host in self.hosts if etcd_leads(self.program, f"{host}:{ETCD_PORT}")), ""))
-
-
-class Cluster(contextlib.ExitStack):
-    """A new cluster of "Raft" or "etcd", which runs within a `with`."""
+class Cluster:
+    """A new cluster of "Raft" or "etcd"."""
 
     def __init__(self, name: str, program: str, network: Network, slow_disks: bool = False) -> None:
-        super().__init__()
         self.name, self.program, self.network, self.slow_disks = name, program, network, slow_disks
         self.variables: dict[str, str] = {}
         self.client: Callable[[str], Client] = EtcdClient if name == "etcd" else RedisClient
 
-    def __enter__(self) -> Self:
-        with contextlib.ExitStack() as stack:
-            folder = Path(stack.enter_context(tempfile.TemporaryDirectory(dir="/var/tmp")))
-            self.servers = (Etcd if self.name == "etcd" else Raft)(folder, self.program, self.network)
-            self.servers.environment |= self.variables
-            disks = self.network.hosts if self.slow_disks else ()
-            self.written = {host: stack.enter_context(slow_disk(self.servers.data(host))) for host in disks}
-            for host in self.network.hosts:
-                self.servers.start(host)
-                stack.callback(self.servers.kill, host)
-            self.leader = self.servers.leader()
-            self.push(stack.pop_all())
-        return self
-
-    @property
-    def follower(self) -> str:
-        return next(host for host in self.network.hosts if host != self.leader)
-
-    def as_server(self) -> Server:
-        port = ETCD_PORT if self.name == "etcd" else PORT
-        return Server(self.name, port, self.servers.processes[self.leader][0].pid, host=self.leader)
+    @contextlib.contextmanager
+    def running(self) -> Iterator[Self]:
+        with Launcher(self.program, self.network) as launcher:
+            is_etcd = self.name == "etcd"
+            cluster = launcher.etcd_cluster(self.program) if is_etcd else launcher.cluster(variables=self.variables)
+            disks = cluster.nodes if self.slow_disks else []
+            self.written = {node: launcher.enter_context(slow_disk(node.data)) for node in disks}
+            self.leader = cluster.start()
+            self.follower = next(node for node in cluster.nodes if node is not self.leader)
+            if is_etcd:  # It can have a leader before all nodes serve.
+                until(lambda: all(not EtcdClient(node.host).exists("none") for node in cluster.nodes))
+            yield self

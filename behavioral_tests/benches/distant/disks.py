@@ -26,7 +26,7 @@ HEADER, ARGUMENTS = 40, 40  # the sizes of fuse_in_header, and of fuse_read_in o
 LARGEST = 1 << 20
 
 
-def answer(operation: int, body: memoryview, content: mmap.mmap, sync: Callable[[], float]) -> tuple[bytes | None, float]:
+def answer(operation: int, body: memoryview, content: mmap.mmap) -> tuple[bytes | None, float]:
     """Returns the reply to a request, or None if it is not supported, and the seconds that the disk needs for it."""
     if operation in (READ, WRITE):
         offset, size = struct.unpack_from("8xQI", body)
@@ -40,17 +40,17 @@ def answer(operation: int, body: memoryview, content: mmap.mmap, sync: Callable[
         OPEN: bytes(16),
         FSYNC: b"",
     }
-    return replies.get(operation), sync() if operation == FSYNC else 0
+    return replies.get(operation), SYNC if operation == FSYNC else 0
 
 
-def serve(device: int, sync: Callable[[], float]) -> None:
+def serve(device: int) -> None:
     """Serves a file system that is a single file, one request at a time."""
     content, request = mmap.mmap(-1, SIZE, flags=mmap.MAP_PRIVATE), memoryview(bytearray(LARGEST + mmap.PAGESIZE))
     while True:
         length, begun = os.readv(device, [request]), time.monotonic()
         operation, number = struct.unpack_from("4xIQ", request)
         if operation not in WITHOUT_REPLY:
-            reply, seconds = answer(operation, request[HEADER:length], content, sync)
+            reply, seconds = answer(operation, request[HEADER:length], content)
             if (left := begun + seconds - time.monotonic()) > 0:
                 time.sleep(left)
             error, reply = (-errno.ENOSYS, b"") if reply is None else (0, reply)
@@ -62,11 +62,8 @@ def run(*words: str | Path, descriptors: tuple[int, ...] = ()) -> str:
 
 
 @contextlib.contextmanager
-def slow_disk(folder: Path, sync: Callable[[], float] = lambda: SYNC) -> Iterator[Callable[[], int]]:
-    """Mounts a new disk over a folder, with a copy of its content. Yields a function that returns the bytes written to the disk.
-
-    Another process calls `sync` for the seconds that each flush takes.
-    """
+def slow_disk(folder: Path) -> Iterator[Callable[[], int]]:
+    """Mounts a new disk over a folder, with a copy of its content. Yields a function that returns the bytes written to the disk."""
     with contextlib.ExitStack() as stack:
         scratch = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         file, copy = scratch / "disk", shutil.copytree(folder, scratch / "copy")
@@ -74,7 +71,7 @@ def slow_disk(folder: Path, sync: Callable[[], float] = lambda: SYNC) -> Iterato
         with open("/dev/fuse", "r+b", buffering=0) as device:
             options = f"fd={device.fileno()},rootmode={stat.S_IFREG:o},user_id=0,group_id=0"
             run("mount", "--internal-only", "-t", "fuse", "-o", options, "disk", file, descriptors=(device.fileno(),))
-            server = multiprocessing.get_context("fork").Process(target=serve, args=(device.fileno(), sync))
+            server = multiprocessing.get_context("fork").Process(target=serve, args=(device.fileno(),))
             server.start()
         stack.callback(run, "umount", "--lazy", file)
         stack.callback(server.join)

@@ -9,9 +9,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from statistics import median
 
-from connection import Connection
-from page.servers import Bed, Server
-from repeat import encode
+from connection import Connection, encode
+from launcher import Launcher, Server
 
 MILLION = 1_000_000
 JOBS = Path(__file__).resolve().parents[1] / "jobs"
@@ -63,10 +62,10 @@ def ratio(rounds: list[tuple[float, float]]) -> str:
 
 
 def table(raft: str) -> Iterator[str]:
-    with Bed(raft) as bed:
-        ours = list(rows(bed.ours("Raft", nodes=1)))
-    with Bed(raft) as bed:
-        theirs = list(rows(bed.redis("Redis")))
+    with Launcher(raft) as launcher:
+        ours = list(rows(launcher.cluster(count=1).start()))
+    with Launcher(raft) as launcher:
+        theirs = list(rows(launcher.durable_redis()))
     yield "| work | Raft | Redis | ratio |\n|---|---:|---:|---:|"
     for (name, one, unit), (_, other, _) in zip(ours, theirs):
         yield f"| {name} | {one:.3g} {unit} | {other:.3g} {unit} | {one / other:.2f} |"
@@ -77,11 +76,11 @@ def jobs(raft: str) -> Iterator[str]:
 
     def rate(server: Server) -> float:
         cpu(server, [encode("flushall")])
-        words = ["node", str(JOBS / "bull.cjs"), "rate", f"{server.host}:{server.port}"]
+        words = ["node", str(JOBS / "bull.cjs"), "rate", server.address]
         return float(subprocess.check_output(words, env=os.environ | {"NODE_PATH": str(modules)}, timeout=120))
 
-    with Bed(raft) as bed:
-        ours, theirs = bed.ours("Raft"), bed.redis("Redis")
+    with Launcher(raft) as launcher:
+        ours, theirs = launcher.cluster().start(), launcher.durable_redis()
         rounds = [(rate(ours), rate(theirs)) for _ in range(JOB_ROUNDS)]
     one, other = map(median, zip(*rounds))
     yield "| load | Raft | Redis | ratio |\n|---|---:|---:|---|"

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from connection import Connection
-from page.servers import Bed, Server
+from launcher import Launcher, Server
 
 WRITES_PER_SECOND = 5
 SECONDS = 8
@@ -90,8 +90,8 @@ def cache_rates(server: Server) -> list[float | None]:
     return [with_room, write_pages(server, 20), write_pages(server, 20)]
 
 
-def column(bed: Bed, leader: Server) -> list[str]:
-    follower = next((node for node in bed.nodes.get(leader.name, []) if node.pid != leader.pid), None)
+def column(leader: Server, nodes: list[Server]) -> list[str]:
+    follower = next((node for node in nodes if node is not leader), None)
     rates = [f"{rate:.0f}" for rate in idle([leader, follower] if follower else [leader])]
     cpu, latency = leader.cpu(), write_sparsely(leader)
     cpu = (leader.cpu() - cpu) / SECONDS
@@ -104,9 +104,12 @@ def column(bed: Bed, leader: Server) -> list[str]:
 def table(raft: str, previous: tuple[str, str] | None) -> Iterator[str]:
     """`previous` is the name and the program of an earlier version."""
     columns = {}
-    for name, program in [("Raft", raft), *([previous] if previous else []), ("Redis `always`", "")]:
-        with Bed(raft) as bed:
-            columns[name] = column(bed, bed.ours(name, program=program) if program else bed.redis(name))
+    for name, program in [("Raft", raft), *([previous] if previous else [])]:
+        with Launcher(raft) as launcher:
+            cluster = launcher.cluster(name, program=program)
+            columns[name] = column(cluster.start(), cluster.nodes)
+    with Launcher(raft) as launcher:
+        columns["Redis `always`"] = column(launcher.durable_redis(), [])
     rows = [
         "wake-ups per second of an idle leader and follower",
         f"time of a write, at {WRITES_PER_SECOND} writes per second",

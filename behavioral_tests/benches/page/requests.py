@@ -7,9 +7,10 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from beside_version import Load
-from page.servers import Server, output
+from launcher import Server, output
 
+# The operation, the number of clients, and the requests in flight on each.
+Load = tuple[str, int, int]
 LOADS: list[Load] = [("set", 1, 1), ("set", 50, 1), ("set", 256, 1), ("set", 50, 16), ("get", 1, 1), ("get", 50, 1), ("get", 50, 16)]
 ROUNDS = 3
 # Requests a second, microseconds of CPU for each, and the p99 in microseconds.
@@ -18,8 +19,8 @@ Sample = tuple[float, float, float]
 
 def of_redis_protocol(raft: str, server: Server, load: Load, seconds: int) -> Sample:
     flags = "--op {} --clients {} --pipeline {} --warm-up 100ms -o json".format(*load).split()
-    flags += [f"--at={server.host}:{server.port}", f"--pid={server.pid}", f"--time={seconds}"]
-    found = json.loads(output(raft, "bench", *flags, variables=server.variables))
+    flags += [f"--at={server.address}", f"--pid={server.pid}", f"--time={seconds}"]
+    found = json.loads(output(raft, "bench", *flags, variables=server.client_variables))
     assert not (found["errors"] or found["lost"] or found["unanswered"]), (server.name, found)
     return found["operations_per_second"], found["servers"]["cpu_us_per_operation"], found["latency_us"]["p99"]
 
@@ -32,7 +33,7 @@ def of_etcd(server: Server, load: Load, seconds: int) -> Sample:
         body, log, before = Path(folder, "body"), Path(folder, "log"), server.cpu()
         body.write_bytes(len(message).to_bytes(5, "big") + message)
         flags = f"-D {seconds} -c {clients} -m {pipeline} -d {body} --log-file {log} -H content-type:application/grpc -H te:trailers"
-        said = output("h2load", *flags.split(), f"http://{server.host}:{server.port}/etcdserverpb.KV/{method}")
+        said = output("h2load", *flags.split(), f"http://{server.address}/etcdserverpb.KV/{method}")
         times = sorted(int(line.split()[2]) for line in log.read_text().splitlines() if line.split()[1] == "200")
     # An error of gRPC has the status 200, too, but no message.
     assert int(said.split(") data")[0].rsplit("(", 1)[1]) >= 20 * len(times) > 0, said

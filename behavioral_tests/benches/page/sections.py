@@ -6,7 +6,7 @@ import platform
 import re
 from pathlib import Path
 
-from page.servers import output
+from launcher import output
 
 DOCS = Path(__file__).resolve().parents[3] / "docs"
 

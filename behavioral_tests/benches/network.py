@@ -2,7 +2,9 @@
 
 import contextlib
 import itertools
+import os
 import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -11,10 +13,26 @@ def ip(*commands: str, prefix: tuple[str, ...] = ()) -> None:
     subprocess.run([*prefix, "ip", "-batch", "-"], input="\n".join(commands), text=True, check=True)
 
 
+def enter_namespaces(*flags: str) -> None:
+    """Starts this program again with a network, mounts and processes of its own, which do not outlive it."""
+    if "IN_OWN_NAMESPACES" not in os.environ:
+        os.environ["IN_OWN_NAMESPACES"] = "1"
+        os.execvp("unshare", ["unshare", *flags, "--net", "--pid", "--mount-proc", "--kill-child", sys.executable, *sys.orig_argv[1:]])
+    ip("link set lo up")
+
+
+def install_and_isolate(install: Path, variable: str) -> None:
+    """Installs clients, puts their directory in the variable, and enters namespaces that need no root."""
+    if variable not in os.environ:
+        directory = subprocess.check_output([install], text=True).strip()
+        os.environ.update({variable: directory, "NODE_PATH": f"{directory}/node_modules"})
+    enter_namespaces("--map-root-user")
+
+
 class Network:
     """Hosts that are only loopback addresses."""
 
-    hosts = ("127.0.1.1", "127.0.1.2", "127.0.1.3")
+    hosts: tuple[str, ...] = ("127.0.1.1", "127.0.1.2", "127.0.1.3")
 
     def prefix(self, host: str) -> tuple[str, ...]:
         """Returns the words that make a command run on this host."""
@@ -24,7 +42,7 @@ class Network:
 class RoutedNetwork(Network):
     """Each host is a network namespace. The caller's namespace routes between them, and holds the clients."""
 
-    hosts = ("10.0.1.2", "10.0.2.2", "10.0.3.2")
+    hosts: tuple[str, ...] = ("10.0.1.2", "10.0.2.2", "10.0.3.2")
 
     def __init__(self) -> None:
         subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/run"], check=True)  # `ip netns` writes there
