@@ -1,4 +1,4 @@
-//! What each connection takes of the node's limits on clients and on their memory.
+//! Enforces the node's limits on the number of clients and on the memory that they use.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -8,39 +8,50 @@ use tokio::task::AbortHandle;
 
 use crate::server::RedisServer;
 use crate::server::client_list::Client;
-use crate::server::reserved_connections::Reserved;
+use crate::server::reserved_connections::ReservedSlot;
 
-/// Bytes that a connection may hold without a look at the others, and before it has logged in.
-const LITTLE: usize = 16 << 10;
-const VERY_LITTLE: usize = 4 << 10;
+/// A connection that uses at most this many bytes never causes others to be evicted.
+const EVICTION_THRESHOLD_BYTES: usize = 16 << 10;
+/// A connection that uses at most this many bytes is never evicted, and does not count towards the
+/// limits for unauthenticated clients.
+const NEGLIGIBLE_BYTES: usize = 4 << 10;
 
-/// Bytes that one client without a login may hold, and all of them, if each has more than very little.
-const OF_STRANGER: usize = 256 << 10;
-const OF_STRANGERS: usize = 4 << 20;
+/// Memory limit of one unauthenticated client, in bytes.
+const MAX_UNAUTHENTICATED_BYTES: usize = 256 << 10;
+/// Memory limit of all unauthenticated clients together, in bytes.
+const MAX_UNAUTHENTICATED_TOTAL_BYTES: usize = 4 << 20;
 
-/// Bytes of subscriptions, prefixes and keys to wait for that are never refused to a client.
-const MODEST: usize = 256 << 10;
+/// Memory for subscriptions, tracking prefixes and blocking keys that a client is always granted,
+/// in bytes.
+const GUARANTEED_BYTES: usize = 256 << 10;
 pub const NO_MEMORY: &str =
     "OOM this node has no memory left for so many keys, channels or prefixes";
 
-/// Under pressure, the time for which even the largest client is spared after its request.
-const GRACE: Micros = Micros(1_000_000);
+/// Under memory pressure, how long after its last request the largest client is still spared.
+const EVICTION_GRACE_PERIOD: Micros = Micros(1_000_000);
 
 impl RedisServer {
-    /// Disconnects the clients that hold most, until all but one fit into their memory together. So
-    /// a single client can have the longest request or reply. Under pressure, replicas count too.
-    pub(crate) fn shed(&self) {
+    /// Disconnects the clients that use the most memory, until all but the largest fit into the
+    /// budget for clients. The exception lets a single client have a request or reply of the
+    /// maximum size. Under memory pressure, the backlog of Redis replicas counts too.
+    pub(crate) fn evict_largest_clients(&self) {
         let (is_short, now) = (self.is_short_of_memory(), (self.settings.clock)());
-        let charge =
-            |it: &Client| it.holding.get().bytes() + if is_short { it.unsent_changes() } else { 0 };
-        let mut clients = self.roster.all();
-        clients.retain(|client| charge(client) > VERY_LITTLE);
+        let charge = |it: &Client| {
+            it.snapshot.get().bytes() + if is_short { it.unsent_changes() } else { 0 }
+        };
+        let mut clients = self.clients.all();
+        clients.retain(|client| charge(client) > NEGLIGIBLE_BYTES);
         let mut held: usize = clients.iter().map(|client| charge(client)).sum();
         clients.sort_by_key(|client| (!client.no_evict.get(), charge(client)));
         while let Some(largest) = clients.pop() {
             let bytes = charge(&largest);
-            let spared = if !is_short || now < largest.active.get() + GRACE { bytes } else { 0 };
-            if held - spared <= self.memory.for_clients() {
+            let spared = if !is_short || now < largest.last_request_at.get() + EVICTION_GRACE_PERIOD
+            {
+                bytes
+            } else {
+                0
+            };
+            if held - spared <= self.memory.client_budget() {
                 return;
             }
             held -= bytes;
@@ -55,15 +66,16 @@ impl RedisServer {
 
     pub(crate) fn disconnect(&self, client: u64) {
         self.count_refused();
-        self.roster.remove(client).inspect(AbortHandle::abort);
+        self.clients.remove(client).inspect(AbortHandle::abort);
     }
 
-    /// Returns whether the node may keep `more` bytes for a client, besides those that it `has`.
+    /// Returns whether a client that already `has` that many bytes may use `more`.
     pub(crate) fn has_room_for(&self, has: usize, more: usize) -> bool {
-        has + more <= MODEST || self.held.get() + more <= self.memory.for_clients()
+        has + more <= GUARANTEED_BYTES
+            || self.client_bytes.get() + more <= self.memory.client_budget()
     }
 
-    /// Returns a place for one more client, or `None` if there are too many.
+    /// Returns a permit for one more client, or `None` if the maximum is reached.
     pub(crate) fn admit(self: &Rc<Self>) -> Option<ClientPermit> {
         if self.connected.get() >= self.max_clients().min(self.memory.pressure.max_clients()) {
             self.statistics.borrow_mut().rejected_connections += 1;
@@ -71,33 +83,35 @@ impl RedisServer {
         }
         self.statistics.borrow_mut().connections += 1;
         self.connected.set(self.connected.get() + 1);
-        Some(self.place(None))
+        Some(self.new_permit(None))
     }
 
-    /// Returns a place for a client that was not admitted, and may be a member.
-    pub(crate) fn admit_to_reserve(self: &Rc<Self>) -> Option<ClientPermit> {
+    /// Returns a permit for a reserved connection, if one is free. This is for a client that was
+    /// not admitted, but may be a cluster member.
+    pub(crate) fn admit_to_reserved_slot(self: &Rc<Self>) -> Option<ClientPermit> {
         self.count_refused();
-        Some(self.place(Some(self.reserve.take()?)))
+        Some(self.new_permit(Some(self.reserved_slots.take()?)))
     }
 
-    fn place(self: &Rc<Self>, reserved: Option<Reserved>) -> ClientPermit {
-        self.last_id.set(self.last_id.get() + 1);
+    fn new_permit(self: &Rc<Self>, reserved: Option<ReservedSlot>) -> ClientPermit {
+        self.last_client_id.set(self.last_client_id.get() + 1);
         ClientPermit {
             server: Rc::clone(self),
-            id: self.last_id.get(),
-            held: Cell::default(),
+            id: self.last_client_id.get(),
+            charged_bytes: Cell::default(),
             reserved,
         }
     }
 }
 
-/// One connection's place among `max_clients`, or in the reserve. Free again when dropped.
+/// A connection's slot among `max_clients`, or among the reserved connections. Released when
+/// dropped.
 pub struct ClientPermit {
     pub server: Rc<RedisServer>,
     pub id: u64,
-    /// Its bytes, and those of them that count as a stranger's.
-    held: Cell<(usize, usize)>,
-    reserved: Option<Reserved>,
+    /// The bytes charged to this connection, and how many of them count as unauthenticated.
+    charged_bytes: Cell<(usize, usize)>,
+    reserved: Option<ReservedSlot>,
 }
 
 impl ClientPermit {
@@ -105,33 +119,39 @@ impl ClientPermit {
         self.reserved.is_some()
     }
 
-    /// Notes how many bytes the connection holds. Returns whether it may stay. A client without a
-    /// login never displaces another.
+    /// Records how many bytes the connection uses, and returns whether it may stay open. An
+    /// unauthenticated client never causes another to be evicted.
     #[must_use]
-    pub fn hold(&self, bytes: usize, is_stranger: impl FnOnce() -> bool) -> bool {
+    pub fn charge_memory(&self, bytes: usize, is_unauthenticated: impl FnOnce() -> bool) -> bool {
         let server = &self.server;
-        let strange = if bytes > VERY_LITTLE && is_stranger() { bytes } else { 0 };
-        let (before, strange_before) = self.held.replace((bytes, strange));
-        server.held.update(|all| all + bytes - before);
-        server.held_by_strangers.update(|all| all + strange - strange_before);
-        if strange > strange_before {
-            return strange <= OF_STRANGER && server.held_by_strangers.get() <= OF_STRANGERS;
+        let unauthenticated =
+            if bytes > NEGLIGIBLE_BYTES && is_unauthenticated() { bytes } else { 0 };
+        let (before, unauthenticated_before) = self.charged_bytes.replace((bytes, unauthenticated));
+        server.client_bytes.update(|all| all + bytes - before);
+        server
+            .unauthenticated_client_bytes
+            .update(|all| all + unauthenticated - unauthenticated_before);
+        if unauthenticated > unauthenticated_before {
+            return unauthenticated <= MAX_UNAUTHENTICATED_BYTES
+                && server.unauthenticated_client_bytes.get() <= MAX_UNAUTHENTICATED_TOTAL_BYTES;
         }
-        let of_others = server.held.get() - bytes;
-        if bytes <= before.max(LITTLE) || of_others <= server.memory.for_clients() {
+        let of_others = server.client_bytes.get() - bytes;
+        if bytes <= before.max(EVICTION_THRESHOLD_BYTES)
+            || of_others <= server.memory.client_budget()
+        {
             return true;
         }
-        server.shed();
-        // Those that were disconnected free their memory only when their tasks run next.
-        bytes <= MODEST || of_others / 3 <= server.memory.for_clients()
+        server.evict_largest_clients();
+        // Evicted clients free their memory only when their tasks next run, so allow some excess.
+        bytes <= GUARANTEED_BYTES || of_others / 3 <= server.memory.client_budget()
     }
 }
 
 impl Drop for ClientPermit {
     fn drop(&mut self) {
-        _ = self.hold(0, || false);
+        _ = self.charge_memory(0, || false);
         self.server.leave_hub(self.id);
-        self.server.roster.remove(self.id);
+        self.server.clients.remove(self.id);
         self.server.connected.update(|count| count - usize::from(!self.is_reserved()));
     }
 }

@@ -2,20 +2,20 @@
 //! listener and one for each connection. Must never block, never close a connection because an
 //! outcome is unknown, and never allocate memory for a length that a client only claims.
 //!
-//! A module uses only those above it in this list:
+//! A module imports only those listed before it:
 //!
-//! - `prefetch`: hints to the processor's caches;
-//! - `protocol`: versions and errors of the protocol; [`replies`]: replies of the store;
-//! - `server`: what all connections share; `backend`: the node, as the server sees it;
-//! - `background`: the tasks that run beside the connections;
-//! - `fetch`: what a node must fetch for a command; `connection_state`: the state of a connection;
+//! - `prefetch`: CPU cache hints; `protocol`: RESP versions and protocol errors;
+//! - `server`: the state that all connections share; `client_quota`: the limits on clients;
+//! - [`replies`]: encodes the store's replies; `backend`: the interface to the node;
+//! - `background`: the background tasks;
+//! - `fetch`: what must be fetched for a command; `connection_state`: the state of a connection;
 //! - `handlers`: the commands that the server answers itself; `commands`: their table;
-//! - [`parser`]: bytes to requests; `exactly_once`: commands of sessions; `route_target`: the part that answers a
-//!   request;
-//! - `catalog`: the commands that describe commands; `execute`: runs a row of the table;
+//!   `alternative_commands`: the errors for commands that are deliberately missing;
+//! - [`parser`]: turns bytes into requests; `session_request`: exactly-once commands;
+//!   `route_target`: which part of the server answers a request;
+//! - `catalog`: the commands that describe commands; `execute`: runs a command from the table;
 //! - `connection`: reads, submits and answers one batch at a time; `listener`: accepts clients;
-//! - [`http`], [`sentinel`]: what Prometheus and probes ask, and what clients ask to find the
-//!   leader, each at a port of its own.
+//! - [`http`]: metrics and health probes; [`sentinel`]: leader discovery. Each has its own port.
 
 mod alternative_commands;
 mod backend;
@@ -25,7 +25,6 @@ mod client_quota;
 mod commands;
 mod connection;
 mod connection_state;
-mod exactly_once;
 mod execute;
 mod fetch;
 mod handlers;
@@ -38,6 +37,7 @@ pub mod replies;
 mod route_target;
 pub mod sentinel;
 mod server;
+mod session_request;
 
 use std::collections::BTreeSet;
 
@@ -65,8 +65,8 @@ pub fn commands() -> BTreeSet<&'static str> {
 pub use connection::acl_rules::KEEP_NODE_PASSWORD;
 
 /// Checks an `ACL SETUSER` as the server does, and hashes its passwords. The error is the reply.
-pub fn users_for_the_log(request: &[u8]) -> Result<Vec<u8>, Vec<u8>> {
-    connection::acl_rules::for_the_log(route_target::classify(request), request, None)
+pub fn rewrite_acl_setuser(request: &[u8]) -> Result<Vec<u8>, Vec<u8>> {
+    connection::acl_rules::rewrite_for_log(route_target::classify(request), request, None)
         .map(|it| it.request)
 }
 

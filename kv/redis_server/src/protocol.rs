@@ -4,7 +4,8 @@ use std::fmt;
 
 use store::reply;
 
-/// The version of Redis whose commands a cluster has. Clients choose theirs by it.
+/// The Redis version that the server reports. Clients use it to decide which commands they may
+/// send.
 pub const REDIS_VERSION: &str = "7.4.7";
 
 /// Version of RESP that a connection uses.
@@ -53,7 +54,7 @@ impl Protocol {
     }
 }
 
-/// Violation of the protocol. Further bytes of the client have no meaning.
+/// A protocol violation, after which the client's remaining input cannot be parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProtocolError {
     /// `*N` with an invalid number.
@@ -81,7 +82,7 @@ pub enum ProtocolError {
 }
 
 impl ProtocolError {
-    fn words(self) -> &'static str {
+    fn description(self) -> &'static str {
         match self {
             ProtocolError::InvalidCount => "invalid multibulk length",
             ProtocolError::CountTooLong => "too big mbulk count string",
@@ -99,7 +100,7 @@ impl ProtocolError {
 
     /// Returns the text of the error reply, without its `-` and line end. May contain any byte.
     pub fn text(self) -> Vec<u8> {
-        let mut text = format!("ERR Protocol error: {}", self.words()).into_bytes();
+        let mut text = format!("ERR Protocol error: {}", self.description()).into_bytes();
         match self {
             ProtocolError::ExpectedDollar(byte) => text.extend_from_slice(&[byte, b'\'']),
             ProtocolError::Foreign(protocol) => text.extend_from_slice(protocol.as_bytes()),
@@ -111,7 +112,7 @@ impl ProtocolError {
 
 impl fmt::Display for ProtocolError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.words())?;
+        f.write_str(self.description())?;
         match self {
             ProtocolError::ExpectedDollar(byte) => write!(f, "{}'", byte.escape_ascii()),
             ProtocolError::Foreign(protocol) => f.write_str(protocol),
@@ -122,7 +123,7 @@ impl fmt::Display for ProtocolError {
 
 impl std::error::Error for ProtocolError {}
 
-/// Maximum size of the patterns for names of commands or parameters in a request, in bytes. Each is
-/// tried at every place of every name.
-pub const MAX_PATTERNS: usize = 4096;
+/// Maximum size of the glob patterns for command or parameter names in one request, in bytes. Each
+/// pattern is tried at every position of every name.
+pub const MAX_PATTERN_BYTES: usize = 4096;
 pub const PATTERNS_TOO_LONG: &str = "ERR the patterns exceed 4096 bytes";

@@ -13,13 +13,13 @@ use crate::storage::{DISPUTED_DATA, Disk, OpenError, WRONG_DATA, WalError};
 use messages::health::{ConsistencyCheck, StateDigest};
 use states::DiskReadRange;
 
-/// Computes a digest, unless `goes_on` returns false between two steps.
+/// Computes a digest, unless `should_continue` returns false between two steps.
 pub(super) fn digest(
     check: ConsistencyCheck,
     steps: DigestSteps,
-    mut goes_on: impl FnMut() -> bool,
+    mut should_continue: impl FnMut() -> bool,
 ) -> Option<BackgroundEvent> {
-    let mut steps = steps.map(|step| goes_on().then_some(step));
+    let mut steps = steps.map(|step| should_continue().then_some(step));
     let value = steps.try_fold(0, |sum: u64, step| Some(sum.wrapping_add(step?)))?;
     Some(BackgroundEvent::Digested(StateDigest { check, value }))
 }

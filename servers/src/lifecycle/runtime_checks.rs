@@ -1,14 +1,14 @@
-//! What a running node finds out by asking: whether it was removed, whether a listed host belongs
-//! to another cluster, whether a successor has taken over, and whether it may quarantine its files. A healthy member whose list is
-//! right asks nobody.
+//! The lifecycle phase of a running node. It asks other hosts whether it was removed, whether a
+//! listed host belongs to another cluster, whether a successor has taken over, and whether it may
+//! quarantine its files. A healthy member with a correct member list asks nobody.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use messages::{ClusterId, Contact, NodeId};
 use states::{Micros, Time};
 
-use super::host_reachability::LONGEST_WAIT;
-use super::probe_round::Round;
+use super::host_reachability::MAX_SLOW_HOST_WAIT;
+use super::probe_round::ProbeRound;
 use super::stray_calls::StrayCalls;
 use super::takeover::Marks;
 use super::{
@@ -19,7 +19,7 @@ use crate::group::health::member_health::Integrity;
 use crate::os::log::Level::Warn;
 use crate::storage::identity::has_hashed_ids;
 
-/// Interval at which the node looks at its own report.
+/// Interval at which the node checks its own report.
 const POLL_INTERVAL: Micros = Micros(500_000);
 /// Interval at which a node without a leader asks whether it is still a member.
 const REMOVAL_INTERVAL: Micros = Micros(5_000_000);
@@ -28,7 +28,7 @@ const JOIN_GRACE: Micros = Micros(10_000_000);
 /// Time that a node has to learn of removals before it warns of members that its list omits.
 const REMOVAL_GRACE: Micros = Micros(2_000_000);
 
-const REMOVED: &str = "this node is not a member of the cluster: it was removed while it was \
+const REMOVED_WARNING: &str = "this node is not a member of the cluster: it was removed while it was \
                        offline; stop it, and delete its configuration and its data directory";
 
 #[derive(Debug)]
@@ -40,25 +40,25 @@ pub(super) struct Running {
     leader: Option<Report>,
     next_removal_check: Time,
     /// The names of the listed hosts that have been members while this process ran. The list is
-    /// read only once, so it cannot follow a removal.
+    /// read only at startup, so it does not reflect later removals.
     seen_members: BTreeSet<String>,
-    /// The members when the node started. The list cannot follow a later join, either.
+    /// The members when the node started. The list does not reflect later joins either.
     members_at_start: BTreeSet<NodeId>,
-    /// What the listed hosts have shown, by name.
+    /// What is known about each listed host, by name.
     neighbours: BTreeMap<String, Neighbour>,
-    /// A round has ended that began when this node answered others. So of two clusters that start
-    /// at the same time, at least one finds the other.
-    has_asked: bool,
-    /// The last round did not count as that, because a possible successor was slow to answer.
+    /// Whether a round has completed that began after this node started answering others. So of two
+    /// clusters that start at the same time, at least one finds the other.
+    has_probed: bool,
+    /// Whether the last round did not count, because a possible successor was slow to answer.
     awaits_successor: bool,
-    /// Before the node started, another voter was already serving.
+    /// Whether another voter was already serving before this node started.
     has_serving_peer: bool,
-    /// Before the node started, it has found a cluster that may have replaced its own.
-    was_warned: bool,
-    /// Its cluster began with an empty state, and so is not one of several restored copies.
+    /// Whether the startup checks found a cluster that may have replaced this node's.
+    may_be_superseded: bool,
+    /// Whether the cluster began with an empty state, and so is not one of several restored copies.
     began_empty: bool,
     next_successor_check: Time,
-    /// See [`Standing::unmigrated`]. Only nodes of the builder answer questions.
+    /// See [`Standing::unmigrated`]. Only nodes that use `Node::builder` answer status requests.
     unmigrated: BTreeMap<NodeId, String>,
     pub stray_calls: StrayCalls,
     standing: Standing,
@@ -66,15 +66,15 @@ pub(super) struct Running {
 
 #[derive(Debug)]
 enum Neighbour {
-    /// It is of this cluster, empty, or down.
+    /// The host is in this cluster, empty, or down.
     Harmless,
     Foreign(ClusterId),
-    /// It is of another cluster, but is configured as a standby, so its clients expect no voter.
+    /// The host is in another cluster, but as a configured standby, so its clients expect no voter.
     ForeignStandby(ClusterId),
-    /// A node runs there, and has had no free connection to tell its cluster. A harmless host never
-    /// becomes busy or denying: a node that starts there later has to ask before it serves.
+    /// The host runs a node that had no free connection to report its cluster. A harmless host
+    /// never becomes busy or denying: a node that starts there later has to ask before it serves.
     Busy,
-    /// A node runs there, and has refused to tell its cluster, for this reason.
+    /// The host runs a node that refused to report its cluster, for this reason.
     Denying(String),
 }
 
@@ -86,12 +86,12 @@ enum Joining {
 }
 
 impl Running {
-    pub fn new(context: &mut Context, found: &Found, round: &Round) -> Running {
+    pub fn new(context: &mut Context, found: &Found, round: &ProbeRound) -> Running {
         let identity = &found.identity;
         let is_pinned = context.settings.origin.pinned().is_some();
         let leader = round.leader().cloned();
         let is_member = leader.as_ref().is_none_or(|leader| leader.member(identity.node).is_some());
-        // Only its log tells whether it has to look for a successor first.
+        // Only the node's log tells whether it has to look for a successor first.
         let may_have_stopped =
             context.settings.has_credentials() || context.settings.marks.stop.is_some();
         let is_open = is_pinned && is_member && !may_have_stopped;
@@ -118,10 +118,10 @@ impl Running {
             seen_members: BTreeSet::new(),
             members_at_start: BTreeSet::new(),
             neighbours: BTreeMap::new(),
-            has_asked: false,
+            has_probed: false,
             awaits_successor: false,
             has_serving_peer,
-            was_warned: context.may_be_replaced(identity.cluster, round),
+            may_be_superseded: context.may_be_replaced(identity.cluster, round),
             began_empty: bootstrap::began_empty(identity),
             next_successor_check: context.now,
             unmigrated,
@@ -144,9 +144,9 @@ impl Running {
         let checks_removal = own.leader.is_none() && context.now >= self.next_removal_check;
         if checks_removal || own.integrity.needs_quarantine() {
             self.next_removal_check = context.now + REMOVAL_INTERVAL;
-            context.ask_listed(context.timeout());
+            context.ask_listed(context.probe_timeout());
         } else {
-            context.begin_round(context.timeout(), false);
+            context.begin_round(context.probe_timeout(), false);
             for host in context.settings.others.clone() {
                 let is_unknown = |node| self.unmigrated.contains_key(&node);
                 if host.member_in(&own).is_none_or(is_unknown) || !has_precedence(context, &own) {
@@ -154,17 +154,18 @@ impl Running {
                 }
             }
         }
-        // A restore may have superseded it on any member's host. That is rare, and delays no start.
+        // A restore on any member's host may have superseded this cluster. That is rare, so this
+        // check does not delay the start.
         let is_due =
-            (self.has_asked || self.was_warned) && context.now >= self.next_successor_check;
+            (self.has_probed || self.may_be_superseded) && context.now >= self.next_successor_check;
         if is_due {
             self.next_successor_check = context.now + REMOVAL_INTERVAL;
         }
         context.ask_for_successor(&own, is_due);
-        if is_due || !self.has_asked {
+        if is_due || !self.has_probed {
             context.ask_old_hosts();
         }
-        context.add_own(own);
+        context.add_own_report(own);
     }
 
     fn join(&mut self, context: &mut Context, own: &Report) {
@@ -195,21 +196,21 @@ impl Running {
         }
     }
 
-    pub fn decide(&mut self, context: &mut Context, round: &Round) -> Option<Phase> {
+    pub fn decide(&mut self, context: &mut Context, round: &ProbeRound) -> Option<Phase> {
         context.schedule_tick_in(POLL_INTERVAL);
         let own = round.own.as_ref()?;
-        let has_served = self.has_asked;
+        let has_served = self.has_probed;
         self.awaits_successor = !has_served && self.must_await_successor(context, own, round);
         let is_starting = self.started.is_some_and(|started| context.now < started + JOIN_GRACE);
         let awaits_old_hosts = context.stop_old_hosts(own, round) && !has_served && is_starting;
-        self.has_asked = !self.awaits_successor && !awaits_old_hosts;
+        self.has_probed = !self.awaits_successor && !awaits_old_hosts;
         for report in round.reports() {
             self.unmigrated.retain(|node, _| *node != report.node && report.members_version == 0);
         }
         self.leader = round.leader().cloned().or(self.leader.take());
         for ListedHost { name, address } in &context.settings.others {
             let is_new = !self.neighbours.contains_key(name);
-            let neighbour = match (round.foreign(address), round.answer(address)) {
+            let neighbour = match (round.foreign_cluster_at(address), round.answer(address)) {
                 (Some(cluster), Some(HostAnswer::Report(its)))
                     if its.takeover.is_configured_standby && !own.superseded.contains(&cluster) =>
                 {
@@ -227,7 +228,7 @@ impl Running {
                 (_, Some(HostAnswer::Denied(why) | HostAnswer::Outdated(why))) if is_new => {
                     Neighbour::Denying(why.clone())
                 }
-                // A partition ends no conflict, or both sides would serve.
+                // Silence must not clear a conflict, or both sides of a partition would serve.
                 (
                     _,
                     Some(
@@ -253,8 +254,8 @@ impl Running {
         if !own.integrity.needs_quarantine() || has_stopped {
             return None;
         }
-        if let Some(blocker) = quarantine::blocker(context, round) {
-            quarantine::explain(context, &blocker);
+        if let Some(blocker) = quarantine::find_blocker(context, round) {
+            quarantine::log_blocker(context, &blocker);
             return None;
         }
         context.actions.push(Action::Stop);
@@ -270,18 +271,20 @@ impl Running {
         if context.settings.marks.unconfirmed.is_some()
             && (has_precedence(context, own) || context.settings.others.iter().all(is_harmless))
         {
-            context.mark(Marks { unconfirmed: None, ..context.settings.marks.clone() });
+            context.set_marks(Marks { unconfirmed: None, ..context.settings.marks.clone() });
         }
     }
 
-    /// Returns whether this voter must not begin to serve, because a host that may run a successor has
-    /// neither answered nor failed. Its name may be slow to resolve if a name server was lost with the site.
-    /// Beside a serving peer, waiting would prevent nothing, and would prolong a rolling restart.
-    fn must_await_successor(&self, context: &Context, own: &Report, round: &Round) -> bool {
+    /// Returns whether this voter must not begin to serve, because a host that may run a successor
+    /// has neither answered nor failed. Its name may be slow to resolve if a name server was lost
+    /// with the site. If a peer already serves, waiting would prevent nothing, and would prolong a
+    /// rolling restart.
+    fn must_await_successor(&self, context: &Context, own: &Report, round: &ProbeRound) -> bool {
         round.has_slow_host
             && own.voters.contains(&own.node)
-            && (self.was_warned || (context.expects_successor(own) && !self.has_serving_peer))
-            && self.started.is_some_and(|started| context.now < started + LONGEST_WAIT)
+            && (self.may_be_superseded
+                || (context.expects_successor(own) && !self.has_serving_peer))
+            && self.started.is_some_and(|started| context.now < started + MAX_SLOW_HOST_WAIT)
     }
 
     /// Publishes the standing if it has changed, and logs a new warning.
@@ -310,7 +313,7 @@ impl Running {
         }
     }
 
-    /// Returns whether the node serves, and the kind and text of its gravest problem.
+    /// Returns whether the node serves, and the kind and text of its most serious problem.
     fn assess(&self, context: &Context, own: &Report) -> (Service, Option<(&'static str, String)>) {
         if let Some(warning) = context.takeover_warning(own) {
             let successor = context.settings.marks.successor_of(own.cluster);
@@ -321,7 +324,7 @@ impl Running {
             leader.members_version > own.members_version && leader.member(own.node).is_none()
         };
         if is_member && self.leader.as_ref().is_some_and(has_removed) {
-            return (Service::Removed, Some(("no-member", REMOVED.to_owned())));
+            return (Service::Removed, Some(("no-member", REMOVED_WARNING.to_owned())));
         }
         let serves = has_precedence(context, own);
         let others = || context.settings.others.iter();
@@ -352,16 +355,16 @@ impl Running {
             );
             ("listed-no-member", text)
         });
-        let problem = problem.or_else(|| self.unlisted(context, own).filter(|_| is_member));
-        let is_sure = serves && !self.was_warned && !context.expects_successor(own);
+        let problem = problem.or_else(|| self.unlisted_warning(context, own).filter(|_| is_member));
+        let is_sure = serves && !self.may_be_superseded && !context.expects_successor(own);
         let is_sure =
             is_sure && (self.has_serving_peer || context.settings.marks.old_hosts.is_empty());
-        (if is_sure || self.has_asked { Service::Open } else { Service::Pending }, problem)
+        (if is_sure || self.has_probed { Service::Open } else { Service::Pending }, problem)
     }
 
-    /// Returns the warning about members that the list omits. A file of `raft init` need not name a
-    /// member whose address is in the log, since such a file never bootstraps a cluster.
-    fn unlisted(&self, context: &Context, own: &Report) -> Option<(&'static str, String)> {
+    /// Returns the warning about members that the list omits. A configuration from `raft init` need
+    /// not name a member whose address is in the log, since it never bootstraps a cluster.
+    fn unlisted_warning(&self, context: &Context, own: &Report) -> Option<(&'static str, String)> {
         let settings = &context.settings;
         let listed = settings.others.iter().filter_map(|host| host.member_in(own));
         let listed = BTreeSet::from_iter(listed.chain([own.node]));
@@ -414,7 +417,7 @@ impl Running {
         let must_answer = !serves && member.is_none() && is_unconfirmed(context, own);
         let Some(neighbour) = self.neighbours.get(name) else {
             let why = "it has not answered since this restored node started";
-            return unknown(why).filter(|_| must_answer && self.has_asked);
+            return unknown(why).filter(|_| must_answer && self.has_probed);
         };
         match (neighbour, member) {
             (Neighbour::Foreign(cluster), None) if own.superseded.contains(cluster) => {
@@ -427,7 +430,8 @@ impl Running {
                 other(false, text)
             }
             (Neighbour::Foreign(cluster), Some(node))
-                if own.superseded.contains(cluster) && !own.has_heard(node, takeover::SILENCE) =>
+                if own.superseded.contains(cluster)
+                    && !own.has_heard(node, takeover::SUSPICIOUS_SILENCE) =>
             {
                 let (step, command) = match &context.settings.marks.plan {
                     Some(plan) if plan.upload.is_some() => {
@@ -445,11 +449,11 @@ impl Running {
                 foreign(cluster, !serves)
             }
             (Neighbour::ForeignStandby(cluster), None) => foreign(cluster, false),
-            // So many clients suggest a cluster that serves. A node that joins knows no members yet.
+            // A full port suggests a serving cluster. A joining node knows no members yet.
             (Neighbour::Busy, None) if !serves && !own.voters.is_empty() => {
                 unknown("it has no free connection")
             }
-            // Only a restore makes a cluster on each listed host. In any other cluster, a new
+            // Only a restore creates a cluster on each listed host. In any other cluster, a new
             // standby with a mistyped secret must not stop the voters.
             (Neighbour::Denying(why), None)
                 if must_answer || (!serves && own.voters.len() == 1 && !self.began_empty) =>
@@ -461,22 +465,22 @@ impl Running {
     }
 }
 
-/// A listed host that belongs to another cluster, or may.
+/// A listed host that belongs, or may belong, to another cluster.
 struct Conflict {
-    /// This node serves no client because of it.
+    /// Whether this node stops serving clients because of the conflict.
     stops: bool,
     /// The kind of the warning.
     kind: &'static str,
     text: String,
 }
 
-/// Returns whether the listed hosts that are no members may have restored clusters of their own.
+/// Returns whether listed hosts that are not members may have restored clusters of their own.
 fn is_unconfirmed(context: &Context, own: &Report) -> bool {
     context.settings.marks.unconfirmed == Some(own.cluster)
 }
 
-/// Returns whether this node may serve beside another cluster from its list: an operator has pinned
-/// its id or made it a successor, or its voters are most of the list, not counting standbys.
+/// Returns whether this node may serve even if a listed host is in another cluster: an operator has
+/// pinned its id or made it a successor, or its voters are most of the list without standbys.
 fn has_precedence(context: &Context, own: &Report) -> bool {
     let settings = &context.settings;
     let listed = settings.others.iter().filter_map(|host| host.member_in(own)).chain([own.node]);

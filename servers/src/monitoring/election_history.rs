@@ -1,5 +1,4 @@
-//! What a node remembers of elections, so that people can be told why a node leads, or why none
-//! does.
+//! A node's history of election events, which tells operators why a node leads, or why none does.
 
 use std::collections::VecDeque;
 
@@ -7,9 +6,9 @@ use messages::{NodeId, Term};
 use states::{Decision, Role, WallTime};
 
 /// Maximum number of events that are remembered.
-const MOST: usize = 1_000;
+const MAX_EVENTS: usize = 1_000;
 
-/// Something that matters for who leads.
+/// An event that affects who leads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
     /// The node's wall clock.
@@ -23,7 +22,7 @@ pub struct Event {
 /// Kinds of events.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Happened {
-    /// The rules have decided this.
+    /// The Raft core has made this decision.
     Decided(Decision),
     /// The node heard of this leader.
     Follows(NodeId),
@@ -36,14 +35,14 @@ pub struct History(VecDeque<Event>);
 impl History {
     /// Adds a decision, unless it does not matter for who leads.
     pub fn note(&mut self, at: WallTime, term: Term, decision: &Decision) {
-        if matters(decision) {
+        if affects_leadership(decision) {
             self.add(Event { at, term, what: Happened::Decided(decision.clone()) });
         }
     }
 
     /// Adds an event, and forgets the oldest if there are too many.
     pub fn add(&mut self, event: Event) {
-        if self.0.len() == MOST {
+        if self.0.len() == MAX_EVENTS {
             self.0.pop_front();
         }
         self.0.push_back(event);
@@ -55,7 +54,7 @@ impl History {
     }
 }
 
-fn matters(decision: &Decision) -> bool {
+fn affects_leadership(decision: &Decision) -> bool {
     matches!(
         decision,
         Decision::Became(Role::Leader | Role::Candidate, _)

@@ -37,7 +37,7 @@ pub trait Encrypted: Send + Sync {
     /// Returns the stream of plain bytes.
     fn stream(&mut self) -> &mut dyn Duplex;
 
-    /// Returns the connection below.
+    /// Returns the underlying TCP connection.
     fn tcp(&self) -> &TcpStream;
 
     /// Returns whether the other end has proved to be the member of this name; for `None`, to be a
@@ -52,7 +52,7 @@ pub trait Encrypted: Send + Sync {
     /// Returns whether this layer, or one below it, is TLS with certificates.
     fn has_certificates(&self) -> bool;
 
-    /// Puts an error of the stream into words for people.
+    /// Turns an error of the stream into a human-readable one.
     fn explain(&self, error: io::Error) -> io::Error {
         error
     }
@@ -64,7 +64,8 @@ pub struct Socket(Kind);
 
 enum Kind {
     Plain(TcpStream),
-    /// With the waker of the task that last waited for readiness, which `try_…` must not displace.
+    /// An encrypted connection, with the waker of the task that last waited for readiness, which
+    /// `try_…` must not displace.
     Encrypted(Box<dyn Encrypted>, Waker),
 }
 
@@ -165,7 +166,7 @@ impl Socket {
             Kind::Plain(stream) => {
                 stream.try_read(bytes).inspect(|count| note_read(stream, *count, bytes.len()))
             }
-            Kind::Encrypted(session, waker) => at_once(waker, session.stream().read(bytes)),
+            Kind::Encrypted(session, waker) => poll_once(waker, session.stream().read(bytes)),
         }
     }
 
@@ -176,7 +177,7 @@ impl Socket {
             Kind::Plain(stream) => {
                 stream.try_read_buf(buffer).inspect(|count| note_read(stream, *count, room))
             }
-            Kind::Encrypted(session, waker) => at_once(waker, session.stream().read_buf(buffer)),
+            Kind::Encrypted(session, waker) => poll_once(waker, session.stream().read_buf(buffer)),
         }
     }
 
@@ -185,18 +186,18 @@ impl Socket {
         match &mut self.0 {
             Kind::Plain(stream) => stream.try_write_vectored(slices),
             Kind::Encrypted(session, waker) => {
-                at_once(waker, session.stream().write_vectored(slices))
+                poll_once(waker, session.stream().write_vectored(slices))
             }
         }
     }
 
     /// Writes a few bytes, even before the socket's readiness is known. Returns whether there was
     /// room for all of them.
-    pub(crate) fn say(&mut self, words: &[u8]) -> bool {
+    pub(crate) fn write_short(&mut self, words: &[u8]) -> bool {
         let written = match &mut self.0 {
             _ if words.is_empty() => Some(0),
             Kind::Plain(stream) => rustix::io::write(stream, words).ok(),
-            Kind::Encrypted(session, waker) => at_once(waker, session.stream().write(words)).ok(),
+            Kind::Encrypted(session, waker) => poll_once(waker, session.stream().write(words)).ok(),
         };
         written == Some(words.len())
     }
@@ -207,7 +208,7 @@ impl Drop for Socket {
     /// it, OpenSSL reports an error of the protocol instead of an end.
     fn drop(&mut self) {
         if let Kind::Encrypted(session, _) = &mut self.0 {
-            let _ = at_once(Waker::noop(), session.stream().shutdown());
+            let _ = poll_once(Waker::noop(), session.stream().shutdown());
         }
     }
 }
@@ -221,8 +222,9 @@ fn note_read(stream: &TcpStream, count: usize, room: usize) {
     }
 }
 
-/// Does an operation if it need not wait, however much the task has done since it last yielded.
-fn at_once<T>(waker: &Waker, operation: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+/// Polls an operation once, ignoring the task's cooperative budget. Fails with `WouldBlock` if it
+/// is not ready.
+fn poll_once<T>(waker: &Waker, operation: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     match pin!(unconstrained(operation)).poll(&mut Context::from_waker(waker)) {
         Poll::Ready(result) => result,
         Poll::Pending => Err(io::ErrorKind::WouldBlock.into()),
@@ -240,8 +242,8 @@ macro_rules! of_stream {
 }
 
 impl AsyncRead for Socket {
-    /// Many clients close without a word in TLS. That is an end like any other, since the protocols
-    /// notice themselves if a message is cut short.
+    /// Many clients close without a TLS `close_notify`. That counts as a normal end of the stream,
+    /// since the protocols themselves notice if a message is cut short.
     fn poll_read(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,

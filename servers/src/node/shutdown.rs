@@ -1,4 +1,4 @@
-//! The time limits of a node's stop, and the status of a node that has ended.
+//! The time limits of a graceful shutdown, and the status of a node that has stopped.
 
 use std::time::Duration;
 
@@ -11,34 +11,34 @@ use crate::monitoring::warnings::plain;
 use crate::node::mailbox::Mailbox;
 use crate::storage::WalError;
 
-/// Maximum time that a stop waits for requests under way.
-const LIMIT: Duration = Duration::from_millis(3_500);
+/// Maximum time that a shutdown waits for requests in progress.
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(3_500);
 /// Maximum time for the clients' connections to answer what they have read, and then to send the
 /// last replies.
-pub(super) const LAST_REPLIES_LIMIT: Duration = Duration::from_millis(500);
+pub(super) const LAST_REPLIES_TIMEOUT: Duration = Duration::from_millis(500);
 /// Interval of turns after the last deadline.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The deadlines of a node that is shutting down.
-pub struct Ending {
+pub struct Shutdown {
     /// Clients' connections may still bring batches that they had read before.
     has_clients: bool,
-    /// When no more batches are accepted all the same.
-    left_at: Time,
-    /// When the server ends, whatever is under way.
-    over_at: Time,
+    /// When the node stops accepting batches, even if client connections remain.
+    stop_accepting_at: Time,
+    /// When the server stops, whatever is still in progress.
+    stop_at: Time,
 }
 
-impl Ending {
-    /// Begins a stop.
-    pub fn new(now: Time) -> Ending {
-        let left_at = now + LAST_REPLIES_LIMIT.into();
-        Ending { has_clients: true, left_at, over_at: now + LIMIT.into() }
+impl Shutdown {
+    /// Begins a shutdown.
+    pub fn new(now: Time) -> Shutdown {
+        let stop_accepting_at = now + LAST_REPLIES_TIMEOUT.into();
+        Shutdown { has_clients: true, stop_accepting_at, stop_at: now + DRAIN_TIMEOUT.into() }
     }
 
-    /// Returns whether no more batches are to be accepted.
-    pub fn is_left(&mut self, mailbox: &Mailbox, now: Time) -> bool {
-        self.has_clients &= !mailbox.is_left() && now < self.left_at;
+    /// Returns whether the node should stop accepting batches.
+    pub fn must_stop_accepting(&mut self, mailbox: &Mailbox, now: Time) -> bool {
+        self.has_clients &= !mailbox.have_clients_left() && now < self.stop_accepting_at;
         !self.has_clients
     }
 
@@ -47,14 +47,14 @@ impl Ending {
         if self.deadline() > now { self.deadline() } else { now + POLL_INTERVAL.into() }
     }
 
-    /// Returns when the stop goes on, even if nothing happens.
+    /// Returns when the shutdown moves to its next step, even if nothing happens.
     pub fn deadline(&self) -> Time {
-        if self.has_clients { self.left_at } else { self.over_at }
+        if self.has_clients { self.stop_accepting_at } else { self.stop_at }
     }
 }
 
 /// Turns a node's last status into that of a node that has ended with `result`.
-pub(super) fn withdraw(
+pub(super) fn mark_stopped(
     status: &mut Status,
     check: &mut SelfCheck,
     result: &Result<(), WalError>,

@@ -1,7 +1,8 @@
-//! Which address this node calls. The log and the configuration may both be out of date: a file
-//! after `raft member move`, the log after all hosts got new addresses, or on a node that has missed
-//! a join. So the log's address is called first, then the configured one, and then those that the
-//! node has told. A connection proves who answers. Must never change the log.
+//! Chooses the address at which this node dials each peer. The log and the configuration may both
+//! be out of date: the configuration after `raft member move`, and the log after all hosts got new
+//! addresses, or on a node that has missed a join. So the log's address is dialled first, then the
+//! configured one, and then those that the peer has announced. A connection proves who answers.
+//! Must never change the log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,16 +11,18 @@ use messages::{Contact, Membership, NodeId};
 
 use crate::group::peers::Heard;
 
-/// Number of failures in a row after which an address that has worked is doubted, too. A node that
+/// Number of failures in a row after which even an address that has worked is given up. A node that
 /// restarts is back sooner.
-const TRUST: u32 = 20;
+const MAX_FAILURES: u32 = 20;
 
-/// Number of looks in a row at a node that is heard and does not answer, after which its connections
-/// are made anew. They may lead to a replaced host that still runs, which no failure would show.
-const PATIENCE: u32 = 6;
+/// Number of consecutive polls in which a node is heard but does not answer, after which it is
+/// reconnected. Its connections may lead to a replaced host that still runs, which no failure would
+/// show.
+const MAX_UNANSWERED_POLLS: u32 = 6;
 
-/// Number of known nodes from which on no further one is called only because it has told its address.
-const MOST_CALLED: usize = 256;
+/// Once this many nodes are known, no further node is dialled only because it has announced its
+/// address.
+const MAX_DIALLED_NODES: usize = 256;
 
 /// The addresses of a member in the configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,33 +36,35 @@ pub struct Configured {
 /// The addresses of other nodes, from all sources.
 #[derive(Debug, Default)]
 pub struct Addresses {
-    /// By the members' names.
+    /// The configured addresses, by member name.
     configured: BTreeMap<String, Configured>,
-    nodes: BTreeMap<NodeId, Callee>,
+    nodes: BTreeMap<NodeId, Candidates>,
 }
 
-/// The addresses of one node, and what came of calling it.
+/// The candidate addresses of one node, and the results of dialling them.
 #[derive(Debug, Default)]
-struct Callee {
-    stated: Option<Contact>,
+struct Candidates {
+    logged: Option<Contact>,
     configured: Option<Configured>,
-    told: Vec<String>,
-    /// The address that is called now.
+    announced: Vec<String>,
+    /// The address that is currently dialled.
     called: String,
     /// The last connection was made at the configured address instead of the log's.
     is_overruled: bool,
-    /// Number of failures for which the present address is kept.
-    trust: u32,
-    /// Number of looks in a row at which the node was heard, and had not answered.
+    /// Number of further failures for which the current address is kept.
+    failures_left: u32,
+    /// Number of consecutive polls in which the node was heard, but had not answered.
     unanswered: u32,
 }
 
-impl Callee {
-    /// Returns its different addresses, in the order in which they are tried.
+impl Candidates {
+    /// Returns the node's distinct addresses, in the order in which they are tried.
     fn candidates(&self) -> Vec<&String> {
-        let stated = self.stated.iter().map(|it| &it.peer);
+        let logged = self.logged.iter().map(|it| &it.peer);
         let mut all = Vec::new();
-        for address in stated.chain(self.configured.iter().map(|it| &it.peer)).chain(&self.told) {
+        for address in
+            logged.chain(self.configured.iter().map(|it| &it.peer)).chain(&self.announced)
+        {
             if !all.contains(&address) {
                 all.push(address);
             }
@@ -84,60 +89,61 @@ impl Addresses {
         let callee = |(node, name): (&NodeId, &String)| {
             let listed = configured.get(name)?;
             let (called, configured) = (listed.peer.clone(), Some(listed.clone()));
-            Some((*node, Callee { configured, called, ..Callee::default() }))
+            Some((*node, Candidates { configured, called, ..Candidates::default() }))
         };
         Addresses { nodes: names.iter().filter_map(callee).collect(), configured }
     }
 
-    /// Returns the address at which a node is called now.
+    /// Returns the address at which a node is currently dialled.
     pub fn called(&self, node: NodeId) -> Option<&str> {
         self.nodes.get(&node).map(|callee| callee.called.as_str())
     }
 
-    /// Learns what the log states of a node. Returns whether that is news, and to be called.
+    /// Records a node's addresses from the log. Returns whether they have changed, so that the node
+    /// must be dialled.
     pub fn learn(&mut self, contact: &Contact) -> bool {
         let callee = self.nodes.entry(contact.node).or_default();
-        let is_news = callee.stated.as_ref() != Some(contact);
+        let is_news = callee.logged.as_ref() != Some(contact);
         if is_news {
-            *callee = Callee {
-                stated: Some(contact.clone()),
+            *callee = Candidates {
+                logged: Some(contact.clone()),
                 configured: self.configured.get(&contact.name).cloned(),
                 called: contact.peer.clone(),
-                ..Callee::default()
+                ..Candidates::default()
             };
         }
         is_news
     }
 
-    /// Looks at a node that is heard. Returns the address at which to connect anew, if it had none
-    /// so far, or has long given no answer.
+    /// Handles a node whose frames arrive. Returns the address at which to reconnect, if the node
+    /// had none so far, or has not answered for long.
     pub fn hear(&mut self, Heard { node, addresses, is_needed, is_deaf }: Heard) -> Option<&str> {
         if !self.nodes.contains_key(&node)
-            && (addresses.is_empty() || self.nodes.len() >= MOST_CALLED)
+            && (addresses.is_empty() || self.nodes.len() >= MAX_DIALLED_NODES)
         {
             return None;
         }
         let callee = self.nodes.entry(node).or_default();
-        let is_unknown = callee.stated.is_none() && callee.configured.is_none();
-        callee.told = if is_needed || is_unknown { addresses.to_vec() } else { Vec::new() };
+        let is_unknown = callee.logged.is_none() && callee.configured.is_none();
+        callee.announced = if is_needed || is_unknown { addresses.to_vec() } else { Vec::new() };
         callee.unanswered = if is_deaf { callee.unanswered + 1 } else { 0 };
-        if !callee.called.is_empty() && callee.unanswered < PATIENCE {
+        if !callee.called.is_empty() && callee.unanswered < MAX_UNANSWERED_POLLS {
             return None;
         }
         (callee.called, callee.unanswered) = (callee.next()?, 0);
         Some(&callee.called)
     }
 
-    /// Forgets the told addresses, which hold only while their node is heard.
-    pub(super) fn forget_told(&mut self) {
-        self.nodes.values_mut().for_each(|callee| callee.told.clear());
+    /// Forgets the announced addresses, which are valid only while their node is heard.
+    pub(super) fn forget_announced(&mut self) {
+        self.nodes.values_mut().for_each(|callee| callee.announced.clear());
     }
 
     /// Notes that a connection to a node was made. Only now can the node be expected to answer.
     pub fn note_reached(&mut self, node: NodeId) {
         if let Some(callee) = self.nodes.get_mut(&node) {
-            (callee.trust, callee.unanswered) = (TRUST, 0);
-            callee.is_overruled = callee.stated.as_ref().is_some_and(|it| it.peer != callee.called)
+            (callee.failures_left, callee.unanswered) = (MAX_FAILURES, 0);
+            callee.is_overruled = callee.logged.as_ref().is_some_and(|it| it.peer != callee.called)
                 && callee.configured.as_ref().is_some_and(|it| it.peer == callee.called);
         }
     }
@@ -146,17 +152,18 @@ impl Addresses {
     /// another.
     pub fn note_failure(&mut self, node: NodeId) -> Option<&str> {
         let callee = self.nodes.get_mut(&node)?;
-        callee.trust = callee.trust.saturating_sub(1);
-        callee.called = callee.next().filter(|next| callee.trust == 0 && *next != callee.called)?;
+        callee.failures_left = callee.failures_left.saturating_sub(1);
+        callee.called =
+            callee.next().filter(|next| callee.failures_left == 0 && *next != callee.called)?;
         Some(&callee.called)
     }
 
     /// Returns what the log and the configuration say of a node, if they differ.
     pub fn difference(&self, node: NodeId) -> Option<(&Contact, &Configured)> {
         let callee = self.nodes.get(&node)?;
-        let (stated, configured) = (callee.stated.as_ref()?, callee.configured.as_ref()?);
-        let is_same = (&stated.peer, &stated.client) == (&configured.peer, &configured.client);
-        (!is_same).then_some((stated, configured))
+        let (logged, configured) = (callee.logged.as_ref()?, callee.configured.as_ref()?);
+        let is_same = (&logged.peer, &logged.client) == (&configured.peer, &configured.client);
+        (!is_same).then_some((logged, configured))
     }
 
     /// Returns whether a member was found at its configured address instead of the log's.

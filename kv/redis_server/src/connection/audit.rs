@@ -1,5 +1,6 @@
-//! Writes the [audit trail](admin::server::audit) for commands that enter the log. Ordinary requests
-//! must cost nothing: a batch is examined only after its admission has seen a candidate.
+//! Writes the [audit trail](admin::server::audit) for commands that enter the log. Ordinary
+//! requests must cost nothing, so a batch is examined only if admission has seen a request that may
+//! need auditing.
 
 use std::cell::Cell;
 
@@ -15,32 +16,33 @@ use store::reply::parse_decimal;
 use store::rows::Row;
 use store::users::UserId;
 
-use super::request_kinds::Kind;
-use super::requests::Pipeline;
-use crate::exactly_once::Once;
+use super::pipeline::Pipeline;
+use super::request_kinds::RequestKind;
 use crate::protocol::Protocol;
 use crate::replies::{self, Replies};
-use crate::route_target::Slot;
+use crate::route_target::RouteTarget;
 use crate::server::RedisServer;
+use crate::session_request::SessionRequest;
 
 /// Every audited command outside a transaction is in one of these categories.
-pub const CANDIDATES: Categories = ADMIN.and(DANGEROUS);
+pub const AUDITED_CATEGORIES: Categories = ADMIN.and(DANGEROUS);
 
 /// What a connection remembers for the audit trail.
 #[derive(Default)]
-pub struct Watch {
+pub struct AuditState {
     /// Whether a request that is not answered yet may have to be logged.
     has_candidate: Cell<bool>,
-    /// Whether an import was logged. Of its many commands, only the first is.
+    /// Whether an import was logged. Only the first of its many commands is logged.
     has_imported: Cell<bool>,
 }
 
-impl Watch {
-    /// Notes a request that is let in.
+impl AuditState {
+    /// Records whether an admitted request may need auditing.
     #[inline]
-    pub fn note(&self, slot: Slot) {
-        if let Slot::Store(row) | Slot::Once(Once::Do { command: row, .. }) = slot
-            && (row.stated.meets(CANDIDATES) || row.name.starts_with("rename"))
+    pub fn note(&self, target: RouteTarget) {
+        if let RouteTarget::Store(row)
+        | RouteTarget::Session(SessionRequest::Do { command: row, .. }) = target
+            && (row.stated.meets(AUDITED_CATEGORIES) || row.name.starts_with("rename"))
         {
             self.has_candidate.set(true);
         }
@@ -53,64 +55,65 @@ impl Watch {
 }
 
 /// Where the reply to an audited command is, within the reply to its operation.
-enum Part {
+enum ReplyLocation {
     Whole,
-    /// At this place among the replies of a transaction.
-    OfTransaction(usize),
-    OfSession(Once, UserId),
+    /// At this index among the replies of a transaction.
+    InTransaction(usize),
+    InSession(SessionRequest, UserId),
 }
 
-/// The audited commands of a batch that is under way.
+/// The audited commands of a batch in flight.
 pub struct Audit {
-    /// Each with the place of its operation.
-    changes: Vec<(Change, usize, Part)>,
+    /// Each change, with the index of its operation in the batch and the location of its reply.
+    changes: Vec<(Change, usize, ReplyLocation)>,
 }
 
 impl Audit {
     /// Begins the audit of a batch whose last command makes this change.
     pub fn of_last_command(change: Change, batch: &mut Batch) -> Audit {
-        Audit::new(vec![(change, batch.operations.len() - 1, Part::Whole)], batch)
+        Audit::new(vec![(change, batch.operations.len() - 1, ReplyLocation::Whole)], batch)
     }
 
-    /// Begins the audit of a connection's batch, unless it needs none.
+    /// Begins the audit of a connection's batch. Returns `None` if it has no audited command.
     #[cold]
     pub fn of(requests: &Pipeline, batch: &mut Batch) -> Option<Box<Audit>> {
-        let (login, watch) = (&requests.admission.login, &requests.admission.audit);
-        let (mut changes, mut executed) = (Vec::new(), requests.executed());
-        let places = batch.operations.iter().enumerate();
-        let mut writes = places.filter(|(_, it)| !matches!(it, Operation::Query(_)));
-        let mut is_importing = watch.has_imported.get();
-        for ((slot, request), database) in requests.slots().zip(requests.databases()) {
-            let transaction = matches!(slot, Slot::Exec).then(|| executed.next()).flatten();
-            if matches!(Kind::of(slot, transaction), None | Some(Kind::Read)) {
+        let (login, audit_state) = (&requests.admission.login, &requests.admission.audit);
+        let (mut changes, mut executed) = (Vec::new(), requests.transactions_in_batch());
+        let operations = batch.operations.iter().enumerate();
+        let mut writes = operations.filter(|(_, it)| !matches!(it, Operation::Query(_)));
+        let mut is_importing = audit_state.has_imported.get();
+        for ((target, request), database) in requests.iter_batch().zip(requests.databases()) {
+            let transaction =
+                matches!(target, RouteTarget::Exec).then(|| executed.next()).flatten();
+            if matches!(RequestKind::of(target, transaction), None | Some(RequestKind::Read)) {
                 continue;
             }
-            let Some((place, _)) = writes.next() else { break };
+            let Some((position_in_batch, _)) = writes.next() else { break };
             let mut examine = |row, request, database, part| {
-                if let Some((name, arguments)) = logged(row, request, database)
+                if let Some((name, arguments)) = audit_entry(row, request, database)
                     && !(name == IMPORT && std::mem::replace(&mut is_importing, true))
                 {
                     let change =
                         Change::new(login.actor(), name, arguments.iter().map(Vec::as_slice));
-                    changes.push((change, place, part));
+                    changes.push((change, position_in_batch, part));
                 }
             };
-            match (slot, transaction) {
-                (Slot::Store(row), _) => {
-                    examine(row, Arguments::again(request), database, Part::Whole)
+            match (target, transaction) {
+                (RouteTarget::Store(row), _) => {
+                    examine(row, Arguments::again(request), database, ReplyLocation::Whole)
                 }
-                (Slot::Once(once @ Once::Do { command, .. }), _) => {
-                    let part = Part::OfSession(once, login.stated());
-                    examine(command, once.command(request)?, database, part);
+                (RouteTarget::Session(session_request @ SessionRequest::Do { command, .. }), _) => {
+                    let part = ReplyLocation::InSession(session_request, login.user_id());
+                    examine(command, session_request.command(request)?, database, part);
                 }
                 (_, Some(transaction)) => {
                     let queued = transaction.queued().zip(transaction.databases());
-                    let stored = queued.filter_map(|((slot, request), database)| match slot {
-                        Slot::Store(row) => Some((row, Arguments::again(request), database)),
+                    let stored = queued.filter_map(|((target, request), database)| match target {
+                        RouteTarget::Store(row) => Some((row, Arguments::again(request), database)),
                         _ => None,
                     });
                     for (at, (row, request, database)) in stored.enumerate() {
-                        examine(row, request, database, Part::OfTransaction(at));
+                        examine(row, request, database, ReplyLocation::InTransaction(at));
                     }
                 }
                 _ => {}
@@ -119,19 +122,20 @@ impl Audit {
         if !changes.is_empty() {
             return Some(Box::new(Audit::new(changes, batch)));
         }
-        let size: usize = requests.slots().map(|(_, request)| request.len()).sum();
-        watch.has_candidate.set(size < requests.size() || requests.transactions.is_open());
+        let size: usize = requests.iter_batch().map(|(_, request)| request.len()).sum();
+        audit_state.has_candidate.set(size < requests.size() || requests.transactions.is_open());
         None
     }
 
-    /// Adds a query to the batch, because the leader does not tell a follower the entry's index.
-    fn new(changes: Vec<(Change, usize, Part)>, batch: &mut Batch) -> Audit {
+    /// Appends a query for the store's revision to the batch. A follower needs it to learn the
+    /// entry's index, which the leader does not report.
+    fn new(changes: Vec<(Change, usize, ReplyLocation)>, batch: &mut Batch) -> Audit {
         batch.operations.push(Operation::Query(store::REVISION.into()));
         Audit { changes }
     }
 
-    /// Logs the changes that were made or may have been, and removes the reply to the added query.
-    /// Returns whether one of them was an import.
+    /// Logs the changes that were made or may have been made, and removes the reply to the appended
+    /// query. Returns whether one of the changes was an import.
     pub fn finish(self, outcome: &mut Outcome, server: &RedisServer) -> bool {
         let (replies, position) = match outcome {
             Outcome::Done { replies, position } => (replies, *position),
@@ -144,10 +148,10 @@ impl Audit {
         let revision = replies
             .pop()
             .and_then(|reply| parse_decimal(reply.strip_prefix(b":")?.strip_suffix(b"\r\n")?));
-        let told = revision.map(|revision| Applied::index_of(revision as u64));
-        let (index, mut has_imported) = (position.map(|it| it.index).or(told), false);
-        for (change, place, part) in self.changes {
-            match replies.get(place).map(|reply| part.has_succeeded(reply, server)) {
+        let revision_index = revision.map(|revision| Applied::index_of(revision as u64));
+        let (index, mut has_imported) = (position.map(|it| it.index).or(revision_index), false);
+        for (change, position_in_batch, part) in self.changes {
+            match replies.get(position_in_batch).map(|reply| part.has_succeeded(reply, server)) {
                 Some(true) => {
                     has_imported |= change.is(IMPORT);
                     change.done(index);
@@ -168,19 +172,19 @@ impl Audit {
     }
 }
 
-impl Part {
+impl ReplyLocation {
     fn has_succeeded(&self, reply: &bytes::Bytes, server: &RedisServer) -> bool {
         let is_success = |reply: &[u8]| !reply.starts_with(b"-");
         match *self {
-            Part::Whole => is_success(reply),
-            Part::OfTransaction(at) => {
+            ReplyLocation::Whole => is_success(reply),
+            ReplyLocation::InTransaction(at) => {
                 let parts = replies::parts(Trace::split(reply).map_or(reply, |(_, rest)| rest));
                 parts.is_some_and(|parts| parts.get(at).is_some_and(|part| is_success(part)))
             }
-            Part::OfSession(once, user) => {
+            ReplyLocation::InSession(session_request, user) => {
                 let (outcome, mut answer) =
                     (Outcome::Done { replies: vec![reply.clone()], position: None }, Vec::new());
-                once.answer(
+                session_request.answer(
                     &mut Replies::of(Some(&outcome), server),
                     user,
                     Protocol::Resp2,
@@ -192,11 +196,11 @@ impl Part {
     }
 }
 
-/// Stands for all commands by which keys are imported beside other clients.
+/// The audit trail's name for all commands that import keys while other clients are served.
 const IMPORT: &str = "import";
 
-/// Returns the name and the arguments under which a request is logged, if it is.
-fn logged(
+/// Returns the name and the arguments under which a request is audited, or `None` if it is not.
+fn audit_entry(
     row: &'static Row,
     request: Arguments,
     database: u8,
@@ -228,7 +232,8 @@ fn logged(
     Some((row.name, shown))
 }
 
-/// Hides a password that stands where the name was forgotten.
+/// Returns a user name for the audit trail. Redacts a password rule, which takes this position if
+/// the client forgot the name.
 fn user_name(word: &[u8]) -> Vec<u8> {
     let is_password = matches!(word, [b'>' | b'<' | b'#' | b'!', ..]);
     if is_password { b"(redacted)".to_vec() } else { word.to_vec() }

@@ -1,4 +1,4 @@
-//! The maximum size of a request, and what decides it.
+//! The maximum size of a request, and the setting or resource that imposes it.
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ use store::{MAX_UNSTAGED, reply};
 
 use crate::server::RedisServer;
 
-/// A limit on requests and transactions.
+/// A size limit for requests and transactions, with its cause for the error message.
 pub struct SizeLimit {
     pub bytes: usize,
     cause: Cause,
@@ -18,18 +18,19 @@ pub struct SizeLimit {
 
 enum Cause {
     Fixed(&'static str),
-    /// The memory of the node that this describes.
+    /// The limit derives from the memory of the named node.
     Memory(Box<str>),
 }
 
 impl SizeLimit {
-    pub const OF_COMMAND: SizeLimit = SizeLimit::fixed(MAX_UNSTAGED, "for this command");
+    /// The limit for commands that must fit into one log entry.
+    pub const UNSTAGED: SizeLimit = SizeLimit::fixed(MAX_UNSTAGED, "for this command");
 
     const fn fixed(bytes: usize, cause: &'static str) -> SizeLimit {
         SizeLimit { bytes, cause: Cause::Fixed(cause) }
     }
 
-    fn within(self, memory: u64, node: &str) -> SizeLimit {
+    fn capped_by_memory(self, memory: u64, node: &str) -> SizeLimit {
         let bytes = largest_request(memory);
         if bytes < self.bytes {
             SizeLimit { bytes, cause: Cause::Memory(node.into()) }
@@ -42,12 +43,13 @@ impl SizeLimit {
     pub fn of_node(server: &RedisServer) -> SizeLimit {
         let configured = SizeLimit::fixed(server.settings.max_request, "client.max_request");
         match server.memory.host.get() {
-            Some(host) => configured.within(host.memory, "this node"),
+            Some(host) => configured.capped_by_memory(host.memory, "this node"),
             None => configured,
         }
     }
 
-    /// Returns the limit on what enters the log, or describes a data node whose memory is unknown.
+    /// Returns the limit on requests that enter the log. The error names a data node whose memory
+    /// is unknown.
     pub fn of_cluster(
         server: &RedisServer,
         status: &Status,
@@ -58,13 +60,13 @@ impl SizeLimit {
             let name = server.member(status, node).map_or_else(|| node.to_string(), |it| it.name);
             let name = format!("node {name}");
             match capacity.memory_of(node) {
-                Some(memory) => Ok(limit.within(memory, &name)),
+                Some(memory) => Ok(limit.capped_by_memory(memory, &name)),
                 None => Err(name),
             }
         })
     }
 
-    /// Returns the error reply for what is too large.
+    /// Returns the error reply saying that `subject` exceeds the limit.
     pub fn refusal(&self, subject: &str) -> Vec<u8> {
         let mut error = Vec::new();
         reply::error(&mut error, &format!("ERR {subject} exceeds {self}"));

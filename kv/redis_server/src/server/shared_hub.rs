@@ -1,4 +1,4 @@
-//! The node's hub, as its connections and its task share it.
+//! The node's hub, shared between the connections and the task that drives it.
 
 use std::cell::RefCell;
 
@@ -10,20 +10,21 @@ use tokio::sync::Notify;
 pub const NO_HUB: &[u8] =
     b"-ERR this server does not get the events of its store, so nobody can wait or listen\r\n";
 
-pub struct Listeners {
+/// The hub, the store's events that feed it, and the signals between its task and the connections.
+pub struct SharedHub {
     pub hub: RefCell<Hub>,
     pub events: Events,
     /// Wakes the hub's task.
     pub work: Notify,
-    /// Wakes those who wait for the outcome of any errand.
+    /// Notified whenever one of the hub's requests to the node completes.
     pub progress: Notify,
-    /// Wakes those who wait at a barrier.
+    /// Notified after each step of the hub, for batches that wait at a barrier.
     pub stepped: Notify,
 }
 
-impl Listeners {
-    pub fn new(hub: Hub, events: Events) -> Listeners {
-        Listeners {
+impl SharedHub {
+    pub fn new(hub: Hub, events: Events) -> SharedHub {
+        SharedHub {
             hub: RefCell::new(hub),
             events,
             work: Notify::new(),
@@ -33,17 +34,17 @@ impl Listeners {
     }
 
     /// Returns whether a waiter is about to be served.
-    pub fn is_astir(&self, clock: fn() -> Time) -> bool {
+    pub fn is_serving_waiters(&self, clock: fn() -> Time) -> bool {
         let mut hub = self.hub.borrow_mut();
         if hub.has_waiters() && !self.events.is_empty() {
             hub.take_events(clock());
             self.work.notify_one();
         }
-        hub.is_astir()
+        hub.is_serving_waiters()
     }
 
-    /// Does something with the hub that gives its task work.
-    pub fn tell<T>(&self, act: impl FnOnce(&mut Hub) -> T) -> T {
+    /// Calls `act` on the hub, and wakes the hub's task to handle the resulting work.
+    pub fn with_hub<T>(&self, act: impl FnOnce(&mut Hub) -> T) -> T {
         self.work.notify_one();
         act(&mut self.hub.borrow_mut())
     }

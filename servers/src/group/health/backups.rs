@@ -8,19 +8,19 @@ use messages::health::HealthReport;
 use messages::{LogIndex, NodeId};
 use states::{Micros, Time};
 
-use super::digests::TIMEOUT;
+use super::digests::REPORT_TIMEOUT;
 
 /// Number of deep checks whose digests are kept. Others may follow while a backup is read.
-const REMEMBERED: usize = 16;
-/// Time after which a check, or a living node's part in it, is not expected to begin any more.
+const MAX_REMEMBERED_CHECKS: usize = 16;
+/// Time after which a check, or a live node's part in it, is no longer expected to begin.
 const START_TIMEOUT: Micros = Micros(10_000_000);
 /// Maximum time that a snapshot waits for a check, even if the nodes are busy with earlier work.
-const LONGEST_WAIT: Micros = Micros(600_000_000);
+const MAX_SNAPSHOT_WAIT: Micros = Micros(600_000_000);
 
 /// The digests of one deep check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CheckResult {
-    /// The entry after which they were taken.
+    /// The index after which the digests were taken.
     pub index: LogIndex,
     /// Every member that has data, with its digest if it has reported one.
     pub digests: BTreeMap<NodeId, Option<u64>>,
@@ -31,7 +31,8 @@ pub struct CheckResult {
 /// The digests that nodes have reported for the last deep checks, including this node's own.
 #[derive(Debug, Default)]
 pub(crate) struct CheckResults {
-    /// Each with the time at which this node last took the check, or else first heard a digest.
+    /// The digests by check index, each with the time at which this node last ran the check, or
+    /// else first received a digest for it.
     by_index: BTreeMap<LogIndex, (Time, BTreeMap<NodeId, u64>)>,
     /// When each node has last reported, and whether it was then computing a digest.
     reports: BTreeMap<NodeId, (Time, bool)>,
@@ -44,13 +45,13 @@ impl CheckResults {
     }
 
     pub fn on_report(&mut self, from: NodeId, report: &HealthReport, now: Time) {
-        self.reports.retain(|_, (heard, _)| now < *heard + TIMEOUT);
+        self.reports.retain(|_, (heard, _)| now < *heard + REPORT_TIMEOUT);
         self.reports.insert(from, (now, report.is_deep_check_running));
         if let Some(deep) = report.digests.iter().find(|digest| digest.check.is_deep()) {
             let result = self.by_index.entry(deep.check.index).or_insert((now, BTreeMap::new()));
             result.1.insert(from, deep.value);
         }
-        while self.by_index.len() > REMEMBERED {
+        while self.by_index.len() > MAX_REMEMBERED_CHECKS {
             self.by_index.pop_first();
         }
     }
@@ -58,7 +59,7 @@ impl CheckResults {
     /// Returns whether a node is computing a digest, or reading its files.
     pub fn is_checking(&self, node: NodeId, now: Time) -> bool {
         let report = self.reports.get(&node);
-        report.is_some_and(|(heard, is_checking)| *is_checking && now < *heard + TIMEOUT)
+        report.is_some_and(|(heard, is_checking)| *is_checking && now < *heard + REPORT_TIMEOUT)
     }
 
     /// Returns the result of the check at an index, by default of the newest.
@@ -82,17 +83,17 @@ impl CheckResults {
     }
 }
 
-/// A backup's snapshot that waits for the next deep check.
+/// The state of a backup's snapshot, which waits for the next deep check.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) enum CheckedSnapshot {
     #[default]
     Unwanted,
     Waiting {
         since: Time,
-        /// When earlier work last kept a check from being taken.
+        /// When a check was last delayed by earlier work.
         delayed: Time,
     },
-    /// It was requested, and covers this index. `None` if there is nothing to cover.
+    /// The snapshot was requested, and covers this index. `None` if there is nothing to cover.
     Requested(Option<LogIndex>),
 }
 
@@ -103,6 +104,6 @@ impl CheckedSnapshot {
         if is_delayed {
             *delayed = now;
         }
-        now >= *delayed + START_TIMEOUT || now >= *since + LONGEST_WAIT
+        now >= *delayed + START_TIMEOUT || now >= *since + MAX_SNAPSHOT_WAIT
     }
 }

@@ -1,5 +1,5 @@
-//! A follower that differs asks its leader for a snapshot until it has one. The leader first checks
-//! itself, and then sends a snapshot that is ahead of the follower's state.
+//! Repairs a follower whose state differs: it asks its leader for a snapshot until it has one. The
+//! leader first checks itself, and then sends a snapshot that is ahead of the follower's state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,24 +8,24 @@ use messages::{LogIndex, NodeId};
 use states::{Micros, Time};
 
 /// Interval at which a follower repeats its request.
-const REPEAT: Micros = Micros(250_000);
+const REQUEST_INTERVAL: Micros = Micros(250_000);
 /// Time without a request after which a leader forgets a repair.
 const TIMEOUT: Micros = Micros(2_000_000);
-/// The pause after a repair doubles up to this, so that a program which keeps differing does not keep
-/// its leader busy. After twice as long without a repair, there is no pause again.
-const LONGEST_PAUSE: Micros = Micros(30_000_000);
-const FIRST_PAUSE: Micros = Micros(50_000);
+/// The pause after a repair doubles up to this, so that a program which keeps differing does not
+/// keep its leader busy. After twice as long without a repair, there is no pause again.
+const MAX_BACKOFF: Micros = Micros(30_000_000);
+const INITIAL_BACKOFF: Micros = Micros(50_000);
 
-/// How far a leader has come with one repair.
+/// A leader's progress in repairing one follower.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Stage {
     /// The leader has to check itself against the follower's digest.
     Claimed(OutcomeRecord),
-    /// It needs a later entry than the follower has applied.
+    /// The leader has passed its check, and needs a later entry than the follower has applied.
     Checked,
-    /// It has proposed one.
+    /// The leader has proposed an entry to get ahead of the follower.
     Proposed,
-    /// It is taking a snapshot.
+    /// The leader is taking a snapshot.
     Snapshotting,
     Sending,
     /// The follower has the whole file. Requests that were under way meanwhile are ignored.
@@ -40,7 +40,7 @@ pub struct Repair {
     heard: Time,
 }
 
-/// The repairs of a leader.
+/// The repairs that a leader has in progress.
 #[derive(Debug, Default)]
 pub struct Repairs {
     pub followers: BTreeMap<NodeId, Repair>,
@@ -94,7 +94,7 @@ impl Repairs {
     }
 }
 
-/// The requests of a follower, and what has come of them.
+/// The state of a follower's requests to be repaired.
 #[derive(Debug, Default)]
 pub struct RepairRequests {
     next: Time,
@@ -111,7 +111,7 @@ impl RepairRequests {
     pub fn may_request(&mut self, now: Time) -> bool {
         let may = now >= self.next;
         if may {
-            self.next = now + REPEAT;
+            self.next = now + REQUEST_INTERVAL;
         }
         may
     }
@@ -119,15 +119,15 @@ impl RepairRequests {
     /// Notes the end of a repair, whether it has succeeded or not.
     pub fn on_ended(&mut self, has_failed: bool, now: Time) {
         let pause = match self.last_pause {
-            Some((pause, at)) if now < at + LONGEST_PAUSE + LONGEST_PAUSE => Micros(2 * pause.0),
-            _ => FIRST_PAUSE,
+            Some((pause, at)) if now < at + MAX_BACKOFF + MAX_BACKOFF => Micros(2 * pause.0),
+            _ => INITIAL_BACKOFF,
         };
-        let pause = pause.min(LONGEST_PAUSE);
+        let pause = pause.min(MAX_BACKOFF);
         (self.last_pause, self.next, self.has_failed) =
             (Some((pause, now)), now + pause, has_failed);
     }
 
-    /// Lets a new leader be asked at once. It may run another program.
+    /// Clears the backoff, so that a new leader is asked at once. It may run a different program.
     pub fn on_new_leader(&mut self) {
         (self.next, self.last_pause, self.has_failed) = (Time(0), None, false);
     }

@@ -11,7 +11,7 @@
 //!
 //! A copy without a reply may only be slow, so a *poll* follows it: a copy without the operations.
 //! A leader that has the batch sends its result to the poll. A leader that lacks the batch takes
-//! the poll for a question, and its read index tells this node to send the batch again.
+//! the poll for a read index request, and its answer tells this node to send the batch again.
 
 use std::collections::BTreeMap;
 
@@ -35,15 +35,15 @@ use crate::storage::format::record::mix;
 /// a busy leader does not get more work for being slow. Each MiB of a batch adds an interval.
 pub const SILENT_HEARTBEATS: u64 = 4;
 
-/// A batch is long from this fraction of the window on.
+/// A batch counts as long if its size is at least the window divided by this number.
 const LONG_BATCHES_PER_WINDOW: usize = 64;
 
 /// The copies that this node has sent and that may still be answered.
 #[derive(Debug)]
-pub struct Copies {
+pub struct ForwardedCopies {
     /// Number of the next copy.
     next: u64,
-    out: BTreeMap<u64, Out>,
+    out: BTreeMap<u64, InFlightCopy>,
     /// Size of the batches in `out`.
     bytes: usize,
     /// See [`ServerSettings::forward_window_bytes`].
@@ -52,9 +52,9 @@ pub struct Copies {
     client_timeout: Micros,
 }
 
-/// A copy that may still be answered.
+/// A forwarded copy or poll that may still be answered.
 #[derive(Debug)]
-struct Out {
+struct InFlightCopy {
     request: RequestId,
     bytes: usize,
     /// The numbers of the polls that follow this copy.
@@ -65,9 +65,9 @@ struct Out {
     answer: Vec<u8>,
 }
 
-impl Out {
-    fn new(request: RequestId, bytes: usize, follows: Option<u64>) -> Out {
-        Out { request, bytes, polls: Vec::new(), follows, answer: Vec::new() }
+impl InFlightCopy {
+    fn new(request: RequestId, bytes: usize, follows: Option<u64>) -> InFlightCopy {
+        InFlightCopy { request, bytes, polls: Vec::new(), follows, answer: Vec::new() }
     }
 }
 
@@ -75,17 +75,18 @@ impl Out {
 pub enum Replied {
     /// The request ends with this outcome.
     Outcome(Outcome),
-    /// The request is a question, whose reads may run at this index. The time is the leader's.
+    /// The request asked for a read index. Its reads may run at this index, and at this log time of
+    /// the leader.
     ReadAt(LogIndex, LogTime),
-    /// The leader does not have the batch now. It may have had it.
+    /// The leader does not have the batch now, but may have had it earlier.
     Missing,
 }
 
-impl Copies {
+impl ForwardedCopies {
     /// Creates an empty collection. Replies name only the number of a copy, so the numbers begin at
     /// a hash of the whole incarnation: two copies of a data directory count the same incarnations.
-    pub fn new(settings: &ServerSettings, heartbeat: Micros) -> Copies {
-        Copies {
+    pub fn new(settings: &ServerSettings, heartbeat: Micros) -> ForwardedCopies {
+        ForwardedCopies {
             next: (mix(settings.incarnation.0) >> 2) + 1,
             out: BTreeMap::new(),
             bytes: 0,
@@ -102,7 +103,7 @@ impl Copies {
 
     /// Returns a new copy of a request for a leader, unless the request avoids that leader or is
     /// held back.
-    pub fn hand_out(
+    pub fn next_copy(
         &mut self,
         requests: &mut Requests,
         id: RequestId,
@@ -122,8 +123,8 @@ impl Copies {
         if is_plain_protocol {
             requests.set_plain(id);
         }
-        let number = self.add(Out::new(id, requests[id].bytes, None));
-        requests.hand_out(id);
+        let number = self.add(InFlightCopy::new(id, requests[id].bytes, None));
+        requests.count_copy(id);
         let repeat = self.overdue_at(&requests[id], now);
         Some(Forward {
             request_id: number,
@@ -138,9 +139,9 @@ impl Copies {
         })
     }
 
-    /// Returns a poll for an overdue batch or question, and its receiver. The answer to a question's
-    /// poll is as good as the answer to the question itself. The caller must be allowed to ask
-    /// questions.
+    /// Returns a poll for an overdue batch or read index request, and its receiver. For a read
+    /// index request, the answer to the poll is as good as the answer to the original. The caller
+    /// must be allowed to request a read index.
     pub fn poll(
         &mut self,
         requests: &mut Requests,
@@ -152,7 +153,7 @@ impl Copies {
             return None;
         };
         self.out.get_mut(&copy.number)?.polls.push(self.next);
-        let number = self.add(Out::new(id, 0, Some(copy.number)));
+        let number = self.add(InFlightCopy::new(id, 0, Some(copy.number)));
         let repeat = self.overdue_at(&requests[id], now);
         let first = requests.set_forwarded(id, ForwardedCopy { repeat, ..copy });
         let poll = Forward {
@@ -168,7 +169,7 @@ impl Copies {
         Some((copy.to, poll))
     }
 
-    fn add(&mut self, out: Out) -> u64 {
+    fn add(&mut self, out: InFlightCopy) -> u64 {
         self.bytes += out.bytes;
         self.out.insert(self.next, out);
         self.next += 1;
@@ -204,7 +205,7 @@ impl Copies {
             {
                 return Some((id, Replied::Missing));
             }
-            // No correct peer sends that.
+            // No correct peer sends these outcomes for such a request.
             ForwardOutcome::Done(_) | ForwardOutcome::ReadIndex(..) => return None,
             // Only the incarnation that the copy was meant for knows whether it was appended.
             ForwardOutcome::NotAppended(_)
@@ -278,11 +279,11 @@ impl Copies {
         requests.set(id, RequestStage::Unplaced { avoid: Some(avoid) });
     }
 
-    /// Returns the repeatable requests to take back after the leader has changed: the forwarded
-    /// ones, unless a part of their reply has come. Requests in this node's own log are among them
-    /// only if there is a new leader, since they may still be committed there.
+    /// Returns the repeatable requests to requeue after the leader has changed: the forwarded ones,
+    /// unless a part of their reply has arrived. Requests in this node's own log are included only
+    /// if there is a new leader, since they may still be committed there.
     pub fn to_requeue(&self, requests: &Requests, is_led: bool) -> Vec<RequestId> {
-        let is_answered = |out: &Out| {
+        let is_answered = |out: &InFlightCopy| {
             !out.answer.is_empty() || out.polls.iter().any(|poll| !self.out[poll].answer.is_empty())
         };
         let unanswered = self.copies().filter(|out| !is_answered(out));
@@ -309,7 +310,7 @@ impl Copies {
         self.copies().count()
     }
 
-    fn copies(&self) -> impl Iterator<Item = &Out> {
+    fn copies(&self) -> impl Iterator<Item = &InFlightCopy> {
         self.out.values().filter(|out| out.follows.is_none())
     }
 }

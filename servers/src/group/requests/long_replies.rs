@@ -14,20 +14,20 @@ use crate::group::requests::forward::SILENT_HEARTBEATS;
 use crate::group::requests::pending::PeerCopy;
 use crate::group::settings::ServerSettings;
 
-/// Maximum number of replies to one node that have a part under way at the same time. With parts of
-/// the usual size they fill half of the queue that the transport has for a lane.
-const AT_ONCE: usize = 16;
+/// Maximum number of replies to one node that have a part in flight at the same time. With parts of
+/// the usual size, they fill half of the transport's queue for a lane.
+const MAX_PARTS_IN_FLIGHT: usize = 16;
 
-/// Size of all replies under way, in bytes, above which no more batches of other nodes are
-/// accepted, if the node has the memory for so many.
-const MOST_BYTES: u64 = 256 << 20;
+/// Total size of the replies in flight, in bytes, above which no more forwarded batches are
+/// accepted. A node with little memory uses a lower limit.
+const MAX_TOTAL_BYTES: u64 = 256 << 20;
 
-/// All long replies under way.
+/// All long replies that are being sent in parts.
 #[derive(Debug)]
-pub struct Answers {
-    nodes: BTreeMap<NodeId, ToNode>,
+pub struct LongReplies {
+    nodes: BTreeMap<NodeId, PeerReplies>,
     bytes: usize,
-    most_bytes: usize,
+    max_bytes: usize,
     /// Maximum size of a part, in bytes.
     part: usize,
     /// Time until a part is sent again. It doubles with each repetition.
@@ -38,12 +38,12 @@ pub struct Answers {
 
 /// The replies to one node, by the number of the batch's first copy.
 #[derive(Debug, Default)]
-struct ToNode {
+struct PeerReplies {
     answers: BTreeMap<u64, OutgoingReply>,
-    /// Replies whose next part can leave, in this order. Some may no longer exist.
-    turns: VecDeque<u64>,
-    /// Replies with a part under way, and the time when that part is sent again.
-    under_way: BTreeMap<u64, Time>,
+    /// The replies whose next part is ready to be sent, in order. Some may no longer exist.
+    ready: VecDeque<u64>,
+    /// The replies with a part in flight, and when that part will be resent.
+    in_flight: BTreeMap<u64, Time>,
 }
 
 #[derive(Debug)]
@@ -53,23 +53,23 @@ struct OutgoingReply {
     /// The encoded outcome.
     bytes: Bytes,
     /// Offset up to which the receiver has acknowledged the bytes.
-    taken: usize,
+    acknowledged: usize,
     /// Time until the present part is sent again.
     resend_interval: Micros,
     /// Time when the reply is given up if no part is acknowledged before.
     expires: Time,
 }
 
-impl Answers {
-    pub fn new(settings: &ServerSettings, heartbeat: Micros) -> Answers {
+impl LongReplies {
+    pub fn new(settings: &ServerSettings, heartbeat: Micros) -> LongReplies {
         let (part, timeout) = (settings.reply_part, settings.client_timeout);
-        let most_bytes = settings.log_bytes.min(MOST_BYTES) as usize;
+        let max_bytes = settings.log_bytes.min(MAX_TOTAL_BYTES) as usize;
         let resend_interval = Micros(SILENT_HEARTBEATS * heartbeat.0);
-        Answers { nodes: BTreeMap::new(), bytes: 0, most_bytes, part, resend_interval, timeout }
+        LongReplies { nodes: BTreeMap::new(), bytes: 0, max_bytes, part, resend_interval, timeout }
     }
 
-    /// Returns the reply to another node's batch that leaves in one frame. There is none if it is
-    /// added to those that leave in parts, or if nothing certain can be told.
+    /// Returns the reply to a forwarded batch if it fits into one frame. Returns `None` if the
+    /// reply is queued to be sent in parts, or if the outcome is uncertain.
     pub fn reply(&mut self, copy: PeerCopy, outcome: Outcome, now: Time) -> Option<ForwardOutcome> {
         let outcome = match outcome {
             Outcome::Done { replies, .. } => ForwardOutcome::Done(replies),
@@ -87,8 +87,8 @@ impl Answers {
         None
     }
 
-    /// Adds an outcome for the node that sent `copy`, if there is room. Else that node asks again,
-    /// or has the outcome from its own log.
+    /// Queues an outcome for the node that sent `copy`, if there is room. Otherwise that node asks
+    /// again, or learns the outcome from its own log.
     pub fn add(&mut self, copy: PeerCopy, outcome: &ForwardOutcome, now: Time) {
         if self.is_full() {
             return;
@@ -101,23 +101,29 @@ impl Answers {
         let answer = OutgoingReply {
             number: copy.number,
             bytes: Bytes::from(bytes),
-            taken: 0,
+            acknowledged: 0,
             resend_interval: self.resend_interval,
             expires: now + self.timeout,
         };
         node.insert(copy.first, answer);
     }
 
-    /// Redirects the reply to a batch to another copy of it, and begins anew. Returns whether there
-    /// is such a reply.
-    pub fn hand_to(&mut self, copy: PeerCopy, now: Time) -> bool {
+    /// Redirects the reply for a batch to another copy of it, and restarts from the first part.
+    /// Returns whether there is such a reply.
+    pub fn redirect_reply(&mut self, copy: PeerCopy, now: Time) -> bool {
         let Some(node) = self.nodes.get_mut(&copy.node) else { return false };
         let Some(answer) = node.answers.remove(&copy.first) else { return false };
-        node.under_way.remove(&copy.first);
+        node.in_flight.remove(&copy.first);
         let (resend_interval, expires) = (self.resend_interval, now + self.timeout);
         node.insert(
             copy.first,
-            OutgoingReply { number: copy.number, taken: 0, resend_interval, expires, ..answer },
+            OutgoingReply {
+                number: copy.number,
+                acknowledged: 0,
+                resend_interval,
+                expires,
+                ..answer
+            },
         );
         true
     }
@@ -128,35 +134,35 @@ impl Answers {
         let is_it = |first: &&u64| {
             node.answers.get(first).is_some_and(|answer| answer.number == reply.request_id)
         };
-        let Some(first) = node.under_way.keys().find(is_it).copied() else { return };
+        let Some(first) = node.in_flight.keys().find(is_it).copied() else { return };
         let Some(answer) = node.answers.get_mut(&first) else { return };
-        let taken = usize::try_from(reply.received_bytes).unwrap_or(usize::MAX);
-        if taken <= answer.taken {
+        let acknowledged = usize::try_from(reply.received_bytes).unwrap_or(usize::MAX);
+        if acknowledged <= answer.acknowledged {
             return;
         }
-        node.under_way.remove(&first);
-        if taken < answer.bytes.len() {
-            (answer.taken, answer.resend_interval) = (taken, self.resend_interval);
+        node.in_flight.remove(&first);
+        if acknowledged < answer.bytes.len() {
+            (answer.acknowledged, answer.resend_interval) = (acknowledged, self.resend_interval);
             answer.expires = now + self.timeout;
-            node.turns.push_back(first);
+            node.ready.push_back(first);
         } else {
             self.bytes -= node.forget(first);
             self.nodes.retain(|_, node| !node.answers.is_empty());
         }
     }
 
-    /// Returns the parts that are to leave now.
+    /// Returns the parts to send now.
     pub fn next(&mut self, now: Time) -> Vec<(NodeId, ForwardReplyPart)> {
         let mut parts = Vec::new();
         for (to, node) in &mut self.nodes {
-            node.look_at_late(now);
-            while node.under_way.len() < AT_ONCE
-                && let Some(first) = node.turns.pop_front()
+            node.requeue_timed_out(now);
+            while node.in_flight.len() < MAX_PARTS_IN_FLIGHT
+                && let Some(first) = node.ready.pop_front()
             {
                 match node.answers.get(&first) {
                     Some(answer) if answer.expires <= now => self.bytes -= node.forget(first),
-                    Some(answer) if !node.under_way.contains_key(&first) => {
-                        node.under_way.insert(first, now + answer.resend_interval);
+                    Some(answer) if !node.in_flight.contains_key(&first) => {
+                        node.in_flight.insert(first, now + answer.resend_interval);
                         parts.push((*to, answer.part(self.part)));
                     }
                     Some(_) | None => {}
@@ -169,7 +175,7 @@ impl Answers {
 
     /// Returns when `next` has something to do again.
     pub fn deadline(&self) -> Option<Time> {
-        self.nodes.values().filter_map(ToNode::deadline).min()
+        self.nodes.values().filter_map(PeerReplies::deadline).min()
     }
 
     /// Returns the number of replies.
@@ -179,44 +185,44 @@ impl Answers {
 
     /// Returns whether no more replies can be accepted.
     pub fn is_full(&self) -> bool {
-        self.bytes > self.most_bytes
+        self.bytes > self.max_bytes
     }
 }
 
-impl ToNode {
+impl PeerReplies {
     fn insert(&mut self, first: u64, answer: OutgoingReply) {
         self.answers.insert(first, answer);
-        self.turns.push_back(first);
+        self.ready.push_back(first);
     }
 
     /// Removes a reply. Returns the number of bytes that this frees.
     fn forget(&mut self, first: u64) -> usize {
-        self.under_way.remove(&first);
+        self.in_flight.remove(&first);
         self.answers.remove(&first).map_or(0, |answer| answer.bytes.len())
     }
 
-    /// Lets parts that were not acknowledged in time leave again, before others.
-    fn look_at_late(&mut self, now: Time) {
-        let late = self.under_way.extract_if(.., |_, due| *due <= now);
+    /// Queues the parts that were not acknowledged in time to be resent, ahead of others.
+    fn requeue_timed_out(&mut self, now: Time) {
+        let late = self.in_flight.extract_if(.., |_, due| *due <= now);
         for (first, _) in late {
             if let Some(answer) = self.answers.get_mut(&first) {
                 answer.resend_interval = Micros(answer.resend_interval.0 * 2);
-                self.turns.push_front(first);
+                self.ready.push_front(first);
             }
         }
     }
 
     fn deadline(&self) -> Option<Time> {
-        let has_turn = self.under_way.len() < AT_ONCE && !self.turns.is_empty();
-        if has_turn { Some(Time(0)) } else { self.under_way.values().min().copied() }
+        let has_turn = self.in_flight.len() < MAX_PARTS_IN_FLIGHT && !self.ready.is_empty();
+        if has_turn { Some(Time(0)) } else { self.in_flight.values().min().copied() }
     }
 }
 
 impl OutgoingReply {
     fn part(&self, part: usize) -> ForwardReplyPart {
-        let end = self.bytes.len().min(self.taken + part.max(1));
-        let bytes = self.bytes.slice(self.taken..end);
-        let (total_size, offset) = (self.bytes.len() as u64, self.taken as u64);
+        let end = self.bytes.len().min(self.acknowledged + part.max(1));
+        let bytes = self.bytes.slice(self.acknowledged..end);
+        let (total_size, offset) = (self.bytes.len() as u64, self.acknowledged as u64);
         ForwardReplyPart { request_id: self.number, total_size, offset, bytes }
     }
 }

@@ -1,4 +1,4 @@
-//! The inputs of a server, and which table or rule handles each.
+//! The inputs of a server, and how each is routed to a table or to the Raft core.
 
 use messages::{Boot, Content, Envelope, LogIndex, LogPosition, Message, NodeId};
 use states::{Input, Space, WriteId};
@@ -19,9 +19,9 @@ pub enum Event {
         token: Token,
         /// The batch.
         batch: Batch,
-        /// Where it may run.
+        /// Where the batch may run.
         placement: Placement,
-        /// Whether its queries may be answered separately.
+        /// Whether the batch's queries may be answered separately.
         grouping: Grouping,
     },
     /// The content of a frame that the gate has admitted.
@@ -40,7 +40,8 @@ pub enum Event {
     Written(WriteId),
     /// The disk space for the log has changed.
     Space(Space),
-    /// The connection to this node was lost. Everything that arrived over it was passed in before.
+    /// The connection to this node was lost. All frames that arrived over it have already been
+    /// delivered.
     Lost(NodeId),
     /// Result of a background task.
     Background(BackgroundEvent),
@@ -61,8 +62,8 @@ impl<M: StateMachine> Server<M> {
             }
             Event::Envelopes { .. } if self.settings.is_detached => {}
             Event::Envelopes { from, incarnation, envelopes } => {
-                // Also of a node that is no member yet: it may lead, and have an entry that makes
-                // it one.
+                // Track non-members too: the sender may be a leader whose membership entry has not
+                // arrived yet.
                 if self.peers.note(from, incarnation, self.now) {
                     self.step(Input::PeerDisconnected(from)); // its former process is gone
                 }
@@ -94,7 +95,7 @@ impl<M: StateMachine> Server<M> {
         match envelope.content {
             Content::HandshakeRequest(told) => {
                 self.peers.note_addresses(from, &told);
-                self.health.handshake.on_introduction(
+                self.health.handshake.on_handshake_request(
                     from,
                     incarnation,
                     &told,
@@ -102,9 +103,9 @@ impl<M: StateMachine> Server<M> {
                 );
                 self.health.handshake.introduce(from, incarnation, self.now, &self.raft.replica);
             }
-            Content::HandshakeReply(told) => self.on_recognition(from, incarnation, told),
+            Content::HandshakeReply(told) => self.on_handshake_reply(from, incarnation, told),
             Content::DurableCommitPosition(kept) => {
-                self.health.handshake.on_kept(from, kept);
+                self.health.handshake.on_log_position(from, kept);
                 let is_news =
                     kept != LogPosition::ZERO && self.replica().log().last() == LogPosition::ZERO;
                 self.step(is_news.then_some(Input::ClusterEstablished));
@@ -125,17 +126,21 @@ impl<M: StateMachine> Server<M> {
                 if matches!(&message, Message::PreVote(asked) if asked.last == LogPosition::ZERO)
                     && self.replica().commit_index() > LogIndex(0)
                 {
-                    self.health.handshake.repeat_kept(from);
+                    self.health.handshake.repeat_log_position(from);
                 }
                 self.step(Input::Message { from, term, message });
             }
             Content::OfferToLeadWithPriority(priority) => self.on_offer(from, priority),
             Content::DurableIndexesRequest => {
-                if let Some(held) = durable_copies::held(&self.raft, &self.peers, self.now) {
+                if let Some(held) =
+                    durable_copies::durable_indexes(&self.raft, &self.peers, self.now)
+                {
                     self.send(from, Content::DurableIndexesReply(held));
                 }
             }
-            Content::DurableIndexesReply(held) => self.requests.holders.on_held(held, self.now),
+            Content::DurableIndexesReply(held) => {
+                self.requests.durable_copies.on_durable_indexes(held, self.now)
+            }
             Content::Outcomes(message) => self.on_outcome_message(from, message),
             Content::LinkTrial(message) => self.on_trial_message(from, message),
             Content::Forward(forward) => self.on_forward(from, incarnation, forward),

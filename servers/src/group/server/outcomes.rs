@@ -1,5 +1,5 @@
-//! Connects the [verifier](crate::group::outcomes::verifier) with the other nodes, with callers, and
-//! with the file of outcomes.
+//! Connects the [verifier](crate::group::outcomes::verifier) with the other nodes, with callers,
+//! and with the file of outcomes.
 
 use messages::field_hashes::FieldHashes;
 use messages::outcomes::{DigestKind, Fitness, OutcomeMessage, OutcomeRange};
@@ -14,13 +14,15 @@ use crate::group::outcomes::verifier::{Part, Verifier};
 use crate::group::requests::pending::RequestStage;
 use crate::machine::StateMachine;
 
-/// Number of election timeouts for which a node with an uncertain state lets others stand first.
+/// Number of election timeouts for which a node with an unverified state lets others campaign
+/// first.
 const DEFERRED_ELECTIONS: u64 = 2;
 /// Number of records that a witness keeps for the data node to which it may lend its entries.
 const WITNESS_RECORDS: usize = 5_000;
 
 impl<M: StateMachine> Server<M> {
-    /// Begins to check outcomes against the content of their file. Must be called before the first turn.
+    /// Starts verifying outcomes against the content of the outcome file. Must be called before the
+    /// first turn.
     pub(crate) fn load_outcomes(&mut self, file: &[u8]) {
         let (log, applied) = (self.raft.replica.log(), self.applier.applied());
         let records = Records::read(file, self.settings.cluster, log.last().index);
@@ -106,7 +108,7 @@ impl<M: StateMachine> Server<M> {
         else {
             return;
         };
-        // Otherwise a node that has stopped taking entries would collect their records for ever.
+        // Otherwise a node that has stopped taking entries would collect their records forever.
         range.through = range.through.min(last.index);
         let (after, through, known) = (range.after, range.through, verifier.records.decided());
         let follows_on = match verifier.part() {
@@ -132,7 +134,8 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Does what is due before entries are applied, and before requests are dispatched.
+    /// Does the work on outcomes that is due before entries are applied and requests are
+    /// dispatched.
     pub(super) fn advance_outcomes(&mut self) {
         if self.verifier().is_none() {
             return;
@@ -142,7 +145,7 @@ impl<M: StateMachine> Server<M> {
         if self.records_outcomes() {
             self.request_records();
             self.advance_repairs();
-            self.hand_back();
+            self.transfer_to_older_version();
         }
     }
 
@@ -181,8 +184,8 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Writes the records that have changed, and sends them if this node leads. Must be called before
-    /// the replies of their entries are added to the outbox.
+    /// Writes the records that have changed, and sends them if this node leads. Must be called
+    /// before the replies of their entries are added to the outbox.
     pub(super) fn publish_outcomes(&mut self) {
         self.outbox.tasks.extend(self.applier.take_digest_task());
         let records_outcomes = self.records_outcomes();
@@ -206,7 +209,7 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Does what is due after entries were applied.
+    /// Updates this node's fitness and releases held replies, after entries were applied.
     pub(super) fn finish_outcomes(&mut self) {
         let Some(verifier) = self.verifier() else { return };
         let is_reluctant = self.admin.is_retiring || !verifier.is_trusted();
@@ -218,7 +221,7 @@ impl<M: StateMachine> Server<M> {
         if std::mem::replace(&mut self.outcomes.fitness, fitness) != fitness {
             self.health.digests.repeat_report();
             self.bookkeeping_schedule.interrupt();
-            self.update_standing_back();
+            self.update_campaign_eligibility();
         }
         self.release_held_replies();
         self.requests.place_again |= self.outcomes.holds_commands && !self.holds_commands();
@@ -230,8 +233,9 @@ impl<M: StateMachine> Server<M> {
         self.outcomes.fitness == Fitness::SetAside || self.is_saving() || defers
     }
 
-    /// Returns whether a leader has to wait with new commands: until it has reproduced what was
-    /// decided, until the log states the first version, and while it hands over to an older program.
+    /// Returns whether a leader must hold back new commands: until it has reproduced what was
+    /// decided, until the log records the first version, and while it transfers leadership to an
+    /// older program.
     pub(super) fn holds_commands(&self) -> bool {
         let Some(verifier) = self.verifier().filter(|_| self.records_outcomes()) else {
             return false;
@@ -240,7 +244,7 @@ impl<M: StateMachine> Server<M> {
             && (verifier.part() != Part::Decides
                 || self.applier.is_pristine()
                 || self.applier.is_outdated()
-                || self.is_handing_back())
+                || self.is_transferring_to_older_version())
     }
 
     /// Replaces the commands of a forwarded batch that this program cannot read with refusals.
@@ -260,7 +264,7 @@ impl<M: StateMachine> Server<M> {
     /// Gives a caller the leader's reply. If the leader runs another version, the caller's type may
     /// have other fields, so it gets this node's own reply if that agrees.
     pub(super) fn on_leaders_reply(&mut self, leader: NodeId, id: RequestId, outcome: Outcome) {
-        let version = self.peers.present_report(leader).map(|it| it.application_version);
+        let version = self.peers.current_report(leader).map(|it| it.application_version);
         let prefers_own = version.is_some_and(|version| version != self.settings.version)
             && matches!(outcome, Outcome::Done { .. })
             && self.records_outcomes()
@@ -275,7 +279,7 @@ impl<M: StateMachine> Server<M> {
         self.outcomes.held_replies.insert(id, (until, outcome));
     }
 
-    /// Gives callers the leader's replies for which this node has none of its own in time.
+    /// Sends callers the leader's held replies if this node has not produced its own in time.
     fn release_held_replies(&mut self) {
         let differs = self.verifier().is_some_and(|it| it.difference().is_some());
         let (now, pending) = (self.now, &self.requests.pending);
@@ -288,15 +292,15 @@ impl<M: StateMachine> Server<M> {
         }
     }
 
-    /// Tells the verifier whether the deep checks can find and heal a wrong node, and returns that.
-    /// Digests of different versions prove nothing, and nor do unstable ones or only two. But a machine on
-    /// disk cannot check itself in any other way.
+    /// Tells the verifier whether the deep checks can find and heal a wrong node, and returns the
+    /// same. Digests prove nothing if they come from different versions, are unstable, or come from
+    /// only two nodes. But an on-disk machine cannot check itself in any other way.
     pub(super) fn trusts_majority(&mut self, is_stable: bool) -> bool {
         if self.verifier().is_none() || !self.records_outcomes() {
             return is_stable;
         }
         let mut reports =
-            self.roster().data_holders().filter_map(|it| self.peers.present_report(it));
+            self.roster().data_holders().filter_map(|it| self.peers.current_report(it));
         let is_mixed = reports.any(|report| report.application_version != self.settings.version);
         drop(reports);
         let is_heard = |node: &NodeId| *node == self.replica().id || self.hears(*node, REPORT_GAP);

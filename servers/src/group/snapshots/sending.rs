@@ -1,7 +1,7 @@
 //! Sending snapshots to followers whose next entry is no longer in the log: in parts, and continued
 //! where a connection broke. Each follower has its own transfer, so none waits for a slow one, and
-//! all share one rate. Must never send anything in a term that this node does not lead, nor give up a
-//! follower that makes progress.
+//! all share one rate. Must never send anything in a term that this node does not lead, nor give up
+//! a follower that makes progress.
 
 use std::collections::BTreeSet;
 
@@ -15,22 +15,22 @@ use crate::group::api::Filled;
 use crate::group::background::BackgroundTask;
 use crate::group::settings::ServerSettings;
 
-/// Least and greatest number of parts that may be under way to a follower. With parts of the usual
-/// size, the greatest fits into the queue that the transport has for a lane.
+/// Minimum and maximum number of parts in flight to a follower. With parts of the usual size, the
+/// maximum fits into the transport's queue for a lane.
 const WINDOW: (u64, u64) = (4, 64);
 /// Time without progress after which the follower is asked how much it has; half an election
 /// timeout if that is longer.
 const SILENCE: Micros = Micros(500_000);
-/// Number of such times after which it is given up.
-const TIMEOUT: u64 = 4;
-/// Bytes of a complete snapshot that a follower checks in a microsecond, on a slow disk.
-const CHECKED: u64 = 32;
+/// Number of silent periods after which a transfer fails.
+const MAX_SILENT_PERIODS: u64 = 4;
+/// Bytes of a complete snapshot that a follower verifies per microsecond, on a slow disk.
+const VERIFIED_BYTES_PER_MICROSECOND: u64 = 32;
 
 /// The followers that need a snapshot, and their transfers.
 pub struct Sending {
     /// Followers whose transfers begin at the end of this turn.
-    needy: Vec<NodeId>,
-    /// The transfer for which a part was read longest ago comes first.
+    waiting: Vec<NodeId>,
+    /// The transfers in progress. The one whose last part was read longest ago comes first.
     transfers: Vec<Transfer>,
     /// Followers that have the entries, but need a snapshot because their state differs.
     pub repairs: BTreeSet<NodeId>,
@@ -40,38 +40,39 @@ pub struct Sending {
     rate: u64,
     /// Time when the rate allows the next part.
     next: Time,
-    /// Maximum number of bytes under way to one follower.
+    /// Maximum number of bytes in flight to one follower.
     window: u64,
     silence: Micros,
 }
 
-/// A snapshot under way to a follower.
+/// The transfer of a snapshot to one follower.
 struct Transfer {
     to: NodeId,
     meta: SnapshotMeta,
     size: u64,
     /// Offset up to which the follower has the snapshot.
-    taken: u64,
-    /// Offset up to which the snapshot was sent, or is being read for that.
+    acknowledged: u64,
+    /// Offset up to which the snapshot was sent, or is being read for sending.
     sent: u64,
     /// Offset up to which parts have left this node.
     transmitted: u64,
     /// The follower was asked how much it has. Nothing is read before it replies.
     asked: bool,
-    /// The follower has taken a part of this transfer, and not only reported what it had before.
+    /// Whether the follower has accepted a part of this transfer, and not only reported what it had
+    /// before.
     has_advanced: bool,
-    /// Time when the follower last took something, or said that it has everything.
+    /// When the follower last acknowledged new bytes, or said that it has everything.
     progress: Time,
-    /// Time when something was last sent or taken.
+    /// When something was last sent or acknowledged.
     last: Time,
 }
 
 impl Sending {
-    /// Creates the state of a leader that nobody needs a snapshot from.
+    /// Creates the initial state, with no transfers.
     pub fn new(settings: &ServerSettings, config: &Config) -> Sending {
         let part = settings.snapshot_part.max(1);
         Sending {
-            needy: Vec::new(),
+            waiting: Vec::new(),
             transfers: Vec::new(),
             repairs: BTreeSet::new(),
             part,
@@ -85,7 +86,7 @@ impl Sending {
     /// Returns when a transfer needs attention.
     pub fn deadline(&self) -> Option<Time> {
         let due = |transfer: &Transfer| {
-            let repeat = (transfer.last + self.silence).min(transfer.end_of_timeout(self.silence));
+            let repeat = (transfer.last + self.silence).min(transfer.expires_at(self.silence));
             if transfer.has_room(self.window) { self.next.min(repeat) } else { repeat }
         };
         self.transfers.iter().map(due).min()
@@ -93,11 +94,11 @@ impl Sending {
 
     /// Returns whether a transfer can begin.
     pub fn has_more(&self) -> bool {
-        !self.needy.is_empty()
+        !self.waiting.is_empty()
     }
 
-    pub(crate) fn take_needy(&mut self) -> Vec<NodeId> {
-        std::mem::take(&mut self.needy)
+    pub(crate) fn take_waiting(&mut self) -> Vec<NodeId> {
+        std::mem::take(&mut self.waiting)
     }
 
     /// Returns whether any snapshot is being sent.
@@ -110,10 +111,10 @@ impl Sending {
         self.transfers.iter().any(|transfer| transfer.meta.position == position)
     }
 
-    /// Returns how many bytes a follower has of the snapshot that it is sent, and of how many.
+    /// Returns how many bytes of the snapshot a follower has received, and the snapshot's size.
     pub fn progress(&self, to: NodeId) -> Option<Filled> {
         let transfer = self.transfers.iter().find(|transfer| transfer.to == to)?;
-        Some(Filled { used: transfer.taken, limit: transfer.size })
+        Some(Filled { used: transfer.acknowledged, limit: transfer.size })
     }
 
     /// Returns a voter whose snapshot is getting through. A transfer that stalls ends by itself.
@@ -134,7 +135,7 @@ impl Sending {
 
     /// Returns whether a follower is being sent a snapshot, or is about to be.
     pub(crate) fn includes(&self, follower: NodeId) -> bool {
-        self.needy.contains(&follower) || self.progress(follower).is_some()
+        self.waiting.contains(&follower) || self.progress(follower).is_some()
     }
 
     /// Ends the transfer to a follower that needs a newer snapshot.
@@ -142,57 +143,58 @@ impl Sending {
         self.transfers.retain(|transfer| transfer.to != follower);
     }
 
-    /// Adds followers that need a snapshot according to the rules.
+    /// Adds followers that need a snapshot according to the Raft core.
     pub fn add(&mut self, followers: Vec<NodeId>) {
         for follower in followers {
             if !self.includes(follower) {
-                self.needy.push(follower);
+                self.waiting.push(follower);
             }
         }
     }
 
-    /// Forgets the followers that need no snapshot any more, and gives up those that make no
-    /// progress. Returns what the rules are to be told.
+    /// Forgets the followers that no longer need a snapshot, and fails the transfers that make no
+    /// progress. Returns the inputs for the Raft core.
     pub fn give_up(&mut self, now: Time, state: &State) -> Vec<Input> {
-        self.needy.retain(|peer| is_needed(&self.repairs, *peer, state));
+        self.waiting.retain(|peer| is_needed(&self.repairs, *peer, state));
         self.transfers.retain(|each| is_needed(&self.repairs, each.to, state));
-        let given_up =
-            self.transfers.extract_if(.., |each| now >= each.end_of_timeout(self.silence));
+        let given_up = self.transfers.extract_if(.., |each| now >= each.expires_at(self.silence));
         given_up.map(|transfer| Input::SnapshotFailed(transfer.to)).collect()
     }
 
     /// Returns the empty parts that begin transfers, or continue them after silence. Their replies
     /// tell how much each follower has, perhaps from an earlier connection.
-    pub fn ask_how_far(
+    pub fn probe_offsets(
         &mut self,
         now: Time,
         term: Term,
         newest: Option<(&SnapshotMeta, u64)>,
     ) -> Vec<(NodeId, SnapshotPart)> {
         let first_new = self.transfers.len();
-        let new = self.needy.drain(..).filter_map(|to| Some(Transfer::new(to, newest?, now)));
+        let new = self.waiting.drain(..).filter_map(|to| Some(Transfer::new(to, newest?, now)));
         self.transfers.extend(new);
-        let mut questions = Vec::new();
+        let mut probes = Vec::new();
         for (place, transfer) in self.transfers.iter_mut().enumerate() {
             if place >= first_new || now >= transfer.last + self.silence {
                 (transfer.asked, transfer.last) = (true, now);
-                questions.push((transfer.to, transfer.part(term, transfer.taken, Bytes::new())));
+                probes
+                    .push((transfer.to, transfer.part(term, transfer.acknowledged, Bytes::new())));
             }
         }
-        questions
+        probes
     }
 
-    /// Returns the next part that is to be read now. The rate does not limit a node that `hurries`.
+    /// Returns the task that reads the next part, if one is due. The rate limit does not apply if
+    /// `is_urgent`.
     ///
     /// Followers take turns, but learners get only the part of the rate that voters do not use,
-    /// since the quorum may need those.
+    /// since the quorum may need the voters.
     pub fn next_read(
         &mut self,
         now: Time,
-        hurries: bool,
+        is_urgent: bool,
         members: &Membership,
     ) -> Option<BackgroundTask> {
-        if !hurries && now < self.next {
+        if !is_urgent && now < self.next {
             return None;
         }
         let ready =
@@ -209,7 +211,7 @@ impl Sending {
         Some(BackgroundTask::Read { to, position, offset, length })
     }
 
-    /// Returns the part to send when its bytes were read, or what the rules are to be told if the
+    /// Returns the part to send once its bytes were read, or the input for the Raft core if the
     /// snapshot no longer exists. Returns `None` if the transfer has ended.
     pub fn on_read(
         &mut self,
@@ -219,7 +221,8 @@ impl Sending {
         (to, position, offset): (NodeId, LogPosition, u64),
         bytes: Option<Vec<u8>>,
     ) -> Option<Result<SnapshotPart, Input>> {
-        // Time that the rate or the disk has spent on this part is no silence of other followers.
+        // Time spent on this part, for the rate limit or the disk, must not count as silence of
+        // other followers.
         for other in self.transfers.iter_mut().filter(|each| each.to != to && each.awaits_leader())
         {
             (other.progress, other.last) = (now, now);
@@ -235,19 +238,19 @@ impl Sending {
         Some(Ok(transfer.part(term, offset, bytes.into())))
     }
 
-    /// Returns whether a reply says that the follower has dropped what it had got.
+    /// Returns whether a reply says that the follower has discarded the snapshot that it was sent.
     pub fn is_thrown_away(&mut self, from: NodeId, reply: SnapshotPartReply) -> bool {
         let transfer = self.transfer_to(from, reply.position);
         transfer.is_some_and(|transfer| reply.next_offset == 0 && transfer.sent == transfer.size)
     }
 
-    /// Ends all transfers. Returns what the rules are to be told.
+    /// Ends all transfers. Returns the inputs for the Raft core.
     pub fn abort(&mut self) -> Vec<Input> {
         self.transfers.drain(..).map(|transfer| Input::SnapshotFailed(transfer.to)).collect()
     }
 
-    /// Handles a follower's reply, which tells how much it has. Returns what the rules are to be
-    /// told if that is more than before.
+    /// Handles a follower's reply, which says how much it has. Returns the input for the Raft core
+    /// if that is more than before.
     pub fn on_reply(&mut self, from: NodeId, reply: SnapshotPartReply, now: Time) -> Option<Input> {
         let transfer = self.transfer_to(from, reply.position)?;
         let wanted = reply.next_offset.min(transfer.size);
@@ -256,19 +259,19 @@ impl Sending {
             position: reply.position,
             received_bytes: wanted,
         };
-        let accepted = (wanted > transfer.taken).then_some(accepted);
-        if wanted > transfer.taken || wanted == transfer.size {
+        let accepted = (wanted > transfer.acknowledged).then_some(accepted);
+        if wanted > transfer.acknowledged || wanted == transfer.size {
             transfer.progress = now;
         }
-        if wanted > transfer.taken {
-            // This may be the late reply to a part. The reply to the question then follows later.
+        if wanted > transfer.acknowledged {
+            // This may be the late reply to a part. The reply to the probe then follows later.
             transfer.last = now;
             transfer.has_advanced |= !transfer.asked;
             transfer.asked &= wanted < transfer.sent;
-        } else if std::mem::take(&mut transfer.asked) || wanted < transfer.taken {
+        } else if std::mem::take(&mut transfer.asked) || wanted < transfer.acknowledged {
             transfer.sent = wanted; // what was sent got lost, or the follower has lost its part
         }
-        transfer.taken = wanted;
+        transfer.acknowledged = wanted;
         transfer.sent = transfer.sent.max(wanted);
         transfer.transmitted = transfer.transmitted.min(transfer.sent);
         accepted
@@ -285,7 +288,7 @@ impl Transfer {
             to,
             meta: meta.clone(),
             size,
-            taken: 0,
+            acknowledged: 0,
             sent: 0,
             transmitted: 0,
             asked: false,
@@ -295,23 +298,23 @@ impl Transfer {
         }
     }
 
-    fn end_of_timeout(&self, silence: Micros) -> Time {
-        let is_being_checked = self.sent == self.size && self.taken < self.size;
-        let check = if is_being_checked { self.size / CHECKED } else { 0 };
-        self.progress + Micros(TIMEOUT * silence.0 + check)
+    fn expires_at(&self, silence: Micros) -> Time {
+        let is_being_checked = self.sent == self.size && self.acknowledged < self.size;
+        let check = if is_being_checked { self.size / VERIFIED_BYTES_PER_MICROSECOND } else { 0 };
+        self.progress + Micros(MAX_SILENT_PERIODS * silence.0 + check)
     }
 
     fn part(&self, term: Term, offset: u64, bytes: Bytes) -> SnapshotPart {
         SnapshotPart { term, meta: self.meta.clone(), file_size: self.size, offset, bytes }
     }
 
-    /// Returns whether the follower has taken all that it was sent, and needs more.
+    /// Returns whether the follower has acknowledged all that it was sent, and needs more.
     fn awaits_leader(&self) -> bool {
-        !self.asked && self.transmitted <= self.taken && self.taken < self.size
+        !self.asked && self.transmitted <= self.acknowledged && self.acknowledged < self.size
     }
 
     /// Returns whether another part may be sent before the next reply.
     fn has_room(&self, window: u64) -> bool {
-        !self.asked && self.sent < self.size && self.sent < self.taken + window
+        !self.asked && self.sent < self.size && self.sent < self.acknowledged + window
     }
 }

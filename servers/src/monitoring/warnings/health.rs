@@ -24,11 +24,11 @@ const SUSPECT: &str = "it will not serve clients until its data matches theirs a
 const DIVERGED: &str = "the cluster has lost acknowledged writes that this node has, so it does \
      not participate and keeps its files. See \"A diverged node\" in docs/restoring.md";
 
-/// Time in which one of two nodes that differ has found out that it is the wrong one.
-const UNDECIDED: Micros = Micros(2_000_000);
+/// Time that two differing nodes get to find out which of them is wrong, before a warning.
+const DIFFERENCE_DELAY: Micros = Micros(2_000_000);
 
-/// Finds the nodes that know themselves to be unwell.
-pub(super) fn unwell(view: &View<'_>) -> Vec<Finding> {
+/// Finds the nodes that report wrong data or a damaged log.
+pub(super) fn wrong_data_or_damaged_log(view: &View<'_>) -> Vec<Finding> {
     let finding = |(node, condition): (&NodeId, &DataCondition)| {
         let about = Some(*node).filter(|node| *node != view.status.id);
         let who = about.map_or_else(|| "this node".to_owned(), |node| view.directory.node(node));
@@ -112,7 +112,7 @@ pub(super) fn undecided(view: &View<'_>) -> Vec<Finding> {
                  the wrong one, move its files away and start it"
             ),
             over: format!("{who} is no longer known to differ from this node"),
-            ..Finding::new("differs", Some(*node), UNDECIDED)
+            ..Finding::new("differs", Some(*node), DIFFERENCE_DELAY)
         }
     };
     // After a restart, only the mark in the directory is left until the next comparison.
@@ -124,7 +124,7 @@ pub(super) fn undecided(view: &View<'_>) -> Vec<Finding> {
              differ\" in docs/witness.md"
                 .to_owned(),
         over: "this node's data is no longer disputed".to_owned(),
-        ..Finding::new("differs", None, UNDECIDED)
+        ..Finding::new("differs", None, DIFFERENCE_DELAY)
     });
     differing
         .filter(|(node, _)| is_right(*node) && is_right(&view.status.id))
@@ -168,7 +168,7 @@ pub(super) fn other_results(view: &View<'_>) -> Vec<Finding> {
         what: "this node has been set aside".to_owned(),
         why: format!("{difference}. It votes, but answers no query until it has the right state"),
         over: "this node is no longer set aside".to_owned(),
-        ..Finding::new(SET_ASIDE, None, UNDECIDED)
+        ..Finding::new(SET_ASIDE, None, DIFFERENCE_DELAY)
     });
     let repaired = machine.repaired.as_ref().map(|difference| Finding {
         what: "this node has run on a replaced state".to_owned(),

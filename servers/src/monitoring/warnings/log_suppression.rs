@@ -10,14 +10,14 @@ use states::{Micros, Time};
 use super::{Notice, Trouble};
 
 /// Maximum time that a problem must be absent before it counts as over.
-const LONGEST_CALM: Micros = Micros(256_000_000);
+const MAX_CLEAR_DELAY: Micros = Micros(256_000_000);
 /// Time of absence after which a problem is treated like a new one.
-const FORGOTTEN: Micros = Micros(1_800_000_000);
+const FORGET_AFTER: Micros = Micros(1_800_000_000);
 
-/// A problem that is present at a look.
+/// A problem that is present at a poll.
 #[derive(Clone, Debug)]
 pub(super) struct Finding {
-    /// Kind of the problem, for programs. A look has at most one finding of a kind about a node.
+    /// Machine-readable kind of the problem. A poll has at most one finding of a kind about a node.
     pub kind: &'static str,
     /// The other node that the problem is about, if there is one.
     pub about: Option<NodeId>,
@@ -25,10 +25,11 @@ pub(super) struct Finding {
     pub timeout: Micros,
     /// Minimum time of absence before the problem can be over. Shorter gaps do not count.
     pub calm: Micros,
-    /// Beginning of the problem, if it is known better than from the first look.
+    /// When the problem began, if that is known more precisely than from the first poll that saw
+    /// it.
     pub since: Option<Time>,
-    /// The term whose leader alone can see the problem, and its end.
-    pub office: Option<Term>,
+    /// Set if only the leader of this term can see the problem, and its end.
+    pub led_term: Option<Term>,
     /// Another warning reports the problem at the moment. This one then ends without a line, which
     /// would wrongly say that the problem is over.
     pub is_superseded: bool,
@@ -49,7 +50,7 @@ pub(super) struct Episodes {
 
 #[derive(Debug)]
 struct Episode {
-    /// The finding at the last look that had it.
+    /// The finding at the last poll that had it.
     finding: Finding,
     first: Time,
     seen: Time,
@@ -68,8 +69,13 @@ enum EpisodeStage {
 }
 
 impl Episodes {
-    /// Updates the problems after a look. `office` is the term that the node leads, if it does.
-    pub fn look(&mut self, now: Time, office: Option<Term>, findings: Vec<Finding>) -> Vec<Notice> {
+    /// Updates the problems after a poll. `led_term` is the term that the node leads, if it does.
+    pub fn look(
+        &mut self,
+        now: Time,
+        led_term: Option<Term>,
+        findings: Vec<Finding>,
+    ) -> Vec<Notice> {
         self.now = now;
         let mut notices = Vec::new();
         for finding in findings {
@@ -78,7 +84,7 @@ impl Episodes {
             notices.extend(episode.see(now, finding));
         }
         for episode in self.episodes.values_mut().filter(|episode| episode.seen != now) {
-            notices.extend(episode.miss(now, office));
+            notices.extend(episode.miss(now, led_term));
         }
         self.episodes.retain(|_, episode| !episode.is_forgotten(now));
         notices
@@ -117,12 +123,12 @@ impl Episode {
         Some(Notice::Wrong(self.text()))
     }
 
-    fn miss(&mut self, now: Time, office: Option<Term>) -> Option<Notice> {
+    fn miss(&mut self, now: Time, led_term: Option<Term>) -> Option<Notice> {
         let doublings = self.times.saturating_sub(1).min(10);
-        let calm = Micros(self.finding.calm.0 << doublings).min(LONGEST_CALM);
+        let calm = Micros(self.finding.calm.0 << doublings).min(MAX_CLEAR_DELAY);
         let gone = now - self.seen;
         // This node can no longer see whether the problem is over; the next leader can.
-        let is_out_of_sight = self.finding.office.is_some_and(|known| Some(known) != office);
+        let is_out_of_sight = self.finding.led_term.is_some_and(|known| Some(known) != led_term);
         match self.stage {
             EpisodeStage::Begun if gone >= self.finding.calm || is_out_of_sight => {
                 self.stage = EpisodeStage::Over
@@ -130,7 +136,7 @@ impl Episode {
             EpisodeStage::Logged if is_out_of_sight => self.stage = EpisodeStage::Over,
             EpisodeStage::Logged if gone >= calm => {
                 self.stage = EpisodeStage::Over;
-                let lasted = span(self.lasts());
+                let lasted = format_duration(self.lasts());
                 return Some(Notice::Over(plain(&format!(
                     "{}, after {lasted}",
                     self.finding.over
@@ -142,7 +148,7 @@ impl Episode {
     }
 
     fn is_forgotten(&self, now: Time) -> bool {
-        self.stage == EpisodeStage::Over && (self.times == 0 || now - self.seen >= FORGOTTEN)
+        self.stage == EpisodeStage::Over && (self.times == 0 || now - self.seen >= FORGET_AFTER)
     }
 
     fn lasts(&self) -> Micros {
@@ -151,7 +157,7 @@ impl Episode {
 
     fn text(&self) -> String {
         let Finding { what, why, .. } = &self.finding;
-        plain(&format!("{what} for {}: {why}", span(self.lasts())))
+        plain(&format!("{what} for {}: {why}", format_duration(self.lasts())))
     }
 
     fn warning(&self) -> Trouble {
@@ -160,8 +166,8 @@ impl Episode {
     }
 }
 
-/// Formats a duration in the unit that people would use.
-fn span(Micros(micros): Micros) -> String {
+/// Formats a duration in a human-readable unit.
+fn format_duration(Micros(micros): Micros) -> String {
     match micros / 1_000_000 {
         seconds @ 0..120 => format!("{seconds} s"),
         seconds @ 120..7_200 => format!("{} min", seconds / 60),

@@ -1,7 +1,7 @@
-//! Work on large files beside the log, on threads of their own: filling the next segment with
-//! zeros, and freeing the space of files that are no longer needed, unless they can become later
-//! segments. Must never hurry unless told to, or unless the directory would grow: the disk is there
-//! for the log.
+//! Background work on large files, on threads of their own: filling the next segment with zeros,
+//! and freeing the space of files that are no longer needed, unless they can become later segments.
+//! Must run at a gentle pace unless told otherwise, or unless the directory would grow: the log's
+//! writes have priority on the disk.
 
 use std::fs::{self, OpenOptions};
 use std::io;
@@ -16,16 +16,17 @@ use crate::storage::files::direct_io::Output;
 /// Number of bytes that are filled or freed at once. Filled bytes are synced as often, so that the
 /// log's own syncs never wait for more.
 const CHUNK: u64 = 256 << 10;
-/// The same number if somebody waits for the work. Only larger files are freed in steps.
-pub(in crate::storage) const HASTY_CHUNK: u64 = 1 << 20;
+/// Replaces `CHUNK` if somebody is waiting for the work. Only files larger than this are freed in
+/// steps.
+pub(in crate::storage) const FAST_CHUNK: u64 = 1 << 20;
 /// Pause after each step, since all nodes of a machine do this at about the same time. Filling a
 /// segment takes half a second, less than the log needs to use one up.
-const REST: Duration = Duration::from_millis(1);
+const STEP_PAUSE: Duration = Duration::from_millis(1);
 /// Number of bytes to free for each byte that is written. The log leaves up to half of its files
 /// unused if its batches are large.
 const FREED_PER_WRITTEN: u64 = 2;
-/// Number of bytes by which freeing may fall behind that. Beyond it, writers wait.
-const MOST_OVERDUE: u64 = 256 << 20;
+/// Number of bytes by which freeing may fall behind `FREED_PER_WRITTEN`. Beyond it, writers wait.
+const MAX_OVERDUE_BYTES: u64 = 256 << 20;
 
 /// The pace of a thread, which another thread can change.
 #[derive(Debug)]
@@ -46,7 +47,7 @@ impl Pace {
 
     fn rest(&self) {
         if self.get() == Pace::GENTLE {
-            thread::park_timeout(REST);
+            thread::park_timeout(STEP_PAUSE);
         }
     }
 
@@ -75,12 +76,13 @@ impl Preparation {
         Some(Preparation { length, pace, thread: Some(thread) })
     }
 
-    /// Waits until the file is complete, now in haste. Returns an error if filling has failed.
+    /// Waits until the file is complete, filling it at full speed. Returns an error if filling has
+    /// failed.
     pub fn finish(&mut self) -> io::Result<()> {
         self.end(Pace::FAST)
     }
 
-    /// Stops the thread. The file is worthless.
+    /// Stops the thread, leaving the file incomplete.
     pub fn stop(&mut self) {
         drop(self.end(Pace::STOP)); // errors no longer matter
     }
@@ -92,7 +94,7 @@ impl Preparation {
     }
 
     /// Returns whether the thread is still filling the file.
-    pub fn fills(&self) -> bool {
+    pub fn is_filling(&self) -> bool {
         self.thread.as_ref().is_some_and(|thread| !thread.is_finished())
     }
 }
@@ -107,7 +109,7 @@ pub(in crate::storage) fn fill(path: &Path, length: u64) -> io::Result<()> {
 /// when their space is only reserved, but that is not worth waiting for.
 fn fill_at(path: &Path, length: u64, pace: &Pace) -> io::Result<()> {
     let mut file = Output::create(path, length)?;
-    let zeros = vec![0; HASTY_CHUNK as usize];
+    let zeros = vec![0; FAST_CHUNK as usize];
     let mut filled = 0;
     while filled < length {
         if filled > 0 && pace.get() == Pace::FAST && file.reserve(filled, length - filled)? {
@@ -116,7 +118,7 @@ fn fill_at(path: &Path, length: u64, pace: &Pace) -> io::Result<()> {
         let most = match pace.get() {
             Pace::STOP => return Err(io::ErrorKind::Interrupted.into()),
             Pace::GENTLE => CHUNK,
-            _ => HASTY_CHUNK,
+            _ => FAST_CHUNK,
         };
         let chunk = (length - filled).min(most);
         file.write_at(filled, &zeros[..chunk as usize])?;
@@ -145,9 +147,9 @@ struct Leftovers {
     wanted: u64,
     /// The kept file that the log counts on as its next segment.
     promised: Option<PathBuf>,
-    /// Further files of the wanted length.
+    /// Further kept files of the wanted length.
     spares: Vec<PathBuf>,
-    /// Maximum number of those. One is always allowed.
+    /// Maximum number of spare files. One is always allowed.
     limit: usize,
 }
 
@@ -169,7 +171,7 @@ struct Backlog {
 #[derive(Debug, Default)]
 struct Unfreed {
     queued: u64,
-    /// The part of `queued` that has to go at once, to make up for writes.
+    /// The part of `queued` that must be freed at once, to make up for writes.
     overdue: u64,
 }
 
@@ -187,7 +189,7 @@ impl Backlog {
 }
 
 impl Freeing {
-    /// Sets a kept file of this length aside for `take_spared`, and returns whether there is one.
+    /// Reserves a kept file of this length for `take_spared`, and returns whether there is one.
     /// From now on, only files of this length are kept.
     pub fn promise(&self, length: u64) -> bool {
         let leftovers = &mut *self.lock();
@@ -236,7 +238,7 @@ impl Freeing {
         self.backlog.lock().queued
     }
 
-    /// Waits until the queued files are freed, now in haste. Returns whether there were any.
+    /// Waits until the queued files are freed, at full speed. Returns whether there were any.
     pub fn finish(&self) -> bool {
         let mut bytes = self.backlog.lock();
         bytes.overdue = bytes.queued;
@@ -266,12 +268,12 @@ impl Freeing {
         self.free(path, length)
     }
 
-    /// Has space freed for bytes that will be written, if any is left to free. Waits if freeing
-    /// has fallen far behind.
+    /// Requests that space be freed for `length` bytes that will be written, if any is left to
+    /// free. Waits if freeing has fallen far behind.
     pub fn make_room(&self, length: u64) {
         let mut bytes = self.backlog.lock();
         bytes.overdue = bytes.queued.min(bytes.overdue + FREED_PER_WRITTEN * length);
-        drop(self.backlog.shrunk.wait_while(bytes, |bytes| bytes.overdue > MOST_OVERDUE));
+        drop(self.backlog.shrunk.wait_while(bytes, |bytes| bytes.overdue > MAX_OVERDUE_BYTES));
     }
 
     fn lock(&self) -> MutexGuard<'_, Leftovers> {

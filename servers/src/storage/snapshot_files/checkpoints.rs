@@ -1,11 +1,11 @@
-//! The files of a state machine on disk. Checkpoints take the place of snapshots. Snapshots are
-//! exports then: they are never put in place, and a start removes them.
+//! The files of an on-disk state machine. Checkpoints take the place of snapshots. Full snapshots
+//! are then only exports: they are never installed, and are removed at startup.
 
 use std::io;
 
 use messages::{LogPosition, NodeId, SnapshotMeta};
 
-use super::{Draft, SnapshotFiles, Taken, Whole};
+use super::{SnapshotFiles, Taken, UnfinishedFile, Whole};
 use crate::machine::Chunks;
 use crate::machine::disk::SyncJob;
 use crate::storage::files::disk::UNFINISHED;
@@ -18,10 +18,10 @@ const RESERVE: u64 = 64 << 20;
 
 /// A checkpoint that is to be written.
 pub struct Checkpoint {
-    /// What it covers.
+    /// What the checkpoint covers.
     pub meta: SnapshotMeta,
     pub(crate) directory: String,
-    /// Makes the database durable up to there.
+    /// Makes the database durable up to the checkpoint's position.
     pub(crate) sync: SyncJob,
     pub(crate) chunks: Box<dyn Chunks>,
 }
@@ -84,7 +84,11 @@ impl<D: Disk> SnapshotFiles<D> {
         written.map(|()| Whole { database: Some(directory.to_owned()), ..draft.into_whole() })
     }
 
-    fn fill(&mut self, draft: &mut Draft, chunks: &mut dyn Chunks) -> Result<(), WalError> {
+    fn fill(
+        &mut self,
+        draft: &mut UnfinishedFile,
+        chunks: &mut dyn Chunks,
+    ) -> Result<(), WalError> {
         let mut encoder = Encoder::of_checkpoint();
         let mut bytes = encoder.head(self.cluster, &draft.meta);
         while let Some(chunk) = chunks.next() {

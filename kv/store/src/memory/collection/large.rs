@@ -60,12 +60,6 @@ impl Large {
         Large { kind: Kind::List, key: key.into(), size, by_cursor: Tree::default(), in_order }
     }
 
-    /// Returns a copy for another key that shares no node.
-    pub fn copied(&self, key: &[u8]) -> Large {
-        let (by_cursor, in_order) = (self.by_cursor.copied(), self.in_order.copied());
-        Large { kind: self.kind, key: key.into(), size: self.size, by_cursor, in_order }
-    }
-
     /// The elements in the order that replies show.
     pub fn shown(&self) -> &Tree {
         match self.kind {
@@ -127,8 +121,14 @@ impl Large {
     }
 
     pub fn remove(&mut self, places: Range<usize>) {
-        self.size -=
-            self.shown().elements(places.clone()).map(Element::encoded_size).sum::<usize>();
+        let (shown, len) = (self.shown(), self.shown().len());
+        let size_of = |places| shown.elements(places).map(Element::encoded_size).sum::<usize>();
+        // Visits the smaller part, so that trimming a long list to a few elements is cheap.
+        self.size = if places.len() > len / 2 {
+            size_of(0..places.start) + size_of(places.end..len)
+        } else {
+            self.size - size_of(places.clone())
+        };
         match self.kind {
             Kind::Hash | Kind::Set => self.by_cursor.remove(places),
             Kind::List => self.in_order.remove(places),

@@ -28,7 +28,7 @@ pub(super) const VERSION: u8 = 1;
 /// Replies with the revisions of their commands, in the order of the log.
 pub(crate) type Replies = VecDeque<(u64, Vec<u8>)>;
 
-/// The content of a note.
+/// The decoded content of a note, which is the metadata stored with each commit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Record {
     cluster: u64,
@@ -37,36 +37,39 @@ pub struct Record {
     pub position: LogPosition,
     /// The log time at that entry.
     pub time: LogTime,
-    /// Links the notes with replies, so that a missing one is noticed.
+    /// The index of the previous note with replies, so that a missing one is detected.
     previous: LogIndex,
     replies: Replies,
 }
 
 /// Why a database cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Misfit {
+pub enum DatabaseMismatch {
     /// The database is damaged, or does not match the log, for this reason.
     Damaged(&'static str),
     /// A newer program has written a note of this version.
     Version(u8),
 }
 
-pub(super) const MISSING: Misfit =
-    Misfit::Damaged("the state machine's database is missing or empty");
+pub(super) const MISSING: DatabaseMismatch =
+    DatabaseMismatch::Damaged("the state machine's database is missing or empty");
 /// A note fails its checksum, or cannot be decoded.
-pub const CORRUPT: Misfit = Misfit::Damaged("a note in the database is corrupt");
-const OTHER_CLUSTER: Misfit = Misfit::Damaged("the database belongs to another cluster");
-const OTHER_NODE: Misfit = Misfit::Damaged("the database belongs to another node");
+pub const CORRUPT: DatabaseMismatch =
+    DatabaseMismatch::Damaged("a note in the database is corrupt");
+const OTHER_CLUSTER: DatabaseMismatch =
+    DatabaseMismatch::Damaged("the database belongs to another cluster");
+const OTHER_NODE: DatabaseMismatch =
+    DatabaseMismatch::Damaged("the database belongs to another node");
 /// The database lacks entries that the log no longer has.
-pub const BEHIND: Misfit = Misfit::Damaged(
+pub const BEHIND: DatabaseMismatch = DatabaseMismatch::Damaged(
     "the database is behind the checkpoint: it is an older copy, or has lost synced commits",
 );
 /// The database includes entries that the log does not have.
-pub const AHEAD: Misfit =
-    Misfit::Damaged("the database has applied an entry that is not in the log");
+pub const AHEAD: DatabaseMismatch =
+    DatabaseMismatch::Damaged("the database has applied an entry that is not in the log");
 /// One of the linked notes is missing.
-pub const INCOMPLETE: Misfit =
-    Misfit::Damaged("the database has lost a note that the sessions need");
+pub const INCOMPLETE: DatabaseMismatch =
+    DatabaseMismatch::Damaged("the database has lost a note that the sessions need");
 
 impl Record {
     /// Returns the first record of a database.
@@ -74,7 +77,8 @@ impl Record {
         Record { cluster: cluster.0, node: node.0, position, time, ..Record::default() }
     }
 
-    /// Sessions only remember that a long reply was too long, which its beginning shows as well.
+    /// Adds a session command's reply. A reply that is too long for a session to keep is truncated
+    /// to just above that limit, which still shows that it was too long.
     pub fn add(&mut self, at: Applied, reply: &[u8]) {
         self.replies
             .push_back((at.revision(), reply[..reply.len().min(LONGEST_ANSWER + 1)].into()));
@@ -120,10 +124,10 @@ impl Record {
     }
 
     /// Decodes a note, and verifies its version and checksum.
-    pub fn decode(note: &[u8]) -> Result<Record, Misfit> {
+    pub fn decode(note: &[u8]) -> Result<Record, DatabaseMismatch> {
         match note.split_first_chunk().filter(|(sum, rest)| **sum == crc32c(rest).to_le_bytes()) {
             Some((_, [VERSION, fields @ ..])) => Record::decode_fields(fields).ok_or(CORRUPT),
-            Some((_, [version, ..])) => Err(Misfit::Version(*version)),
+            Some((_, [version, ..])) => Err(DatabaseMismatch::Version(*version)),
             _ => Err(CORRUPT),
         }
     }
@@ -149,7 +153,7 @@ pub fn check(
     cluster: ClusterId,
     node: Option<NodeId>,
     log: &Log,
-) -> Result<(Record, Replies), Misfit> {
+) -> Result<(Record, Replies), DatabaseMismatch> {
     let records = notes.into_iter().map(|note| Record::decode(&note));
     let mut records = records.collect::<Result<Vec<_>, _>>()?;
     records.sort_unstable_by_key(|record| record.position.index);
@@ -164,7 +168,7 @@ pub fn check(
     if position.index < checkpoint {
         return Err(BEHIND);
     }
-    // A cluster that has begun anew under the same ids repeats positions, but not their times.
+    // A cluster that was recreated with the same ids repeats positions, but not their times.
     if !log.contains_position(position)
         || log.time_at(position.index).is_some_and(|own| own != time)
     {
