@@ -20,7 +20,7 @@ import time
 import urllib.parse
 from collections.abc import Callable, Iterator
 
-from launcher import Cluster, Launcher, release_build
+from launcher import Launcher, RaftCluster, release_build
 from page.requests import Load
 
 HEAVIEST: Load = ("set", 256, 16)
@@ -76,12 +76,12 @@ def viewers(raft: str, port: int, count: int) -> Iterator[Callable[[bool], None]
             server.kill()
 
 
-def rate(raft: str, cluster: Cluster, load: Load, span: str = "100ms") -> float:
+def rate(raft: str, cluster: RaftCluster, load: Load, span: str = "100ms") -> float:
     operation, clients, pipeline = load
     if operation == "hset":
-        flags = f"-p {cluster.leader().port} -t hset -c {clients} -P {pipeline} -r 10000 -n {HSETS} --csv"
+        flags = f"-p {cluster.current_leader().port} -t hset -c {clients} -P {pipeline} -r 10000 -n {HSETS} --csv"
         return float(subprocess.check_output(["redis-benchmark", *flags.split()]).splitlines()[-1].split(b'"')[3])
-    flags = f"--at {cluster.leader().address} --op {operation} --clients {clients} --pipeline {pipeline}"
+    flags = f"--at {cluster.current_leader().address} --op {operation} --clients {clients} --pipeline {pipeline}"
     command = [raft, "bench", *flags.split(), "--time", span, "--warm-up", "30ms", "-o", "json"]
     return float(json.loads(subprocess.check_output(command))["operations_per_second"])
 
@@ -104,7 +104,7 @@ def measure(options: argparse.Namespace) -> dict[Load, list[tuple[float, float]]
                 cluster.start()
             for cluster in (olds, news):
                 rate(old, cluster, HEAVIEST, "8s")
-            with viewers(new, news.leader().port, options.viewers) as switch:
+            with viewers(new, news.current_leader().port, options.viewers) as switch:
                 for turn, load in itertools.product(range(options.rounds), loads):
                     found = {}
                     for is_new in (turn % 2 == 0, turn % 2 == 1):

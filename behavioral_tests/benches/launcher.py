@@ -30,6 +30,11 @@ T = TypeVar("T")
 Variables = dict[str, str]
 
 
+def executable(program: str) -> str:
+    """Returns a program's absolute path, because servers start in other directories."""
+    return os.path.abspath(shutil.which(program) or sys.exit(f"{program} is not an executable file"))
+
+
 def release_build(program: str) -> str:
     """Returns the program's absolute path. Refuses a debug build, whose figures would mislead."""
     path = shutil.which(os.path.abspath(program)) or shutil.which(program)
@@ -60,7 +65,7 @@ def until(condition: Callable[[], T | None], timeout: float = 90, interval: floa
         except (OSError, IndexError) as failure:  # A server is starting, or has no leader.
             error = failure
         time.sleep(interval)
-    raise TimeoutError(f"{condition.__qualname__} did not hold within {timeout} s") from error
+    raise TimeoutError(f"{condition} did not hold within {timeout} s") from error
 
 
 def is_free(port: int) -> bool:
@@ -167,6 +172,14 @@ class RaftCluster(Cluster):
         survives = (len(self.nodes) - 1) // 2
         return {f"raft_leader_address:{node.address}", f"raft_survives:{survives}"} <= set(info.split())
 
+    def current_leader(self) -> Server:
+        """Returns the leader at once, even if a follower lags."""
+
+        def is_leader(node: Server) -> bool:
+            return "role:master" in node.connect().text("INFO replication")
+
+        return until(lambda: next(filter(is_leader, self.nodes), None), interval=0.05)
+
     def transfer(self, node: Server) -> Server:
         """Makes this node the leader."""
 
@@ -208,7 +221,7 @@ class Launcher(contextlib.ExitStack):
         """The default parent directory is on a disk, whereas /tmp may be in memory."""
         super().__init__()
         self.raft, self.network = raft, network
-        self.directory = Path(self.enter_context(tempfile.TemporaryDirectory(dir=parent)))
+        self.directory = Path(self.enter_context(tempfile.TemporaryDirectory(dir=parent))).resolve()
         self.servers: list[Server] = []
         self.tools: list[subprocess.Popen[bytes]] = []
 

@@ -14,7 +14,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from launcher import FREE_PORTS, Launcher, redis_command, release_build
+from launcher import FREE_PORTS, Launcher, executable, redis_command, release_build
 
 # Lua that makes the key `key`. `text(n)` gives n bytes that hardly compress.
 SHAPES = {
@@ -110,7 +110,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("raft", type=release_build)
     parser.add_argument("shapes", nargs="*", help=f"among mixed, {', '.join(SHAPES)}; default: mixed strings")
-    parser.add_argument("--redis", default="redis-server")
+    parser.add_argument("--redis", type=executable, default="redis-server")
     parser.add_argument("--megabytes", type=int, default=1000)
     parser.add_argument("--nodes", type=int, default=3)
     parser.add_argument("--folder", default="/var/tmp")
