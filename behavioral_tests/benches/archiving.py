@@ -19,7 +19,10 @@ def rate(raft: str, leader: Server, seconds: int) -> float:
 
 
 def reach(place: Path) -> float:
-    return max((json.loads(head.read_text())["reach"] / 1e6 for head in place.glob("*/head.json")), default=0)
+    return max(
+        (json.loads(head.read_text())["reach"] / 1e6 for head in place.glob("*/head.json")),
+        default=0,
+    )
 
 
 def catch_up(place: Path) -> None:
@@ -42,7 +45,9 @@ def archived(raft: str, leader: Server, seconds: int) -> tuple[float, float, flo
         catch_up(place)
         assert len(list(place.glob("*/*.raft"))) == 1, "there was a gap"
         begun = time.monotonic()
-        subprocess.check_output([raft, "restore", place, launcher.directory / "restored", "--members", address])
+        subprocess.check_output(
+            [raft, "restore", place, launcher.directory / "restored", "--members", address]
+        )
         return load.result(), lag, time.monotonic() - begun
 
 
@@ -53,14 +58,20 @@ def measure(raft: str, rounds: int, seconds: int) -> None:
         rate(raft, leader, seconds)  # a young log is still filling its files
         after = rate(raft, leader, seconds)
         for _ in range(rounds):
-            before, (own, lag, restore), after = after, archived(raft, leader, seconds), rate(raft, leader, seconds)
+            before, (own, lag, restore), after = (
+                after,
+                archived(raft, leader, seconds),
+                rate(raft, leader, seconds),
+            )
             alone = (before + after) / 2
             rows.append((alone, own, own / alone, lag, own * seconds / restore))
     names = {"SET/s without an archiver": ",.0f", "SET/s with one": ",.0f", "ratio": ".2f"}
     names |= {"longest lag in seconds": ".1f", "SET/s replayed by `raft restore`": ",.0f"}
     print("| | median | lowest | highest |\n|---|---:|---:|---:|")
     for (name, form), values in zip(names.items(), zip(*rows)):
-        print(f"| {name} | {statistics.median(values):{form}} | {min(values):{form}} | {max(values):{form}} |")
+        print(
+            f"| {name} | {statistics.median(values):{form}} | {min(values):{form}} | {max(values):{form}} |"
+        )
 
 
 def main() -> None:

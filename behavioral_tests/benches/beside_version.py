@@ -52,10 +52,14 @@ def viewers(raft: str, port: int, count: int) -> Iterator[Callable[[bool], None]
 
     def view(url: str, token: str) -> None:
         address, following = urllib.parse.urlsplit(url).netloc, 0
-        with contextlib.suppress(OSError, http.client.HTTPException):  # the server is killed at the end
+        with contextlib.suppress(
+            OSError, http.client.HTTPException
+        ):  # the server is killed at the end
             while awake.wait():
                 with contextlib.closing(http.client.HTTPConnection(address)) as page:
-                    page.request("GET", f"/items?{following}", headers={"Authorization": f"Bearer {token}"})
+                    page.request(
+                        "GET", f"/items?{following}", headers={"Authorization": f"Bearer {token}"}
+                    )
                     following = json.load(page.getresponse())["next"]
                 time.sleep(0.06)
 
@@ -64,11 +68,15 @@ def viewers(raft: str, port: int, count: int) -> Iterator[Callable[[bool], None]
         (awake.set if is_on else awake.clear)()
         server.send_signal(signal.SIGCONT if is_on else signal.SIGSTOP)
 
-    with subprocess.Popen([raft, "web", "--at", f"127.0.0.1:{port}"], stdout=subprocess.PIPE, text=True) as server:
+    with subprocess.Popen(
+        [raft, "web", "--at", f"127.0.0.1:{port}"], stdout=subprocess.PIPE, text=True
+    ) as server:
         try:
             assert server.stdout
             url_and_token = server.stdout.readline().split()[-1].split("#")
-            threads = [threading.Thread(target=view, args=url_and_token, daemon=True) for _ in range(count)]
+            threads = [
+                threading.Thread(target=view, args=url_and_token, daemon=True) for _ in range(count)
+            ]
             for thread in threads:
                 thread.start()
             yield switch
@@ -80,7 +88,11 @@ def rate(raft: str, cluster: RaftCluster, load: Load, span: str = "100ms") -> fl
     operation, clients, pipeline = load
     if operation == "hset":
         flags = f"-p {cluster.current_leader().port} -t hset -c {clients} -P {pipeline} -r 10000 -n {HSETS} --csv"
-        return float(subprocess.check_output(["redis-benchmark", *flags.split()]).splitlines()[-1].split(b'"')[3])
+        return float(
+            subprocess.check_output(["redis-benchmark", *flags.split()])
+            .splitlines()[-1]
+            .split(b'"')[3]
+        )
     flags = f"--at {cluster.current_leader().address} --op {operation} --clients {clients} --pipeline {pipeline}"
     command = [raft, "bench", *flags.split(), "--time", span, "--warm-up", "30ms", "-o", "json"]
     return float(json.loads(subprocess.check_output(command))["operations_per_second"])
@@ -119,7 +131,9 @@ def share(rates: list[tuple[float, float]]) -> str:
     olds, news = zip(*rates)
     ratio = sum(news) / sum(olds)
     spread = statistics.stdev(new - ratio * old for old, new in rates) / statistics.mean(olds)
-    return f"{ratio:.3f} ± {2 * spread / math.sqrt(len(rates)):.3f} of {statistics.mean(olds):,.0f}/s"
+    return (
+        f"{ratio:.3f} ± {2 * spread / math.sqrt(len(rates)):.3f} of {statistics.mean(olds):,.0f}/s"
+    )
 
 
 def main() -> None:
@@ -127,9 +141,13 @@ def main() -> None:
     parser.add_argument("old", type=release_build)
     parser.add_argument("new", type=release_build)
     parser.add_argument("--transport", choices=["zeromq", "tcp"], default="tcp")
-    parser.add_argument("--set", action="append", default=[], metavar="VARIABLE=VALUE", help="for the new nodes")
+    parser.add_argument(
+        "--set", action="append", default=[], metavar="VARIABLE=VALUE", help="for the new nodes"
+    )
     parser.add_argument("--viewers", type=int, default=0, help="of the live page of the new nodes")
     parser.add_argument("--only", action="append", choices=[name(load) for load in LOADS])
-    parser.add_argument("--rounds", type=int, default=40, help=f"for each of the {CLUSTERS} pairs of clusters")
+    parser.add_argument(
+        "--rounds", type=int, default=40, help=f"for each of the {CLUSTERS} pairs of clusters"
+    )
     for (operation, clients, pipeline), rates in measure(parser.parse_args()).items():
         print(f"{operation.upper()} {clients} × {pipeline}: {share(rates)}")

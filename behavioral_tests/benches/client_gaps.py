@@ -31,7 +31,10 @@ USUAL = ["address", "Sentinel", "Cluster"]
 CLIENTS = {  # the program, and the ways of finding the cluster
     "redis-py": ("py", USUAL),
     "ioredis": ("cjs", USUAL),
-    "node-redis": ("cjs", ["address", "Sentinel", "Sentinel, reading at followers", "Cluster", "Cluster, tuned"]),
+    "node-redis": (
+        "cjs",
+        ["address", "Sentinel", "Sentinel, reading at followers", "Cluster", "Cluster, tuned"],
+    ),
     "go-redis": ("go", USUAL),
     "redis-rb": ("rb", USUAL),
     "phpredis": ("php", USUAL),
@@ -45,16 +48,27 @@ MODES = {"address": "master", "Sentinel": "plain", "Cluster": "cluster"}
 class Client:
     def __init__(self, name: str, way: str, addresses: list[str]) -> None:
         installed, ending = os.environ["GAPS_INSTALLED"], CLIENTS[name][0]
-        runners = {"py": [f"{installed}/venv/bin/python"], "cjs": ["node"], "rb": ["ruby"], "php": ["php"]}
+        runners = {
+            "py": [f"{installed}/venv/bin/python"],
+            "cjs": ["node"],
+            "rb": ["ruby"],
+            "php": ["php"],
+        }
         runners["java"] = ["java", "-cp", f"{installed}/jars/*"]
-        program = [f"{installed}/client-go"] if ending == "go" else [*runners[ending], f"{GAPS}/client.{ending}"]
+        program = (
+            [f"{installed}/client-go"]
+            if ending == "go"
+            else [*runners[ending], f"{GAPS}/client.{ending}"]
+        )
         self.name, self.way, self.version = name, way, "?"
         self.successes: list[float] = []
         self.errors: list[str] = []
         self.has_stayed = False
         self.output = tempfile.TemporaryFile()  # noqa: SIM115, since it lasts as long as the process
         words = [*program, name, way, *addresses]
-        self.process = subprocess.Popen(words, stdout=subprocess.PIPE, stderr=self.output, text=True)
+        self.process = subprocess.Popen(
+            words, stdout=subprocess.PIPE, stderr=self.output, text=True
+        )
         threading.Thread(target=self.read, daemon=True).start()
 
     def read(self) -> None:
@@ -76,7 +90,13 @@ class Client:
         gap = f"{max(later - earlier for earlier, later in itertools.pairwise(times)):.2f} s"
         if self.process.poll() is not None:
             self.output.seek(0)
-            print(self.name, self.way, "has ended:", self.output.read().decode()[-1000:], file=sys.stderr)
+            print(
+                self.name,
+                self.way,
+                "has ended:",
+                self.output.read().decode()[-1000:],
+                file=sys.stderr,
+            )
             gap = "fails"
         elif not self.successes or "wrong" in self.errors:
             gap = "fails"
@@ -113,7 +133,9 @@ def play(raft: str, kind: str, rows: list[tuple[str, str]]) -> dict[tuple[str, s
         servers = launcher.cluster(variables={"RAFT_CLIENT_MODE": MODES[kind]})
         nodes = servers.nodes
         known, victims = (nodes[-1:], nodes[:-1]) if kind == "address" else (nodes, nodes)
-        addresses = [f"{node.host}:{SENTINEL_PORT if kind == 'Sentinel' else PORT}" for node in known]
+        addresses = [
+            f"{node.host}:{SENTINEL_PORT if kind == 'Sentinel' else PORT}" for node in known
+        ]
         servers.start()
         servers.transfer(nodes[0])
         clients = [Client(name, way, addresses) for name, way in rows]
@@ -123,7 +145,9 @@ def play(raft: str, kind: str, rows: list[tuple[str, str]]) -> dict[tuple[str, s
             left = list(victims)
             while left:
                 # Clients that are at the leader are hit hardest, and stay at their node when another takes over.
-                victim = leader if (leader := servers.leader()) in left else servers.transfer(left[0])
+                victim = (
+                    leader if (leader := servers.leader()) in left else servers.transfer(left[0])
+                )
                 left.remove(victim)
                 time.sleep(0.5)
                 kill_leader(servers, victim, clients)
@@ -139,13 +163,23 @@ def main() -> None:
     if unknown := words - {*CLIENTS, *MODES}:
         parser.error(f"unknown words: {', '.join(unknown)}")
     install_and_isolate(GAPS / "install", "GAPS_INSTALLED")
-    rows = [(name, way) for name, (_, ways) in CLIENTS.items() for way in ways if name in (words & {*CLIENTS} or CLIENTS)]
+    rows = [
+        (name, way)
+        for name, (_, ways) in CLIENTS.items()
+        for way in ways
+        if name in (words & {*CLIENTS} or CLIENTS)
+    ]
     played: dict[tuple[str, str], str] = {}
     for kind in words & {*MODES} or MODES:
         if of_kind := [(name, way) for name, way in rows if way.startswith(kind)]:
             played |= play(raft, kind, of_kind)
-    head = ["| client | version | finds the cluster by | longest gap | failed commands |", "|---|---|---|---:|---:|"]
-    table = "".join(line + "\n" for line in [*head, *(played[row] for row in rows if row in played)])
+    head = [
+        "| client | version | finds the cluster by | longest gap | failed commands |",
+        "|---|---|---|---:|---:|",
+    ]
+    table = "".join(
+        line + "\n" for line in [*head, *(played[row] for row in rows if row in played)]
+    )
     print(table, end="")
     if not words:
         sections.write("internals/benchmarks.md", "gaps", table, {"Raft": raft})

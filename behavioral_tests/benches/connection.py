@@ -6,7 +6,9 @@ Reply = bytes | None | list["Reply"]
 
 
 def encode(*words: object) -> bytes:
-    return (f"*{len(words)}\r\n" + "".join(f"${len(word)}\r\n{word}\r\n" for word in map(str, words))).encode()
+    return (
+        f"*{len(words)}\r\n" + "".join(f"${len(word)}\r\n{word}\r\n" for word in map(str, words))
+    ).encode()
 
 
 class Connection:
@@ -23,7 +25,11 @@ class Connection:
             return line[1:-2]
         if (length := int(line[1:])) < 0:
             return None
-        return [self.reply() for _ in range(length)] if line[:1] == b"*" else self.replies.read(length + 2)[:-2]
+        return (
+            [self.reply() for _ in range(length)]
+            if line[:1] == b"*"
+            else self.replies.read(length + 2)[:-2]
+        )
 
     def write(self, lines: list[str]) -> None:
         self.stream.sendall("".join(line + "\r\n" for line in lines).encode())

@@ -35,7 +35,10 @@ class Lab:
     network: DistantNetwork
 
     def clusters(self, slow_disks: bool = False) -> list[Cluster]:
-        return [Cluster(name, program, self.network, slow_disks) for name, program in self.programs.items()]
+        return [
+            Cluster(name, program, self.network, slow_disks)
+            for name, program in self.programs.items()
+        ]
 
 
 def incompressible(size: int) -> str:
@@ -61,12 +64,20 @@ def calibration(lab: Lab) -> Iterator[str]:
 def throughput(lab: Lab) -> Iterator[str]:
     yield "| 1 ms, slow disks | Raft | etcd | ratio | p99 of Raft | of etcd |\n|---|---:|---:|---|---:|---:|"
     with lab.network.apart(NEAR), contextlib.ExitStack() as stack:
-        servers = [stack.enter_context(cluster.running()).leader for cluster in lab.clusters(slow_disks=True)]
+        servers = [
+            stack.enter_context(cluster.running()).leader
+            for cluster in lab.clusters(slow_disks=True)
+        ]
         for clients in 1, 256:
             load = "set", clients, 1
-            rounds = [[requests.sample(lab.programs["Raft"], server, load, 5) for server in servers] for _ in range(requests.ROUNDS)]
+            rounds = [
+                [requests.sample(lab.programs["Raft"], server, load, 5) for server in servers]
+                for _ in range(requests.ROUNDS)
+            ]
             ours, theirs = map(list, zip(*rounds))
-            (rate, _, p99), (its_rate, _, its_p99) = (map(statistics.median, zip(*each)) for each in (ours, theirs))
+            (rate, _, p99), (its_rate, _, its_p99) = (
+                map(statistics.median, zip(*each)) for each in (ours, theirs)
+            )
             rates = f"{rate:,.0f}/s | {its_rate:,.0f}/s | {requests.ratio(ours, theirs)}"
             yield f"| SET {clients} × 1 | {rates} | {p99 / 1000:.1f} ms | {its_p99 / 1000:.1f} ms |"
 
@@ -83,7 +94,10 @@ def round_trips_of(request: Callable[[], object]) -> str:
 
 def latencies_at(cluster: Cluster, node: Server) -> tuple[str, str, str]:
     client = cluster.client(node.host)
-    write, read = round_trips_of(lambda: client.set("key", "value")), round_trips_of(lambda: client.exists("key"))
+    write, read = (
+        round_trips_of(lambda: client.set("key", "value")),
+        round_trips_of(lambda: client.exists("key")),
+    )
     if cluster.name == "etcd":
         return write, read, "-"
     worker = node.connect()
@@ -117,7 +131,11 @@ def large_values(lab: Lab) -> Iterator[str]:
     for round_trip, rate in (0.08, GIGABIT), (0.02, GIGABIT / 50):
         for cluster in lab.clusters():
             with lab.network.apart(round_trip, rate), cluster.running():
-                client, value, before = cluster.client(cluster.leader.host), incompressible(MIB), lab.network.sent()
+                client, value, before = (
+                    cluster.client(cluster.leader.host),
+                    incompressible(MIB),
+                    lab.network.sent(),
+                )
                 tried, acknowledged, end = 0, 0, time.monotonic() + 20
                 while time.monotonic() < end:
                     tried += 1
@@ -176,25 +194,42 @@ def amplification(lab: Lab) -> Iterator[str]:
     size, (ours, theirs) = 100 * MIB, lab.clusters(slow_disks=True)
     ours.variables["RAFT_MEMORY"] = "512 MiB"
     # Our log takes four passes to reach its full size, and the history five more. etcd has no such cycle.
-    for cluster, warm_up, passes, phases in (ours, 4, 5, (", while its history grows", "")), (theirs, 1, 2, ("",)):
+    for cluster, warm_up, passes, phases in (
+        (ours, 4, 5, (", while its history grows", "")),
+        (theirs, 1, 2, ("",)),
+    ):
         with cluster.running():
-            totals = [write_all(cluster, size, count) for count in (warm_up, *[passes] * len(phases))]
+            totals = [
+                write_all(cluster, size, count) for count in (warm_up, *[passes] * len(phases))
+            ]
             name = cluster.name
             if cluster is ours:
-                used, limit = (int(cluster.leader.connect().info(field)) for field in ("used_memory", "maxmemory"))
+                used, limit = (
+                    int(cluster.leader.connect().info(field))
+                    for field in ("used_memory", "maxmemory")
+                )
                 name += f" at {used / limit:.0%} of its memory limit"
         for place, phase in enumerate(phases):
             yield f"| {name}{phase} | {(totals[place + 1] - totals[place]) / (passes * size):.2f} |"
 
 
-TABLES = {each.__name__: each for each in (throughput, latency, large_values, catch_up, amplification, calibration)}
+TABLES = {
+    each.__name__: each
+    for each in (throughput, latency, large_values, catch_up, amplification, calibration)
+}
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("raft", type=release_build)
     etcd = shutil.which("etcd")
-    parser.add_argument("--etcd", type=os.path.abspath, default=etcd, required=not etcd, help="with etcdctl in the same directory")
+    parser.add_argument(
+        "--etcd",
+        type=os.path.abspath,
+        default=etcd,
+        required=not etcd,
+        help="with etcdctl in the same directory",
+    )
     parser.add_argument("--only", action="append", choices=TABLES)
     options = parser.parse_args()
     if os.geteuid():

@@ -33,13 +33,27 @@ def benchmark(name: str, *words: str) -> str:
 
 
 def growth(options: Options, *words: str) -> str:
-    cargo = ["cargo", "run", "--quiet", "--profile", "counts", "--package", "benches", "--bin", "growth", "--"]
+    cargo = [
+        "cargo",
+        "run",
+        "--quiet",
+        "--profile",
+        "counts",
+        "--package",
+        "benches",
+        "--bin",
+        "growth",
+        "--",
+    ]
     return subprocess.check_output([*cargo, *words, "--raft", options.raft], cwd=HERE, text=True)
 
 
 def small(options: Options) -> Iterator[str]:
     with Launcher(options.raft) as launcher:
-        baselines = [launcher.durable_redis(f"Redis `{fsync}`", fsync=fsync) for fsync in ("always", "everysec")]
+        baselines = [
+            launcher.durable_redis(f"Redis `{fsync}`", fsync=fsync)
+            for fsync in ("always", "everysec")
+        ]
         others = [launcher.cluster().start()]
         leased = launcher.cluster("Raft with a lease of 25 ms")
         others.append(leased.start())
@@ -57,7 +71,11 @@ def small(options: Options) -> Iterator[str]:
 
 
 def sparse(options: Options) -> Iterator[str]:
-    previous = (f"Raft {sections.version(options.previous)}", options.previous) if options.previous else None
+    previous = (
+        (f"Raft {sections.version(options.previous)}", options.previous)
+        if options.previous
+        else None
+    )
     yield from quiet.table(options.raft, previous)
 
 
@@ -65,9 +83,19 @@ def failover(options: Options) -> Iterator[str]:
     yield "| the leader | failover: median | p90 | worst | longest client wait: median | worst | errors |"
     yield "|---|---:|---:|---:|---:|---:|---:|"
     for fault, name in FAULTS.items():
-        found = json.loads(subprocess.check_output([options.raft, "bench", "failover", "--times", "20", "--fault", fault, "-o", "json"]))
+        found = json.loads(
+            subprocess.check_output(
+                [options.raft, "bench", "failover", "--times", "20", "--fault", fault, "-o", "json"]
+            )
+        )
         waits = found["longest_wait_ms"]
-        times = found["median_ms"], found["p90_ms"], found["worst_ms"], waits["median"], waits["worst"]
+        times = (
+            found["median_ms"],
+            found["p90_ms"],
+            found["worst_ms"],
+            waits["median"],
+            waits["worst"],
+        )
         yield f"| {name} | {' | '.join(f'{time:.0f} ms' for time in times)} | {sum(found['errors'].values())} |"
 
 
@@ -75,7 +103,9 @@ def markdown(head: str, report: str) -> str:
     """Converts the table in a report of `growth series`, whose columns are at least two spaces apart."""
     _, *rows = (re.sub(" {2,}", " | ", line) for line in report.splitlines() if "  " in line)
     assert {row.count("|") for row in rows} == {head.count("|")}, report
-    return f"| {head} |\n|---|{'---:|' * head.count('|')}\n" + "".join(f"| {row} |\n" for row in rows)
+    return f"| {head} |\n|---|{'---:|' * head.count('|')}\n" + "".join(
+        f"| {row} |\n" for row in rows
+    )
 
 
 def large(options: Options) -> Iterator[str]:
@@ -86,7 +116,11 @@ def large(options: Options) -> Iterator[str]:
 
 def restart(options: Options) -> Iterator[str]:
     table = markdown(SERIES["gigabyte"], growth(options, "series", "--only", "gigabyte-brief"))
-    yield "".join(row for row in table.splitlines(keepends=True) if row.startswith(("| work |", "|---", *BRIEF)))
+    yield "".join(
+        row
+        for row in table.splitlines(keepends=True)
+        if row.startswith(("| work |", "|---", *BRIEF))
+    )
 
 
 def distance(options: Options) -> Iterator[str]:
@@ -118,19 +152,50 @@ SECTIONS: dict[str, tuple[Callable[[Options], Iterator[str]], list[str]]] = {
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("raft", type=release_build)
-    parser.add_argument("--only", action="append", choices=SECTIONS, help="leaves the other sections as they are")
+    parser.add_argument(
+        "--only", action="append", choices=SECTIONS, help="leaves the other sections as they are"
+    )
     valkey = shutil.which("valkey-server")
     parser.add_argument("--valkey", type=os.path.abspath, default=valkey, help="valkey-server")
-    parser.add_argument("--etcd", type=os.path.abspath, default=shutil.which("etcd"), help="with etcdctl in the same directory")
-    parser.add_argument("--previous", type=release_build, metavar="RAFT", help="an earlier version, for the sections small and sparse")
-    running = "a server of Redis's protocol that runs on this machine, such as the leader of RedisRaft"
-    parser.add_argument("--peer", action="append", default=[], nargs=3, metavar=("NAME", "PORT", "PID"), help=running)
+    parser.add_argument(
+        "--etcd",
+        type=os.path.abspath,
+        default=shutil.which("etcd"),
+        help="with etcdctl in the same directory",
+    )
+    parser.add_argument(
+        "--previous",
+        type=release_build,
+        metavar="RAFT",
+        help="an earlier version, for the sections small and sparse",
+    )
+    running = (
+        "a server of Redis's protocol that runs on this machine, such as the leader of RedisRaft"
+    )
+    parser.add_argument(
+        "--peer",
+        action="append",
+        default=[],
+        nargs=3,
+        metavar=("NAME", "PORT", "PID"),
+        help=running,
+    )
     options = parser.parse_args()
     if "small" in (options.only or SECTIONS) and not options.valkey:
         parser.error("the section small needs valkey-server: install it, or pass --valkey")
-    paths = {"Raft": options.raft, "Redis": "redis-server", "Valkey": options.valkey, "etcd": options.etcd}
+    paths = {
+        "Raft": options.raft,
+        "Redis": "redis-server",
+        "Valkey": options.valkey,
+        "etcd": options.etcd,
+    }
     for name in options.only or SECTIONS:
         print(f"measuring: {name}", file=sys.stderr)
         measure, programs = SECTIONS[name]
         page = "figures.md" if name in ("small", "sparse", "failover") else "internals/figures.md"
-        sections.write(page, name, "\n".join(measure(options)), {each: paths[each] for each in programs if paths[each]})
+        sections.write(
+            page,
+            name,
+            "\n".join(measure(options)),
+            {each: paths[each] for each in programs if paths[each]},
+        )

@@ -54,20 +54,36 @@ def main() -> None:
     parser.add_argument("--keys", type=int, default=1_000_000, help="in the full copy")
     options = parser.parse_args()
     with Launcher(options.raft) as launcher:
-        settings = "--enable-debug-command yes --repl-diskless-sync-delay 0 --repl-backlog-size 256mb"
+        settings = (
+            "--enable-debug-command yes --repl-diskless-sync-delay 0 --repl-backlog-size 256mb"
+        )
         redis, cluster = launcher.redis(*settings.split()), launcher.cluster(transport="tcp")
         ours, old = cluster.start().connect(), redis.connect()
         old.send([f"DEBUG POPULATE {options.keys} key 64"])
         began = time.monotonic()
-        follower = launcher.spawn(options.raft, "follow", f"redis://{redis.address}", "--at", cluster.addresses, stdout=None)
-        while old.send(["SET probe 0", "WAIT 1 1000"])[1] != b"1" or ours.info("link_phase") != "following":
+        follower = launcher.spawn(
+            options.raft,
+            "follow",
+            f"redis://{redis.address}",
+            "--at",
+            cluster.addresses,
+            stdout=None,
+        )
+        while (
+            old.send(["SET probe 0", "WAIT 1 1000"])[1] != b"1"
+            or ours.info("link_phase") != "following"
+        ):
             if follower.poll() is not None:
                 sys.exit("raft follow has ended")
         print(f"the copy of {options.keys:,} keys took {time.monotonic() - began:.1f} s")
-        writer = threading.Thread(target=load, args=(redis.port, options.rate, options.seconds), daemon=True)
+        writer = threading.Thread(
+            target=load, args=(redis.port, options.rate, options.seconds), daemon=True
+        )
         writer.start()
         lags = []
         while writer.is_alive():
             lags.append(1000 * lag(old, ours))
             time.sleep(0.05)
-        print(f"replication lag: median {statistics.median(lags):.0f} ms, maximum {max(lags):.0f} ms")
+        print(
+            f"replication lag: median {statistics.median(lags):.0f} ms, maximum {max(lags):.0f} ms"
+        )

@@ -43,7 +43,9 @@ def is_idle(pid: int) -> bool:
 
     def threads() -> list[tuple[bool, str]]:
         texts = (file.read_text() for file in Path(f"/proc/{pid}/task").glob("*/status"))
-        return [("State:\tS" in text, text[text.index("voluntary_ctxt_switches") :]) for text in texts]
+        return [
+            ("State:\tS" in text, text[text.index("voluntary_ctxt_switches") :]) for text in texts
+        ]
 
     if os.waitid(os.P_PID, pid, os.WEXITED | os.WNOHANG | os.WNOWAIT):
         sys.exit("a node has exited")
@@ -70,27 +72,53 @@ class Cluster:
     def __init__(self, launcher: Launcher) -> None:
         self.folder, self.dumps = launcher.directory, 0
         library = self.folder / "lockstep.so"
-        subprocess.run(["cc", "-O2", "-shared", "-fPIC", "-o", library, HERE / "counts/lockstep.c"], check=True)
-        variables = {"LD_PRELOAD": str(library), "GLIBC_TUNABLES": TUNABLES, "RAFT_ELECTION": "3s", "RAFT_HEARTBEAT": "200ms"}
+        subprocess.run(
+            ["cc", "-O2", "-shared", "-fPIC", "-o", library, HERE / "counts/lockstep.c"], check=True
+        )
+        variables = {
+            "LD_PRELOAD": str(library),
+            "GLIBC_TUNABLES": TUNABLES,
+            "RAFT_ELECTION": "3s",
+            "RAFT_HEARTBEAT": "200ms",
+        }
         nodes = launcher.cluster(variables=variables).nodes
         for number, node in enumerate(nodes, 1):
             node.name = f"n{number}"
-            node.commands[0][:0] = ["valgrind", "--tool=callgrind", "--instr-atstart=no", f"--callgrind-out-file={self.folder}/{node.name}"]
+            node.commands[0][:0] = [
+                "valgrind",
+                "--tool=callgrind",
+                "--instr-atstart=no",
+                f"--callgrind-out-file={self.folder}/{node.name}",
+            ]
             node.start()
 
         def first(candidates: list[Server], command: str, reply: str) -> Server:
             """Waits for a node that gives this reply."""
             cli = launcher.raft, "cli", "--at"
-            return until(lambda: next((it for it in candidates if reply in output(*cli, it.address, *command.split())), None))
+            return until(
+                lambda: next(
+                    (
+                        it
+                        for it in candidates
+                        if reply in output(*cli, it.address, *command.split())
+                    ),
+                    None,
+                )
+            )
 
         for node in nodes:
             first([node], "set a b", "OK")
         self.leader = first(nodes, "role", "master")
         self.followers = [node for node in nodes if node is not self.leader]
-        self.clients = {node.name: [Connection(node.port) for _ in range(CLIENTS)] for node in (self.leader, self.followers[0])}
+        self.clients = {
+            node.name: [Connection(node.port) for _ in range(CLIENTS)]
+            for node in (self.leader, self.followers[0])
+        }
         for client in itertools.chain(*self.clients.values()):
             client.send(["PING"])
-        time.sleep(2)  # for a while after a follower's read, such as that of its start, the leader tells it of each commit
+        time.sleep(
+            2
+        )  # for a while after a follower's read, such as that of its start, the leader tells it of each commit
         for node in nodes:
             os.kill(node.pid, signal.SIGURG)
         for node in nodes:
@@ -133,18 +161,28 @@ def measure(cluster: Cluster, profiles: Path | None) -> Iterator[tuple[str, int]
     places = {"leader": cluster.leader, "follower": cluster.followers[0]}
     dense = itertools.product(("SET", "GET"), places, (CLIENTS, 1), [False])
     for command, place, count, is_sparse in [*dense, ("SET", "leader", 1, True)]:
-        _warm_up, *samples = (cluster.sample(places[place], command, count, is_sparse) for _ in range(1 + SAMPLES))
+        _warm_up, *samples = (
+            cluster.sample(places[place], command, count, is_sparse) for _ in range(1 + SAMPLES)
+        )
         load = f"{'sparse' if is_sparse else count} {command} at the {place}"
         for whose, counts in zip(("leader", "followers"), zip(*samples)):
             yield f"{load}: {whose}", statistics.median_low(counts)
         for role, node in places.items() if profiles else ():
-            shutil.copy(cluster.folder / f"{node.name}.{cluster.dumps}", f"{profiles}/{load.replace(' ', '-')}.{role}")
+            shutil.copy(
+                cluster.folder / f"{node.name}.{cluster.dumps}",
+                f"{profiles}/{load.replace(' ', '-')}.{role}",
+            )
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--record", action="store_true", help="replaces the recorded counts")
-    parser.add_argument("--profiles", type=Path, metavar="DIRECTORY", help=f"keeps callgrind's files, each of {ROUNDS} rounds")
+    parser.add_argument(
+        "--profiles",
+        type=Path,
+        metavar="DIRECTORY",
+        help=f"keeps callgrind's files, each of {ROUNDS} rounds",
+    )
     options = parser.parse_args()
     if options.profiles:
         options.profiles.mkdir(parents=True, exist_ok=True)
@@ -160,4 +198,6 @@ def main() -> None:
     if toolchain != recorded["rust"]:
         print(f"The counts were recorded with Rust {recorded['rust']}, but this is {toolchain}.")
     if max(changes.values()) > TOLERANCE:
-        sys.exit(f"A count has risen by over {TOLERANCE:.0%}. Find the cause with --profiles, or accept it with --record.")
+        sys.exit(
+            f"A count has risen by over {TOLERANCE:.0%}. Find the cause with --profiles, or accept it with --record."
+        )

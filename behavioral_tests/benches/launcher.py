@@ -32,7 +32,9 @@ Variables = dict[str, str]
 
 def executable(program: str) -> str:
     """Returns a program's absolute path, because servers start in other directories."""
-    return os.path.abspath(shutil.which(program) or sys.exit(f"{program} is not an executable file"))
+    return os.path.abspath(
+        shutil.which(program) or sys.exit(f"{program} is not an executable file")
+    )
 
 
 def release_build(program: str) -> str:
@@ -49,7 +51,9 @@ def release_build(program: str) -> str:
 def output(*words: object, variables: Variables | None = None, check: bool = False) -> str:
     """Returns what a program prints. Without `check`, it may fail."""
     environment = os.environ | (variables or {})
-    done = subprocess.run(list(map(str, words)), env=environment, capture_output=True, text=True, check=False)
+    done = subprocess.run(
+        list(map(str, words)), env=environment, capture_output=True, text=True, check=False
+    )
     if check and done.returncode:
         raise ChildProcessError(f"{done.args} exited with {done.returncode}: {done.stderr}")
     return done.stdout
@@ -106,7 +110,11 @@ class Server:
         with (self.directory / "log").open("a") as log:
             for command in self.commands:
                 words = list(map(str, command))
-                self.processes.append(subprocess.Popen(words, env=environment, cwd=self.directory, stdout=log, stderr=log))
+                self.processes.append(
+                    subprocess.Popen(
+                        words, env=environment, cwd=self.directory, stdout=log, stderr=log
+                    )
+                )
         self.pid = self.processes[0].pid
 
     def kill(self, how: signal.Signals = signal.SIGKILL) -> None:
@@ -136,7 +144,9 @@ class Server:
 
     def peak(self) -> float:
         """Returns the peak resident memory in MiB."""
-        return int(Path(f"/proc/{self.pid}/status").read_text().split("VmHWM:")[1].split()[0]) / 1024
+        return (
+            int(Path(f"/proc/{self.pid}/status").read_text().split("VmHWM:")[1].split()[0]) / 1024
+        )
 
 
 @dataclass
@@ -166,11 +176,21 @@ class RaftCluster(Cluster):
     def leads(self, node: Server) -> bool:
         """Whether the node is the leader, and all nodes are healthy."""
         if node.client_variables:
-            info = output(self.program, "cli", "--at", node.address, "info", "raft", variables=node.client_variables)
+            info = output(
+                self.program,
+                "cli",
+                "--at",
+                node.address,
+                "info",
+                "raft",
+                variables=node.client_variables,
+            )
         else:
             info = node.connect().text("INFO raft")
         survives = (len(self.nodes) - 1) // 2
-        return {f"raft_leader_address:{node.address}", f"raft_survives:{survives}"} <= set(info.split())
+        return {f"raft_leader_address:{node.address}", f"raft_survives:{survives}"} <= set(
+            info.split()
+        )
 
     def current_leader(self) -> Server:
         """Returns the leader at once, even if a follower lags."""
@@ -184,7 +204,14 @@ class RaftCluster(Cluster):
         """Makes this node the leader."""
 
         def has_taken_over() -> Server:
-            output(self.program, "transfer", self.nodes.index(node) + 1, "--at", node.address, check=True)
+            output(
+                self.program,
+                "transfer",
+                self.nodes.index(node) + 1,
+                "--at",
+                node.address,
+                check=True,
+            )
             return node
 
         return until(has_taken_over)
@@ -193,14 +220,18 @@ class RaftCluster(Cluster):
 class SentinelCluster(Cluster):
     def leads(self, node: Server) -> bool:
         """Whether all Sentinels name this node, and both of its replicas are online."""
-        view, *others = {Connection(SENTINEL_PORT, each.host).info("master0") for each in self.nodes}
+        view, *others = {
+            Connection(SENTINEL_PORT, each.host).info("master0") for each in self.nodes
+        }
         is_agreed = not others and view.endswith(f"address={node.address},slaves=2,sentinels=3")
         return is_agreed and node.connect().text("INFO replication").count("state=online") == 2
 
 
 class EtcdCluster(Cluster):
     def leads(self, node: Server) -> bool:
-        report = output(f"{self.program}ctl", f"--endpoints={node.address}", "endpoint", "status", "-w", "json")
+        report = output(
+            f"{self.program}ctl", f"--endpoints={node.address}", "endpoint", "status", "-w", "json"
+        )
         states = [each["Status"] for each in json.loads(report or "null") or []]
         return any(state.get("leader") == state["header"]["member_id"] for state in states)
 
@@ -225,7 +256,12 @@ class Launcher(contextlib.ExitStack):
         self.servers: list[Server] = []
         self.tools: list[subprocess.Popen[bytes]] = []
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
+    ) -> None:
         # Processes go first, because the stack may hold their disks and cgroups.
         for tool in self.tools:
             tool.kill()
@@ -233,13 +269,25 @@ class Launcher(contextlib.ExitStack):
             server.kill()
         if isinstance(error, Exception):
             for server in self.servers:
-                print(f"{server.name} at {server.address}:", *server.log().splitlines()[-12:], sep="\n  ", file=sys.stderr)
+                print(
+                    f"{server.name} at {server.address}:",
+                    *server.log().splitlines()[-12:],
+                    sep="\n  ",
+                    file=sys.stderr,
+                )
         super().__exit__(kind, error, trace)
 
-    def spawn(self, *words: object, variables: Variables | None = None, stdout: int | None = subprocess.DEVNULL) -> subprocess.Popen[bytes]:
+    def spawn(
+        self,
+        *words: object,
+        variables: Variables | None = None,
+        stdout: int | None = subprocess.DEVNULL,
+    ) -> subprocess.Popen[bytes]:
         """Starts a program that needs no restart, such as a tool or a load generator."""
         environment = os.environ | (variables or {})
-        process = subprocess.Popen(list(map(str, words)), env=environment, cwd=self.directory, stdout=stdout)
+        process = subprocess.Popen(
+            list(map(str, words)), env=environment, cwd=self.directory, stdout=stdout
+        )
         self.tools.append(self.enter_context(process))
         return process
 
@@ -276,7 +324,15 @@ class Launcher(contextlib.ExitStack):
         return self.add(server, [program or self.raft, "serve", *flags])
 
     def cluster(
-        self, name: str = "Raft", count: int = 3, *, program: str = "", transport: str = "", secret: bool = False, tls: bool = False, variables: Variables | None = None
+        self,
+        name: str = "Raft",
+        count: int = 3,
+        *,
+        program: str = "",
+        transport: str = "",
+        secret: bool = False,
+        tls: bool = False,
+        variables: Variables | None = None,
     ) -> RaftCluster:
         """Prepares a cluster of our nodes with `raft init`."""
         cluster = RaftCluster(program or self.raft, self.place(name, count))
@@ -285,7 +341,9 @@ class Launcher(contextlib.ExitStack):
         # Versions before 0.6.0 generate no secret, and do not have this flag.
         if not secret and "--insecure" in output(cluster.program, "init", "--help"):
             flags.append("--insecure")
-        output(cluster.program, "init", directory, "--members", cluster.addresses, *flags, check=True)
+        output(
+            cluster.program, "init", directory, "--members", cluster.addresses, *flags, check=True
+        )
         for number, node in enumerate(cluster.nodes, 1):
             self.node(node, "--config", directory / f"n{number}.toml", program=cluster.program)
             node.data = directory / f"n{number}"
@@ -294,25 +352,65 @@ class Launcher(contextlib.ExitStack):
                 node.environment["RAFT_CLIENT_PROTECTED"] = "false"
             if tls:
                 certificate, key, ca = map(str, self.certificate(str(number)))
-                settings = {"CERTIFICATE": certificate, "KEY": key, "AUTHORITY": ca, "CLIENTS": "required", "PEERS": "required"}
-                node.environment |= {f"RAFT_TLS_{setting}": value for setting, value in settings.items()}
+                settings = {
+                    "CERTIFICATE": certificate,
+                    "KEY": key,
+                    "AUTHORITY": ca,
+                    "CLIENTS": "required",
+                    "PEERS": "required",
+                }
+                node.environment |= {
+                    f"RAFT_TLS_{setting}": value for setting, value in settings.items()
+                }
                 node.client_variables = {"RAFT_CACERT": ca}
         return cluster
 
-    def redis(self, *settings: object, name: str = "Redis", program: str = "redis-server", port: int = 0, tls: bool = False) -> Server:
+    def redis(
+        self,
+        *settings: object,
+        name: str = "Redis",
+        program: str = "redis-server",
+        port: int = 0,
+        tls: bool = False,
+    ) -> Server:
         """Starts a Redis on localhost that takes no snapshots, and waits until it serves."""
         server = Server(name, port or next(FREE_PORTS))
         command = redis_command(program, 0 if tls else server.port, *settings)
         if tls:
             certificate, key, ca = self.certificate("redis")
-            command += ["--tls-port", server.port, "--tls-cert-file", certificate, "--tls-key-file", key]
+            command += [
+                "--tls-port",
+                server.port,
+                "--tls-cert-file",
+                certificate,
+                "--tls-key-file",
+                key,
+            ]
             command += ["--tls-ca-cert-file", ca, "--tls-auth-clients", "no"]
             server.client_variables = {"RAFT_CACERT": str(ca)}
         self.add(server, command).start()
-        until(lambda: "master" in output(self.raft, "cli", "--at", server.address, "role", variables=server.client_variables))
+        until(
+            lambda: (
+                "master"
+                in output(
+                    self.raft,
+                    "cli",
+                    "--at",
+                    server.address,
+                    "role",
+                    variables=server.client_variables,
+                )
+            )
+        )
         return server
 
-    def durable_redis(self, name: str = "Redis", program: str = "redis-server", tls: bool = False, fsync: str = "always") -> Server:
+    def durable_redis(
+        self,
+        name: str = "Redis",
+        program: str = "redis-server",
+        tls: bool = False,
+        fsync: str = "always",
+    ) -> Server:
         """Starts a Redis with an append-only file, which it never rewrites."""
         settings = f"--appendonly yes --appendfsync {fsync} --auto-aof-rewrite-percentage 0"
         return self.redis(*settings.split(), name=name, program=program, tls=tls)
@@ -326,7 +424,11 @@ class Launcher(contextlib.ExitStack):
         cluster = SentinelCluster("redis-server", self.place("Redis"))
         first = cluster.nodes[0].host
         for node in cluster.nodes:
-            self.add(node, [cluster.program, "./redis.conf"], [cluster.program, "./sentinel.conf", "--sentinel"])
+            self.add(
+                node,
+                [cluster.program, "./redis.conf"],
+                [cluster.program, "./sentinel.conf", "--sentinel"],
+            )
             both = f"bind {node.host}\nprotected-mode no\ndir {node.directory}\n"
             (node.directory / "redis.conf").write_text(
                 f'{both}port {PORT}\nappendonly yes\nappendfsync always\nsave ""\n'

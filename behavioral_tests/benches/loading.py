@@ -61,7 +61,9 @@ def write(launcher: Launcher, program: str, shapes: list[str], size: float) -> N
     for _ in range(2):  # the first file tells how much a round adds
         while rounds < wanted:
             script = SCRIPT % SHAPES[shapes[rounds % len(shapes)]]
-            subprocess.run([*cli, "eval", script, "0", str(rounds)], check=True, stdout=subprocess.DEVNULL)
+            subprocess.run(
+                [*cli, "eval", script, "0", str(rounds)], check=True, stdout=subprocess.DEVNULL
+            )
             rounds += 1
         subprocess.run([*cli, "save"], check=True, stdout=subprocess.DEVNULL)
         wanted = round(rounds * size / (launcher.directory / "dump.rdb").stat().st_size)
@@ -80,7 +82,12 @@ def disk_seconds(folder: Path, size: int) -> float:
 
 def measure(options: argparse.Namespace, launcher: Launcher, shape: str) -> None:
     folder = launcher.directory
-    write(launcher, options.redis, list(SHAPES) if shape == "mixed" else [shape], options.megabytes * 1e6)
+    write(
+        launcher,
+        options.redis,
+        list(SHAPES) if shape == "mixed" else [shape],
+        options.megabytes * 1e6,
+    )
     file, new = folder / "dump.rdb", folder / "new"
     with file.open("rb") as cached:
         while cached.read(1 << 20):
@@ -109,13 +116,17 @@ def measure(options: argparse.Namespace, launcher: Launcher, shape: str) -> None
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("raft", type=release_build)
-    parser.add_argument("shapes", nargs="*", help=f"among mixed, {', '.join(SHAPES)}; default: mixed strings")
+    parser.add_argument(
+        "shapes", nargs="*", help=f"among mixed, {', '.join(SHAPES)}; default: mixed strings"
+    )
     parser.add_argument("--redis", type=executable, default="redis-server")
     parser.add_argument("--megabytes", type=int, default=1000)
     parser.add_argument("--nodes", type=int, default=3)
     parser.add_argument("--folder", default="/var/tmp")
     options = parser.parse_args()
-    print("| keys | file | Redis | `raft restore` | ratio | disk alone | Redis memory | `raft restore` memory |")
+    print(
+        "| keys | file | Redis | `raft restore` | ratio | disk alone | Redis memory | `raft restore` memory |"
+    )
     print("|---|---:|---:|---:|---:|---:|---:|---:|")
     for shape in options.shapes or ["mixed", "strings"]:
         with Launcher(options.raft, parent=options.folder) as launcher:

@@ -23,7 +23,10 @@ FAULT_AFTER = 300  # acknowledged jobs
 FAULT_SECONDS = 5
 IDLE_SECONDS = 8  # longer than either queue waits before it redelivers a job
 # A lag of one second is the strictest setting, since 0 turns the check off.
-REDIS_SETTINGS = {"Redis": "", "Redis+min-replicas": "min-replicas-to-write 1\nmin-replicas-max-lag 1\n"}
+REDIS_SETTINGS = {
+    "Redis": "",
+    "Redis+min-replicas": "min-replicas-to-write 1\nmin-replicas-max-lag 1\n",
+}
 
 
 @dataclass
@@ -35,8 +38,16 @@ class Row:
 
 
 TABLE = [
-    *(Row("partitioned", queue, servers) for queue in QUEUES for servers in ("Raft", "Redis+min-replicas", "Redis")),
-    *(Row("killed", queue, servers) for queue in QUEUES for servers in ("Raft", "Redis+min-replicas")),
+    *(
+        Row("partitioned", queue, servers)
+        for queue in QUEUES
+        for servers in ("Raft", "Redis+min-replicas", "Redis")
+    ),
+    *(
+        Row("killed", queue, servers)
+        for queue in QUEUES
+        for servers in ("Raft", "Redis+min-replicas")
+    ),
     Row("killed", "Celery", "Raft", "follower"),
     Row("killed", "BullMQ", "Raft+witness"),
 ]
@@ -81,7 +92,9 @@ def drain(worker: Worker, servers: Cluster) -> None:
     worker.programs[-1].stop()
 
 
-def play_round(row: Row, servers: Cluster, network: RoutedNetwork, turn: int) -> tuple[int, int, int, float]:
+def play_round(
+    row: Row, servers: Cluster, network: RoutedNetwork, turn: int
+) -> tuple[int, int, int, float]:
     """Returns the jobs lost, the jobs done twice, the worker's exits, and the longest time in which no job was acknowledged."""
     if row.servers == "Raft+witness":  # each host in turn; the data nodes while they lead
         assert isinstance(servers, RaftCluster)
@@ -93,12 +106,16 @@ def play_round(row: Row, servers: Cluster, network: RoutedNetwork, turn: int) ->
         victim = leader = servers.leader()
     others = [node for node in servers.nodes if node is not victim]
     # Clients ask the Sentinels in order, and a partitioned one may name the old leader. So it takes each position once.
-    sentinels = ",".join(f"{node.host}:{SENTINEL_PORT}" for node in [*others[:turn], victim, *others[turn:]])
+    sentinels = ",".join(
+        f"{node.host}:{SENTINEL_PORT}" for node in [*others[:turn], victim, *others[turn:]]
+    )
     worker = Worker(row.queue, sentinels if row.worker == "leader" else others[0].address)
     until(lambda: worker.programs[0].is_ready)
     producer = Program(row.queue, "produce", sentinels, str(turn), str(JOBS_PER_ROUND), str(RATE))
     until(lambda: len(producer.jobs) >= FAULT_AFTER)
-    assert servers.leader() == leader, "the leader changed before the fault: the machine is too busy"
+    assert servers.leader() == leader, (
+        "the leader changed before the fault: the machine is too busy"
+    )
     with victim.killed() if row.fault == "killed" else network.partitioned(victim.host):
         fault = time.monotonic()
         worker.supervise(FAULT_SECONDS)
@@ -112,19 +129,33 @@ def play_round(row: Row, servers: Cluster, network: RoutedNetwork, turn: int) ->
         (begin, first), (end, last) = lost[0], lost[-1]
         reached = max(each for each in worker.jobs() if each[0] < fault)[1].strip()
         span = f"{len(lost)} from job {first} to {last}, acknowledged {begin:+.2f} to {end:+.2f} s from the fault"
-        print(f"{row}: lost {span}, at which the worker had finished job {reached}", file=sys.stderr)
+        print(
+            f"{row}: lost {span}, at which the worker had finished job {reached}", file=sys.stderr
+        )
     pause = max(later - earlier for (earlier, _), (later, _) in itertools.pairwise(producer.jobs))
     return len(lost), sum(times > 1 for times in done.values()), worker.exits, pause
 
 
 def play(row: Row, raft: str, network: RoutedNetwork) -> list[str]:
     with Launcher(raft, network) as launcher:
-        servers = launcher.sentinel_cluster(REDIS_SETTINGS[row.servers]) if row.servers in REDIS_SETTINGS else launcher.cluster()
+        servers = (
+            launcher.sentinel_cluster(REDIS_SETTINGS[row.servers])
+            if row.servers in REDIS_SETTINGS
+            else launcher.cluster()
+        )
         if row.servers == "Raft+witness":
             servers.nodes[-1].commands[0].append("--witness")
         servers.start()
-        lost, twice, exits, pauses = zip(*(play_round(row, servers, network, turn) for turn in range(len(network.hosts))))
-    return [f"{sum(lost):,}", ", ".join(map(str, lost)), f"{sum(twice):,}", str(sum(exits)), f"{max(pauses):.1f} s"]
+        lost, twice, exits, pauses = zip(
+            *(play_round(row, servers, network, turn) for turn in range(len(network.hosts)))
+        )
+    return [
+        f"{sum(lost):,}",
+        ", ".join(map(str, lost)),
+        f"{sum(twice):,}",
+        str(sum(exits)),
+        f"{max(pauses):.1f} s",
+    ]
 
 
 def main() -> None:
@@ -137,7 +168,14 @@ def main() -> None:
         parser.error("no row has all of these words")
     install_and_isolate(JOBS / "install", "JOBS_INSTALLED")
     network = RoutedNetwork()
-    print("| the leader is | queue | servers | worker at | lost | by round | done twice | worker exits | producer's longest wait |")
+    print(
+        "| the leader is | queue | servers | worker at | lost | by round | done twice | worker exits | producer's longest wait |"
+    )
     print("|---|---|---|---|---:|---:|---:|---:|---:|")
     for row in rows:
-        print("|", " | ".join([*vars(row).values(), *play(row, options.raft, network)]), "|", flush=True)
+        print(
+            "|",
+            " | ".join([*vars(row).values(), *play(row, options.raft, network)]),
+            "|",
+            flush=True,
+        )

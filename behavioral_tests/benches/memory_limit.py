@@ -52,7 +52,10 @@ def confine(launcher: Launcher, node: Server, memory: int) -> None:
     """Makes a node start in a cgroup of its own, with this memory limit."""
     own = dict(line.split(":")[1:] for line in Path("/proc/self/cgroup").read_text().split())
     is_old = "memory" in own
-    cgroup = Path(f"/sys/fs/cgroup/memory{own['memory']}" if is_old else "/sys/fs/cgroup") / f"raft-{node.port}"
+    cgroup = (
+        Path(f"/sys/fs/cgroup/memory{own['memory']}" if is_old else "/sys/fs/cgroup")
+        / f"raft-{node.port}"
+    )
     cgroup.mkdir()
     launcher.callback(cgroup.rmdir)
     (cgroup / ("memory.limit_in_bytes" if is_old else "memory.max")).write_text(str(memory))
@@ -62,16 +65,24 @@ def confine(launcher: Launcher, node: Server, memory: int) -> None:
 def resident(node: Server) -> int:
     status = Path(f"/proc/{node.pid}/status").read_text()
     if "RssAnon:" not in status:
-        sys.exit(f"{node.log()[-3000:]}\nthe node at {node.port} has exited with {node.processes[0].wait()}")
+        sys.exit(
+            f"{node.log()[-3000:]}\nthe node at {node.port} has exited with {node.processes[0].wait()}"
+        )
     return int(status.split("RssAnon:")[1].split()[0]) << 10
 
 
 def shift(client: Connection, kind: str, size: int) -> None:
     """Fills the store to nine tenths with values of one size, and deletes nine of ten."""
     room = int(client.info("maxmemory")) * 9 // 10 - int(client.info("used_memory"))
-    count, step, family = min(room // (size + 160), 400_000), min(2000, MIB // size), f"{random.getrandbits(32):x}:"
+    count, step, family = (
+        min(room // (size + 160), 400_000),
+        min(2000, MIB // size),
+        f"{random.getrandbits(32):x}:",
+    )
     for command, least in zip(TYPES[kind], (0, 1), strict=True):
-        loop = f"for n = ARGV[3], ARGV[4] do if n % 10 >= {least} then redis.call({command}) end end"
+        loop = (
+            f"for n = ARGV[3], ARGV[4] do if n % 10 >= {least} then redis.call({command}) end end"
+        )
         for first in range(0, count, step):
             script = "local k, v = ARGV[1], ('x'):rep(ARGV[2]) " + loop
             call(client, "eval", script, 0, family, size, first, first + step - 1)
@@ -79,7 +90,10 @@ def shift(client: Connection, kind: str, size: int) -> None:
 
 def shifting_sizes(port: int) -> None:
     client = connect(port)
-    if int(client.info("used_memory")) > int(client.info("maxmemory")) * 0.85 and random.random() < 0.3:
+    if (
+        int(client.info("used_memory")) > int(client.info("maxmemory")) * 0.85
+        and random.random() < 0.3
+    ):
         call(client, "flushall")
     shift(client, random.choice(list(TYPES)), random.choice(SIZES))
 
@@ -106,7 +120,9 @@ def crowd(count: int, requests: bytes, offset: int = 0) -> Callable[[int], None]
     def gather(port: int) -> None:
         with contextlib.ExitStack() as streams:
             for _ in range(count):
-                stream = streams.enter_context(socket.create_connection(("127.0.0.1", port + offset), 10))
+                stream = streams.enter_context(
+                    socket.create_connection(("127.0.0.1", port + offset), 10)
+                )
                 with contextlib.suppress(OSError):
                     stream.sendall(requests)
             time.sleep(random.uniform(5, 25))
@@ -116,7 +132,9 @@ def crowd(count: int, requests: bytes, offset: int = 0) -> Callable[[int], None]
 
 def workloads() -> dict[str, Callable[[int], None]]:
     prefixes = itertools.chain.from_iterable(("prefix", f"p{n:05}") for n in range(20_000))
-    channels = b"".join(encode(("subscribe", "psubscribe")[n % 2], f"{n:16000}") for n in range(128))
+    channels = b"".join(
+        encode(("subscribe", "psubscribe")[n % 2], f"{n:16000}") for n in range(128)
+    )
     streams = ["streams", *range(10_000)]
     return {
         "shifting sizes": shifting_sizes,
@@ -124,13 +142,19 @@ def workloads() -> dict[str, Callable[[int], None]]:
         "stream workers": stream_workers,
         "idle connections": crowd(3000, encode("get", "k" * 48) * 300),
         "Sentinel's channels": crowd(100, channels, SENTINEL_OFFSET),
-        "a long group": crowd(1, encode("xreadgroup", "group", "g" * 50_000, "c", "block", 0, *streams, *">" * 10_000)),
+        "a long group": crowd(
+            1, encode("xreadgroup", "group", "g" * 50_000, "c", "block", 0, *streams, *">" * 10_000)
+        ),
         "many streams": crowd(5, encode("xread", "block", 0, *streams, *"$" * 10_000)),
         "many lists": crowd(1, encode("blpop", *range(900_000), 0)),
         "prefixes": crowd(100, encode("client", "tracking", "on", "bcast", *prefixes)),
-        "subscriptions": crowd(3, encode("subscribe", *range(30_000)) + encode("subscribe", *range(500_000))),
+        "subscriptions": crowd(
+            3, encode("subscribe", *range(30_000)) + encode("subscribe", *range(500_000))
+        ),
         "own replies": crowd(1, encode("multi") + encode("info") * 100_000 + encode("exec")),
-        "unread replies": crowd(100, encode("setrange", "large", 2 * MIB, "x") + encode("get", "large") * 3),
+        "unread replies": crowd(
+            100, encode("setrange", "large", 2 * MIB, "x") + encode("get", "large") * 3
+        ),
         "monitors": crowd(1, encode("monitor")),
     }
 
@@ -145,7 +169,9 @@ def strain(raft: str, nodes: list[Server], minutes: float) -> None:
                 rounds[name] += 1
             time.sleep(random.uniform(0, 6))
 
-    threads = [threading.Thread(target=repeat, args=each, daemon=True) for each in workloads().items()]
+    threads = [
+        threading.Thread(target=repeat, args=each, daemon=True) for each in workloads().items()
+    ]
     for thread in threads:
         thread.start()
     while (left := end - time.time()) > 0:
@@ -156,14 +182,19 @@ def strain(raft: str, nodes: list[Server], minutes: float) -> None:
             node.kill()
             node.start()
             rounds["restarts"] += 1
-        print(f"{max(end - time.time(), 0):.0f} s left; at most {peak // MIB} MiB resident", flush=True)
+        print(
+            f"{max(end - time.time(), 0):.0f} s left; at most {peak // MIB} MiB resident",
+            flush=True,
+        )
         time.sleep(1)
     for thread in threads:
         thread.join()
     for node in nodes:
         resident(node)
         retry(node, "dbsize")
-    print(dict(rounds), "pressure:", [node.log().count("has enough memory again") for node in nodes])
+    print(
+        dict(rounds), "pressure:", [node.log().count("has enough memory again") for node in nodes]
+    )
     if missing := workloads().keys() - rounds.keys():
         sys.exit(f"these workloads never ran to their end: {missing}")
     subprocess.run([raft, "verify", "--at", f"127.0.0.1:{nodes[0].port}"], check=True)
@@ -186,7 +217,9 @@ def figures(nodes: list[Server]) -> None:
             shift(client, kind, size)
         time.sleep(60)
         used, most = int(client.info("used_memory")), max(resident(node) for node in nodes)
-        print(f"{kind}: {most // MIB} MiB resident for {used // MIB}: {most / used:.2f}", flush=True)
+        print(
+            f"{kind}: {most // MIB} MiB resident for {used // MIB}: {most / used:.2f}", flush=True
+        )
 
 
 def main() -> None:

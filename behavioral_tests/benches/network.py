@@ -17,7 +17,19 @@ def enter_namespaces(*flags: str) -> None:
     """Starts this program again with a network, mounts and processes of its own, which do not outlive it."""
     if "IN_OWN_NAMESPACES" not in os.environ:
         os.environ["IN_OWN_NAMESPACES"] = "1"
-        os.execvp("unshare", ["unshare", *flags, "--net", "--pid", "--mount-proc", "--kill-child", sys.executable, *sys.orig_argv[1:]])
+        os.execvp(
+            "unshare",
+            [
+                "unshare",
+                *flags,
+                "--net",
+                "--pid",
+                "--mount-proc",
+                "--kill-child",
+                sys.executable,
+                *sys.orig_argv[1:],
+            ],
+        )
     ip("link set lo up")
 
 
@@ -45,12 +57,23 @@ class RoutedNetwork(Network):
     hosts: tuple[str, ...] = ("10.0.1.2", "10.0.2.2", "10.0.3.2")
 
     def __init__(self) -> None:
-        subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/run"], check=True)  # `ip netns` writes there
+        subprocess.run(
+            ["mount", "-t", "tmpfs", "tmpfs", "/run"], check=True
+        )  # `ip netns` writes there
         Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
         for number, host in enumerate(self.hosts, 1):
             link, router = f"host{number}", f"10.0.{number}.1"
-            ip(f"netns add {host}", f"link add {link} up type veth peer name eth0 netns {host}", f"address add {router}/24 dev {link}")
-            setup = "link set lo up", "link set eth0 up", f"address add {host}/24 dev eth0", f"route add default via {router}"
+            ip(
+                f"netns add {host}",
+                f"link add {link} up type veth peer name eth0 netns {host}",
+                f"address add {router}/24 dev {link}",
+            )
+            setup = (
+                "link set lo up",
+                "link set eth0 up",
+                f"address add {host}/24 dev eth0",
+                f"route add default via {router}",
+            )
             ip(*setup, prefix=self.prefix(host))
 
     def prefix(self, host: str) -> tuple[str, ...]:
@@ -59,7 +82,11 @@ class RoutedNetwork(Network):
     @contextlib.contextmanager
     def partitioned(self, host: str) -> Iterator[None]:
         """Silently drops all packets between this host and the others. Clients still reach every host."""
-        rules = [f"from {one} to {other} blackhole" for one, other in itertools.permutations(self.hosts, 2) if host in (one, other)]
+        rules = [
+            f"from {one} to {other} blackhole"
+            for one, other in itertools.permutations(self.hosts, 2)
+            if host in (one, other)
+        ]
         ip(*(f"rule add {rule}" for rule in rules))
         yield
         ip(*(f"rule del {rule}" for rule in rules))

@@ -71,7 +71,9 @@ async def overloaded_rate(ports: list[int], offered: float, seconds: float = 20)
 def show_goodput(name: str, ports: list[int]) -> None:
     peak = asyncio.run(peak_rate(ports))
     rate = asyncio.run(overloaded_rate(ports, 3 * peak))
-    print(f"{name}: {rate:.0f} writes/s at three times the peak of {peak:.0f}, a share of {rate / peak:.2f}")
+    print(
+        f"{name}: {rate:.0f} writes/s at three times the peak of {peak:.0f}, a share of {rate / peak:.2f}"
+    )
 
 
 def main() -> None:
@@ -85,12 +87,18 @@ def main() -> None:
         with Launcher(options.raft) as launcher:
             cluster = launcher.cluster(transport="tcp")
             leader = cluster.start()
-            targets = [leader.port] if through == "the leader" else [node.port for node in cluster.nodes]
+            targets = (
+                [leader.port] if through == "the leader" else [node.port for node in cluster.nodes]
+            )
             asyncio.run(seconds_until_served(targets[-1]))
             if part == "goodput":
                 show_goodput(f"through {through}", targets)
             else:
-                print(f"after a flood through {through}: served in {asyncio.run(recovery(targets)):.1f} s")
+                print(
+                    f"after a flood through {through}: served in {asyncio.run(recovery(targets)):.1f} s"
+                )
     if "goodput" in chosen:
         with Launcher(options.raft) as launcher:
-            show_goodput("Redis", [launcher.redis("--appendonly", "yes", "--appendfsync", "always").port])
+            show_goodput(
+                "Redis", [launcher.redis("--appendonly", "yes", "--appendfsync", "always").port]
+            )

@@ -27,13 +27,34 @@ def timed(*words: object, variables: dict[str, str] | None = None) -> float:
     """Runs a command that must succeed, and returns its time in seconds."""
     os.sync()
     begun = time.monotonic()
-    subprocess.run(list(map(str, words)), env=os.environ | (variables or {}), check=True, stdout=subprocess.DEVNULL)
+    subprocess.run(
+        list(map(str, words)),
+        env=os.environ | (variables or {}),
+        check=True,
+        stdout=subprocess.DEVNULL,
+    )
     return time.monotonic() - begun
 
 
 def fill(port: int, keys: int, size: int) -> str:
     """Writes random keys. Returns their number, as `DBSIZE` gives it."""
-    output("redis-benchmark", "-p", port, "-t", "set", "-r", 2 * 10**9, "-n", keys, "-d", size, "-c", 8, "-P", 32)
+    output(
+        "redis-benchmark",
+        "-p",
+        port,
+        "-t",
+        "set",
+        "-r",
+        2 * 10**9,
+        "-n",
+        keys,
+        "-d",
+        size,
+        "-c",
+        8,
+        "-P",
+        32,
+    )
     count = Connection(port).text("DBSIZE")
     assert int(count) >= 0.99 * keys, "writes were refused"
     return count
@@ -44,15 +65,25 @@ def take_over(program: str, keys: int) -> list[float]:
     ports = {name: next(FREE_PORTS) for name in "adef"}
     with Launcher(program) as launcher:
         shared = {
-            "RAFT_CLUSTER_MEMBERS": ",".join(f"{name}=127.0.0.1:{port}" for name, port in ports.items()),
+            "RAFT_CLUSTER_MEMBERS": ",".join(
+                f"{name}=127.0.0.1:{port}" for name, port in ports.items()
+            ),
             "RAFT_CLUSTER_SECRET": "the secret of both sites",
             "RAFT_MEMORY": "5GiB",
         }
         variables = {
-            name: shared | {"RAFT_NAME": name, "RAFT_DATA": str(launcher.directory / name), "RAFT_STANDBY": str(name != "a").lower()}
+            name: shared
+            | {
+                "RAFT_NAME": name,
+                "RAFT_DATA": str(launcher.directory / name),
+                "RAFT_STANDBY": str(name != "a").lower(),
+            }
             for name in ports
         }
-        nodes = {name: launcher.node(Server(name, port, environment=variables[name])) for name, port in ports.items()}
+        nodes = {
+            name: launcher.node(Server(name, port, environment=variables[name]))
+            for name, port in ports.items()
+        }
         for node in nodes.values():
             node.start()
 
@@ -64,13 +95,19 @@ def take_over(program: str, keys: int) -> list[float]:
         count = fill(ports["a"], keys, 1024)
         wait_until(have_caught_up)
         for name in "def":
-            timed(program, "snapshot", "--at", f"127.0.0.1:{ports[name]}", variables=variables[name])
+            timed(
+                program, "snapshot", "--at", f"127.0.0.1:{ports[name]}", variables=variables[name]
+            )
         nodes["a"].kill()
         command = [program, "takeover", "--force"]
-        wait_until(lambda: "nothing was changed" in output(*command, "--plan", variables=variables["d"]))
+        wait_until(
+            lambda: "nothing was changed" in output(*command, "--plan", variables=variables["d"])
+        )
         os.sync()
         begun = time.monotonic()
-        with subprocess.Popen([*command, "--yes"], env=os.environ | variables["d"], stdout=subprocess.DEVNULL) as running:
+        with subprocess.Popen(
+            [*command, "--yes"], env=os.environ | variables["d"], stdout=subprocess.DEVNULL
+        ) as running:
             wait_until(lambda: Connection(ports["d"]).text("DBSIZE") == count)
             serves = time.monotonic() - begun
         assert running.returncode == 0
@@ -82,7 +119,9 @@ def compare_takeovers(options: argparse.Namespace) -> None:
     rounds = [[take_over(program, keys) for program in programs] for _ in range(options.rounds)]
     print("| a forced takeover | old | new |\n|---|---:|---:|")
     for place, name in enumerate(["until the founder serves", "until all three vote"]):
-        old, new = (statistics.median(times[place] for times in of_program) for of_program in zip(*rounds))
+        old, new = (
+            statistics.median(times[place] for times in of_program) for of_program in zip(*rounds)
+        )
         print(f"| {name} | {old:.1f} s | {new:.1f} s |")
 
 
@@ -95,12 +134,18 @@ def time_backups(program: str, keys: int, rounds: int) -> dict[str, float]:
     times: dict[str, list[float]] = {}
     has_drills = "--drill" in output(program, "restore", "--help")
     with Launcher(program) as launcher:
-        leader, place, data = launcher.cluster().start(), launcher.directory / "backups", launcher.directory / "restored"
+        leader, place, data = (
+            launcher.cluster().start(),
+            launcher.directory / "backups",
+            launcher.directory / "restored",
+        )
         count, at = fill(leader.port, keys, 250), ("--at", f"127.0.0.1:{leader.port}")
         place.mkdir()
 
         def measure(name: str, *words: object) -> None:
-            Connection(leader.port).text("SET key:changed 1")  # An unchanged state needs no new snapshot or digest.
+            Connection(leader.port).text(
+                "SET key:changed 1"
+            )  # An unchanged state needs no new snapshot or digest.
             times.setdefault(name, []).append(timed(program, *words))
 
         for _ in range(rounds):
@@ -108,10 +153,14 @@ def time_backups(program: str, keys: int, rounds: int) -> dict[str, float]:
             measure("`raft backup`", "backup", "--to", place, "--keep", 1, *at)
             if has_drills:
                 measure("`raft restore --drill`", "restore", place, "--drill", *at)
-            measure("`raft restore`, and a start", "restore", next(place.glob("*.raft")), "--data", data)
+            measure(
+                "`raft restore`, and a start", "restore", next(place.glob("*.raft")), "--data", data
+            )
             port = next(FREE_PORTS)
             listen = {"RAFT_CLIENT_LISTEN": f"127.0.0.1:{port}"}
-            node = launcher.node(Server("restored", port, environment=listen), "--standalone", "--data", data)
+            node = launcher.node(
+                Server("restored", port, environment=listen), "--standalone", "--data", data
+            )
             begun = time.monotonic()
             node.start()
             wait_until(functools.partial(has_keys, node, int(count)))
@@ -122,7 +171,10 @@ def time_backups(program: str, keys: int, rounds: int) -> dict[str, float]:
 
 
 def compare_backups(options: argparse.Namespace) -> None:
-    old, new = (time_backups(it, options.keys or 2_000_000, options.rounds) for it in (options.old, options.new))
+    old, new = (
+        time_backups(it, options.keys or 2_000_000, options.rounds)
+        for it in (options.old, options.new)
+    )
     print("| | old | new |\n|---|---:|---:|")
     for name, seconds in new.items():
         print(f"| {name} | {f'{old[name]:.1f} s' if name in old else ''} | {seconds:.1f} s |")
@@ -132,18 +184,34 @@ class ThreeHosts:
     """Three nodes with one list of members, on which the manual's procedures run."""
 
     def __init__(self, launcher: Launcher) -> None:
-        self.launcher, self.ports, self.commands = launcher, {name: next(FREE_PORTS) for name in "abc"}, 0
-        self.nodes = {name: launcher.node(Server(name, port, environment=self.variables(name))) for name, port in self.ports.items()}
+        self.launcher, self.ports, self.commands = (
+            launcher,
+            {name: next(FREE_PORTS) for name in "abc"},
+            0,
+        )
+        self.nodes = {
+            name: launcher.node(Server(name, port, environment=self.variables(name)))
+            for name, port in self.ports.items()
+        }
 
     def variables(self, name: str) -> dict[str, str]:
         members = ",".join(f"{name}=127.0.0.1:{port}" for name, port in self.ports.items())
-        own = {"RAFT_NAME": name, "RAFT_DATA": str(self.launcher.directory / name), "RAFT_MEMORY": "5GiB"}
-        return own | {"RAFT_CLUSTER_MEMBERS": members, "RAFT_CLUSTER_SECRET": "the secret of all three"}
+        own = {
+            "RAFT_NAME": name,
+            "RAFT_DATA": str(self.launcher.directory / name),
+            "RAFT_MEMORY": "5GiB",
+        }
+        return own | {
+            "RAFT_CLUSTER_MEMBERS": members,
+            "RAFT_CLUSTER_SECRET": "the secret of all three",
+        }
 
     def run(self, name: str, *words: object) -> None:
         self.commands += 1
         command = list(map(str, [self.launcher.raft, *words]))
-        subprocess.run(command, env=os.environ | self.variables(name), check=True, stdout=subprocess.DEVNULL)
+        subprocess.run(
+            command, env=os.environ | self.variables(name), check=True, stdout=subprocess.DEVNULL
+        )
 
     def restore_host_by_host(self, file: Path) -> None:
         """Works on all hosts at the same time, which is the fastest way to follow that procedure."""
@@ -168,7 +236,9 @@ class ThreeHosts:
             wait_until(lambda: Connection(self.ports["a"]).text("DBSIZE") == count)
             seconds = time.monotonic() - begun
             running.result()
-        wait_until(lambda: all(Connection(port).text("DBSIZE") == count for port in self.ports.values()))
+        wait_until(
+            lambda: all(Connection(port).text("DBSIZE") == count for port in self.ports.values())
+        )
         return self.commands, seconds
 
 
@@ -176,7 +246,11 @@ def time_disasters(program: str, keys: int) -> list[tuple[int, float]]:
     """Restores a backup, and then recovers from two lost disks, in the way that this version's manual gives."""
     has_one_command = "--cluster" in output(program, "restore", "--help")
     with Launcher(program) as launcher:
-        hosts, backup, recovered = ThreeHosts(launcher), launcher.directory / "monday.raft", launcher.directory / "recovered.raft"
+        hosts, backup, recovered = (
+            ThreeHosts(launcher),
+            launcher.directory / "monday.raft",
+            launcher.directory / "recovered.raft",
+        )
         for name in "abc":
             hosts.nodes[name].start()
         wait_until(lambda: Connection(hosts.ports["a"]).text("DBSIZE") == "0")
@@ -205,22 +279,33 @@ def time_disasters(program: str, keys: int) -> list[tuple[int, float]]:
             shutil.rmtree(launcher.directory / name)
             if has_one_command:
                 hosts.nodes[name].start()
-        wait_until(lambda: not json.loads(Connection(hosts.ports["a"]).text("RAFT.STATUS")).get("leader"))
+        wait_until(
+            lambda: not json.loads(Connection(hosts.ports["a"]).text("RAFT.STATUS")).get("leader")
+        )
         return [restored, hosts.time_until_served(count, recover)]
 
 
 def compare_disasters(options: argparse.Namespace) -> None:
     programs, keys = (options.old, options.new), options.keys or 1_000_000
-    rounds = [[time_disasters(program, keys) for program in programs] for _ in range(options.rounds)]
+    rounds = [
+        [time_disasters(program, keys) for program in programs] for _ in range(options.rounds)
+    ]
     print("| until clients are served | old | new |\n|---|---:|---:|")
     for place, name in enumerate(["a restore", "a lost quorum"]):
         results = ([each[place] for each in of_program] for of_program in zip(*rounds))
-        old, new = (f"{statistics.median(time for _, time in it):.1f} s, {it[0][0]} commands" for it in results)
+        old, new = (
+            f"{statistics.median(time for _, time in it):.1f} s, {it[0][0]} commands"
+            for it in results
+        )
         print(f"| {name} | {old} | {new} |")
 
 
 def main() -> None:
-    figures = {"takeover": compare_takeovers, "backups": compare_backups, "disasters": compare_disasters}
+    figures = {
+        "takeover": compare_takeovers,
+        "backups": compare_backups,
+        "disasters": compare_disasters,
+    }
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("old", type=release_build)
     parser.add_argument("new", type=release_build)

@@ -31,7 +31,12 @@ WAITING = 10_000
 RATE = 400  # jobs a second, which is more than a worker does
 JOB_MS = "3"
 # Keys, writes a second to any of them, and fields of one hash that gets every tenth write.
-ROWS = [(10_000, 1_000, 0), (1_000_000, 1_000, 0), (1_000_000, 20_000, 0), (10_000, 1_000, 2_000_000)]
+ROWS = [
+    (10_000, 1_000, 0),
+    (1_000_000, 1_000, 0),
+    (1_000_000, 20_000, 0),
+    (10_000, 1_000, 2_000_000),
+]
 
 
 def connect(address: tuple[str, int]) -> Connection:
@@ -47,12 +52,16 @@ class Move:
         self.cluster.start()
         self.cluster.transfer(self.cluster.nodes[0])
         found = re.findall(r"^\$ raft ((?:follow|switch) [^#\n]*)", PAGE.read_text(), re.MULTILINE)
-        self.plan, self.follow, self.switch, self.back = (line.replace("old.example", OLD[0]).split() for line in found)
+        self.plan, self.follow, self.switch, self.back = (
+            line.replace("old.example", OLD[0]).split() for line in found
+        )
 
     def start(self, words: list[str]) -> subprocess.Popen[bytes]:
         at = {"RAFT_AT": self.cluster.addresses}
         print("$ raft", *words, file=sys.stderr)
-        return self.launcher.spawn(self.launcher.raft, *words, variables=at, stdout=sys.stderr.fileno())
+        return self.launcher.spawn(
+            self.launcher.raft, *words, variables=at, stdout=sys.stderr.fileno()
+        )
 
     def run(self, words: list[str]) -> None:
         assert self.start(words).wait() == 0, words
@@ -84,7 +93,9 @@ def jobs(move: Move) -> None:
         if here == OLD:
             move.copy()
         move.switch_to(there)
-        print(f"moved to port {there[1]} with {count(there, 'wait'):,} jobs waiting and {count(there, 'active')} active")
+        print(
+            f"moved to port {there[1]} with {count(there, 'wait'):,} jobs waiting and {count(there, 'active')} active"
+        )
         producers[-1].stop()
         workers[-1].stop()
     workers += [start(OLD, "work", JOB_MS) for _ in range(3)]
@@ -107,9 +118,13 @@ class Writers:
 
         def load() -> list[str]:
             time.sleep(0.01 - time.monotonic() % 0.01)
-            lines = [f"SET key:{random.randrange(keys)} {random.random()}" for _ in range(rate // 100)]
+            lines = [
+                f"SET key:{random.randrange(keys)} {random.random()}" for _ in range(rate // 100)
+            ]
             if fields:
-                lines[::10] = [f"HSET huge {random.randrange(fields)} {random.random()}" for _ in lines[::10]]
+                lines[::10] = [
+                    f"HSET huge {random.randrange(fields)} {random.random()}" for _ in lines[::10]
+                ]
             return lines
 
         def count() -> list[str]:
@@ -117,7 +132,10 @@ class Writers:
             return ["INCR count"]
 
         self.loaded: list[float] = []
-        self.threads = [threading.Thread(target=self.write, args=each) for each in [(load, self.loaded), (count, self.counted)]]
+        self.threads = [
+            threading.Thread(target=self.write, args=each)
+            for each in [(load, self.loaded), (count, self.counted)]
+        ]
         for thread in self.threads:
             thread.start()
 
@@ -148,16 +166,25 @@ def pause(move: Move, keys: int, rate: int, fields: int) -> str:
             took = time.monotonic() - start
             time.sleep(1)
             times = [moment for moment in writers.counted if moment > start]
-            cells += [f"{took:.0f} s", f"{max(later - earlier for earlier, later in itertools.pairwise(times)):.2f} s"]
+            cells += [
+                f"{took:.0f} s",
+                f"{max(later - earlier for earlier, later in itertools.pairwise(times)):.2f} s",
+            ]
     finally:
         writers.stop()
-    assert int(connect(OLD).text("GET count")) == len(writers.counted), "a write was lost, or counted twice"
+    assert int(connect(OLD).text("GET count")) == len(writers.counted), (
+        "a write was lost, or counted twice"
+    )
     reached = len(writers.loaded) * (rate // 100) / (time.monotonic() - begun)
     return f"| {keys:,} | {reached:,.0f} | {fields:,} | {' | '.join(cells)} |"
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter, allow_abbrev=False)
+    parser = argparse.ArgumentParser(
+        description=__doc__,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+        allow_abbrev=False,
+    )
     parser.add_argument("raft", type=release_build)
     parser.add_argument("part", choices=["jobs", "pause"])
     parser.add_argument("numbers", type=int, nargs="*")
@@ -166,7 +193,9 @@ def main() -> None:
     if options.part == "jobs":
         with Launcher(options.raft, Network()) as launcher:
             return jobs(Move(launcher, flags))
-    print("| keys | writes/s | fields of a busy hash | switchover | its longest pause | rollback | its longest pause |")
+    print(
+        "| keys | writes/s | fields of a busy hash | switchover | its longest pause | rollback | its longest pause |"
+    )
     print("|---:|---:|---:|---:|---:|---:|---:|")
     for row in ROWS:
         if set(options.numbers) <= set(row):

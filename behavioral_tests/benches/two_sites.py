@@ -20,7 +20,9 @@ from distant.links import DistantNetwork
 from launcher import PORT, Launcher, Server, release_build, until
 from network import enter_namespaces, ip
 
-FIRST, SECOND = (tuple(f"10.0.{number}.2" for number in numbers) for numbers in ((1, 2, 3), (4, 5, 6)))
+FIRST, SECOND = (
+    tuple(f"10.0.{number}.2" for number in numbers) for numbers in ((1, 2, 3), (4, 5, 6))
+)
 PASSWORD = "the-password"
 ROUND_TRIP = 0.08
 
@@ -30,11 +32,21 @@ class TwoSites(DistantNetwork):
 
     def __init__(self) -> None:
         super().__init__()
-        ip(*(f"rule add from {one} to {other} lookup main" for site in (FIRST, SECOND) for one, other in itertools.permutations(site, 2)))
+        ip(
+            *(
+                f"rule add from {one} to {other} lookup main"
+                for site in (FIRST, SECOND)
+                for one, other in itertools.permutations(site, 2)
+            )
+        )
 
     @contextlib.contextmanager
     def cut(self) -> Iterator[None]:
-        rules = [f"from {one} to {other} blackhole" for pair in itertools.product(FIRST, SECOND) for one, other in (pair, pair[::-1])]
+        rules = [
+            f"from {one} to {other} blackhole"
+            for pair in itertools.product(FIRST, SECOND)
+            for one, other in (pair, pair[::-1])
+        ]
         ip(*(f"rule add {rule}" for rule in rules))
         yield
         ip(*(f"rule del {rule}" for rule in rules))
@@ -45,20 +57,32 @@ class Nodes:
 
     def __init__(self, launcher: Launcher, hosts: tuple[str, ...]) -> None:
         self.launcher = launcher
-        self.environment = {"RAFT_CLUSTER_MEMBERS": ",".join(hosts), "RAFT_CLUSTER_SECRET": "the secret of both sites", "RAFT_CLIENT_PASSWORD": PASSWORD}
+        self.environment = {
+            "RAFT_CLUSTER_MEMBERS": ",".join(hosts),
+            "RAFT_CLUSTER_SECRET": "the secret of both sites",
+            "RAFT_CLIENT_PASSWORD": PASSWORD,
+        }
         self.at: dict[str, Server] = {}
         for host in hosts:
             is_standby = host in SECOND
             # The second site is in memory, or its syncs would compete with the first one's for the only disk.
-            data = Path("/run", launcher.directory.name, host) if is_standby else launcher.directory / host
+            data = (
+                Path("/run", launcher.directory.name, host)
+                if is_standby
+                else launcher.directory / host
+            )
             environment = self.environment | {"RAFT_STANDBY": str(is_standby).lower()}
-            self.at[host] = launcher.node(Server("Raft", PORT, host=host, environment=environment), "--data", data)
+            self.at[host] = launcher.node(
+                Server("Raft", PORT, host=host, environment=environment), "--data", data
+            )
             self.at[host].start()
 
     def run(self, host: str, line: str) -> str:
         assert self.launcher.network
         words = [*self.launcher.network.prefix(host), self.launcher.raft, *line.split()]
-        return subprocess.check_output(words, env=os.environ | self.environment, text=True, timeout=60)
+        return subprocess.check_output(
+            words, env=os.environ | self.environment, text=True, timeout=60
+        )
 
 
 def connect(host: str) -> Connection:
@@ -69,7 +93,9 @@ def connect(host: str) -> Connection:
 
 
 def leader(site: tuple[str, ...]) -> str:
-    return until(lambda: next((host for host in site if connect(host).info("raft_role") == "leader"), ""))
+    return until(
+        lambda: next((host for host in site if connect(host).info("raft_role") == "leader"), "")
+    )
 
 
 def lags(connection: Connection) -> list[int]:
@@ -95,7 +121,9 @@ def compare_latency(program: str, network: TwoSites) -> None:
         both = latency(program, network, FIRST + SECOND)
         print(f"median latency of a write: {both:.3f} ms, and {alone:.3f} ms without standbys")
         ratios.append(both / alone)
-    print(f"FIGURE latency with standbys, relative: {statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})")
+    print(
+        f"FIGURE latency with standbys, relative: {statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})"
+    )
 
 
 def lag_under_load(host: str) -> str:
@@ -135,7 +163,9 @@ class Writer(threading.Thread):
 
 def require(host: str, keys: list[str]) -> None:
     replies = until(lambda: connect(host).send([f"EXISTS {key}" for key in keys]))
-    assert keys and replies == [b"1"] * len(keys), f"{replies.count(b'0')} of {len(keys)} writes are lost"
+    assert keys and replies == [b"1"] * len(keys), (
+        f"{replies.count(b'0')} of {len(keys)} writes are lost"
+    )
 
 
 def planned(nodes: Nodes, name: str) -> None:
@@ -145,8 +175,12 @@ def planned(nodes: Nodes, name: str) -> None:
     time.sleep(1)
     written = [writer.finish() for writer in writers]
     require(FIRST[0], [key for each in written for key in each])
-    pause = max(later - earlier for each in written for earlier, later in itertools.pairwise(each.values()))
-    print(f"FIGURE planned takeover {name}: {sum(map(len, written))} writes, none lost; longest pause of a client {pause:.2f} s")
+    pause = max(
+        later - earlier for each in written for earlier, later in itertools.pairwise(each.values())
+    )
+    print(
+        f"FIGURE planned takeover {name}: {sum(map(len, written))} writes, none lost; longest pause of a client {pause:.2f} s"
+    )
 
 
 def forced(nodes: Nodes, network: TwoSites) -> None:
@@ -167,7 +201,9 @@ def forced(nodes: Nodes, network: TwoSites) -> None:
         until(lambda: all(writer.written for writer in writers))
         firsts = sorted(min(writer.finish().values()) - begun for writer in writers)
         require(SECOND[0], confirmed)
-    print(f"FIGURE forced takeover: the nodes serve after {', '.join(f'{it:.1f}' for it in firsts)} s; a restart takes {restart:.1f} s")
+    print(
+        f"FIGURE forced takeover: the nodes serve after {', '.join(f'{it:.1f}' for it in firsts)} s; a restart takes {restart:.1f} s"
+    )
     print(f"all {len(confirmed)} writes that WAIT 3 confirmed are there")
 
 

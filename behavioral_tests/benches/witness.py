@@ -29,7 +29,9 @@ def start(launcher: Launcher, has_witness: bool) -> Cluster:
 
 def write(cluster: Cluster, options: str) -> float:
     """Returns the writes a second."""
-    report = output("redis-benchmark", "-p", cluster.leader().port, "-t", "set", "--csv", *options.split())
+    report = output(
+        "redis-benchmark", "-p", cluster.leader().port, "-t", "set", "--csv", *options.split()
+    )
     return float(report.splitlines()[1].split(",")[1].strip('"'))
 
 
@@ -53,26 +55,41 @@ def failover(cluster: Cluster) -> float:
 def side_by_side(raft: str) -> None:
     with Launcher(raft) as launcher:
         clusters = [start(launcher, has_witness) for has_witness in (True, False)]
-        for name, options in ("50 clients", "-n 40000"), ("50 clients with 16 in flight", "-n 300000 -P 16"):
-            rates = [[write(cluster, f"-r 100000 -d 64 {options}") for cluster in clusters] for _ in range(ROUNDS)]
+        for name, options in (
+            ("50 clients", "-n 40000"),
+            ("50 clients with 16 in flight", "-n 300000 -P 16"),
+        ):
+            rates = [
+                [write(cluster, f"-r 100000 -d 64 {options}") for cluster in clusters]
+                for _ in range(ROUNDS)
+            ]
             with_witness, without = map(statistics.median, zip(*rates))
             print(f"| writes a second, {name} | {with_witness:,.0f} | {without:,.0f} |", flush=True)
         pauses = [[failover(cluster) for cluster in clusters] for _ in range(KILLS)]
         with_witness, without = map(statistics.median, zip(*pauses))
-        print(f"| failover after a kill, median | {with_witness:.0f} ms | {without:.0f} ms |", flush=True)
+        print(
+            f"| failover after a kill, median | {with_witness:.0f} ms | {without:.0f} ms |",
+            flush=True,
+        )
 
 
 def much_data(raft: str) -> None:
     with Launcher(raft) as launcher:
         cluster = start(launcher, has_witness=True)
-        filling = threading.Thread(target=write, args=[cluster, f"-r 1000000000 -d {VALUE} -n {DATA // VALUE} -P 4"])
+        filling = threading.Thread(
+            target=write, args=[cluster, f"-r 1000000000 -d {VALUE} -n {DATA // VALUE} -P 4"]
+        )
         filling.start()
         disk = 0
         while filling.is_alive():
             disk = max(disk, int(output("du", "-sk", cluster.nodes[2].data).split()[0]))
             time.sleep(0.1)
-        assert int(Connection(cluster.leader().port).info("used_memory")) >= 0.99 * DATA, "writes were refused"
-        print(f"| the witness's peak memory, while 2 GB are written | {cluster.nodes[2].peak():.0f} MiB | |")
+        assert int(Connection(cluster.leader().port).info("used_memory")) >= 0.99 * DATA, (
+            "writes were refused"
+        )
+        print(
+            f"| the witness's peak memory, while 2 GB are written | {cluster.nodes[2].peak():.0f} MiB | |"
+        )
         print(f"| its peak disk space meanwhile | {disk / 1024:.0f} MiB | |")
 
 

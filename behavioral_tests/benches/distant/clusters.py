@@ -48,7 +48,9 @@ class EtcdClient:
 
     def post(self, method: str, options: dict[str, bool], **texts: str) -> dict[str, Any]:
         encoded = {name: base64.b64encode(text.encode()).decode() for name, text in texts.items()}
-        self.connection.request("POST", f"/v3/kv/{method}", json.dumps({**options, **encoded}).encode())
+        self.connection.request(
+            "POST", f"/v3/kv/{method}", json.dumps({**options, **encoded}).encode()
+        )
         response = self.connection.getresponse()
         body = response.read()
         if response.status != 200:
@@ -77,11 +79,17 @@ class Cluster:
     def running(self) -> Iterator[Self]:
         with Launcher(self.program, self.network) as launcher:
             is_etcd = self.name == "etcd"
-            cluster = launcher.etcd_cluster(self.program) if is_etcd else launcher.cluster(variables=self.variables)
+            cluster = (
+                launcher.etcd_cluster(self.program)
+                if is_etcd
+                else launcher.cluster(variables=self.variables)
+            )
             disks = cluster.nodes if self.slow_disks else []
             self.written = {node: launcher.enter_context(slow_disk(node.data)) for node in disks}
             self.leader = cluster.start()
             self.follower = next(node for node in cluster.nodes if node is not self.leader)
             if is_etcd:  # It can have a leader before all nodes serve.
-                until(lambda: all(not EtcdClient(node.host).exists("none") for node in cluster.nodes))
+                until(
+                    lambda: all(not EtcdClient(node.host).exists("none") for node in cluster.nodes)
+                )
             yield self

@@ -35,7 +35,9 @@ def answer(operation: int, body: memoryview, content: mmap.mmap) -> tuple[bytes 
         content[offset : offset + size] = body[ARGUMENTS:]
         return struct.pack("I4x", size), size / RATE
     replies = {
-        INIT: struct.pack("4I4x2IH34x", 7, 28, 0, BIG_WRITES | MAX_PAGES, LARGEST, 1, LARGEST // mmap.PAGESIZE),
+        INIT: struct.pack(
+            "4I4x2IH34x", 7, 28, 0, BIG_WRITES | MAX_PAGES, LARGEST, 1, LARGEST // mmap.PAGESIZE
+        ),
         GETATTR: struct.pack("Q8x2Q44x2I20x", 86400, 1, SIZE, stat.S_IFREG | 0o600, 1),
         OPEN: bytes(16),
         FSYNC: b"",
@@ -45,7 +47,10 @@ def answer(operation: int, body: memoryview, content: mmap.mmap) -> tuple[bytes 
 
 def serve(device: int) -> None:
     """Serves a file system that is a single file, one request at a time."""
-    content, request = mmap.mmap(-1, SIZE, flags=mmap.MAP_PRIVATE), memoryview(bytearray(LARGEST + mmap.PAGESIZE))
+    content, request = (
+        mmap.mmap(-1, SIZE, flags=mmap.MAP_PRIVATE),
+        memoryview(bytearray(LARGEST + mmap.PAGESIZE)),
+    )
     while True:
         length, begun = os.readv(device, [request]), time.monotonic()
         operation, number = struct.unpack_from("4xIQ", request)
@@ -70,8 +75,20 @@ def slow_disk(folder: Path) -> Iterator[Callable[[], int]]:
         file.touch()
         with open("/dev/fuse", "r+b", buffering=0) as device:
             options = f"fd={device.fileno()},rootmode={stat.S_IFREG:o},user_id=0,group_id=0"
-            run("mount", "--internal-only", "-t", "fuse", "-o", options, "disk", file, descriptors=(device.fileno(),))
-            server = multiprocessing.get_context("fork").Process(target=serve, args=(device.fileno(),))
+            run(
+                "mount",
+                "--internal-only",
+                "-t",
+                "fuse",
+                "-o",
+                options,
+                "disk",
+                file,
+                descriptors=(device.fileno(),),
+            )
+            server = multiprocessing.get_context("fork").Process(
+                target=serve, args=(device.fileno(),)
+            )
             server.start()
         stack.callback(run, "umount", "--lazy", file)
         stack.callback(server.join)
@@ -79,10 +96,20 @@ def slow_disk(folder: Path) -> Iterator[Callable[[], int]]:
         loop = run("losetup", "--find", "--show", "--direct-io=on", file)
         try:
             # Lazy initialization would write during the measurement.
-            run("mkfs.ext4", "-q", "-N", "1000", "-E", "nodiscard,lazy_itable_init=0,lazy_journal_init=0", loop)
+            run(
+                "mkfs.ext4",
+                "-q",
+                "-N",
+                "1000",
+                "-E",
+                "nodiscard,lazy_itable_init=0,lazy_journal_init=0",
+                loop,
+            )
             run("mount", loop, folder)
         finally:
-            run("losetup", "--detach", loop)  # takes effect with the unmount, also if this process is killed
+            run(
+                "losetup", "--detach", loop
+            )  # takes effect with the unmount, also if this process is killed
         stack.callback(run, "umount", folder)
         (folder / "lost+found").rmdir()
         shutil.copytree(copy, folder, dirs_exist_ok=True)

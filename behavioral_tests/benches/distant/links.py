@@ -37,7 +37,12 @@ def relay(device: int, delay: float, rate: float) -> None:
         try:
             packet = os.read(device, MTU)
         except BlockingIOError:
-            select.select([device], [], [], max(0, travelling[0][0] - time.monotonic()) if travelling else None)
+            select.select(
+                [device],
+                [],
+                [],
+                max(0, travelling[0][0] - time.monotonic()) if travelling else None,
+            )
             continue
         addresses = packet[12:20]
         if busy_until[addresses] <= now + BUFFER:
@@ -49,23 +54,35 @@ class DistantNetwork(RoutedNetwork):
     """Hosts that can be moved apart. Clients stay next to every host."""
 
     def __init__(self) -> None:
-        for devices in "all", "default":  # relayed packets come from another device than their sender's
+        for devices in (
+            "all",
+            "default",
+        ):  # relayed packets come from another device than their sender's
             Path(f"/proc/sys/net/ipv4/conf/{devices}/rp_filter").write_text("0")
         super().__init__()
         for number, host in enumerate(self.hosts, 1):
-            ip(f"link set host{number} mtu {MTU}", f"rule add iif host{number} lookup 1")  # empty unless they are apart
+            ip(
+                f"link set host{number} mtu {MTU}", f"rule add iif host{number} lookup 1"
+            )  # empty unless they are apart
             ip(f"link set eth0 mtu {MTU}", prefix=self.prefix(host))
 
     @contextlib.contextmanager
     def apart(self, round_trip: float, rate: float = GIGABIT) -> Iterator[None]:
         """Gives all links this round-trip time in seconds, and this rate in bytes a second."""
         with open("/dev/net/tun", "r+b", buffering=0) as device:
-            fcntl.ioctl(device, TUNSETIFF, struct.pack("16sH22x", DEVICE.encode(), IFF_TUN | IFF_NO_PI))
+            fcntl.ioctl(
+                device, TUNSETIFF, struct.pack("16sH22x", DEVICE.encode(), IFF_TUN | IFF_NO_PI)
+            )
             os.set_blocking(device.fileno(), False)
-            process = multiprocessing.get_context("fork").Process(target=relay, args=(device.fileno(), round_trip / 2, rate))
+            process = multiprocessing.get_context("fork").Process(
+                target=relay, args=(device.fileno(), round_trip / 2, rate)
+            )
             process.start()
             try:
-                ip(f"link set {DEVICE} up mtu {MTU} txqueuelen 10000", f"route add default dev {DEVICE} table 1")
+                ip(
+                    f"link set {DEVICE} up mtu {MTU} txqueuelen 10000",
+                    f"route add default dev {DEVICE} table 1",
+                )
                 yield
                 assert process.is_alive(), "the relay has failed"
             finally:
@@ -88,7 +105,11 @@ class DistantNetwork(RoutedNetwork):
 
     def transfer_time(self, size: int) -> float:
         """Returns the seconds from sending so many bytes over a new TCP connection until the receiver has confirmed them."""
-        with self.socket_at(self.hosts[0]) as sender, self.socket_at(self.hosts[1]) as listener, ThreadPoolExecutor(1) as thread:
+        with (
+            self.socket_at(self.hosts[0]) as sender,
+            self.socket_at(self.hosts[1]) as listener,
+            ThreadPoolExecutor(1) as thread,
+        ):
             listener.bind((self.hosts[1], 0))
             listener.listen()
             sender.connect(listener.getsockname())

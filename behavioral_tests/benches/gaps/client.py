@@ -19,9 +19,13 @@ def connect():
         case "redis-py", "Sentinel":
             return redis.Sentinel(nodes).master_for("mymaster")
         case "redis-py", "Cluster":
-            return redis.RedisCluster(startup_nodes=[redis.cluster.ClusterNode(*node) for node in nodes])
+            return redis.RedisCluster(
+                startup_nodes=[redis.cluster.ClusterNode(*node) for node in nodes]
+            )
         case "GLIDE", "address":
-            return glide.GlideClient.create(glide.GlideClientConfiguration([glide.NodeAddress(*nodes[0])]))
+            return glide.GlideClient.create(
+                glide.GlideClientConfiguration([glide.NodeAddress(*nodes[0])])
+            )
         case "GLIDE", "Cluster":
             seeds = [glide.NodeAddress(*node) for node in nodes]
             return glide.GlideClusterClient.create(glide.GlideClusterClientConfiguration(seeds))

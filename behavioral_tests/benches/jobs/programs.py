@@ -15,8 +15,12 @@ class Program:
     def __init__(self, queue: str, *arguments: str) -> None:
         python = f"{os.environ['JOBS_INSTALLED']}/venv/bin/python"
         words = ["node", f"{JOBS}/bull.cjs"] if queue == "BullMQ" else [python, f"{JOBS}/tasks.py"]
-        errors = subprocess.DEVNULL if arguments[0] == "work" else None  # a worker logs every lost connection
-        self.process = subprocess.Popen([*words, *arguments], stdout=subprocess.PIPE, stderr=errors, text=True)
+        errors = (
+            subprocess.DEVNULL if arguments[0] == "work" else None
+        )  # a worker logs every lost connection
+        self.process = subprocess.Popen(
+            [*words, *arguments], stdout=subprocess.PIPE, stderr=errors, text=True
+        )
         self.jobs: list[tuple[float, str]] = []
         self.is_ready = False
         self.reader = threading.Thread(target=self.read, daemon=True)

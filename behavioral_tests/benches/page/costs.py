@@ -43,14 +43,31 @@ def calm(server: Server) -> Server:
 
 
 def rows(server: Server) -> Iterator[tuple[str, float, str]]:
-    scored = [encode("zadd", "z", str(number * 7919 % MILLION), f"member:{number}") for number in range(MILLION)]
+    scored = [
+        encode("zadd", "z", str(number * 7919 % MILLION), f"member:{number}")
+        for number in range(MILLION)
+    ]
     yield "`ZADD` of a million members, one by one", cpu(server, scored), "s"
     yield "peak memory during those writes", server.peak(), "MiB"
-    yield "`ZREMRANGEBYSCORE` of them all", cpu(calm(server), [encode("zremrangebyscore", "z", "0", "inf")]), "s"
+    yield (
+        "`ZREMRANGEBYSCORE` of them all",
+        cpu(calm(server), [encode("zremrangebyscore", "z", "0", "inf")]),
+        "s",
+    )
     for key, first in ("a", 0), ("b", MILLION // 2):
         starts = range(first, first + MILLION, 1000)
-        cpu(server, [encode("sadd", key, *(f"member:{at + more}" for more in range(1000))) for at in starts])
-    yield "`SUNIONSTORE` of two sets of a million", cpu(calm(server), [encode("sunionstore", "c", "a", "b")]), "s"
+        cpu(
+            server,
+            [
+                encode("sadd", key, *(f"member:{at + more}" for more in range(1000)))
+                for at in starts
+            ],
+        )
+    yield (
+        "`SUNIONSTORE` of two sets of a million",
+        cpu(calm(server), [encode("sunionstore", "c", "a", "b")]),
+        "s",
+    )
     cpu(server, [encode("flushall")])
     long = [encode("set", f"key:{number}", "v" * 10_000) for number in range(100_000)]
     yield "`SET` of 100,000 new values of 10 kB", cpu(calm(server), long), "s"
@@ -77,7 +94,11 @@ def jobs(raft: str) -> Iterator[str]:
     def rate(server: Server) -> float:
         cpu(server, [encode("flushall")])
         words = ["node", str(JOBS / "bull.cjs"), "rate", server.address]
-        return float(subprocess.check_output(words, env=os.environ | {"NODE_PATH": str(modules)}, timeout=120))
+        return float(
+            subprocess.check_output(
+                words, env=os.environ | {"NODE_PATH": str(modules)}, timeout=120
+            )
+        )
 
     with Launcher(raft) as launcher:
         ours, theirs = launcher.cluster().start(), launcher.durable_redis()

@@ -32,5 +32,8 @@ def table() -> Iterator[str]:
     for writers, size in (1, 4 << 10), (3, 4 << 10), (1, 256 << 10), (3, 1 << 20):
         with ProcessPoolExecutor(writers) as pool:
             times = sorted(each for of_one in pool.map(write, [size] * writers) for each in of_one)
-        rate, waits = len(times) / SECONDS, (f"{times[int(len(times) * share)] * 1e3:.2f} ms" for share in (0.5, 0.99, 0.999))
+        rate, waits = (
+            len(times) / SECONDS,
+            (f"{times[int(len(times) * share)] * 1e3:.2f} ms" for share in (0.5, 0.99, 0.999)),
+        )
         yield f"| {writers} | {size >> 10} KiB | {rate:,.0f} | {rate * size / 1e6:.0f} | {' | '.join(waits)} |"

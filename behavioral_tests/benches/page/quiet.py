@@ -19,7 +19,11 @@ PAGE = b"x" * 1_000_000
 
 def wake_ups(server: Server) -> int:
     texts = (file.read_text() for file in Path(f"/proc/{server.pid}/task").glob("*/status"))
-    return sum(int(found) for text in texts for found in re.findall(r"(?m)^voluntary_ctxt_switches:\s*(\d+)", text))
+    return sum(
+        int(found)
+        for text in texts
+        for found in re.findall(r"(?m)^voluntary_ctxt_switches:\s*(\d+)", text)
+    )
 
 
 def idle(servers: list[Server]) -> list[float]:
@@ -51,7 +55,9 @@ def syncs_per_write(server: Server) -> float:
 
 
 def encoded(*words: bytes) -> bytes:
-    return b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%s\r\n" % (len(word), word) for word in words)
+    return b"*%d\r\n" % len(words) + b"".join(
+        b"$%d\r\n%s\r\n" % (len(word), word) for word in words
+    )
 
 
 def write_pages(server: Server, each: int) -> float | None:
@@ -62,12 +68,17 @@ def write_pages(server: Server, each: int) -> float | None:
         connection = Connection(server.port)
         try:
             for number in range(each):
-                connection.stream.sendall(encoded(b"SET", b"page:%d:%d:%d" % (time.time_ns(), client, number), PAGE))
+                connection.stream.sendall(
+                    encoded(b"SET", b"page:%d:%d:%d" % (time.time_ns(), client, number), PAGE)
+                )
             answered.append(sum(connection.reply() == b"OK" for _ in range(each)))
         except OSError:
             answered.append(0)
 
-    threads, begun = [threading.Thread(target=write, args=[client]) for client in range(8)], time.perf_counter()
+    threads, begun = (
+        [threading.Thread(target=write, args=[client]) for client in range(8)],
+        time.perf_counter(),
+    )
     for thread in threads:
         thread.start()
     for thread in threads:
@@ -98,7 +109,11 @@ def column(leader: Server, nodes: list[Server]) -> list[str]:
     cells = [", ".join(rates), f"{latency:.2f} ms", f"{cpu:.2%}", f"{syncs_per_write(leader):.2f}"]
     with_room, *full = cache_rates(leader)
     assert with_room, f"{leader.name} fails although it has room"
-    return [*cells, f"{with_room:.0f} MB/s", *(f"{rate / with_room:.2f}" if rate else "errors" for rate in full)]
+    return [
+        *cells,
+        f"{with_room:.0f} MB/s",
+        *(f"{rate / with_room:.2f}" if rate else "errors" for rate in full),
+    ]
 
 
 def table(raft: str, previous: tuple[str, str] | None) -> Iterator[str]:
