@@ -52,9 +52,8 @@ def viewers(raft: str, port: int, count: int) -> Iterator[Callable[[bool], None]
 
     def view(url: str, token: str) -> None:
         address, following = urllib.parse.urlsplit(url).netloc, 0
-        with contextlib.suppress(
-            OSError, http.client.HTTPException
-        ):  # the server is killed at the end
+        # The server is killed at the end.
+        with contextlib.suppress(OSError, http.client.HTTPException):
             while awake.wait():
                 with contextlib.closing(http.client.HTTPConnection(address)) as page:
                     page.request(

@@ -116,9 +116,9 @@ class Cluster:
         }
         for client in itertools.chain(*self.clients.values()):
             client.send(["PING"])
-        time.sleep(
-            2
-        )  # for a while after a follower's read, such as that of its start, the leader tells it of each commit
+        # For a while after a follower's read, such as that of its start, the leader tells it of
+        # each commit.
+        time.sleep(2)
         for node in nodes:
             os.kill(node.pid, signal.SIGURG)
         for node in nodes:

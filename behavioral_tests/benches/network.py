@@ -57,9 +57,8 @@ class RoutedNetwork(Network):
     hosts: tuple[str, ...] = ("10.0.1.2", "10.0.2.2", "10.0.3.2")
 
     def __init__(self) -> None:
-        subprocess.run(
-            ["mount", "-t", "tmpfs", "tmpfs", "/run"], check=True
-        )  # `ip netns` writes there
+        # `ip netns` writes there.
+        subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/run"], check=True)
         Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
         for number, host in enumerate(self.hosts, 1):
             link, router = f"host{number}", f"10.0.{number}.1"

@@ -143,9 +143,8 @@ def time_backups(program: str, keys: int, rounds: int) -> dict[str, float]:
         place.mkdir()
 
         def measure(name: str, *words: object) -> None:
-            Connection(leader.port).text(
-                "SET key:changed 1"
-            )  # An unchanged state needs no new snapshot or digest.
+            # An unchanged state needs no new snapshot or digest.
+            Connection(leader.port).text("SET key:changed 1")
             times.setdefault(name, []).append(timed(program, *words))
 
         for _ in range(rounds):

@@ -107,9 +107,8 @@ def slow_disk(folder: Path) -> Iterator[Callable[[], int]]:
             )
             run("mount", loop, folder)
         finally:
-            run(
-                "losetup", "--detach", loop
-            )  # takes effect with the unmount, also if this process is killed
+            # The detachment takes effect with the unmount, also if this process is killed.
+            run("losetup", "--detach", loop)
         stack.callback(run, "umount", folder)
         (folder / "lost+found").rmdir()
         shutil.copytree(copy, folder, dirs_exist_ok=True)

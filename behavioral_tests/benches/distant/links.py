@@ -54,16 +54,13 @@ class DistantNetwork(RoutedNetwork):
     """Hosts that can be moved apart. Clients stay next to every host."""
 
     def __init__(self) -> None:
-        for devices in (
-            "all",
-            "default",
-        ):  # relayed packets come from another device than their sender's
+        # Relayed packets come from another device than their sender's.
+        for devices in ("all", "default"):
             Path(f"/proc/sys/net/ipv4/conf/{devices}/rp_filter").write_text("0")
         super().__init__()
         for number, host in enumerate(self.hosts, 1):
-            ip(
-                f"link set host{number} mtu {MTU}", f"rule add iif host{number} lookup 1"
-            )  # empty unless they are apart
+            # The routing table is empty unless they are apart.
+            ip(f"link set host{number} mtu {MTU}", f"rule add iif host{number} lookup 1")
             ip(f"link set eth0 mtu {MTU}", prefix=self.prefix(host))
 
     @contextlib.contextmanager

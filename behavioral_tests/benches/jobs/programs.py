@@ -15,9 +15,8 @@ class Program:
     def __init__(self, queue: str, *arguments: str) -> None:
         python = f"{os.environ['JOBS_INSTALLED']}/venv/bin/python"
         words = ["node", f"{JOBS}/bull.cjs"] if queue == "BullMQ" else [python, f"{JOBS}/tasks.py"]
-        errors = (
-            subprocess.DEVNULL if arguments[0] == "work" else None
-        )  # a worker logs every lost connection
+        # A worker logs every lost connection.
+        errors = subprocess.DEVNULL if arguments[0] == "work" else None
         self.process = subprocess.Popen(
             [*words, *arguments], stdout=subprocess.PIPE, stderr=errors, text=True
         )

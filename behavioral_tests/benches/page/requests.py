@@ -82,9 +82,8 @@ def table(raft: str, baselines: list[Server], others: list[Server]) -> Iterator[
     servers = baselines + others
     for server in servers:
         if server.name != "etcd":
-            of_redis_protocol(
-                raft, server, ("set", 256, 16), 4
-            )  # a young log is still filling its files
+            # A young log is still filling its files.
+            of_redis_protocol(raft, server, ("set", 256, 16), 4)
     yield f"| load | server | requests/s | {' | '.join(f'ratio to {it.name}' for it in baselines)} | CPU per request | CPU ratio | p99 |"
     yield f"|---|---|---:|{'---|' * len(baselines)}---:|---:|---:|"
     for load in LOADS:

@@ -12,9 +12,8 @@ DOCS = Path(__file__).resolve().parents[3] / "docs"
 
 
 def version(program: str) -> str:
-    build = (
-        " with PGO" if Path(f"{program}.profdata").exists() else ""
-    )  # deploy/build leaves the profile there
+    # deploy/build leaves the profile there.
+    build = " with PGO" if Path(f"{program}.profdata").exists() else ""
     return str(re.findall(r"\d+\.\d+\.\d+", output(program, "--version"))[0]) + build
 
 
