@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Counts the user-space instructions that three nodes execute for small requests, and compares them with the recorded ones.
 
 The nodes run under callgrind, one at a time and with stopped clocks, so the counts do not depend on the machine's load.
@@ -15,11 +14,11 @@ import statistics
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 from connection import Connection
-from page.servers import FREE, Bed, Server, first, output
+from launcher import Launcher, Server, output, until
 
 HERE = Path(__file__).resolve().parent
 RECORDED = HERE / "counts/recorded.json"
@@ -39,20 +38,14 @@ def build() -> str:
     return str(HERE.parents[1] / "target/counts/raft")
 
 
-def wait_until(what: str, is_done: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + 60
-    while not is_done():
-        if time.monotonic() > deadline:
-            sys.exit(f"timed out waiting until {what}")
-        time.sleep(0.001)
-
-
 def is_idle(pid: int) -> bool:
     """Whether all threads sleep. Looks twice, since one may wake another between two reads."""
 
     def threads() -> list[tuple[bool, str]]:
         texts = (file.read_text() for file in Path(f"/proc/{pid}/task").glob("*/status"))
-        return [("State:\tS" in text, text[text.index("voluntary_ctxt_switches") :]) for text in texts]
+        return [
+            ("State:\tS" in text, text[text.index("voluntary_ctxt_switches") :]) for text in texts
+        ]
 
     if os.waitid(os.P_PID, pid, os.WEXITED | os.WNOHANG | os.WNOWAIT):
         sys.exit("a node has exited")
@@ -64,7 +57,7 @@ def is_idle(pid: int) -> bool:
 
 
 def stop_when_idle(node: Server) -> None:
-    wait_until(f"{node.name} is idle", lambda: is_idle(node.pid))
+    until(lambda: is_idle(node.pid), timeout=60, interval=0.001)
     os.kill(node.pid, signal.SIGSTOP)
     os.waitpid(node.pid, os.WUNTRACED)
 
@@ -76,27 +69,56 @@ def step(node: Server) -> None:
 
 
 class Cluster:
-    def __init__(self, bed: Bed) -> None:
-        self.folder, self.dumps = bed.folder, 0
-        library, ports = self.folder / "lockstep.so", [next(FREE) for _ in range(3)]
-        subprocess.run(["cc", "-O2", "-shared", "-fPIC", "-o", library, HERE / "counts/lockstep.c"], check=True)
-        members = ",".join(f"127.0.0.1:{it}" for it in ports)
-        subprocess.check_output([bed.raft, "init", self.folder / "nodes", "--insecure", "--members", members])
-        variables = {"LD_PRELOAD": str(library), "GLIBC_TUNABLES": TUNABLES, "RAFT_ELECTION": "3s", "RAFT_HEARTBEAT": "200ms"}
-        nodes = []
-        for number, port in enumerate(ports, 1):
-            callgrind = ["valgrind", "--tool=callgrind", "--instr-atstart=no", f"--callgrind-out-file={self.folder}/n{number}"]
-            serve = [bed.raft, "serve", "--config", self.folder / f"nodes/n{number}.toml"]
-            nodes.append(Server(f"n{number}", port, bed.start([*callgrind, *serve], variables)))
-        write = [bed.raft, "cli", "--at"]
+    def __init__(self, launcher: Launcher) -> None:
+        self.folder, self.dumps = launcher.directory, 0
+        library = self.folder / "lockstep.so"
+        subprocess.run(
+            ["cc", "-O2", "-shared", "-fPIC", "-o", library, HERE / "counts/lockstep.c"], check=True
+        )
+        variables = {
+            "LD_PRELOAD": str(library),
+            "GLIBC_TUNABLES": TUNABLES,
+            "RAFT_ELECTION": "3s",
+            "RAFT_HEARTBEAT": "200ms",
+        }
+        nodes = launcher.cluster(variables=variables).nodes
+        for number, node in enumerate(nodes, 1):
+            node.name = f"n{number}"
+            node.commands[0][:0] = [
+                "valgrind",
+                "--tool=callgrind",
+                "--instr-atstart=no",
+                f"--callgrind-out-file={self.folder}/{node.name}",
+            ]
+            node.start()
+
+        def first(candidates: list[Server], command: str, reply: str) -> Server:
+            """Waits for a node that gives this reply."""
+            cli = launcher.raft, "cli", "--at"
+            return until(
+                lambda: next(
+                    (
+                        it
+                        for it in candidates
+                        if reply in output(*cli, it.address, *command.split())
+                    ),
+                    None,
+                )
+            )
+
         for node in nodes:
-            first([node], lambda it: "OK" in output(*write, f"{it.host}:{it.port}", "set", "a", "b"))
-        self.leader = bed.master(nodes, tls=False)
+            first([node], "set a b", "OK")
+        self.leader = first(nodes, "role", "master")
         self.followers = [node for node in nodes if node is not self.leader]
-        self.clients = {node.name: [Connection(node.port) for _ in range(CLIENTS)] for node in (self.leader, self.followers[0])}
+        self.clients = {
+            node.name: [Connection(node.port) for _ in range(CLIENTS)]
+            for node in (self.leader, self.followers[0])
+        }
         for client in itertools.chain(*self.clients.values()):
             client.send(["PING"])
-        time.sleep(2)  # for a while after a follower's read, such as that of its start, the leader tells it of each commit
+        # For a while after a follower's read, such as that of its start, the leader tells it of
+        # each commit.
+        time.sleep(2)
         for node in nodes:
             os.kill(node.pid, signal.SIGURG)
         for node in nodes:
@@ -139,23 +161,33 @@ def measure(cluster: Cluster, profiles: Path | None) -> Iterator[tuple[str, int]
     places = {"leader": cluster.leader, "follower": cluster.followers[0]}
     dense = itertools.product(("SET", "GET"), places, (CLIENTS, 1), [False])
     for command, place, count, is_sparse in [*dense, ("SET", "leader", 1, True)]:
-        _warm_up, *samples = (cluster.sample(places[place], command, count, is_sparse) for _ in range(1 + SAMPLES))
+        _warm_up, *samples = (
+            cluster.sample(places[place], command, count, is_sparse) for _ in range(1 + SAMPLES)
+        )
         load = f"{'sparse' if is_sparse else count} {command} at the {place}"
         for whose, counts in zip(("leader", "followers"), zip(*samples)):
             yield f"{load}: {whose}", statistics.median_low(counts)
         for role, node in places.items() if profiles else ():
-            shutil.copy(cluster.folder / f"{node.name}.{cluster.dumps}", f"{profiles}/{load.replace(' ', '-')}.{role}")
+            shutil.copy(
+                cluster.folder / f"{node.name}.{cluster.dumps}",
+                f"{profiles}/{load.replace(' ', '-')}.{role}",
+            )
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--record", action="store_true", help="replaces the recorded counts")
-    parser.add_argument("--profiles", type=Path, metavar="DIRECTORY", help=f"keeps callgrind's files, each of {ROUNDS} rounds")
+    parser.add_argument(
+        "--profiles",
+        type=Path,
+        metavar="DIRECTORY",
+        help=f"keeps callgrind's files, each of {ROUNDS} rounds",
+    )
     options = parser.parse_args()
     if options.profiles:
         options.profiles.mkdir(parents=True, exist_ok=True)
-    with Bed(build()) as bed:
-        counts = dict(measure(Cluster(bed), options.profiles))
+    with Launcher(build()) as launcher:
+        counts = dict(measure(Cluster(launcher), options.profiles))
     toolchain = f"{output('rustc', '--version').split()[1]} on {platform.machine()}"
     if options.record:
         RECORDED.write_text(json.dumps({"rust": toolchain, "counts": counts}, indent=2) + "\n")
@@ -166,8 +198,6 @@ def main() -> None:
     if toolchain != recorded["rust"]:
         print(f"The counts were recorded with Rust {recorded['rust']}, but this is {toolchain}.")
     if max(changes.values()) > TOLERANCE:
-        sys.exit(f"A count has risen by over {TOLERANCE:.0%}. Find the cause with --profiles, or accept it with --record.")
-
-
-if __name__ == "__main__":
-    main()
+        sys.exit(
+            f"A count has risen by over {TOLERANCE:.0%}. Find the cause with --profiles, or accept it with --record."
+        )

@@ -9,9 +9,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from statistics import median
 
-from connection import Connection
-from page.servers import Bed, Server
-from repeat import encode
+from connection import Connection, encode
+from launcher import Launcher, Server
 
 MILLION = 1_000_000
 JOBS = Path(__file__).resolve().parents[1] / "jobs"
@@ -44,14 +43,31 @@ def calm(server: Server) -> Server:
 
 
 def rows(server: Server) -> Iterator[tuple[str, float, str]]:
-    scored = [encode("zadd", "z", str(number * 7919 % MILLION), f"member:{number}") for number in range(MILLION)]
+    scored = [
+        encode("zadd", "z", str(number * 7919 % MILLION), f"member:{number}")
+        for number in range(MILLION)
+    ]
     yield "`ZADD` of a million members, one by one", cpu(server, scored), "s"
     yield "peak memory during those writes", server.peak(), "MiB"
-    yield "`ZREMRANGEBYSCORE` of them all", cpu(calm(server), [encode("zremrangebyscore", "z", "0", "inf")]), "s"
+    yield (
+        "`ZREMRANGEBYSCORE` of them all",
+        cpu(calm(server), [encode("zremrangebyscore", "z", "0", "inf")]),
+        "s",
+    )
     for key, first in ("a", 0), ("b", MILLION // 2):
         starts = range(first, first + MILLION, 1000)
-        cpu(server, [encode("sadd", key, *(f"member:{at + more}" for more in range(1000))) for at in starts])
-    yield "`SUNIONSTORE` of two sets of a million", cpu(calm(server), [encode("sunionstore", "c", "a", "b")]), "s"
+        cpu(
+            server,
+            [
+                encode("sadd", key, *(f"member:{at + more}" for more in range(1000)))
+                for at in starts
+            ],
+        )
+    yield (
+        "`SUNIONSTORE` of two sets of a million",
+        cpu(calm(server), [encode("sunionstore", "c", "a", "b")]),
+        "s",
+    )
     cpu(server, [encode("flushall")])
     long = [encode("set", f"key:{number}", "v" * 10_000) for number in range(100_000)]
     yield "`SET` of 100,000 new values of 10 kB", cpu(calm(server), long), "s"
@@ -63,10 +79,10 @@ def ratio(rounds: list[tuple[float, float]]) -> str:
 
 
 def table(raft: str) -> Iterator[str]:
-    with Bed(raft) as bed:
-        ours = list(rows(bed.ours("Raft", nodes=1)))
-    with Bed(raft) as bed:
-        theirs = list(rows(bed.redis("Redis")))
+    with Launcher(raft) as launcher:
+        ours = list(rows(launcher.cluster(count=1).start()))
+    with Launcher(raft) as launcher:
+        theirs = list(rows(launcher.durable_redis()))
     yield "| work | Raft | Redis | ratio |\n|---|---:|---:|---:|"
     for (name, one, unit), (_, other, _) in zip(ours, theirs):
         yield f"| {name} | {one:.3g} {unit} | {other:.3g} {unit} | {one / other:.2f} |"
@@ -77,11 +93,15 @@ def jobs(raft: str) -> Iterator[str]:
 
     def rate(server: Server) -> float:
         cpu(server, [encode("flushall")])
-        words = ["node", str(JOBS / "bull.cjs"), "rate", f"{server.host}:{server.port}"]
-        return float(subprocess.check_output(words, env=os.environ | {"NODE_PATH": str(modules)}, timeout=120))
+        words = ["node", str(JOBS / "bull.cjs"), "rate", server.address]
+        return float(
+            subprocess.check_output(
+                words, env=os.environ | {"NODE_PATH": str(modules)}, timeout=120
+            )
+        )
 
-    with Bed(raft) as bed:
-        ours, theirs = bed.ours("Raft"), bed.redis("Redis")
+    with Launcher(raft) as launcher:
+        ours, theirs = launcher.cluster().start(), launcher.durable_redis()
         rounds = [(rate(ours), rate(theirs)) for _ in range(JOB_ROUNDS)]
     one, other = map(median, zip(*rounds))
     yield "| load | Raft | Redis | ratio |\n|---|---:|---:|---|"
