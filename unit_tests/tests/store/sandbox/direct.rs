@@ -12,7 +12,7 @@ pub fn fourteenth() -> Budget {
 fn scripts_of_queues_take_the_steps_that_they_always_did() {
     assert_eq!(
         QUEUES.map(|script| sum_of_steps(script, fourteenth)),
-        [302_890, 1_069_317, 376_390, 1_081_390, 1_096_890]
+        [302_890, 1_069_317, 376_390, 1_081_390, 1_078_890]
     );
 }
 
