@@ -34,6 +34,7 @@ pub struct Backup {
     /// The name of each member, and whether it voted.
     pub roles: Vec<(String, bool)>,
     pub password: Option<String>,
+    pub has_old_level: bool,
 }
 
 /// The service `raft-archive`, which is active on one host.
@@ -103,6 +104,7 @@ impl Deployment<'_> {
             cluster: self.cluster.clone(),
             roles: self.members().into_iter().map(role).collect(),
             password: self.credentials.password.clone(),
+            has_old_level: self.has_old_level,
         }
     }
 

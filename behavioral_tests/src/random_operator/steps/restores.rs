@@ -275,7 +275,7 @@ impl Deployment<'_> {
             && backup.password != self.credentials.password
         {
             // The users are those of the backup. This is "Locked out" of docs/security.md.
-            let reset = if self.has_old_level { "" } else { "resetpass " };
+            let reset = if backup.has_old_level { "" } else { "resetpass " };
             let rules = format!("on {reset}>{password} ~* &* +@all");
             self.insist_anywhere(&format!("cli acl setuser default {rules}"))?;
         }
