@@ -120,20 +120,13 @@ impl Workspace {
 /// Copies what cargo has built in the original workspace, unless the copy was built before: cargo
 /// takes over the dependencies, which are the same.
 fn copy_built_dependencies(from: &Path, to: &Path) -> Result<()> {
-    if to.exists() || !from.join("deps").exists() {
+    let built = from.join("build");
+    if to.exists() || !built.exists() {
         return Ok(());
     }
-    fs::create_dir_all(to.join("deps"))?;
-    let files = fs::read_dir(from.join("deps"))?.flatten().map(|file| file.path());
-    let is_library = |file: &PathBuf| {
-        ["rlib", "rmeta", "so"].iter().any(|end| file.extension().is_some_and(|its| its == *end))
-    };
-    copy_with_times(files.filter(is_library), &to.join("deps"))?;
-    copy_with_times(["build", ".fingerprint"].map(|name| from.join(name)), to)
-}
-
-fn copy_with_times(files: impl IntoIterator<Item = PathBuf>, to: &Path) -> Result<()> {
-    let status = Command::new("cp").arg("-a").args(files).arg(to).status();
+    fs::create_dir_all(to)?;
+    // Cargo compares modification times, which `fs::copy` would not keep.
+    let status = Command::new("cp").arg("-a").arg(built).arg(to).status();
     ensure!(status.context("cannot run cp")?.success(), "cannot copy the built dependencies");
     Ok(())
 }
