@@ -8,6 +8,7 @@ import itertools
 import json
 import os
 import platform
+import select
 import shutil
 import signal
 import statistics
@@ -27,6 +28,8 @@ CLIENTS = 32
 VALUE = "v" * 64
 # A count is the median of so many samples, each the mean of so many rounds.
 SAMPLES, ROUNDS = 3, 4
+# Maximum number of times that each node runs in a round.
+MAX_CYCLES = 20
 # Callgrind would count each byte of `rep stosb` and `rep movsb` as an instruction.
 TUNABLES = ":".join(f"glibc.cpu.x86_rep_{name}_threshold={1 << 30}" for name in ("stosb", "movsb"))
 
@@ -130,8 +133,13 @@ class Cluster:
         for number, client in enumerate(clients):
             words = [command, f"key:{number:012}", *([VALUE] if command == "SET" else [])]
             client.write([f"*{len(words)}", *(f"${len(word)}\r\n{word}" for word in words)])
-        for each in [*self.followers, self.leader] * 3:
-            step(each)
+        # Three cycles suffice once the leader's window of requests has opened.
+        streams = [client.stream for client in clients]
+        for cycle in range(1, MAX_CYCLES + 1):
+            for each in [*self.followers, self.leader]:
+                step(each)
+            if cycle >= 3 and len(select.select(streams, [], [], 0)[0]) == count:
+                break
         for client in clients:
             client.stream.settimeout(10)
             assert client.reply() == (b"OK" if command == "SET" else VALUE.encode())
@@ -159,6 +167,10 @@ class Cluster:
 def measure(cluster: Cluster, profiles: Path | None) -> Iterator[tuple[str, int]]:
     # Writes come first: they create the keys, and a leader that has just written does not poll.
     places = {"leader": cluster.leader, "follower": cluster.followers[0]}
+    # While its window of requests opens, the leader announces commits until the clock moves on.
+    for _ in range(ROUNDS):
+        cluster.round(cluster.leader, "SET", CLIENTS)
+    cluster.pass_time()
     dense = itertools.product(("SET", "GET"), places, (CLIENTS, 1), [False])
     for command, place, count, is_sparse in [*dense, ("SET", "leader", 1, True)]:
         _warm_up, *samples = (
