@@ -44,7 +44,7 @@ pub struct BenchDirectory {
 
 impl BenchDirectory {
     /// Returns the requested directory, or else the system's directory for temporary files, or
-    /// [`LASTING`] if that is in memory.
+    /// `LASTING` if that is in memory.
     pub fn new(asked: Option<&Path>) -> Result<BenchDirectory, Failure> {
         if let Some(directory) = asked {
             return BenchDirectory::at(directory);

@@ -71,7 +71,7 @@ fn number(word: &[u8]) -> Option<u64> {
 }
 
 fn paths_in(directory: &Path) -> Result<Vec<PathBuf>, Failure> {
-    let directory = if directory.is_empty() { Path::new(".") } else { directory };
+    let directory = if directory.as_os_str().is_empty() { Path::new(".") } else { directory };
     let paths = fs::read_dir(directory).and_then(|all| all.map(|each| Ok(each?.path())).collect());
     paths.map_err(|error| unreadable(&directory.display().to_string(), &error))
 }
