@@ -104,7 +104,7 @@ pub struct Status {
 }
 
 impl Status {
-    /// The names of its [`words`](Status::words).
+    /// The names of its `words`.
     pub const FIELDS: [&str; 7] =
         ["phase", "source", "run", "serial", "position", "reason", "partial"];
 

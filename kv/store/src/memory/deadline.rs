@@ -130,7 +130,7 @@ impl Deadline {
         }
     }
 
-    /// Encodes the deadline, for digests and snapshots: its milliseconds, with [`BY_WALL`] if it
+    /// Encodes the deadline, for digests and snapshots: its milliseconds, with `BY_WALL` if it
     /// refers to the wall clocks.
     pub fn number(self) -> u64 {
         self.0.get()

@@ -1,7 +1,7 @@
 //! Admits writes only as fast as they are applied ("Admission" in `docs/internals/design.md`). An
 //! entry cannot be taken back, so excess writes wait outside the log, where they can be refused.
 //!
-//! [`costs`] estimates how long a write will take, and a [`gate`] limits the sum of those estimates.
+//! [`costs`] estimates how long a write will take, and a `gate` limits the sum of those estimates.
 //! A write passes two gates: one at its client's node, and one at the leader.
 
 pub mod costs;
