@@ -17,6 +17,10 @@ pub const CMSGPACK: Library = &[
 /// The depth from which on tables are packed as nil, which ends cycles.
 const PACKED_DEPTH: usize = 16;
 
+/// The memory that counts for each unpacked value. It is replicated state, so it must not depend on
+/// the compiler's layout of a `Value`.
+const BYTES_PER_VALUE: usize = 16;
+
 // First bytes. Those of wider numbers and lengths follow the narrowest; short forms include theirs.
 const SHORT_MAP: u8 = 0x80;
 const SHORT_ARRAY: u8 = 0x90;
@@ -127,7 +131,7 @@ fn unpack(call: &mut Call, limit: i64, offset: i64) -> Outcome {
         values.push(value);
         match table {
             Some(table) => call.state.set_element(table, values.len(), value),
-            None => call.budget.hold(size_of_val(&values[..]))?,
+            None => call.budget.hold(values.len() * BYTES_PER_VALUE)?,
         }
     }
     if !takes_all {

@@ -191,6 +191,22 @@ fn a_dump_makes_the_same_collections_also_if_it_is_loaded_twice() {
     assert_eq!(run(&mut copy, "pttl z"), ":500");
 }
 
+/// A restored node adds up the sizes of the elements, whereas a removal adjusts their sum.
+#[test]
+fn removing_a_range_leaves_the_memory_of_the_remaining_elements() {
+    for (first, last) in [(0, 2500), (500, 2999), (300, 2600), (1000, 1400), (0, 1499), (0, 1500)] {
+        let mut store = filled(3000);
+        run(&mut store, &format!("zremrangebyrank z {first} {last}"));
+        run(&mut store, &format!("ltrim l {first} {}", first + 400));
+        let mut copy = restored(&mut store);
+        for line in ["memory usage z", "memory usage l"] {
+            let usage = run(&mut store, line);
+            assert!(usage.starts_with(':'), "{usage}");
+            assert_eq!(usage, run(&mut copy, line), "{line} after {first}..={last}");
+        }
+    }
+}
+
 #[test]
 fn a_restored_list_has_members_of_any_size_and_can_be_changed() {
     let mut store = filled(100);

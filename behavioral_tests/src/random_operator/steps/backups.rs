@@ -34,6 +34,7 @@ pub struct Backup {
     /// The name of each member, and whether it voted.
     pub roles: Vec<(String, bool)>,
     pub password: Option<String>,
+    /// Whether the cluster was below the newest level, at which a restore then starts too.
     pub has_old_level: bool,
 }
 

@@ -7,9 +7,10 @@ pub fn fourteenth() -> Budget {
     Budget::with_shortest_doubles(1 << 26, MEMORY)
 }
 
-/// The numbers are replicated state.
+/// The numbers were recorded from this implementation. They are replicated state, and must not change
+/// once the level is released.
 #[test]
-fn scripts_of_queues_take_the_steps_that_they_always_did() {
+fn scripts_of_queues_take_the_recorded_steps() {
     assert_eq!(
         QUEUES.map(|script| sum_of_steps(script, fourteenth)),
         [302_890, 1_069_317, 376_390, 1_081_390, 1_078_890]
