@@ -1,3 +1,3 @@
 step "instructions of small requests"
 debian valgrind
-behavioral_tests/benches/run.py instructions
+tools/benches/run.py instructions

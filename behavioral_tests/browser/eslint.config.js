@@ -5,6 +5,6 @@ const { browser, node } = require("globals");
 
 module.exports = [
   configs.recommended,
-  { files: ["tools/page/**/*.js", "learn/**/*.js"], languageOptions: { globals: browser } },
+  { files: ["raft/page/**/*.js", "learn/**/*.js"], languageOptions: { globals: browser } },
   { files: ["behavioral_tests/**/*.js"], languageOptions: { sourceType: "commonjs", globals: { ...browser, ...node } } },
 ];

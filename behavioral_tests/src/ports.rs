@@ -1,7 +1,7 @@
 //! Ten free ports for the unit tests, which include this file by its path, as they do not depend on
 //! the test bed.
 
-#[path = "../../tools/testbed/src/ports.rs"]
+#[path = "../../raft/testbed/src/ports.rs"]
 pub mod any_number;
 
 use std::net::SocketAddr;

@@ -19,9 +19,9 @@ const LAYERS: [&str; 12] = [
     "servers",
     "host",
     "kv",
-    "tools",
     "languages",
     "raft",
+    "tools",
     "examples",
     "learn",
     "unit_tests",
@@ -66,7 +66,7 @@ fn every_module_opens_with_its_purpose() {
 fn no_file_is_too_long_to_read() {
     for (path, text) in sources() {
         let path = path.strip_prefix(root()).expect("a file of the workspace");
-        let directories = ["unit_tests", "behavioral_tests", "tools/simulation", "tools/testbed"];
+        let directories = ["unit_tests", "behavioral_tests", "raft/simulation", "raft/testbed"];
         let is_test = directories.iter().any(|directory| path.starts_with(directory))
             || path
                 .components()

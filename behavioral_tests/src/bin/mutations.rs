@@ -1,5 +1,5 @@
 //! Checks that the tests still find known defects: builds a copy of the sources in which each patch
-//! of `behavioral_tests/defects` can be switched on, and runs the test or simulation that must find
+//! of `tools/defects` can be switched on, and runs the test or simulation that must find
 //! it. Exits 1 if a defect is not found within its budget, or its patch no longer applies or
 //! compiles. With `--build NAME`, builds `raft` with that defect and prints the path of the program
 //! as the last line.
@@ -35,7 +35,7 @@ struct Options {
     /// Tries only these defects
     #[structopt(long, value_name = "NAME,...", group = "task", parse(from_str = names))]
     only: Option<Names>,
-    /// Writes the seed that finds each defect to behavioral_tests/defects/seeds.toml
+    /// Writes the seed that finds each defect to tools/defects/seeds.toml
     #[structopt(long, conflicts_with_all = &["hits", "build", "list"])]
     record: bool,
     /// Counts how many of the 100 seeds from this one on find each defect of a profile; fails below 5

@@ -3,7 +3,7 @@
 //! the sources themselves.
 //!
 //! In reading order:
-//! - [`patch`]: a defect as a file in `behavioral_tests/defects`;
+//! - [`patch`]: a defect as a file in `tools/defects`;
 //! - [`detector`]: the test or simulation that must find it;
 //! - [`switches`]: sources that contain all defects, each behind a switch;
 //! - [`workspace`]: the copy of the sources, and building it;
@@ -33,7 +33,7 @@ pub use patch::Defect;
 pub use switches;
 
 /// Directory of the patches in the workspace.
-pub const DIRECTORY: &str = "behavioral_tests/defects";
+pub const DIRECTORY: &str = "tools/defects";
 /// File in [`DIRECTORY`] that lists the defects that cannot be seeded yet.
 pub const NOT_YET: &str = "not_yet.toml";
 

@@ -28,10 +28,10 @@ pub enum Verdict {
 }
 
 /// The directories with the sources of the simulator, its checker and its clients.
-const SIMULATOR: [&str; 2] = ["tools/", "behavioral_tests/"];
+const SIMULATOR: [&str; 3] = ["raft/simulation/", "raft/linearizability/", "behavioral_tests/"];
 
 /// The simulated disk, which asserts that the program syncs before it puts a snapshot in place.
-const DISK: &str = "tools/simulation/src/disk.rs";
+const DISK: &str = "raft/simulation/src/disk.rs";
 
 /// Whether a seed failed on a panic that is the simulator's own error.
 fn is_simulator_crash(violation: &str) -> bool {

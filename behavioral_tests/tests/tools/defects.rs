@@ -215,7 +215,7 @@ fn a_find_of_the_simulator_names_its_seed() {
     let found = of_simulation(&ended(Some(1), "n1 …\n\nseed 17: stale: an answer\nrepeat: …\n"));
     let by = "stale: an answer".to_owned();
     assert_eq!(found, Verdict::Found { seed: Some(17), by });
-    for file in ["states/src/log.rs", "tools/simulation/src/disk.rs"] {
+    for file in ["states/src/log.rs", "raft/simulation/src/disk.rs"] {
         let output = format!("seed 2: assert: panicked at {file}:9:9:\ngap");
         let verdict = of_simulation(&ended(Some(1), &output));
         assert!(matches!(verdict, Verdict::Found { .. }), "{verdict:?}");
@@ -226,7 +226,7 @@ fn a_find_of_the_simulator_names_its_seed() {
         (Some(101), "seed 17 did not fail again: panicked"),
         (Some(2), "simulate: unknown option"),
         (Some(1), "seeds cannot fail like this: 1"),
-        (Some(1), "seed 4: assert: panicked at tools/simulation/src/lib.rs:60:9:\nno"),
+        (Some(1), "seed 4: assert: panicked at raft/simulation/src/lib.rs:60:9:\nno"),
         (Some(1), "seed 3: stale\nseed 4: assert: panicked at behavioral_tests/src/lib.rs:6:9:"),
     ] {
         let verdict = of_simulation(&ended(code, output));

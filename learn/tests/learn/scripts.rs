@@ -87,7 +87,7 @@ fn every_challenge_is_named_after_a_defect() {
     assert!(challenges.len() >= 5);
     for path in challenges {
         let (_, defect) = path.file_name().unwrap().to_str().unwrap().split_once('-').unwrap();
-        assert!(read(format!("../behavioral_tests/defects/{defect}.patch")).contains("a/states/"));
+        assert!(read(format!("../tools/defects/{defect}.patch")).contains("a/states/"));
     }
 }
 

@@ -13,7 +13,7 @@ use anyhow::{Context, Result};
 use crate::operator::run_to_end;
 use crate::soak::{PASSWORD, Soak, locked};
 
-const PROGRAMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/jobs");
+const PROGRAMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tools/benches/jobs");
 const JOBS_PER_SECOND: &str = "2";
 const SENTINEL_PORT_OFFSET: u16 = 20_000;
 
