@@ -1,5 +1,6 @@
-//! Copies Lua's source from the package `lua-src`, changes it, and compiles it. A `[patch]` in the
-//! manifest would not reach the builds of those who depend on this project.
+//! Copies Lua's source from the `lua-src` package, patches it, and compiles it. A `[patch]` section
+//! in the manifest would not work, because Cargo ignores it when this project is built as a
+//! dependency.
 
 mod patches;
 
@@ -8,30 +9,31 @@ use std::{env, fs};
 
 use anyhow::{Context, Result, ensure};
 
-use patches::{CHANGES, Change};
+use patches::{PATCHES, Patch};
 
-const OWN_FILES: [&str; 5] = ["direct.c", "kept.c", "meter.c", "shortcuts.c", "values.c"];
+const EXTRA_C_FILES: [&str; 5] = ["direct.c", "kept.c", "meter.c", "shortcuts.c", "values.c"];
 
 fn main() -> Result<()> {
     println!("cargo::rerun-if-changed=build");
     let out = PathBuf::from(env::var("OUT_DIR")?);
     let copy = out.join("source");
     fs::create_dir_all(&copy)?;
-    let mut files = Vec::from(OWN_FILES.map(|name| Path::new("build").join(name)));
-    for file in fs::read_dir(original(&out.join("probe"))?)? {
+    let mut files = Vec::from(EXTRA_C_FILES.map(|name| Path::new("build").join(name)));
+    for file in fs::read_dir(find_lua_source(&out.join("probe"))?)? {
         let file = file?;
         let target = copy.join(file.file_name());
         fs::write(&target, fs::read(file.path())?)?;
         files.extend(target.extension().is_some_and(|kind| kind == "c").then_some(target));
     }
     files.sort();
-    CHANGES.iter().try_for_each(|change| apply(change, &copy))?;
+    PATCHES.iter().try_for_each(|change| apply_patch(change, &copy))?;
     cc::Build::new()
         .files(files)
         .includes([Path::new("build"), &copy])
         .define("LUA_USE_POSIX", None)
         .warnings(false)
-        // The linker may meet mlua, which calls these functions, after this library.
+        // mlua calls these functions but may come after this library on the linker's command line,
+        // so the linker must not drop any of them.
         .link_lib_modifier("+whole-archive")
         .try_compile("lua")?;
     Ok(())
@@ -39,7 +41,7 @@ fn main() -> Result<()> {
 
 /// Returns the directory of Lua's source. `lua-src` has no function for that, so this lets it build
 /// Lua, and reads the dependency file in which the C compiler lists the headers.
-fn original(scratch: &Path) -> Result<PathBuf> {
+fn find_lua_source(scratch: &Path) -> Result<PathBuf> {
     request_dependency_files();
     if scratch.exists() {
         fs::remove_dir_all(scratch)?; // the source may have moved since the last build
@@ -63,7 +65,7 @@ fn request_dependency_files() {
     unsafe { env::set_var("CFLAGS", flags) };
 }
 
-fn apply(&(file, found, new): &Change, directory: &Path) -> Result<()> {
+fn apply_patch(&(file, found, new): &Patch, directory: &Path) -> Result<()> {
     let text = fs::read_to_string(directory.join(file))?;
     ensure!(text.matches(found).count() == 1, "{file} must have `{found}` exactly once");
     Ok(fs::write(directory.join(file), text.replace(found, &new.replace('@', found)))?)

@@ -1,20 +1,23 @@
-//! The changes of Lua's source. Without the meter of `meter.h`, none changes what a script does.
+//! Patches to Lua's C source. While the meter (`meter.h`) is off, they do not change how a script
+//! behaves.
 
-/// A file, a text that it has once, and what takes its place, where `@` stands for that text.
-pub type Change = (&'static str, &'static str, &'static str);
+/// A file name, a text that must occur in that file exactly once, and its replacement. An `@` in
+/// the replacement stands for the original text.
+pub type Patch = (&'static str, &'static str, &'static str);
 
 #[rustfmt::skip]
-pub const CHANGES: &[Change] = &[
-    // The definitions of the meter come last, and replace some of Lua's.
+pub const PATCHES: &[Patch] = &[
+    // Include the meter's header last, because it overrides some of Lua's definitions.
     ("luaconf.h", "** without modifying the main part of the file.\n*/", "@\n#include \"meter.h\""),
 
-    // Lua hashes at most 32 bytes of a string, so that similar jobs collide.
+    // Lua hashes at most 32 bytes of a string, so long, similar strings (such as job payloads)
+    // collide. Hash all bytes instead.
     ("lstate.h", "lu_byte gcstate;", "@ lu_byte hashes_all;"),
     ("lstate.c", "g = &((LG *)L)->g;", "@ g->hashes_all = raft_meter.is_on;"),
     ("lstring.c", "(l>>5)+1", "G(L)->hashes_all ? 1 : @"),
 
-    // That hash decides the order of `pairs`. Another one, which no script can see, finds the string,
-    // so only a new string needs the first.
+    // The full hash determines the order of `pairs`. The string table uses a second hash that
+    // scripts cannot observe, so the full hash is only computed for new strings.
     ("lstring.c", "for (l1=l; l1>=step; l1-=step)", "if (0)"),
     ("lobject.h", "lu_byte reserved;", "@ unsigned int bucket;"),
     ("lstring.c", "gco2ts(p)->hash;", "gco2ts(p)->bucket;"),
@@ -23,13 +26,13 @@ pub const CHANGES: &[Change] = &[
     ("lstring.c", "size_t l1;", "@ unsigned int bucket = raft_bucket(str, l, (size_t)G(L));"),
     ("lstring.c", "lmod(h, G(L)->strt.size)", "lmod(bucket, G(L)->strt.size)"),
 
-    // Memory counts if a coroutine of the run asks for it.
+    // Count an allocation only if it is made by a coroutine of the current run.
     ("lstate.h", "lu_byte allowhook;", "@ lu_byte is_metered;"),
     ("lstate.c", "L->allowhook = 1;", "@ L->is_metered = 0;"),
     ("lstate.c", "stack_init(L1, L);", "@ L1->is_metered = raft_meter.most_bytes > 0;"),
     ("lmem.c", "return block;", "raft_count_bytes(L, nsize, osize); @"),
-    // What earlier runs have left must not count: equal strings, the table of all strings, the
-    // buffer for joining them, and the userdata that mlua reuses.
+    // Leftovers of earlier runs must not affect the memory count: already interned strings, the
+    // string table, the concatenation buffer, and the userdata that mlua reuses.
     ("lobject.h", "unsigned int hash;", "@ size_t run;"),
     ("lstring.c", "ts->tsv.reserved = 0;", "@ ts->tsv.run = 0;"),
     ("lstring.c", "changewhite(o);", "@ raft_count_string(L, ts);"),
@@ -39,14 +42,16 @@ pub const CHANGES: &[Change] = &[
         raft_count_string(L, made); return made; }"),
     ("lstring.c", "u = cast(Udata *, luaM_malloc(L, s + sizeof(Udata)))", "raft_uncounted(L, @)"),
     ("lzio.c", "luaZ_resizebuffer(L, buff, n)", "raft_uncounted(L, @)"),
-    // Lua makes room for a key before it asks `__newindex`, also in the sandbox's read-only tables.
+    // Lua allocates a slot for a key before it consults `__newindex`, which would grow even the
+    // sandbox's read-only tables.
     ("lvm.c", "luaH_set(L, h, key); /* do a primitive set */", "raft_meter.is_on \
         && fasttm(L, h->metatable, TM_NEWINDEX) ? (TValue *)luaH_get(h, key) : @"),
-    // Joining is the one instruction that can ask for a multiple of what a script has.
+    // Concatenation is the only instruction that can allocate a multiple of the script's current
+    // memory, so check the limit first.
     ("lvm.c", "buffer = luaZ_openspace(", "\
         if (raft_refuses(L->is_metered, tl)) luaG_runerror(L, \"out of memory\"); @"),
 
-    // The work of an instruction, where it depends on the operands.
+    // Count the work of instructions whose cost depends on their operands.
     ("lvm.c", "if (ttisnumber(obj)) return obj;",
         "@ if (ttisstring(obj)) raft_meter.steps += RAFT_NUMBER + tsvalue(obj)->len;"),
     ("lvm.c", "lua_number2str(s, n);", "n = raft_printed(n); if (!raft_print_whole(s, n)) @ raft_meter.steps += 4 * RAFT_NUMBER;"),
@@ -61,8 +66,8 @@ pub const CHANGES: &[Change] = &[
     ("ltable.c", "Node *n = mainposition(t, key);\n    do {", "int met = 0; @ raft_count_key(n, met);"),
     ("ltable.c", "Node *nold = t->node;", "@ if (L->is_metered) raft_meter.steps += oldasize + 4 * twoto(oldhsize);"),
 
-    // From level 12 on, large allocations are refused beforehand. A stack cannot be refused while mlua
-    // asks for it, so it counts with the room for its next growth.
+    // From level 12 on, large allocations are refused before they happen. Stack growth cannot be
+    // refused while mlua requests it, so a stack is charged in advance for its next growth.
     ("ltable.c", "resize(L, t, nasize, totaluse - na);", "\
         if (raft_lacks((nasize == t->sizearray ? 0 : nasize * sizeof(TValue)) \
             + (totaluse == na ? 0 : twoto(ceillog2(totaluse - na)) * sizeof(Node)))) \
@@ -72,7 +77,8 @@ pub const CHANGES: &[Change] = &[
     ("ldo.c", "int realsize = newsize + 1 + EXTRA_STACK;", "@ if (raft_meter.is_strict && L->is_metered) \
         raft_meter.bytes += 2 * (ptrdiff_t)sizeof(TValue) * (realsize - L->stacksize);"),
 
-    // More work counts then, and the limits are checked after each instruction that can be expensive.
+    // Level 12 also counts more kinds of work, and checks the limits after every instruction that
+    // can be expensive.
     ("lvm.c", "{x;}; base = L->base; }", "{x;}; base = L->base; raft_check_limits(L); }"),
     ("lvm.c", "reentry:  /* entry point */", "@ raft_meter.steps += raft_meter.miss; raft_check_limits(L);"),
     ("lvm.c", "if (nresults >= 0) L->top = L->ci->top;", "@ raft_check_limits(L);"),
@@ -87,13 +93,14 @@ pub const CHANGES: &[Change] = &[
     ("ltable.c", "while (!ttisnil(luaH_getnum(t, i))) i++;", "@ raft_count(i * (1 + raft_meter.miss));"),
     ("lfunc.c", "pp = &p->next;", "@ raft_count(1);"),
 
-    // Shortcuts. The new field lies in padding, since the size of a function is replicated state.
+    // Shortcuts (see `shortcuts.c`). The new field fits into padding, because the size of a closure
+    // counts towards the memory limit and so must not change.
     ("lobject.h", "lu_byte nupvalues;", "@ signed char shortcut;"),
     ("lfunc.c", "c->l.isC = 0;", "@ c->l.shortcut = 0;"),
     ("ldo.c", "Proto *p = cl->p;", "@ if (cl->shortcut && raft_take_shortcut(L, funcr, nresults)) return PCRC; \
         if (cl->direct) { int called = raft_call_directly(L, funcr, nresults); if (called >= 0) return called; }"),
 
-    // Direct calls. The fields of functions and tables lie in padding, too.
+    // Direct calls (see `direct.c`). The new fields of closures and tables also fit into padding.
     ("lobject.h", "signed char shortcut;", "@ lu_byte direct;"),
     ("lfunc.c", "c->l.shortcut = 0;", "@ c->l.direct = 0;"),
     ("lobject.h", "lu_byte lsizenode;", "@ lu_byte proxy; lu_byte is_kept;"),
@@ -114,11 +121,13 @@ pub const CHANGES: &[Change] = &[
           Protect(is_done = raft_guard(L, \"(power)\", rb, rc)); \
           if (is_done) { setobjs2s(L, RA(i), L->top); continue; } \
         } @"),
-    // A direct `pcall` stands for a function of the sandbox when `error` asks for its place.
+    // When `error` looks up its source position, report a directly called `pcall` as a function of
+    // the sandbox.
     ("lauxlib.c", "lua_getinfo(L, \"Sl\", &ar);", "\
         if (raft_is_protected_call(L, &ar)) { lua_pushliteral(L, \"sandbox:0: \"); return; } @"),
 
-    // What a library keeps is saved before it changes.
+    // Save the tables and upvalues of a cached library before a run modifies them, so that they can
+    // be restored (see `kept.c`).
     ("lobject.h", "TValue *v;  /* points", "lu_byte is_kept; @"),
     ("lfunc.c", "uv->v = level;", "@ uv->is_kept = raft_meter.keeps;"),
     ("lfunc.c", "setnilvalue(uv->v);", "@ uv->is_kept = 0;"),
@@ -127,14 +136,16 @@ pub const CHANGES: &[Change] = &[
     ("ltable.c", "TValue *luaH_setnum (lua_State *L, Table *t, int key) {", "@ raft_before_change(L, t);"),
     ("lapi.c", "hvalue(obj)->metatable = mt;", "raft_before_change(L, hvalue(obj)); @"),
     ("ltable.c", "static Node *hashnum (", "const Node *const raft_no_nodes = dummynode; @"),
-    // Nothing else may change it: the keys of removed fields decide where new ones go, and the
-    // search for a missing metamethod is counted.
+    // The garbage collector and the metamethod cache must not modify a cached library's tables
+    // either: the keys of removed fields determine where new keys go, and the lookup of a missing
+    // metamethod is metered.
     ("lgc.c", "removeentry(n);  /* remove empty entries */", "{ if (h->is_kept) { markvalue(g, gkey(n)); } else removeentry(n); }"),
     ("ltm.c", "events->flags |=", "if (!events->is_kept) @"),
 
-    // Results in which processors and C libraries differ.
+    // Make results deterministic where processors or C libraries differ.
     ("lcode.c", "case OP_POW: r =", "case OP_POW: if (raft_meter.is_on) return 0; r ="),
-    // No key is a NaN, but the search for one is counted, and processors differ in its bits.
+    // NaN is never a key, but looking it up is metered, and its bit pattern (and so its hash)
+    // differs between processors.
     ("ltable.c", "if (luai_numeq(n, 0))", "if (luai_numeq(n, 0) || (isnan(n) && raft_meter.is_direct))"),
     ("lstrlib.c", "(int)luaL_checknumber(L, arg)", "raft_int(luaL_checknumber(L, arg))"),
     ("lstrlib.c", "(LUA_INTFRM_T)luaL_checknumber(L, arg)", "raft_long(luaL_checknumber(L, arg))"),

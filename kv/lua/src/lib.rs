@@ -1,5 +1,6 @@
-//! Lua 5.1 for mlua, with the changes of `build/patches.rs`, and the meter that these add. Each
-//! thread has a meter of its own. While it is off, Lua does what it does without the changes.
+//! Lua 5.1 for mlua, with the patches in `build/patches.rs`. They add a meter that counts a
+//! script's work and memory. Each thread has its own meter. While it is off, Lua behaves as if it
+//! were unpatched.
 
 #[allow(unsafe_code, reason = "reads the calls of a coroutine through Lua's C API")]
 mod frame;
@@ -14,9 +15,9 @@ mod stack;
 #[allow(unsafe_code, reason = "reads and makes values through Lua's internal functions")]
 mod values;
 
-pub use frame::{Caller, Frame, with_state};
-pub use meter::{Memory, Meter, begin_run, switch};
-pub use power::{canonical, power};
-pub use runner::{Callee, Request, Runner, attachers};
+pub use frame::{ActivationRecord, Frame, with_state};
+pub use meter::{Meter, RunConfig, begin_run, set_metering};
+pub use power::{canonicalize_nan, power};
+pub use runner::{Request, RunCallbacks, Runner, sandbox_setup_functions};
 pub use stack::{Scalar, Stack};
 pub use values::{Opaque, State, Table, Text, Value};

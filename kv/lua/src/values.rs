@@ -1,8 +1,9 @@
-//! Lua's values, without the reference that mlua makes for each. The collector is stopped while
-//! Rust holds any, so they need no place on a stack.
+//! Direct access to Lua values, which avoids the reference that mlua creates for each one. The
+//! garbage collector is stopped while Rust holds any of them, so they need not be anchored on a
+//! stack.
 //!
-//! Up to level 13 these operations went through mlua. Each still does the same searches and
-//! conversions, since the meter counts those.
+//! Up to level 13 these operations went through mlua. They must still perform the same lookups and
+//! conversions, because the meter counts those.
 
 use std::ffi::{c_int, c_void};
 use std::marker::PhantomData;
@@ -12,12 +13,13 @@ use mlua::{Lua, ffi, lua_State};
 
 type Object = NonNull<c_void>;
 
-/// Where the length and the bytes of a string are. `build/direct.c` checks this, and [`Slot`].
+/// The offsets of the length and the bytes within a Lua string object. `build/direct.c` asserts
+/// these offsets and the layout of [`Slot`].
 const LENGTH_OFFSET: usize = 32;
 const BYTES_OFFSET: usize = 40;
 
-/// Maximum number of elements for which a new table gets memory. Lua allows no more.
-const MAX_RESERVED: usize = 1 << 26;
+/// The maximum number of elements to preallocate in a new table, which is Lua's own limit.
+const MAX_PREALLOCATED_ELEMENTS: usize = 1 << 26;
 
 unsafe extern "C" {
     fn luaS_newlstr(state: *mut lua_State, first: *const u8, length: usize) -> Object;
@@ -44,7 +46,7 @@ union Payload {
     boolean: c_int,
 }
 
-/// A value as Lua stores it.
+/// A value in Lua's internal representation (`TValue`).
 #[derive(Clone, Copy)]
 #[repr(C)]
 pub(crate) struct Slot {
@@ -116,7 +118,7 @@ impl Value<'_> {
         matches!(self, Value::Nil)
     }
 
-    /// Returns what Lua's `type` does.
+    /// Returns the type's name, as Lua's `type` function does.
     pub fn type_name(self) -> &'static str {
         match self {
             Value::Nil => "nil",
@@ -130,7 +132,7 @@ impl Value<'_> {
         }
     }
 
-    /// Returns a number, or the number that a string spells.
+    /// Returns the value as a number, parsing it if it is a string.
     pub fn to_number(self) -> Option<f64> {
         let convert = || {
             let (given, mut parsed) = (self.slot(), Value::Nil.slot());
@@ -157,7 +159,7 @@ impl<'a> Text<'a> {
     }
 }
 
-/// A value that Rust only passes on.
+/// A function, thread or userdata, which Rust can pass along but not inspect.
 #[derive(Clone, Copy, Debug)]
 pub struct Opaque<'a>(Object, PhantomData<&'a Lua>);
 
@@ -173,7 +175,7 @@ impl<'a> Table<'a> {
         unsafe { (*luaH_get(self.0, &key.slot())).value() }
     }
 
-    /// Returns the value of a whole number.
+    /// Returns the value stored under an integer key.
     #[inline]
     pub fn element(self, index: i64) -> Value<'a> {
         match c_int::try_from(index) {
@@ -189,39 +191,40 @@ impl<'a> Table<'a> {
         (1..).map(move |index| self.element(index)).take_while(|value| !value.is_nil())
     }
 
-    /// Returns what `#` does.
+    /// Returns the table's length, as Lua's `#` operator does.
     pub fn length(self) -> usize {
-        // SAFETY: the table lives.
+        // SAFETY: the table is alive for `'a`.
         unsafe { luaH_getn(self.0) as usize }
     }
 
     /// Returns the metatable.
     pub fn metatable(self) -> Option<Table<'a>> {
-        // SAFETY: the table lives.
+        // SAFETY: the table is alive for `'a`.
         unsafe { raft_metatable(self.0) }.map(|table| Table(table, PhantomData))
     }
 
-    /// Returns whether a glance tells that no key is a string.
-    pub fn lacks_names(self) -> bool {
-        // SAFETY: the table lives.
+    /// Returns true if a constant-time check shows that no key is a string. A result of false is
+    /// inconclusive.
+    pub fn has_no_string_keys(self) -> bool {
+        // SAFETY: the table is alive for `'a`.
         unsafe { raft_lacks_names(self.0) }
     }
 }
 
-/// A coroutine that waits for Rust code. It pays for the values that are made.
+/// A coroutine that is suspended in a call to Rust. New values are charged to its memory.
 #[derive(Clone, Copy, Debug)]
 pub struct State<'a>(pub(crate) *mut lua_State, PhantomData<&'a Lua>);
 
 impl<'a> State<'a> {
     /// # Safety
-    /// For `'a`, the collector must not run, the meter must be in the host, and no value of
-    /// another Lua state may exist. The stack must have a free slot.
+    /// For `'a`, the collector must not run, the code must run inside `Meter::run_as_host`, and no
+    /// value of another Lua state may exist. The stack must have a free slot.
     #[inline]
     pub(crate) unsafe fn new(state: *mut lua_State) -> State<'a> {
         State(state, PhantomData)
     }
 
-    /// Makes a string.
+    /// Creates a Lua string.
     #[inline]
     pub fn string(self, bytes: &[u8]) -> Value<'a> {
         let first = if bytes.is_empty() { c"".as_ptr().cast() } else { bytes.as_ptr() };
@@ -229,15 +232,16 @@ impl<'a> State<'a> {
         Value::String(Text(unsafe { luaS_newlstr(self.0, first, bytes.len()) }, PhantomData))
     }
 
-    /// Makes a table with memory for some elements and fields.
+    /// Creates a table with space preallocated for `elements` array elements and `fields` other
+    /// keys.
     #[inline]
     pub fn table(self, elements: usize, fields: u8) -> Table<'a> {
-        let elements = elements.min(MAX_RESERVED) as c_int;
+        let elements = elements.min(MAX_PREALLOCATED_ELEMENTS) as c_int;
         // SAFETY: the allocator does not fail.
         Table(unsafe { luaH_new(self.0, elements, fields.into()) }, PhantomData)
     }
 
-    /// Returns a string, or a number as Lua prints it.
+    /// Converts a string or a number to a string, as Lua does. Returns `None` for other types.
     pub fn to_text(self, value: Value<'a>) -> Option<Text<'a>> {
         let mut slot = value.slot();
         // SAFETY: this replaces a number by a new string, and leaves other values.
@@ -252,12 +256,12 @@ impl<'a> State<'a> {
     #[inline]
     pub fn set(self, table: Table<'a>, key: Value<'a>, value: Value<'a>) {
         if !key.is_nil() && !matches!(key, Value::Number(number) if number.is_nan()) {
-            // SAFETY: the key is valid, and in the host a table never fails to grow.
+            // SAFETY: the key is valid, and table growth is never refused inside `run_as_host`.
             unsafe { raft_set(self.0, table.0, &key.slot(), &value.slot()) }
         }
     }
 
-    /// Sets the value of a whole number.
+    /// Sets the value stored under an integer key.
     #[inline]
     pub fn set_element(self, table: Table<'a>, index: usize, value: Value<'a>) {
         match c_int::try_from(index) {
@@ -267,7 +271,8 @@ impl<'a> State<'a> {
         }
     }
 
-    /// Iterates over the keys and values of a table. It ends early if the last key is removed.
+    /// Iterates over the keys and values of a table. Stops early if the most recently returned key
+    /// is removed.
     #[inline]
     pub fn fields(self, table: Table<'a>) -> impl Iterator<Item = (Value<'a>, Value<'a>)> {
         let mut pair = [Value::Nil.slot(); 2];
@@ -281,15 +286,15 @@ impl<'a> State<'a> {
         })
     }
 
-    /// Takes over a value of mlua, which must belong to the same Lua state.
+    /// Converts an mlua value, which must belong to the same Lua state.
     pub fn adopt(self, lua: &Lua, value: &mlua::Value) -> Value<'a> {
-        // SAFETY: there is a free slot, and the collector leaves the value for `'a`.
+        // SAFETY: there is a free slot, and the collector does not run for `'a`.
         lua.exec_raw_lua(|raw| unsafe {
             raw.push_value(value).map_or(Value::Nil, |()| (*raft_pop(raw.state())).value())
         })
     }
 
-    /// Hands a value over to mlua.
+    /// Converts a value to an mlua value.
     pub fn export(self, lua: &Lua, value: Value<'a>) -> mlua::Value {
         // SAFETY: there is a free slot.
         lua.exec_raw_lua(|raw| unsafe {
@@ -302,8 +307,8 @@ impl<'a> State<'a> {
 /// Takes the value on top of a stack.
 ///
 /// # Safety
-/// There must be one, and the collector must not run for `'a`.
+/// The stack must not be empty, and the collector must not run for `'a`.
 pub(crate) unsafe fn pop<'a>(state: *mut lua_State) -> Value<'a> {
-    // SAFETY: the caller vouches for it.
+    // SAFETY: the caller guarantees both requirements.
     unsafe { (*raft_pop(state)).value() }
 }

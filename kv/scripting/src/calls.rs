@@ -1,12 +1,13 @@
-//! What a run calls in Rust: the functions of the libraries, and the shortcuts of level 11. A
-//! shortcut raises no errors: it declines, and then the function that it stands in for runs.
+//! Dispatches a script's calls into Rust: the library functions, and the shortcuts (fast paths)
+//! added in level 11. A shortcut never raises an error. Instead it declines, and the regular
+//! function runs.
 
-use lua::{Callee, Frame, Request, Scalar, Stack, Value};
+use lua::{Frame, Request, RunCallbacks, Scalar, Stack, Value};
 use mlua::{Lua, MultiValue};
 
-use super::budget::{Budget, VALUE};
-use super::native::{CALL, Call, Context, Library, Native, Outcome};
-use super::redis::{Commands, REQUESTS};
+use super::budget::{Budget, VALUE_PRICE};
+use super::native::{CALL_PRICE, Call, Context, Library, Native, NativeResult};
+use super::redis::{CommandExecutor, REQUESTS};
 use super::{compiler, json, msgpack, numbers, redis, registration, strings, structs};
 
 pub const LIBRARIES: &[(&str, Library)] = &[
@@ -18,13 +19,13 @@ pub const LIBRARIES: &[(&str, Library)] = &[
     ("cjson", json::CJSON),
     ("cmsgpack", msgpack::CMSGPACK),
     ("struct", structs::STRUCT),
-    ("sandbox", HIDDEN),
+    ("sandbox", SANDBOX_FUNCTIONS),
 ];
 
 /// The functions that only the sandbox calls.
-const HIDDEN: Library = &[
+const SANDBOX_FUNCTIONS: Library = &[
     ("metamethod", has_metamethod),
-    ("made", made),
+    ("made", charge_new_string),
     ("loadstring", compiler::loadstring),
     ("register_function", registration::register),
     ("gmatch", strings::gmatch),
@@ -32,66 +33,74 @@ const HIDDEN: Library = &[
     ("cut", strings::cut),
 ];
 
-/// Those that it has from level 14 on, each with the name that its errors give.
-const ONLY_DIRECT: [(&str, &str, Native); 3] = [
+/// Sandbox functions that exist only from level 14 on: the field name, the name used in error
+/// messages, and the function.
+const DIRECT_ONLY_FUNCTIONS: [(&str, &str, Native); 3] = [
     ("next_match", "gmatch", strings::next_match),
     ("split", "cut", strings::split),
     ("join", "concat", strings::join),
 ];
 
-// As `sandbox/shortcuts.lua` numbers them.
-const COMMAND: i32 = 1;
-const UNPACK: i32 = 2;
+// These numbers must match those in `sandbox/shortcuts.lua`.
+const COMMAND_SHORTCUT: i32 = 1;
+const UNPACK_SHORTCUT: i32 = 2;
 
-/// Maximum number of elements that get their memory before they are paid for.
-const MAX_RESERVED: usize = 1024;
+/// The maximum number of table elements to preallocate before they have been charged for.
+const MAX_PREALLOCATED_ELEMENTS: usize = 1024;
 
-/// A function that is called directly.
+/// A function that Lua calls directly, bypassing mlua.
 #[derive(Clone, Copy, Debug)]
-pub enum Direct {
-    /// With the name that its errors give.
+pub enum DirectFunction {
+    /// A library function, with the name used in its error messages.
     Native(&'static str, Native),
     /// One of [`REQUESTS`].
     Request(u8),
 }
 
-/// Returns the functions that are called directly, and their numbers by library and name.
-pub fn number_directs(lua: &Lua) -> mlua::Result<(Vec<Direct>, mlua::Table)> {
+/// Returns the list of directly called functions, and a Lua table that maps each library and
+/// function name to an index in that list.
+pub fn number_direct_functions(lua: &Lua) -> mlua::Result<(Vec<DirectFunction>, mlua::Table)> {
     let natives = LIBRARIES.iter().flat_map(|&(library, natives)| {
-        natives.iter().map(move |&(name, native)| (library, name, Direct::Native(name, native)))
+        natives
+            .iter()
+            .map(move |&(name, native)| (library, name, DirectFunction::Native(name, native)))
     });
-    let requests = REQUESTS.map(|(name, request)| ("redis", name, Direct::Request(request)));
-    let others =
-        ONLY_DIRECT.map(|(field, name, native)| ("sandbox", field, Direct::Native(name, native)));
-    let (mut directs, numbers) = (Vec::new(), lua.create_table()?);
+    let requests =
+        REQUESTS.map(|(name, request)| ("redis", name, DirectFunction::Request(request)));
+    let others = DIRECT_ONLY_FUNCTIONS
+        .map(|(field, name, native)| ("sandbox", field, DirectFunction::Native(name, native)));
+    let (mut direct_functions, numbers) = (Vec::new(), lua.create_table()?);
     for (library, _) in LIBRARIES {
         numbers.raw_set(*library, lua.create_table()?)?;
     }
-    // `loadstring` compiles through mlua, which must know the coroutine that pays for that.
+    // `loadstring` is excluded because it compiles through mlua, which must know the calling
+    // coroutine so that the work is charged to it.
     for (library, name, direct) in natives.chain(requests).chain(others) {
         if name != "loadstring" {
-            numbers.raw_get::<mlua::Table>(library)?.raw_set(name, directs.len())?;
-            directs.push(direct);
+            numbers.raw_get::<mlua::Table>(library)?.raw_set(name, direct_functions.len())?;
+            direct_functions.push(direct);
         }
     }
-    Ok((directs, numbers))
+    Ok((direct_functions, numbers))
 }
 
-/// What one run calls.
-pub struct Calls<'a> {
+/// Handles the calls into Rust for one run.
+pub struct CallDispatcher<'a> {
     pub lua: &'a Lua,
     pub context: &'a Context,
-    pub directs: &'a [Direct],
-    pub commands: Commands<'a>,
+    pub direct_functions: &'a [DirectFunction],
+    pub commands: CommandExecutor<'a>,
 }
 
-impl Callee for Calls<'_> {
+impl RunCallbacks for CallDispatcher<'_> {
     fn call(&mut self, number: usize, frame: Frame) -> bool {
-        match self.directs[number] {
-            Direct::Native(name, native) => self.context.call(self.lua, name, frame, native),
-            Direct::Request(kind) => {
-                self.context.call(self.lua, "call", frame, |call| self.commands.ask(call, kind))
+        match self.direct_functions[number] {
+            DirectFunction::Native(name, native) => {
+                self.context.call(self.lua, name, frame, native)
             }
+            DirectFunction::Request(kind) => self
+                .context
+                .call(self.lua, "call", frame, |call| self.commands.handle_request(call, kind)),
         }
     }
 
@@ -101,44 +110,44 @@ impl Callee for Calls<'_> {
 
     fn shortcut(&mut self, number: i32, stack: &mut Stack, is_discarded: bool) -> Option<()> {
         let budget = &self.context.budget;
-        budget.spend(CALL).ok()?;
+        budget.spend(CALL_PRICE).ok()?;
         match number {
-            COMMAND => {
+            COMMAND_SHORTCUT => {
                 let is_resp3 = self.context.settings().is_resp3;
                 self.commands.shortcut(stack, budget, is_resp3, is_discarded)
             }
-            UNPACK => msgpack::shortcut(stack, budget),
+            UNPACK_SHORTCUT => msgpack::shortcut(stack, budget),
             _ => None,
         }
     }
 
     fn request(&mut self, lua: &Lua, (kind, count, values): Request) -> mlua::Result<MultiValue> {
-        Ok(self
-            .context
-            .call_wrapped(lua, "call", count, &values, |call| self.commands.ask(call, kind)))
+        Ok(self.context.call_wrapped(lua, "call", count, &values, |call| {
+            self.commands.handle_request(call, kind)
+        }))
     }
 }
 
-/// Pays for a scalar, and pushes it.
+/// Charges for a scalar, and pushes it.
 pub fn push(stack: &mut Stack, budget: &Budget, value: Scalar) -> Option<()> {
     let size = if let Scalar::String(bytes) = value { bytes.len() } else { 0 };
     budget.spend_bytes(size).and_then(|()| budget.reserve(size)).ok()?;
     stack.push(value)
 }
 
-/// Pays for a table, and pushes it.
+/// Charges for a new table, and pushes it.
 pub fn push_table(stack: &mut Stack, budget: &Budget, elements: usize, fields: u8) -> Option<()> {
-    budget.spend(2 * VALUE).ok()?;
-    stack.push_table(elements.min(MAX_RESERVED), fields)
+    budget.spend(2 * VALUE_PRICE).ok()?;
+    stack.push_table(elements.min(MAX_PREALLOCATED_ELEMENTS), fields)
 }
 
-/// Pays for a long string that Lua has made itself.
-fn made(call: &mut Call) -> Outcome {
+/// Charges for a long string that Lua itself has created.
+fn charge_new_string(call: &mut Call) -> NativeResult {
     let string = call.bytes(0)?;
     Ok(call.budget.spend(call.settings.collisions.get_mut().price(string))?)
 }
 
-fn has_metamethod(call: &mut Call) -> Outcome {
+fn has_metamethod(call: &mut Call) -> NativeResult {
     let Value::Table(table) = call.value(0) else { return Ok(()) };
     let Some(metatable) = table.metatable() else { return Ok(()) };
     call.push(Value::Boolean(!metatable.get(call.value(1)).is_nil()))

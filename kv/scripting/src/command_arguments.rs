@@ -1,6 +1,6 @@
-//! The words of a command that a script calls.
+//! The buffer for a command that a script calls.
 
-/// A command's name and arguments, in memory that serves the next command, too.
+/// A command's name and arguments. The allocation is reused for the next command.
 #[derive(Debug)]
 pub struct CommandBuffer {
     pub(crate) bytes: Vec<u8>,
@@ -12,7 +12,7 @@ impl CommandBuffer {
         CommandBuffer { bytes: Vec::with_capacity(bytes), ends: Vec::new() }
     }
 
-    /// Iterates over the words. There is at least one.
+    /// Iterates over the name and the arguments. Yields at least one item.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &[u8]> + Clone {
         let mut begin = 0;
         self.ends.iter().map(move |&end| &self.bytes[std::mem::replace(&mut begin, end)..end])
@@ -23,8 +23,8 @@ impl CommandBuffer {
         self.ends.clear();
     }
 
-    /// Ends the word that was appended to `bytes`.
-    pub(crate) fn cut(&mut self) {
+    /// Marks the end of the argument that was just appended to `bytes`.
+    pub(crate) fn end_argument(&mut self) {
         self.ends.push(self.bytes.len());
     }
 }

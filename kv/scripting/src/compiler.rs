@@ -1,4 +1,5 @@
-//! Makes a function of a client's source. Must never load a client's bytecode, which Lua trusts.
+//! Compiles a client's Lua source. Bytecode from a client must never be loaded, because Lua does
+//! not validate it.
 
 use lua::Value;
 use mlua::chunk::ChunkMode;
@@ -6,40 +7,41 @@ use mlua::{Error, Function, Lua};
 
 use super::budget::Budget;
 use super::guards;
-use super::native::{Call, Outcome};
+use super::native::{Call, NativeResult};
 
 /// Maximum size of a source, in bytes.
-const MAX_SOURCE: usize = 512 << 10;
+const MAX_SOURCE_BYTES: usize = 512 << 10;
 
-/// Maximum number of [`branches`] in a source.
+/// The maximum result of [`count_branches`] for a source.
 const MAX_BRANCHES: usize = 8192;
 
 /// The first byte of bytecode.
-const ESCAPE: u8 = 27;
+const BYTECODE_MARKER: u8 = 27;
 
-/// Number of bytes that a message quotes at most of a chunk's name.
-const QUOTED: usize = 80;
+/// The maximum number of bytes of a chunk's name that an error message quotes.
+const MAX_CHUNK_NAME_BYTES: usize = 80;
 
-/// Counts the words for whose chains Lua's compiler needs quadratic time.
-fn branches(source: &[u8]) -> usize {
+/// Counts the keywords that take Lua's compiler quadratic time when they are chained.
+fn count_branches(source: &[u8]) -> usize {
     let words = source.split(|byte| !byte.is_ascii_alphabetic());
     words.filter(|word| matches!(*word, b"and" | b"or" | b"elseif" | b"break")).count()
 }
 
 /// Returns the price of compiling a source, in steps.
 pub fn price(source: &[u8]) -> usize {
-    1000 + source.len() * 8 + branches(source).min(MAX_BRANCHES).pow(2) / 20
+    1000 + source.len() * 8 + count_branches(source).min(MAX_BRANCHES).pow(2) / 20
 }
 
-/// Returns the function, which cannot run until it gets an environment with guards, or a message.
+/// Compiles `source` and inserts guards, or returns an error message. The function cannot run until
+/// it is given an environment that defines the guards.
 pub fn compile(lua: &Lua, source: &[u8], name: &str, budget: &Budget) -> Result<Function, String> {
-    if source.len() > MAX_SOURCE {
-        return Err(format!("source exceeds {} KiB", MAX_SOURCE >> 10));
+    if source.len() > MAX_SOURCE_BYTES {
+        return Err(format!("source exceeds {} KiB", MAX_SOURCE_BYTES >> 10));
     }
-    if source.first() == Some(&ESCAPE) {
+    if source.first() == Some(&BYTECODE_MARKER) {
         return Err("bytecode is not accepted".into());
     }
-    if branches(source) > MAX_BRANCHES {
+    if count_branches(source) > MAX_BRANCHES {
         return Err(format!("more than {MAX_BRANCHES} of 'and', 'or', 'elseif' and 'break'"));
     }
     let too_complex = || "function or expression too complex".to_owned();
@@ -55,13 +57,14 @@ pub fn compile(lua: &Lua, source: &[u8], name: &str, budget: &Budget) -> Result<
     }
 }
 
-/// `loadstring`, but for the function's environment.
-pub fn loadstring(call: &mut Call) -> Outcome {
+/// Implements `loadstring`, except that the sandbox sets the new function's environment.
+pub fn loadstring(call: &mut Call) -> NativeResult {
     let source = call.bytes(0)?;
-    // Dearer than for a library, which is compiled only once.
+    // This costs more than compiling a library, because a library is compiled only once.
     call.budget.spend(4 * price(source))?;
     let name = call.bytes(usize::from(!call.value(1).is_nil()))?;
-    let name = String::from_utf8_lossy(&name[..name.len().min(QUOTED)]).replace('\0', " ");
+    let name =
+        String::from_utf8_lossy(&name[..name.len().min(MAX_CHUNK_NAME_BYTES)]).replace('\0', " ");
     match compile(call.lua, source, &name, call.budget) {
         Ok(function) => call.push(call.state.adopt(call.lua, &mlua::Value::Function(function))),
         Err(message) => call.push(Value::Nil).and_then(|()| call.push_message(&message)),

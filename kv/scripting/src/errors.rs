@@ -1,13 +1,13 @@
-//! The texts and places of the errors that scripts raise.
+//! The messages and source positions of script errors.
 
-use lua::{Caller, State, Value};
+use lua::{ActivationRecord, State, Value};
 use mlua::Lua;
 
 use super::replies;
 
-/// Parts of the errors for what Redis allows more of. A script that ends with one counts as ended
-/// by a limit.
-const OWN_LIMITS: [&str; 6] = [
+/// Substrings of the errors for limits that are stricter here than in Redis. A script that fails
+/// with one of them is treated as having exceeded a limit.
+const LIMIT_ERROR_TEXTS: [&str; 6] = [
     "stack overflow",
     "excessive nesting",
     "too many nested data",
@@ -17,34 +17,35 @@ const OWN_LIMITS: [&str; 6] = [
 ];
 
 /// Maximum number of frames that the sandbox puts above a script's own.
-const OWN_FRAMES: i32 = 24;
+const MAX_SANDBOX_FRAMES: i32 = 24;
 
 /// The error with which a run has ended.
-pub struct Report {
+pub struct ErrorReport {
     pub text: Vec<u8>,
-    /// The chunk and the line.
+    /// The source position, as `chunk:line`.
     pub place: Option<Vec<u8>>,
 }
 
-impl Report {
+impl ErrorReport {
     /// Reads what `report` of `sandbox/run.lua` has returned.
-    pub fn read(report: Value) -> Report {
+    pub fn read(report: Value) -> ErrorReport {
         let part = |index| {
             let Value::Table(parts) = report else { return None };
             let Value::String(part) = parts.element(index) else { return None };
-            Some(replies::until_zero(part.bytes()).to_vec())
+            Some(replies::until_nul(part.bytes()).to_vec())
         };
         let text = part(1).unwrap_or_else(|| b"ERR error in error handling".to_vec());
-        Report { text, place: part(2) }
+        ErrorReport { text, place: part(2) }
     }
 }
 
-pub fn names_own_limit(text: &[u8]) -> bool {
-    OWN_LIMITS.iter().any(|limit| memchr::memmem::find(text, limit.as_bytes()).is_some())
+pub fn is_limit_error(text: &[u8]) -> bool {
+    LIMIT_ERROR_TEXTS.iter().any(|limit| memchr::memmem::find(text, limit.as_bytes()).is_some())
 }
 
-/// Returns an error as if the sandbox's functions were written in C, and its place in the script.
-/// A text that is longer than `longest` stays as it is.
+/// Rewrites an error to look as if the sandbox's functions were written in C, as they are in Redis.
+/// Also returns its source position in the script. A message longer than `longest` bytes is not
+/// rewritten.
 pub fn locate(lua: &Lua, problem: mlua::Value, longest: usize) -> (mlua::Value, Option<String>) {
     lua::with_state(lua, |state| {
         let (callee, caller) = innermost_call(state);
@@ -63,7 +64,8 @@ pub fn locate(lua: &Lua, problem: mlua::Value, longest: usize) -> (mlua::Value, 
         match message.split_once("'original'") {
             Some((before, after)) => {
                 let mut callee = callee;
-                let name = String::from_utf8_lossy(callee.as_mut().map_or(b"?", Caller::name));
+                let name =
+                    String::from_utf8_lossy(callee.as_mut().map_or(b"?", ActivationRecord::name));
                 text.extend([before, "'", &name, "'", after]);
             }
             None => text.push_str(&message),
@@ -72,11 +74,13 @@ pub fn locate(lua: &Lua, problem: mlua::Value, longest: usize) -> (mlua::Value, 
     })
 }
 
-/// Returns the function that the script has called last, and the script's own function with its
-/// line, unless a protected call lies between them.
-fn innermost_call(state: State<'_>) -> (Option<Caller<'_>>, Option<(Caller<'_>, usize)>) {
+/// Returns the function that the script called last, and the calling script function with its
+/// current line. The latter is `None` if a protected call lies between the two.
+fn innermost_call(
+    state: State<'_>,
+) -> (Option<ActivationRecord<'_>>, Option<(ActivationRecord<'_>, usize)>) {
     let mut callee = None;
-    for mut frame in (1..OWN_FRAMES).map_while(|level| Caller::at(state, level)) {
+    for mut frame in (1..MAX_SANDBOX_FRAMES).map_while(|level| ActivationRecord::at(state, level)) {
         match frame.line() {
             Some(line) if frame.source() != b"=sandbox" => return (callee, Some((frame, line))),
             Some(_) => {}

@@ -1,40 +1,41 @@
-//! The text of a number that a script passes to a command, from level 12 on, and of a double
-//! in a reply: that of Redis 8 and Valkey.
+//! Formats floating-point numbers exactly as Redis 8 and Valkey do. This is used for doubles in
+//! replies and, from level 12 on, for numbers that a script passes to a command.
 //!
-//! They find the digits by Grisu2 (Loitsch, "Printing Floating-Point Numbers Quickly and
-//! Accurately with Integers", 2010). For about one number in a thousand, these are not the fewest
-//! possible, which Rust would print.
+//! Both servers use Grisu2 (Loitsch, "Printing Floating-Point Numbers Quickly and Accurately with
+//! Integers", 2010). For about one number in a thousand it does not produce the shortest digits, so
+//! Rust's own formatting would differ.
 
 use std::sync::OnceLock;
 
 use rustc_apfloat::Float;
 use rustc_apfloat::ieee::X87DoubleExtended;
 
-use super::budget::{Budget, FRACTION, VALUE};
-use super::native::Outcome;
+use super::budget::{Budget, FLOAT_PRINT_PRICE, VALUE_PRICE};
+use super::native::NativeResult;
 
 /// The magnitude up to which a whole number is printed with all its digits.
 const MAX_WHOLE: f64 = (1_u64 << 62) as f64;
 
-/// The powers of ten that scale a number: the exponent of the first, and the distance between two.
+/// The table of powers of ten used for scaling: the first exponent, and the step between exponents.
 const FIRST_POWER: i32 = -348;
 const POWER_STEP: i32 = 8;
 
-/// The most bits that the fraction of a scaled number has.
-const MAX_FRACTION: i32 = 60;
+/// The maximum number of fractional bits in a scaled number.
+const MAX_FRACTION_BITS: i32 = 60;
 
-/// Pays for a number's text, and returns it.
-pub fn print(number: f64, budget: &Budget) -> Outcome<String> {
+/// Formats a number and charges the budget for it.
+pub fn print(number: f64, budget: &Budget) -> NativeResult<String> {
     budget.spend(price(number))?;
     Ok(print_shortest(number))
 }
 
 /// Returns the price of a number's text, in steps.
 pub fn price(number: f64) -> usize {
-    if is_whole(number) { VALUE } else { FRACTION }
+    if is_whole(number) { VALUE_PRICE } else { FLOAT_PRINT_PRICE }
 }
 
-/// Prints a double for a reply. Unlike in an argument, a zero has a sign, and a NaN has none.
+/// Formats a double for a reply. Unlike in a command argument, negative zero keeps its sign and NaN
+/// has none.
 pub fn print_double(number: f64) -> String {
     match number {
         _ if number.is_nan() => "nan".to_owned(),
@@ -52,17 +53,17 @@ fn print_shortest(number: f64) -> String {
     if is_whole(number) {
         return (number as i64).to_string();
     }
-    // Processors differ in the sign of a NaN. This is that of 0/0 on x86-64.
+    // The sign of a NaN differs between processors. Use the sign that 0/0 has on x86-64.
     let sign = if number > 0.0 { "" } else { "-" };
     if !number.is_finite() {
         return format!("{sign}{}", if number.is_nan() { "nan" } else { "inf" });
     }
-    let (digits, last) = digits(number.abs());
-    format!("{sign}{}", laid_out(&digits.to_string(), last))
+    let (digits, last) = grisu2_digits(number.abs());
+    format!("{sign}{}", place_decimal_point(&digits.to_string(), last))
 }
 
-/// Places the point in digits of which the last one counts 10 to the power of `last`.
-fn laid_out(digits: &str, last: i32) -> String {
+/// Formats `digits` times 10 to the power of `last`, in fixed or scientific notation.
+fn place_decimal_point(digits: &str, last: i32) -> String {
     let (count, decimals) = (digits.len() as i32, last.unsigned_abs() as usize);
     let first = last + count - 1;
     if (0..8).contains(&last) {
@@ -78,7 +79,7 @@ fn laid_out(digits: &str, last: i32) -> String {
 }
 
 /// Returns a power of ten as 64 bits, and the exponent of two by which they are multiplied.
-fn power(index: usize) -> (u128, i32) {
+fn power_of_ten(index: usize) -> (u128, i32) {
     static POWERS: [OnceLock<(u128, i32)>; 87] = [const { OnceLock::new() }; 87];
     *POWERS[index].get_or_init(|| {
         let text = format!("1e{}", FIRST_POWER + POWER_STEP * index as i32);
@@ -88,26 +89,28 @@ fn power(index: usize) -> (u128, i32) {
 }
 
 /// Returns the digits of a positive number, and the exponent of ten of the last one.
-fn digits(number: f64) -> (u128, i32) {
-    const HIDDEN: u64 = 1 << 52;
-    let (stored, biased) = (number.to_bits() % HIDDEN, (number.to_bits() / HIDDEN) as i32);
-    let mantissa = if biased == 0 { stored } else { stored + HIDDEN };
-    // In quarters of the last bit: the number, and the bounds of all that are read as it.
-    let below = if mantissa == HIDDEN { 1 } else { 2 };
+fn grisu2_digits(number: f64) -> (u128, i32) {
+    const IMPLICIT_BIT: u64 = 1 << 52;
+    let (stored, biased) =
+        (number.to_bits() % IMPLICIT_BIT, (number.to_bits() / IMPLICIT_BIT) as i32);
+    let mantissa = if biased == 0 { stored } else { stored + IMPLICIT_BIT };
+    // The number and the bounds of the interval that rounds to it, in quarters of the last bit.
+    let below = if mantissa == IMPLICIT_BIT { 1 } else { 2 };
     let bounds = [4 * mantissa - below, 4 * mantissa, 4 * mantissa + 2];
     let shift = bounds[2].leading_zeros();
     let exponent = biased.max(1) - 1075 - 2 - shift as i32;
 
-    let fraction_with = |index| -(exponent + power(index).1 + 64);
+    let fraction_with = |index| -(exponent + power_of_ten(index).1 + 64);
     // Each power has 26 or 27 bits more than the one before.
     let mut index = ((1090 - exponent) / 27) as usize;
-    while fraction_with(index) > MAX_FRACTION {
+    while fraction_with(index) > MAX_FRACTION_BITS {
         index += 1;
     }
-    let scaled = |bound: u64| (u128::from(bound << shift) * power(index).0 + (1 << 63)) >> 64;
+    let scaled =
+        |bound: u64| (u128::from(bound << shift) * power_of_ten(index).0 + (1 << 63)) >> 64;
     let ([low, exact, high], one) = (bounds.map(scaled), 1_u128 << fraction_with(index));
 
-    // Takes digits of the upper bound until they are above the lower one.
+    // Generate digits of the upper bound until the result lies above the lower bound.
     let (mut rest, mut width, mut distance) = (high - 1, high - low - 2, high - 1 - exact);
     let (mut digits, mut unit) = (0, one * 1_000_000_000);
     let mut last = 9 - FIRST_POWER - POWER_STEP * index as i32;

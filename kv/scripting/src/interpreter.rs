@@ -1,26 +1,27 @@
-//! The Lua state, and the programs that it has compiled. The collector must never work during a run
-//! or a compilation: weak tables, the order of `pairs` and the depth of the stack would show it.
+//! The Lua state and its cache of compiled programs. The garbage collector must never run during a
+//! script or a compilation, because scripts could observe it through weak tables, the order of
+//! `pairs` and the stack depth.
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use lua::{Callee, Memory, Runner, Scalar, State, Value};
+use lua::{RunCallbacks, RunConfig, Runner, Scalar, State, Value};
 use mlua::{
     Error, Function, HookTriggers, IntoLuaMulti, Lua, LuaOptions, RegistryKey, StdLib, Table,
     VmState,
 };
 
-use super::budget::{BYTES_A_STEP, Budget, Rules};
-use super::calls::{self, Calls, Direct, LIBRARIES};
-use super::errors::{self, Report};
-use super::libraries::{self, Kept};
-use super::native::{Context, FEW, Failure, Outcome, RunSettings};
-use super::redis::{Commands, NoHost};
+use super::budget::{BYTES_PER_STEP, Budget, Rules};
+use super::calls::{self, CallDispatcher, DirectFunction, LIBRARIES};
+use super::errors::{self, ErrorReport};
+use super::libraries::{self, LoadedLibrary};
+use super::native::{Context, MAX_UNPACKED_VALUES, NativeError, NativeResult, RunSettings};
+use super::redis::{CommandExecutor, NoHost};
 use super::{Definitions, Ended, Program, Run, ScriptHost, Sha, compiler, replies};
 use crate::shebang;
-use crate::string_collisions::LONG;
+use crate::string_collisions::LONG_STRING_BYTES;
 
 const SANDBOX: &str = concat!(
     include_str!("sandbox/guards.lua"),
@@ -35,51 +36,53 @@ const VALKEY: &str = include_str!("sandbox/valkey.lua");
 const DIRECT: &str = include_str!("sandbox/direct.lua");
 const KEPT: &str = include_str!("sandbox/kept.lua");
 
-/// Number of instructions that are paid for at a time.
+/// The number of instructions between calls of the hook, which charges for them.
 const HOOK_PERIOD: u32 = 500;
 
-/// Bytes of garbage that are left alone, besides as many as are in use.
-const GARBAGE: usize = 512 << 10;
+/// The garbage that is tolerated without a collection, in addition to an amount equal to the live
+/// memory.
+const GARBAGE_ALLOWANCE_BYTES: usize = 512 << 10;
 
-/// Maximum size of the compiled programs, and of their sources, in bytes. Beyond it, all are
-/// compiled anew.
-const MAX_KEPT: usize = 16 << 20;
+/// The maximum size in bytes of the compiled programs, and separately of their sources. Beyond it,
+/// the Lua state is discarded and programs are compiled again on demand.
+const MAX_CACHE_BYTES: usize = 16 << 20;
 
-/// Maximum size of an error that `locate` copies from level 12 on, in bytes.
-const MAX_REWORDED: usize = 64 << 10;
+/// From level 12 on, the maximum size of an error message that `locate` rewrites.
+const MAX_REWORDED_ERROR_BYTES: usize = 64 << 10;
 
-/// The function of a source.
+/// A compiled script or library.
 #[derive(Debug)]
 struct Compiled {
     chunk: RegistryKey,
-    /// For a library from level 14 on, once it has been called; `None` if it cannot be kept.
-    kept: OnceCell<Option<Kept>>,
+    /// The library's cached top level, set on its first call from level 14 on. Holds `None` if the
+    /// library cannot be cached.
+    kept: OnceCell<Option<LoadedLibrary>>,
 }
 
-type Cached = (Arc<[u8]>, Rc<Compiled>);
+type CachedProgram = (Arc<[u8]>, Rc<Compiled>);
 
 /// A Lua state with the sandbox in it.
 #[derive(Debug)]
 pub struct Interpreter {
     /// `run` of `sandbox/run.lua`.
     entry: Function,
-    /// What calls `entry` for a script or a function, from level 11 on.
+    /// Calls `entry` for each script or function. `None` below level 11.
     runner: Option<Runner>,
-    /// Programs by their SHA and whether they are libraries. With the source, since SHAs can
-    /// collide.
-    compiled: BTreeMap<(Sha, bool), Cached>,
-    /// Size of all these sources, and of the definitions that are kept, in bytes.
-    sources: usize,
+    /// Compiled programs, keyed by SHA and by whether they are libraries. The source is stored too,
+    /// because SHA-1 hashes can collide.
+    compiled: BTreeMap<(Sha, bool), CachedProgram>,
+    /// The total size of the cached sources and function definitions.
+    source_bytes: usize,
     context: Rc<Context>,
-    directs: Vec<Direct>,
+    direct_functions: Vec<DirectFunction>,
     /// Bytes in use after the last collection.
-    kept: usize,
+    live_bytes: usize,
     pub rules: Rules,
     lua: Lua,
 }
 
 impl Interpreter {
-    /// Lua's meter must be on, except at level 9.
+    /// Creates a Lua state and loads the sandbox. Lua's meter must be on, except at level 9.
     pub fn new(rules: Rules) -> mlua::Result<Interpreter> {
         let lua = Lua::new_with(StdLib::STRING | StdLib::TABLE | StdLib::MATH, LuaOptions::new())?;
         lua.gc_stop();
@@ -93,26 +96,26 @@ impl Interpreter {
         let pay = lua
             .create_function(move |_, steps: f64| Ok(payer.budget.spend(steps as usize).is_ok()))?;
         let (sandbox, long) = match rules {
-            Rules::Ninth => (SANDBOX.to_owned(), LONG as f64),
-            Rules::Tenth => ([SANDBOX, METERED].concat(), f64::INFINITY),
-            Rules::Eleventh | Rules::Twelfth => {
+            Rules::Level9 => (SANDBOX.to_owned(), LONG_STRING_BYTES as f64),
+            Rules::Level10 => ([SANDBOX, METERED].concat(), f64::INFINITY),
+            Rules::Level11 | Rules::Level12 => {
                 ([SANDBOX, METERED, SHORTCUTS, VALKEY].concat(), f64::INFINITY)
             }
-            Rules::Fourteenth => {
+            Rules::Level14 => {
                 ([SANDBOX, METERED, SHORTCUTS, VALKEY, DIRECT, KEPT].concat(), f64::INFINITY)
             }
         };
-        let longest = if rules >= Rules::Twelfth { MAX_REWORDED } else { usize::MAX };
+        let longest = if rules >= Rules::Level12 { MAX_REWORDED_ERROR_BYTES } else { usize::MAX };
         let locate =
             lua.create_function(move |lua, problem| Ok(errors::locate(lua, problem, longest)))?;
-        let [attach, direct, mark] = lua::attachers(&lua)?;
-        let (directs, numbers) = calls::number_directs(&lua)?;
+        let [attach, direct, mark] = lua::sandbox_setup_functions(&lua)?;
+        let (direct_functions, numbers) = calls::number_direct_functions(&lua)?;
         let given = (
             natives,
             pay,
             locate,
-            BYTES_A_STEP,
-            FEW,
+            BYTES_PER_STEP,
+            MAX_UNPACKED_VALUES,
             HOOK_PERIOD,
             long,
             attach,
@@ -130,15 +133,15 @@ impl Interpreter {
             },
         )?;
         Ok(Interpreter {
-            runner: (rules >= Rules::Eleventh)
-                .then(|| Runner::new(&lua, &entry, rules >= Rules::Fourteenth))
+            runner: (rules >= Rules::Level11)
+                .then(|| Runner::new(&lua, &entry, rules >= Rules::Level14))
                 .transpose()?,
             entry,
             compiled: BTreeMap::new(),
-            sources: 0,
+            source_bytes: 0,
             context,
-            directs,
-            kept: lua.used_memory(),
+            direct_functions,
+            live_bytes: lua.used_memory(),
             rules,
             lua,
         })
@@ -148,20 +151,22 @@ impl Interpreter {
         &self.context.budget
     }
 
-    /// Collects garbage if there is much. Returns whether the state is worth keeping.
-    pub fn tidy(&mut self) -> bool {
-        // mlua raises the hook's error by cutting off a frame, into which upvalues may still point.
+    /// Collects garbage if enough has accumulated. Returns false if the interpreter must be
+    /// discarded.
+    pub fn collect_garbage(&mut self) -> bool {
+        // mlua raises the hook's error by truncating a stack frame that upvalues may still point
+        // into, so the state is not safe to reuse.
         if self.budget().is_exhausted() {
             return false;
         }
-        if self.lua.used_memory() < 2 * self.kept + GARBAGE {
-            return self.sources <= MAX_KEPT;
+        if self.lua.used_memory() < 2 * self.live_bytes + GARBAGE_ALLOWANCE_BYTES {
+            return self.source_bytes <= MAX_CACHE_BYTES;
         }
         let released = self.runner.iter_mut().try_for_each(Runner::release);
         let collected = released.and_then(|()| self.lua.gc_collect());
         self.lua.gc_stop();
-        self.kept = self.lua.used_memory();
-        collected.is_ok() && self.kept <= MAX_KEPT
+        self.live_bytes = self.lua.used_memory();
+        collected.is_ok() && self.live_bytes <= MAX_CACHE_BYTES
     }
 
     pub fn check(&mut self, script: Program) -> Result<(), String> {
@@ -171,7 +176,7 @@ impl Interpreter {
     fn compile(&mut self, program: Program, is_library: bool) -> Result<Rc<Compiled>, String> {
         if let Some((source, key)) = self.compiled.get_mut(&(program.sha, is_library)) {
             if !Arc::ptr_eq(source, program.source) && source == program.source {
-                *source = Arc::clone(program.source); // saves comparing the texts next time
+                *source = Arc::clone(program.source); // avoids comparing the texts next time
             }
             if Arc::ptr_eq(source, program.source) {
                 return Ok(Rc::clone(key));
@@ -191,43 +196,53 @@ impl Interpreter {
             .map_err(|message| format!("ERR Error compiling {kind}: {message}"))?;
         self.compiled
             .insert((program.sha, is_library), (Arc::clone(program.source), Rc::clone(&key)));
-        self.sources += program.source.len();
+        self.source_bytes += program.source.len();
         Ok(key)
     }
 
-    /// Returns whether the program succeeded, and its result or the report of its error. A new
-    /// coroutine has the same stack and the same count of instructions on every node.
-    fn enter(&self, arguments: impl IntoLuaMulti) -> Outcome<(bool, mlua::Value)> {
-        self.budget().memory_for(&[])?.into_iter().for_each(lua::begin_run);
+    /// Runs the sandbox's entry function. Returns whether the program succeeded, and its result or
+    /// error report. A new coroutine starts with the same stack and instruction count on every
+    /// node.
+    fn run_in_new_coroutine(
+        &self,
+        arguments: impl IntoLuaMulti,
+    ) -> NativeResult<(bool, mlua::Value)> {
+        self.budget().run_config(&[])?.into_iter().for_each(lua::begin_run);
         self.budget().spend(HOOK_PERIOD as usize)?;
         let ended = self.lua.create_thread(self.entry.clone())?.resume(arguments)?;
         self.budget().spend(0)?;
         Ok(ended)
     }
 
-    /// Like [`enter`](Interpreter::enter), from level 11 on. Passes the outcome to `finish`.
-    fn enter_runner<T>(
+    /// Runs a program in the reused coroutine, from level 11 on, and passes the outcome to
+    /// `finish`.
+    fn run_in_runner<T>(
         &mut self,
         chunk: &RegistryKey,
         (run, is_library): (Run, bool),
         host: &mut dyn ScriptHost,
         is_kept: bool,
-        finish: impl for<'a> FnOnce(&Context, State<'a>, bool, Value<'a>) -> Outcome<T>,
-    ) -> Outcome<T> {
+        finish: impl for<'a> FnOnce(&Context, State<'a>, bool, Value<'a>) -> NativeResult<T>,
+    ) -> NativeResult<T> {
         let context @ Context { budget, .. } = &*self.context;
         let lists = [run.keys, run.arguments];
         let (runner, memory) =
-            self.runner.as_mut().zip(budget.memory_for(&lists)?).expect("level 11 or higher");
-        lua::switch(true); // compiling must not count
+            self.runner.as_mut().zip(budget.run_config(&lists)?).expect("level 11 or higher");
+        lua::set_metering(true); // resets the meter, so that compilation is not charged
         budget.spend(HOOK_PERIOD as usize)?;
         let scalars = [
             Scalar::Number(run.program.source.len() as f64),
             Scalar::Boolean(is_library),
             run.function.map_or(Scalar::Nil, |name| Scalar::String(name.as_bytes())),
         ];
-        let commands = Commands::new(host);
-        let mut calls = Calls { lua: &self.lua, context, directs: &self.directs, commands };
-        let memory = Memory { is_kept, ..memory };
+        let commands = CommandExecutor::new(host);
+        let mut calls = CallDispatcher {
+            lua: &self.lua,
+            context,
+            direct_functions: &self.direct_functions,
+            commands,
+        };
+        let memory = RunConfig { is_kept, ..memory };
         let ended =
             runner.run(memory, &mut calls, chunk, &scalars, lists, |state, succeeded, result| {
                 budget.spend(0)?;
@@ -245,16 +260,18 @@ impl Interpreter {
         library: Program,
         chunk: &RegistryKey,
         is_kept: bool,
-    ) -> Outcome<Result<mlua::Value, Report>> {
+    ) -> NativeResult<Result<mlua::Value, ErrorReport>> {
         *self.context.settings() = RunSettings::default();
         let lua = self.lua.clone();
-        if self.rules < Rules::Fourteenth {
-            let (succeeded, result) = self.enter((chunk, library.source.len(), true))?;
-            let report = || lua::with_state(&lua, |state| Report::read(state.adopt(&lua, &result)));
+        if self.rules < Rules::Level14 {
+            let (succeeded, result) =
+                self.run_in_new_coroutine((chunk, library.source.len(), true))?;
+            let report =
+                || lua::with_state(&lua, |state| ErrorReport::read(state.adopt(&lua, &result)));
             return Ok(if succeeded { Ok(result) } else { Err(report()) });
         }
         let run = Run { program: library, function: None, keys: &[], arguments: &[], seed: 0 };
-        self.enter_runner(
+        self.run_in_runner(
             chunk,
             (run, true),
             &mut NoHost,
@@ -263,7 +280,7 @@ impl Interpreter {
                 Ok(if succeeded {
                     Ok(state.export(&lua, result))
                 } else {
-                    Err(Report::read(result))
+                    Err(ErrorReport::read(result))
                 })
             },
         )
@@ -281,23 +298,25 @@ impl Interpreter {
         Err(format!("ERR Error registering functions: {text}"))
     }
 
-    /// Runs the top level of a library for all later calls, and leaves the budget as it is.
-    fn keep(&mut self, library: Program, chunk: &RegistryKey) -> Option<Kept> {
-        let of_call = Budget::default();
-        of_call.adopt(self.budget());
-        self.budget().adopt(&libraries::budget());
+    /// Runs a library's top level so that later calls can reuse the result. The current call's
+    /// budget is not charged.
+    fn load_for_reuse(&mut self, library: Program, chunk: &RegistryKey) -> Option<LoadedLibrary> {
+        let call_budget = Budget::default();
+        call_budget.copy_from(self.budget());
+        self.budget().copy_from(&libraries::budget());
         let loaded = self.load(library, chunk, true);
         let price = libraries::price(self.budget());
-        self.budget().adopt(&of_call);
-        lua::switch(true);
+        self.budget().copy_from(&call_budget);
+        lua::set_metering(true);
         let functions = self.lua.create_registry_value(loaded.ok()?.ok()?).expect("there is stack");
-        let RunSettings { definitions, defined, .. } =
+        let RunSettings { definitions, definition_bytes, .. } =
             std::mem::take(&mut *self.context.settings());
-        self.sources += defined;
-        Some(Kept { functions, definitions, price })
+        self.source_bytes += definition_bytes;
+        Some(LoadedLibrary { functions, definitions, price })
     }
 
-    /// Appends the reply, or else a part of it and returns why the rest is missing.
+    /// Runs a script or function and appends its reply. On failure, a partial reply may have been
+    /// appended.
     pub fn run(
         &mut self,
         run: Run,
@@ -305,40 +324,43 @@ impl Interpreter {
         reply: &mut Vec<u8>,
     ) -> Result<(), Ended> {
         let compiled = self.compile(run.program, run.function.is_some()).map_err(Ended::Invalid)?;
-        self.answer(&compiled, run, host, reply).map_err(|failure| match failure {
-            _ if self.budget().lacks_memory() => Ended::Memory,
+        self.run_compiled(&compiled, run, host, reply).map_err(|failure| match failure {
+            _ if self.budget().is_out_of_memory() => Ended::Memory,
             _ if self.budget().is_exhausted() => Ended::Steps,
-            Failure::Reply(text) => Ended::Nesting(String::from_utf8_lossy(&text).into_owned()),
+            NativeError::Reply(text) => Ended::Nesting(String::from_utf8_lossy(&text).into_owned()),
             _ => Ended::Nesting("ERR script exceeded its limit of nesting".into()),
         })
     }
 
-    fn answer(
+    fn run_compiled(
         &mut self,
         compiled: &Compiled,
         run: Run,
         host: &mut dyn ScriptHost,
         reply: &mut Vec<u8>,
-    ) -> Outcome {
-        let kept = match run.function.is_some() && self.rules >= Rules::Fourteenth {
-            true => compiled.kept.get_or_init(|| self.keep(run.program, &compiled.chunk)).as_ref(),
+    ) -> NativeResult {
+        let kept = match run.function.is_some() && self.rules >= Rules::Level14 {
+            true => compiled
+                .kept
+                .get_or_init(|| self.load_for_reuse(run.program, &compiled.chunk))
+                .as_ref(),
             false => None,
         };
         if let Some(kept) = kept {
-            lua::switch(true); // compiling must not count
+            lua::set_metering(true); // resets the meter, so that compilation is not charged
             self.budget().spend(kept.price)?;
         }
         let is_library = run.function.is_some() && kept.is_none();
         let chunk = kept.map_or(&compiled.chunk, |kept| &kept.functions);
         *self.context.settings() = RunSettings { random: run.seed, ..RunSettings::default() };
         if self.runner.is_some() {
-            return self.enter_runner(
+            return self.run_in_runner(
                 chunk,
                 (run, is_library),
                 host,
                 false,
                 |context, state, succeeded, result| {
-                    write(
+                    write_outcome(
                         context,
                         run,
                         kept,
@@ -350,20 +372,40 @@ impl Interpreter {
             );
         }
         let (lua, context) = (&self.lua, &*self.context);
-        let mut calls = Calls { lua, context, directs: &[], commands: Commands::new(host) };
-        let (keys, arguments) = (self.list(run.keys)?, self.list(run.arguments)?);
+        let mut calls = CallDispatcher {
+            lua,
+            context,
+            direct_functions: &[],
+            commands: CommandExecutor::new(host),
+        };
+        let (keys, arguments) = (self.string_list(run.keys)?, self.string_list(run.arguments)?);
         let (succeeded, result) = lua.scope(|scope| {
             let host = scope.create_function_mut(|lua, request| calls.request(lua, request))?;
             let size = run.program.source.len();
-            Ok(self.enter((chunk, size, is_library, run.function, keys, arguments, host)))
+            Ok(self.run_in_new_coroutine((
+                chunk,
+                size,
+                is_library,
+                run.function,
+                keys,
+                arguments,
+                host,
+            )))
         })??;
         lua::with_state(lua, |state| {
             let result = state.adopt(lua, &result);
-            write(context, run, None, state, succeeded.then_some(result).ok_or(result), reply)
+            write_outcome(
+                context,
+                run,
+                None,
+                state,
+                succeeded.then_some(result).ok_or(result),
+                reply,
+            )
         })
     }
 
-    fn list(&self, strings: &[&[u8]]) -> Outcome<Table> {
+    fn string_list(&self, strings: &[&[u8]]) -> NativeResult<Table> {
         let (settings, lua) = (self.context.settings(), &self.lua);
         let list = lua.create_table_with_capacity(strings.len(), 0)?;
         for (index, string) in (1..).zip(strings) {
@@ -377,18 +419,18 @@ impl Interpreter {
 }
 
 /// Appends the reply for the result of a run, or for the report of its error.
-fn write<'a>(
+fn write_outcome<'a>(
     context: &Context,
     run: Run,
-    kept: Option<&Kept>,
+    kept: Option<&LoadedLibrary>,
     state: State<'a>,
     outcome: Result<Value<'a>, Value<'a>>,
     reply: &mut Vec<u8>,
-) -> Outcome {
+) -> NativeResult {
     let (settings, budget) = (context.settings(), &context.budget);
-    let Report { mut text, place } = match outcome {
+    let ErrorReport { mut text, place } = match outcome {
         Ok(result) => return replies::write(state, result, settings.is_resp3, budget, reply),
-        Err(report) => Report::read(report),
+        Err(report) => ErrorReport::read(report),
     };
     if let Some(place) = place {
         let definitions = kept.map_or(&settings.definitions, |kept| &kept.definitions);
@@ -398,8 +440,8 @@ fn write<'a>(
     }
     budget.spend_bytes(text.len())?;
     budget.reserve(2 * text.len())?;
-    if budget.rules() != Rules::Ninth && errors::names_own_limit(&text) {
-        return Err(Failure::Reply(text));
+    if budget.rules() != Rules::Level9 && errors::is_limit_error(&text) {
+        return Err(NativeError::Reply(text));
     }
     replies::put_line(b'-', &text, reply);
     Ok(())

@@ -1,5 +1,5 @@
-//! The library `cjson`. Its strings are any bytes, and scripts rely on its numbers and messages, so
-//! no parser of proper JSON can stand in for it.
+//! The `cjson` library. A standard JSON parser cannot be used, because cjson strings may contain
+//! arbitrary bytes, and scripts rely on its number handling and error messages.
 
 mod decode;
 mod encode;
@@ -8,29 +8,33 @@ use std::ops::RangeInclusive;
 
 use lua::Value;
 
-use super::native::{Call, Failure, Library, MAX_DEPTH, Outcome};
+use super::native::{Call, Library, MAX_DEPTH, NativeError, NativeResult};
 
 pub const CJSON: Library = &[
     ("encode", encode::encode),
     ("decode", decode::decode),
-    ("encode_max_depth", |call| count(call, 0, 1..=ANY, |all| &mut all.encode_depth)),
-    ("decode_max_depth", |call| count(call, 0, 1..=ANY, |all| &mut all.decode_depth)),
-    ("encode_number_precision", |call| count(call, 0, 1..=14, |all| &mut all.digits)),
-    ("encode_keep_buffer", |call| switch(call, |all| &mut all.keeps_buffer)),
-    ("encode_invalid_numbers", |call| switch(call, |all| &mut all.encodes_invalid)),
-    ("decode_invalid_numbers", |call| switch(call, |all| &mut all.decodes_invalid)),
+    ("encode_max_depth", |call| {
+        integer_option(call, 0, 1..=UNLIMITED, |all| &mut all.encode_depth)
+    }),
+    ("decode_max_depth", |call| {
+        integer_option(call, 0, 1..=UNLIMITED, |all| &mut all.decode_depth)
+    }),
+    ("encode_number_precision", |call| integer_option(call, 0, 1..=14, |all| &mut all.digits)),
+    ("encode_keep_buffer", |call| switch_option(call, |all| &mut all.keeps_buffer)),
+    ("encode_invalid_numbers", |call| switch_option(call, |all| &mut all.encodes_invalid)),
+    ("decode_invalid_numbers", |call| switch_option(call, |all| &mut all.decodes_invalid)),
     ("encode_sparse_array", |call| {
-        switch(call, |all| &mut all.converts_sparse)?;
-        count(call, 1, 0..=ANY, |all| &mut all.sparse_ratio)?;
-        count(call, 2, 0..=ANY, |all| &mut all.never_sparse)
+        switch_option(call, |all| &mut all.converts_sparse)?;
+        integer_option(call, 1, 0..=UNLIMITED, |all| &mut all.sparse_ratio)?;
+        integer_option(call, 2, 0..=UNLIMITED, |all| &mut all.sparse_safe_length)
     }),
 ];
 
-const ANY: i64 = i32::MAX as i64;
+const UNLIMITED: i64 = i32::MAX as i64;
 
-/// The bytes that have an escape of one letter, and these letters.
-const ESCAPED: &[u8] = b"\"\\/\x08\x0c\n\r\t";
-const LETTERS: &[u8] = b"\"\\/bfnrt";
+/// The bytes that have a single-character escape, and the corresponding escape characters.
+const ESCAPED_BYTES: &[u8] = b"\"\\/\x08\x0c\n\r\t";
+const ESCAPE_LETTERS: &[u8] = b"\"\\/bfnrt";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Switch {
@@ -39,7 +43,7 @@ enum Switch {
     Null,
 }
 
-/// What a script has set.
+/// The cjson settings, which a script can change for the rest of its run.
 #[derive(Debug)]
 pub struct Options {
     encode_depth: usize,
@@ -51,7 +55,7 @@ pub struct Options {
     converts_sparse: Switch,
     sparse_ratio: usize,
     /// The length up to which an array may have any number of holes.
-    never_sparse: usize,
+    sparse_safe_length: usize,
 }
 
 impl Default for Options {
@@ -65,29 +69,29 @@ impl Default for Options {
             decodes_invalid: Switch::On,
             converts_sparse: Switch::Off,
             sparse_ratio: 2,
-            never_sparse: 10,
+            sparse_safe_length: 10,
         }
     }
 }
 
 /// Sets an option if the argument is there, and returns its value.
-fn count(
+fn integer_option(
     call: &mut Call,
     at: usize,
     valid: RangeInclusive<i64>,
     option: fn(&mut Options) -> &mut usize,
-) -> Outcome {
+) -> NativeResult {
     let old = *option(&mut call.settings.json);
     let new = call.integer_or(at, old as i64)?;
     if !valid.contains(&new) {
         let text = format!("expected integer between {} and {}", valid.start(), valid.end());
-        return Err(Failure::Argument(at, text));
+        return Err(NativeError::Argument(at, text));
     }
     *option(&mut call.settings.json) = new as usize;
     call.push_number(new as f64)
 }
 
-fn switch(call: &mut Call, option: fn(&mut Options) -> &mut Switch) -> Outcome {
+fn switch_option(call: &mut Call, option: fn(&mut Options) -> &mut Switch) -> NativeResult {
     let new = match call.value(0) {
         Value::Nil => *option(&mut call.settings.json),
         Value::Boolean(true) => Switch::On,
@@ -96,7 +100,7 @@ fn switch(call: &mut Call, option: fn(&mut Options) -> &mut Switch) -> Outcome {
             b"on" => Switch::On,
             b"off" => Switch::Off,
             b"null" => Switch::Null,
-            _ => return Err(Failure::Argument(0, "invalid option".into())),
+            _ => return Err(NativeError::Argument(0, "invalid option".into())),
         },
     };
     *option(&mut call.settings.json) = new;
@@ -107,6 +111,10 @@ fn switch(call: &mut Call, option: fn(&mut Options) -> &mut Switch) -> Outcome {
     }
 }
 
-fn expect_one_argument(call: &Call) -> Outcome {
-    if call.count == 1 { Ok(()) } else { Err(Failure::Argument(0, "expected 1 argument".into())) }
+fn expect_one_argument(call: &Call) -> NativeResult {
+    if call.count == 1 {
+        Ok(())
+    } else {
+        Err(NativeError::Argument(0, "expected 1 argument".into()))
+    }
 }

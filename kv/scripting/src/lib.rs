@@ -2,18 +2,21 @@
 //! the replies of its [`ScriptHost`]: not on earlier runs, addresses, garbage or clocks
 //! (docs/scripts.md).
 //!
-//! Where a script runs out of steps is replicated state. So a change of any price, or of the code
-//! in `sandbox`, whose instructions count too, changes what a log entry does.
+//! The point at which a script runs out of steps must be the same on every node. Changing any
+//! price, or the code in `sandbox` (whose instructions are also counted), therefore changes the
+//! effect of existing log entries.
 //!
-//! - `budget`, `string_collisions`: the limits of time and memory; `shebang`: a program's first line;
-//! - `compiler`, `guards`: source to bytecode, with checks before some instructions;
-//! - `interpreter`: the Lua state; `sandbox/*.lua`: all that scripts see of it;
-//! - `native`: functions in Rust that scripts call, namely those of `redis`, `registration`,
-//!   `strings` with `patterns`, `numbers`, `json`, `msgpack` and `structs`;
-//! - `calls`: the ways to them; `errors`: the texts and places of errors;
-//! - `libraries`: what is kept of a library's top level;
-//! - `replies`: RESP to Lua and back; `command_arguments`: a command for the host; `float_format`: the numbers
-//!   in it.
+//! - `budget`, `string_collisions`: work and memory limits.
+//! - `shebang`: parses a program's first line.
+//! - `compiler`, `guards`: compile source to bytecode, and insert checks before some instructions.
+//! - `interpreter`: the Lua state. `sandbox/*.lua` defines the environment that scripts see.
+//! - `native`: support for the Rust functions that scripts call. These are in `redis`,
+//!   `registration`, `strings`, `patterns`, `numbers`, `json`, `msgpack` and `structs`.
+//! - `calls`: dispatches calls to those functions.
+//! - `errors`: error messages and source positions.
+//! - `libraries`: caches the result of a library's top level.
+//! - `replies`: converts between RESP and Lua values.
+//! - `command_arguments`, `float_format`: build the commands that are passed to the host.
 
 mod budget;
 mod calls;
@@ -59,13 +62,14 @@ pub fn sha(source: &[u8]) -> Sha {
     std::array::from_fn(|at| b"0123456789abcdef"[usize::from(nibble(at))])
 }
 
-/// What executes the commands of a script.
+/// Executes the commands that a script calls.
 pub trait ScriptHost {
-    /// Executes a command, and appends its reply: RESP3, with the two nils of RESP2. The bytes of
-    /// both are paid for; other work that grows with the data must be taken from `budget`.
+    /// Executes a command and appends its reply, encoded as RESP3 but with RESP2's two null types.
+    /// The engine charges for the bytes of the command and the reply. The host must charge `budget`
+    /// for any other work that grows with the data.
     ///
     /// # Errors
-    /// If the budget does not suffice.
+    /// Fails if the budget is exhausted.
     fn call(
         &mut self,
         words: &CommandBuffer,
@@ -101,17 +105,17 @@ pub struct Run<'a> {
     pub seed: u64,
 }
 
-/// The reason why a run has no reply.
+/// The reason why a run was aborted without a reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ended {
-    /// The program does not compile. Has the text of the error.
+    /// The program does not compile. Contains the error message.
     Invalid(String),
-    /// It has used up its steps.
+    /// The script has used up its steps.
     Steps,
-    /// It has asked for too much memory, or the host has ended it.
+    /// The script has exceeded its memory limit, or the host has aborted it.
     Memory,
-    /// It has nested calls or values too deeply, or met another limit that Redis does not have. Has
-    /// the text of the error.
+    /// The script has nested calls or values too deeply, or hit another limit that Redis does not
+    /// have. Contains the error message.
     Nesting(String),
 }
 
@@ -120,27 +124,27 @@ pub enum Ended {
 pub struct Definition {
     /// The name as the library spells it.
     pub name: String,
-    /// A text for people.
+    /// The human-readable description that the library registered.
     pub description: Option<Vec<u8>>,
-    /// What the function declares of itself.
+    /// The function's flags, such as `no-writes`.
     pub flags: Flags,
 }
 
 /// The functions of a library, by their names in lower case.
 pub type Definitions = BTreeMap<String, Definition>;
 
-/// Compiles and runs programs. It is only a cache: a new one gives the same results. It stays
-/// on its thread, since mlua would otherwise take a lock for every value.
+/// Compiles and runs programs. Its state is only a cache, so a new engine gives the same results.
+/// It is not `Send`, because mlua would then take a lock for every value.
 #[derive(Debug, Default)]
 pub struct Engine(RefCell<Option<Box<Interpreter>>>);
 
 impl Engine {
-    /// Compiles a script by the rules of `budget`, and takes nothing from that.
+    /// Checks that a script compiles under the rules of `budget`, without charging the budget.
     ///
     /// # Errors
     /// The text of the error reply.
     pub fn check(&self, script: Program, budget: &Budget) -> Result<(), String> {
-        self.with(budget, |interpreter| interpreter.check(script))
+        self.with_interpreter(budget, |interpreter| interpreter.check(script))
     }
 
     /// Returns the functions that a library registers.
@@ -148,14 +152,14 @@ impl Engine {
     /// # Errors
     /// The text of the error reply.
     pub fn define(&self, library: Program, budget: &Budget) -> Result<Definitions, String> {
-        self.with(budget, |interpreter| interpreter.define(library))
+        self.with_interpreter(budget, |interpreter| interpreter.define(library))
     }
 
-    /// Runs a script or a function, and appends one reply, encoded like those of the host. That may
-    /// be an error that the script has raised.
+    /// Runs a script or a function, and appends one reply in the same encoding as the host's
+    /// replies. The reply may be an error that the script raised.
     ///
     /// # Errors
-    /// If the script did not get to its end; then a part of a reply may be appended.
+    /// Fails if the script did not run to completion. A partial reply may then have been appended.
     pub fn run(
         &self,
         run: Run,
@@ -163,21 +167,22 @@ impl Engine {
         budget: &Budget,
         reply: &mut Vec<u8>,
     ) -> Result<(), Ended> {
-        self.with(budget, |interpreter| interpreter.run(run, host, reply))
+        self.with_interpreter(budget, |interpreter| interpreter.run(run, host, reply))
     }
 
-    fn with<T>(&self, budget: &Budget, act: impl FnOnce(&mut Interpreter) -> T) -> T {
+    fn with_interpreter<T>(&self, budget: &Budget, act: impl FnOnce(&mut Interpreter) -> T) -> T {
         let (rules, is_metered) = (budget.rules(), budget.bytes().is_some());
-        let kept = self.0.take().filter(|kept| kept.rules == rules); // a panic drops it
-        lua::switch(is_metered);
+        let kept = self.0.take().filter(|kept| kept.rules == rules); // dropped on a panic
+        lua::set_metering(is_metered);
         let new = || Box::new(Interpreter::new(rules).expect("the sandbox is valid Lua"));
         let mut interpreter = kept.unwrap_or_else(new);
-        lua::switch(is_metered); // making it must not count
-        interpreter.budget().adopt(budget);
+        // Resets the meter, so that creating the state is not charged.
+        lua::set_metering(is_metered);
+        interpreter.budget().copy_from(budget);
         let result = act(&mut interpreter);
-        lua::switch(false);
-        budget.adopt(interpreter.budget());
-        if interpreter.tidy() {
+        lua::set_metering(false);
+        budget.copy_from(interpreter.budget());
+        if interpreter.collect_garbage() {
             self.0.replace(Some(interpreter));
         }
         result

@@ -1,37 +1,40 @@
-//! From level 14 on, the top level of a library runs once for each Lua state, not for each call.
-//! `build/kept.c` in the package `lua` undoes what calls change in the values that it has made.
+//! Caching of function libraries. From level 14 on, a library's top level runs once per Lua state
+//! instead of once per call. `build/kept.c` in the `lua` package rolls back any changes that calls
+//! make to the values it created.
 //!
-//! Whether a node has run it already must not show. So it runs on a budget of its own, and all that
-//! a call pays for it depends only on the source.
+//! A call must behave the same whether or not the node has already run the top level. The top level
+//! therefore runs on its own budget, and the price that a call pays for it depends only on the
+//! source.
 
 use mlua::RegistryKey;
 
 use super::{Budget, Definitions};
 
-/// What a top level may take and still be kept. Any other runs for each call, which pays for it.
+/// The limits for caching a top level. One that exceeds them runs on every call, at that call's
+/// expense.
 const MAX_STEPS: u32 = 1 << 23;
 const MAX_BYTES: usize = 8 << 20;
 
-/// Each call pays for one in so many steps of the top level, since a node may have to run that
-/// first, as it may have to compile the source.
-const SHARE: u32 = 64;
+/// Each call is charged the top level's steps divided by this number, because a node may have to
+/// run the top level first, just as it may have to compile the source.
+const PRICE_DIVISOR: u32 = 64;
 
-/// What the top level of a library has left.
+/// The cached result of running a library's top level.
 #[derive(Debug)]
-pub struct Kept {
-    /// A table of its functions by their names in lower case.
+pub struct LoadedLibrary {
+    /// A Lua table of the library's functions, keyed by lower-case name.
     pub functions: RegistryKey,
     pub definitions: Definitions,
     /// What each call pays, in steps.
     pub price: usize,
 }
 
-/// Returns the budget on which a top level runs in order to be kept.
+/// Returns the budget for running a top level that is to be cached.
 pub fn budget() -> Budget {
     Budget::with_shortest_doubles(MAX_STEPS, MAX_BYTES)
 }
 
-/// Returns the price for each call, from what the top level has left of [`budget`].
+/// Returns the price per call, given what remains of [`budget`] after the top level has run.
 pub fn price(left: &Budget) -> usize {
-    ((MAX_STEPS - left.left()) / SHARE) as usize
+    ((MAX_STEPS - left.left()) / PRICE_DIVISOR) as usize
 }

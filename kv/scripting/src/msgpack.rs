@@ -1,10 +1,10 @@
 //! The library `cmsgpack`: MessagePack without its binary and extension types.
 
-use lua::{Scalar, Stack, Table, Value, canonical};
+use lua::{Scalar, Stack, Table, Value, canonicalize_nan};
 
-use super::budget::{Budget, Rules, VALUE};
+use super::budget::{Budget, Rules, VALUE_PRICE};
 use super::calls;
-use super::native::{Call, Library, MAX_DEPTH, Outcome, buffer, fields, shape};
+use super::native::{Call, Library, MAX_DEPTH, NativeResult, count_keys, fields, new_buffer};
 use super::numbers::truncate;
 
 pub const CMSGPACK: Library = &[
@@ -14,14 +14,15 @@ pub const CMSGPACK: Library = &[
     ("unpack_limit", |call| unpack(call, call.integer(1)?, call.integer_or(2, 0)?)),
 ];
 
-/// The depth from which on tables are packed as nil, which ends cycles.
-const PACKED_DEPTH: usize = 16;
+/// Tables nested this deeply are packed as nil, which also terminates cycles.
+const MAX_PACKED_DEPTH: usize = 16;
 
 /// The memory that counts for each unpacked value. It is replicated state, so it must not depend on
 /// the compiler's layout of a `Value`.
 const BYTES_PER_VALUE: usize = 16;
 
-// First bytes. Those of wider numbers and lengths follow the narrowest; short forms include theirs.
+// MessagePack format markers. The markers of wider numbers and lengths directly follow the
+// narrowest one. The short forms hold their value or length in the marker itself.
 const SHORT_MAP: u8 = 0x80;
 const SHORT_ARRAY: u8 = 0x90;
 const SHORT_STRING: u8 = 0xa0;
@@ -38,18 +39,23 @@ const ARRAY_16: u8 = 0xdc;
 const MAP_16: u8 = 0xde;
 const SHORT_NEGATIVE: u8 = 0xe0;
 
-fn pack(call: &mut Call) -> Outcome {
+fn pack(call: &mut Call) -> NativeResult {
     if call.count == 0 {
         return Err("bad argument #0 to 'pack' (MessagePack pack needs input.)".into());
     }
-    let mut out = buffer();
-    (0..call.count).try_for_each(|at| put(call, call.value(at), 0, &mut out))?;
+    let mut out = new_buffer();
+    (0..call.count).try_for_each(|at| put_value(call, call.value(at), 0, &mut out))?;
     call.push_bytes(&out)
 }
 
-fn put<'a>(call: &Call<'_, 'a>, value: Value<'a>, depth: usize, out: &mut Vec<u8>) -> Outcome {
-    call.budget.spend(VALUE)?;
-    call.budget.hold(out.len())?;
+fn put_value<'a>(
+    call: &Call<'_, 'a>,
+    value: Value<'a>,
+    depth: usize,
+    out: &mut Vec<u8>,
+) -> NativeResult {
+    call.budget.spend(VALUE_PRICE)?;
+    call.budget.check_buffer(out.len())?;
     match value {
         Value::Boolean(yes) => out.push(if yes { TRUE } else { FALSE }),
         Value::String(string) => {
@@ -60,14 +66,15 @@ fn put<'a>(call: &Call<'_, 'a>, value: Value<'a>, depth: usize, out: &mut Vec<u8
             }
             call.append(out, bytes)?;
         }
-        Value::Table(table) if depth < PACKED_DEPTH => put_table(call, table, depth + 1, out)?,
+        Value::Table(table) if depth < MAX_PACKED_DEPTH => put_table(call, table, depth + 1, out)?,
         Value::Number(number) => put_number(number, out),
         _ => out.push(NIL),
     }
     Ok(())
 }
 
-/// Appends a number in the first form that holds it, from that of `marker` with `size` bytes on.
+/// Appends a number in the narrowest format that holds it, starting from `marker`, whose payload
+/// has `size` bytes.
 fn put_narrowest(mut marker: u8, mut size: usize, number: i64, out: &mut Vec<u8>) {
     let bits = if number < 0 { 65 - number.leading_ones() } else { 64 - number.leading_zeros() };
     while size * 8 < bits as usize {
@@ -84,7 +91,7 @@ fn put_number(number: f64, out: &mut Vec<u8>) {
         None if f64::from(number as f32) == number => {
             out.extend([FLOAT].into_iter().chain((number as f32).to_be_bytes()))
         }
-        None => out.extend([DOUBLE].into_iter().chain(canonical(number).to_be_bytes())),
+        None => out.extend([DOUBLE].into_iter().chain(canonicalize_nan(number).to_be_bytes())),
     }
 }
 
@@ -93,8 +100,8 @@ fn put_table<'a>(
     table: Table<'a>,
     depth: usize,
     out: &mut Vec<u8>,
-) -> Outcome {
-    let (count, highest) = shape(call.state, table, call.budget)?;
+) -> NativeResult {
+    let (count, highest) = count_keys(call.state, table, call.budget)?;
     let is_array = highest == Some(count);
     let (short, long) = if is_array { (SHORT_ARRAY, ARRAY_16) } else { (SHORT_MAP, MAP_16) };
     match count {
@@ -103,17 +110,17 @@ fn put_table<'a>(
     }
     if is_array {
         return (1..=count)
-            .try_for_each(|index| put(call, table.element(index as i64), depth, out));
+            .try_for_each(|index| put_value(call, table.element(index as i64), depth, out));
     }
     fields(call.state, table, call.budget).try_for_each(|field| {
         let (key, value) = field?;
-        put(call, key, depth, out)?;
-        put(call, value, depth, out)
+        put_value(call, key, depth, out)?;
+        put_value(call, value, depth, out)
     })
 }
 
 /// Returns the next offset and at most `limit` values; with neither limit nor offset, all values.
-fn unpack(call: &mut Call, limit: i64, offset: i64) -> Outcome {
+fn unpack(call: &mut Call, limit: i64, offset: i64) -> NativeResult {
     let bytes = call.bytes(0)?;
     if limit < 0 || offset < 0 {
         return Err(format!(
@@ -125,13 +132,13 @@ fn unpack(call: &mut Call, limit: i64, offset: i64) -> Outcome {
     let mut rest = bytes.get(offset as usize..).ok_or_else(beyond)?;
     let (takes_all, mut values) = (limit == 0 && offset == 0, Vec::new());
     // Below level 14, the values pass through a table, whose memory and searches count.
-    let table = (call.budget.rules() < Rules::Fourteenth).then(|| call.new_table()).transpose()?;
+    let table = (call.budget.rules() < Rules::Level14).then(|| call.new_table()).transpose()?;
     while !rest.is_empty() && (takes_all || values.len() < limit as usize) {
         let value = take_value(call, &mut rest, 0)?;
         values.push(value);
         match table {
             Some(table) => call.state.set_element(table, values.len(), value),
-            None => call.budget.hold(values.len() * BYTES_PER_VALUE)?,
+            None => call.budget.check_buffer(values.len() * BYTES_PER_VALUE)?,
         }
     }
     if !takes_all {
@@ -142,15 +149,15 @@ fn unpack(call: &mut Call, limit: i64, offset: i64) -> Outcome {
         .try_for_each(|(index, value)| call.push(table.map_or(value, |table| table.element(index))))
 }
 
-fn take<'a>(rest: &mut &'a [u8], size: u64) -> Outcome<&'a [u8]> {
+fn take<'a>(rest: &mut &'a [u8], size: u64) -> NativeResult<&'a [u8]> {
     Ok(rest.split_off(..size as usize).ok_or("Missing bytes in input.")?)
 }
 
-fn take_unsigned(rest: &mut &[u8], size: u64) -> Outcome<u64> {
+fn take_unsigned(rest: &mut &[u8], size: u64) -> NativeResult<u64> {
     Ok(take(rest, size)?.iter().fold(0, |number, byte| (number << 8) | u64::from(*byte)))
 }
 
-fn take_number(marker: u8, rest: &mut &[u8]) -> Outcome<f64> {
+fn take_number(marker: u8, rest: &mut &[u8]) -> NativeResult<f64> {
     Ok(match marker {
         ..SHORT_MAP | SHORT_NEGATIVE.. => (marker as i8).into(),
         FLOAT => f32::from_bits(take_unsigned(rest, 4)? as u32).into(),
@@ -165,14 +172,14 @@ fn take_number(marker: u8, rest: &mut &[u8]) -> Outcome<f64> {
     })
 }
 
-/// The beginning of a value.
+/// A decoded scalar, or the header of an array or map.
 enum Head<'a> {
     Scalar(Scalar<'a>),
     /// The marker of the short form, and the length.
     Table(u8, u64),
 }
 
-fn take_head<'a>(rest: &mut &'a [u8]) -> Outcome<Head<'a>> {
+fn take_head<'a>(rest: &mut &'a [u8]) -> NativeResult<Head<'a>> {
     let marker = take(rest, 1)?[0];
     let (kind, length) = match marker {
         NIL => return Ok(Head::Scalar(Scalar::Nil)),
@@ -182,7 +189,7 @@ fn take_head<'a>(rest: &mut &'a [u8]) -> Outcome<Head<'a>> {
         STRING_8..ARRAY_16 => (SHORT_STRING, take_unsigned(rest, 1 << (marker - STRING_8))?),
         ARRAY_16..MAP_16 => (SHORT_ARRAY, take_unsigned(rest, 2 << (marker - ARRAY_16))?),
         MAP_16..SHORT_NEGATIVE => (SHORT_MAP, take_unsigned(rest, 2 << (marker - MAP_16))?),
-        _ => return Ok(Head::Scalar(Scalar::Number(canonical(take_number(marker, rest)?)))),
+        _ => return Ok(Head::Scalar(Scalar::Number(canonicalize_nan(take_number(marker, rest)?)))),
     };
     Ok(match kind {
         SHORT_STRING => Head::Scalar(Scalar::String(take(rest, length)?)),
@@ -190,7 +197,8 @@ fn take_head<'a>(rest: &mut &'a [u8]) -> Outcome<Head<'a>> {
     })
 }
 
-/// `cmsgpack.unpack`, if the values fit on the stack and all keys are strings.
+/// The fast path for `cmsgpack.unpack`. Declines unless the values fit on the stack and all map
+/// keys are strings.
 pub fn shortcut(stack: &mut Stack, budget: &Budget) -> Option<()> {
     let Scalar::String(mut rest) = stack.arguments().next()?? else { return None };
     while !rest.is_empty() {
@@ -215,8 +223,8 @@ fn push_value(stack: &mut Stack, budget: &Budget, rest: &mut &[u8]) -> Option<()
     })
 }
 
-fn take_value<'a>(call: &Call<'_, 'a>, rest: &mut &[u8], depth: usize) -> Outcome<Value<'a>> {
-    call.budget.spend(VALUE)?;
+fn take_value<'a>(call: &Call<'_, 'a>, rest: &mut &[u8], depth: usize) -> NativeResult<Value<'a>> {
+    call.budget.spend(VALUE_PRICE)?;
     let (kind, length) = match take_head(rest)? {
         Head::Scalar(Scalar::Nil) => return Ok(Value::Nil),
         Head::Scalar(Scalar::Boolean(yes)) => return Ok(Value::Boolean(yes)),

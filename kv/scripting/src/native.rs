@@ -1,10 +1,11 @@
-//! How scripts call functions in Rust. A function works on Lua's own values, and must never run Lua
-//! code, so it uses no metamethods. Lua code raises its errors, once it has returned.
+//! Support for native functions, which are written in Rust and called by scripts. A native function
+//! works directly on Lua values. It must never run Lua code, so it ignores metamethods, and its
+//! errors are raised by Lua code after it has returned.
 //!
-//! From level 14 on, Lua calls it directly. Before, calls go through `wrap` in `sandbox/guards.lua`
-//! and mlua, whose work counts. `wrap` passes the number of arguments, and then these, or one table
-//! if they are many. It gets `true` and the results, or their number and a table, or `false` and an
-//! error.
+//! From level 14 on, Lua calls native functions directly. At lower levels, calls go through mlua
+//! and `wrap` in `sandbox/guards.lua`, whose work is metered. `wrap` passes the argument count
+//! followed by the arguments, or by one table if there are many. It receives `true` and the
+//! results, or the result count and a table of results, or `false` and an error.
 
 use std::cell::{RefCell, RefMut};
 use std::rc::Rc;
@@ -12,72 +13,72 @@ use std::rc::Rc;
 use lua::{Frame, State, Table, Value};
 use mlua::{Lua, MultiValue};
 
-use super::budget::{Budget, Exhausted, FRACTION, VALUE};
+use super::budget::{Budget, Exhausted, FLOAT_PRINT_PRICE, VALUE_PRICE};
 use super::{Definitions, json, replies};
-use crate::string_collisions::{Collisions, LONG};
+use crate::string_collisions::{Collisions, LONG_STRING_BYTES};
 
 /// Maximum number of arguments or results that `wrap` passes without a table.
-pub const FEW: usize = 40;
+pub const MAX_UNPACKED_VALUES: usize = 40;
 
-/// Maximum number of results, which is what Lua lets `wrap` unpack.
+/// The maximum number of results, which is the most that Lua lets `wrap` unpack.
 const MAX_RESULTS: usize = 7997;
 
-/// Maximum depth of a recursion in Rust: of nested tables, and of patterns.
+/// The maximum recursion depth in Rust, for nested tables and for pattern matching.
 pub const MAX_DEPTH: usize = 200;
 
-/// The price of a call.
-pub const CALL: usize = 30;
+/// The base price of calling a native function, in steps.
+pub const CALL_PRICE: usize = 30;
 
-pub type Native = fn(&mut Call) -> Outcome;
+pub type Native = fn(&mut Call) -> NativeResult;
 
-/// Functions by their names.
+/// The names and implementations of a library's functions.
 pub type Library = &'static [(&'static str, Native)];
 
-pub type Outcome<T = ()> = Result<T, Failure>;
+pub type NativeResult<T = ()> = Result<T, NativeError>;
 
 /// The error that a function raises.
 #[derive(Debug)]
-pub enum Failure {
+pub enum NativeError {
     Message(String),
-    /// What is wrong with an argument, counted from 0.
+    /// An invalid argument: its zero-based index, and the reason.
     Argument(usize, String),
     /// An error reply, which is raised as a table.
     Reply(Vec<u8>),
 }
 
-impl Failure {
-    pub fn reply(text: &str) -> Failure {
-        Failure::Reply(format!("ERR {text}").into_bytes())
+impl NativeError {
+    pub fn reply(text: &str) -> NativeError {
+        NativeError::Reply(format!("ERR {text}").into_bytes())
     }
 }
 
-impl From<String> for Failure {
-    fn from(text: String) -> Failure {
-        Failure::Message(text)
+impl From<String> for NativeError {
+    fn from(text: String) -> NativeError {
+        NativeError::Message(text)
     }
 }
 
-impl From<&str> for Failure {
-    fn from(text: &str) -> Failure {
+impl From<&str> for NativeError {
+    fn from(text: &str) -> NativeError {
         text.to_owned().into()
     }
 }
 
-impl From<Exhausted> for Failure {
-    fn from(_: Exhausted) -> Failure {
+impl From<Exhausted> for NativeError {
+    fn from(_: Exhausted) -> NativeError {
         "out of steps".into()
     }
 }
 
-/// With valid keys and no limit on its allocator, Lua can lack only stack. mlua's text may hold
-/// addresses.
-impl From<mlua::Error> for Failure {
-    fn from(_: mlua::Error) -> Failure {
+/// With valid keys and no allocator limit, the only possible mlua error is a stack overflow. mlua's
+/// own message is discarded because it may contain addresses, which differ between nodes.
+impl From<mlua::Error> for NativeError {
+    fn from(_: mlua::Error) -> NativeError {
         "stack overflow".into()
     }
 }
 
-/// All that a script can change outside of Lua. Each run gets a new one.
+/// All state outside Lua that a script can change. It is reset for each run.
 #[derive(Debug, Default)]
 pub struct RunSettings {
     pub is_resp3: bool,
@@ -86,28 +87,30 @@ pub struct RunSettings {
     pub json: json::Options,
     pub definitions: Definitions,
     /// Size of the definitions, in bytes.
-    pub defined: usize,
+    pub definition_bytes: usize,
     pub collisions: RefCell<Collisions>,
 }
 
 impl RunSettings {
-    /// Makes a string, and pays for Lua's search for an equal one.
+    /// Creates a Lua string. At level 9, also charges for the hash collisions of a long string.
     #[inline]
     pub fn intern<'a>(
         &self,
         state: State<'a>,
         budget: &Budget,
         bytes: &[u8],
-    ) -> Outcome<Value<'a>> {
+    ) -> NativeResult<Value<'a>> {
         let string = state.string(bytes);
-        if let (LONG.., None, Value::String(text)) = (bytes.len(), budget.bytes(), string) {
+        if let (LONG_STRING_BYTES.., None, Value::String(text)) =
+            (bytes.len(), budget.bytes(), string)
+        {
             budget.spend(self.collisions.borrow_mut().price(text.bytes()))?;
         }
         Ok(string)
     }
 }
 
-/// What the functions of one Lua state share.
+/// The state shared by all native functions of one Lua state.
 #[derive(Debug, Default)]
 pub struct Context {
     pub budget: Budget,
@@ -132,23 +135,24 @@ impl Context {
         Ok(table)
     }
 
-    /// Answers a call of `wrap`.
+    /// Handles a call made through `wrap`, using the convention in the module documentation.
     pub fn call_wrapped(
         &self,
         lua: &Lua,
         name: &str,
         count: usize,
         arguments: &MultiValue,
-        native: impl FnOnce(&mut Call) -> Outcome,
+        native: impl FnOnce(&mut Call) -> NativeResult,
     ) -> MultiValue {
-        let (status, mut results) = Frame::through_mlua(lua, arguments, |frame| {
+        let (status, mut results) = Frame::with_mlua_arguments(lua, arguments, |frame| {
             let settings = &mut *self.settings();
-            let mut call = Call::new(lua, &self.budget, settings, frame, FEW);
-            if let (true, Value::Table(all)) = (count > FEW, call.frame.argument(0)) {
-                (call.count, call.packed) = (count, Some(all));
+            let mut call = Call::new(lua, &self.budget, settings, frame, MAX_UNPACKED_VALUES);
+            if let (true, Value::Table(all)) = (count > MAX_UNPACKED_VALUES, call.frame.argument(0))
+            {
+                (call.count, call.packed_arguments) = (count, Some(all));
             }
             let succeeded = call.run(name, native);
-            match call.many {
+            match call.overflow_results {
                 Some((count, table)) if succeeded => {
                     call.frame.push(Value::Table(table));
                     mlua::Value::Number(count as f64)
@@ -160,19 +164,20 @@ impl Context {
         results
     }
 
-    /// Answers a direct call, and returns whether it succeeded. If not, the result is the error.
+    /// Handles a direct call, and returns whether it succeeded. On failure, the frame's only result
+    /// is the error.
     #[inline]
     pub fn call(
         &self,
         lua: &Lua,
         name: &str,
         frame: Frame,
-        native: impl FnOnce(&mut Call) -> Outcome,
+        native: impl FnOnce(&mut Call) -> NativeResult,
     ) -> bool {
         let settings = &mut *self.settings();
         Call::new(lua, &self.budget, settings, frame, MAX_RESULTS).run(name, |call| {
             native(call)?;
-            call.many.map_or(Ok(()), |_| Err("too many results to unpack".into()))
+            call.overflow_results.map_or(Ok(()), |_| Err("too many results to unpack".into()))
         })
     }
 }
@@ -187,11 +192,11 @@ pub struct Call<'c, 'a> {
     pub count: usize,
     frame: Frame<'a>,
     /// The arguments, if `wrap` has put them in a table.
-    packed: Option<Table<'a>>,
+    packed_arguments: Option<Table<'a>>,
     /// Maximum number of results in the frame.
-    room: usize,
-    /// The number of results and their table, once they are more.
-    many: Option<(usize, Table<'a>)>,
+    max_frame_results: usize,
+    /// The result count and a table of all results, once there are too many for the frame.
+    overflow_results: Option<(usize, Table<'a>)>,
 }
 
 impl<'c, 'a> Call<'c, 'a> {
@@ -201,105 +206,116 @@ impl<'c, 'a> Call<'c, 'a> {
         budget: &'c Budget,
         settings: &'c mut RunSettings,
         frame: Frame<'a>,
-        room: usize,
+        max_frame_results: usize,
     ) -> Call<'c, 'a> {
-        let (state, count) = (frame.state, frame.count());
-        Call { lua, state, budget, settings, count, frame, packed: None, room, many: None }
+        let (state, count) = (frame.state, frame.argument_count());
+        Call {
+            lua,
+            state,
+            budget,
+            settings,
+            count,
+            frame,
+            packed_arguments: None,
+            max_frame_results,
+            overflow_results: None,
+        }
     }
 
     #[inline]
-    fn run(&mut self, name: &str, native: impl FnOnce(&mut Call) -> Outcome) -> bool {
-        let paid = self.budget.spend(CALL + self.count).map_err(Failure::from);
+    fn run(&mut self, name: &str, native: impl FnOnce(&mut Call) -> NativeResult) -> bool {
+        let paid = self.budget.spend(CALL_PRICE + self.count).map_err(NativeError::from);
         paid.and_then(|()| native(self)).map_err(|failure| self.fail(name, failure)).is_ok()
     }
 
     /// Replaces the results by an error.
     #[cold]
-    fn fail(&mut self, name: &str, failure: Failure) {
+    fn fail(&mut self, name: &str, failure: NativeError) {
         let state = self.state;
         let problem = match failure {
-            Failure::Message(text) => state.string(text.as_bytes()),
-            Failure::Argument(at, text) => {
+            NativeError::Message(text) => state.string(text.as_bytes()),
+            NativeError::Argument(at, text) => {
                 state.string(format!("bad argument #{} to '{name}' ({text})", at + 1).as_bytes())
             }
-            Failure::Reply(text) => replies::tagged(state, "err", state.string(&text)),
+            NativeError::Reply(text) => replies::tagged_table(state, "err", state.string(&text)),
         };
-        drop(self.frame.drain());
+        drop(self.frame.drain_results());
         self.frame.push(problem);
     }
 
     /// Returns an argument, counted from 0; nil if there is none.
     #[inline]
     pub fn value(&self, at: usize) -> Value<'a> {
-        match self.packed {
+        match self.packed_arguments {
             None => self.frame.argument(at),
             Some(all) => all.element(at as i64 + 1),
         }
     }
 
-    /// Returns the error for an argument of another type than `kind`.
+    /// Returns the error for an argument whose type is not `kind`.
     #[cold]
-    pub fn expected(&self, at: usize, kind: &str) -> Failure {
+    pub fn type_error(&self, at: usize, kind: &str) -> NativeError {
         let given = if at < self.count { self.value(at).type_name() } else { "no value" };
-        Failure::Argument(at, format!("{kind} expected, got {given}"))
+        NativeError::Argument(at, format!("{kind} expected, got {given}"))
     }
 
-    /// Returns a string, or a number as Lua prints it.
+    /// Converts a string or a number to a string, as Lua does. Returns `None` for other types.
     #[inline]
     pub fn text_of(&self, value: Value<'a>) -> Result<Option<&'a [u8]>, Exhausted> {
         if let Value::String(text) = value {
             return Ok(Some(text.bytes()));
         }
-        self.budget.spend(FRACTION)?;
+        self.budget.spend(FLOAT_PRINT_PRICE)?;
         Ok(self.state.to_text(value).map(lua::Text::bytes))
     }
 
     #[inline]
-    pub fn bytes(&self, at: usize) -> Outcome<&'a [u8]> {
-        self.text_of(self.value(at))?.ok_or_else(|| self.expected(at, "string"))
+    pub fn bytes(&self, at: usize) -> NativeResult<&'a [u8]> {
+        self.text_of(self.value(at))?.ok_or_else(|| self.type_error(at, "string"))
     }
 
     #[inline(always)]
-    pub fn number(&self, at: usize) -> Outcome<f64> {
+    pub fn number(&self, at: usize) -> NativeResult<f64> {
         let Value::Number(number) = self.value(at) else { return self.converted_number(at) };
         self.budget.spend(2)?;
         Ok(number)
     }
 
-    fn converted_number(&self, at: usize) -> Outcome<f64> {
+    fn converted_number(&self, at: usize) -> NativeResult<f64> {
         let value = self.value(at);
-        let price = if let Value::String(text) = value { VALUE + text.bytes().len() } else { 2 };
+        let price =
+            if let Value::String(text) = value { VALUE_PRICE + text.bytes().len() } else { 2 };
         self.budget.spend(price)?;
-        value.to_number().ok_or_else(|| self.expected(at, "number"))
+        value.to_number().ok_or_else(|| self.type_error(at, "number"))
     }
 
-    /// Returns an argument within the range of 32 bits, so that no sum of such overflows.
+    /// Returns an argument clamped to 32 bits, so that sums of such arguments cannot overflow.
     #[inline]
-    pub fn integer(&self, at: usize) -> Outcome<i64> {
+    pub fn integer(&self, at: usize) -> NativeResult<i64> {
         Ok((self.number(at)? as i32).into())
     }
 
     #[inline]
-    pub fn integer_or(&self, at: usize, default: i64) -> Outcome<i64> {
+    pub fn integer_or(&self, at: usize, default: i64) -> NativeResult<i64> {
         if self.value(at).is_nil() { Ok(default) } else { self.integer(at) }
     }
 
     #[inline]
-    pub fn new_string(&self, bytes: &[u8]) -> Outcome<Value<'a>> {
+    pub fn new_string(&self, bytes: &[u8]) -> NativeResult<Value<'a>> {
         self.budget.spend_bytes(bytes.len())?;
         self.budget.reserve(bytes.len())?;
         self.settings.intern(self.state, self.budget, bytes)
     }
 
-    pub fn new_table(&self) -> Outcome<Table<'a>> {
-        self.budget.spend(2 * VALUE)?;
+    pub fn new_table(&self) -> NativeResult<Table<'a>> {
+        self.budget.spend(2 * VALUE_PRICE)?;
         Ok(self.state.table(0, 0))
     }
 
-    /// Sets a field whose key comes from outside.
+    /// Sets a table field whose key comes from untrusted input, and rejects invalid keys.
     #[inline]
-    pub fn set(&self, table: Table<'a>, key: Value<'a>, value: Value<'a>) -> Outcome {
-        self.budget.spend(2 * VALUE)?;
+    pub fn set(&self, table: Table<'a>, key: Value<'a>, value: Value<'a>) -> NativeResult {
+        self.budget.spend(2 * VALUE_PRICE)?;
         match key {
             Value::Nil => return Err("table index is nil".into()),
             Value::Number(number) if number.is_nan() => return Err("table index is NaN".into()),
@@ -311,69 +327,69 @@ impl<'c, 'a> Call<'c, 'a> {
 
     /// Adds a result.
     #[inline(always)]
-    pub fn push(&mut self, value: Value<'a>) -> Outcome {
-        self.budget.spend(VALUE)?;
-        self.add(value);
+    pub fn push(&mut self, value: Value<'a>) -> NativeResult {
+        self.budget.spend(VALUE_PRICE)?;
+        self.add_result(value);
         Ok(())
     }
 
     #[inline(always)]
-    fn add(&mut self, value: Value<'a>) {
-        if self.many.is_none() && self.frame.pushed() < self.room {
+    fn add_result(&mut self, value: Value<'a>) {
+        if self.overflow_results.is_none() && self.frame.result_count() < self.max_frame_results {
             self.frame.push(value);
         } else {
-            self.add_to_many(value);
+            self.add_overflow_result(value);
         }
     }
 
-    fn add_to_many(&mut self, value: Value<'a>) {
+    fn add_overflow_result(&mut self, value: Value<'a>) {
         let state = self.state;
-        let (count, table) = self.many.get_or_insert_with(|| {
-            let table = state.table(self.room, 0);
+        let (count, table) = self.overflow_results.get_or_insert_with(|| {
+            let table = state.table(self.max_frame_results, 0);
             (1..)
-                .zip(self.frame.drain())
+                .zip(self.frame.drain_results())
                 .for_each(|(at, value)| state.set_element(table, at, value));
-            (self.room, table)
+            (self.max_frame_results, table)
         });
         *count += 1;
         state.set_element(*table, *count, value);
     }
 
     #[inline(always)]
-    pub fn push_number(&mut self, number: impl Into<f64>) -> Outcome {
+    pub fn push_number(&mut self, number: impl Into<f64>) -> NativeResult {
         self.push(Value::Number(number.into()))
     }
 
-    pub fn push_bytes(&mut self, bytes: &[u8]) -> Outcome {
+    pub fn push_bytes(&mut self, bytes: &[u8]) -> NativeResult {
         self.push(self.new_string(bytes)?)
     }
 
-    /// Adds a short text of the function's own, whose bytes are not paid for.
-    pub fn push_message(&mut self, text: &str) -> Outcome {
-        self.budget.spend(VALUE)?;
-        self.add(self.state.string(text.as_bytes()));
+    /// Adds a short fixed message as a result, without charging for its bytes.
+    pub fn push_message(&mut self, text: &str) -> NativeResult {
+        self.budget.spend(VALUE_PRICE)?;
+        self.add_result(self.state.string(text.as_bytes()));
         Ok(())
     }
 
-    /// Appends bytes to a string that is being made.
+    /// Appends bytes to a string under construction, and charges for them.
     #[inline]
-    pub fn append(&self, out: &mut Vec<u8>, bytes: &[u8]) -> Outcome {
+    pub fn append(&self, out: &mut Vec<u8>, bytes: &[u8]) -> NativeResult {
         Ok(self.budget.append(out, bytes)?)
     }
 }
 
-/// Iterates over the fields of a table, and pays for each.
+/// Iterates over the fields of a table, and charges for each.
 #[inline]
 pub fn fields<'a>(
     state: State<'a>,
     table: Table<'a>,
     budget: &Budget,
 ) -> impl Iterator<Item = Result<(Value<'a>, Value<'a>), Exhausted>> {
-    state.fields(table).map(|field| budget.spend(VALUE).map(|()| field))
+    state.fields(table).map(|field| budget.spend(VALUE_PRICE).map(|()| field))
 }
 
 /// Returns the number of a table's keys, and the highest if all are positive integers.
-pub fn shape<'a>(
+pub fn count_keys<'a>(
     state: State<'a>,
     table: Table<'a>,
     budget: &Budget,
@@ -387,12 +403,12 @@ pub fn shape<'a>(
     })
 }
 
-/// Like a fraction of zero, which would call the C library.
+/// Equivalent to `number.fract() == 0.0`, but avoids a call to the C library.
 fn is_integer(number: f64) -> bool {
     number as i64 as f64 == number || (number.is_finite() && number.abs() >= i64::MAX as f64)
 }
 
-/// Returns memory for a string that is being made. Most need no more.
-pub fn buffer() -> Vec<u8> {
+/// Returns a buffer for building a string, with enough capacity for most strings.
+pub fn new_buffer() -> Vec<u8> {
     Vec::with_capacity(128)
 }

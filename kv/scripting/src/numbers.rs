@@ -1,12 +1,13 @@
-//! Numbers as text, the library `bit`, and the functions of `math` in which C libraries differ.
+//! Number formatting, the `bit` library, and deterministic versions of the `math` functions whose
+//! results differ between C libraries.
 
-use lua::canonical;
+use lua::canonicalize_nan;
 
-use super::budget::{Budget, FRACTION, VALUE};
-use super::native::{Call, Failure, Library, Outcome};
+use super::budget::{Budget, FLOAT_PRINT_PRICE, VALUE_PRICE};
+use super::native::{Call, Library, NativeError, NativeResult};
 
-/// Number of digits from which every number can be read back.
-pub const EXACT: usize = 17;
+/// The number of significant digits with which every `f64` parses back to the same value.
+pub const ROUND_TRIP_DIGITS: usize = 17;
 
 pub const MATH: Library = &[
     ("acos", |call| unary(call, libm::acos)),
@@ -28,9 +29,9 @@ pub const MATH: Library = &[
 ];
 
 pub const BIT: Library = &[
-    ("tobit", |call| call.push_number(bits(call, 0)?)),
-    ("bnot", |call| call.push_number(!bits(call, 0)?)),
-    ("bswap", |call| call.push_number(bits(call, 0)?.swap_bytes())),
+    ("tobit", |call| call.push_number(int32_argument(call, 0)?)),
+    ("bnot", |call| call.push_number(!int32_argument(call, 0)?)),
+    ("bswap", |call| call.push_number(int32_argument(call, 0)?.swap_bytes())),
     ("band", |call| combine(call, |one, other| one & other)),
     ("bor", |call| combine(call, |one, other| one | other)),
     ("bxor", |call| combine(call, |one, other| one ^ other)),
@@ -42,28 +43,30 @@ pub const BIT: Library = &[
     ("tohex", tohex),
 ];
 
-/// Prints a number as `%g` of C does, with `digits` significant digits, from 1 to [`EXACT`].
-pub fn print(number: f64, digits: usize, budget: &Budget) -> Outcome<String> {
-    budget.spend(if is_whole(number, digits) { VALUE } else { FRACTION })?;
-    Ok(general(number, digits))
+/// Prints a number as `%g` of C does, with `digits` significant digits, from 1 to
+/// [`ROUND_TRIP_DIGITS`].
+pub fn print(number: f64, digits: usize, budget: &Budget) -> NativeResult<String> {
+    budget.spend(if is_whole(number, digits) { VALUE_PRICE } else { FLOAT_PRINT_PRICE })?;
+    Ok(format_general(number, digits))
 }
 
 /// Prints a number as `%.17g` of C does.
 pub fn print_exactly(number: f64) -> String {
-    general(number, EXACT)
+    format_general(number, ROUND_TRIP_DIGITS)
 }
 
-/// Returns what printing a number can cost beyond its bytes, in steps. Rust may need arithmetic on
-/// as many digits as the exponent says.
+/// Returns the price in steps of formatting a number, excluding its bytes. For extreme exponents,
+/// Rust may fall back to arbitrary-precision arithmetic.
 pub fn price_of_printing(number: f64) -> usize {
     match number.abs() {
-        _ if is_whole(number, EXACT) => 0,
-        1e-40..1e40 => FRACTION / 2,
-        _ => 4 * FRACTION,
+        _ if is_whole(number, ROUND_TRIP_DIGITS) => 0,
+        1e-40..1e40 => FLOAT_PRINT_PRICE / 2,
+        _ => 4 * FLOAT_PRINT_PRICE,
     }
 }
 
-/// Likewise for parsing a text. That takes such arithmetic only beyond 19 digits.
+/// Returns the price in steps of parsing a number, excluding its bytes. Arbitrary-precision
+/// arithmetic is only needed beyond 19 digits.
 #[inline]
 pub fn price_of_parsing(text: &[u8]) -> usize {
     const DECISIVE_DIGITS: usize = 800;
@@ -80,7 +83,7 @@ fn is_whole(number: f64, digits: usize) -> bool {
     (whole as f64).to_bits() == number.to_bits() && whole.unsigned_abs() < 10_u64.pow(digits as u32)
 }
 
-fn general(number: f64, digits: usize) -> String {
+fn format_general(number: f64, digits: usize) -> String {
     if is_whole(number, digits) {
         return (number as i64).to_string();
     }
@@ -90,31 +93,33 @@ fn general(number: f64, digits: usize) -> String {
     };
     let exponent: i32 = exponent.parse().unwrap_or(0);
     if (-4..digits as i32).contains(&exponent) {
-        without_zeros(&format!("{number:.*}", (digits as i32 - 1 - exponent) as usize)).to_owned()
+        trim_trailing_zeros(&format!("{number:.*}", (digits as i32 - 1 - exponent) as usize))
+            .to_owned()
     } else {
-        format!("{}e{exponent:+03}", without_zeros(mantissa))
+        format!("{}e{exponent:+03}", trim_trailing_zeros(mantissa))
     }
 }
 
-fn without_zeros(text: &str) -> &str {
+fn trim_trailing_zeros(text: &str) -> &str {
     if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { text }
 }
 
-/// Drops the fraction. What does not fit becomes the lowest integer, as for Redis on x86-64.
+/// Truncates towards zero. Out-of-range values become `i64::MIN`, as they do in Redis on x86-64.
 pub fn truncate(number: f64) -> i64 {
     if number < i64::MAX as f64 { number as i64 } else { i64::MIN }
 }
 
-fn unary(call: &mut Call, function: fn(f64) -> f64) -> Outcome {
-    call.push_number(canonical(function(call.number(0)?)))
+fn unary(call: &mut Call, function: fn(f64) -> f64) -> NativeResult {
+    call.push_number(canonicalize_nan(function(call.number(0)?)))
 }
 
-fn binary(call: &mut Call, function: fn(f64, f64) -> f64) -> Outcome {
-    call.push_number(canonical(function(call.number(0)?, call.number(1)?)))
+fn binary(call: &mut Call, function: fn(f64, f64) -> f64) -> NativeResult {
+    call.push_number(canonicalize_nan(function(call.number(0)?, call.number(1)?)))
 }
 
-/// Draws as `lrand48` of POSIX does, so that a seed gives the numbers that it gives in Redis.
-fn random(call: &mut Call) -> Outcome {
+/// Implements `math.random` with POSIX's `lrand48` generator, so that a seed gives the same
+/// sequence as in Redis.
+fn random(call: &mut Call) -> NativeResult {
     let state = &mut call.settings.random;
     *state = state.wrapping_mul(0x5_deec_e66d).wrapping_add(11) % (1 << 48);
     let fraction = f64::from((*state >> 17) as i32 % i32::MAX) / f64::from(i32::MAX);
@@ -125,36 +130,38 @@ fn random(call: &mut Call) -> Outcome {
         _ => return Err("wrong number of arguments".into()),
     };
     if lowest > highest {
-        return Err(Failure::Argument(call.count - 1, "interval is empty".into()));
+        return Err(NativeError::Argument(call.count - 1, "interval is empty".into()));
     }
     call.push_number((lowest + (fraction * (highest - lowest + 1) as f64) as i64) as f64)
 }
 
-fn randomseed(call: &mut Call) -> Outcome {
+fn randomseed(call: &mut Call) -> NativeResult {
     call.settings.random = (u64::from(truncate(call.number(0)?) as u32) << 16) | 0x330e;
     Ok(())
 }
 
 #[inline(always)]
-fn bits(call: &Call, at: usize) -> Outcome<i32> {
+fn int32_argument(call: &Call, at: usize) -> NativeResult<i32> {
     let number = call.number(at)?;
-    // Rounding calls the C library.
+    // Skip the rounding for integers, because it calls the C library.
     let whole = if number as i64 as f64 == number { number } else { number.round_ties_even() };
     Ok(truncate(whole) as i32)
 }
 
-fn combine(call: &mut Call, operation: fn(i32, i32) -> i32) -> Outcome {
-    let all = (1..call.count)
-        .try_fold(bits(call, 0)?, |all, at| bits(call, at).map(|next| operation(all, next)))?;
+fn combine(call: &mut Call, operation: fn(i32, i32) -> i32) -> NativeResult {
+    let all = (1..call.count).try_fold(int32_argument(call, 0)?, |all, at| {
+        int32_argument(call, at).map(|next| operation(all, next))
+    })?;
     call.push_number(all)
 }
 
-fn shift(call: &mut Call, operation: fn(i32, u32) -> i32) -> Outcome {
-    call.push_number(operation(bits(call, 0)?, bits(call, 1)? as u32))
+fn shift(call: &mut Call, operation: fn(i32, u32) -> i32) -> NativeResult {
+    call.push_number(operation(int32_argument(call, 0)?, int32_argument(call, 1)? as u32))
 }
 
-fn tohex(call: &mut Call) -> Outcome {
-    let (number, width) = (bits(call, 0)?, if call.count > 1 { bits(call, 1)? } else { 8 });
+fn tohex(call: &mut Call) -> NativeResult {
+    let (number, width) =
+        (int32_argument(call, 0)?, if call.count > 1 { int32_argument(call, 1)? } else { 8 });
     let letters = if width < 0 { b"0123456789ABCDEF" } else { b"0123456789abcdef" };
     let digits: [u8; 8] =
         std::array::from_fn(|at| letters[(number >> (28 - 4 * at)) as usize & 15]);

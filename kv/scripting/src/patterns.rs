@@ -1,13 +1,14 @@
-//! Lua's patterns. Its own matcher backtracks without counting, and recurses until the stack ends.
+//! A metered matcher for Lua patterns. Lua's own matcher backtracks without counting its work, and
+//! can recurse until the stack overflows.
 
 use std::ops::Range;
 
-use super::budget::{BYTES_A_STEP, Budget, VALUE};
-use super::native::{MAX_DEPTH, Outcome};
+use super::budget::{BYTES_PER_STEP, Budget, VALUE_PRICE};
+use super::native::{MAX_DEPTH, NativeResult};
 
 const MAX_CAPTURES: usize = 32;
 
-/// What a pair of parentheses has matched.
+/// A capture, which is the result of a pair of parentheses in a pattern.
 #[derive(Clone, Copy, Debug)]
 pub enum Capture<'a> {
     /// The capture begins here, and has not ended yet.
@@ -16,28 +17,28 @@ pub enum Capture<'a> {
     Position(usize),
 }
 
-/// The search has run out of steps, or has met the matcher's `problem`.
+/// The search ran out of steps, or hit the error stored in [`Matcher::problem`].
 struct Stopped;
 
-type Paid<T> = Result<T, Stopped>;
+type MatchResult<T> = Result<T, Stopped>;
 
 /// Searches one text for one pattern.
 pub struct Matcher<'a> {
     text: &'a [u8],
     pattern: &'a [u8],
     budget: &'a Budget,
-    /// The steps that the search has left. It takes them from the budget at its end.
-    left: i64,
-    /// What is wrong with the pattern.
+    /// The steps that the search may still use. The budget is charged once, when the search ends.
+    steps_left: i64,
+    /// The error message, if the pattern is invalid or too complex.
     problem: &'static str,
     pub is_anchored: bool,
     captures: Vec<Capture<'a>>,
-    /// The last match itself.
+    /// The entire text of the last match.
     whole: Capture<'a>,
 }
 
 impl<'a> Matcher<'a> {
-    /// Unless it `may_anchor`, a leading `^` stands for itself.
+    /// Creates a matcher. If `may_anchor` is false, a leading `^` is a literal character.
     #[inline]
     pub fn new(
         text: &'a [u8],
@@ -50,7 +51,7 @@ impl<'a> Matcher<'a> {
             text,
             pattern: &pattern[usize::from(is_anchored)..],
             budget,
-            left: 0,
+            steps_left: 0,
             problem: "",
             is_anchored,
             captures: Vec::new(),
@@ -63,27 +64,28 @@ impl<'a> Matcher<'a> {
         &self.captures
     }
 
-    /// Likewise, but if the pattern has no captures, the whole match is one.
+    /// Returns the captures of the last match, or the whole match if the pattern has no captures.
     pub fn captures_or_whole(&self) -> &[Capture<'a>] {
         if self.captures.is_empty() { std::slice::from_ref(&self.whole) } else { &self.captures }
     }
 
     /// Returns the first match that begins at `from` or later.
-    pub fn find(&mut self, from: usize) -> Outcome<Option<Range<usize>>> {
+    pub fn find(&mut self, from: usize) -> NativeResult<Option<Range<usize>>> {
         self.captures.clear();
         if from > self.text.len() {
             return Ok(None);
         }
-        // The first step is taken at once, since it finds out what Lua has counted meanwhile.
+        // Charge the first step immediately, which also deducts the steps that Lua has counted so
+        // far.
         self.budget.spend(1)?;
         let granted = i64::from(self.budget.left());
-        self.left = granted + 1;
+        self.steps_left = granted + 1;
         let found = self.search(from);
-        self.budget.spend((granted - self.left) as usize)?;
+        self.budget.spend((granted - self.steps_left) as usize)?;
         found.map_err(|Stopped| self.problem.into())
     }
 
-    fn search(&mut self, from: usize) -> Paid<Option<Range<usize>>> {
+    fn search(&mut self, from: usize) -> MatchResult<Option<Range<usize>>> {
         let last = if self.is_anchored { from } else { self.text.len() };
         for start in from..last + 1 {
             if let Some(end) = self.matches(start, self.pattern, 0)? {
@@ -95,19 +97,25 @@ impl<'a> Matcher<'a> {
     }
 
     #[inline(always)]
-    fn spend(&mut self, steps: usize) -> Paid<()> {
-        self.left -= steps as i64;
-        if self.left < 0 { Err(Stopped) } else { Ok(()) }
+    fn spend(&mut self, steps: usize) -> MatchResult<()> {
+        self.steps_left -= steps as i64;
+        if self.steps_left < 0 { Err(Stopped) } else { Ok(()) }
     }
 
     #[cold]
-    fn stop<T>(&mut self, problem: &'static str) -> Paid<T> {
+    fn stop<T>(&mut self, problem: &'static str) -> MatchResult<T> {
         self.problem = problem;
         Err(Stopped)
     }
 
-    /// Returns the end of a match that begins at `at`. Without one, the captures stay as they were.
-    fn matches(&mut self, mut at: usize, mut pattern: &[u8], depth: usize) -> Paid<Option<usize>> {
+    /// Returns the end of a match that begins at `at`. If there is no match, the captures are left
+    /// unchanged.
+    fn matches(
+        &mut self,
+        mut at: usize,
+        mut pattern: &[u8],
+        depth: usize,
+    ) -> MatchResult<Option<usize>> {
         if depth > MAX_DEPTH {
             return self.stop("pattern too complex");
         }
@@ -129,12 +137,12 @@ impl<'a> Matcher<'a> {
                     ((has(at) && !has(at.wrapping_sub(1))).then_some(at), rest)
                 }
                 [b'%', b'f', ..] => return self.stop("missing '[' after '%f' in pattern"),
-                [b'%', digit @ b'0'..=b'9', rest @ ..] => (self.again(at, *digit)?, rest),
+                [b'%', digit @ b'0'..=b'9', rest @ ..] => (self.back_reference(at, *digit)?, rest),
                 _ => match self.split_class(pattern)? {
                     (class, [kind @ (b'?' | b'*' | b'+' | b'-'), rest @ ..]) => {
                         return self.repeat(at, class, *kind, rest, depth + 1);
                     }
-                    (class, rest) => (self.has(at, class)?.then_some(at + 1), rest),
+                    (class, rest) => (self.class_matches_at(at, class)?.then_some(at + 1), rest),
                 },
             };
             let Some(next) = next else { return Ok(None) };
@@ -150,18 +158,18 @@ impl<'a> Matcher<'a> {
         kind: u8,
         rest: &[u8],
         depth: usize,
-    ) -> Paid<Option<usize>> {
+    ) -> MatchResult<Option<usize>> {
         let mut end = at;
         if kind == b'-' {
             loop {
                 let found = self.matches(end, rest, depth)?;
-                if found.is_some() || !self.has(end, class)? {
+                if found.is_some() || !self.class_matches_at(end, class)? {
                     return Ok(found);
                 }
                 end += 1;
             }
         }
-        while (kind != b'?' || end == at) && self.has(end, class)? {
+        while (kind != b'?' || end == at) && self.class_matches_at(end, class)? {
             end += 1;
         }
         for end in (at + usize::from(kind == b'+')..=end).rev() {
@@ -178,7 +186,7 @@ impl<'a> Matcher<'a> {
         at: usize,
         rest: &[u8],
         depth: usize,
-    ) -> Paid<Option<usize>> {
+    ) -> MatchResult<Option<usize>> {
         if self.captures.len() == MAX_CAPTURES {
             return self.stop("too many captures");
         }
@@ -188,7 +196,7 @@ impl<'a> Matcher<'a> {
         Ok(found)
     }
 
-    fn close(&mut self, at: usize, rest: &[u8], depth: usize) -> Paid<Option<usize>> {
+    fn close(&mut self, at: usize, rest: &[u8], depth: usize) -> MatchResult<Option<usize>> {
         for index in (0..self.captures.len()).rev() {
             let Capture::Open(start) = self.captures[index] else { continue };
             self.captures[index] = Capture::Text(&self.text[start..at]);
@@ -202,10 +210,10 @@ impl<'a> Matcher<'a> {
     }
 
     /// Matches the text of an earlier capture.
-    fn again(&mut self, at: usize, digit: u8) -> Paid<Option<usize>> {
+    fn back_reference(&mut self, at: usize, digit: u8) -> MatchResult<Option<usize>> {
         match self.captures.get(usize::from(digit.wrapping_sub(b'1'))).copied() {
             Some(Capture::Text(text)) => {
-                self.spend(VALUE + text.len() / BYTES_A_STEP)?;
+                self.spend(VALUE_PRICE + text.len() / BYTES_PER_STEP)?;
                 Ok(self.text[at..].starts_with(text).then_some(at + text.len()))
             }
             Some(Capture::Position(_)) => Ok(None),
@@ -213,7 +221,7 @@ impl<'a> Matcher<'a> {
         }
     }
 
-    fn balanced(&mut self, at: usize, open: u8, close: u8) -> Paid<Option<usize>> {
+    fn balanced(&mut self, at: usize, open: u8, close: u8) -> MatchResult<Option<usize>> {
         let Some(inside) = self.text[at..].strip_prefix(&[open]) else { return Ok(None) };
         let mut unclosed = 1;
         let length = inside.iter().position(|&byte| {
@@ -225,14 +233,14 @@ impl<'a> Matcher<'a> {
     }
 
     #[inline(always)]
-    fn has(&mut self, at: usize, class: &[u8]) -> Paid<bool> {
+    fn class_matches_at(&mut self, at: usize, class: &[u8]) -> MatchResult<bool> {
         self.spend(1 + class.len() / 4)?;
         Ok(self.text.get(at).is_some_and(|byte| contains(class, *byte)))
     }
 
-    /// Splits off the first item that matches one byte.
+    /// Splits the pattern after its first character class, such as `a`, `%d` or `[a-z]`.
     #[inline(always)]
-    fn split_class<'p>(&mut self, pattern: &'p [u8]) -> Paid<(&'p [u8], &'p [u8])> {
+    fn split_class<'p>(&mut self, pattern: &'p [u8]) -> MatchResult<(&'p [u8], &'p [u8])> {
         let mut end = match pattern {
             [b'%'] => return self.stop("malformed pattern (ends with '%')"),
             [b'%', ..] => return Ok(pattern.split_at(2)),
@@ -255,19 +263,19 @@ impl<'a> Matcher<'a> {
 fn contains(class: &[u8], byte: u8) -> bool {
     match class {
         [b'.'] => true,
-        [b'%', letter] => is_of(*letter, byte),
-        [b'[', b'^', members @ .., _] => !is_among(members, byte),
-        [b'[', members @ .., _] => is_among(members, byte),
+        [b'%', letter] => is_in_class(*letter, byte),
+        [b'[', b'^', members @ .., _] => !is_in_set(members, byte),
+        [b'[', members @ .., _] => is_in_set(members, byte),
         own => own == [byte],
     }
 }
 
-fn is_among(mut members: &[u8], byte: u8) -> bool {
+fn is_in_set(mut members: &[u8], byte: u8) -> bool {
     let mut found = false;
     while !found {
         (found, members) = match members {
             [] => break,
-            [b'%', letter, rest @ ..] => (is_of(*letter, byte), rest),
+            [b'%', letter, rest @ ..] => (is_in_class(*letter, byte), rest),
             [first, b'-', last, rest @ ..] => ((*first..=*last).contains(&byte), rest),
             [own, rest @ ..] => (*own == byte, rest),
         };
@@ -275,23 +283,24 @@ fn is_among(mut members: &[u8], byte: u8) -> bool {
     found
 }
 
-/// The bytes that each letter stands for after a `%`.
+/// For each character that can follow `%`, a bitmap of the bytes that it matches.
 static CLASSES: [[u64; 4]; 256] = {
     let (mut classes, mut at) = ([[0; 4]; 256], 0);
     while at < 1 << 16 {
         let (letter, byte) = (at / 256, at % 256);
-        classes[letter][byte / 64] |= (names(letter as u8, byte as u8) as u64) << (byte % 64);
+        classes[letter][byte / 64] |=
+            (class_includes(letter as u8, byte as u8) as u64) << (byte % 64);
         at += 1;
     }
     classes
 };
 
 #[inline(always)]
-fn is_of(letter: u8, byte: u8) -> bool {
+fn is_in_class(letter: u8, byte: u8) -> bool {
     CLASSES[usize::from(letter)][usize::from(byte / 64)] >> (byte % 64) & 1 == 1
 }
 
-const fn names(letter: u8, byte: u8) -> bool {
+const fn class_includes(letter: u8, byte: u8) -> bool {
     let is_member = match letter.to_ascii_lowercase() {
         b'a' => byte.is_ascii_alphabetic(),
         b'c' => byte.is_ascii_control(),

@@ -2,7 +2,7 @@
 
 use lua::{Scalar, Stack, Value};
 
-use super::native::{Call, Failure, Library, Outcome, buffer};
+use super::native::{Call, Library, NativeError, NativeResult, new_buffer};
 use super::{Budget, CommandBuffer, Exhausted, ScriptHost, numbers, replies, sha};
 use crate::float_format;
 
@@ -15,21 +15,21 @@ pub const REDIS: Library = &[
     ("log", log),
 ];
 
-/// The functions that ask the host, as `sandbox/run.lua` numbers them.
+/// The functions that call the host, with the request numbers that `sandbox/run.lua` uses.
 pub const REQUESTS: [(&str, u8); 3] = [("call", 1), ("pcall", PCALL), ("acl_check_cmd", ACL_CHECK)];
 const PCALL: u8 = 2;
 const ACL_CHECK: u8 = 3;
 
 /// The price of a command, without its bytes.
-const COMMAND: usize = 40;
+const COMMAND_PRICE: usize = 40;
 
-/// Size that few commands and replies exceed, in bytes.
-const USUAL: usize = 256;
+/// The initial capacity of the command and reply buffers, which few commands exceed.
+const INITIAL_BUFFER_BYTES: usize = 256;
 
-/// Memory that a buffer keeps for the next command, in bytes.
-const KEPT: usize = 64 << 10;
+/// The maximum capacity that a buffer retains for the next command.
+const MAX_RETAINED_BUFFER_BYTES: usize = 64 << 10;
 
-/// The host for the top level of a library, which has no function that asks one.
+/// The host used while a library's top level runs, where no commands can be called.
 pub struct NoHost;
 
 impl ScriptHost for NoHost {
@@ -47,8 +47,8 @@ impl ScriptHost for NoHost {
     }
 }
 
-/// The host of a run, and the memory of its last command and reply.
-pub struct Commands<'a> {
+/// Sends a script's commands to the host, reusing the command and reply buffers.
+pub struct CommandExecutor<'a> {
     host: &'a mut dyn ScriptHost,
     words: CommandBuffer,
     reply: Vec<u8>,
@@ -56,34 +56,34 @@ pub struct Commands<'a> {
     is_executed: bool,
 }
 
-impl<'a> Commands<'a> {
-    pub fn new(host: &'a mut dyn ScriptHost) -> Commands<'a> {
-        Commands {
+impl<'a> CommandExecutor<'a> {
+    pub fn new(host: &'a mut dyn ScriptHost) -> CommandExecutor<'a> {
+        CommandExecutor {
             host,
-            words: CommandBuffer::with_capacity(USUAL),
-            reply: Vec::with_capacity(USUAL),
+            words: CommandBuffer::with_capacity(INITIAL_BUFFER_BYTES),
+            reply: Vec::with_capacity(INITIAL_BUFFER_BYTES),
             is_executed: false,
         }
     }
 
     /// `redis.call`, `redis.pcall` and `redis.acl_check_cmd`.
-    pub fn ask(&mut self, call: &mut Call, request: u8) -> Outcome {
+    pub fn handle_request(&mut self, call: &mut Call, request: u8) -> NativeResult {
         if request == ACL_CHECK {
-            self.take_words(call)?;
-            let unknown = || Failure::reply("Invalid command passed to redis.acl_check_cmd()");
+            self.collect_arguments(call)?;
+            let unknown = || NativeError::reply("Invalid command passed to redis.acl_check_cmd()");
             return call.push(Value::Boolean(self.host.permits(&self.words).ok_or_else(unknown)?));
         }
         let executed = self.execute(call);
         self.release_reply(call.budget);
         match executed {
-            Err(Failure::Reply(text)) if request == PCALL => {
-                call.push(replies::tagged(call.state, "err", call.new_string(&text)?))
+            Err(NativeError::Reply(text)) if request == PCALL => {
+                call.push(replies::tagged_table(call.state, "err", call.new_string(&text)?))
             }
             result => call.push(result?),
         }
     }
 
-    /// Comes before each `redis.call` and `redis.pcall`, from level 11 on.
+    /// The fast path that is tried before each `redis.call` and `redis.pcall`, from level 11 on.
     pub fn shortcut(
         &mut self,
         stack: &mut Stack,
@@ -95,7 +95,7 @@ impl<'a> Commands<'a> {
         if stack.arguments().len() == 0 {
             return None;
         }
-        budget.spend(COMMAND).ok()?;
+        budget.spend(COMMAND_PRICE).ok()?;
         self.words.clear();
         for argument in stack.arguments() {
             match argument? {
@@ -103,7 +103,7 @@ impl<'a> Commands<'a> {
                 Scalar::Number(number) => self.append_number(number, budget).ok()?,
                 _ => return None,
             }
-            self.words.cut();
+            self.words.end_argument();
         }
         self.send(budget).ok()?;
         self.is_executed = true;
@@ -118,41 +118,41 @@ impl<'a> Commands<'a> {
 
     fn release_reply(&mut self, budget: &Budget) {
         self.reply.clear();
-        self.reply.shrink_to(KEPT);
-        budget.hold_reply(0);
+        self.reply.shrink_to(MAX_RETAINED_BUFFER_BYTES);
+        budget.set_reply_bytes(0);
     }
 
-    fn append_number(&mut self, number: f64, budget: &Budget) -> Outcome {
+    fn append_number(&mut self, number: f64, budget: &Budget) -> NativeResult {
         let text = match budget.is_strict() {
             true => float_format::print(number, budget),
-            false => numbers::print(number, numbers::EXACT, budget),
+            false => numbers::print(number, numbers::ROUND_TRIP_DIGITS, budget),
         };
         self.words.bytes.extend(text?.as_bytes());
         Ok(())
     }
 
-    fn send(&mut self, budget: &Budget) -> Outcome {
+    fn send(&mut self, budget: &Budget) -> NativeResult {
         self.reply.clear();
         self.host.call(&self.words, budget, &mut self.reply)?;
         self.words.clear();
-        self.words.bytes.shrink_to(KEPT);
-        budget.hold_reply(self.reply.len());
+        self.words.bytes.shrink_to(MAX_RETAINED_BUFFER_BYTES);
+        budget.set_reply_bytes(self.reply.len());
         Ok(())
     }
 
-    fn execute<'v>(&mut self, call: &Call<'_, 'v>) -> Outcome<Value<'v>> {
+    fn execute<'v>(&mut self, call: &Call<'_, 'v>) -> NativeResult<Value<'v>> {
         if !self.is_executed {
-            call.budget.spend(COMMAND)?;
-            self.take_words(call)?;
+            call.budget.spend(COMMAND_PRICE)?;
+            self.collect_arguments(call)?;
             self.send(call.budget)?;
         }
         if self.reply.starts_with(b"-") {
-            return Err(Failure::Reply(error_text(&self.reply)));
+            return Err(NativeError::Reply(error_text(&self.reply)));
         }
         replies::read(call, &mut &self.reply[..])
     }
 
-    fn take_words(&mut self, call: &Call) -> Outcome {
+    fn collect_arguments(&mut self, call: &Call) -> NativeResult {
         let none = "Please specify at least one argument for this redis lib call";
         require(call.count > 0, none)?;
         self.words.clear();
@@ -162,23 +162,23 @@ impl<'a> Commands<'a> {
                 Value::String(word) => call.append(&mut self.words.bytes, word.bytes())?,
                 _ => {
                     let wrong = "Lua redis lib command arguments must be strings or integers";
-                    return Err(Failure::reply(wrong));
+                    return Err(NativeError::reply(wrong));
                 }
             }
-            self.words.cut();
+            self.words.end_argument();
         }
         Ok(())
     }
 }
 
-/// Returns the text of an error, which begins with a code.
+/// Normalizes an error message so that it begins with an error code.
 fn error_text(given: &[u8]) -> Vec<u8> {
-    let text = replies::until_zero(given.strip_prefix(b"-").unwrap_or(given));
+    let text = replies::until_nul(given.strip_prefix(b"-").unwrap_or(given));
     let code: &[u8] = if text.contains(&b' ') { b"" } else { b"ERR " };
     [code, replies::without_line_end(text)].concat()
 }
 
-fn reply_table(call: &mut Call, tag: &str, text: fn(&[u8]) -> Vec<u8>) -> Outcome {
+fn reply_table(call: &mut Call, tag: &str, text: fn(&[u8]) -> Vec<u8>) -> NativeResult {
     let (tag, text) = match call.value(0) {
         Value::String(given) if call.count == 1 => {
             call.budget.spend(given.bytes().len())?;
@@ -186,21 +186,21 @@ fn reply_table(call: &mut Call, tag: &str, text: fn(&[u8]) -> Vec<u8>) -> Outcom
         }
         _ => ("err", b"ERR wrong number or type of arguments".to_vec()),
     };
-    call.push(replies::tagged(call.state, tag, call.new_string(&text)?))
+    call.push(replies::tagged_table(call.state, tag, call.new_string(&text)?))
 }
 
-fn require(holds: bool, otherwise: &str) -> Outcome {
-    if holds { Ok(()) } else { Err(Failure::reply(otherwise)) }
+fn require(holds: bool, otherwise: &str) -> NativeResult {
+    if holds { Ok(()) } else { Err(NativeError::reply(otherwise)) }
 }
 
-fn sha1hex(call: &mut Call) -> Outcome {
+fn sha1hex(call: &mut Call) -> NativeResult {
     require(call.count == 1, "wrong number of arguments")?;
     let text = call.text_of(call.value(0))?.unwrap_or_default();
     call.budget.spend(32 + text.len() / 2)?;
     call.push_bytes(&sha(text))
 }
 
-fn setresp(call: &mut Call) -> Outcome {
+fn setresp(call: &mut Call) -> NativeResult {
     require(call.count == 1, "redis.setresp() requires one argument.")?;
     let version = call.integer(0).unwrap_or(0);
     require(matches!(version, 2 | 3), "RESP version must be 2 or 3.")?;
@@ -209,19 +209,20 @@ fn setresp(call: &mut Call) -> Outcome {
 }
 
 /// Has no effect: every write is replicated.
-fn set_repl(call: &mut Call) -> Outcome {
+fn set_repl(call: &mut Call) -> NativeResult {
     require(call.count == 1, "redis.set_repl() requires two arguments.")?;
     let invalid = "Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.";
     require(matches!(call.integer(0).unwrap_or(0), 0..=3), invalid)
 }
 
-/// Logs at the level `debug`, since every node repeats it, also when it replays its log.
-fn log(call: &mut Call) -> Outcome {
+/// Implements `redis.log`. Always logs at the `debug` level, because every node runs the script,
+/// and runs it again when replaying the log.
+fn log(call: &mut Call) -> NativeResult {
     require(call.count >= 2, "redis.log() requires two arguments or more.")?;
     let level = call.integer(0);
     require(level.is_ok(), "First argument must be a number (log level).")?;
     require(matches!(level?, 0..=3), "Invalid debug level.")?;
-    let mut line = buffer();
+    let mut line = new_buffer();
     for at in 1..call.count {
         if let Some(text) = call.text_of(call.value(at))? {
             line.push(b' ');

@@ -1,24 +1,24 @@
-//! Replies as Lua values and Lua values as replies, by the rules of Redis. Replies are RESP3 with
-//! the two nils of RESP2, and `&` for an array of pairs; a script sees them in the protocol that it
-//! has chosen.
+//! Converts between RESP replies and Lua values, following the rules of Redis. Replies are encoded
+//! as RESP3, extended with RESP2's two null types and with `&` for an array of pairs. A script sees
+//! them in the protocol version that it has selected.
 
 use lua::{Scalar, Stack, State, Table, Value};
 
-use super::budget::{Budget, Rules, VALUE};
-use super::native::{Call, MAX_DEPTH, Outcome, fields, shape};
+use super::budget::{Budget, Rules, VALUE_PRICE};
+use super::native::{Call, MAX_DEPTH, NativeResult, count_keys, fields};
 use super::{calls, float_format, numbers};
 
 const UNREADABLE: &str = "the reply of the command is not RESP";
 
-/// The depth from which on plain lists in a result cost as much as other tables.
+/// From this nesting depth on, plain lists in a result cost as much as other tables.
 const MAX_LIST_DEPTH: usize = 36;
 
 /// Returns a table with one field, as for a status or an error.
-pub fn tagged<'a>(state: State<'a>, tag: &str, value: Value<'a>) -> Value<'a> {
-    record(state, &[(tag, value)])
+pub fn tagged_table<'a>(state: State<'a>, tag: &str, value: Value<'a>) -> Value<'a> {
+    table_of_fields(state, &[(tag, value)])
 }
 
-fn record<'a>(state: State<'a>, fields: &[(&str, Value<'a>)]) -> Value<'a> {
+fn table_of_fields<'a>(state: State<'a>, fields: &[(&str, Value<'a>)]) -> Value<'a> {
     let table = state.table(0, fields.len() as u8);
     for (name, value) in fields {
         state.set(table, state.string(name.as_bytes()), *value);
@@ -26,8 +26,8 @@ fn record<'a>(state: State<'a>, fields: &[(&str, Value<'a>)]) -> Value<'a> {
     Value::Table(table)
 }
 
-/// Returns what C takes for the string.
-pub fn until_zero(text: &[u8]) -> &[u8] {
+/// Returns the bytes before the first NUL, which is all that C code would see.
+pub fn until_nul(text: &[u8]) -> &[u8] {
     text.split(|byte| *byte == 0).next().unwrap_or_default()
 }
 
@@ -45,12 +45,12 @@ pub fn put_line(kind: u8, text: &[u8], out: &mut Vec<u8>) {
     out.extend(b"\r\n");
 }
 
-/// Takes a reply of the host from the front of `rest`.
-pub fn read<'a>(call: &Call<'_, 'a>, rest: &mut &[u8]) -> Outcome<Value<'a>> {
-    call.budget.spend(VALUE)?;
+/// Consumes one reply from the front of `rest` and converts it to a Lua value.
+pub fn read<'a>(call: &Call<'_, 'a>, rest: &mut &[u8]) -> NativeResult<Value<'a>> {
+    call.budget.spend(VALUE_PRICE)?;
     let (kind, text) = take_line(rest).ok_or(UNREADABLE)?;
     let number = || parse(text).ok_or(UNREADABLE);
-    let tag = |tag, value| Ok(tagged(call.state, tag, value));
+    let tag = |tag, value| Ok(tagged_table(call.state, tag, value));
     match (kind, call.settings.is_resp3) {
         (b'$' | b'*', true) if text == b"-1" => Ok(Value::Nil),
         (b'$' | b'*', false) if text == b"-1" => Ok(Value::Boolean(false)),
@@ -71,7 +71,7 @@ pub fn read<'a>(call: &Call<'_, 'a>, rest: &mut &[u8]) -> Outcome<Value<'a>> {
             }
             let parts =
                 [("string", call.new_string(string)?), ("format", call.new_string(&format[..3])?)];
-            tag("verbatim_string", record(call.state, &parts))
+            tag("verbatim_string", table_of_fields(call.state, &parts))
         }
         (b'%' | b'~', true) => {
             let table = call.new_table()?;
@@ -111,7 +111,8 @@ pub fn read<'a>(call: &Call<'_, 'a>, rest: &mut &[u8]) -> Outcome<Value<'a>> {
     }
 }
 
-/// Like [`read`], for the usual replies in RESP2. Declines all others, and errors.
+/// The fast path of [`read`] for common RESP2 replies. Returns `None` for errors and all other
+/// replies.
 pub fn push(stack: &mut Stack, budget: &Budget, rest: &mut &[u8]) -> Option<()> {
     let scalar = match take_line(rest)? {
         (b'$' | b'*', b"-1") => Scalar::Boolean(false),
@@ -153,7 +154,7 @@ fn parse(number: &[u8]) -> Option<f64> {
     str::from_utf8(number).ok()?.parse().ok()
 }
 
-fn take_body<'a>(rest: &mut &'a [u8], length: f64) -> Outcome<&'a [u8]> {
+fn take_body<'a>(rest: &mut &'a [u8], length: f64) -> NativeResult<&'a [u8]> {
     Ok(&rest.split_off(..length as usize + 2).ok_or(UNREADABLE)?[..length as usize])
 }
 
@@ -164,9 +165,9 @@ pub fn write<'a>(
     is_resp3: bool,
     budget: &Budget,
     out: &mut Vec<u8>,
-) -> Outcome {
+) -> NativeResult {
     let mut writer = Writer { state, is_resp3, budget, begin: out.len(), out };
-    if budget.rules() >= Rules::Eleventh { writer.list(value, 0) } else { writer.value(value, 0) }
+    if budget.rules() >= Rules::Level11 { writer.list(value, 0) } else { writer.value(value, 0) }
 }
 
 struct Writer<'w, 'a> {
@@ -180,9 +181,9 @@ struct Writer<'w, 'a> {
 
 impl<'a> Writer<'_, 'a> {
     /// Like [`value`](Writer::value), at a lower price for plain lists.
-    fn list(&mut self, value: Value<'a>, depth: usize) -> Outcome {
+    fn list(&mut self, value: Value<'a>, depth: usize) -> NativeResult {
         let table = match value {
-            Value::Table(table) if depth < MAX_LIST_DEPTH && table.lacks_names() => table,
+            Value::Table(table) if depth < MAX_LIST_DEPTH && table.has_no_string_keys() => table,
             other => return self.value(other, depth),
         };
         let count = table.elements().count();
@@ -191,7 +192,7 @@ impl<'a> Writer<'_, 'a> {
         (1..=count as i64).try_for_each(|index| self.list(table.element(index), depth + 1))
     }
 
-    fn value(&mut self, value: Value<'a>, depth: usize) -> Outcome {
+    fn value(&mut self, value: Value<'a>, depth: usize) -> NativeResult {
         match value {
             Value::String(string) => self.bulk(b'$', b"", string.bytes()),
             Value::Boolean(yes) if self.is_resp3 => self.line(b'#', if yes { b"t" } else { b"f" }),
@@ -212,34 +213,35 @@ impl<'a> Writer<'_, 'a> {
         table.get(self.state.string(name.as_bytes()))
     }
 
-    fn line(&mut self, kind: u8, text: &[u8]) -> Outcome {
-        self.budget.spend(VALUE + text.len())?;
-        self.budget.hold(self.out.len() - self.begin)?;
+    fn line(&mut self, kind: u8, text: &[u8]) -> NativeResult {
+        self.budget.spend(VALUE_PRICE + text.len())?;
+        self.budget.check_buffer(self.out.len() - self.begin)?;
         self.reserve(text)?;
         put_line(kind, text, self.out);
         Ok(())
     }
 
-    /// The buffer may be copied when it grows.
-    fn reserve(&self, more: &[u8]) -> Outcome {
+    /// Checks that there is memory to append `more`. The existing reply counts twice, because the
+    /// buffer may be copied when it grows.
+    fn reserve(&self, more: &[u8]) -> NativeResult {
         Ok(self.budget.reserve(2 * (self.out.len() - self.begin) + more.len())?)
     }
 
-    fn header(&mut self, kind: u8, count: usize) -> Outcome {
+    fn header(&mut self, kind: u8, count: usize) -> NativeResult {
         self.line(kind, count.to_string().as_bytes())
     }
 
-    fn double(&mut self, number: f64) -> Outcome {
-        let text = if self.budget.rules() >= Rules::Fourteenth {
+    fn double(&mut self, number: f64) -> NativeResult {
+        let text = if self.budget.rules() >= Rules::Level14 {
             self.budget.spend(float_format::price(number))?;
             float_format::print_double(number)
         } else {
-            numbers::print(number, numbers::EXACT, self.budget)?
+            numbers::print(number, numbers::ROUND_TRIP_DIGITS, self.budget)?
         };
         self.line(b',', text.as_bytes())
     }
 
-    fn bulk(&mut self, kind: u8, prefix: &[u8], body: &[u8]) -> Outcome {
+    fn bulk(&mut self, kind: u8, prefix: &[u8], body: &[u8]) -> NativeResult {
         self.budget.spend_bytes(body.len())?;
         self.header(kind, prefix.len() + body.len())?;
         self.reserve(body)?;
@@ -248,14 +250,15 @@ impl<'a> Writer<'_, 'a> {
         Ok(())
     }
 
-    /// Appends the reply if the table stands for one without elements, and returns whether it did.
-    fn tagged_scalar(&mut self, table: Table<'a>) -> Outcome<bool> {
-        self.budget.spend(7 * VALUE)?;
+    /// If the table represents an error, status, double, big number or verbatim string, appends
+    /// that reply and returns true.
+    fn tagged_scalar(&mut self, table: Table<'a>) -> NativeResult<bool> {
+        self.budget.spend(7 * VALUE_PRICE)?;
         if let Value::String(text) = self.field(table, "err") {
             self.budget.spend(text.bytes().len())?;
-            self.line(b'-', without_line_end(until_zero(text.bytes())))?;
+            self.line(b'-', without_line_end(until_nul(text.bytes())))?;
         } else if let Value::String(text) = self.field(table, "ok") {
-            self.line(b'+', until_zero(text.bytes()))?;
+            self.line(b'+', until_nul(text.bytes()))?;
         } else if let Value::Number(number) = self.field(table, "double") {
             self.double(number)?;
         } else if let Value::String(digits) = self.field(table, "big_number") {
@@ -273,10 +276,10 @@ impl<'a> Writer<'_, 'a> {
         Ok(true)
     }
 
-    fn collection(&mut self, table: Table<'a>, depth: usize) -> Outcome {
+    fn collection(&mut self, table: Table<'a>, depth: usize) -> NativeResult {
         for (tag, kind) in [("map", b'%'), ("set", b'~')] {
             let Value::Table(inner) = self.field(table, tag) else { continue };
-            self.header(kind, shape(self.state, inner, self.budget)?.0)?;
+            self.header(kind, count_keys(self.state, inner, self.budget)?.0)?;
             for field in fields(self.state, inner, self.budget) {
                 let (key, value) = field?;
                 self.value(key, depth)?;
@@ -287,7 +290,7 @@ impl<'a> Writer<'_, 'a> {
             return Ok(());
         }
         let count = table.elements().count();
-        self.budget.spend(count * VALUE)?;
+        self.budget.spend(count * VALUE_PRICE)?;
         self.header(b'*', count)?;
         for index in 1..=count {
             self.value(table.element(index as i64), depth)?;

@@ -1,7 +1,8 @@
 //! The first line of a program: `#!lua flags=no-writes` or `#!lua name=library`.
 
-/// Maximum size of a header, in bytes. That of a script is read for each run.
-const MAX_HEADER: usize = 1 << 10;
+/// The maximum size of the header line. It is limited because a script's header is parsed on every
+/// run.
+const MAX_HEADER_BYTES: usize = 1 << 10;
 
 const FLAGS: [&str; 5] =
     ["no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"];
@@ -14,17 +15,17 @@ pub(crate) const BAD_NAME: &str = "Library names can only contain letters, numbe
 pub struct Flags(pub u8);
 
 impl Flags {
-    /// Returns whether `no-writes` is among them.
+    /// Returns whether the `no-writes` flag is set.
     pub fn is_read_only(self) -> bool {
         self.0 & 1 != 0
     }
 
-    /// Returns whether `allow-oom` is among them.
+    /// Returns whether the `allow-oom` flag is set.
     pub fn ignores_memory_limit(self) -> bool {
         self.0 & 2 != 0
     }
 
-    /// Their names.
+    /// Iterates over the names of the flags that are set.
     pub fn names(self) -> impl Iterator<Item = &'static str> {
         (0..FLAGS.len()).filter(move |bit| self.0 & (1 << bit) != 0).map(|bit| FLAGS[bit])
     }
@@ -40,12 +41,12 @@ impl Flags {
 pub(crate) fn split(source: &[u8]) -> (&[u8], &[u8]) {
     let end = source
         .starts_with(b"#!")
-        .then(|| source.iter().take(MAX_HEADER).position(|byte| *byte == b'\n'));
+        .then(|| source.iter().take(MAX_HEADER_BYTES).position(|byte| *byte == b'\n'));
     source.split_at(end.flatten().unwrap_or(0))
 }
 
 /// Returns the engine and the options, without their quotes.
-fn words(source: &[u8]) -> Option<(String, Vec<String>)> {
+fn parse_header(source: &[u8]) -> Option<(String, Vec<String>)> {
     let header = String::from_utf8_lossy(split(source).0);
     let mut words = header.split_ascii_whitespace().map(|word| word.replace(['"', '\''], ""));
     let is_closed = header.matches(['"', '\'']).count().is_multiple_of(2);
@@ -60,7 +61,7 @@ pub fn script_flags(source: &[u8]) -> Result<Option<Flags>, String> {
     if !source.starts_with(b"#!") {
         return Ok(None);
     }
-    let (engine, options) = words(source).ok_or("ERR Invalid script shebang")?;
+    let (engine, options) = parse_header(source).ok_or("ERR Invalid script shebang")?;
     if engine != "lua" {
         return Err(format!("ERR Unexpected engine in script shebang: #!{engine}"));
     }
@@ -81,7 +82,7 @@ pub fn script_flags(source: &[u8]) -> Result<Option<Flags>, String> {
 /// The text of the error reply.
 pub fn library_name(source: &[u8]) -> Result<String, String> {
     source.strip_prefix(b"#!").ok_or("ERR Missing library metadata")?;
-    let (engine, options) = words(source).ok_or("ERR Invalid library metadata")?;
+    let (engine, options) = parse_header(source).ok_or("ERR Invalid library metadata")?;
     let mut name = None;
     for option in &options {
         let named = option.split_once('=').filter(|(key, _)| key.eq_ignore_ascii_case("name"));

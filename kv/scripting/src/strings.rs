@@ -1,27 +1,28 @@
-//! The functions that search or build strings, whose work their arguments' sizes do not bound.
+//! Metered versions of the string functions whose work is not bounded by the size of their
+//! arguments.
 
 use std::ops::Range;
 
 use lua::Value;
 
-use super::budget::{BYTES_A_STEP, VALUE};
-use super::native::{Call, Failure, Library, Outcome, buffer};
+use super::budget::{BYTES_PER_STEP, VALUE_PRICE};
+use super::native::{Call, Library, NativeError, NativeResult, new_buffer};
 use super::patterns::{Capture, Matcher};
 
 pub const STRING: Library = &[("find", find), ("match", first_match), ("rep", rep)];
 
-fn rep(call: &mut Call) -> Outcome {
+fn rep(call: &mut Call) -> NativeResult {
     let (text, times) = (call.bytes(0)?, call.integer(1)?.max(0) as usize);
-    call.budget.hold(text.len().saturating_mul(times))?;
+    call.budget.check_buffer(text.len().saturating_mul(times))?;
     call.budget.spend_bytes(text.len().saturating_mul(times))?;
     call.push_bytes(&text.repeat(times))
 }
 
 /// `table.concat`.
-pub fn concat(call: &mut Call) -> Outcome {
-    let Value::Table(list) = call.value(0) else { return Err(call.expected(0, "table")) };
+pub fn concat(call: &mut Call) -> NativeResult {
+    let Value::Table(list) = call.value(0) else { return Err(call.type_error(0, "table")) };
     let separator = (!call.value(1).is_nil()).then(|| call.bytes(1)).transpose()?;
-    let (last, mut out) = (call.integer_or(3, list.length() as i64)?, buffer());
+    let (last, mut out) = (call.integer_or(3, list.length() as i64)?, new_buffer());
     for index in call.integer_or(2, 1)?..=last {
         let value = list.element(index);
         let invalid = || {
@@ -36,12 +37,12 @@ pub fn concat(call: &mut Call) -> Outcome {
 }
 
 /// Returns the offset at which `find` and `match` begin.
-fn start(call: &Call, text: &[u8]) -> Outcome<usize> {
+fn start_offset(call: &Call, text: &[u8]) -> NativeResult<usize> {
     let (given, length) = (call.integer_or(2, 1)?, text.len() as i64);
     Ok((if given < 0 { length + given } else { given - 1 }).clamp(0, length) as usize)
 }
 
-fn value_of<'a>(call: &Call<'_, 'a>, capture: Capture) -> Outcome<Value<'a>> {
+fn value_of<'a>(call: &Call<'_, 'a>, capture: Capture) -> NativeResult<Value<'a>> {
     match capture {
         Capture::Open(_) => Err("unfinished capture".into()),
         Capture::Text(text) => call.new_string(text),
@@ -49,18 +50,18 @@ fn value_of<'a>(call: &Call<'_, 'a>, capture: Capture) -> Outcome<Value<'a>> {
     }
 }
 
-fn push_captures(call: &mut Call, captures: &[Capture]) -> Outcome {
+fn push_captures(call: &mut Call, captures: &[Capture]) -> NativeResult {
     captures.iter().try_for_each(|capture| call.push(value_of(call, *capture)?))
 }
 
-/// Returns where the search goes on behind a match.
-fn behind(found: &Range<usize>) -> usize {
+/// Returns the offset at which the search continues after a match.
+fn next_search_offset(found: &Range<usize>) -> usize {
     found.end + usize::from(found.is_empty())
 }
 
-fn find(call: &mut Call) -> Outcome {
+fn find(call: &mut Call) -> NativeResult {
     let (text, pattern) = (call.bytes(0)?, call.bytes(1)?);
-    let from = start(call, text)?;
+    let from = start_offset(call, text)?;
     call.budget.spend(pattern.len())?;
     let is_plain = !matches!(call.value(3), Value::Nil | Value::Boolean(false))
         || !pattern.iter().any(|byte| {
@@ -80,9 +81,10 @@ fn find_plain(
     text: &[u8],
     wanted: &[u8],
     from: usize,
-) -> Outcome<Option<Range<usize>>> {
+) -> NativeResult<Option<Range<usize>>> {
     let rest = &text[from..];
-    // Preparing a full search takes longer than finding the first byte, which is often enough.
+    // Look for the first byte before setting up a full substring search. This is faster, and often
+    // finds the match.
     let first = wanted.first().map_or(Some(0), |first| memchr::memchr(*first, rest));
     let found = first.and_then(|at| match rest[at..].starts_with(wanted) {
         true => Some(at),
@@ -90,33 +92,34 @@ fn find_plain(
     });
     let places = found.unwrap_or(rest.len()) + 1;
     let price = match call.budget.is_direct() {
-        true => (places + wanted.len()) / BYTES_A_STEP,
+        true => (places + wanted.len()) / BYTES_PER_STEP,
         false => places.saturating_mul(1 + wanted.len() / 64),
     };
     call.budget.spend(price)?;
     Ok(found.map(|at| from + at..from + at + wanted.len()))
 }
 
-fn first_match(call: &mut Call) -> Outcome {
+fn first_match(call: &mut Call) -> NativeResult {
     let (text, pattern) = (call.bytes(0)?, call.bytes(1)?);
     let mut matcher = Matcher::new(text, pattern, true, call.budget);
-    match matcher.find(start(call, text)?)? {
+    match matcher.find(start_offset(call, text)?)? {
         Some(_) => push_captures(call, matcher.captures_or_whole()),
         None => call.push(Value::Nil),
     }
 }
 
-/// One round of `string.gmatch`, from an offset: returns the next offset and the captures.
-pub fn gmatch(call: &mut Call) -> Outcome {
+/// One iteration of `string.gmatch`, starting at an offset. Returns the next offset and the
+/// captures.
+pub fn gmatch(call: &mut Call) -> NativeResult {
     let from = |call: &Call| Ok(call.integer(2)? as usize);
-    round(call, from, |call, next| call.push_number(next as f64))
+    gmatch_step(call, from, |call, next| call.push_number(next as f64))
 }
 
-/// Like [`gmatch`], from level 14 on. The offset is the element of a table, and is replaced there.
-pub fn next_match(call: &mut Call) -> Outcome {
-    let Value::Table(cursor) = call.value(2) else { return Err(call.expected(2, "table")) };
+/// Like [`gmatch`], from level 14 on. The offset is stored in a table and updated in place.
+pub fn next_match(call: &mut Call) -> NativeResult {
+    let Value::Table(cursor) = call.value(2) else { return Err(call.type_error(2, "table")) };
     let from = if let Value::Number(from) = cursor.element(1) { from as usize } else { 0 };
-    round(
+    gmatch_step(
         call,
         |_| Ok(from),
         |call, next| {
@@ -126,25 +129,25 @@ pub fn next_match(call: &mut Call) -> Outcome {
     )
 }
 
-fn round<'c, 'a>(
+fn gmatch_step<'c, 'a>(
     call: &mut Call<'c, 'a>,
-    from: impl FnOnce(&Call) -> Outcome<usize>,
-    advance: impl FnOnce(&mut Call<'c, 'a>, usize) -> Outcome,
-) -> Outcome {
+    from: impl FnOnce(&Call) -> NativeResult<usize>,
+    advance: impl FnOnce(&mut Call<'c, 'a>, usize) -> NativeResult,
+) -> NativeResult {
     let (text, pattern) = (call.bytes(0)?, call.bytes(1)?);
     let mut matcher = Matcher::new(text, pattern, false, call.budget);
     let Some(found) = matcher.find(from(call)?)? else { return Ok(()) };
-    advance(call, behind(&found))?;
+    advance(call, next_search_offset(&found))?;
     push_captures(call, matcher.captures_or_whole())
 }
 
-/// Visits each match of `string.gsub` with the text before it, its own text and its captures.
-/// Returns their number and the text behind the last.
+/// Calls `visit` for each match of `string.gsub` with the preceding text, the matched text and the
+/// captures. Returns the number of matches and the text after the last one.
 fn each_match<'a>(
     call: &Call,
     text: &'a [u8],
-    mut visit: impl FnMut(&[u8], &[u8], &[Capture]) -> Outcome,
-) -> Outcome<(i64, &'a [u8])> {
+    mut visit: impl FnMut(&[u8], &[u8], &[Capture]) -> NativeResult,
+) -> NativeResult<(i64, &'a [u8])> {
     let pattern = call.bytes(1)?;
     let mut matcher = Matcher::new(text, pattern, true, call.budget);
     let limit = call.integer_or(3, i64::MAX)?.min(if matcher.is_anchored { 1 } else { i64::MAX });
@@ -153,15 +156,15 @@ fn each_match<'a>(
         && let Some(found) = matcher.find(from)?
     {
         visit(&text[done..found.start], &text[found.clone()], matcher.captures_or_whole())?;
-        (count, done, from) = (count + 1, found.end, behind(&found));
+        (count, done, from) = (count + 1, found.end, next_search_offset(&found));
     }
     Ok((count, &text[done..]))
 }
 
 /// `string.gsub` with a string as the replacement.
-pub fn gsub(call: &mut Call) -> Outcome {
-    let (text, mut out) = (call.bytes(0)?, buffer());
-    let wrong = |_| Failure::Argument(2, "string/function/table expected".into());
+pub fn gsub(call: &mut Call) -> NativeResult {
+    let (text, mut out) = (call.bytes(0)?, new_buffer());
+    let wrong = |_| NativeError::Argument(2, "string/function/table expected".into());
     let template = call.bytes(2).map_err(wrong)?;
     let (count, rest) = each_match(call, text, |before, whole, captures| {
         call.append(&mut out, before)?;
@@ -186,9 +189,10 @@ pub fn gsub(call: &mut Call) -> Outcome {
     call.push_number(count as f64)
 }
 
-/// Returns a list in which the texts between matches alternate with lists of a match and its
-/// captures, and the number of matches.
-pub fn cut(call: &mut Call) -> Outcome {
+/// Supports `string.gsub` with a function or table as the replacement. Returns a list that
+/// alternates between unmatched text and a list of a match and its captures, followed by the number
+/// of matches.
+pub fn cut(call: &mut Call) -> NativeResult {
     let (text, pieces) = (call.bytes(0)?, call.new_table()?);
     let state = call.state;
     let append = |list, value| state.set_element(list, list.length() + 1, value);
@@ -197,7 +201,7 @@ pub fn cut(call: &mut Call) -> Outcome {
         for capture in [Capture::Text(whole)].iter().chain(captures) {
             append(found, value_of(call, *capture)?);
         }
-        call.budget.spend(captures.len() * VALUE)?;
+        call.budget.spend(captures.len() * VALUE_PRICE)?;
         append(pieces, call.new_string(before)?);
         append(pieces, Value::Table(found));
         Ok(())
@@ -207,9 +211,9 @@ pub fn cut(call: &mut Call) -> Outcome {
     call.push_number(count as f64)
 }
 
-/// Takes the place of [`cut`] from level 14 on. Returns one list with the start, the end and the
-/// captures of each match, the number of matches, and the number of values for each.
-pub fn split(call: &mut Call) -> Outcome {
+/// Replaces [`cut`] from level 14 on. Returns one flat list with the start, end and captures of
+/// each match, then the number of matches, and the number of values per match.
+pub fn split(call: &mut Call) -> NativeResult {
     let (text, mut values, mut end) = (call.bytes(0)?, Vec::with_capacity(16), 0);
     let (count, _) = each_match(call, text, |before, whole, captures| {
         let start = end + before.len();
@@ -218,8 +222,8 @@ pub fn split(call: &mut Call) -> Outcome {
         for capture in captures {
             values.push(value_of(call, *capture)?);
         }
-        call.budget.spend((1 + captures.len()) * VALUE)?;
-        Ok(call.budget.hold(size_of_val(&values[..]))?)
+        call.budget.spend((1 + captures.len()) * VALUE_PRICE)?;
+        Ok(call.budget.check_buffer(size_of_val(&values[..]))?)
     })?;
     let list = call.state.table(values.len(), 0);
     (1..).zip(&values).for_each(|(index, value)| call.state.set_element(list, index, *value));
@@ -228,12 +232,13 @@ pub fn split(call: &mut Call) -> Outcome {
     call.push_number(values.len().checked_div(count as usize).unwrap_or(1) as f64)
 }
 
-/// Takes a text, the list of [`split`], and the number of values for each match. Returns the text
-/// with each match replaced by the value in the place of its first capture, unless that is false.
-pub fn join(call: &mut Call) -> Outcome {
-    let Value::Table(list) = call.value(1) else { return Err(call.expected(1, "table")) };
+/// Takes a text, the list that [`split`] returned, and the number of values per match. Returns the
+/// text with each match replaced by the value that now stands in its first capture's position,
+/// unless that value is false.
+pub fn join(call: &mut Call) -> NativeResult {
+    let Value::Table(list) = call.value(1) else { return Err(call.type_error(1, "table")) };
     let (text, width) = (call.bytes(0)?, call.integer(2)?.max(1) as usize);
-    let (mut out, mut done) = (buffer(), 0);
+    let (mut out, mut done) = (new_buffer(), 0);
     for at in (1..=list.length() as i64).step_by(width) {
         if let [
             Value::Number(start),

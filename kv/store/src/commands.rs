@@ -1,5 +1,6 @@
 //! All commands of the store, and the lookup by name.
-// A file below has a table `ROWS` and its handlers; `table` lists these tables.
+// Most modules define a `COMMANDS` table and its handlers. The `table` module combines these
+// tables.
 
 mod bitfield;
 mod bits;

@@ -2,14 +2,14 @@
 
 use std::borrow::Cow;
 
-use lua::{Value, canonical};
+use lua::{Value, canonicalize_nan};
 
-use super::{ESCAPED, LETTERS, Switch, expect_one_argument};
-use crate::budget::VALUE;
-use crate::native::{Call, Failure, MAX_DEPTH, Outcome};
+use super::{ESCAPE_LETTERS, ESCAPED_BYTES, Switch, expect_one_argument};
+use crate::budget::VALUE_PRICE;
+use crate::native::{Call, MAX_DEPTH, NativeError, NativeResult};
 use crate::numbers::price_of_parsing;
 
-pub fn decode(call: &mut Call) -> Outcome {
+pub fn decode(call: &mut Call) -> NativeResult {
     expect_one_argument(call)?;
     let text = call.bytes(0)?;
     call.budget.spend(text.len() / 2)?;
@@ -21,12 +21,12 @@ pub fn decode(call: &mut Call) -> Outcome {
     let value = parser.value(first, 1)?;
     match parser.token()? {
         Token::End => call.push(value),
-        other => Err(parser.expected("the end", &other)),
+        other => Err(parser.unexpected_token("the end", &other)),
     }
 }
 
 enum Token<'a> {
-    Mark(u8),
+    Punctuation(u8),
     Scalar(Value<'a>),
     End,
     Invalid(&'static str),
@@ -36,19 +36,19 @@ struct Parser<'c, 'a> {
     call: &'c Call<'c, 'a>,
     text: &'a [u8],
     at: usize,
-    /// Offset of the last token, or of the fault in it.
+    /// The offset of the last token, or of the error within it.
     start: usize,
 }
 
 impl<'a> Parser<'_, 'a> {
-    fn expected(&self, wanted: &str, found: &Token) -> Failure {
+    fn unexpected_token(&self, wanted: &str, found: &Token) -> NativeError {
         let found = match found {
-            Token::Mark(b'{') => "T_OBJ_BEGIN",
-            Token::Mark(b'}') => "T_OBJ_END",
-            Token::Mark(b'[') => "T_ARR_BEGIN",
-            Token::Mark(b']') => "T_ARR_END",
-            Token::Mark(b':') => "T_COLON",
-            Token::Mark(_) => "T_COMMA",
+            Token::Punctuation(b'{') => "T_OBJ_BEGIN",
+            Token::Punctuation(b'}') => "T_OBJ_END",
+            Token::Punctuation(b'[') => "T_ARR_BEGIN",
+            Token::Punctuation(b']') => "T_ARR_END",
+            Token::Punctuation(b':') => "T_COLON",
+            Token::Punctuation(_) => "T_COMMA",
             Token::Scalar(Value::String(_)) => "T_STRING",
             Token::Scalar(Value::Number(_)) => "T_NUMBER",
             Token::Scalar(Value::Boolean(_)) => "T_BOOLEAN",
@@ -59,12 +59,12 @@ impl<'a> Parser<'_, 'a> {
         format!("Expected {wanted} but found {found} at character {}", self.start + 1).into()
     }
 
-    fn value(&mut self, first: Token<'a>, depth: usize) -> Outcome<Value<'a>> {
+    fn value(&mut self, first: Token<'a>, depth: usize) -> NativeResult<Value<'a>> {
         let (end, separator) = match first {
             Token::Scalar(value) => return Ok(value),
-            Token::Mark(b'[') => (b']', "comma or array end"),
-            Token::Mark(b'{') => (b'}', "comma or object end"),
-            other => return Err(self.expected("value", &other)),
+            Token::Punctuation(b'[') => (b']', "comma or array end"),
+            Token::Punctuation(b'{') => (b'}', "comma or object end"),
+            other => return Err(self.unexpected_token("value", &other)),
         };
         if depth > self.call.settings.json.decode_depth.min(MAX_DEPTH) {
             let text =
@@ -74,10 +74,10 @@ impl<'a> Parser<'_, 'a> {
         let table = self.call.new_table()?;
         for index in 1.. {
             let token = match self.token()? {
-                Token::Mark(mark) if mark == end => break,
+                Token::Punctuation(mark) if mark == end => break,
                 token if index == 1 => token,
-                Token::Mark(b',') => self.token()?,
-                other => return Err(self.expected(separator, &other)),
+                Token::Punctuation(b',') => self.token()?,
+                other => return Err(self.unexpected_token(separator, &other)),
             };
             if end == b']' {
                 self.call.state.set_element(table, index, self.value(token, depth + 1)?);
@@ -89,13 +89,13 @@ impl<'a> Parser<'_, 'a> {
         Ok(Value::Table(table))
     }
 
-    fn key(&mut self, token: Token<'a>) -> Outcome<Value<'a>> {
+    fn key(&mut self, token: Token<'a>) -> NativeResult<Value<'a>> {
         let Token::Scalar(key @ Value::String(_)) = token else {
-            return Err(self.expected("object key string", &token));
+            return Err(self.unexpected_token("object key string", &token));
         };
         match self.token()? {
-            Token::Mark(b':') => Ok(key),
-            other => Err(self.expected("colon", &other)),
+            Token::Punctuation(b':') => Ok(key),
+            other => Err(self.unexpected_token("colon", &other)),
         }
     }
 
@@ -110,22 +110,22 @@ impl<'a> Parser<'_, 'a> {
         is_next
     }
 
-    /// Skips the bytes that are `wanted`, and returns their number.
+    /// Skips bytes while `wanted` returns true, and returns how many were skipped.
     fn skip_all(&mut self, wanted: impl Fn(&u8) -> bool) -> usize {
         let count = self.text[self.at..].iter().take_while(|byte| wanted(byte)).count();
         self.at += count;
         count
     }
 
-    fn token(&mut self) -> Outcome<Token<'a>> {
-        self.call.budget.spend(VALUE / 2)?;
+    fn token(&mut self) -> NativeResult<Token<'a>> {
+        self.call.budget.spend(VALUE_PRICE / 2)?;
         self.skip_all(|byte| matches!(byte, b' ' | b'\t' | b'\n' | b'\r'));
         self.start = self.at;
         Ok(match self.peek() {
             0 => Token::End,
             mark @ (b'{' | b'}' | b'[' | b']' | b':' | b',') => {
                 self.at += 1;
-                Token::Mark(mark)
+                Token::Punctuation(mark)
             }
             _ if self.skip(b"\"") => match self.string() {
                 Ok(string) => Token::Scalar(self.call.new_string(&string)?),
@@ -177,11 +177,11 @@ impl<'a> Parser<'_, 'a> {
         if self.call.budget.is_strict() {
             self.call.budget.spend(price_of_parsing(text)).ok()?;
         }
-        str::from_utf8(text).ok()?.parse().ok().map(canonical)
+        str::from_utf8(text).ok()?.parse().ok().map(canonicalize_nan)
     }
 
-    /// Takes the bytes of a string up to the next one that does not stand for itself.
-    fn plain(&mut self) -> &'a [u8] {
+    /// Consumes string bytes up to the next quote, backslash or NUL.
+    fn take_unescaped(&mut self) -> &'a [u8] {
         let rest = &self.text[self.at..];
         let length = memchr::memchr3(b'"', b'\\', 0, rest).unwrap_or(rest.len());
         self.at += length;
@@ -189,7 +189,7 @@ impl<'a> Parser<'_, 'a> {
     }
 
     fn string(&mut self) -> Result<Cow<'a, [u8]>, &'static str> {
-        let (start, mut string) = (self.start, Cow::Borrowed(self.plain()));
+        let (start, mut string) = (self.start, Cow::Borrowed(self.take_unescaped()));
         while !self.skip(b"\"") {
             let string = string.to_mut();
             self.start = self.at;
@@ -202,13 +202,14 @@ impl<'a> Parser<'_, 'a> {
                     string.extend(character.encode_utf8(&mut [0; 4]).bytes());
                 }
                 [b'\\', ref rest @ ..] => {
-                    let known = LETTERS.iter().position(|letter| rest.first() == Some(letter));
-                    string.push(ESCAPED[known.ok_or("invalid escape code")?]);
+                    let known =
+                        ESCAPE_LETTERS.iter().position(|letter| rest.first() == Some(letter));
+                    string.push(ESCAPED_BYTES[known.ok_or("invalid escape code")?]);
                     self.at += 2;
                 }
                 _ => return Err("unexpected end of string"),
             }
-            string.extend_from_slice(self.plain());
+            string.extend_from_slice(self.take_unescaped());
         }
         self.start = start;
         Ok(string)

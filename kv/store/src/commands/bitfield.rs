@@ -15,9 +15,9 @@ use crate::protocol::numbers::integer;
 use crate::protocol::reply::{self, SYNTAX_ERROR};
 
 #[rustfmt::skip]
-pub const ROWS: &[Row] = &[
-    row("bitfield", -2, NINTH, &[BITMAP], key_by(use_in), Growth(0), "K incrby u8 N N")
-        .tells("setbit").grows(bitfield),
+pub const COMMANDS: &[Row] = &[
+    row("bitfield", -2, NINTH, &[BITMAP], key_by(key_use_of_request), Growth(0), "K incrby u8 N N")
+        .event_name("setbit").grows(bitfield),
     row("bitfield_ro", -2, NINTH, &[BITMAP, FAST], key(READS), Free, "K get u8 N")
         .reads(bitfield_ro),
 ];
@@ -25,13 +25,13 @@ pub const ROWS: &[Row] = &[
 const BAD_TYPE: &str = "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not \
                         supported but i64 is.";
 
-/// The place and the type of an integer.
+/// The bit positions of an integer field, and the range of values that it can hold.
 struct Field {
     bits: Range<u64>,
     values: Range<i128>,
 }
 
-/// What becomes of a value that does not fit its field.
+/// How to handle a value that does not fit in its field.
 #[derive(Clone, Copy)]
 enum Overflow {
     Wrap,
@@ -61,14 +61,14 @@ impl Field {
         Ok(Field { bits: start..start + u64::from(width), values })
     }
 
-    fn wrapped(&self, value: i128) -> i64 {
+    fn wrap(&self, value: i128) -> i64 {
         let Range { start, end } = self.values;
         (start + (value - start).rem_euclid(end - start)) as i64
     }
 
-    fn fitted(&self, value: i128, overflow: Overflow) -> Option<i64> {
+    fn handle_overflow(&self, value: i128, overflow: Overflow) -> Option<i64> {
         match overflow {
-            Overflow::Wrap => Some(self.wrapped(value)),
+            Overflow::Wrap => Some(self.wrap(value)),
             Overflow::Saturate => Some(value.clamp(self.values.start, self.values.end - 1) as i64),
             Overflow::Fail => self.values.contains(&value).then_some(value as i64),
         }
@@ -76,11 +76,12 @@ impl Field {
 
     fn read(&self, string: Option<&[u8]>) -> i64 {
         let bits = self.bits.clone().map(|at| bits::bit(string.unwrap_or_default(), at));
-        self.wrapped(bits.fold(0, |value, bit| 2 * value + i128::from(bit)))
+        self.wrap(bits.fold(0, |value, bit| 2 * value + i128::from(bit)))
     }
 
-    /// Returns the bytes of `string` that hold the field, with another value, and their offset.
-    fn changed(&self, string: &[u8], value: i64) -> (usize, Vec<u8>) {
+    /// Returns the byte offset of the field, and the bytes of `string` that it overlaps with the
+    /// field set to `value`.
+    fn bytes_with_value(&self, string: &[u8], value: i64) -> (usize, Vec<u8>) {
         let first = self.bits.start / 8;
         let mut bytes = string[first as usize..self.bits.end.div_ceil(8) as usize].to_vec();
         for (shift, at) in self.bits.clone().rev().enumerate() {
@@ -115,19 +116,19 @@ fn parse(arguments: &mut Arguments) -> Result<Vec<(Field, Operation)>> {
 }
 
 /// Returns the number of bits up to the last one that is written; 0 if none is.
-fn written_end(steps: &[(Field, Operation)]) -> u64 {
+fn end_of_written_bits(steps: &[(Field, Operation)]) -> u64 {
     let writes = steps.iter().filter(|(_, operation)| !matches!(operation, Operation::Get));
     writes.map(|(field, _)| field.bits.end).max().unwrap_or(0)
 }
 
-fn use_in(request: Arguments) -> Use {
+fn key_use_of_request(request: Arguments) -> Use {
     let writes = |word: &[u8]| matches!(&word.to_ascii_uppercase()[..], b"SET" | b"INCRBY");
     if request.skip(1).any(writes) { CHANGES } else { READS }
 }
 
 fn bitfield_ro(view: View, call: &mut Call) -> Result {
     let (string, steps) = (view.string(call.shift()), parse(&mut call.arguments)?);
-    if written_end(&steps) > 0 {
+    if end_of_written_bits(&steps) > 0 {
         return Err("ERR BITFIELD_RO only supports the GET subcommand".into());
     }
     let string = string?;
@@ -138,7 +139,7 @@ fn bitfield_ro(view: View, call: &mut Call) -> Result {
 
 fn bitfield(store: &mut Store, call: &mut Call) -> Result {
     let (key, steps) = (call.shift(), parse(&mut call.arguments)?);
-    let length = bits::length_for(written_end(&steps))?;
+    let length = bits::length_for(end_of_written_bits(&steps))?;
     if store.string(key)?.map_or(0, <[u8]>::len) < length {
         strings::check_growth(store, key, length)?;
         store.write_at(key, length, &[]);
@@ -150,11 +151,11 @@ fn bitfield(store: &mut Store, call: &mut Call) -> Result {
             Operation::Get => Some(old),
             // For an unsigned field, Redis takes a negative value as a very large one.
             Operation::Set(value, overflow) if field.values.start == 0 => {
-                field.fitted(value.cast_unsigned().into(), overflow)
+                field.handle_overflow(value.cast_unsigned().into(), overflow)
             }
-            Operation::Set(value, overflow) => field.fitted(value.into(), overflow),
+            Operation::Set(value, overflow) => field.handle_overflow(value.into(), overflow),
             Operation::Add(more, overflow) => {
-                field.fitted(i128::from(old) + i128::from(more), overflow)
+                field.handle_overflow(i128::from(old) + i128::from(more), overflow)
             }
         };
         let Some(new) = new else {
@@ -162,7 +163,7 @@ fn bitfield(store: &mut Store, call: &mut Call) -> Result {
             continue;
         };
         if new != old {
-            let (offset, bytes) = field.changed(store.get(key).unwrap_or_default(), new);
+            let (offset, bytes) = field.bytes_with_value(store.get(key).unwrap_or_default(), new);
             store.write_at(key, offset, &bytes);
         }
         reply::integer(call.reply, if let Operation::Set(..) = operation { old } else { new });

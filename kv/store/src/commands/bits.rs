@@ -5,7 +5,7 @@ use std::ops::Range;
 use messages::Level;
 
 use crate::commands::row::Price::{By, Free, Growth};
-use crate::commands::row::{Bill, Call, NINTH, Row, TENTH, price_of_strings, row};
+use crate::commands::row::{Call, NINTH, PriceInput, Row, TENTH, price_of_strings, row};
 use crate::commands::{string_ranges, strings};
 use crate::keyspace::store::{Lifetime, Store};
 use crate::keyspace::view::View;
@@ -19,7 +19,7 @@ use crate::protocol::numbers::integer;
 use crate::protocol::reply::{self, SYNTAX_ERROR};
 
 #[rustfmt::skip]
-pub const ROWS: &[Row] = &[
+pub const COMMANDS: &[Row] = &[
     row("getbit", 3, NINTH, &[BITMAP, FAST], key(READS), Free, "K N")
         .reads(getbit),
     row("setbit", 4, NINTH, &[BITMAP], key(CHANGES), Growth(0), "K N 1")
@@ -30,13 +30,14 @@ pub const ROWS: &[Row] = &[
         .reads(bitpos),
     row("bitop", -4, NINTH, &[BITMAP], unlike(Rest, REPLACES, READS), By(price_of_bitop),
         "xor K K K")
-        .tells("set").grows(bitop),
+        .event_name("set").grows(bitop),
 ];
 
 const BAD_OFFSET: &str = "ERR bit offset is not an integer or out of range";
 
-/// Maximum size of all strings that one `BITOP` reads, in bytes. Every node is busy meanwhile.
-const MAX_OPERANDS: u64 = 1 << 30;
+/// The maximum total size of the strings that one `BITOP` reads. It is limited because the command
+/// blocks every node while it runs.
+const MAX_BITOP_INPUT_BYTES: u64 = 1 << 30;
 
 /// Parses the offset of a bit, which is given in units of `width` bits.
 pub fn offset(argument: &[u8], width: u32) -> Result<u64> {
@@ -44,13 +45,14 @@ pub fn offset(argument: &[u8], width: u32) -> Result<u64> {
     Ok(bits.and_then(|bits| u32::try_from(bits).ok()).map(u64::from).ok_or(BAD_OFFSET)?)
 }
 
-/// Returns the length in bytes that a string needs for this number of bits, if it may be so long.
+/// Returns the length in bytes of a string with this many bits. Fails if that exceeds the maximum
+/// value size.
 pub fn length_for(bits: u64) -> Result<usize> {
     let length = Some(bits.div_ceil(8) as usize).filter(|length| *length <= MAX_VALUE);
     length.ok_or_else(|| Error::over_limit(BAD_OFFSET))
 }
 
-/// Returns a bit; those behind the string are zero.
+/// Returns the bit at `offset`. Bits past the end of the string are zero.
 pub fn bit(string: &[u8], offset: u64) -> bool {
     string.get((offset / 8) as usize).is_some_and(|byte| byte & (0x80 >> (offset % 8)) != 0)
 }
@@ -88,7 +90,7 @@ fn setbit(store: &mut Store, call: &mut Call) -> Result {
 }
 
 /// Parses the unit of a range, and returns its number of bits.
-fn unit(argument: Option<&[u8]>) -> Result<usize> {
+fn parse_unit(argument: Option<&[u8]>) -> Result<usize> {
     match argument.map(<[u8]>::to_ascii_uppercase).as_deref() {
         None | Some(b"BYTE") => Ok(8),
         Some(b"BIT") => Ok(1),
@@ -97,19 +99,20 @@ fn unit(argument: Option<&[u8]>) -> Result<usize> {
 }
 
 fn bits_between(first: i64, last: i64, unit: usize, string: &[u8]) -> Range<u64> {
-    let units = string_ranges::between(first, last, string.len() * 8 / unit);
+    let units = string_ranges::resolve_range(first, last, string.len() * 8 / unit);
     (units.start * unit) as u64..(units.end * unit) as u64
 }
 
-/// Splits a range of bits into its whole bytes, and the bits before and behind them.
-fn split(string: &[u8], bits: Range<u64>) -> (Range<u64>, &[u8], Range<u64>) {
+/// Splits a range of bits into the leading partial byte, the whole bytes, and the trailing partial
+/// byte.
+fn split_at_bytes(string: &[u8], bits: Range<u64>) -> (Range<u64>, &[u8], Range<u64>) {
     let start = bits.start.next_multiple_of(8).min(bits.end);
     let end = (bits.end / 8 * 8).max(start);
     (bits.start..start, &string[(start / 8) as usize..(end / 8) as usize], end..bits.end)
 }
 
-fn price_of_reading(bill: Bill) -> usize {
-    if bill.view.pays_per_visit() { 0 } else { price_of_strings(bill) }
+fn price_of_reading(input: PriceInput) -> usize {
+    if input.view.pays_per_visit() { 0 } else { price_of_strings(input) }
 }
 
 fn pay_for_reading(view: View, bytes: usize) -> Result {
@@ -126,18 +129,18 @@ fn bitcount(view: View, call: &mut Call) -> Result {
         }
         (Some(string), 2 | 3) => match (integer(call.shift())?, integer(call.shift())?) {
             (first, last) if string_ranges::is_reversed(first, last) => 0..0,
-            (first, last) => bits_between(first, last, unit(call.arguments.next())?, string),
+            (first, last) => bits_between(first, last, parse_unit(call.arguments.next())?, string),
         },
         (Some(_), _) => return Err(SYNTAX_ERROR.into()),
     };
     let string = string.unwrap_or_default();
-    let (before, bytes, behind) = split(string, bits);
+    let (before, bytes, after) = split_at_bytes(string, bits);
     pay_for_reading(view, bytes.len())?;
     let (words, rest) = bytes.as_chunks();
     let words = words.iter().map(|word| u64::from_ne_bytes(*word));
     let words = words.chain(rest.iter().map(|byte| u64::from(*byte)));
     let in_bytes = words.map(|word| u64::from(word.count_ones())).sum::<u64>() as usize;
-    reply::count(call.reply, in_bytes + before.chain(behind).filter(|at| bit(string, *at)).count());
+    reply::count(call.reply, in_bytes + before.chain(after).filter(|at| bit(string, *at)).count());
     Ok(())
 }
 
@@ -147,24 +150,24 @@ fn bitpos(view: View, call: &mut Call) -> Result {
         return Err("ERR The bit argument must be 1 or 0.".into());
     }
     let found = match view.string(key)? {
-        Some(string) => find(view, string, wanted == 1, &mut call.arguments)?,
+        Some(string) => find_bit(view, string, wanted == 1, &mut call.arguments)?,
         None => (wanted == 0).then_some(0),
     };
     reply::integer(call.reply, found.map_or(-1, u64::cast_signed));
     Ok(())
 }
 
-/// Returns the first such bit within a range. One without an end includes the zeros behind the
-/// string.
-fn find(view: View, string: &[u8], wanted: bool, range: &mut Arguments) -> Result<Option<u64>> {
+/// Returns the offset of the first bit in a range that equals `wanted`. A range without an explicit
+/// end includes the implicit zeros after the string.
+fn find_bit(view: View, string: &[u8], wanted: bool, range: &mut Arguments) -> Result<Option<u64>> {
     if range.len() > 3 {
         return Err(SYNTAX_ERROR.into());
     }
     let first = range.next().map_or(Ok(0), integer)?;
-    let (last, unit) = (range.next(), unit(range.next())?);
+    let (last, unit) = (range.next(), parse_unit(range.next())?);
     let bits = bits_between(first, last.map_or(Ok(-1), integer)?, unit, string);
     let end = bits.end + u64::from(last.is_none() && !bits.is_empty());
-    let (before, bytes, _) = split(string, bits);
+    let (before, bytes, _) = split_at_bytes(string, bits);
     if let Some(early) = before.clone().find(|at| bit(string, *at) == wanted) {
         return Ok(Some(early));
     }
@@ -185,8 +188,8 @@ fn count_leading(bytes: &[u8], value: u8) -> usize {
     in_blocks + bytes[in_blocks..].iter().take_while(|byte| **byte == value).count()
 }
 
-fn price_of_bitop(bill: Bill) -> usize {
-    bill.lengths().max().unwrap_or(0).saturating_mul(bill.arguments.len()) / 8
+fn price_of_bitop(input: PriceInput) -> usize {
+    input.string_lengths().max().unwrap_or(0).saturating_mul(input.arguments.len()) / 8
 }
 
 fn bitop(store: &mut Store, call: &mut Call) -> Result {
@@ -194,7 +197,7 @@ fn bitop(store: &mut Store, call: &mut Call) -> Result {
     let strings: Vec<&[u8]> =
         call.arguments.clone().map(|key| store.get(key).unwrap_or_default()).collect();
     let longest = strings.iter().map(|string| string.len()).max().unwrap_or(0);
-    if longest as u64 * strings.len() as u64 > MAX_OPERANDS {
+    if longest as u64 * strings.len() as u64 > MAX_BITOP_INPUT_BYTES {
         return Err(Error::over_limit(
             "ERR BITOP would read more than 1 GiB: combine fewer keys at a time",
         ));
@@ -207,10 +210,18 @@ fn bitop(store: &mut Store, call: &mut Call) -> Result {
         b"NOT" if strings.len() == 1 => strings[0].iter().map(|byte| !byte).collect(),
         b"NOT" => return Err("ERR BITOP NOT must be called with a single source key.".into()),
         _ if store.state.level <= TENTH => return Err(SYNTAX_ERROR.into()),
-        b"DIFF" => against_first("DIFF", longest, &strings, |others, first| first & !others)?,
-        b"DIFF1" => against_first("DIFF1", longest, &strings, |others, first| !first & others)?,
-        b"ANDOR" => against_first("ANDOR", longest, &strings, |others, first| first & others)?,
-        b"ONE" => store.check_room(2 * longest).map(|()| in_only_one(longest, &strings))?,
+        b"DIFF" => {
+            combine_others_with_first("DIFF", longest, &strings, |others, first| first & !others)?
+        }
+        b"DIFF1" => {
+            combine_others_with_first("DIFF1", longest, &strings, |others, first| !first & others)?
+        }
+        b"ANDOR" => {
+            combine_others_with_first("ANDOR", longest, &strings, |others, first| first & others)?
+        }
+        b"ONE" => {
+            store.check_room(2 * longest).map(|()| bits_set_in_exactly_one(longest, &strings))?
+        }
         _ => return Err(SYNTAX_ERROR.into()),
     };
     call.arguments.by_ref().try_for_each(|key| store.string(key).map(drop))?;
@@ -223,8 +234,8 @@ fn bitop(store: &mut Store, call: &mut Call) -> Result {
     Ok(())
 }
 
-/// Combines the union of all other strings with the first.
-fn against_first(
+/// Applies `operation` to the bitwise OR of all strings except the first, and the first string.
+fn combine_others_with_first(
     name: &str,
     length: usize,
     strings: &[&[u8]],
@@ -239,7 +250,7 @@ fn against_first(
     Ok(combine(others, &strings[..1], operation))
 }
 
-fn in_only_one(length: usize, strings: &[&[u8]]) -> Vec<u8> {
+fn bits_set_in_exactly_one(length: usize, strings: &[&[u8]]) -> Vec<u8> {
     let (mut once, mut ever) = (vec![0; length], vec![0_u8; length]);
     for string in strings {
         for ((once, ever), byte) in once.iter_mut().zip(&mut ever).zip(*string) {

@@ -1,9 +1,10 @@
-//! The pops with which a client waits. Here they never wait: that is what they mean in a
-//! transaction, and a client's node repeats them when there is something to take.
+//! The blocking pop commands. These handlers never block, which is also how the commands behave in
+//! a transaction. To block a client, its node retries the command when an element becomes
+//! available.
 
 use std::time::Duration;
 
-use crate::commands::collection_helpers::{self, first_filled};
+use crate::commands::collection_helpers::{self, first_nonempty_key};
 use crate::commands::lists;
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, Row, TENTH, row};
@@ -19,7 +20,7 @@ use crate::protocol::numbers::timeout_in_seconds;
 use crate::protocol::{reply, scores};
 
 #[rustfmt::skip]
-pub const ROWS: &[Row] = &[
+pub const COMMANDS: &[Row] = &[
     row("blpop", -3, TENTH, &[LIST, BLOCKING], keys(AllButLast, TAKES), PerArgument, "m l 0.001")
         .writes(pop),
     row("brpop", -3, TENTH, &[LIST, BLOCKING], keys(AllButLast, TAKES), PerArgument, "l 0.001")
@@ -56,13 +57,13 @@ impl<'a> BlockingPopArgs<'a> {
         let mut end = if matches!(row.name, "blpop" | "bzpopmin") { Front } else { Back };
         if row.keys.places == Declared {
             timeout = rest.shift();
-            (keys, end, count) = collection_helpers::keys_and_end(rest, kind)?;
+            (keys, end, count) = collection_helpers::parse_multi_pop(rest, kind)?;
         } else if row.keys.places == Two {
             let (name, mut to) = (rest.nth(1).unwrap_or_default(), Front);
             if rest.len() > 1 {
                 (end, to) = (
-                    collection_helpers::end(rest.shift(), List)?,
-                    collection_helpers::end(rest.shift(), List)?,
+                    collection_helpers::parse_end(rest.shift(), List)?,
+                    collection_helpers::parse_end(rest.shift(), List)?,
                 );
             }
             (keys, target) = (keys.first(1), Some((name, to)));
@@ -87,14 +88,14 @@ fn pop_several(store: &mut Store, call: &mut Call) -> Result {
 fn pop(store: &mut Store, call: &mut Call) -> Result {
     let BlockingPopArgs { kind, keys, end, target, .. } =
         BlockingPopArgs::parse(call.row, call.arguments.clone())?;
-    match (first_filled(store, keys, kind), target) {
+    match (first_nonempty_key(store, keys, kind), target) {
         (None, None) => reply::null_array(call.reply),
         (None, Some(_)) => reply::null(call.reply),
         (Some(key), Some(target)) => lists::move_element(store, (key, end), target, call.reply)?,
         (Some(key), None) => {
             reply::array(call.reply, if kind == List { 2 } else { 3 });
             reply::bulk(call.reply, key);
-            store.name_changes(collection_helpers::name_of_pop(kind, end));
+            store.name_changes(collection_helpers::pop_event_name(kind, end));
             let level = store.state.level;
             store.edit(key, kind, |all| {
                 let places = end.part(0..all.len(), 0, 1);
@@ -105,7 +106,7 @@ fn pop(store: &mut Store, call: &mut Call) -> Result {
                 }
                 all.remove(places)
             })?;
-            collection_helpers::state_pop(store, key, (kind, end), 1);
+            collection_helpers::replicate_pop(store, key, (kind, end), 1);
         }
     }
     Ok(())

@@ -4,7 +4,7 @@ use messages::Level;
 use rustc_apfloat::Float;
 use rustc_apfloat::ieee::X87DoubleExtended as LongDouble;
 
-use crate::commands::expiry::{Form, RequestedTtl};
+use crate::commands::expiry::{RequestedTtl, TimeFormat};
 use crate::commands::floats;
 use crate::commands::row::Price::By;
 use crate::commands::row::{Call, Row, THIRTEENTH, row};
@@ -19,23 +19,23 @@ use crate::protocol::reply::{self, SYNTAX_ERROR};
 use crate::protocol::scores::NOT_A_FLOAT;
 
 #[rustfmt::skip]
-pub const ROWS: &[Row] = &[
+pub const COMMANDS: &[Row] = &[
     row("increx", -2, THIRTEENTH, &[STRING, FAST], key(CHANGES), By(floats::price),
         "counter | counter byint N ubound 100 saturate ex 100000 enx | K byfloat 0.1 lbound N persist")
-        .tells("incrby").grows(increx),
+        .event_name("incrby").grows(increx),
 ];
 
 const CROSSED_BOUNDS: &str = "ERR LBOUND can't be greater than UBOUND";
 
 /// An increment, and the bounds of the result.
-enum Change {
+enum Increment {
     Integer { by: i64, lower: i64, upper: i64 },
     Float { by: LongDouble, lower: LongDouble, upper: LongDouble },
 }
 
 /// The arguments after the key.
 struct Options<'a> {
-    change: Change,
+    change: Increment,
     /// A result beyond a bound becomes that bound. Otherwise the command has no effect.
     saturates: bool,
     ttl: Option<RequestedTtl<'a>>,
@@ -48,30 +48,31 @@ fn parse_integer(name: &str, text: &[u8]) -> Result<i64> {
 }
 
 fn parse_float(view: View, name: &str, text: &[u8]) -> Result<LongDouble> {
-    floats::read(view, text)?.ok_or_else(|| Error::from(format!("ERR {name} is not a valid float")))
+    floats::parse_metered(view, text)?
+        .ok_or_else(|| Error::from(format!("ERR {name} is not a valid float")))
 }
 
-impl Change {
-    fn by_integer(by: i64) -> Change {
-        Change::Integer { by, lower: i64::MIN, upper: i64::MAX }
+impl Increment {
+    fn by_integer(by: i64) -> Increment {
+        Increment::Integer { by, lower: i64::MIN, upper: i64::MAX }
     }
 
-    fn by_float(by: LongDouble) -> Result<Change> {
+    fn by_float(by: LongDouble) -> Result<Increment> {
         if !by.is_finite() {
             return Err("ERR BYFLOAT increment cannot be Infinity".into());
         }
-        Ok(Change::Float { by, lower: -LongDouble::largest(), upper: LongDouble::largest() })
+        Ok(Increment::Float { by, lower: -LongDouble::largest(), upper: LongDouble::largest() })
     }
 
     /// Sets the bounds that are given. They have the type of the increment.
-    fn bound(&mut self, view: View, [low, high]: [Option<&[u8]>; 2]) -> Result {
+    fn set_bounds(&mut self, view: View, [low, high]: [Option<&[u8]>; 2]) -> Result {
         let are_crossed = match self {
-            Change::Integer { lower, upper, .. } => {
+            Increment::Integer { lower, upper, .. } => {
                 *lower = low.map_or(Ok(*lower), |text| parse_integer("LBOUND", text))?;
                 *upper = high.map_or(Ok(*upper), |text| parse_integer("UBOUND", text))?;
                 lower > upper
             }
-            Change::Float { lower, upper, .. } => {
+            Increment::Float { lower, upper, .. } => {
                 *lower = low.map_or(Ok(*lower), |text| parse_float(view, "LBOUND", text))?;
                 *upper = high.map_or(Ok(*upper), |text| parse_float(view, "UBOUND", text))?;
                 lower > upper
@@ -90,10 +91,11 @@ impl<'a> Options<'a> {
             let persists = ttl == Some(RequestedTtl::Endless);
             match (&option.to_ascii_uppercase()[..], rest.len()) {
                 (b"BYINT", 1..) if change.is_none() => {
-                    change = Some(Change::by_integer(parse_integer("Increment", rest.shift())?));
+                    change = Some(Increment::by_integer(parse_integer("Increment", rest.shift())?));
                 }
                 (b"BYFLOAT", 1..) if change.is_none() => {
-                    change = Some(Change::by_float(parse_float(view, "Increment", rest.shift())?)?);
+                    change =
+                        Some(Increment::by_float(parse_float(view, "Increment", rest.shift())?)?);
                 }
                 (b"LBOUND", 1..) if bounds[0].is_none() => bounds[0] = Some(rest.shift()),
                 (b"UBOUND", 1..) if bounds[1].is_none() => bounds[1] = Some(rest.shift()),
@@ -104,15 +106,15 @@ impl<'a> Options<'a> {
                 }
                 (name, 1..) if ttl.is_none() => {
                     ttl = Some(RequestedTtl::For(
-                        Form::named(name).ok_or(SYNTAX_ERROR)?,
+                        TimeFormat::named(name).ok_or(SYNTAX_ERROR)?,
                         rest.shift(),
                     ));
                 }
                 _ => return Err(SYNTAX_ERROR.into()),
             }
         }
-        let mut change = change.unwrap_or(Change::by_integer(1));
-        change.bound(view, bounds)?;
+        let mut change = change.unwrap_or(Increment::by_integer(1));
+        change.set_bounds(view, bounds)?;
         if keeps_deadline && ttl.is_none() {
             return Err("ERR ENX flag requires an expiration".into());
         }
@@ -123,7 +125,7 @@ impl<'a> Options<'a> {
     fn add(&self, view: View, old: &[u8], reply: &mut Vec<u8>) -> Result<Option<String>> {
         reply::array(reply, 2);
         match self.change {
-            Change::Integer { by, lower, upper } => {
+            Increment::Integer { by, lower, upper } => {
                 let old = integer(old)?;
                 let bounded = old.saturating_add(by).clamp(lower, upper);
                 let new =
@@ -133,8 +135,8 @@ impl<'a> Options<'a> {
                 reply::integer(reply, applied.ok_or("ERR applied increment would overflow")?);
                 Ok(new.map(|new| new.to_string()))
             }
-            Change::Float { by, lower, upper } => {
-                let old = floats::read(view, old)?.ok_or(NOT_A_FLOAT)?;
+            Increment::Float { by, lower, upper } => {
+                let old = floats::parse_metered(view, old)?.ok_or(NOT_A_FLOAT)?;
                 if !old.is_finite() {
                     return Err("ERR value cannot be Infinity".into());
                 }
@@ -163,7 +165,7 @@ fn increx(store: &mut Store, call: &mut Call) -> Result {
     let Some(new) = options.add(view, old, call.reply)? else { return Ok(()) };
     let expires =
         view.pair(key).is_some_and(|pair| !pair.is_due(view.now) && pair.deadline().is_some());
-    if matches!(options.change, Change::Float { .. }) {
+    if matches!(options.change, Increment::Float { .. }) {
         store.name_changes("incrbyfloat");
     }
     let sets_deadline =
@@ -171,12 +173,12 @@ fn increx(store: &mut Store, call: &mut Call) -> Result {
     let is_over =
         matches!(lifetime, Lifetime::Until(deadline) if deadline.is_over(store.state.now));
     if sets_deadline && is_over && store.state.level >= Level::FOURTEENTH {
-        store.remove(key); // subscribers hear of no increment
+        store.remove(key); // subscribers are not notified of the increment
         return Ok(());
     }
     store.set(key, new.as_bytes(), if sets_deadline { lifetime } else { Lifetime::AsBefore });
     if expires && matches!(lifetime, Lifetime::Endless) {
-        store.set_deadline(key, None); // on its own, so that subscribers are told
+        store.set_deadline(key, None); // a separate step, so that subscribers are notified
     }
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! `RAFT.CHANGES` reads the feed. Here it never waits. Must never pass over a change in silence: a
-//! cursor that may have missed one is refused.
+//! `RAFT.CHANGES`, which reads the change feed. This handler never blocks. A change must never be
+//! skipped silently, so a cursor that may have missed one is rejected.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::protocol::numbers::{at_least, timeout_in_millis};
 use crate::protocol::reply::{self, SYNTAX_ERROR};
 
 #[rustfmt::skip]
-pub const ROWS: &[Row] = &[
+pub const COMMANDS: &[Row] = &[
     row(NAME, -2, TENTH, &[KEYSPACE, BLOCKING], ANY_KEY, Forbidden, "0 match c* count N | $ block 1")
         .reads(changes),
 ];
@@ -25,22 +25,24 @@ pub const ROWS: &[Row] = &[
 pub const NAME: &str = "raft.changes";
 
 /// Number of changes in a reply, unless the request says otherwise.
-const USUAL_COUNT: usize = 1000;
+const DEFAULT_COUNT: usize = 1000;
 
-/// A request looks at no more than this many changes, and stops once their keys have this size.
-const MOST_SEEN: usize = 10_000;
-const MOST_BYTES: usize = 1 << 20;
+/// A request scans at most this many changes, and stops once their keys total this many bytes.
+const MAX_SCANNED_CHANGES: usize = 10_000;
+const MAX_SCANNED_KEY_BYTES: usize = 1 << 20;
 
-const OFF: &str = "ERR the feed of changes is off: CONFIG SET changes-max-bytes 16mb turns it on";
-const NO_CURSOR: &str = "ERR invalid cursor: give one from a reply, $ for now, or 0 for the oldest";
-const AHEAD: &str = "TRYAGAIN the cursor is ahead of what this node has applied";
-const TOO_OLD: &str = "COMPACTED changes after this cursor are no longer kept";
-const OF_OTHER_FEED: &str =
+const FEED_DISABLED: &str =
+    "ERR the feed of changes is off: CONFIG SET changes-max-bytes 16mb turns it on";
+const INVALID_CURSOR: &str =
+    "ERR invalid cursor: give one from a reply, $ for now, or 0 for the oldest";
+const CURSOR_AHEAD: &str = "TRYAGAIN the cursor is ahead of what this node has applied";
+const CURSOR_TOO_OLD: &str = "COMPACTED changes after this cursor are no longer kept";
+const CURSOR_OF_OTHER_FEED: &str =
     "COMPACTED this cursor is of another cluster, or from before a restore or a pause of the feed";
 
-/// The arguments.
+/// The parsed arguments of `RAFT.CHANGES`.
 pub struct Request<'a> {
-    /// `None` for `$`.
+    /// The position to read from, or `None` for `$`, which means the newest position.
     pub cursor: Option<Id>,
     pattern: Option<&'a [u8]>,
     count: usize,
@@ -50,9 +52,9 @@ pub struct Request<'a> {
 
 impl<'a> Request<'a> {
     pub fn parse(mut rest: Arguments<'a>) -> Result<Request<'a>> {
-        let cursor = Some(rest.shift()).filter(|word| *word != b"$").map(ids::strict).transpose();
-        let cursor = cursor.or(Err(NO_CURSOR))?;
-        let mut request = Request { cursor, pattern: None, count: USUAL_COUNT, timeout: None };
+        let cursor = Some(rest.shift()).filter(|word| *word != b"$").map(ids::parse).transpose();
+        let cursor = cursor.or(Err(INVALID_CURSOR))?;
+        let mut request = Request { cursor, pattern: None, count: DEFAULT_COUNT, timeout: None };
         while let Some(option) = rest.next() {
             let value = rest.next().ok_or(SYNTAX_ERROR)?;
             match &option.to_ascii_uppercase()[..] {
@@ -65,21 +67,21 @@ impl<'a> Request<'a> {
         Ok(request)
     }
 
-    fn start(&self, feed: &Feed) -> Result<Id> {
+    fn start_cursor(&self, feed: &Feed) -> Result<Id> {
         let refuse =
             |why| Err(format!("{why}; take a new one with $, and read all keys again").into());
         match self.cursor {
-            _ if !feed.is_on() => Err(OFF.into()),
+            _ if !feed.is_on() => Err(FEED_DISABLED.into()),
             None => Ok(feed.newest()),
             Some(Id::ZERO) => Ok(feed.oldest()),
-            Some(cursor) if cursor.halves()[0] != feed.lineage => refuse(OF_OTHER_FEED),
-            Some(cursor) if cursor < feed.oldest() => refuse(TOO_OLD),
-            Some(cursor) if cursor > feed.newest() => Err(AHEAD.into()),
+            Some(cursor) if cursor.halves()[0] != feed.lineage => refuse(CURSOR_OF_OTHER_FEED),
+            Some(cursor) if cursor < feed.oldest() => refuse(CURSOR_TOO_OLD),
+            Some(cursor) if cursor > feed.newest() => Err(CURSOR_AHEAD.into()),
             Some(cursor) => Ok(cursor),
         }
     }
 
-    fn wants(&self, view: View, change: Change) -> Result<bool> {
+    fn includes(&self, view: View, change: Change) -> Result<bool> {
         let Some(key) = change.key else { return Ok(true) };
         Ok(view.store.state.users.may_read(view.store.rules_of(view.scope.user), key)
             && self.pattern.map_or(Ok(true), |pattern| view.matches(pattern, key))?)
@@ -88,14 +90,14 @@ impl<'a> Request<'a> {
 
 fn changes(view: View, call: &mut Call) -> Result {
     let (request, feed) = (Request::parse(call.arguments.clone())?, &view.store.state.feed);
-    let (mut cursor, mut found, mut bytes) = (request.start(feed)?, Vec::new(), 0);
-    for (after, change) in feed.after(cursor).take(MOST_SEEN) {
+    let (mut cursor, mut found, mut bytes) = (request.start_cursor(feed)?, Vec::new(), 0);
+    for (after, change) in feed.after(cursor).take(MAX_SCANNED_CHANGES) {
         view.afford(1)?;
         (cursor, bytes) = (after, bytes + change.key.map_or(0, <[u8]>::len));
-        if request.wants(view, change)? {
+        if request.includes(view, change)? {
             found.push((after, change));
         }
-        if found.len() == request.count || bytes > MOST_BYTES {
+        if found.len() == request.count || bytes > MAX_SCANNED_KEY_BYTES {
             break;
         }
     }
@@ -111,7 +113,7 @@ fn changes(view: View, call: &mut Call) -> Result {
     Ok(())
 }
 
-/// Appends a reply, without its changes.
+/// Appends the start of a reply: the cursor, and the header of the array of changes.
 pub fn put_head(reply: &mut Vec<u8>, cursor: Id, changes: usize) {
     reply::array(reply, 2);
     reply::bulk(reply, cursor.to_string().as_bytes());
@@ -121,6 +123,6 @@ pub fn put_head(reply: &mut Vec<u8>, cursor: Id, changes: usize) {
 /// Returns the cursor of a reply that has no changes.
 pub fn cursor_of_empty(reply: &[u8]) -> Option<Id> {
     let mut lines = reply.strip_prefix(b"*2\r\n")?.splitn(3, |byte| *byte == b'\n').skip(1);
-    let cursor = ids::strict(lines.next()?.trim_ascii_end()).ok()?;
+    let cursor = ids::parse(lines.next()?.trim_ascii_end()).ok()?;
     (lines.next()? == b"*0\r\n").then_some(cursor)
 }

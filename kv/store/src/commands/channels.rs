@@ -1,5 +1,5 @@
-//! `PUBLISH` and `PUBSUB`. A message is an entry of the log, so all subscribers get all messages in
-//! one order; each node delivers it when it applies it.
+//! `PUBLISH` and `PUBSUB`. Each message is a log entry, so all subscribers receive all messages in
+//! the same order. A node delivers a message when it applies the entry.
 
 use crate::commands::collection_helpers::put_each;
 use crate::commands::row::Price::PerArgument;
@@ -14,7 +14,7 @@ use crate::protocol::reply::{self, SYNTAX_ERROR};
 use crate::subscriptions::Audience::{self, Channel, Pattern, Shard};
 
 #[rustfmt::skip]
-pub const ROWS: &[Row] = &[
+pub const COMMANDS: &[Row] = &[
     row("publish", 3, TENTH, &[PUBSUB, FAST], NO_KEYS, PerArgument, "K N")
         .writes(|store, call| publish(store, call, Channel)),
     row("spublish", 3, TENTH, &[PUBSUB, FAST], key(NO_KEY), PerArgument, "K N")

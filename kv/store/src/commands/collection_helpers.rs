@@ -1,4 +1,5 @@
-//! What the commands on all collections share: replies with elements, places, and handlers.
+//! Reply writers, index ranges and handlers shared by the commands on hashes, lists, sets and
+//! sorted sets.
 
 use std::ops::Range;
 
@@ -14,17 +15,17 @@ use crate::protocol::reply::{self, SYNTAX_ERROR};
 use crate::protocol::scores;
 
 pub const NOT_POSITIVE: &str = "ERR value is out of range, must be positive";
-pub const NO_NUMKEYS: &str = "ERR numkeys should be greater than 0";
-pub const FEWER_ELEMENTS: &str = "ask for fewer elements at a time";
+pub const INVALID_NUMKEYS: &str = "ERR numkeys should be greater than 0";
+pub const FEWER_ELEMENTS_HINT: &str = "ask for fewer elements at a time";
 
-/// The form of a reply with elements.
+/// The layout of a reply that lists elements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Shape {
+pub enum ReplyShape {
     Members,
     Values,
     Set,
     Map,
-    /// Pairs, which RESP2 does not nest.
+    /// Field-value pairs, which are nested in RESP3 and flat in RESP2.
     WithValues,
     WithScores,
     /// Members and scores in one array, in both protocols.
@@ -33,7 +34,7 @@ pub enum Shape {
     NestedScores,
 }
 
-/// Appends the parts of a reply, and fails as soon as they exceed the limit.
+/// Appends each part with `put`, and fails as soon as the reply exceeds the size limit.
 pub fn put_each<T>(
     view: View,
     reply: &mut Vec<u8>,
@@ -43,7 +44,7 @@ pub fn put_each<T>(
     let begin = reply.len();
     for part in parts {
         put(reply, part);
-        let checked = view.check_reply(reply.len() - begin, FEWER_ELEMENTS);
+        let checked = view.check_reply(reply.len() - begin, FEWER_ELEMENTS_HINT);
         checked.inspect_err(|_| view.spend(view.store.state.limits.reply / work_costs::BYTES))?;
     }
     Ok(())
@@ -53,59 +54,63 @@ pub fn put_each<T>(
 pub fn put_all<'a>(
     view: View,
     reply: &mut Vec<u8>,
-    shape: Shape,
+    shape: ReplyShape,
     count: usize,
     elements: impl Iterator<Item = Element<'a>>,
 ) -> Result {
     match shape {
-        Shape::Members | Shape::Values | Shape::NestedScores => reply::array(reply, count),
-        Shape::Set => reply::set(reply, count),
-        Shape::Map => reply::map(reply, count),
-        Shape::WithValues | Shape::WithScores => reply::pairs(reply, count),
-        Shape::FlatScores => reply::array(reply, 2 * count),
+        ReplyShape::Members | ReplyShape::Values | ReplyShape::NestedScores => {
+            reply::array(reply, count)
+        }
+        ReplyShape::Set => reply::set(reply, count),
+        ReplyShape::Map => reply::map(reply, count),
+        ReplyShape::WithValues | ReplyShape::WithScores => reply::pairs(reply, count),
+        ReplyShape::FlatScores => reply::array(reply, 2 * count),
     }
     put_each(view, reply, elements, |reply, element| {
-        if shape == Shape::NestedScores {
+        if shape == ReplyShape::NestedScores {
             reply::array(reply, 2);
         }
-        if shape != Shape::Values {
+        if shape != ReplyShape::Values {
             reply::bulk(reply, element.member);
         }
         match shape {
-            Shape::Members | Shape::Set => {}
-            Shape::Values | Shape::Map | Shape::WithValues => reply::bulk(reply, element.value),
-            Shape::WithScores | Shape::FlatScores | Shape::NestedScores => {
+            ReplyShape::Members | ReplyShape::Set => {}
+            ReplyShape::Values | ReplyShape::Map | ReplyShape::WithValues => {
+                reply::bulk(reply, element.value)
+            }
+            ReplyShape::WithScores | ReplyShape::FlatScores | ReplyShape::NestedScores => {
                 put_score(view, reply, Some(element.score()))
             }
         }
     })
 }
 
-/// Appends one of many scores, or nil, and counts the work of printing it.
+/// Appends a score or nil as part of a longer reply, and charges for formatting it.
 #[inline]
 pub fn put_score(view: View, reply: &mut Vec<u8>, score: Option<f64>) {
     view.charge_if_strict(|| score.map_or(0, scripting::price_of_printing));
     scores::put(view.store.state.level, reply, score);
 }
 
-/// A first and a last place. Negative ones count from the end.
+/// An inclusive range of indexes. Negative indexes count from the end.
 #[derive(Clone, Copy, Debug)]
-pub struct Span(i64, i64);
+pub struct IndexRange(i64, i64);
 
-impl Span {
-    pub fn parse(first: &[u8], last: &[u8]) -> Result<Span> {
-        Ok(Span(integer(first)?, integer(last)?))
+impl IndexRange {
+    pub fn parse(first: &[u8], last: &[u8]) -> Result<IndexRange> {
+        Ok(IndexRange(integer(first)?, integer(last)?))
     }
 
-    pub fn among(self, len: usize) -> Range<usize> {
+    pub fn resolve_within(self, len: usize) -> Range<usize> {
         let [first, last] = [self.0, self.1].map(|at| if at < 0 { at + len as i64 } else { at });
         let end = last.saturating_add(1).clamp(0, len as i64);
         first.clamp(0, end) as usize..end as usize
     }
 }
 
-/// Parses the name of an end.
-pub fn end(word: &[u8], kind: Kind) -> Result<End> {
+/// Parses `LEFT` or `RIGHT` for a list, and `MIN` or `MAX` for a sorted set.
+pub fn parse_end(word: &[u8], kind: Kind) -> Result<End> {
     match (kind, &word.to_ascii_uppercase()[..]) {
         (Kind::List, b"LEFT") | (Kind::SortedSet, b"MIN") => Ok(End::Front),
         (Kind::List, b"RIGHT") | (Kind::SortedSet, b"MAX") => Ok(End::Back),
@@ -133,7 +138,7 @@ pub fn contains(view: View, call: &mut Call, kind: Kind) -> Result {
 }
 
 /// `HGETALL`, `HKEYS`, `HVALS` and `SMEMBERS`.
-pub fn list_all(view: View, call: &mut Call, kind: Kind, shape: Shape) -> Result {
+pub fn list_all(view: View, call: &mut Call, kind: Kind, shape: ReplyShape) -> Result {
     let all = view.present(call.shift(), kind)?;
     view.spend(all.count_expired());
     put_all(view, call.reply, shape, all.len(), all.iter())
@@ -148,8 +153,8 @@ pub fn delete(store: &mut Store, call: &mut Call, kind: Kind) -> Result {
     Ok(())
 }
 
-/// The event of any command that takes elements from an end.
-pub fn name_of_pop(kind: Kind, end: End) -> &'static str {
+/// Returns the name of the keyspace event for a pop from this end.
+pub fn pop_event_name(kind: Kind, end: End) -> &'static str {
     match (kind, end) {
         (Kind::List, End::Front) => "lpop",
         (Kind::List, End::Back) => "rpop",
@@ -158,16 +163,16 @@ pub fn name_of_pop(kind: Kind, end: End) -> &'static str {
     }
 }
 
-/// Elements to take from an end.
+/// A request to remove elements from one end of a list or sorted set.
 pub struct Pop {
     pub kind: Kind,
     pub end: End,
     pub count: usize,
-    pub shape: Shape,
+    pub shape: ReplyShape,
 }
 
 impl Pop {
-    /// Replies with the elements and removes them. If the reply is too long, all stay.
+    /// Replies with the elements and removes them. Removes nothing if the reply would be too long.
     pub fn apply(self, store: &mut Store, key: &[u8], reply: &mut Vec<u8>) -> Result {
         let all = store.collection(key, self.kind)?;
         let places = self.end.part(0..all.len(), 0, self.count);
@@ -178,26 +183,27 @@ impl Pop {
             places.len(),
             all.elements(places.clone(), self.end),
         )?;
-        store.name_changes(name_of_pop(self.kind, self.end));
+        store.name_changes(pop_event_name(self.kind, self.end));
         let count = store.edit(key, self.kind, |all| all.remove(places))?;
-        state_pop(store, key, (self.kind, self.end), count);
+        replicate_pop(store, key, (self.kind, self.end), count);
         Ok(())
     }
 }
 
-/// Tells replicas which key a pop has chosen. They may have others that have expired here.
-pub fn state_pop(store: &mut Store, key: &[u8], (kind, end): (Kind, End), count: usize) {
+/// Replicates a pop as a plain pop of the chosen key. A Redis replica could otherwise choose a
+/// different key, since it may still hold keys that have expired here.
+pub fn replicate_pop(store: &mut Store, key: &[u8], (kind, end): (Kind, End), count: usize) {
     store.state_change(key, |tap, _| {
-        let name = name_of_pop(kind, end).to_uppercase();
+        let name = pop_event_name(kind, end).to_uppercase();
         tap.put(&[name.as_bytes(), key, count.to_string().as_bytes()]);
     });
 }
 
 /// Parses the arguments of `LMPOP` and `ZMPOP`: keys, an end, and a count.
-pub fn keys_and_end(mut rest: Arguments, kind: Kind) -> Result<(Arguments, End, usize)> {
-    let count = at_least(1, rest.shift(), NO_NUMKEYS)?;
+pub fn parse_multi_pop(mut rest: Arguments, kind: Kind) -> Result<(Arguments, End, usize)> {
+    let count = at_least(1, rest.shift(), INVALID_NUMKEYS)?;
     let keys = rest.first(count);
-    let (end, mut count) = (end(rest.nth(count).unwrap_or_default(), kind)?, 1);
+    let (end, mut count) = (parse_end(rest.nth(count).unwrap_or_default(), kind)?, 1);
     if let Some(behind) = rest.behind_name(b"COUNT").filter(|behind| behind.len() > 0) {
         rest = behind;
         count = at_least(1, rest.shift(), "ERR count should be greater than 0")?;
@@ -205,8 +211,13 @@ pub fn keys_and_end(mut rest: Arguments, kind: Kind) -> Result<(Arguments, End, 
     if rest.len() > 0 { Err(SYNTAX_ERROR.into()) } else { Ok((keys, end, count)) }
 }
 
-/// Returns the first of some keys that a pop does not pass over.
-pub fn first_filled<'a>(store: &Store, mut keys: Arguments<'a>, kind: Kind) -> Option<&'a [u8]> {
+/// Returns the first key that holds a non-empty collection. A key of the wrong type is also
+/// returned, so that the pop reports the error, unless the client has already been blocked.
+pub fn first_nonempty_key<'a>(
+    store: &Store,
+    mut keys: Arguments<'a>,
+    kind: Kind,
+) -> Option<&'a [u8]> {
     keys.find(|key| {
         store.collection(key, kind).map_or(!store.request.has_slept, |all| !all.is_empty())
     })
@@ -214,13 +225,13 @@ pub fn first_filled<'a>(store: &Store, mut keys: Arguments<'a>, kind: Kind) -> O
 
 /// `LMPOP` and `ZMPOP`.
 pub fn pop_from_first(store: &mut Store, call: &mut Call, kind: Kind) -> Result {
-    let (keys, end, count) = keys_and_end(call.arguments.clone(), kind)?;
-    let Some(key) = first_filled(store, keys, kind) else {
+    let (keys, end, count) = parse_multi_pop(call.arguments.clone(), kind)?;
+    let Some(key) = first_nonempty_key(store, keys, kind) else {
         reply::null_array(call.reply);
         return Ok(());
     };
     reply::array(call.reply, 2);
     reply::bulk(call.reply, key);
-    let shape = if kind == Kind::List { Shape::Members } else { Shape::NestedScores };
+    let shape = if kind == Kind::List { ReplyShape::Members } else { ReplyShape::NestedScores };
     Pop { kind, end, count, shape }.apply(store, key, call.reply)
 }

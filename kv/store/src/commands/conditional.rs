@@ -1,4 +1,5 @@
-//! Commands that depend on what a string is, or on its digest. `SET` shares the comparisons.
+//! `DIGEST`, and the deletions that are conditional on a string's value or digest. `SET` uses the
+//! same comparisons.
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -13,27 +14,27 @@ use crate::protocol::key_uses::{DELETES, KeyUses, READS, REMOVES, Use, key};
 use crate::protocol::reply;
 
 #[rustfmt::skip]
-pub const ROWS: &[Row] = &[
+pub const COMMANDS: &[Row] = &[
     row("digest", 2, TENTH, &[STRING, FAST], key(READS), Free, "K")
         .reads(digest),
-    row("delex", -2, TENTH, &[STRING, FAST], OF_DELEX, Free,
+    row("delex", -2, TENTH, &[STRING, FAST], DELEX_KEY_USES, Free,
         "K | K ifeq N | K ifne N | K ifdeq 65cd25028f98f158")
         .writes(delex),
     row("delifeq", 3, TENTH, &[STRING, FAST], key(REMOVES), Free, "K N")
         .writes(delifeq),
 ];
 
-const OF_DELEX: KeyUses =
-    KeyUses { by_options: Some(use_in), ..key(&["RW", "delete", "variable_flags"]) };
+const DELEX_KEY_USES: KeyUses =
+    KeyUses { by_options: Some(key_use_of_request), ..key(&["RW", "delete", "variable_flags"]) };
 
-fn use_in(request: Arguments) -> Use {
+fn key_use_of_request(request: Arguments) -> Use {
     if request.skip(1).any(|word| Comparison::named(word).is_some()) { DELETES } else { REMOVES }
 }
 
 /// One of the options `IFEQ`, `IFNE`, `IFDEQ` and `IFDNE`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Comparison {
-    of_digest: bool,
+    compares_digest: bool,
     wants_equal: bool,
 }
 
@@ -41,16 +42,18 @@ impl Comparison {
     pub fn named(option: &[u8]) -> Option<Comparison> {
         let names = ["IFNE", "IFEQ", "IFDNE", "IFDEQ"];
         let at = names.iter().position(|name| option.eq_ignore_ascii_case(name.as_bytes()))?;
-        Some(Comparison { of_digest: at >= 2, wants_equal: at % 2 == 1 })
+        Some(Comparison { compares_digest: at >= 2, wants_equal: at % 2 == 1 })
     }
 
-    /// An absent key is equal to nothing.
+    /// Returns whether the comparison holds. A missing key is unequal to every value and digest.
     pub fn holds(self, view: View, string: Option<&[u8]>, given: &[u8]) -> Result<bool> {
         let is_equal = match string {
-            Some(_) if self.of_digest && given.len() != 16 => {
+            Some(_) if self.compares_digest && given.len() != 16 => {
                 return Err("ERR must be exactly 16 hexadecimal characters".into());
             }
-            Some(string) if self.of_digest => digest_of(view, string)?.eq_ignore_ascii_case(given),
+            Some(string) if self.compares_digest => {
+                digest_of(view, string)?.eq_ignore_ascii_case(given)
+            }
             _ => string == Some(given),
         };
         Ok(is_equal == self.wants_equal)

@@ -1,7 +1,7 @@
 //! Commands that involve more than one database.
 
 use crate::commands::row::Price::Free;
-use crate::commands::row::{Call, NINTH, Row, STRINGS, row};
+use crate::commands::row::{Call, NINTH, Row, STRING_COPY_PRICE, row};
 use crate::events::keys::KeyEvent;
 use crate::keyspace::database::counted;
 use crate::keyspace::store::Store;
@@ -14,12 +14,12 @@ use crate::protocol::reply::{self, SYNTAX_ERROR};
 use crate::protocol::scope::DATABASES;
 
 #[rustfmt::skip]
-pub const ROWS: &[Row] = &[
-    row("move", 3, NINTH, &[categories::KEYSPACE, FAST], key(CHANGES), STRINGS, "K 1")
-        .tells("").writes(move_key),
-    row("copy", -3, NINTH, &[categories::KEYSPACE], unlike(Two, READS, REPLACES), STRINGS,
+pub const COMMANDS: &[Row] = &[
+    row("move", 3, NINTH, &[categories::KEYSPACE, FAST], key(CHANGES), STRING_COPY_PRICE, "K 1")
+        .event_name("").writes(move_key),
+    row("copy", -3, NINTH, &[categories::KEYSPACE], unlike(Two, READS, REPLACES), STRING_COPY_PRICE,
         "K K db 1 replace")
-        .tells("copy_to").grows(copy),
+        .event_name("copy_to").grows(copy),
     row("swapdb", 3, NINTH, &[categories::KEYSPACE, FAST, DANGEROUS], ANY_KEY, Free, "0 1")
         .writes(swapdb),
 ];
@@ -27,34 +27,35 @@ pub const ROWS: &[Row] = &[
 /// The query whose reply is a string with the lines of `INFO keyspace`.
 pub const KEYSPACE: &[u8] = b"\x01\x08keyspace";
 
-const SAME: &str = "ERR source and destination objects are the same";
+const SAME_OBJECT: &str = "ERR source and destination objects are the same";
 
 /// Parses the number of a database.
 ///
 /// # Errors
 /// The text of Redis's error, if there is no such database.
 pub fn number(argument: &[u8]) -> std::result::Result<u8, &'static str> {
-    existing(narrow(argument)?)
+    check_database_number(parse_i32(argument)?)
 }
 
-fn narrow(argument: &[u8]) -> std::result::Result<i32, &'static str> {
+fn parse_i32(argument: &[u8]) -> std::result::Result<i32, &'static str> {
     i32::try_from(reply::parse_decimal(argument).ok_or(reply::NOT_AN_INTEGER)?)
         .or(Err("ERR value is out of range, value must between -2147483648 and 2147483647"))
 }
 
-fn existing(number: i32) -> std::result::Result<u8, &'static str> {
+fn check_database_number(number: i32) -> std::result::Result<u8, &'static str> {
     let number = u8::try_from(number).ok().filter(|number| *number < DATABASES);
     number.ok_or("ERR DB index is out of range")
 }
 
-/// Answers [`KEYSPACE`]. For Redis, too, an `avg_ttl` of 0 means that there is no estimate.
+/// Answers the [`KEYSPACE`] query. As in Redis, an `avg_ttl` of 0 means that there is no estimate.
 pub fn put_keyspace(store: &Store, reply: &mut Vec<u8>) {
     let mut lines = String::new();
     for (number, database) in store.state.databases.iter().enumerate() {
         let (keys, expires) = (database.pairs.len(), database.deadlines.count());
         if keys > 0 {
             lines += &format!("db{number}:keys={keys},expires={expires},avg_ttl=0");
-            // Only where it is not zero, since older exporters drop a line with four fields.
+            // Add `subexpiry` only if it is nonzero, because older metrics exporters drop lines
+            // with four fields.
             lines += &match database.field_deadlines.count() {
                 0 => "\r\n".to_owned(),
                 hashes => format!(",subexpiry={hashes}\r\n"),
@@ -67,7 +68,7 @@ pub fn put_keyspace(store: &Store, reply: &mut Vec<u8>) {
 fn move_key(store: &mut Store, call: &mut Call) -> Result {
     let (key, target) = (call.shift(), number(call.shift())?);
     if target == store.request.scope.database {
-        return Err(SAME.into());
+        return Err(SAME_OBJECT.into());
     }
     let is_taken = store.view().of_database(target).contains(key);
     let moved = if is_taken { None } else { store.remove_as(key, KeyEvent::default()) };
@@ -91,10 +92,10 @@ fn copy(store: &mut Store, call: &mut Call) -> Result {
         }
     }
     if (new, target) == (old, store.request.scope.database) {
-        return Err(SAME.into());
+        return Err(SAME_OBJECT.into());
     }
-    let is_free = replaces || !store.view().of_database(target).contains(new);
-    let copied = store.pair(old).filter(|_| is_free).cloned();
+    let may_write_target = replaces || !store.view().of_database(target).contains(new);
+    let copied = store.pair(old).filter(|_| may_write_target).cloned();
     if let Some(pair) = &copied {
         store.check_room(counted(pair.memory(), pair.overcounted(), store.state.level))?;
         store.view().spend(work_costs::of(pair.value()));
@@ -105,9 +106,9 @@ fn copy(store: &mut Store, call: &mut Call) -> Result {
 }
 
 fn swapdb(store: &mut Store, call: &mut Call) -> Result {
-    let one = narrow(call.shift()).or(Err("ERR invalid first DB index"))?;
-    let other = narrow(call.shift()).or(Err("ERR invalid second DB index"))?;
-    let (one, other) = (existing(one)?, existing(other)?);
+    let one = parse_i32(call.shift()).or(Err("ERR invalid first DB index"))?;
+    let other = parse_i32(call.shift()).or(Err("ERR invalid second DB index"))?;
+    let (one, other) = (check_database_number(one)?, check_database_number(other)?);
     if one != other {
         store.swap(one, other);
     }

@@ -2,10 +2,10 @@
 
 use messages::Level;
 
-use crate::commands::collection_helpers::FEWER_ELEMENTS;
-use crate::commands::expiry::{Form, RequestedTtl};
+use crate::commands::collection_helpers::FEWER_ELEMENTS_HINT;
+use crate::commands::expiry::{RequestedTtl, TimeFormat};
 use crate::commands::row::Price::{By, Growth};
-use crate::commands::row::{Bill, Call, NINTH, Row, row};
+use crate::commands::row::{Call, NINTH, PriceInput, Row, row};
 use crate::commands::strings::TOO_LONG;
 use crate::keyspace::pair::Pair;
 use crate::keyspace::store::{Store, WRITTEN};
@@ -23,18 +23,18 @@ use crate::types::rdb;
 use crate::types::value::Value;
 
 #[rustfmt::skip]
-pub const ROWS: &[Row] = &[
+pub const COMMANDS: &[Row] = &[
     row("dump", 2, NINTH, &[KEYSPACE], key(READS), By(price_of_dump), "K")
         .reads(dump),
     row("restore", -4, NINTH, &[KEYSPACE, DANGEROUS], key(REPLACES), Growth(4), "K 0 N")
-        .tells("").grows(restore),
-    // What `MIGRATE` sends from a node of a Redis Cluster.
+        .event_name("").grows(restore),
+    // `MIGRATE` sends this command when it runs on a Redis Cluster node.
     row("restore-asking", -4, Level::ELEVENTH, &[KEYSPACE, DANGEROUS], key(REPLACES), Growth(4),
-        "K 0 N").tells("").grows(restore),
+        "K 0 N").event_name("").grows(restore),
 ];
 
-fn price_of_dump(bill: Bill) -> usize {
-    bill.lengths().sum::<usize>() / 2
+fn price_of_dump(input: PriceInput) -> usize {
+    input.string_lengths().sum::<usize>() / 2
 }
 
 fn dump(view: View, call: &mut Call) -> Result {
@@ -42,7 +42,7 @@ fn dump(view: View, call: &mut Call) -> Result {
         reply::null(call.reply);
         return Ok(());
     };
-    view.check_reply(value.size(), FEWER_ELEMENTS)?;
+    view.check_reply(value.size(), FEWER_ELEMENTS_HINT)?;
     view.spend(work_costs::of(value));
     let mut payload = Vec::new();
     value.dump(view.now, &mut payload);
@@ -56,7 +56,7 @@ fn restore(store: &mut Store, call: &mut Call) -> Result {
     if !replaces && store.contains(key) {
         return Err("BUSYKEY Target key name already exists.".into());
     }
-    let lasting = match integer(time)? {
+    let requested_ttl = match integer(time)? {
         ..0 => return Err("ERR Invalid TTL value, must be >= 0".into()),
         0 => RequestedTtl::Endless,
         _ => RequestedTtl::For(form, time),
@@ -67,8 +67,8 @@ fn restore(store: &mut Store, call: &mut Call) -> Result {
         return Err(Error::over_limit(TOO_LONG));
     }
     store.view().charge(value.as_type().size() / WRITTEN);
-    store.set(key, b"", lasting.lifetime(store.state.now, "restore")?);
-    // Unless its time is over, the key is there now, with its deadline.
+    store.set(key, b"", requested_ttl.lifetime(store.state.now, "restore")?);
+    // The key now exists with its deadline, unless that deadline has already passed.
     if let Some(pair) = store.pair(key) {
         store.put(key, Pair::holding(value.settled(), pair.deadline()));
         store.notify("restore", key);
@@ -77,7 +77,8 @@ fn restore(store: &mut Store, call: &mut Call) -> Result {
     Ok(())
 }
 
-/// Decodes a payload, and pays for that. From level 10 on, an invalid one costs what was read of it.
+/// Decodes a payload and charges for the work. From level 10 on, an invalid payload is charged for
+/// the part that was read.
 fn decode(store: &Store, key: &[u8], payload: &[u8]) -> Result<Value> {
     const INVALID: &str = "ERR Bad data format";
     let (view, level, room) = (store.view(), store.state.level, store.room());
@@ -104,16 +105,16 @@ fn decode(store: &Store, key: &[u8], payload: &[u8]) -> Result<Value> {
     })
 }
 
-/// Returns whether a key may be replaced, and the form of its time. Hints for eviction are only
-/// checked.
-fn options(arguments: &mut Arguments) -> Result<(bool, Form)> {
-    let (mut replaces, mut form) = (false, Form::MILLISECONDS);
+/// Parses the options of `RESTORE`. Returns whether an existing key may be replaced, and the format
+/// of the TTL. `IDLETIME` and `FREQ` are validated but ignored.
+fn options(arguments: &mut Arguments) -> Result<(bool, TimeFormat)> {
+    let (mut replaces, mut form) = (false, TimeFormat::MILLISECONDS);
     let (mut idle, mut frequency) = (None, None);
     while let Some(option) = arguments.next() {
         let mut number = || integer(arguments.next().ok_or(SYNTAX_ERROR)?);
         match &option.to_ascii_uppercase()[..] {
             b"REPLACE" => replaces = true,
-            b"ABSTTL" => form = Form::UNIX_MILLISECONDS,
+            b"ABSTTL" => form = TimeFormat::UNIX_MILLISECONDS,
             b"IDLETIME" if frequency.is_none() => {
                 let error = "ERR Invalid IDLETIME value, must be >= 0";
                 idle = Some(u64::try_from(number()?).or(Err(error))?);

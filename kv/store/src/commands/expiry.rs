@@ -1,4 +1,4 @@
-//! Commands on times to live. They use no clock but the log's, so that all nodes agree.
+//! Commands on key expiry. They only use the time recorded in the log, so that all nodes agree.
 
 use messages::Level;
 
@@ -16,60 +16,59 @@ use crate::protocol::numbers::integer;
 use crate::protocol::reply::{self, SYNTAX_ERROR};
 
 #[rustfmt::skip]
-pub const ROWS: &[Row] = &[
+pub const COMMANDS: &[Row] = &[
     row("expire", -3, FIRST, &[KEYSPACE, FAST], key(UPDATES), Free, "K 100000 | K N nx")
-        .writes(|store, call| expire(store, call, Form::SECONDS)),
+        .writes(|store, call| expire(store, call, TimeFormat::SECONDS)),
     row("pexpire", -3, FIRST, &[KEYSPACE, FAST], key(UPDATES), Free, "K 100000000 | K N")
-        .writes(|store, call| expire(store, call, Form::MILLISECONDS)),
+        .writes(|store, call| expire(store, call, TimeFormat::MILLISECONDS)),
     row("expireat", -3, FIRST, &[KEYSPACE, FAST], key(UPDATES), Free, "K T | K T gt")
-        .writes(|store, call| expire(store, call, Form::UNIX_SECONDS)),
+        .writes(|store, call| expire(store, call, TimeFormat::UNIX_SECONDS)),
     row("pexpireat", -3, FIRST, &[KEYSPACE, FAST], key(UPDATES), Free, "K M")
-        .writes(|store, call| expire(store, call, Form::UNIX_MILLISECONDS)),
+        .writes(|store, call| expire(store, call, TimeFormat::UNIX_MILLISECONDS)),
     row("persist", 2, FIRST, &[KEYSPACE, FAST], key(UPDATES), Free, "K")
         .writes(persist),
     row("getex", -2, FIRST, &[STRING, FAST], key(CHANGES), Free, "K persist | K px N | K exat T")
         .writes(getex),
     row("ttl", 2, FIRST, &[KEYSPACE, FAST], key(READS), Free, "K")
-        .reads(|view, call| show(view, call, |moment| rounded(moment.left(view.now)))),
+        .reads(|view, call| reply_with_deadline(view, call, |moment| to_rounded_seconds(moment.left(view.now)))),
     row("pttl", 2, FIRST, &[KEYSPACE, FAST], key(READS), Free, "K")
-        .reads(|view, call| show(view, call, |moment| moment.left(view.now))),
+        .reads(|view, call| reply_with_deadline(view, call, |moment| moment.left(view.now))),
     row("expiretime", 2, FIRST, &[KEYSPACE, FAST], key(READS), Free, "K")
-        .reads(|view, call| show(view, call, |moment| rounded(moment.on_wall(view.now)))),
+        .reads(|view, call| reply_with_deadline(view, call, |moment| to_rounded_seconds(moment.on_wall(view.now)))),
     row("pexpiretime", 2, FIRST, &[KEYSPACE, FAST], key(READS), Free, "K")
-        .reads(|view, call| show(view, call, |moment| moment.on_wall(view.now))),
+        .reads(|view, call| reply_with_deadline(view, call, |moment| moment.on_wall(view.now))),
 ];
 
-/// The form in which a command gives a time: its unit, and whether it counts from now or from the
-/// UNIX epoch.
+/// The format of a time argument: its unit, and whether it is relative to now or to the UNIX epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Form {
+pub struct TimeFormat {
     in_seconds: bool,
     since_epoch: bool,
 }
 
-impl Form {
+impl TimeFormat {
     /// Seconds from now.
-    pub const SECONDS: Form = Form { in_seconds: true, since_epoch: false };
+    pub const SECONDS: TimeFormat = TimeFormat { in_seconds: true, since_epoch: false };
     /// Milliseconds from now.
-    pub const MILLISECONDS: Form = Form { in_seconds: false, since_epoch: false };
+    pub const MILLISECONDS: TimeFormat = TimeFormat { in_seconds: false, since_epoch: false };
     /// Seconds since the UNIX epoch.
-    pub const UNIX_SECONDS: Form = Form { in_seconds: true, since_epoch: true };
+    pub const UNIX_SECONDS: TimeFormat = TimeFormat { in_seconds: true, since_epoch: true };
     /// Milliseconds since the UNIX epoch.
-    pub const UNIX_MILLISECONDS: Form = Form { in_seconds: false, since_epoch: true };
+    pub const UNIX_MILLISECONDS: TimeFormat = TimeFormat { in_seconds: false, since_epoch: true };
 
-    /// Returns the form of a time that follows this option of `SET` and `GETEX`.
-    pub fn named(option: &[u8]) -> Option<Form> {
+    /// Returns the time format for an expiry option of `SET` or `GETEX`, such as `EX`.
+    pub fn named(option: &[u8]) -> Option<TimeFormat> {
         let forms = [
-            (&b"EX"[..], Form::SECONDS),
-            (b"PX", Form::MILLISECONDS),
-            (b"EXAT", Form::UNIX_SECONDS),
-            (b"PXAT", Form::UNIX_MILLISECONDS),
+            (&b"EX"[..], TimeFormat::SECONDS),
+            (b"PX", TimeFormat::MILLISECONDS),
+            (b"EXAT", TimeFormat::UNIX_SECONDS),
+            (b"PXAT", TimeFormat::UNIX_MILLISECONDS),
         ];
         forms.into_iter().find(|(name, _)| option.eq_ignore_ascii_case(name)).map(|(_, form)| form)
     }
 
-    /// Returns the moment that a number in this form means; `None` if its milliseconds do not fit
-    /// in an `i64`.
+    /// Converts a number in this format to a point in time. Returns `None` if the milliseconds do
+    /// not fit in an `i64`.
     pub fn moment(self, number: i64, now: Clock) -> Option<Moment> {
         let span = if self.in_seconds { number.checked_mul(1000)? } else { number };
         Some(match self.since_epoch {
@@ -89,19 +88,19 @@ pub fn invalid_time(name: &str) -> Error {
 /// The time to live that the options of `SET` and `GETEX` ask for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RequestedTtl<'a> {
-    /// There is no such option.
+    /// No expiry option was given.
     Unstated,
     /// `KEEPTTL`.
     AsBefore,
     /// `PERSIST`.
     Endless,
     /// A time, whose number is not parsed yet.
-    For(Form, &'a [u8]),
+    For(TimeFormat, &'a [u8]),
 }
 
 impl<'a> RequestedTtl<'a> {
-    /// Combines this with a further option; `None` if they exclude each other. An option may be
-    /// repeated, and then the last number counts.
+    /// Combines this option with a later one, or returns `None` if they conflict. An option may be
+    /// repeated, in which case its last value is used.
     pub fn and(self, other: RequestedTtl<'a>) -> Option<RequestedTtl<'a>> {
         let together = match (self, other) {
             (RequestedTtl::Unstated, _) => true,
@@ -126,15 +125,15 @@ impl<'a> RequestedTtl<'a> {
     }
 }
 
-/// `EXPIRE` and its relatives.
-fn expire(store: &mut Store, call: &mut Call, form: Form) -> Result {
+/// Handles `EXPIRE`, `PEXPIRE`, `EXPIREAT` and `PEXPIREAT`.
+fn expire(store: &mut Store, call: &mut Call, form: TimeFormat) -> Result {
     let (key, number) = (call.shift(), call.shift());
     let conditions = Conditions::read(&mut call.arguments)?;
     let moment = form.moment(integer(number)?, store.state.now);
     let moment = moment.ok_or_else(|| invalid_time(call.row.name))?;
     let sets = store
         .pair(key)
-        .is_some_and(|pair| conditions.hold(pair.deadline(), moment, store.state.now));
+        .is_some_and(|pair| conditions.are_met(pair.deadline(), moment, store.state.now));
     match Deadline::at(moment).filter(|_| !moment.is_past(store.state.now)) {
         _ if !sets => {}
         Some(deadline) => store.set_deadline(key, Some(deadline)),
@@ -154,7 +153,7 @@ pub struct Conditions {
 }
 
 impl Conditions {
-    /// Takes an option, and returns whether it is one of these.
+    /// Sets the condition that `option` names. Returns false if it names none.
     pub fn take(&mut self, option: &[u8]) -> bool {
         let Conditions { if_none, if_some, if_later, if_earlier } = self;
         let all = [(b"NX", if_none), (b"XX", if_some), (b"GT", if_later), (b"LT", if_earlier)];
@@ -188,7 +187,7 @@ impl Conditions {
 
     /// Returns whether the conditions allow a change of the deadline. No deadline counts as later
     /// than any other.
-    pub fn hold(self, old: Option<Deadline>, new: Moment, now: Clock) -> bool {
+    pub fn are_met(self, old: Option<Deadline>, new: Moment, now: Clock) -> bool {
         let old = old.map(|old| old.moment().on_wall(now));
         let new = new.on_wall(now);
         (!self.if_none || old.is_none())
@@ -214,7 +213,7 @@ fn getex_options<'a>(options: &mut Arguments<'a>) -> Option<RequestedTtl<'a>> {
     while let Some(option) = options.next() {
         read = read.and(match option.eq_ignore_ascii_case(b"PERSIST") {
             true => RequestedTtl::Endless,
-            false => RequestedTtl::For(Form::named(option)?, options.next()?),
+            false => RequestedTtl::For(TimeFormat::named(option)?, options.next()?),
         })?;
     }
     Some(if read == RequestedTtl::Unstated { RequestedTtl::AsBefore } else { read })
@@ -222,16 +221,16 @@ fn getex_options<'a>(options: &mut Arguments<'a>) -> Option<RequestedTtl<'a>> {
 
 fn getex(store: &mut Store, call: &mut Call) -> Result {
     let key = call.shift();
-    let lasting = getex_options(&mut call.arguments).ok_or(SYNTAX_ERROR)?;
+    let requested_ttl = getex_options(&mut call.arguments).ok_or(SYNTAX_ERROR)?;
     reply::optional_bulk(call.reply, store.string(key)?);
     let Some(pair) = store.pair(key) else { return Ok(()) };
     let has_deadline = pair.deadline().is_some();
-    match lasting.lifetime(store.state.now, "getex")? {
+    match requested_ttl.lifetime(store.state.now, "getex")? {
         Lifetime::Until(deadline) if deadline.moment().is_past(store.state.now) => {
             store.remove(key);
         }
         Lifetime::Until(deadline) => store.set_deadline(key, Some(deadline)),
-        // At the first level, the key counts as changed for `WATCH` in any case.
+        // Below level 9, the key counts as modified for `WATCH` even if it had no deadline.
         Lifetime::Endless if has_deadline || store.state.level < Level::NINTH => {
             store.set_deadline(key, None);
         }
@@ -242,13 +241,13 @@ fn getex(store: &mut Store, call: &mut Call) -> Result {
 
 /// Replies with the number that `show` returns for the key's deadline, with -1 if the key has none,
 /// or with -2 if there is no such key.
-fn show(view: View, call: &mut Call, show: impl FnOnce(Moment) -> i64) -> Result {
+fn reply_with_deadline(view: View, call: &mut Call, show: impl FnOnce(Moment) -> i64) -> Result {
     let deadline = |pair: &Pair| pair.deadline().map_or(-1, |deadline| show(deadline.moment()));
     reply::integer(call.reply, view.pair(call.arguments.shift()).map_or(-2, deadline));
     Ok(())
 }
 
 /// Converts milliseconds to seconds, rounded to the nearest.
-fn rounded(millis: i64) -> i64 {
+fn to_rounded_seconds(millis: i64) -> i64 {
     millis.saturating_add(500) / 1000
 }

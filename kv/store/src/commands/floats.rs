@@ -1,11 +1,11 @@
-//! `INCRBYFLOAT`. Redis computes with the `long double` of its processor. That of x86 is emulated
-//! here, so that 0.1 + 0.2 is 0.3 as there, on every node.
+//! `INCRBYFLOAT`. Redis computes with the platform's `long double`. This module emulates the x86
+//! format, so that every node gets the same result as Redis on x86 (for example, 0.1 + 0.2 is 0.3).
 
 use rustc_apfloat::ieee::X87DoubleExtended as LongDouble;
 use rustc_apfloat::{Float, Round, Status};
 
 use crate::commands::row::Price::By;
-use crate::commands::row::{Bill, Call, NINTH, Row, row};
+use crate::commands::row::{Call, NINTH, PriceInput, Row, row};
 use crate::keyspace::store::{Lifetime, Store};
 use crate::keyspace::view::View;
 use crate::protocol::categories::{FAST, STRING};
@@ -15,51 +15,53 @@ use crate::protocol::{reply, scores};
 
 /// The commands that add floating-point numbers.
 #[rustfmt::skip]
-pub const ROWS: &[Row] = &[
+pub const COMMANDS: &[Row] = &[
     row("incrbyfloat", 3, NINTH, &[STRING, FAST], key(CHANGES), By(price), "K 0.1")
         .grows(incrbyfloat),
 ];
 
-/// Length from which on Redis refuses a number, in bytes.
-const TOO_LONG: usize = 5 << 10;
+/// Redis rejects numbers of this many bytes or more.
+const NUMBER_LENGTH_LIMIT: usize = 5 << 10;
 
-/// Number of digits that are printed behind the point.
+/// The number of digits printed after the decimal point.
 const DECIMALS: usize = 17;
 
-/// The exponent of a `long double` whose 64 bits of mantissa are its value.
+/// The biased exponent at which a `long double` equals its 64-bit mantissa.
 const EXPONENT_OF_INTEGERS: u32 = 16383 + 63;
 
-/// The price of converting a number that has *n* digits when it is written out: this many steps for
-/// each, and *n*² divided by the other.
-const OF_DIGIT: usize = 20;
-const SQUARED_DIGITS: usize = 64;
+/// Converting a number that has *n* digits when written without an exponent costs `n *
+/// STEPS_PER_DIGIT + n * n / SQUARED_DIGITS_PER_STEP` steps.
+const STEPS_PER_DIGIT: usize = 20;
+const SQUARED_DIGITS_PER_STEP: usize = 64;
 
 /// Returns the price of an addition, which grows with the length of the numbers.
-pub fn price(bill: Bill) -> usize {
-    400 + (bill.lengths().sum::<usize>() + bill.arguments.length()) * 20
+pub fn price(input: PriceInput) -> usize {
+    400 + (input.string_lengths().sum::<usize>() + input.arguments.length()) * 20
 }
 
 fn incrbyfloat(store: &mut Store, call: &mut Call) -> Result {
     let key = call.shift();
     let (view, old) = (store.view(), store.string(key)?.unwrap_or(b"0"));
-    let (old, more) = read(view, old)?.zip(read(view, call.shift())?).ok_or(scores::NOT_A_FLOAT)?;
+    let (old, more) = parse_metered(view, old)?
+        .zip(parse_metered(view, call.shift())?)
+        .ok_or(scores::NOT_A_FLOAT)?;
     let text = sum(old, more)?;
     store.set(key, text.as_bytes(), Lifetime::AsBefore);
     reply::bulk(call.reply, text.as_bytes());
     Ok(())
 }
 
-/// Pays for a number's exponent, from level 12 on, and parses the number.
-pub(crate) fn read(view: View, bytes: &[u8]) -> Result<Option<LongDouble>> {
-    if view.store.is_strict() && bytes.len() < TOO_LONG {
+/// Parses a number. From level 12 on, first charges for its length and the size of its exponent.
+pub(crate) fn parse_metered(view: View, bytes: &[u8]) -> Result<Option<LongDouble>> {
+    if view.store.is_strict() && bytes.len() < NUMBER_LENGTH_LIMIT {
         let digits = bytes.len() + str::from_utf8(bytes).ok().and_then(exponent).unwrap_or(0);
-        view.pay(digits * digits / SQUARED_DIGITS + digits * OF_DIGIT)?;
+        view.pay(digits * digits / SQUARED_DIGITS_PER_STEP + digits * STEPS_PER_DIGIT)?;
     }
     Ok(parse(bytes))
 }
 
-/// Returns the magnitude of a number's exponent. The library's arithmetic on exponents overflows far
-/// beyond those that a number can have, so these are invalid.
+/// Returns the absolute value of a number's decimal exponent, or `None` if it is far outside the
+/// representable range. Such exponents would overflow inside `rustc_apfloat`.
 fn exponent(text: &str) -> Option<usize> {
     let Some((_, exponent)) = text.split_once(['e', 'E']) else { return Some(0) };
     Some(exponent.parse::<i16>().ok()?.unsigned_abs().into()).filter(|size| *size < 10_000)
@@ -73,15 +75,15 @@ pub fn sum(one: LongDouble, other: LongDouble) -> Result<String> {
 
 /// Parses a number as Redis parses a `long double`. Returns `None` if Redis rejects it.
 pub fn parse(bytes: &[u8]) -> Option<LongDouble> {
-    let text = str::from_utf8(bytes).ok().filter(|text| text.len() < TOO_LONG)?;
+    let text = str::from_utf8(bytes).ok().filter(|text| text.len() < NUMBER_LENGTH_LIMIT)?;
     let roughly = text.parse::<f64>().ok().filter(|number| !number.is_nan())?;
     if !bytes.iter().any(u8::is_ascii_digit) {
         return Some(if roughly < 0.0 { -LongDouble::INFINITY } else { LongDouble::INFINITY });
     }
     exponent(text)?;
     let parsed = LongDouble::from_str_r(text, Round::NearestTiesToEven).ok()?;
-    let has_vanished = parsed.value.is_zero() && parsed.status.contains(Status::INEXACT);
-    (parsed.value.is_finite() && !has_vanished).then_some(parsed.value)
+    let has_underflowed = parsed.value.is_zero() && parsed.status.contains(Status::INEXACT);
+    (parsed.value.is_finite() && !has_underflowed).then_some(parsed.value)
 }
 
 /// Prints a finite number without an exponent, and without zeros at the end of its decimals.
@@ -89,13 +91,13 @@ pub fn print(number: LongDouble) -> String {
     let bits = number.abs().to_bits();
     let (mantissa, exponent) = (bits as u64, (bits >> 64) as u32);
     let digits = match exponent.checked_sub(EXPONENT_OF_INTEGERS) {
-        Some(doublings) => print_doubled(mantissa, doublings),
-        None => print_halved(mantissa, EXPONENT_OF_INTEGERS - exponent),
+        Some(doublings) => print_integer(mantissa, doublings),
+        None => print_with_fraction(mantissa, EXPONENT_OF_INTEGERS - exponent),
     };
     if number.is_negative() && digits != "0" { format!("-{digits}") } else { digits }
 }
 
-fn print_doubled(mantissa: u64, doublings: u32) -> String {
+fn print_integer(mantissa: u64, doublings: u32) -> String {
     const DIGITS: usize = 20;
     const BASE: u128 = 10_u128.pow(DIGITS as u32);
     const STEP: u32 = 32;
@@ -113,10 +115,10 @@ fn print_doubled(mantissa: u64, doublings: u32) -> String {
     groups.concat().trim_start_matches('0').to_owned()
 }
 
-fn print_halved(mantissa: u64, halvings: u32) -> String {
+fn print_with_fraction(mantissa: u64, halvings: u32) -> String {
     const ONE: u128 = 10_u128.pow(DECIMALS as u32);
     let (scaled, halvings) = (u128::from(mantissa) * ONE, halvings.min(127));
-    // To the nearest, and from the middle to the even one.
+    // Round to nearest, with ties to even.
     let is_odd = (scaled >> halvings) & 1;
     let rounded = (scaled + (1 << (halvings - 1)) - 1 + is_odd) >> halvings;
     let text = format!("{}.{:0DECIMALS$}", rounded / ONE, rounded % ONE);

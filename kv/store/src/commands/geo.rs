@@ -1,4 +1,4 @@
-//! Commands on places: members of a sorted set whose scores are geohashes.
+//! Geospatial commands. Locations are members of a sorted set whose scores are geohashes.
 
 pub mod search;
 mod sphere;
@@ -9,7 +9,7 @@ use sphere::Point;
 use crate::commands::collection_helpers;
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, NINTH, Row, row};
-use crate::commands::sorted_sets::Adding;
+use crate::commands::sorted_sets::AddOptions;
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
 use crate::memory::collection::Collection;
@@ -22,15 +22,15 @@ use crate::protocol::reply::{self, SYNTAX_ERROR};
 use crate::protocol::scores;
 
 #[rustfmt::skip]
-pub const ROWS: &[Row] = &[
+pub const COMMANDS: &[Row] = &[
     row("geoadd", -5, NINTH, &[GEO], key(UPDATES), PerArgument, "g N N K")
         .grows(geoadd),
     row("geodist", -4, NINTH, &[GEO], key(READS), PerArgument, "g K K")
         .reads(geodist),
     row("geopos", -2, NINTH, &[GEO], key(READS), PerArgument, "g K")
-        .reads(|view, call| describe(view, call, |reply, it| put_point(view.store.state.level, reply, it))),
+        .reads(|view, call| reply_with_points(view, call, |reply, it| put_point(view.store.state.level, reply, it))),
     row("geohash", -2, NINTH, &[GEO], key(READS), PerArgument, "g K")
-        .reads(|view, call| describe(view, call, put_geohash)),
+        .reads(|view, call| reply_with_points(view, call, put_geohash)),
 ];
 
 fn take_point(arguments: &mut Arguments) -> Result<Point> {
@@ -80,7 +80,7 @@ fn put_geohash(reply: &mut Vec<u8>, point: Option<Point>) {
 }
 
 fn geoadd(store: &mut Store, call: &mut Call) -> Result {
-    let (key, adding) = (call.shift(), Adding::take(&mut call.arguments, false));
+    let (key, adding) = (call.shift(), AddOptions::take(&mut call.arguments, false));
     if call.arguments.len() == 0
         || !call.arguments.len().is_multiple_of(3)
         || adding.check().is_err()
@@ -109,7 +109,11 @@ fn geodist(view: View, call: &mut Call) -> Result {
     Ok(())
 }
 
-fn describe(view: View, call: &mut Call, put: impl Fn(&mut Vec<u8>, Option<Point>)) -> Result {
+fn reply_with_points(
+    view: View,
+    call: &mut Call,
+    put: impl Fn(&mut Vec<u8>, Option<Point>),
+) -> Result {
     let set = view.collection(call.shift(), SortedSet)?;
     reply::array(call.reply, call.arguments.len());
     let found = call.arguments.by_ref().map(|member| point_of(set, member));

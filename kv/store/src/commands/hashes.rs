@@ -1,11 +1,11 @@
-//! Commands on hashes. A write first tries the way of a hash without deadlines, so that those pay
-//! nothing for the others.
+//! Commands on hashes. A write first tries the fast path for hashes without field deadlines, so
+//! that field expiry adds no cost to them.
 
 use std::collections::BTreeSet;
 
 use rustc_apfloat::Float;
 
-use crate::commands::collection_helpers::{self, Shape};
+use crate::commands::collection_helpers::{self, ReplyShape};
 use crate::commands::row::Price::{By, PerArgument};
 use crate::commands::row::{Call, NINTH, Row, row};
 use crate::commands::{floats, random_elements, scan, strings};
@@ -22,13 +22,13 @@ use crate::protocol::numbers::integer;
 use crate::protocol::{reply, scores};
 
 #[rustfmt::skip]
-pub const ROWS: &[Row] = &[
+pub const COMMANDS: &[Row] = &[
     row("hset", -4, NINTH, &[HASH, FAST], key(UPDATES), PerArgument, "h N N N N")
         .grows(hset),
     row("hmset", -4, NINTH, &[HASH, FAST], key(UPDATES), PerArgument, "h N N")
-        .tells("hset").grows(hmset),
+        .event_name("hset").grows(hmset),
     row("hsetnx", 4, NINTH, &[HASH, FAST], key(INSERTS), PerArgument, "h N N")
-        .tells("hset").grows(hsetnx),
+        .event_name("hset").grows(hsetnx),
     row("hdel", -3, NINTH, &[HASH, FAST], key(DELETES), PerArgument, "h N")
         .writes(hdel),
     row("hincrby", 4, NINTH, &[HASH, FAST], key(CHANGES), PerArgument, "h N N")
@@ -46,11 +46,11 @@ pub const ROWS: &[Row] = &[
     row("hlen", 2, NINTH, &[HASH, FAST], key(INSPECTS), PerArgument, "h")
         .reads(|view, call| collection_helpers::length(view, call, Hash)),
     row("hgetall", 2, NINTH, &[HASH], key(READS), PerArgument, "h")
-        .reads(|view, call| collection_helpers::list_all(view, call, Hash, Shape::Map)),
+        .reads(|view, call| collection_helpers::list_all(view, call, Hash, ReplyShape::Map)),
     row("hkeys", 2, NINTH, &[HASH], key(READS), PerArgument, "h")
-        .reads(|view, call| collection_helpers::list_all(view, call, Hash, Shape::Members)),
+        .reads(|view, call| collection_helpers::list_all(view, call, Hash, ReplyShape::Members)),
     row("hvals", 2, NINTH, &[HASH], key(READS), PerArgument, "h")
-        .reads(|view, call| collection_helpers::list_all(view, call, Hash, Shape::Values)),
+        .reads(|view, call| collection_helpers::list_all(view, call, Hash, ReplyShape::Values)),
     row("hrandfield", -2, NINTH, &[HASH], key(READS), PerArgument, "h N")
         .reads(|view, call| random_elements::random_elements(view, call, Hash)),
     row("hscan", -3, NINTH, &[HASH], key(READS), PerArgument, "h 0")
@@ -58,15 +58,15 @@ pub const ROWS: &[Row] = &[
 ];
 
 fn hset(store: &mut Store, call: &mut Call) -> Result {
-    set_given(store, call).map(|added| reply::count(call.reply, added))
+    set_from_arguments(store, call).map(|added| reply::count(call.reply, added))
 }
 
 fn hmset(store: &mut Store, call: &mut Call) -> Result {
-    set_given(store, call).map(|_| reply::ok(call.reply))
+    set_from_arguments(store, call).map(|_| reply::ok(call.reply))
 }
 
 /// Sets the fields that follow the key, and returns how many of them are new.
-fn set_given(store: &mut Store, call: &mut Call) -> Result<usize> {
+fn set_from_arguments(store: &mut Store, call: &mut Call) -> Result<usize> {
     let key = call.shift();
     if !call.arguments.len().is_multiple_of(2) {
         return Err(Error::wrong_arity(call.row.name));
@@ -83,11 +83,11 @@ pub fn set<'a>(
     lifetime: Lifetime,
 ) -> Result<usize> {
     let (mut fields, mut added) = (fields.into_iter(), 0);
-    let plainly = |hash: &mut Collection| {
+    let without_deadlines = |hash: &mut Collection| {
         added = fields.by_ref().filter(|field| hash.put(*field)).count();
         1
     };
-    if !matches!(lifetime, Lifetime::Until(_)) && store.edit(key, Hash, plainly).is_ok() {
+    if !matches!(lifetime, Lifetime::Until(_)) && store.edit(key, Hash, without_deadlines).is_ok() {
         return Ok(added);
     }
     store.view().present(key, Hash)?;
@@ -109,11 +109,13 @@ pub fn set<'a>(
 fn hsetnx(store: &mut Store, call: &mut Call) -> Result {
     let (key, member, value) = (call.shift(), call.shift(), call.shift());
     let field = Element { member, value };
-    let plainly = store.edit(key, Hash, |hash| (!hash.contains(member) && hash.put(field)).into());
-    let added = plainly.or_else(|_| match store.view().present(key, Hash)?.value(member) {
-        Some(_) => Ok(0),
-        None => set(store, key, [field], Lifetime::Endless),
-    });
+    let without_deadlines =
+        store.edit(key, Hash, |hash| (!hash.contains(member) && hash.put(field)).into());
+    let added =
+        without_deadlines.or_else(|_| match store.view().present(key, Hash)?.value(member) {
+            Some(_) => Ok(0),
+            None => set(store, key, [field], Lifetime::Endless),
+        });
     added.map(|added| reply::count(call.reply, added))
 }
 
@@ -128,8 +130,9 @@ pub fn delete<'a>(
     key: &[u8],
     mut fields: impl Iterator<Item = &'a [u8]>,
 ) -> Result<usize> {
-    let plainly = store.edit(key, Hash, |hash| fields.by_ref().map(|it| hash.delete(it)).sum());
-    plainly.or_else(|_| {
+    let without_deadlines =
+        store.edit(key, Hash, |hash| fields.by_ref().map(|it| hash.delete(it)).sum());
+    without_deadlines.or_else(|_| {
         let hash = store.view().present(key, Hash)?;
         let found = BTreeSet::from_iter(fields.filter(|field| hash.value(field).is_some()));
         if !found.is_empty() {
@@ -160,13 +163,13 @@ fn hincrby(store: &mut Store, call: &mut Call) -> Result {
 
 fn hincrbyfloat(store: &mut Store, call: &mut Call) -> Result {
     let (key, member) = (call.shift(), call.shift());
-    let more = floats::read(store.view(), call.shift())?.ok_or(scores::NOT_A_FLOAT)?;
+    let more = floats::parse_metered(store.view(), call.shift())?.ok_or(scores::NOT_A_FLOAT)?;
     if !more.is_finite() {
         return Err("ERR value is NaN or Infinity".into());
     }
     let old = store.view().present(key, Hash)?.value(member).unwrap_or(b"0");
     store.view().spend(old.len());
-    let old = floats::read(store.view(), old)?.ok_or("ERR hash value is not a float")?;
+    let old = floats::parse_metered(store.view(), old)?.ok_or("ERR hash value is not a float")?;
     let sum = floats::sum(old, more)?;
     set(store, key, [Element { member, value: sum.as_bytes() }], Lifetime::AsBefore)?;
     reply::bulk(call.reply, sum.as_bytes());

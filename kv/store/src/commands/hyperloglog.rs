@@ -22,20 +22,20 @@ use crate::types::value::Value;
 
 /// The HyperLogLog commands.
 #[rustfmt::skip]
-pub const ROWS: &[Row] = &[
+pub const COMMANDS: &[Row] = &[
     row("pfadd", -2, NINTH, &[HYPERLOGLOG, FAST], key(INSERTS), PerArgument, "p N")
         .grows(pfadd),
-    row("pfmerge", -2, NINTH, &[HYPERLOGLOG], unlike(All, MERGES, READS), PerArgument, "q p")
-        .tells("pfadd").grows(pfmerge),
+    row("pfmerge", -2, NINTH, &[HYPERLOGLOG], unlike(All, PFMERGE_TARGET_USE, READS), PerArgument, "q p")
+        .event_name("pfadd").grows(pfmerge),
     row("pfcount", -2, NINTH, &[HYPERLOGLOG], keys(All, &["RW", "access"]), PerArgument, "p q")
         .reads(pfcount),
 ];
 
-/// What `PFMERGE` does with its first key.
-const MERGES: Use = &["RW", "access", "insert"];
+/// The key flags of `PFMERGE`'s destination key.
+const PFMERGE_TARGET_USE: Use = &["RW", "access", "insert"];
 
 /// Number of registers whose merging is one unit of work.
-const A_UNIT: usize = 16;
+const REGISTERS_PER_WORK_UNIT: usize = 16;
 
 /// Austin Appleby's MurmurHash64A, with the seed of Redis.
 pub fn hash(bytes: &[u8]) -> u64 {
@@ -53,7 +53,7 @@ fn register(member: &[u8]) -> Register {
     (hash as usize % REGISTERS, 1 + (hash >> INDEX_BITS | 1 << COUNTED_BITS).trailing_zeros() as u8)
 }
 
-/// Pays for merging a string into a union with `used` registers that are not zero.
+/// Charges for merging a string into a union that has `used` nonzero registers.
 fn pay_for_merging(view: View, string: &[u8], used: impl FnOnce() -> usize) -> Result {
     if !view.pays_per_visit() {
         return Ok(());
@@ -61,12 +61,16 @@ fn pay_for_merging(view: View, string: &[u8], used: impl FnOnce() -> usize) -> R
     // A byte holds at most four registers.
     let own = 4 * string.len();
     let visited = if own < REGISTERS { own + used() } else { own };
-    view.afford(visited.min(REGISTERS) / A_UNIT + 1)
+    view.afford(visited.min(REGISTERS) / REGISTERS_PER_WORK_UNIT + 1)
 }
 
-/// Below level 11, each key has the full price, whatever it holds.
+/// Below level 11, charges the price of a dense HyperLogLog for each key, whatever it holds.
 fn pay_for_keys(view: View, count: usize) -> Result {
-    if view.pays_per_visit() { Ok(()) } else { view.afford(count * REGISTERS / A_UNIT) }
+    if view.pays_per_visit() {
+        Ok(())
+    } else {
+        view.afford(count * REGISTERS / REGISTERS_PER_WORK_UNIT)
+    }
 }
 
 fn union(view: View, keys: Arguments) -> Result<Union> {
@@ -96,7 +100,7 @@ fn pfadd(store: &mut Store, call: &mut Call) -> Result {
             }
         }
         sparse => {
-            store.view().spend(sparse.map_or(0, <[u8]>::len) / A_UNIT);
+            store.view().spend(sparse.map_or(0, <[u8]>::len) / REGISTERS_PER_WORK_UNIT);
             let changed = match sparse.and_then(|sparse| registers::spliced(sparse, &added)) {
                 Some(changed) => changed,
                 None => registers::rewritten(sparse, &added)?,
@@ -126,8 +130,9 @@ fn pfcount(view: View, call: &mut Call) -> Result {
     Ok(())
 }
 
-/// Redis keeps the count in the string's header. A read must not change replicated state, so here
-/// a long string keeps it beside its bytes. The price is the same whether it is known or not.
+/// Estimates the cardinality of one key. Redis caches the count in the string's header, but a read
+/// must not change replicated state, so a long string caches it outside its bytes. The price does
+/// not depend on whether the cache is filled.
 fn count_one(view: View, key: &[u8]) -> Result<i64> {
     pay_for_keys(view, 1)?;
     let Some(pair) = view.pair(key) else { return Ok(0) };

@@ -1,7 +1,9 @@
 //! Commands on keys of any type.
 
 use crate::commands::row::Price::{By, Free, PerArgument};
-use crate::commands::row::{Bill, Call, FIRST, NINTH, Row, STRINGS, TENTH, container, help, row};
+use crate::commands::row::{
+    Call, FIRST, NINTH, PriceInput, Row, STRING_COPY_PRICE, TENTH, container, help, row,
+};
 use crate::events::keys::KeyEvent;
 use crate::keyspace::database::counted;
 use crate::keyspace::pair::OF_KEY;
@@ -19,7 +21,7 @@ use crate::protocol::numbers::integer;
 use crate::protocol::reply::{self, SYNTAX_ERROR};
 
 #[rustfmt::skip]
-pub const ROWS: &[Row] = &[
+pub const COMMANDS: &[Row] = &[
     row("exists", -2, FIRST, &[KEYSPACE, FAST], keys(All, INSPECTS), Free, "K K")
         .reads(exists),
     row("del", -2, FIRST, &[KEYSPACE], keys(All, REMOVES), Free, "K K")
@@ -29,7 +31,7 @@ pub const ROWS: &[Row] = &[
     row("dbsize", 1, FIRST, &[KEYSPACE, FAST], NO_KEYS, Free, "")
         .reads(dbsize),
     row("keys", 2, FIRST, &[KEYSPACE, DANGEROUS], ANY_KEY, By(price_of_keys), "*")
-        .reads(list),
+        .reads(list_keys),
     row("flushall", -1, FIRST, &[KEYSPACE, DANGEROUS], ANY_KEY, Free, "")
         .writes(|store, call| flush(call, || store.clear_all())),
     row("flushdb", -1, FIRST, &[KEYSPACE, DANGEROUS], ANY_KEY, Free, "")
@@ -38,10 +40,10 @@ pub const ROWS: &[Row] = &[
         .writes(del),
     row("touch", -2, NINTH, &[KEYSPACE, FAST], keys(All, INSPECTS), Free, "K")
         .reads(exists),
-    row("rename", 3, NINTH, &[KEYSPACE], unlike(Two, TAKES, REPLACES), STRINGS, "K K")
-        .tells("").writes(rename),
-    row("renamenx", 3, NINTH, &[KEYSPACE, FAST], unlike(Two, TAKES, CREATES), STRINGS, "K K")
-        .tells("").writes(renamenx),
+    row("rename", 3, NINTH, &[KEYSPACE], unlike(Two, TAKES, REPLACES), STRING_COPY_PRICE, "K K")
+        .event_name("").writes(rename),
+    row("renamenx", 3, NINTH, &[KEYSPACE, FAST], unlike(Two, TAKES, CREATES), STRING_COPY_PRICE, "K K")
+        .event_name("").writes(renamenx),
     container("object", NINTH, &[KEYSPACE], OBJECT),
     container("memory", NINTH, &[], MEMORY),
 ];
@@ -53,7 +55,7 @@ const OBJECT: &[Row] = &[
     row("object|refcount", 3, NINTH, &[KEYSPACE], key(INSPECTS), Free, "K")
         .reads(refcount),
     row("object|idletime", 3, NINTH, &[KEYSPACE], key(INSPECTS), Free, "K")
-        .reads(untracked),
+        .reads(reply_access_not_tracked),
     row("object|freq", 3, NINTH, &[KEYSPACE], key(INSPECTS), Free, "K")
         .reads(frequency),
     row("object|help", 2, NINTH, &[KEYSPACE], NO_KEYS, Free, "")
@@ -81,7 +83,8 @@ fn memory_help(view: View, call: &mut Call) -> Result {
         "MEMORY STATS",
         "Tells what this node's memory holds.",
     ];
-    // Sessions keep replies, so that of level 9 stays as its program gives it.
+    // Client sessions cache replies in the replicated state, so the reply at level 9 must stay the
+    // same as in the release that introduced that level.
     help(call, if view.store.state.level < TENTH { &lines[..2] } else { &lines })
 }
 
@@ -91,7 +94,8 @@ fn encoding(view: View, call: &mut Call) -> Result {
     Ok(())
 }
 
-/// Estimates from the content alone, since scripts must see the same on all nodes.
+/// Handles `MEMORY USAGE`. The estimate depends only on the content, because scripts must get the
+/// same result on all nodes.
 fn usage(view: View, call: &mut Call) -> Result {
     let key = call.shift();
     while let Some(option) = call.arguments.next() {
@@ -122,12 +126,12 @@ fn frequency(view: View, call: &mut Call) -> Result {
     let key = call.arguments.clone().shift();
     match view.store.frequency(view.scope.database, key) {
         Some(count) if view.contains(key) => reply::integer(call.reply, count as i64),
-        _ => untracked(view, call)?,
+        _ => reply_access_not_tracked(view, call)?,
     }
     Ok(())
 }
 
-fn untracked(view: View, call: &mut Call) -> Result {
+fn reply_access_not_tracked(view: View, call: &mut Call) -> Result {
     if view.contains(call.shift()) {
         return Err("ERR access to keys is not tracked, since reads do not enter the log".into());
     }
@@ -136,15 +140,15 @@ fn untracked(view: View, call: &mut Call) -> Result {
 }
 
 fn rename(store: &mut Store, call: &mut Call) -> Result {
-    renames(store, &mut call.arguments, true).map(|_| reply::ok(call.reply))
+    rename_key(store, &mut call.arguments, true).map(|_| reply::ok(call.reply))
 }
 
 fn renamenx(store: &mut Store, call: &mut Call) -> Result {
-    renames(store, &mut call.arguments, false).map(|renamed| reply::boolean(call.reply, renamed))
+    rename_key(store, &mut call.arguments, false).map(|renamed| reply::boolean(call.reply, renamed))
 }
 
-/// Gives the first key the name of the second, and returns whether it did.
-fn renames(store: &mut Store, keys: &mut Arguments, replaces: bool) -> Result<bool> {
+/// Renames the first key to the second, and returns whether it did.
+fn rename_key(store: &mut Store, keys: &mut Arguments, replaces: bool) -> Result<bool> {
     let (old, new) = (keys.shift(), keys.shift());
     store.pair(old).ok_or("ERR no such key")?;
     let renames = old != new && (replaces || !store.contains(new));
@@ -184,12 +188,12 @@ pub fn price_of_match(arguments: &Arguments) -> usize {
     4 + arguments.length() / 16
 }
 
-fn price_of_keys(bill: Bill) -> usize {
-    bill.view.database().pairs.len().saturating_mul(price_of_match(&bill.arguments))
+fn price_of_keys(input: PriceInput) -> usize {
+    input.view.database().pairs.len().saturating_mul(price_of_match(&input.arguments))
 }
 
-/// `KEYS`: sorted, which Redis does not promise.
-fn list(view: View, call: &mut Call) -> Result {
+/// Handles `KEYS`. The result is sorted, although Redis does not guarantee an order.
+fn list_keys(view: View, call: &mut Call) -> Result {
     let pattern = call.shift();
     let mut matched = Ok(true);
     let keys = view.sorted_keys(|key| {

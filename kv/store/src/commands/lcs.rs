@@ -1,7 +1,7 @@
 //! `LCS`: the longest common subsequence of two strings.
 
 use crate::commands::row::Price::By;
-use crate::commands::row::{Bill, Call, NINTH, Row, row};
+use crate::commands::row::{Call, NINTH, PriceInput, Row, row};
 use crate::keyspace::view::View;
 use crate::protocol::categories::STRING;
 use crate::protocol::error::{Error, Result};
@@ -11,7 +11,7 @@ use crate::protocol::numbers::integer;
 use crate::protocol::reply::{self, SYNTAX_ERROR};
 
 #[rustfmt::skip]
-pub const ROWS: &[Row] = &[
+pub const COMMANDS: &[Row] = &[
     row("lcs", -3, NINTH, &[STRING], keys(Two, READS), By(price), "K K")
         .reads(lcs),
 ];
@@ -19,10 +19,11 @@ pub const ROWS: &[Row] = &[
 /// Maximum product of the two lengths.
 const MAX_CELLS: usize = 1 << 24;
 
-fn price(bill: Bill) -> usize {
-    let cells = bill.lengths().map(|length| length + 1).fold(1, usize::saturating_mul);
-    // More cells are refused, with an error that says why.
-    (if bill.view.store.is_metered() { cells.min(MAX_CELLS) } else { cells }) / 2
+fn price(input: PriceInput) -> usize {
+    let cells = input.string_lengths().map(|length| length + 1).fold(1, usize::saturating_mul);
+    // Cap the price, so that oversized inputs get the specific error from `lcs` instead of running
+    // out of steps.
+    (if input.view.store.is_metered() { cells.min(MAX_CELLS) } else { cells }) / 2
 }
 
 fn lcs(view: View, call: &mut Call) -> Result {
@@ -49,9 +50,10 @@ fn lcs(view: View, call: &mut Call) -> Result {
         let text = "ERR strings too long for LCS: the product of their lengths exceeds 16777216";
         return Err(Error::over_limit(text));
     }
-    // The limit is replicated state, so it stays that of a table with a number in each cell.
+    // The memory charge must not change within a level, so it is still that of a table with one
+    // `u16` per cell.
     view.check_scratch((one.len() + 1) * (other.len() + 1) * size_of::<u16>())?;
-    let common = common_places(one, other);
+    let common = common_indexes(one, other);
     if wants_runs {
         put_runs(&common, shortest, with_lengths, call.reply);
     } else if wants_length {
@@ -66,8 +68,8 @@ fn lcs(view: View, call: &mut Call) -> Result {
 /// Returns a row of bits for each byte of `one`, with a bit for each byte of `other`. A bit is zero
 /// where that byte of `other` makes the subsequence of the two prefixes longer. This is the
 /// bit-parallel algorithm of Crochemore, Iliopoulos, Pinzon and Reid (2001).
-fn rows_of_bits(one: &[u8], other: &[u8], words: usize) -> Vec<u64> {
-    // For each different byte of `one`, the bits of the places where `other` has it.
+fn compute_bit_rows(one: &[u8], other: &[u8], words: usize) -> Vec<u64> {
+    // For each distinct byte of `one`, a bitmap of the positions at which it occurs in `other`.
     let (mut starts, mut matches) = ([None; 256], Vec::new());
     for byte in one {
         starts[usize::from(*byte)].get_or_insert_with(|| {
@@ -94,9 +96,9 @@ fn rows_of_bits(one: &[u8], other: &[u8], words: usize) -> Vec<u64> {
 }
 
 /// Returns where each byte of the subsequence is in both strings, the last byte first.
-fn common_places(one: &[u8], other: &[u8]) -> Vec<[usize; 2]> {
+fn common_indexes(one: &[u8], other: &[u8]) -> Vec<[usize; 2]> {
     let words = other.len().div_ceil(64);
-    let rows = rows_of_bits(one, other, words);
+    let rows = compute_bit_rows(one, other, words);
     let lengthens =
         |row: usize, column: usize| rows[row * words + column / 64] >> (column % 64) & 1 == 0;
     let (mut row, mut column, mut places) = (one.len(), other.len(), Vec::new());

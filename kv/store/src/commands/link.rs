@@ -1,5 +1,5 @@
-//! `RAFT.LINK`: opens and ends the link, and takes its items. An item takes effect as a whole and
-//! once, or not at all.
+//! `RAFT.LINK`, which manages the link that imports data from another server, and applies the items
+//! (batches of commands) sent over it. Each item is applied atomically and at most once.
 
 pub mod replicated_commands;
 
@@ -7,7 +7,7 @@ use messages::Level;
 
 use crate::capacity::number;
 use crate::commands::row::Price::Forbidden;
-use crate::commands::row::{Call, Find, Row, TENTH, container, help, row};
+use crate::commands::row::{Call, CommandLookup, Row, TENTH, container, help, row};
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
 use crate::link::{self, BESIDES_VALUE, CLAIMED, Item, Link, MOVED_ON, Phase, Status, SwitchClaim};
@@ -20,26 +20,26 @@ use crate::protocol::reply::{self, SYNTAX_ERROR};
 use crate::protocol::scope::DATABASES;
 use crate::scripts::libraries::Libraries;
 
-pub const ROWS: &[Row] = &[container("raft.link", TENTH, &[ADMIN], SUBCOMMANDS)];
+pub const COMMANDS: &[Row] = &[container("raft.link", TENTH, &[ADMIN], SUBCOMMANDS)];
 
 #[rustfmt::skip]
 const SUBCOMMANDS: &[Row] = &[
     row("raft.link|status", 2, TENTH, &[ADMIN], NO_KEYS, Forbidden, "")
         .reads(status),
     row("raft.link|begin", -3, TENTH, &[ADMIN], NO_KEYS, Forbidden, "K | K replace")
-        .writes(|store, call| alone(store, call, begin)),
+        .writes(|store, call| outside_transaction(store, call, begin)),
     row("raft.link|again", 3, TENTH, &[ADMIN], NO_KEYS, Forbidden, "N")
-        .writes(|store, call| alone(store, call, again)),
+        .writes(|store, call| outside_transaction(store, call, restart_copy)),
     row("raft.link|resume", 3, TENTH, &[ADMIN], NO_KEYS, Forbidden, "N")
-        .writes(|store, call| alone(store, call, resume)),
+        .writes(|store, call| outside_transaction(store, call, resume)),
     row("raft.link|feed", 7, TENTH, &[ADMIN], NO_KEYS, Forbidden, "N 0 K part K")
-        .writes(|store, call| alone(store, call, feed)),
+        .writes(|store, call| outside_transaction(store, call, feed)),
     row("raft.link|fence", 2, TENTH, &[ADMIN], NO_KEYS, Forbidden, "")
-        .writes(|store, call| alone(store, call, fence)),
+        .writes(|store, call| outside_transaction(store, call, fence)),
     row("raft.link|end", -2, TENTH, &[ADMIN], NO_KEYS, Forbidden, " | discard")
-        .writes(|store, call| alone(store, call, end)),
+        .writes(|store, call| outside_transaction(store, call, end)),
     row("raft.link|switch", -4, Level::FOURTEENTH, &[ADMIN], NO_KEYS, Forbidden, "K claim N | K renew N | K release | K fence | K end")
-        .writes(|store, call| alone(store, call, switch)),
+        .writes(|store, call| outside_transaction(store, call, switch)),
     row("raft.link|help", 2, TENTH, &[ADMIN], NO_KEYS, Forbidden, "")
         .reads(|_, call| help(call, HELP)),
 ];
@@ -53,11 +53,16 @@ const HELP: &[&str] = &[
     "BEGIN, AGAIN, RESUME, FEED: for raft import and raft follow.",
 ];
 
-const NO_LINE: &str = "ERR a source or a position is a line of at most 1024 bytes";
+const INVALID_LINE: &str = "ERR a source or a position is a line of at most 1024 bytes";
 const DAMAGED: &str = "ERR the item does not consist of commands; not applied";
 
-/// The journal does not cover the link, so no transaction may change it.
-fn alone(store: &mut Store, call: &mut Call, act: fn(&mut Store, &mut Call) -> Result) -> Result {
+/// Runs `act`, unless a transaction is open. The undo journal does not cover the link's state, so a
+/// transaction could not roll it back.
+fn outside_transaction(
+    store: &mut Store,
+    call: &mut Call,
+    act: fn(&mut Store, &mut Call) -> Result,
+) -> Result {
     match store.request.journal.is_open() {
         true => Err("ERR RAFT.LINK is not allowed inside a transaction".into()),
         false => act(store, call),
@@ -94,13 +99,13 @@ fn flush(store: &mut Store) {
     store.state.scripts.libraries = Libraries::default();
 }
 
-/// Begins a new run, and answers with it.
-fn next_run(store: &mut Store, call: &mut Call) {
+/// Increments the link's run number, and replies with the new one.
+fn begin_next_run(store: &mut Store, call: &mut Call) {
     store.state.link.status.run = store.state.link.status.run.wrapping_add(1);
     reply::count(call.reply, store.state.link.status.run as usize);
 }
 
-fn note_feeding(store: &mut Store) {
+fn record_feed_time(store: &mut Store) {
     let now = store.state.now.millis(Scale::Wall).max(0) as u64;
     store.state.link.fed_at = (store.state.level > TENTH).then_some(now);
 }
@@ -110,12 +115,12 @@ fn begin_copy(store: &mut Store, call: &mut Call, source: String) {
     let (phase, run) = (Phase::Loading, store.state.link.status.run);
     let status = Status { phase, source, run, is_partial: true, ..Status::default() };
     store.state.link = Link { status, claim: store.state.link.claim.take(), ..Link::default() };
-    note_feeding(store);
-    next_run(store, call);
+    record_feed_time(store);
+    begin_next_run(store, call);
 }
 
 fn begin(store: &mut Store, call: &mut Call) -> Result {
-    let source = link::line(call.shift()).ok_or(NO_LINE)?;
+    let source = link::line(call.shift()).ok_or(INVALID_LINE)?;
     if !has_option(call, b"REPLACE")? {
         if store.state.link.is_open() {
             return Err(already_open(&store.state.link.status));
@@ -130,20 +135,20 @@ fn begin(store: &mut Store, call: &mut Call) -> Result {
     Ok(())
 }
 
-/// Takes the number of a run, and refuses unless that is the present one of a link with a source.
+/// Consumes a run number, and fails unless it is the current run of a link that has a source.
 fn check_run(Link { status, .. }: &Link, call: &mut Call) -> Result {
     let is_present = number(call.shift()).ok_or(reply::NOT_AN_INTEGER)? == status.run;
     if status.phase.has_source() && is_present { Ok(()) } else { Err(MOVED_ON.into()) }
 }
 
-fn again(store: &mut Store, call: &mut Call) -> Result {
+fn restart_copy(store: &mut Store, call: &mut Call) -> Result {
     check_run(&store.state.link, call)?;
     begin_copy(store, call, store.state.link.status.source.clone());
     Ok(())
 }
 
 fn resume(store: &mut Store, call: &mut Call) -> Result {
-    check_run(&store.state.link, call).map(|()| next_run(store, call))
+    check_run(&store.state.link, call).map(|()| begin_next_run(store, call))
 }
 
 fn fence(store: &mut Store, call: &mut Call) -> Result {
@@ -156,7 +161,7 @@ fn fence(store: &mut Store, call: &mut Call) -> Result {
     Ok(())
 }
 
-/// Without an open link it does nothing, so it can be repeated.
+/// Handles `RAFT.LINK END`. It does nothing if no link is open, so it is safe to repeat.
 fn end(store: &mut Store, call: &mut Call) -> Result {
     match (has_option(call, b"DISCARD")?, store.state.link.status.phase) {
         (_, Phase::None | Phase::Ended) => {}
@@ -178,8 +183,8 @@ fn end(store: &mut Store, call: &mut Call) -> Result {
     Ok(())
 }
 
-/// Takes a step of a `raft switch`. Only the switch that has claimed the link last may take any other
-/// than a claim, even after its time is over.
+/// Executes one step of `raft switch`. Any step other than `claim` is only allowed for the switch
+/// that claimed the link last, even if that claim has expired.
 fn switch(store: &mut Store, call: &mut Call) -> Result {
     let token = link::line(call.shift()).ok_or(SYNTAX_ERROR)?;
     let (step, now) =
@@ -203,7 +208,7 @@ fn switch(store: &mut Store, call: &mut Call) -> Result {
             b"fence" => return fence(store, call),
             b"end" => return end(store, call),
             b"release" => own.until = 0,
-            // A late renewal must not shorten a later one.
+            // A delayed renewal must not shorten a claim that a newer renewal has extended.
             _ => own.until = own.until.max(until),
         },
         _ => return Err("ERR another raft switch has claimed the link; not applied".into()),
@@ -216,7 +221,7 @@ fn feed(store: &mut Store, call: &mut Call) -> Result {
     check_run(&store.state.link, call)?;
     let [serial, position, kind, commands] = call.arguments.several();
     let serial = number(serial).ok_or(reply::NOT_AN_INTEGER)?;
-    let position = link::line(position).ok_or(NO_LINE)?;
+    let position = link::line(position).ok_or(INVALID_LINE)?;
     let is_whole = kind.eq_ignore_ascii_case(b"WHOLE");
     if !is_whole && !kind.eq_ignore_ascii_case(b"PART") {
         return Err(SYNTAX_ERROR.into());
@@ -225,7 +230,7 @@ fn feed(store: &mut Store, call: &mut Call) -> Result {
         return Err(MOVED_ON.into());
     }
     let item = Item { serial, position: &position, is_whole, commands };
-    if let Err(error) = take(store, item, call.find) {
+    if let Err(error) = apply_item(store, item, call.find) {
         if error.is_limit() {
             return Err(error);
         }
@@ -238,18 +243,19 @@ fn feed(store: &mut Store, call: &mut Call) -> Result {
     status.phase = if is_whole { Phase::Following } else { Phase::Loading };
     (status.serial, status.is_partial) = (item.next_serial(), !is_whole);
     status.position = position;
-    note_feeding(store);
+    record_feed_time(store);
     reply::ok(call.reply);
     Ok(())
 }
 
-/// Runs the commands that an item completes, and keeps the rest. An error leaves all as it was.
-fn take(store: &mut Store, item: Item, find: Find) -> Result {
+/// Runs the commands that an item completes, and buffers a trailing partial command. On error,
+/// nothing changes.
+fn apply_item(store: &mut Store, item: Item, find: CommandLookup) -> Result {
     let mut bytes = std::mem::take(&mut store.state.link.begun);
     let before = bytes.len();
     bytes.extend_from_slice(item.commands);
     let taken = store.whole_or_not(|store| {
-        let taken = run_complete(store, &bytes, item.is_whole, find);
+        let taken = run_complete_commands(store, &bytes, item.is_whole, find);
         taken.inspect_err(|error| store.meter().refuse(error))
     });
     match taken {
@@ -261,11 +267,16 @@ fn take(store: &mut Store, item: Item, find: Find) -> Result {
     taken.map(drop)
 }
 
-/// Returns the size of the commands that were complete.
-fn run_complete(store: &mut Store, bytes: &[u8], is_whole: bool, find: Find) -> Result<usize> {
+/// Runs the complete commands at the start of `bytes`, and returns their total size.
+fn run_complete_commands(
+    store: &mut Store,
+    bytes: &[u8],
+    is_whole: bool,
+    find: CommandLookup,
+) -> Result<usize> {
     let (mut runner, mut rest) = (replicated_commands::Runner::new(store, find), bytes);
-    let mut behind = rest;
-    while let Some(command) = take_argument(&mut behind) {
+    let mut remaining = rest;
+    while let Some(command) = take_argument(&mut remaining) {
         let [database @ 0..DATABASES, request @ ..] = command else {
             return Err(Error::over_limit(DAMAGED));
         };
@@ -274,7 +285,7 @@ fn run_complete(store: &mut Store, bytes: &[u8], is_whole: bool, find: Find) -> 
             *database,
             Arguments::decode(request).ok_or(Error::over_limit(DAMAGED))?,
         )?;
-        rest = behind;
+        rest = remaining;
     }
     let most = store.state.limits.reply + BESIDES_VALUE;
     if is_whole && !rest.is_empty() {
@@ -287,7 +298,7 @@ fn run_complete(store: &mut Store, bytes: &[u8], is_whole: bool, find: Find) -> 
 }
 
 impl Store {
-    /// Where the link stands.
+    /// Returns the status of the link.
     pub fn link(&self) -> &Status {
         &self.state.link.status
     }

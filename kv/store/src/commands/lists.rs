@@ -1,6 +1,6 @@
 //! The Redis list commands (`LPUSH`, `LPOP`, `LRANGE` and so on), apart from the blocking ones.
 
-use crate::commands::collection_helpers::{self, Pop, Shape, Span};
+use crate::commands::collection_helpers::{self, IndexRange, Pop, ReplyShape};
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, NINTH, Row, row};
 use crate::keyspace::store::Store;
@@ -22,7 +22,7 @@ use crate::protocol::reply::{self, SYNTAX_ERROR};
 /// in Redis, the feature level that introduced it, its ACL categories, its keys, its cost, example
 /// arguments for tests, and its handler.
 #[rustfmt::skip]
-pub const ROWS: &[Row] = &[
+pub const COMMANDS: &[Row] = &[
     row("lpush", -3, NINTH, &[LIST, FAST], key(INSERTS), PerArgument, "l N N N")
         .grows(|store, call| push(store, call, Front)),
     row("rpush", -3, NINTH, &[LIST, FAST], key(INSERTS), PerArgument, "l N N N")
@@ -99,9 +99,8 @@ fn pop(store: &mut Store, call: &mut Call, end: End) -> Result {
     }
     match collection_helpers::optional_count(&mut call.arguments)? {
         Some(_) if !store.contains(key) => reply::null_array(call.reply),
-        Some(count) => {
-            Pop { kind: List, end, count, shape: Shape::Members }.apply(store, key, call.reply)?
-        }
+        Some(count) => Pop { kind: List, end, count, shape: ReplyShape::Members }
+            .apply(store, key, call.reply)?,
         None => pop_one(store, key, end, call.reply)?,
     }
     Ok(())
@@ -109,7 +108,7 @@ fn pop(store: &mut Store, call: &mut Call, end: End) -> Result {
 
 /// Removes the element at `end` of the list, and writes it to `reply`, or null if there is none.
 fn pop_one(store: &mut Store, key: &[u8], end: End, reply: &mut Vec<u8>) -> Result {
-    store.name_changes(collection_helpers::name_of_pop(List, end));
+    store.name_changes(collection_helpers::pop_event_name(List, end));
     let popped = store.edit(key, List, |list| {
         reply::optional_bulk(reply, element_at_end(list, end));
         list.remove(end.part(0..list.len(), 0, 1))
@@ -127,7 +126,7 @@ fn element_at_end(list: &Collection, end: End) -> Option<&[u8]> {
 fn lmove(store: &mut Store, call: &mut Call) -> Result {
     let (source, target) = (call.shift(), call.shift());
     let mut end = |default| {
-        call.arguments.next().map_or(Ok(default), |word| collection_helpers::end(word, List))
+        call.arguments.next().map_or(Ok(default), |word| collection_helpers::parse_end(word, List))
     };
     move_element(store, (source, end(Back)?), (target, end(Front)?), call.reply)
 }
@@ -194,7 +193,7 @@ fn linsert(store: &mut Store, call: &mut Call) -> Result {
 /// Parses an index argument, which counts from the back if it is negative. Returns the index from
 /// the front, or `None` if it is out of range.
 fn resolve_index(list: &Collection, index: &[u8]) -> Result<Option<usize>> {
-    Ok(Span::parse(index, index)?.among(list.len()).next())
+    Ok(IndexRange::parse(index, index)?.resolve_within(list.len()).next())
 }
 
 /// Handles `LSET`: replaces the element at an index.
@@ -235,10 +234,10 @@ fn lrem(store: &mut Store, call: &mut Call) -> Result {
 
 /// Handles `LTRIM`: removes all elements outside a range of indexes.
 fn ltrim(store: &mut Store, call: &mut Call) -> Result {
-    let (key, span) = (call.shift(), Span::parse(call.shift(), call.shift())?);
+    let (key, span) = (call.shift(), IndexRange::parse(call.shift(), call.shift())?);
     // Redis counts `LTRIM` as a change even if it removes nothing, hence the `1 +`.
     let trimmed = store.edit(key, List, |list| {
-        let kept = span.among(list.len());
+        let kept = span.resolve_within(list.len());
         1 + list.remove(kept.end..list.len()) + list.remove(0..kept.start)
     });
     trimmed.map(|_| reply::ok(call.reply))
@@ -254,13 +253,13 @@ fn lindex(view: View, call: &mut Call) -> Result {
 
 /// Handles `LRANGE`: replies with the elements in a range of indexes.
 fn lrange(view: View, call: &mut Call) -> Result {
-    let (key, span) = (call.shift(), Span::parse(call.shift(), call.shift())?);
+    let (key, span) = (call.shift(), IndexRange::parse(call.shift(), call.shift())?);
     let list = view.collection(key, List)?;
-    let range = span.among(list.len());
+    let range = span.resolve_within(list.len());
     collection_helpers::put_all(
         view,
         call.reply,
-        Shape::Members,
+        ReplyShape::Members,
         range.len(),
         list.elements(range, Front),
     )

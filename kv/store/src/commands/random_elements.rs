@@ -1,6 +1,6 @@
-//! The commands that draw elements at random.
+//! The commands that return random elements of a collection.
 
-use crate::commands::collection_helpers::{self, Shape};
+use crate::commands::collection_helpers::{self, ReplyShape};
 use crate::commands::row::Call;
 use crate::keyspace::view::View;
 use crate::memory::element::Kind;
@@ -9,8 +9,8 @@ use crate::protocol::error::{Error, Result};
 use crate::protocol::numbers::integer;
 use crate::protocol::reply::{self, SYNTAX_ERROR};
 
-/// Maximum number of elements that are drawn with repetition.
-const MOST_REPEATED: u64 = 1 << 22;
+/// The maximum number of elements for a negative count, which allows repeats.
+const MAX_COUNT_WITH_REPEATS: u64 = 1 << 22;
 
 const TOO_MANY: &str = "ERR value is out of range, at most 4194304 elements are drawn at a time";
 
@@ -32,7 +32,7 @@ pub fn random_elements(view: View, call: &mut Call, kind: Kind) -> Result {
             view.check_gathered(len.min(different as usize))?;
             view.draw_places(different as usize, len)
         }
-        repeated @ ..=MOST_REPEATED => {
+        repeated @ ..=MAX_COUNT_WITH_REPEATS => {
             view.check_scratch(repeated as usize * size_of::<u64>())?;
             (0..repeated).map(|_| view.draw_below(len)).collect()
         }
@@ -48,7 +48,7 @@ pub fn random_elements(view: View, call: &mut Call, kind: Kind) -> Result {
     )
 }
 
-fn options(arguments: &mut Arguments, kind: Kind) -> Result<(i64, Shape)> {
+fn options(arguments: &mut Arguments, kind: Kind) -> Result<(i64, ReplyShape)> {
     if kind == Kind::Set && arguments.len() > 1 {
         return Err(SYNTAX_ERROR.into());
     }
@@ -60,9 +60,9 @@ fn options(arguments: &mut Arguments, kind: Kind) -> Result<(i64, Shape)> {
         );
     }
     let shape = match (arguments.len(), kind, &arguments.shift().to_ascii_uppercase()[..]) {
-        (0, ..) => return Ok((count, Shape::Members)),
-        (1, Kind::Hash, b"WITHVALUES") => Shape::WithValues,
-        (1, Kind::SortedSet, b"WITHSCORES") => Shape::WithScores,
+        (0, ..) => return Ok((count, ReplyShape::Members)),
+        (1, Kind::Hash, b"WITHVALUES") => ReplyShape::WithValues,
+        (1, Kind::SortedSet, b"WITHSCORES") => ReplyShape::WithScores,
         _ => return Err(SYNTAX_ERROR.into()),
     };
     if count.abs() > i64::MAX / 2 {

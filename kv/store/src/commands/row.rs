@@ -1,4 +1,5 @@
-//! A row states all that is known of a command; a [`Call`] is what its handler gets.
+//! The types of the command table. A [`Row`] describes a command, and a [`Call`] is the invocation
+//! that its handler receives.
 
 use messages::Level;
 
@@ -26,28 +27,28 @@ pub const TENTH: Level = Level::TENTH;
 pub const TWELFTH: Level = Level::TWELFTH;
 pub const THIRTEENTH: Level = Level::THIRTEENTH;
 
-/// A command, or a subcommand. The function `row` begins one.
+/// The command table's entry for a command or subcommand. The `row` function starts building one.
 #[derive(Clone, Copy, Debug)]
 pub struct Row {
     /// The name in lower case, as error replies print it; `command|subcommand` for a subcommand.
     pub name: &'static str,
     /// Number of arguments, the name included. A negative number is the minimum.
     pub arity: i32,
-    /// The level from which on the command exists.
+    /// The feature level that introduced the command.
     pub level: Level,
-    /// The categories, without those that [`categories`](Row::categories) derives.
+    /// The explicitly listed ACL categories. [`categories`](Row::categories) adds the derived ones.
     pub stated: Categories,
     /// The keys, and what is done with them.
     pub keys: KeyUses,
-    /// Whether the command may make the store hold more than before.
+    /// Whether the command may increase the store's memory use.
     pub grows: bool,
-    /// The subcommands. From level 9 on, only they are executed.
+    /// The subcommands. If there are any, the row's own handler is only used below level 9.
     pub subcommands: &'static [Row],
-    /// The row below level 10, if that has another arity.
-    earlier: Option<&'static Row>,
+    /// The row to use instead below level 10, if the command had a different arity then.
+    before_level_10: Option<&'static Row>,
     pub(crate) price: Price,
     pub(crate) handler: Handler,
-    /// The event that its changes are, unless the handler names them.
+    /// The keyspace event for the command's changes, unless the handler sets another.
     event: KeyEvent,
     examples: &'static str,
 }
@@ -57,71 +58,75 @@ pub struct Row {
 #[derive(Clone, Copy, Debug)]
 pub enum Handler {
     Read(fn(View, &mut Call) -> Result),
-    /// Such a command enters the log.
+    /// A command with this kind of handler is replicated through the log.
     Write(fn(&mut Store, &mut Call) -> Result),
 }
 
-/// What a command costs, in steps, besides the size of request and reply and the
-/// [work](crate::keyspace::work_costs) that the handler counts. At level 9 only scripts pay. Prices
-/// decide where a request ends, so they must depend only on replicated state, and change only with
-/// the level.
+/// The price of a command in steps, in addition to the size of its request and reply and the
+/// [work](crate::keyspace::work_costs) that the handler counts. At level 9 only scripts are
+/// charged. Prices determine where a request hits its limit, so they must depend only on replicated
+/// state, and may change only with a new level.
 #[derive(Clone, Copy, Debug)]
 pub enum Price {
     /// Scripts may not call the command.
     Forbidden,
-    /// Nothing besides.
+    /// No additional cost.
     Free,
     /// A unit of work for each argument.
     PerArgument,
-    /// What a function finds before the command runs.
-    By(fn(Bill) -> usize),
+    /// The price is computed by this function before the command runs.
+    By(fn(PriceInput) -> usize),
     /// A step for every eight bytes that the string of the first key gains, and this many for each
     /// byte of the arguments.
     Growth(usize),
 }
 
 /// The price of reading or copying the string of the first key; below level 11, those of all keys.
-pub const STRINGS: Price = Price::By(price_of_strings);
+pub const STRING_COPY_PRICE: Price = Price::By(price_of_strings);
 
-pub fn price_of_strings(bill: Bill) -> usize {
-    bill.lengths().take(if bill.view.pays_per_visit() { 1 } else { usize::MAX }).sum::<usize>() / 8
+pub fn price_of_strings(input: PriceInput) -> usize {
+    input
+        .string_lengths()
+        .take(if input.view.pays_per_visit() { 1 } else { usize::MAX })
+        .sum::<usize>()
+        / 8
 }
 
-/// What a price may depend on.
+/// The inputs from which a command's price is computed.
 #[derive(Clone)]
-pub struct Bill<'a> {
+pub struct PriceInput<'a> {
     pub view: View<'a>,
     pub row: &'static Row,
     /// The arguments after the name.
     pub arguments: Arguments<'a>,
 }
 
-impl Bill<'_> {
-    /// Returns the price that the row states, as far as it is known before the command runs.
+impl PriceInput<'_> {
+    /// Returns the part of the command's price that is known before it runs.
     #[inline]
     pub fn price(self) -> usize {
         match self.row.price {
             Price::Forbidden | Price::Free => 0,
             Price::PerArgument => self.arguments.len() * OF_UNIT,
             Price::By(price) => price(self),
-            Price::Growth(of_byte) => self.arguments.length() * of_byte,
+            Price::Growth(steps_per_byte) => self.arguments.length() * steps_per_byte,
         }
     }
 
     /// Iterates over the lengths of the keys' strings.
-    pub fn lengths(&self) -> impl Iterator<Item = usize> {
+    pub fn string_lengths(&self) -> impl Iterator<Item = usize> {
         let keys = self.row.keys.named(self.arguments.clone());
         keys.map(|key| self.view.get(key).map_or(0, <[u8]>::len))
     }
 }
 
-/// A row that lacks only its handler.
-pub struct Draft(Row);
+/// A row under construction. Setting its handler completes it.
+pub struct RowBuilder(Row);
 
-/// Begins a row. `examples` are the arguments of requests, which ` | ` separates. Tests send them
-/// to a Redis too, and to clusters that are being upgraded. `K` stands for a key with a string, `N`
-/// for a small number, `T` for a time in the far future in seconds, and `M` for one in
-/// milliseconds.
+/// Starts building a row. `examples` lists sample arguments for the command, separated by ` | `.
+/// Tests send them to a real Redis for comparison, and to clusters that are being upgraded. `K`
+/// stands for a key with a string, `N` for a small number, and `T` and `M` for a time in the far
+/// future in seconds and milliseconds.
 pub const fn row(
     name: &'static str,
     arity: i32,
@@ -130,15 +135,15 @@ pub const fn row(
     keys: KeyUses,
     price: Price,
     examples: &'static str,
-) -> Draft {
+) -> RowBuilder {
     let mut stated = NONE;
     while let [category, others @ ..] = categories {
         (stated, categories) = (stated.and(*category), others);
     }
     let handler = Handler::Read(|_, _| Err(reply::SYNTAX_ERROR.into()));
-    let (grows, subcommands, earlier) = (false, &[], None);
+    let (grows, subcommands, before_level_10) = (false, &[], None);
     let event = KeyEvent::of_command(name, stated);
-    Draft(Row {
+    RowBuilder(Row {
         name,
         arity,
         level,
@@ -146,7 +151,7 @@ pub const fn row(
         keys,
         grows,
         subcommands,
-        earlier,
+        before_level_10,
         price,
         handler,
         event,
@@ -154,41 +159,44 @@ pub const fn row(
     })
 }
 
-/// A row of which only the subcommands are executed.
+/// Returns the row for a command that only groups subcommands.
 pub const fn container(
     name: &'static str,
     level: Level,
     categories: &[Categories],
     subcommands: &'static [Row],
 ) -> Row {
-    row(name, -2, level, categories, NO_KEYS, subcommands[0].price, "").0.with(subcommands)
+    row(name, -2, level, categories, NO_KEYS, subcommands[0].price, "")
+        .0
+        .with_subcommands(subcommands)
 }
 
-impl Draft {
+impl RowBuilder {
     /// Sets the name of the command's keyspace events, which defaults to the command's name. If
     /// `name` is empty, the handler emits the events itself.
-    pub const fn tells(mut self, name: &'static str) -> Draft {
+    pub const fn event_name(mut self, name: &'static str) -> RowBuilder {
         self.0.event.name = name;
         self
     }
 
-    /// Its changes reach the feed and tracking clients, but no subscriber, as in Redis.
-    pub const fn unpublished(mut self) -> Draft {
+    /// Reports the command's changes to the change feed and to tracking clients, but publishes no
+    /// keyspace notification, as in Redis.
+    pub const fn without_notification(mut self) -> RowBuilder {
         self.0.event.class = Classes::NONE;
         self
     }
 
-    /// The command only reads the store.
+    /// Sets the handler of a command that only reads the store.
     pub const fn reads(self, handler: fn(View, &mut Call) -> Result) -> Row {
         Row { handler: Handler::Read(handler), ..self.0 }
     }
 
-    /// The command enters the log, but only removes data or moves it.
+    /// Sets the handler of a write command that only removes or moves data.
     pub const fn writes(self, handler: fn(&mut Store, &mut Call) -> Result) -> Row {
         Row { handler: Handler::Write(handler), ..self.0 }
     }
 
-    /// The command enters the log, and may add data.
+    /// Sets the handler of a write command that may add data.
     pub const fn grows(self, handler: fn(&mut Store, &mut Call) -> Result) -> Row {
         Row { grows: true, ..self.writes(handler) }
     }
@@ -201,26 +209,26 @@ pub fn takes(arity: i32, count: usize) -> bool {
 }
 
 impl Row {
-    pub(crate) const fn with(self, subcommands: &'static [Row]) -> Row {
+    pub(crate) const fn with_subcommands(self, subcommands: &'static [Row]) -> Row {
         Row { subcommands, ..self }
     }
 
-    /// Below level 10, another row takes the place of this one.
-    pub(crate) const fn after(self, earlier: &'static Row) -> Row {
-        Row { earlier: Some(earlier), ..self }
+    /// Sets the row that is used instead of this one below level 10.
+    pub(crate) const fn replacing(self, before_level_10: &'static Row) -> Row {
+        Row { before_level_10: Some(before_level_10), ..self }
     }
 
     #[inline]
-    pub(crate) fn at(&self, level: Level) -> &Row {
-        if level < TENTH { self.earlier.unwrap_or(self) } else { self }
+    pub(crate) fn at_level(&self, level: Level) -> &Row {
+        if level < TENTH { self.before_level_10.unwrap_or(self) } else { self }
     }
 
-    /// Returns whether the command enters the log.
+    /// Returns whether the command is a write, and so is replicated through the log.
     pub fn is_write(&self) -> bool {
         matches!(self.handler, Handler::Write(_))
     }
 
-    /// Returns whether a client may wait with the command, for which its server sees.
+    /// Returns whether the command can block a client. The server implements the blocking.
     pub fn may_wait(&self) -> bool {
         self.stated.meets(BLOCKING)
     }
@@ -236,7 +244,7 @@ impl Row {
         self.name.starts_with("acl|")
     }
 
-    /// Returns whether the command is about the link.
+    /// Returns whether this is `RAFT.LINK` or one of its subcommands.
     pub fn is_of_link(&self) -> bool {
         self.name.starts_with("raft.link")
     }
@@ -251,7 +259,7 @@ impl Row {
         !matches!(self.price, Price::Forbidden)
     }
 
-    /// Returns the stated categories, and those that follow from them.
+    /// Returns the explicitly listed ACL categories, and those derived from them.
     pub fn categories(&self) -> Categories {
         let is_neither =
             self.stated.meets(ADMIN.and(SCRIPTING).and(PUBSUB)) || self.name.ends_with("|help");
@@ -263,7 +271,7 @@ impl Row {
         self.stated.and(access).completed()
     }
 
-    /// Returns what a request with these arguments after the name needs the right to.
+    /// Returns the permissions that a request needs. `arguments` excludes the command's name.
     pub fn claim<'a>(&self, arguments: Arguments<'a>, level: Level) -> Claim<'a> {
         let claim = Claim::new(self.name, self.categories(), &self.keys, arguments);
         match level {
@@ -273,7 +281,7 @@ impl Row {
         }
     }
 
-    /// Returns the words of an example. `below` draws a number below its argument.
+    /// Generates an example request. `below(n)` must return a random number less than `n`.
     pub fn example(&self, below: &mut dyn FnMut(usize) -> usize) -> Vec<Vec<u8>> {
         /// Only a few keys, so that commands affect each other.
         const KEYS: [&str; 5] = ["a", "b", "c", "counter", "text"];
@@ -291,7 +299,7 @@ impl Row {
 }
 
 /// Finds a command by its name, in any case.
-pub type Find = fn(&[u8]) -> Option<&'static Row>;
+pub type CommandLookup = fn(&[u8]) -> Option<&'static Row>;
 
 /// The reason why a request cannot be executed.
 #[derive(Clone, Copy, Debug)]
@@ -319,7 +327,7 @@ impl Invalid {
 /// Returns the command or subcommand that executes a request at a level, and its arguments.
 #[inline]
 pub fn resolve(
-    find: Find,
+    find: CommandLookup,
     mut request: Arguments<'_>,
     level: Level,
 ) -> std::result::Result<(&'static Row, Arguments<'_>), Invalid> {
@@ -329,7 +337,7 @@ pub fn resolve(
     if !row.subcommands.is_empty() && level >= Level::NINTH {
         row = subcommand(row, request.shift()).filter(exists).ok_or(Invalid::For(row))?;
     }
-    let row = row.at(level);
+    let row = row.at_level(level);
     if takes(row.arity, count) { Ok((row, request)) } else { Err(Invalid::For(row)) }
 }
 
@@ -348,10 +356,11 @@ pub struct Call<'a> {
     pub row: &'static Row,
     /// The arguments after the name that the handler has not taken yet.
     pub arguments: Arguments<'a>,
-    /// May hold earlier replies.
+    /// The output buffer, which may already hold earlier replies.
     pub reply: &'a mut Vec<u8>,
-    /// For commands that run others. The table lists them, so they do not refer to it.
-    pub find: Find,
+    /// Looks up commands, for handlers that run other commands. They cannot refer to the table
+    /// directly, because the table refers to them.
+    pub find: CommandLookup,
 }
 
 impl<'a> Call<'a> {
@@ -361,7 +370,7 @@ impl<'a> Call<'a> {
         self.arguments.shift()
     }
 
-    /// Executes the command as a part of an entry.
+    /// Executes the command while applying a log entry.
     #[inline]
     pub fn apply(&mut self, store: &mut Store) {
         let Handler::Write(handler) = self.row.handler else { return self.query(store.view()) };
@@ -372,13 +381,15 @@ impl<'a> Call<'a> {
             let arguments = self.arguments.clone();
             let handled = handler(store, self);
             if handled.is_ok() {
-                store.state_command(|| verbatim_replication::of(self.row.name, arguments.clone()));
+                store.state_command(|| {
+                    verbatim_replication::statement_for(self.row.name, arguments.clone())
+                });
             }
             store.send_unstated();
             store.request.draws.is_writing = was_writing;
             handled
         });
-        self.answer(store.view(), begin, handled);
+        self.finish_reply(store.view(), begin, handled);
     }
 
     /// Executes the command, if it only reads.
@@ -386,7 +397,8 @@ impl<'a> Call<'a> {
     pub fn query(&mut self, view: View) {
         let begin = self.reply.len();
         let handled = match self.row.handler {
-            // From level 10 on the meter sees to that, since the buffer differs between nodes.
+            // From level 10 on, the meter enforces this limit instead, because the buffer's size
+            // differs between nodes.
             _ if begin > MAX_REPLY && !view.store.is_metered() => {
                 Err("ERR replies exceed 64 MiB: ask for less at a time".into())
             }
@@ -397,12 +409,13 @@ impl<'a> Call<'a> {
                 self.check_permissions(view).and(Err("ERR a query must not write".into()))
             }
         };
-        self.answer(view, begin, handled);
+        self.finish_reply(view, begin, handled);
     }
 
-    /// Replaces what the handler has appended from `begin` on by its error, if it has failed.
+    /// Charges for the reply that starts at `begin`, and replaces it with the error if the handler
+    /// failed.
     #[inline]
-    fn answer(&mut self, view: View, begin: usize, handled: Result) {
+    fn finish_reply(&mut self, view: View, begin: usize, handled: Result) {
         view.charge((self.reply.len() - begin) / WRITTEN);
         if let Err(error) = handled {
             view.note(&error);
@@ -411,8 +424,9 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Checks the permissions, and from level 10 on takes the price and checks that there is memory
-    /// for as much as the arguments can add. A handler that adds more checks that itself.
+    /// Checks the permissions. From level 10 on, also charges the price and checks that there is
+    /// memory for the arguments. A handler that adds more data than that must check the memory
+    /// itself.
     #[inline]
     fn admit(&self, view: View) -> Result {
         self.check_permissions(view)?;
@@ -428,18 +442,19 @@ impl<'a> Call<'a> {
         if store.request.journal.is_open() && row.is_write() {
             store.check_old_values(self.arguments.clone().shift(), count)?;
         }
-        let mut price = Bill { view, row, arguments: self.arguments.clone() }.price();
+        let mut price = PriceInput { view, row, arguments: self.arguments.clone() }.price();
         if matches!(row.price, Price::PerArgument) && row.is_write() {
             price += count * (self.arguments.clone().shift().len() / OF_LONG_KEY);
         }
-        // Any argument of these may be parsed as a score, a distance or a time-out.
+        // These commands may parse any argument as a score, a distance or a timeout.
         if row.stated.meets(SORTED_SET.and(GEO).and(BLOCKING)) && store.is_strict() {
             price += self.arguments.clone().map(scripting::price_of_parsing).sum::<usize>();
         }
         view.pay(price.saturating_add((1 + count) * OF_UNIT + bytes / WRITTEN))?;
         if row.needs_memory() {
             let copies = if row.stated.meets(SORTED_SET.and(GEO)) { 2 } else { 1 };
-            // A transaction or a script that has begun goes on, as in Redis.
+            // As in Redis, a transaction or script that has started continues past the memory
+            // limit.
             if store.is_full() && !store.request.journal.is_open() {
                 return Err(OUT_OF_MEMORY.into());
             }

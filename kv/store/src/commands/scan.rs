@@ -1,10 +1,9 @@
-//! `SCAN` and `RANDOMKEY`. They go through keys in the order of their cursors, which depend only on
-//! the key and the replicated seed of the hash. So every node can go on from a cursor. Also
-//! the scans of collections.
+//! `SCAN`, `RANDOMKEY`, and the scans of collections. Keys are visited in cursor order. A key's
+//! cursor depends only on the key and the replicated hash seed, so a scan can continue on any node.
 
 use crate::commands::keys::price_of_match;
 use crate::commands::row::Price::By;
-use crate::commands::row::{Bill, Call, NINTH, Row, TENTH, THIRTEENTH, row};
+use crate::commands::row::{Call, NINTH, PriceInput, Row, TENTH, THIRTEENTH, row};
 use crate::keyspace::field_expiry::Present;
 use crate::keyspace::pair::Pair;
 use crate::keyspace::store::WRITTEN;
@@ -21,7 +20,7 @@ use crate::protocol::reply::{self, SYNTAX_ERROR};
 use crate::protocol::scores;
 
 #[rustfmt::skip]
-pub const ROWS: &[Row] = &[
+pub const COMMANDS: &[Row] = &[
     row("scan", -2, NINTH, &[KEYSPACE], ANY_KEY, By(price_of_scan), "0")
         .reads(scan),
     row("randomkey", 1, NINTH, &[KEYSPACE], ANY_KEY, By(price_of_randomkey), "")
@@ -30,14 +29,14 @@ pub const ROWS: &[Row] = &[
 
 const DEFAULT_COUNT: usize = 10;
 
-/// Maximum number of keys that one `SCAN` visits, so that it holds up nobody.
+/// The maximum number of keys that one `SCAN` visits, so that it does not delay other clients.
 const MAX_COUNT: i64 = 1000;
 
-/// Number of neighbours among which `RANDOMKEY` chooses. The first alone would favour keys behind
-/// wide gaps.
-const NEIGHBOURS: usize = 16;
+/// The number of consecutive keys from which `RANDOMKEY` chooses. Always taking the first would
+/// favour keys that follow large gaps in the hash space.
+const RANDOMKEY_CANDIDATES: usize = 16;
 
-/// Gives each pair its cursor in place of its rank, and counts the work of hashing its key.
+/// Replaces each pair's rank with its cursor, and charges for hashing its key.
 fn with_cursors<'a>(
     view: View<'a>,
     ranked: impl Iterator<Item = (u64, &'a Pair)>,
@@ -49,8 +48,9 @@ fn with_cursors<'a>(
     })
 }
 
-/// Parses a cursor. Like Redis, takes an empty one, and one that a client has made negative.
-fn cursor(argument: &[u8]) -> Result<u64> {
+/// Parses a cursor. Like Redis, accepts an empty cursor, and a negative one from a client that
+/// treats cursors as signed.
+fn parse_cursor(argument: &[u8]) -> Result<u64> {
     let text = String::from_utf8_lossy(argument);
     let negative = || Some(text.strip_prefix('-')?.parse::<u64>().ok()?.wrapping_neg());
     if text.is_empty() {
@@ -61,16 +61,20 @@ fn cursor(argument: &[u8]) -> Result<u64> {
 }
 
 /// The options of a scan.
-struct Scan<'a> {
+struct ScanOptions<'a> {
     count: usize,
     pattern: Option<&'a [u8]>,
     type_name: Option<&'a [u8]>,
     has_values: bool,
 }
 
-impl<'a> Scan<'a> {
+impl<'a> ScanOptions<'a> {
     /// `kind` is that of the collection, or `None` for keys.
-    fn parse(view: View, arguments: &mut Arguments<'a>, kind: Option<Kind>) -> Result<Scan<'a>> {
+    fn parse(
+        view: View,
+        arguments: &mut Arguments<'a>,
+        kind: Option<Kind>,
+    ) -> Result<ScanOptions<'a>> {
         let mut has_values = kind != Some(Kind::Set);
         let (mut count, mut pattern, mut type_name) = (DEFAULT_COUNT, None, None);
         while let Some(option) = arguments.next() {
@@ -96,7 +100,7 @@ impl<'a> Scan<'a> {
                 _ => return Err(SYNTAX_ERROR.into()),
             }
         }
-        Ok(Scan { count, pattern, type_name, has_values })
+        Ok(ScanOptions { count, pattern, type_name, has_values })
     }
 
     /// Keeps the items whose names match.
@@ -106,7 +110,7 @@ impl<'a> Scan<'a> {
         items.into_iter().map(matching).filter_map(Result::transpose).collect()
     }
 
-    /// Begins the reply with the next cursor, and returns the items before that.
+    /// Collects one page of items, and starts the reply with the cursor of the next page.
     fn page<T: Copy>(
         &self,
         view: View,
@@ -132,14 +136,15 @@ impl<'a> Scan<'a> {
     }
 }
 
-fn price_of_scan(Bill { view, arguments, .. }: Bill) -> usize {
+fn price_of_scan(PriceInput { view, arguments, .. }: PriceInput) -> usize {
     let count = arguments.clone().skip(1).filter_map(reply::parse_decimal).max().unwrap_or(0);
     let visited = view.database().pairs.len().min(100 + count.clamp(0, MAX_COUNT) as usize);
     visited * (8 + price_of_match(&arguments))
 }
 
 fn scan(view: View, call: &mut Call) -> Result {
-    let (first, scan) = (cursor(call.shift())?, Scan::parse(view, &mut call.arguments, None)?);
+    let (first, scan) =
+        (parse_cursor(call.shift())?, ScanOptions::parse(view, &mut call.arguments, None)?);
     let pairs = with_cursors(view, view.pairs_from(first << DROPPED_BITS));
     let pairs = scan.page(view, pairs, |pair| pair.key().len(), call.reply);
     let mut pairs = scan.filter(view, pairs, |pair| pair.key())?;
@@ -156,12 +161,12 @@ fn scan(view: View, call: &mut Call) -> Result {
 
 /// `HSCAN`, `SSCAN` and `ZSCAN`.
 pub fn scan_elements(view: View, call: &mut Call, kind: Kind) -> Result {
-    let (key, first) = (call.shift(), cursor(call.shift())?);
+    let (key, first) = (call.shift(), parse_cursor(call.shift())?);
     let present @ Present { all, .. } = view.present(key, kind)?;
     if all.is_empty() {
-        call.arguments = Arguments::none(); // Redis does not check them then
+        call.arguments = Arguments::none(); // Redis ignores the options for a missing key
     }
-    let scan = Scan::parse(view, &mut call.arguments, Some(kind))?;
+    let scan = ScanOptions::parse(view, &mut call.arguments, Some(kind))?;
     let elements = scan.page(view, all.scan(first), Element::size, call.reply);
     let pattern = scan.pattern.map_or(0, <[u8]>::len);
     if !view.store.is_metered() {
@@ -191,15 +196,15 @@ pub fn scan_elements(view: View, call: &mut Call, kind: Kind) -> Result {
     Ok(())
 }
 
-fn price_of_randomkey(bill: Bill) -> usize {
-    bill.view.database().pairs.len().min(100) * 8
+fn price_of_randomkey(input: PriceInput) -> usize {
+    input.view.database().pairs.len().min(100) * 8
 }
 
 fn randomkey(view: View, call: &mut Call) -> Result {
     let drawn = view.draw();
     let all = with_cursors(view, view.pairs_around(drawn >> DROPPED_BITS << DROPPED_BITS));
     let all = all.filter(|(_, pair)| !pair.is_due(view.now));
-    let keys: Vec<&[u8]> = all.take(NEIGHBOURS).map(|(_, pair)| pair.key()).collect();
+    let keys: Vec<&[u8]> = all.take(RANDOMKEY_CANDIDATES).map(|(_, pair)| pair.key()).collect();
     let chosen = usize::from(drawn as u16).checked_rem(keys.len());
     reply::optional_bulk(call.reply, chosen.map(|chosen| keys[chosen]));
     Ok(())

@@ -1,5 +1,5 @@
-//! `EVAL`, `FCALL` and their relatives, and `SCRIPT`. Every node runs a script when it applies the
-//! entry; the package `scripting` sees to it that all get the same result.
+//! `EVAL`, `FCALL`, their variants, and `SCRIPT`. Every node runs a script when it applies the log
+//! entry. The `scripting` package ensures that all nodes get the same result.
 
 mod budgets;
 pub mod functions;
@@ -10,8 +10,8 @@ use scripting::{Engine, Flags, Run, Sha};
 use crate::commands::keys::is_flush_mode;
 use crate::commands::row::Price::Forbidden;
 use crate::commands::row::{Call, NINTH, Row, container, help, row};
-use crate::commands::scripts::budgets::Grant;
-use crate::commands::scripts::host::{Access, Caller};
+use crate::commands::scripts::budgets::RunBudget;
+use crate::commands::scripts::host::{Access, ScriptClient};
 use crate::keyspace::journal::Before;
 use crate::keyspace::meter::OUT_OF_MEMORY;
 use crate::keyspace::store::Store;
@@ -27,19 +27,19 @@ use crate::protocol::reply;
 use crate::scripts::source::Source;
 
 #[rustfmt::skip]
-pub const ROWS: &[Row] = &[
-    row("eval", -3, NINTH, &[SCRIPTING], keys(Declared, CHANGES), Forbidden, WRITING)
-        .grows(|store, call| run_whole(store, call, by_source)),
-    row("evalsha", -3, NINTH, &[SCRIPTING], keys(Declared, CHANGES), Forbidden, BY_SHA)
-        .grows(|store, call| run_whole(store, call, by_sha)),
+pub const COMMANDS: &[Row] = &[
+    row("eval", -3, NINTH, &[SCRIPTING], keys(Declared, CHANGES), Forbidden, EXAMPLE_WRITE_SCRIPT)
+        .grows(|store, call| run_atomically(store, call, resolve_source)),
+    row("evalsha", -3, NINTH, &[SCRIPTING], keys(Declared, CHANGES), Forbidden, EXAMPLE_SHA)
+        .grows(|store, call| run_atomically(store, call, resolve_sha)),
     row("fcall", -3, NINTH, &[SCRIPTING], keys(Declared, CHANGES), Forbidden, "first 1 K")
-        .grows(|store, call| run_whole(store, call, by_name)),
-    row("eval_ro", -3, NINTH, &[SCRIPTING], keys(Declared, READS), Forbidden, READING)
-        .reads(|view, call| run(Access::Read(view), call, by_source, false)),
-    row("evalsha_ro", -3, NINTH, &[SCRIPTING], keys(Declared, READS), Forbidden, BY_SHA)
-        .reads(|view, call| run(Access::Read(view), call, by_sha, false)),
+        .grows(|store, call| run_atomically(store, call, resolve_function)),
+    row("eval_ro", -3, NINTH, &[SCRIPTING], keys(Declared, READS), Forbidden, EXAMPLE_READ_SCRIPT)
+        .reads(|view, call| run(Access::Read(view), call, resolve_source, false)),
+    row("evalsha_ro", -3, NINTH, &[SCRIPTING], keys(Declared, READS), Forbidden, EXAMPLE_SHA)
+        .reads(|view, call| run(Access::Read(view), call, resolve_sha, false)),
     row("fcall_ro", -3, NINTH, &[SCRIPTING], keys(Declared, READS), Forbidden, "first 1 K")
-        .reads(|view, call| run(Access::Read(view), call, by_name, false)),
+        .reads(|view, call| run(Access::Read(view), call, resolve_function, false)),
     container("script", NINTH, &[SCRIPTING], SCRIPT),
 ];
 
@@ -69,22 +69,22 @@ const HELP: &[&str] = &[
     "KILL: always fails, since a script ends at its limit.",
 ];
 
-// The examples: two scripts, and the SHA-1 of the second.
-const WRITING: &str = "return(redis.call('set',KEYS[1],math.random(99))) 1 K";
-const READING: &str = "return(redis.call('get',KEYS[1])) 1 K";
-const BY_SHA: &str = "c77382aa965ed715a9230ae8a1d2409e254c2b00 1 K";
+// Example arguments for tests: two scripts, and the SHA-1 of the second.
+const EXAMPLE_WRITE_SCRIPT: &str = "return(redis.call('set',KEYS[1],math.random(99))) 1 K";
+const EXAMPLE_READ_SCRIPT: &str = "return(redis.call('get',KEYS[1])) 1 K";
+const EXAMPLE_SHA: &str = "c77382aa965ed715a9230ae8a1d2409e254c2b00 1 K";
 
 const NOT_BUSY: &str = "NOTBUSY No scripts in execution right now.";
 const NO_SCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.";
 
 /// The price of beginning a run, in steps.
-const OF_RUN: usize = 100;
+const RUN_START_PRICE: usize = 100;
 
 thread_local! {
     static ENGINE: Engine = Engine::default();
 }
 
-/// What a request asks to run.
+/// The script or function that a request asks to run.
 struct Target {
     source: Source,
     function: Option<String>,
@@ -94,8 +94,8 @@ struct Target {
     keys: usize,
 }
 
-/// Takes the first two arguments of a request, and finds what they name.
-type Find = fn(&mut Access, &mut Arguments) -> Result<Target>;
+/// Consumes the first two arguments of a request, and finds the script or function that they name.
+type TargetResolver = fn(&mut Access, &mut Arguments) -> Result<Target>;
 
 impl Target {
     fn script(source: Source, keys: usize) -> Result<Target> {
@@ -103,11 +103,11 @@ impl Target {
     }
 }
 
-fn by_source(access: &mut Access, arguments: &mut Arguments) -> Result<Target> {
+fn resolve_source(access: &mut Access, arguments: &mut Arguments) -> Result<Target> {
     let text = arguments.shift();
     let keys = key_count(integer(arguments.shift())?, arguments)?;
     let source = match access {
-        Access::Write(store) => keep(store, text, false)?,
+        Access::Write(store) => cache_script(store, text, false)?,
         Access::Read(view) => {
             view.pay(scripting::price_of_compiling(text)).map(|()| Source::new(text))?
         }
@@ -115,7 +115,7 @@ fn by_source(access: &mut Access, arguments: &mut Arguments) -> Result<Target> {
     Target::script(source, keys)
 }
 
-fn by_sha(access: &mut Access, arguments: &mut Arguments) -> Result<Target> {
+fn resolve_sha(access: &mut Access, arguments: &mut Arguments) -> Result<Target> {
     let sha = parse_sha(arguments.shift()).ok_or(NO_SCRIPT)?;
     let keys = key_count(integer(arguments.shift())?, arguments)?;
     Target::script(
@@ -124,7 +124,7 @@ fn by_sha(access: &mut Access, arguments: &mut Arguments) -> Result<Target> {
     )
 }
 
-fn by_name(access: &mut Access, arguments: &mut Arguments) -> Result<Target> {
+fn resolve_function(access: &mut Access, arguments: &mut Arguments) -> Result<Target> {
     let name = String::from_utf8_lossy(arguments.shift()).to_ascii_lowercase();
     let library =
         access.view().store.state.scripts.libraries.owner(&name).ok_or("ERR Function not found")?;
@@ -150,8 +150,8 @@ fn key_count(count: i64, rest: &Arguments) -> Result<usize> {
 }
 
 /// Runs a script that may write.
-fn run_whole(store: &mut Store, call: &mut Call, find: Find) -> Result {
-    // A transaction that has begun goes on at the memory limit.
+fn run_atomically(store: &mut Store, call: &mut Call, find: TargetResolver) -> Result {
+    // A transaction that has started continues past the memory limit.
     let is_full = store.is_full() && !store.request.journal.is_open();
     store.whole_or_not(|store| {
         let ran = run(Access::Write(store), call, find, is_full);
@@ -159,10 +159,12 @@ fn run_whole(store: &mut Store, call: &mut Call, find: Find) -> Result {
     })
 }
 
-/// If the store `is_full`, the script's first write must not need memory.
-fn run(mut access: Access, call: &mut Call, find: Find, is_full: bool) -> Result {
+/// Runs a script or function. If `is_full` is set, the store is at its memory limit, and the
+/// script's first write is rejected if it needs memory.
+fn run(mut access: Access, call: &mut Call, find: TargetResolver, is_full: bool) -> Result {
     let is_write = matches!(access, Access::Write(_));
-    Grant::new(access.view(), is_write)?; // at level 9 the script must not enter the cache then
+    // At level 9, fail on an exhausted budget before the script is added to the cache.
+    RunBudget::new(access.view(), is_write)?;
     let Target { source, function, flags, keys } = find(&mut access, &mut call.arguments)?;
     if !is_write && flags.is_some_and(|flags| !flags.is_read_only()) {
         return Err("ERR Can not execute a script with write flag using *_ro command.".into());
@@ -173,9 +175,9 @@ fn run(mut access: Access, call: &mut Call, find: Find, is_full: bool) -> Result
         return Err(OUT_OF_MEMORY.into());
     }
     let view @ View { store, now, .. } = access.view();
-    view.pay(OF_RUN + source.text.len() / work_costs::BYTES)?;
-    let grant = Grant::new(view, is_write)?;
-    let spent = grant.distinction(view);
+    view.pay(RUN_START_PRICE + source.text.len() / work_costs::BYTES)?;
+    let run_budget = RunBudget::new(view, is_write)?;
+    let spent = run_budget.seed_component(view);
     let seed = store
         .state
         .hasher
@@ -185,11 +187,11 @@ fn run(mut access: Access, call: &mut Call, find: Find, is_full: bool) -> Result
     let run =
         Run { program: source.program(), function: function.as_deref(), keys, arguments, seed };
     let may_write = is_write && !flags.is_some_and(Flags::is_read_only);
-    let (mut caller, begin) =
-        (Caller::new(access, may_write, is_full, call.find), call.reply.len());
-    let ran = ENGINE.with(|engine| engine.run(run, &mut caller, &grant.budget, call.reply));
-    let view = caller.access.view();
-    grant.settle(view);
+    let (mut client, begin) =
+        (ScriptClient::new(access, may_write, is_full, call.find), call.reply.len());
+    let ran = ENGINE.with(|engine| engine.run(run, &mut client, &run_budget.budget, call.reply));
+    let view = client.access.view();
+    run_budget.settle(view);
     ran.map_err(|ended| budgets::error(view, ended))?;
     match view.store.is_metered() {
         true => view.check_reply(call.reply.len() - begin, "return less; not applied"),
@@ -198,7 +200,7 @@ fn run(mut access: Access, call: &mut Call, find: Find, is_full: bool) -> Result
 }
 
 /// Adds a script to the cache, if it compiles.
-fn keep(store: &mut Store, text: &[u8], is_loaded: bool) -> Result<Source> {
+fn cache_script(store: &mut Store, text: &[u8], is_loaded: bool) -> Result<Source> {
     let source = Source::new(text);
     if store.state.scripts.cache.get(&source.sha).is_none() {
         scripting::script_flags(text)?;
@@ -211,7 +213,7 @@ fn keep(store: &mut Store, text: &[u8], is_loaded: bool) -> Result<Source> {
 }
 
 fn load(store: &mut Store, call: &mut Call) -> Result {
-    reply::bulk(call.reply, &keep(store, call.arguments.shift(), true)?.sha);
+    reply::bulk(call.reply, &cache_script(store, call.arguments.shift(), true)?.sha);
     Ok(())
 }
 

@@ -10,8 +10,8 @@ use crate::memory::element::{Element, Kind};
 use crate::protocol::error::Result;
 use crate::protocol::numbers::at_least;
 
-/// Number of members that a union gathers before it looks for those that came twice.
-const UNSORTED: usize = 4096;
+/// The number of members that a union collects before it removes duplicates.
+const DEDUP_BATCH_SIZE: usize = 4096;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operator {
@@ -23,12 +23,12 @@ pub enum Operator {
 /// A member with its score.
 pub type Scored<'a> = (&'a [u8], f64);
 
-/// Collections to combine, and how.
+/// The input collections of a set operation, and how their scores are combined.
 pub struct Operands<'a> {
     view: View<'a>,
-    /// At least one, each with the weight of its scores.
+    /// The collections, each with the weight of its scores. There is at least one.
     pub weighted: Vec<(&'a Collection, f64)>,
-    /// Makes one score of two.
+    /// Combines two scores of the same member.
     pub aggregate: fn(f64, f64) -> f64,
     /// Whether every score counts as 1.
     pub ignores_scores: bool,
@@ -37,10 +37,10 @@ pub struct Operands<'a> {
 }
 
 pub fn sum(one: f64, other: f64) -> f64 {
-    or_zero(one + other)
+    nan_to_zero(one + other)
 }
 
-fn or_zero(score: f64) -> f64 {
+fn nan_to_zero(score: f64) -> f64 {
     if score.is_nan() { 0.0 } else { score }
 }
 
@@ -71,7 +71,7 @@ impl<'a> Operands<'a> {
 
     fn count_first_common(mut self, limit: usize) -> Result<usize> {
         self.weighted.sort_by_key(|(collection, _)| collection.len());
-        let (first, others, mut count) = (self.weighted[0], self.others(limit), 0);
+        let (first, others, mut count) = (self.weighted[0], self.prepare_lookups(limit), 0);
         for (member, _) in scored(first) {
             let found = others.iter().take_while(|(other, _)| other.contains(member)).count();
             self.view.afford((1 + member.len() / work_costs::BYTES) * (1 + found))?;
@@ -89,27 +89,27 @@ impl<'a> Operands<'a> {
             self.weighted.sort_by_key(|(collection, _)| collection.len());
         }
         let first = self.weighted[0];
-        let of_all = self
+        let full_scan_work = self
             .weighted
             .iter()
             .map(|(each, _)| work_costs::of(*each))
             .fold(0, usize::saturating_add);
-        let of_lookups = work_costs::of(first.0).saturating_mul(self.weighted.len());
+        let lookup_work = work_costs::of(first.0).saturating_mul(self.weighted.len());
         self.view.afford(if operator == Operator::Union {
-            of_all
+            full_scan_work
         } else {
-            of_all.min(of_lookups)
+            full_scan_work.min(lookup_work)
         })?;
         if operator != Operator::Union {
             self.view.check_gathered(first.0.len().min(self.limit))?;
         }
         Ok(match operator {
             Operator::Union => {
-                self.view.pay(of_all * 3 * work_costs::OF_UNIT)?; // to sort all members is dear
-                self.unite()?
+                self.view.pay(full_scan_work * 3 * work_costs::OF_UNIT)?; // for sorting all members
+                self.compute_union()?
             }
             Operator::Intersection => {
-                let others = self.others(self.limit);
+                let others = self.prepare_lookups(self.limit);
                 let in_all = |(member, score)| {
                     let mut score = if self.ignores_scores { first.1 } else { score };
                     for (other, weight) in &others {
@@ -117,12 +117,13 @@ impl<'a> Operands<'a> {
                     }
                     Some((member, score))
                 };
-                // In the order of cursors, each lookup finds its leaf in the cache.
-                let members = first.0.scan(0).map(|(_, each)| weighed(each, first.1));
+                // Visiting members in cursor order makes consecutive lookups hit the same cached
+                // leaf.
+                let members = first.0.scan(0).map(|(_, each)| weighted_member(each, first.1));
                 members.filter_map(in_all).take(self.limit).collect()
             }
-            Operator::Difference if of_lookups <= of_all => {
-                let others = self.others(usize::MAX);
+            Operator::Difference if lookup_work <= full_scan_work => {
+                let others = self.prepare_lookups(usize::MAX);
                 let is_elsewhere = |member| others.iter().any(|(other, _)| other.contains(member));
                 scored(first).filter(|(member, _)| !is_elsewhere(member)).collect()
             }
@@ -138,9 +139,10 @@ impl<'a> Operands<'a> {
         })
     }
 
-    /// Prepares the operands after the first for looking up `limit` of its members.
-    fn others(&self, limit: usize) -> Vec<(Lookup<'a>, f64)> {
-        /// An index takes memory, which the request does not pay for.
+    /// Prepares the operands after the first for looking up at most `limit` members of the first.
+    fn prepare_lookups(&self, limit: usize) -> Vec<(Lookup<'a>, f64)> {
+        /// Limits the number of temporary indexes, because their memory is not charged to the
+        /// request.
         const MAX_INDEXED: usize = 1024;
         let lookups =
             |place| if place < MAX_INDEXED { limit.min(self.weighted[0].0.len()) } else { 0 };
@@ -154,22 +156,22 @@ impl<'a> Operands<'a> {
         if self.ignores_scores { weight } else { score * weight }
     }
 
-    /// Returns the union in the order of cursors. Large operands have that order, so sorting only
-    /// merges them, and a collection is built fastest in it.
-    fn unite(&self) -> Result<Vec<Scored<'a>>> {
+    /// Returns the union in cursor order. Large operands are already in that order, so sorting only
+    /// has to merge them, and it is the fastest order for building a collection.
+    fn compute_union(&self) -> Result<Vec<Scored<'a>>> {
         let settle = |all: &mut Vec<((u64, &[u8]), f64)>| {
             all.sort_by_key(|(key, _)| *key);
             all.dedup_by(|(key, score), (first, sum)| {
                 (key == first).then(|| *sum = (self.aggregate)(*sum, *score)).is_some()
             });
-            self.view.check_gathered(all.len()).map(|()| all.len() / 2 * 3 + UNSORTED)
+            self.view.check_gathered(all.len()).map(|()| all.len() / 2 * 3 + DEDUP_BATCH_SIZE)
         };
-        let (mut all, mut most) = (Vec::new(), UNSORTED);
+        let (mut all, mut most) = (Vec::new(), DEDUP_BATCH_SIZE);
         for (collection, weight) in &self.weighted {
             for (_, each) in collection.scan(0) {
                 all.push((
                     (cursor(each.member), each.member),
-                    or_zero(self.weigh(each.score(), *weight)),
+                    nan_to_zero(self.weigh(each.score(), *weight)),
                 ));
                 if all.len() > most {
                     most = settle(&mut all)?;
@@ -182,9 +184,9 @@ impl<'a> Operands<'a> {
 }
 
 fn scored((collection, weight): (&Collection, f64)) -> impl Iterator<Item = Scored<'_>> {
-    collection.iter().map(move |element| weighed(element, weight))
+    collection.iter().map(move |element| weighted_member(element, weight))
 }
 
-fn weighed(element: Element<'_>, weight: f64) -> Scored<'_> {
-    (element.member, or_zero(element.score() * weight))
+fn weighted_member(element: Element<'_>, weight: f64) -> Scored<'_> {
+    (element.member, nan_to_zero(element.score() * weight))
 }

@@ -1,6 +1,6 @@
 //! Commands on sets.
 
-use crate::commands::collection_helpers::{self, NO_NUMKEYS, Shape};
+use crate::commands::collection_helpers::{self, INVALID_NUMKEYS, ReplyShape};
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, NINTH, Row, row};
 use crate::commands::set_operations::Operator::{self, Difference, Intersection, Union};
@@ -22,13 +22,13 @@ use crate::protocol::numbers::at_least;
 use crate::protocol::reply::{self, SYNTAX_ERROR};
 
 #[rustfmt::skip]
-pub const ROWS: &[Row] = &[
+pub const COMMANDS: &[Row] = &[
     row("sadd", -3, NINTH, &[SET, FAST], key(INSERTS), PerArgument, "s N N N")
         .grows(sadd),
     row("srem", -3, NINTH, &[SET, FAST], key(DELETES), PerArgument, "s N")
         .writes(|store, call| collection_helpers::delete(store, call, Set)),
     row("smove", 4, NINTH, &[SET, FAST], unlike(Two, TAKES, INSERTS), PerArgument, "s t N")
-        .tells("srem").writes(smove),
+        .event_name("srem").writes(smove),
     row("spop", -2, NINTH, &[SET, FAST], key(TAKES), PerArgument, "s")
         .writes(spop),
     row("scard", 2, NINTH, &[SET, FAST], key(INSPECTS), PerArgument, "s")
@@ -38,7 +38,7 @@ pub const ROWS: &[Row] = &[
     row("smismember", -3, NINTH, &[SET, FAST], key(READS), PerArgument, "s N N")
         .reads(smismember),
     row("smembers", 2, NINTH, &[SET], key(READS), PerArgument, "s")
-        .reads(|view, call| collection_helpers::list_all(view, call, Set, Shape::Set)),
+        .reads(|view, call| collection_helpers::list_all(view, call, Set, ReplyShape::Set)),
     row("srandmember", -2, NINTH, &[SET], key(READS), PerArgument, "s N")
         .reads(|view, call| random_elements::random_elements(view, call, Set)),
     row("sscan", -3, NINTH, &[SET], key(READS), PerArgument, "s 0")
@@ -88,9 +88,13 @@ fn spop(store: &mut Store, call: &mut Call) -> Result {
     store.check_old_values(key, places.len())?;
     let mut drawn = places.iter().map(|at| set.get(*at));
     match count {
-        Some(_) => {
-            collection_helpers::put_all(store.view(), call.reply, Shape::Set, places.len(), drawn)?
-        }
+        Some(_) => collection_helpers::put_all(
+            store.view(),
+            call.reply,
+            ReplyShape::Set,
+            places.len(),
+            drawn,
+        )?,
         None => reply::optional_bulk(call.reply, drawn.next().map(|element| element.member)),
     }
     let members = store.for_replicas(places.iter().map(|at| set.get(*at).member));
@@ -112,7 +116,7 @@ fn combine(view: View, call: &mut Call, operator: Operator) -> Result {
     collection_helpers::put_all(
         view,
         call.reply,
-        Shape::Set,
+        ReplyShape::Set,
         members.len(),
         members.iter().map(|(member, _)| Element::bare(member)),
     )
@@ -129,7 +133,7 @@ fn combine_into(store: &mut Store, call: &mut Call, operator: Operator) -> Resul
 }
 
 fn sintercard(view: View, call: &mut Call) -> Result {
-    let count = at_least(1, call.shift(), NO_NUMKEYS)?;
+    let count = at_least(1, call.shift(), INVALID_NUMKEYS)?;
     if count > call.arguments.len() {
         return Err("ERR Number of keys can't be greater than number of args".into());
     }

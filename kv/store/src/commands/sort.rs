@@ -16,42 +16,42 @@ use crate::protocol::numbers::integer;
 use crate::protocol::reply::{self, SYNTAX_ERROR};
 use crate::protocol::scores;
 
-const MARKS: &[Categories] = &[LIST, SET, SORTED_SET, DANGEROUS];
+const SORT_CATEGORIES: &[Categories] = &[LIST, SET, SORTED_SET, DANGEROUS];
 
 #[rustfmt::skip]
-pub const ROWS: &[Row] = &[
-    row("sort", -2, NINTH, MARKS, unlike(Sort, READS, REPLACES), PerArgument, "s store m")
-        .tells("sortstore").grows(sort),
-    row("sort_ro", -2, NINTH, MARKS, keys(Sort, READS), PerArgument, "l")
+pub const COMMANDS: &[Row] = &[
+    row("sort", -2, NINTH, SORT_CATEGORIES, unlike(Sort, READS, REPLACES), PerArgument, "s store m")
+        .event_name("sortstore").grows(sort),
+    row("sort_ro", -2, NINTH, SORT_CATEGORIES, keys(Sort, READS), PerArgument, "l")
         .reads(sort_ro),
 ];
 
 /// The pattern that stands for the member itself.
-const ITSELF: &[u8] = b"#";
+const SELF_PATTERN: &[u8] = b"#";
 
-struct Sorting<'a> {
+struct SortOptions<'a> {
     key: &'a [u8],
-    /// The pattern of the weights; `None` if the order stays.
+    /// The `BY` pattern that gives the sort keys, or `None` to skip sorting.
     by: Option<&'a [u8]>,
     is_text: bool,
     from: End,
     skipped: usize,
     count: usize,
-    /// The patterns of what is returned for each member.
+    /// The `GET` patterns, which give the values to return for each member.
     outputs: Vec<&'a [u8]>,
     target: Option<&'a [u8]>,
 }
 
-impl<'a> Sorting<'a> {
-    fn parse(view: View, call: &mut Call<'a>) -> Result<Sorting<'a>> {
+impl<'a> SortOptions<'a> {
+    fn parse(view: View, call: &mut Call<'a>) -> Result<SortOptions<'a>> {
         let (may_store, arguments) = (call.row.is_write(), &mut call.arguments);
         let claim = call.row.claim(arguments.clone(), view.store.state.level);
         let user = view.store.rules_of(view.scope.user);
         let may_read_any_key =
             view.store.is_fed() || view.store.state.users.let_read_any_key(user, &claim);
-        let mut sorting = Sorting {
+        let mut sorting = SortOptions {
             key: arguments.shift(),
-            by: Some(ITSELF),
+            by: Some(SELF_PATTERN),
             is_text: false,
             from: End::Front,
             skipped: 0,
@@ -89,18 +89,19 @@ impl<'a> Sorting<'a> {
             }
         }
         if sorting.outputs.is_empty() {
-            sorting.outputs.push(ITSELF);
+            sorting.outputs.push(SELF_PATTERN);
         }
         Ok(sorting)
     }
 
     fn run<'v>(&self, view: View<'v>) -> Result<Vec<Option<&'v [u8]>>> {
         let all = view.any_of(self.key, &[Kind::List, Kind::Set, Kind::SortedSet])?;
-        let mut lookups = Lookups { view, work: 0 };
-        // Where the order of a set would last, Redis sorts it as text.
+        let mut lookups = PatternResolver { view, work: 0 };
+        // A set has no order to preserve, so sort it as text, as Redis does where the order would
+        // persist.
         let is_text = self.is_text || self.by.is_none();
         let members: Vec<&[u8]> =
-            if let Some(by) = self.by.or((all.kind() == Kind::Set).then_some(ITSELF)) {
+            if let Some(by) = self.by.or((all.kind() == Kind::Set).then_some(SELF_PATTERN)) {
                 view.check_gathered(all.len())?;
                 view.pay(all.len() * 3 * work_costs::OF_UNIT)?;
                 let weigh = |Element { member, .. }| {
@@ -152,15 +153,16 @@ fn number(view: View, weight: Option<&[u8]>) -> Result<f64> {
     Ok(number.ok_or("ERR One or more scores can't be converted into double")?)
 }
 
-/// Finds what patterns name, until that is too much work.
-struct Lookups<'a> {
+/// Looks up the values that `BY` and `GET` patterns refer to, and fails at the work limit.
+struct PatternResolver<'a> {
     view: View<'a>,
     work: usize,
 }
 
-impl<'a> Lookups<'a> {
+impl<'a> PatternResolver<'a> {
     fn find(&mut self, pattern: &[u8], member: &'a [u8]) -> Result<Option<&'a [u8]>> {
-        let found = if pattern == ITSELF { Some(member) } else { self.substitute(pattern, member) };
+        let found =
+            if pattern == SELF_PATTERN { Some(member) } else { self.substitute(pattern, member) };
         let work =
             1 + (pattern.len() + member.len() + found.map_or(0, <[u8]>::len)) / work_costs::BYTES;
         self.view.spend(work);
@@ -183,11 +185,11 @@ impl<'a> Lookups<'a> {
 }
 
 fn sort_ro(view: View, call: &mut Call) -> Result {
-    Sorting::parse(view, call)?.put(view, call.reply)
+    SortOptions::parse(view, call)?.put(view, call.reply)
 }
 
 fn sort(store: &mut Store, call: &mut Call) -> Result {
-    let sorting = Sorting::parse(store.view(), call)?;
+    let sorting = SortOptions::parse(store.view(), call)?;
     let Some(target) = sorting.target else { return sorting.put(store.view(), call.reply) };
     let outputs = sorting.run(store.view())?;
     let outputs = outputs.iter().map(|output| Element::bare(output.unwrap_or_default()));

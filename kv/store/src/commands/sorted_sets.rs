@@ -3,7 +3,7 @@
 pub mod combined;
 pub mod ranges;
 
-use crate::commands::collection_helpers::{self, Pop, Shape, pop_from_first};
+use crate::commands::collection_helpers::{self, Pop, ReplyShape, pop_from_first};
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, NINTH, Row, row};
 use crate::commands::set_operations::Scored;
@@ -24,7 +24,7 @@ use crate::protocol::reply::{self, SYNTAX_ERROR};
 use crate::protocol::scores;
 
 #[rustfmt::skip]
-pub const ROWS: &[Row] = &[
+pub const COMMANDS: &[Row] = &[
     row("zadd", -4, NINTH, &[SORTED_SET, FAST], key(UPDATES), PerArgument, "z N N N N N N N N")
         .grows(|store, call| zadd(store, call, false)),
     row("zincrby", 4, NINTH, &[SORTED_SET, FAST], key(CHANGES), PerArgument, "z 0.5 N")
@@ -43,8 +43,8 @@ pub const ROWS: &[Row] = &[
         .reads(zscore),
     row("zmscore", -3, NINTH, &[SORTED_SET, FAST], key(READS), PerArgument, "z N N")
         .reads(zmscore),
-    zrank(-3).after(&const { zrank(3) }),
-    zrevrank(-3).after(&const { zrevrank(3) }),
+    zrank(-3).replacing(&const { zrank(3) }),
+    zrevrank(-3).replacing(&const { zrevrank(3) }),
     row("zrandmember", -2, NINTH, &[SORTED_SET], key(READS), PerArgument, "z N")
         .reads(|view, call| random_elements::random_elements(view, call, SortedSet)),
     row("zscan", -3, NINTH, &[SORTED_SET], key(READS), PerArgument, "z 0")
@@ -61,7 +61,7 @@ const fn zrevrank(arity: i32) -> Row {
         .reads(|view, call| rank(view, call, Back))
 }
 
-/// Makes a sorted set for a key.
+/// Builds a sorted set for `key` from members and their scores.
 pub fn collect<'a>(key: &[u8], members: impl IntoIterator<Item = Scored<'a>>) -> Collection {
     let mut set = Builder::new(SortedSet, key);
     for (member, score) in members {
@@ -72,26 +72,26 @@ pub fn collect<'a>(key: &[u8], members: impl IntoIterator<Item = Scored<'a>>) ->
 
 /// The options of `ZADD` and `GEOADD`.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Adding {
+pub struct AddOptions {
     only_new: bool,
-    only_old: bool,
+    only_existing: bool,
     counts_changes: bool,
     only_higher: bool,
     only_lower: bool,
     increments: bool,
 }
 
-impl Adding {
-    /// Takes the options from the front of the arguments; those about scores only if they are
-    /// allowed.
-    pub fn take(arguments: &mut Arguments, about_scores: bool) -> Adding {
-        let mut adding = Adding::default();
+impl AddOptions {
+    /// Consumes the options at the front of the arguments. `GT`, `LT` and `INCR` are only
+    /// recognized if `allows_score_options` is set.
+    pub fn take(arguments: &mut Arguments, allows_score_options: bool) -> AddOptions {
+        let mut adding = AddOptions::default();
         loop {
             let option = arguments.clone().shift();
             let is = |name: &[u8]| option.eq_ignore_ascii_case(name);
-            match about_scores {
+            match allows_score_options {
                 _ if is(b"NX") => adding.only_new = true,
-                _ if is(b"XX") => adding.only_old = true,
+                _ if is(b"XX") => adding.only_existing = true,
                 _ if is(b"CH") => adding.counts_changes = true,
                 true if is(b"GT") => adding.only_higher = true,
                 true if is(b"LT") => adding.only_lower = true,
@@ -103,7 +103,7 @@ impl Adding {
     }
 
     pub fn check(self) -> Result {
-        if self.only_new && self.only_old {
+        if self.only_new && self.only_existing {
             Err("ERR XX and NX options at the same time are not compatible".into())
         } else if u8::from(self.only_new) + u8::from(self.only_higher) + u8::from(self.only_lower)
             > 1
@@ -115,8 +115,8 @@ impl Adding {
     }
 
     /// Returns a member's new score, unless the options leave it alone.
-    fn outcome(self, old: Option<f64>, given: f64) -> Option<f64> {
-        let Some(old) = old else { return (!self.only_old).then_some(given) };
+    fn new_score(self, old: Option<f64>, given: f64) -> Option<f64> {
+        let Some(old) = old else { return (!self.only_existing).then_some(given) };
         let new = if self.increments { old + given } else { given };
         let stays =
             self.only_new || (self.only_higher && new <= old) || (self.only_lower && new >= old);
@@ -136,7 +136,7 @@ impl Adding {
             let mut changed = 0;
             for (member, given) in members {
                 let old = set.score(member);
-                last = self.outcome(old, *given);
+                last = self.new_score(old, *given);
                 if let Some(new) = last.filter(|new| !new.is_nan() && last != old) {
                     added += usize::from(set.put_scored(member, new));
                     changed += 1;
@@ -162,7 +162,7 @@ impl Adding {
 }
 
 fn zadd(store: &mut Store, call: &mut Call, increments: bool) -> Result {
-    let (key, mut adding) = (call.shift(), Adding::take(&mut call.arguments, true));
+    let (key, mut adding) = (call.shift(), AddOptions::take(&mut call.arguments, true));
     adding.increments |= increments;
     if call.arguments.len() == 0 || !call.arguments.len().is_multiple_of(2) {
         return Err(SYNTAX_ERROR.into());
@@ -180,7 +180,8 @@ fn zadd(store: &mut Store, call: &mut Call, increments: bool) -> Result {
 
 fn pop(store: &mut Store, call: &mut Call, end: End) -> Result {
     let (key, count) = (call.shift(), collection_helpers::optional_count(&mut call.arguments)?);
-    let (count, shape) = count.map_or((1, Shape::FlatScores), |count| (count, Shape::WithScores));
+    let (count, shape) =
+        count.map_or((1, ReplyShape::FlatScores), |count| (count, ReplyShape::WithScores));
     Pop { kind: SortedSet, end, count, shape }.apply(store, key, call.reply)
 }
 

@@ -11,7 +11,7 @@ pub mod reading;
 mod replica_effects;
 mod replies;
 
-use deletions::References;
+use deletions::ReferencePolicy;
 
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, Row, TENTH, row};
@@ -29,12 +29,12 @@ use crate::protocol::numbers::integer;
 use crate::protocol::reply::{self, SYNTAX_ERROR};
 
 #[rustfmt::skip]
-pub const ROWS: &[Row] = &[
+pub const COMMANDS: &[Row] = &[
     row("xadd", -5, TENTH, &[STREAM, FAST], key(UPDATES), PerArgument,
         "x * f N | x maxlen N T-* f N g N | x nomkstream minid ~ N T f N")
         .grows(xadd),
     row("xtrim", -4, TENTH, &[STREAM], key(DELETES), PerArgument, "x maxlen N | x minid N")
-        .tells("").writes(xtrim),
+        .event_name("").writes(xtrim),
     row("xdel", -3, TENTH, &[STREAM, FAST], key(DELETES), PerArgument, "x N N")
         .writes(xdel),
     row("xsetid", -3, TENTH, &[STREAM, FAST], key(UPDATES), PerArgument, "x T entriesadded M")
@@ -48,29 +48,33 @@ pub const ROWS: &[Row] = &[
 ];
 
 /// Number of entries that a trim with `~` removes at most, unless it says otherwise.
-const USUAL_LIMIT: u64 = 10_000;
+const DEFAULT_TRIM_LIMIT: u64 = 10_000;
 
 /// The options of `XADD` and `XTRIM`.
 #[derive(Default)]
-struct Trim {
+struct TrimOptions {
     excess: Option<Excess>,
-    is_rough: bool,
+    is_approximate: bool,
     limit: Option<u64>,
     is_fed: bool,
-    /// Whether clients, too, may say what becomes of references.
+    /// Whether clients, and not only the link, may use `KEEPREF`, `DELREF` and `ACKED`.
     is_strict: bool,
-    references: Option<References>,
+    references: Option<ReferencePolicy>,
 }
 
-impl Trim {
-    fn new(store: &Store) -> Trim {
-        Trim { is_fed: store.is_fed(), is_strict: store.is_strict(), ..Trim::default() }
+impl TrimOptions {
+    fn new(store: &Store) -> TrimOptions {
+        TrimOptions {
+            is_fed: store.is_fed(),
+            is_strict: store.is_strict(),
+            ..TrimOptions::default()
+        }
     }
 
-    /// Takes an option, and returns whether `word` begins one.
+    /// Consumes the option that starts with `word`. Returns false if `word` is not a trim option.
     fn take(&mut self, word: &[u8], rest: &mut Arguments) -> Result<bool> {
         let may_name = self.is_fed || (self.is_strict && self.references.is_none());
-        if let Some(references) = may_name.then(|| References::named(word)).flatten() {
+        if let Some(references) = may_name.then(|| ReferencePolicy::named(word)).flatten() {
             self.references = Some(references);
             return Ok(true);
         }
@@ -91,16 +95,17 @@ impl Trim {
         }
         let mut value = rest.shift();
         if rest.len() > 0 && matches!(value, b"~" | b"=") {
-            (self.is_rough, value) = (value == b"~", rest.shift());
+            (self.is_approximate, value) = (value == b"~", rest.shift());
         }
         self.excess = Some(match &name[..] {
-            b"MINID" => Excess::Before(ids::strict(value)?),
+            b"MINID" => Excess::Before(ids::parse(value)?),
             _ => Excess::Above(number(value, "ERR The MAXLEN argument must be >= 0.")?),
         });
         Ok(true)
     }
 
-    /// A master makes a rough trim exact for its replicas, and leaves the limit standing.
+    /// Validates the options. `LIMIT` without `~` is accepted from the link, because a master
+    /// replicates an approximate trim as an exact one but keeps its `LIMIT`.
     fn check(&self, is_needed: bool) -> Result {
         Err(Error::from(match (self.excess, self.limit) {
             (None, Some(1..)) => {
@@ -109,7 +114,7 @@ impl Trim {
             (None, _) if is_needed => {
                 "ERR syntax error, XTRIM must be called with a trimming strategy"
             }
-            (_, Some(_)) if !self.is_rough && !self.is_fed => {
+            (_, Some(_)) if !self.is_approximate && !self.is_fed => {
                 "ERR syntax error, LIMIT cannot be used without the special ~ option"
             }
             _ => return Ok(()),
@@ -117,27 +122,29 @@ impl Trim {
     }
 
     /// Returns how many entries a trim with `~` may remove.
-    fn rough_limit(&self) -> Option<u64> {
-        let limit =
-            self.limit.map_or(USUAL_LIMIT, |limit| if limit == 0 { u64::MAX } else { limit });
-        self.is_rough.then_some(limit)
+    fn approximate_limit(&self) -> Option<u64> {
+        let limit = self
+            .limit
+            .map_or(DEFAULT_TRIM_LIMIT, |limit| if limit == 0 { u64::MAX } else { limit });
+        self.is_approximate.then_some(limit)
     }
 
-    fn heeded_references(&self) -> Option<References> {
-        self.references.filter(|references| *references != References::Stay)
+    fn non_default_policy(&self) -> Option<ReferencePolicy> {
+        self.references.filter(|references| *references != ReferencePolicy::Keep)
     }
 
     fn apply(&self, stream: &mut Stream) -> u64 {
-        let excess = self.excess.filter(|_| self.heeded_references().is_none());
-        excess.map_or(0, |excess| stream.trim(excess, self.rough_limit()))
+        let excess = self.excess.filter(|_| self.non_default_policy().is_none());
+        excess.map_or(0, |excess| stream.trim(excess, self.approximate_limit()))
     }
 
-    /// Does the trim that [`apply`](Trim::apply) leaves out, and tells of either.
+    /// Performs a trim with `DELREF` or `ACKED`, which [`apply`](TrimOptions::apply) skips. Emits
+    /// the keyspace event if either method removed entries.
     fn finish(&self, store: &mut Store, key: &[u8], mut removed: u64) -> Result<u64> {
-        if let Some((excess, references)) = self.excess.zip(self.heeded_references()) {
+        if let Some((excess, references)) = self.excess.zip(self.non_default_policy()) {
             store.name_changes("");
             removed = match self.is_strict {
-                true => deletions::trim(store, key, excess, self.rough_limit(), references),
+                true => deletions::trim(store, key, excess, self.approximate_limit(), references),
                 false => nack::trim(store, key, excess, references),
             }?;
         }
@@ -149,7 +156,7 @@ impl Trim {
 }
 
 fn xadd(store: &mut Store, call: &mut Call) -> Result {
-    let (key, mut trim, mut makes) = (call.shift(), Trim::new(store), true);
+    let (key, mut trim, mut makes) = (call.shift(), TrimOptions::new(store), true);
     let mut wanted = None;
     while wanted.is_none()
         && let Some(word) = call.arguments.next()
@@ -159,7 +166,7 @@ fn xadd(store: &mut Store, call: &mut Call) -> Result {
         } else if trim.is_fed && word.to_ascii_uppercase().starts_with(b"IDMP") {
             return Err("ERR this server keeps no ids of producers (IDMP)".into());
         } else if !trim.take(word, &mut call.arguments)? {
-            wanted = Some(ids::Wanted::parse(word)?);
+            wanted = Some(ids::RequestedId::parse(word)?);
         }
     }
     trim.check(false)?;
@@ -178,24 +185,25 @@ fn xadd(store: &mut Store, call: &mut Call) -> Result {
             stream.add(id, call.arguments.clone());
             trim.apply(stream)
         });
-        replica_effects::entries(store, key, call.arguments.clone(), removed);
+        replica_effects::replicate_add_and_trim(store, key, call.arguments.clone(), removed);
         trim.finish(store, key, removed).inspect_err(|error| store.view().note(error))
     };
-    // Such a trim can meet a limit once the entry is there.
-    if trim.heeded_references().is_some() { store.whole_or_not(add) } else { add(store) }?;
+    // A trim with `DELREF` or `ACKED` can hit a limit after the entry was added, so it needs a
+    // rollback.
+    if trim.non_default_policy().is_some() { store.whole_or_not(add) } else { add(store) }?;
     replies::put_id(call.reply, id);
     Ok(())
 }
 
 fn xtrim(store: &mut Store, call: &mut Call) -> Result {
-    let (key, mut trim) = (call.shift(), Trim::new(store));
+    let (key, mut trim) = (call.shift(), TrimOptions::new(store));
     while let Some(word) = call.arguments.next() {
         trim.take(word, &mut call.arguments)?.then_some(()).ok_or(SYNTAX_ERROR)?;
     }
     trim.check(true)?;
     let is_there = store.view().stream(key)?.is_some();
     let removed = if is_there { store.edit_stream(key, |stream| trim.apply(stream)) } else { 0 };
-    replica_effects::entries(store, key, Arguments::none(), removed);
+    replica_effects::replicate_add_and_trim(store, key, Arguments::none(), removed);
     reply::count(call.reply, trim.finish(store, key, removed)? as usize);
     Ok(())
 }
@@ -204,7 +212,7 @@ fn xdel(store: &mut Store, call: &mut Call) -> Result {
     let (key, mut found) = (call.shift(), Vec::new());
     if let Some(stream) = store.view().stream(key)? {
         store.view().afford(call.arguments.len() * 2 * OF_STREAM)?;
-        found = ids::all(call.arguments.clone())?;
+        found = ids::parse_all(call.arguments.clone())?;
         found.retain(|id| stream.entry(*id).is_some());
     }
     let delete = |stream: &mut Stream| found.iter().filter(|id| stream.delete(**id)).count();
@@ -213,7 +221,7 @@ fn xdel(store: &mut Store, call: &mut Call) -> Result {
 }
 
 fn xsetid(store: &mut Store, call: &mut Call) -> Result {
-    let (key, last) = (call.shift(), ids::strict(call.shift())?);
+    let (key, last) = (call.shift(), ids::parse(call.shift())?);
     let (mut added, mut last_deleted) = (None, Id::ZERO);
     while let Some(option) = call.arguments.next() {
         let value = call.arguments.next().ok_or(SYNTAX_ERROR)?;
@@ -223,7 +231,7 @@ fn xsetid(store: &mut Store, call: &mut Call) -> Result {
                     u64::try_from(integer(value)?).or(Err("ERR entries_added must be positive"))?,
                 );
             }
-            b"MAXDELETEDID" => last_deleted = ids::strict(value)?,
+            b"MAXDELETEDID" => last_deleted = ids::parse(value)?,
             _ => return Err(SYNTAX_ERROR.into()),
         }
         if last < last_deleted {
@@ -256,7 +264,7 @@ fn xsetid(store: &mut Store, call: &mut Call) -> Result {
             stream.last_deleted = last_deleted;
         }
     });
-    replica_effects::last_id(store, key);
+    replica_effects::replicate_last_id(store, key);
     reply::ok(call.reply);
     Ok(())
 }
@@ -269,7 +277,8 @@ fn xlen(view: View, call: &mut Call) -> Result {
 
 fn range(view: View, call: &mut Call, from: End) -> Result {
     let [key, one, other] = call.arguments.several();
-    let ids = if from == Front { ids::range(one, other) } else { ids::range(other, one) }?;
+    let ids =
+        if from == Front { ids::parse_range(one, other) } else { ids::parse_range(other, one) }?;
     let mut count = usize::MAX;
     while let Some(option) = call.arguments.next() {
         let value = call.arguments.next().filter(|_| option.eq_ignore_ascii_case(b"COUNT"));

@@ -15,7 +15,7 @@ use crate::protocol::numbers::integer;
 use crate::protocol::reply;
 
 #[rustfmt::skip]
-pub const ROWS: &[Row] = &[
+pub const COMMANDS: &[Row] = &[
     row("getrange", 4, NINTH, &[STRING], key(READS), Free, "K 0 N")
         .reads(getrange),
     row("substr", 4, NINTH, &[STRING], key(READS), Free, "K 0 N")
@@ -24,16 +24,16 @@ pub const ROWS: &[Row] = &[
         .grows(setrange),
 ];
 
-/// Returns the places from `first` to `last` among `length`. Negative ones count from the end, and
-/// those before the beginning mean the first place.
-pub fn between(first: i64, last: i64, length: usize) -> Range<usize> {
+/// Converts inclusive indexes to a range within `length`. Negative indexes count from the end, and
+/// are clamped to 0 if they lie before the start.
+pub fn resolve_range(first: i64, last: i64, length: usize) -> Range<usize> {
     let place =
         |at: i64| (if at < 0 { at + length as i64 } else { at }).clamp(0, length as i64) as usize;
     let end = length.min(place(last) + 1);
     place(first).min(end)..end
 }
 
-/// Returns whether both places count from the end, and are in the wrong order.
+/// Returns whether both indexes are negative and in descending order.
 pub fn is_reversed(first: i64, last: i64) -> bool {
     last < first && first < 0
 }
@@ -42,7 +42,8 @@ fn getrange(view: View, call: &mut Call) -> Result {
     let key = call.shift();
     let (first, last) = (integer(call.shift())?, integer(call.shift())?);
     let string = view.string(key)?.unwrap_or_default();
-    let range = if is_reversed(first, last) { 0..0 } else { between(first, last, string.len()) };
+    let range =
+        if is_reversed(first, last) { 0..0 } else { resolve_range(first, last, string.len()) };
     reply::bulk(call.reply, &string[range]);
     Ok(())
 }

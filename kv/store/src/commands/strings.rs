@@ -4,9 +4,9 @@
 use messages::Level;
 
 use crate::commands::conditional::Comparison;
-use crate::commands::expiry::{Form, RequestedTtl};
+use crate::commands::expiry::{RequestedTtl, TimeFormat};
 use crate::commands::row::Price::{By, Free};
-use crate::commands::row::{Bill, Call, FIRST, Row, TENTH, row};
+use crate::commands::row::{Call, FIRST, PriceInput, Row, TENTH, row};
 use crate::keyspace::store::{Lifetime, Store};
 use crate::keyspace::view::View;
 use crate::protocol::arguments::Arguments;
@@ -21,20 +21,20 @@ use crate::protocol::numbers::{at_least, integer};
 use crate::protocol::reply::{self, DECIMAL, SYNTAX_ERROR};
 
 #[rustfmt::skip]
-pub const ROWS: &[Row] = &[
+pub const COMMANDS: &[Row] = &[
     row("get", 2, FIRST, &[STRING, FAST], key(READS), Free, "K")
         .reads(get),
-    row("set", -3, FIRST, &[STRING], key_by(use_in), Free,
+    row("set", -3, FIRST, &[STRING], key_by(key_use_of_request), Free,
         "K N | K N ex 100000 nx get | K N pxat M | K N keepttl")
         .grows(set),
     row("setnx", 3, FIRST, &[STRING, FAST], key(CREATES), Free, "K N")
-        .tells("set").grows(setnx),
+        .event_name("set").grows(setnx),
     row("setex", 4, FIRST, &[STRING], key(REPLACES), Free, "K 100000 N")
-        .tells("set").grows(|store, call| set_for(store, call, Form::SECONDS)),
+        .event_name("set").grows(|store, call| set_with_ttl(store, call, TimeFormat::SECONDS)),
     row("psetex", 4, FIRST, &[STRING], key(REPLACES), Free, "K 100000000 N")
-        .tells("set").grows(|store, call| set_for(store, call, Form::MILLISECONDS)),
+        .event_name("set").grows(|store, call| set_with_ttl(store, call, TimeFormat::MILLISECONDS)),
     row("getset", 3, FIRST, &[STRING, FAST], key(CHANGES), Free, "K N")
-        .tells("set").grows(getset),
+        .event_name("set").grows(getset),
     row("getdel", 2, FIRST, &[STRING, FAST], key(TAKES), Free, "K")
         .writes(getdel),
     row("append", 3, FIRST, &[STRING, FAST], key(INSERTS), Free, "K N")
@@ -44,19 +44,19 @@ pub const ROWS: &[Row] = &[
     row("mget", -2, FIRST, &[STRING, FAST], keys(All, READS), By(price_of_mget), "K K K")
         .reads(mget),
     row("mset", -3, FIRST, &[STRING], keys(Pairs, REPLACES), Free, "K N K N")
-        .tells("set").grows(mset),
+        .event_name("set").grows(mset),
     row("msetnx", -3, FIRST, &[STRING], keys(Pairs, CREATES), Free, "K N K N")
-        .tells("set").grows(msetnx),
+        .event_name("set").grows(msetnx),
     row("msetex", -4, TENTH, &[STRING], keys(CountedPairs, REPLACES), Free, "2 K N K N ex 100000 | 1 K N xx keepttl")
-        .tells("set").grows(msetex),
+        .event_name("set").grows(msetex),
     row("incr", 2, FIRST, &[STRING, FAST], key(CHANGES), Free, "counter")
-        .tells("incrby").grows(|store, call| step(store, call, 1)),
+        .event_name("incrby").grows(|store, call| add_constant(store, call, 1)),
     row("decr", 2, FIRST, &[STRING, FAST], key(CHANGES), Free, "counter")
-        .tells("incrby").grows(|store, call| step(store, call, -1)),
+        .event_name("incrby").grows(|store, call| add_constant(store, call, -1)),
     row("incrby", 3, FIRST, &[STRING, FAST], key(CHANGES), Free, "counter N")
         .grows(incrby),
     row("decrby", 3, FIRST, &[STRING, FAST], key(CHANGES), Free, "counter N")
-        .tells("incrby").grows(decrby),
+        .event_name("incrby").grows(decrby),
 ];
 
 pub const TOO_LONG: &str = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
@@ -70,9 +70,10 @@ fn strlen(view: View, call: &mut Call) -> Result {
     view.string(call.shift()).map(|string| reply::count(call.reply, string.map_or(0, <[u8]>::len)))
 }
 
-/// From level 10 on the reply is paid for, which saves looking up each key twice.
-fn price_of_mget(bill: Bill) -> usize {
-    if bill.view.store.is_metered() { 0 } else { bill.lengths().sum::<usize>() / 8 }
+/// From level 10 on, `MGET` is charged for its reply instead, which avoids looking up each key
+/// twice.
+fn price_of_mget(input: PriceInput) -> usize {
+    if input.view.store.is_metered() { 0 } else { input.string_lengths().sum::<usize>() / 8 }
 }
 
 fn mget(view: View, call: &mut Call) -> Result {
@@ -106,10 +107,10 @@ impl Condition {
 /// Options of `SET`.
 struct SetOptions<'a> {
     condition: Condition,
-    /// Takes the place of the condition.
+    /// The `IFEQ`, `IFNE`, `IFDEQ` or `IFDNE` option with its operand. It overrides `condition`.
     comparison: Option<(Comparison, &'a [u8])>,
     wants_old: bool,
-    lasting: RequestedTtl<'a>,
+    requested_ttl: RequestedTtl<'a>,
 }
 
 impl SetOptions<'_> {
@@ -119,7 +120,7 @@ impl SetOptions<'_> {
             condition: Condition::Always,
             comparison: None,
             wants_old: false,
-            lasting: RequestedTtl::Unstated,
+            requested_ttl: RequestedTtl::Unstated,
         };
         while let Some(option) = options.next() {
             let is = |name: &[u8]| option.eq_ignore_ascii_case(name);
@@ -130,15 +131,15 @@ impl SetOptions<'_> {
             } else if is(b"GET") {
                 read.wants_old = true;
             } else if is(b"KEEPTTL") {
-                read.lasting = read.lasting.and(RequestedTtl::AsBefore)?;
+                read.requested_ttl = read.requested_ttl.and(RequestedTtl::AsBefore)?;
             } else if let Some(new) =
                 Comparison::named(option).filter(|_| store.state.level >= TENTH)
             {
                 let old = read.comparison.replace((new, options.next()?));
                 old.is_none_or(|(old, _)| old == new).then_some(())?;
             } else {
-                let number = RequestedTtl::For(Form::named(option)?, options.next()?);
-                read.lasting = read.lasting.and(number)?;
+                let number = RequestedTtl::For(TimeFormat::named(option)?, options.next()?);
+                read.requested_ttl = read.requested_ttl.and(number)?;
             }
         }
         (read.comparison.is_none() || read.condition == Condition::Always || store.is_lenient())
@@ -156,7 +157,8 @@ fn check_length(store: &Store, length: usize) -> Result {
     }
 }
 
-/// Refuses to make the string of a key this long if there is no room for that.
+/// Fails if the string at `key` cannot grow to `length`, for lack of memory or because of the size
+/// limit.
 pub fn check_growth(store: &Store, key: &[u8], length: usize) -> Result {
     match length.saturating_sub(store.get(key).map_or(0, <[u8]>::len)) {
         0 => Ok(()),
@@ -164,7 +166,7 @@ pub fn check_growth(store: &Store, key: &[u8], length: usize) -> Result {
     }
 }
 
-fn use_in(request: Arguments) -> Use {
+fn key_use_of_request(request: Arguments) -> Use {
     let mut options = request.skip(2);
     if options.clone().any(|word| word.eq_ignore_ascii_case(b"GET")) {
         CHANGES
@@ -179,7 +181,7 @@ fn set(store: &mut Store, call: &mut Call) -> Result {
     let (key, value) = (call.shift(), call.shift());
     let options = SetOptions::read(call.arguments.clone(), store).ok_or(SYNTAX_ERROR)?;
     check_length(store, value.len())?;
-    let lifetime = options.lasting.lifetime(store.state.now, "set")?;
+    let lifetime = options.requested_ttl.lifetime(store.state.now, "set")?;
     if options.wants_old {
         reply::optional_bulk(call.reply, store.string(key)?);
     }
@@ -199,7 +201,7 @@ fn set(store: &mut Store, call: &mut Call) -> Result {
     Ok(())
 }
 
-fn set_for(store: &mut Store, call: &mut Call, form: Form) -> Result {
+fn set_with_ttl(store: &mut Store, call: &mut Call, form: TimeFormat) -> Result {
     let (key, number, value) = (call.shift(), call.shift(), call.shift());
     check_length(store, value.len())?;
     store.set(
@@ -273,16 +275,16 @@ fn msetnx(store: &mut Store, call: &mut Call) -> Result {
 }
 
 fn msetex(store: &mut Store, call: &mut Call) -> Result {
-    const NO_NUMBER: &str = "ERR invalid numkeys value";
-    let count = at_least(1, call.shift(), NO_NUMBER)?;
-    i32::try_from(count).or(Err(NO_NUMBER))?;
+    const INVALID_NUMKEYS: &str = "ERR invalid numkeys value";
+    let count = at_least(1, call.shift(), INVALID_NUMKEYS)?;
+    i32::try_from(count).or(Err(INVALID_NUMKEYS))?;
     let mut pairs = call.arguments.first(2 * count);
     call.arguments.nth(2 * count - 1).ok_or("ERR wrong number of key-value pairs")?;
     let options = SetOptions::read(call.arguments.clone(), store)
         .filter(|options| !options.wants_old && options.comparison.is_none())
         .ok_or(SYNTAX_ERROR)?;
     check_values(store, pairs.clone())?;
-    let lifetime = options.lasting.lifetime(store.state.now, call.row.name)?;
+    let lifetime = options.requested_ttl.lifetime(store.state.now, call.row.name)?;
     let sets = pairs.clone().step_by(2).all(|key| options.condition.holds(store.contains(key)));
     if sets {
         set_pairs(store, &mut pairs, lifetime);
@@ -300,7 +302,7 @@ fn append(store: &mut Store, call: &mut Call) -> Result {
     Ok(())
 }
 
-fn step(store: &mut Store, call: &mut Call, by: i64) -> Result {
+fn add_constant(store: &mut Store, call: &mut Call, by: i64) -> Result {
     add(store, call.shift(), by, call.reply)
 }
 

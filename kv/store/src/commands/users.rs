@@ -18,7 +18,7 @@ use crate::users::registry::{DEFAULT_NAME, Users};
 use crate::users::rule::{self, Rule};
 use crate::users::user::User;
 
-pub const ROWS: &[Row] = &[container("acl", NINTH, &[ADMIN], ACL)];
+pub const COMMANDS: &[Row] = &[container("acl", NINTH, &[ADMIN], ACL)];
 
 #[rustfmt::skip]
 const ACL: &[Row] = &[
@@ -29,7 +29,7 @@ const ACL: &[Row] = &[
 ];
 
 /// Maximum size of all users when they are encoded, in bytes.
-const MOST_BYTES: usize = 1 << 20;
+const MAX_USERS_BYTES: usize = 1 << 20;
 
 fn setuser(store: &mut Store, call: &mut Call) -> Result {
     let name = call.shift();
@@ -53,7 +53,7 @@ fn setuser(store: &mut Store, call: &mut Call) -> Result {
     users.all.insert(id, Arc::new(user));
     let size = users.encode().map_or(0, |bytes| bytes.len());
     store.view().charge(size);
-    if size > MOST_BYTES {
+    if size > MAX_USERS_BYTES {
         return Err(Error::over_limit("ERR the rules of all users would exceed 1 MiB"));
     }
     store.set_users(users);

@@ -1,13 +1,14 @@
-//! The commands that a replica gets as they came, since they do the same in every Redis from 6.2 on.
-//! Others state their changes in their handlers, or send the keys that they have changed.
+//! The commands that are forwarded to Redis replicas unchanged, because they behave the same in
+//! every Redis from 6.2 on. Other commands describe their changes in their handlers, or the changed
+//! keys are sent in full.
 
 use crate::keyspace::replica_effects::Statement;
 use crate::protocol::arguments::Arguments;
 use crate::types::export_target::Target;
 
-/// Returns what replicas are told of a command that has not failed.
+/// Returns what to send to replicas for a successful command, or `None` if it is not forwarded.
 #[cold]
-pub fn of<'a>(name: &'a str, arguments: Arguments<'a>) -> Option<Statement<'a>> {
+pub fn statement_for<'a>(name: &'a str, arguments: Arguments<'a>) -> Option<Statement<'a>> {
     let mut rest = arguments.clone();
     let key = rest.shift();
     let (name, count) = match name {
@@ -38,9 +39,10 @@ pub fn of<'a>(name: &'a str, arguments: Arguments<'a>) -> Option<Statement<'a>> 
         | "xgroup|destroy"
         | "xgroup|createconsumer"
         | "xgroup|delconsumer" => (name, arguments.len()),
-        // They go without the letter and the time of their waiting.
+        // Forward the non-blocking form, by dropping the leading `b` and the timeout.
         "blmove" | "brpoplpush" => (&name[1..], arguments.len() - 1),
-        // A replica may hold the field although it has expired.
+        // Send the resulting fields instead of the command, because a replica may still hold a
+        // field that has expired here.
         "hsetnx" | "hincrby" | "hincrbyfloat" | "hdel" => {
             let fields = rest.first(if name == "hdel" { rest.len() } else { 1 });
             return Some(Statement::Fields(key, fields));

@@ -1,4 +1,4 @@
-//! Commands that find the places in an area.
+//! Commands that find the locations within an area.
 
 use std::ops::Range;
 
@@ -24,7 +24,7 @@ use crate::protocol::reply::{self, SYNTAX_ERROR};
 use crate::protocol::scores;
 
 #[rustfmt::skip]
-pub const ROWS: &[Row] = &[
+pub const COMMANDS: &[Row] = &[
     row("geosearch", -7, NINTH, &[GEO], key(READS), PerArgument, "g frommember K byradius 2000 km")
         .reads(|view, call| list(view, call, Syntax::Options)),
     row("geosearchstore", -8, NINTH, &[GEO], unlike(Two, REPLACES, READS), PerArgument,
@@ -34,16 +34,16 @@ pub const ROWS: &[Row] = &[
         .reads(|view, call| list(view, call, Syntax::Point)),
     row("georadius", -6, NINTH, &[GEO], unlike(Radius, READS, REPLACES), PerArgument,
         "g N N 2000 km store near")
-        .tells("georadiusstore").grows(|store, call| list_or_store(store, call, Syntax::Point)),
+        .event_name("georadiusstore").grows(|store, call| list_or_store(store, call, Syntax::Point)),
     row("georadiusbymember_ro", -5, NINTH, &[GEO], key(READS), PerArgument, "g K 2000 km")
         .reads(|view, call| list(view, call, Syntax::Member)),
     row("georadiusbymember", -5, NINTH, &[GEO], unlike(Radius, READS, REPLACES), PerArgument,
         "g K 2000 km")
-        .tells("georadiusstore").grows(|store, call| list_or_store(store, call, Syntax::Member)),
+        .event_name("georadiusstore").grows(|store, call| list_or_store(store, call, Syntax::Member)),
 ];
 
-/// Number of edges of a polygon whose test against a point is one unit of work.
-const EDGES_A_UNIT: usize = 16;
+/// The number of polygon edges that can be tested against a point for one unit of work.
+const EDGES_PER_WORK_UNIT: usize = 16;
 
 /// How a command gives the centre and the area.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -62,7 +62,7 @@ struct Search<'a> {
     /// The centre, if it was given as a member.
     member: Option<Point>,
     area: Option<Area>,
-    /// Metres in the unit of distances.
+    /// The length in metres of the unit that the command uses for distances.
     unit: f64,
     order: Option<End>,
     count: Option<usize>,
@@ -114,7 +114,7 @@ impl<'a> Search<'a> {
                 (b"BYPOLYGON", 3.., true) if view.store.state.level > TENTH => {
                     search.take_polygon(arguments)?
                 }
-                _ if search.vertices() > 0 => return Err(SYNTAX_ERROR.into()),
+                _ if search.vertex_count() > 0 => return Err(SYNTAX_ERROR.into()),
                 (b"FROMMEMBER", 1.., true) if search.point.is_none() => {
                     search.take_member(arguments, set)?
                 }
@@ -160,7 +160,8 @@ impl<'a> Search<'a> {
     }
 
     fn take_polygon(&mut self, arguments: &mut Arguments) -> Result {
-        if self.vertices() == 0 && (self.point.or(self.member).is_some() || self.area.is_some()) {
+        if self.vertex_count() == 0 && (self.point.or(self.member).is_some() || self.area.is_some())
+        {
             return Err(SYNTAX_ERROR.into());
         }
         let count = integer(arguments.shift()).or(Err("ERR invalid number of vertices"))?;
@@ -173,13 +174,13 @@ impl<'a> Search<'a> {
         Ok(())
     }
 
-    fn vertices(&self) -> usize {
+    fn vertex_count(&self) -> usize {
         if let Some(Area::Polygon(vertices)) = &self.area { vertices.len() } else { 0 }
     }
 
     fn check(&self, has_options: bool) -> Result {
         let name = if self.target.is_some() { "GEOSEARCHSTORE" } else { "GEOSEARCH" };
-        let error = if self.target.is_some() && self.details() > 0 {
+        let error = if self.target.is_some() && self.count_extra_fields() > 0 {
             let storing = if has_options { name } else { "STORE option in GEORADIUS" };
             format!("{storing} is not compatible with WITHDIST, WITHHASH and WITHCOORD options")
         } else if has_options && self.point.or(self.member).is_none() {
@@ -194,26 +195,27 @@ impl<'a> Search<'a> {
         Err(format!("ERR {error}").into())
     }
 
-    fn details(&self) -> usize {
+    fn count_extra_fields(&self) -> usize {
         [self.with_distance, self.with_hash, self.with_point].map(usize::from).iter().sum()
     }
 
-    /// Returns the places, each with its distance in metres.
+    /// Returns the matching members, each with its distance from the centre in metres.
     fn run<'v>(&self, view: View, set: &'v Collection) -> Result<Vec<(Element<'v>, f64)>> {
         let Some((centre, area)) = self.point.or(self.member).zip(self.area.as_ref()) else {
             return Ok(Vec::new());
         };
         let place = |score: u64| set.count_below(score as f64, false);
         let places = || {
-            let all = area.cover(centre).map(|scores| place(scores.start)..place(scores.end));
+            let all =
+                area.covering_ranges(centre).map(|scores| place(scores.start)..place(scores.end));
             all.filter(|places| !places.is_empty())
         };
-        if self.vertices() > 0 {
+        if self.vertex_count() > 0 {
             let count: usize = places().map(|places| places.len()).sum();
-            view.afford(count.saturating_mul(self.vertices()) / EDGES_A_UNIT)?;
+            view.afford(count.saturating_mul(self.vertex_count()) / EDGES_PER_WORK_UNIT)?;
         }
         let near = if self.takes_any && view.store.state.level >= Level::FOURTEENTH {
-            outwards(set, place(centre.score() as u64), places().collect())
+            iter_outwards(set, place(centre.score() as u64), places().collect())
         } else {
             Box::new(places().flat_map(|places| set.elements(places, End::Front)))
         };
@@ -246,8 +248,8 @@ impl<'a> Search<'a> {
         let found = self.run(view, set)?;
         reply::array(reply, found.len());
         collection_helpers::put_each(view, reply, found, |reply, (element, distance)| {
-            if self.details() > 0 {
-                reply::array(reply, 1 + self.details());
+            if self.count_extra_fields() > 0 {
+                reply::array(reply, 1 + self.count_extra_fields());
             }
             reply::bulk(reply, element.member);
             if self.with_distance {
@@ -263,9 +265,10 @@ impl<'a> Search<'a> {
     }
 }
 
-/// Iterates over the elements at some rising ranges of places, from `middle` to both sides in turns.
-/// Places with similar scores are mostly close, so a search for any few of them ends early.
-fn outwards(set: &Collection, middle: usize, ranges: Vec<Range<usize>>) -> Elements<'_> {
+/// Iterates over the elements in the ascending index `ranges`, starting at `middle` and alternating
+/// between both directions. Locations with similar scores are usually close together, so a search
+/// with `ANY` ends early.
+fn iter_outwards(set: &Collection, middle: usize, ranges: Vec<Range<usize>>) -> Elements<'_> {
     let below = ranges.clone().into_iter().rev().filter(move |range| range.start < middle);
     let above = ranges.into_iter().filter(move |range| range.end > middle);
     let mut sides: [Elements; 2] = [

@@ -5,17 +5,17 @@ use std::collections::BTreeSet;
 use std::f64::consts::FRAC_PI_2;
 use std::ops::Range;
 
-/// In metres.
-const RADIUS: f64 = 6_372_797.560_856;
+/// The radius of the earth that Redis uses.
+const EARTH_RADIUS_METRES: f64 = 6_372_797.560_856;
 /// Bits of each coordinate in a hash.
-const BITS: u32 = 26;
-const CELLS: f64 = (1 << BITS) as f64;
+const COORDINATE_BITS: u32 = 26;
+const CELLS: f64 = (1 << COORDINATE_BITS) as f64;
 
 const LONGITUDES: Axis = Axis(180.0);
-/// Those of the Web Mercator projection.
+/// The latitudes covered by the Web Mercator projection.
 const LATITUDES: Axis = Axis(85.051_128_78);
 
-/// The degrees from minus this to this, in equal cells.
+/// A coordinate axis from minus to plus this many degrees, divided into equal cells.
 #[derive(Clone, Copy)]
 struct Axis(f64);
 
@@ -40,7 +40,7 @@ const MASKS: [u64; 6] = [
     0x0000_0000_ffff_ffff,
 ];
 
-/// Moves the lower 32 bits to the even places.
+/// Moves the lower 32 bits to the even bit positions.
 fn spread(bits: u64) -> u64 {
     (0..5).rfold(bits & MASKS[5], |bits, step| (bits | bits << (1 << step)) & MASKS[step])
 }
@@ -77,7 +77,8 @@ impl Point {
         interleave(LONGITUDES.cell(self.longitude), LATITUDES.cell(self.latitude)) as f64
     }
 
-    /// Returns the usual geohash, which covers the poles. Its last digit is always 0.
+    /// Returns the standard geohash string, whose latitude range includes the poles. Its last digit
+    /// is always 0.
     pub fn geohash(self) -> [u8; 11] {
         let hash = interleave(LONGITUDES.cell(self.longitude), Axis(90.0).cell(self.latitude));
         let digits = hash >> 2 << 5;
@@ -110,15 +111,16 @@ impl Point {
         let (from, to) = (self.latitude.to_radians(), other.latitude.to_radians());
         let across = libm::sin((other.longitude.to_radians() - self.longitude.to_radians()) / 2.0);
         if across == 0.0 {
-            return RADIUS * (to - from).abs();
+            return EARTH_RADIUS_METRES * (to - from).abs();
         }
         let along = libm::sin((to - from) / 2.0);
         let haversine = along * along + libm::cos(from) * libm::cos(to) * across * across;
-        2.0 * RADIUS * libm::asin(haversine.sqrt().min(1.0))
+        2.0 * EARTH_RADIUS_METRES * libm::asin(haversine.sqrt().min(1.0))
     }
 }
 
-/// An area around a centre, in metres, or within edges that are straight in degrees.
+/// A search area: a circle or box around a centre, measured in metres, or a polygon whose edges are
+/// straight lines in longitude and latitude.
 #[derive(Clone, Debug)]
 pub enum Area {
     Circle { radius: f64 },
@@ -145,41 +147,45 @@ impl Area {
         is_within.then(|| centre.distance(point))
     }
 
-    /// Returns a few rising ranges of scores, which hold all points of the area and some around it.
-    pub fn cover(&self, centre: Point) -> impl Iterator<Item = Range<u64>> {
+    /// Returns a few ascending score ranges that contain every point of the area, and some points
+    /// near it.
+    pub fn covering_ranges(&self, centre: Point) -> impl Iterator<Item = Range<u64>> {
         let (east, north) = match *self {
             Area::Polygon(ref vertices) => {
                 let bounds = |of: fn(&Point) -> f64| {
                     let all = || vertices.iter().map(of);
                     [all().fold(f64::MAX, f64::min), all().fold(f64::MIN, f64::max)]
                 };
-                return cover(bounds(|it| it.longitude), bounds(|it| it.latitude));
+                return ranges_covering_box(bounds(|it| it.longitude), bounds(|it| it.latitude));
             }
             Area::Circle { radius } => (radius, radius),
             Area::Box { width, height } => (width / 2.0, height / 2.0),
         };
-        let north = (north / RADIUS).to_degrees().min(180.0);
-        // A metre spans most degrees of longitude at the latitude next to a pole.
+        let north = (north / EARTH_RADIUS_METRES).to_degrees().min(180.0);
+        // A metre spans the most degrees of longitude at the latitude closest to a pole.
         let narrowest = libm::cos((centre.latitude.abs() + north).min(LATITUDES.0).to_radians());
-        let chord = libm::sin((east / RADIUS / 2.0).min(FRAC_PI_2)) / narrowest;
+        let chord = libm::sin((east / EARTH_RADIUS_METRES / 2.0).min(FRAC_PI_2)) / narrowest;
         let east = 2.0 * libm::asin(chord.min(1.0)).to_degrees();
         let around = |middle: f64, reach: f64| [middle - reach, middle + reach];
-        cover(around(centre.longitude, east), around(centre.latitude, north))
+        ranges_covering_box(around(centre.longitude, east), around(centre.latitude, north))
     }
 }
 
-/// Like [`Area::cover`], for the points between two longitudes and two latitudes.
-fn cover(longitudes: [f64; 2], latitudes: [f64; 2]) -> impl Iterator<Item = Range<u64>> {
+/// Like [`Area::covering_ranges`], for the points between two longitudes and two latitudes.
+fn ranges_covering_box(
+    longitudes: [f64; 2],
+    latitudes: [f64; 2],
+) -> impl Iterator<Item = Range<u64>> {
     let cells = |axis: Axis, [from, to]: [f64; 2]| (axis.cell(from) - 1, axis.cell(to) + 1);
     let ((left, right), (bottom, top)) =
         (cells(LONGITUDES, longitudes), cells(LATITUDES, latitudes));
-    let coarse = (right - left).max(top - bottom).ilog2().clamp(1, BITS) - 1;
-    let last = (1 << (BITS - coarse)) - 1;
+    let coarse = (right - left).max(top - bottom).ilog2().clamp(1, COORDINATE_BITS) - 1;
+    let last = (1 << (COORDINATE_BITS - coarse)) - 1;
     let rows = (bottom >> coarse).max(0)..=(top >> coarse).min(last);
     let squares = (left >> coarse..=right >> coarse)
         .flat_map(|column| rows.clone().map(move |row| interleave(column & last, row)));
     let squares = BTreeSet::from_iter(squares).into_iter();
     // The highest longitude and latitude themselves lie one cell beyond the grid.
-    let edges = 1 << (2 * BITS)..4 << (2 * BITS);
+    let edges = 1 << (2 * COORDINATE_BITS)..4 << (2 * COORDINATE_BITS);
     squares.map(move |square| square << (2 * coarse)..(square + 1) << (2 * coarse)).chain([edges])
 }

@@ -16,15 +16,16 @@ const HEADER: usize = 16;
 pub const DENSE_SIZE: usize = HEADER + REGISTERS * 6 / 8;
 const MAX_SPARSE_SIZE: usize = 3000;
 const MAX_SPARSE_VALUE: u8 = 32;
-/// With more registers that are not zero, no string is sparse: a byte holds at most four.
+/// A HyperLogLog with more nonzero registers than this cannot be sparse, because a byte encodes at
+/// most four.
 pub const MAX_SPARSE_REGISTERS: usize = 4 * MAX_SPARSE_SIZE;
 
 /// Number of registers beyond which one rewrite is faster than a splice for each.
 pub const MAX_SPLICES: usize = 4;
 
-/// The last bit of a header says that the count which Redis keeps there is outdated.
-const OUTDATED: u8 = 0x80;
-// The first byte of a run. A lower one is a short run of zeros.
+/// This bit in the header's last byte marks the cardinality that Redis caches there as stale.
+const STALE_COUNT_FLAG: u8 = 0x80;
+// The ranges of a run's first byte. Values below `LONG_ZEROS` encode a short run of zeros.
 const LONG_ZEROS: u8 = 0x40;
 const VALUES: u8 = 0x80;
 
@@ -40,25 +41,27 @@ pub fn is_dense(string: &[u8]) -> Result<bool> {
     }
 }
 
-/// Returns where the three bytes begin that hold a register and three others, their bits, and the
-/// register's place among these.
-fn group(dense: &[u8], index: usize) -> (usize, u32, usize) {
+/// Locates a register in a dense string, where every three bytes hold four registers. Returns the
+/// offset of those bytes, their bits, and the register's shift within them.
+fn locate_register(dense: &[u8], index: usize) -> (usize, u32, usize) {
     let at = HEADER + index / 4 * 3;
     (at, u32::from_le_bytes([dense[at], dense[at + 1], dense[at + 2], 0]), index % 4 * 6)
 }
 
 /// Returns the value of the register `index` in a densely encoded string.
 pub fn get(dense: &[u8], index: usize) -> u8 {
-    let (_, bits, shift) = group(dense, index);
+    let (_, bits, shift) = locate_register(dense, index);
     (bits >> shift & 63) as u8
 }
 
-/// Returns the parts of a dense string that change if a register is raised, each with its offset.
+/// Returns the writes, as offsets and bytes, that raise a register of a dense string and mark its
+/// cached count as stale.
 pub fn raised(dense: &[u8], (index, value): Register) -> [(usize, [u8; 3]); 2] {
-    let (at, bits, shift) = group(dense, index);
+    let (at, bits, shift) = locate_register(dense, index);
     let more = u32::from(value.saturating_sub(get(dense, index)));
     let [group @ .., _] = (bits + (more << shift)).to_le_bytes();
-    let end_of_header = [dense[HEADER - 3], dense[HEADER - 2], dense[HEADER - 1] | OUTDATED];
+    let end_of_header =
+        [dense[HEADER - 3], dense[HEADER - 2], dense[HEADER - 1] | STALE_COUNT_FLAG];
     [(at, group), (HEADER - 3, end_of_header)]
 }
 
@@ -71,7 +74,7 @@ pub fn decode(string: &[u8]) -> Result<Vec<Register>> {
     decode_runs(&string[HEADER..], 0..REGISTERS)
 }
 
-/// Raises each of `values` to the register of a dense string.
+/// Sets each of `values` to the maximum of itself and the corresponding register of a dense string.
 pub fn merge_dense(dense: &[u8], values: &mut [u8; REGISTERS]) {
     let mut own = [0; 64];
     for (bytes, values) in
@@ -124,7 +127,7 @@ fn visit_runs(runs: &[u8], indexes: Range<usize>, mut visit: impl FnMut(Register
 
 /// Encodes registers that are in order.
 pub fn encode(registers: &[Register]) -> Vec<u8> {
-    sparse(&[], registers, 0..REGISTERS, &[]).unwrap_or_else(|| {
+    encode_sparse(&[], registers, 0..REGISTERS, &[]).unwrap_or_else(|| {
         let mut values = [0; REGISTERS];
         registers.iter().for_each(|&(index, value)| values[index] = value);
         encode_dense(&values)
@@ -146,11 +149,12 @@ pub fn encode_dense(values: &[u8; REGISTERS]) -> Vec<u8> {
 
 /// Returns a header for `encoding`, with the cached cardinality marked as outdated.
 pub fn header(encoding: u8) -> Vec<u8> {
-    [&b"HYLL"[..], &[encoding], &[0; 10], &[OUTDATED]].concat()
+    [&b"HYLL"[..], &[encoding], &[0; 10], &[STALE_COUNT_FLAG]].concat()
 }
 
-/// Encodes the registers of `indexes`, between the runs of the others.
-fn sparse(
+/// Encodes the registers in `indexes` as sparse runs, between the already encoded runs `before` and
+/// `after`. Returns `None` if the result is too large for the sparse encoding.
+fn encode_sparse(
     before: &[u8],
     registers: &[Register],
     indexes: Range<usize>,
@@ -178,52 +182,53 @@ fn sparse(
 }
 
 /// Keeps the highest value of each register, in order.
-fn merged(one: &[Register], other: &[Register]) -> Vec<Register> {
+fn merge_registers(one: &[Register], other: &[Register]) -> Vec<Register> {
     let mut both = [one, other].concat();
     both.sort_by_key(|(index, value)| (*index, Reverse(*value)));
     both.dedup_by_key(|(index, _)| *index);
     both
 }
 
-/// A string with raised registers; `None` if all were high enough.
+/// The updated string, or `None` if no register changed.
 type Changed = Option<Vec<u8>>;
 
 /// Returns `string` with the registers `added` merged in, or `None` if that changes nothing.
 pub fn rewritten(string: Option<&[u8]>, added: &[Register]) -> Result<Changed> {
     let old = string.map(decode).transpose()?;
-    let new = merged(old.as_deref().unwrap_or_default(), added);
+    let new = merge_registers(old.as_deref().unwrap_or_default(), added);
     Ok((old.as_ref() != Some(&new)).then(|| encode(&new)))
 }
 
-/// Returns the same as [`rewritten`], but decodes only the runs around each register. Declines
-/// unless the string is as [`encode`] writes it, and stays sparse.
+/// A faster version of [`rewritten`] that decodes only the runs around each register. Returns
+/// `None` unless the string is encoded exactly as [`encode`] would encode it, and stays sparse.
 pub fn spliced(string: &[u8], added: &[Register]) -> Option<Changed> {
     if !(1..=MAX_SPLICES).contains(&added.len()) || string.len() > MAX_SPARSE_SIZE {
         return None;
     }
     added.iter().try_fold(None, |changed: Changed, register| {
         let runs = &changed.as_deref().unwrap_or(string)[HEADER..];
-        let (bytes, indexes) = surroundings(runs, register.0)?;
+        let (bytes, indexes) = runs_around(runs, register.0)?;
         let old = decode_runs(&runs[bytes.clone()], indexes.clone()).ok()?;
-        let new = merged(&old, &[*register]);
+        let new = merge_registers(&old, &[*register]);
         if new == old {
             return Some(changed);
         }
-        sparse(&runs[..bytes.start], &new, indexes, &runs[bytes.end..]).map(Some)
+        encode_sparse(&runs[..bytes.start], &new, indexes, &runs[bytes.end..]).map(Some)
     })
 }
 
-/// Returns the bytes and the indexes from the run with the last zero before `target` to that with
-/// the first zero after it; `None` if the runs are damaged or differ from those of [`encode`].
-fn surroundings(runs: &[u8], target: usize) -> Option<(Range<usize>, Range<usize>)> {
+/// Returns the byte range and the register range of the runs around register `target`, extended to
+/// the nearest run of zeros on each side. Returns `None` if the runs are corrupt or differ from
+/// what [`encode`] would write.
+fn runs_around(runs: &[u8], target: usize) -> Option<(Range<usize>, Range<usize>)> {
     const STRIDE: usize = 32;
     let previous = previous_bytes(runs);
     // These passes have no branches, so that the compiler can vectorize them.
     let pairs = || previous.iter().zip(runs).map(|(previous, byte)| (*previous, *byte));
-    let lengths = Vec::from_iter(pairs().map(covered));
+    let lengths = Vec::from_iter(pairs().map(registers_covered));
     let sum = |part: &[u16]| part.iter().map(|length| u32::from(*length)).sum::<u32>() as usize;
     let is_wasteful = pairs().fold(false, |any, pair| any | could_be_shorter(pair));
-    if is_wasteful || is_long(previous[runs.len()]) || sum(&lengths) != REGISTERS {
+    if is_wasteful || is_long_zero_run(previous[runs.len()]) || sum(&lengths) != REGISTERS {
         return None;
     }
     let (mut at, mut index) = (0, 0);
@@ -236,7 +241,7 @@ fn surroundings(runs: &[u8], target: usize) -> Option<(Range<usize>, Range<usize
         }
     }
     let (mut bytes, mut indexes) = (at..at, index..index);
-    let begins_zeros = |at: usize| runs[at] < VALUES && !is_long(previous[at]);
+    let begins_zeros = |at: usize| runs[at] < VALUES && !is_long_zero_run(previous[at]);
     while bytes.start > 0 && !(indexes.start < target && begins_zeros(bytes.start)) {
         bytes.start -= 1;
         indexes.start -= usize::from(lengths[bytes.start]);
@@ -249,12 +254,12 @@ fn surroundings(runs: &[u8], target: usize) -> Option<(Range<usize>, Range<usize
     Some((bytes, indexes))
 }
 
-fn is_long(first: u8) -> bool {
+fn is_long_zero_run(first: u8) -> bool {
     (LONG_ZEROS..VALUES).contains(&first)
 }
 
-/// Returns the byte before each byte, and before the end. The second byte of a long run of zeros
-/// appears as a short one, so that it cannot be mistaken for another kind.
+/// Returns the predecessor of each byte, followed by the last byte. The second byte of a long run
+/// of zeros is replaced with zero, so that it reads as a short run and not as another kind.
 fn previous_bytes(runs: &[u8]) -> Vec<u8> {
     const ONES: u64 = 0x0101_0101_0101_0101;
     const EVEN: u64 = 0x00ff_00ff_00ff_00ff;
@@ -262,7 +267,8 @@ fn previous_bytes(runs: &[u8]) -> Vec<u8> {
     for eight in all[1..].as_chunks_mut().0 {
         let bytes = u64::from_le_bytes(*eight);
         let long = (((bytes >> 6) & !(bytes >> 7) & ONES) * 0xff) & !carried;
-        // In a row of bytes that look long, every other one is. Adding 1 at its start clears a row.
+        // In a sequence of bytes that all look like the start of a long run, only every other one
+        // is. Adding 1 at the start of a sequence clears it.
         let in_odd_rows = long.wrapping_add(long & !(long << 8) & EVEN & ONES);
         let firsts = long & (in_odd_rows ^ EVEN);
         *eight = (bytes & !((firsts << 8) | carried)).to_le_bytes();
@@ -271,11 +277,11 @@ fn previous_bytes(runs: &[u8]) -> Vec<u8> {
     all
 }
 
-/// Returns the number of registers that a byte adds.
-fn covered((previous, byte): (u8, u8)) -> u16 {
+/// Returns the number of registers that one byte of the sparse encoding accounts for.
+fn registers_covered((previous, byte): (u8, u8)) -> u16 {
     let more = u16::from(byte & if byte < VALUES { LONG_ZEROS - 1 } else { 3 });
-    let as_first = 1 + if is_long(byte) { more << 8 } else { more };
-    if is_long(previous) { byte.into() } else { as_first }
+    let as_first = 1 + if is_long_zero_run(byte) { more << 8 } else { more };
+    if is_long_zero_run(previous) { byte.into() } else { as_first }
 }
 
 fn could_be_shorter((previous, byte): (u8, u8)) -> bool {

@@ -1,4 +1,4 @@
-//! The highest value of each register among several HyperLogLogs, and the count that they give.
+//! Merges HyperLogLogs by taking the maximum of each register, and estimates their cardinality.
 
 use std::f64::consts::LOG2_E;
 
@@ -30,7 +30,7 @@ impl Union {
         Union { values, histogram: Some(empty_histogram()) }
     }
 
-    /// Merges a string. After an error, the union is of no use.
+    /// Merges a string into the union. After an error, the union must be discarded.
     pub fn add(&mut self, string: &[u8]) -> Result {
         if registers::is_dense(string)? {
             self.histogram = None;
@@ -50,7 +50,7 @@ impl Union {
     /// Counts the registers that are not zero.
     pub fn count_used(&self) -> usize {
         let count_zeros = || {
-            // Sums of bytes, which the compiler vectorizes.
+            // Sum in chunks small enough for a `u8`, which the compiler vectorizes.
             let in_part = |part: &[u8]| part.iter().map(|value| u8::from(*value == 0)).sum::<u8>();
             self.values.chunks(128).map(|part| u32::from(in_part(part))).sum()
         };
@@ -59,7 +59,8 @@ impl Union {
 
     pub fn estimate(&self) -> i64 {
         estimate(&self.histogram.unwrap_or_else(|| {
-            // Neighbours often have equal values, and would wait for each other in one histogram.
+            // Use four histograms. Adjacent registers often have equal values, and consecutive
+            // increments of one counter would stall the processor.
             let mut parts = [[0; 64]; 4];
             for values in self.values.as_chunks::<4>().0 {
                 for (part, value) in parts.iter_mut().zip(values) {

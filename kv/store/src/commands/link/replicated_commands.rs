@@ -1,22 +1,22 @@
-//! Runs commands as a replica must, whether a master has sent them or an append-only file holds
-//! them: no deadline counts as passed, and no permissions are asked for. Must never skip one that
-//! may have changed something there.
+//! Runs commands from a Redis master or an append-only file, as a replica must: no key counts as
+//! expired, and permissions are not checked. A command that may have changed data on the source
+//! must never be skipped.
 
 use messages::Level;
 
-use crate::commands::row::{self, Call, Find, Invalid, Row};
-use crate::commands::streams::nack::ONLY_FED;
+use crate::commands::row::{self, Call, CommandLookup, Invalid, Row};
+use crate::commands::streams::nack::LINK_ONLY_COMMANDS;
 use crate::keyspace::meter::OUT_OF_MEMORY;
 use crate::keyspace::store::Store;
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::ADMIN;
 use crate::protocol::error::{Error, Result};
 
-/// Number of bytes of a name, a key or an error that a reason quotes.
-const QUOTED: usize = 100;
+/// The maximum number of bytes of a command name or key that an error message quotes.
+const MAX_QUOTED_BYTES: usize = 100;
 
 pub struct Runner {
-    find: Find,
+    find: CommandLookup,
     level: Level,
     /// Whether the store was at its memory limit before the first command.
     is_full: bool,
@@ -24,26 +24,27 @@ pub struct Runner {
 }
 
 impl Runner {
-    pub fn new(store: &Store, find: Find) -> Runner {
+    pub fn new(store: &Store, find: CommandLookup) -> Runner {
         Runner { find, level: store.state.level, is_full: store.is_full(), reply: Vec::new() }
     }
 
-    /// The error is one line that names command and key.
+    /// Runs one command. An error is a single line that names the command and its key.
     pub fn run(&mut self, store: &mut Store, database: u8, request: Arguments) -> Result {
         store.state.now.is_resting = true;
         let ran = store.in_database(database, |store| self.execute(store, request.clone()));
         store.state.now.is_resting = false;
-        ran.map_err(|error| self.explained(&error, database, request))
+        ran.map_err(|error| self.add_context(&error, database, request))
     }
 
     fn resolve<'a>(
         &self,
         request: Arguments<'a>,
     ) -> std::result::Result<(&'static Row, Arguments<'a>), Invalid> {
-        let only_fed: Find =
-            |name| ONLY_FED.iter().find(|row| name.eq_ignore_ascii_case(row.name.as_bytes()));
+        let link_only: CommandLookup = |name| {
+            LINK_ONLY_COMMANDS.iter().find(|row| name.eq_ignore_ascii_case(row.name.as_bytes()))
+        };
         match row::resolve(self.find, request.clone(), self.level) {
-            Err(Invalid::Unknown) => row::resolve(only_fed, request, self.level),
+            Err(Invalid::Unknown) => row::resolve(link_only, request, self.level),
             found => found,
         }
     }
@@ -52,7 +53,8 @@ impl Runner {
         self.reply.clear();
         match self.resolve(request.clone()) {
             Ok((row, _)) if row.stated.meets(ADMIN) => return Err("ERR not a write".into()),
-            // Such as `PFCOUNT`, which keeps its result there.
+            // A master replicates some reads, such as `PFCOUNT`, because they update a cache on its
+            // side.
             Ok((row, _)) if !row.is_write() => {}
             Ok((row, _)) if self.is_full && row.needs_memory() => {
                 return Err(Error::over_limit(OUT_OF_MEMORY));
@@ -60,7 +62,7 @@ impl Runner {
             Ok((row, arguments)) => {
                 Call { row, arguments, reply: &mut self.reply, find: self.find }.apply(store);
             }
-            // It changes only the encoding.
+            // `PFDEBUG` only changes the encoding, so it can be ignored.
             Err(_)
                 if store.is_lenient()
                     && request.clone().shift().eq_ignore_ascii_case(b"pfdebug") => {}
@@ -74,7 +76,7 @@ impl Runner {
         }
     }
 
-    fn explained(&self, error: &Error, database: u8, mut request: Arguments) -> Error {
+    fn add_context(&self, error: &Error, database: u8, mut request: Arguments) -> Error {
         let shown = |bytes: &[u8], most: usize| {
             let text = bytes[..bytes.len().min(most)].escape_ascii().to_string();
             let text = text.replace("\\'", "'");
@@ -83,10 +85,11 @@ impl Runner {
         };
         let (name, key) = match self.resolve(request.clone()) {
             Ok((row, rest)) => (row.name.replace('|', " "), row.keys.named(rest).next()),
-            Err(_) => (shown(request.shift(), QUOTED), request.next()),
+            Err(_) => (shown(request.shift(), MAX_QUOTED_BYTES), request.next()),
         };
-        let key = key.map_or_else(String::new, |key| format!(" \"{}\"", shown(key, QUOTED)));
-        let (name, cause) = (name.to_ascii_uppercase(), shown(error.text(), 3 * QUOTED));
+        let key =
+            key.map_or_else(String::new, |key| format!(" \"{}\"", shown(key, MAX_QUOTED_BYTES)));
+        let (name, cause) = (name.to_ascii_uppercase(), shown(error.text(), 3 * MAX_QUOTED_BYTES));
         match error.is_limit() {
             true => Error::over_limit(format!("{cause} ({name}{key} in database {database})")),
             false => format!("{name}{key} in database {database}: {cause}").into(),

@@ -1,4 +1,4 @@
-//! What a run of Lua may take, and how it ends if that is not enough.
+//! The budget of a Lua run at each level, and the errors for exceeding it.
 
 use messages::Level;
 use scripting::{Budget, Ended, MAX_STEPS};
@@ -8,28 +8,29 @@ use crate::keyspace::view::View;
 use crate::protocol::error::{Error, Result};
 
 /// The budget of one run, by the rules of the store's level.
-pub struct Grant {
+pub struct RunBudget {
     pub budget: Budget,
-    /// The steps that the request will have taken if the budget is used up.
-    end: usize,
-    /// The bytes that it holds besides the run.
+    /// The request's total steps if the run uses up its budget.
+    step_limit: usize,
+    /// The memory that the request held before the run, in bytes.
     held: usize,
     is_write: bool,
 }
 
-impl Grant {
-    pub fn new(view: View, is_write: bool) -> Result<Grant> {
+impl RunBudget {
+    pub fn new(view: View, is_write: bool) -> Result<RunBudget> {
         let store = view.store;
         let budget = match metered(store, view.steps_left() as u32) {
             Some(budget) => budget,
             None => store.request.allowance.grant(is_write)?,
         };
-        let (end, held) = (store.meter().steps() + budget.left() as usize, store.meter().held());
-        Ok(Grant { end, held, budget, is_write })
+        let (step_limit, held) =
+            (store.meter().steps() + budget.left() as usize, store.meter().held());
+        Ok(RunBudget { step_limit, held, budget, is_write })
     }
 
-    /// Returns a number that differs for the runs of one request.
-    pub fn distinction(&self, view: View) -> u64 {
+    /// Returns a number that differs between the runs of one request, for seeding `math.random`.
+    pub fn seed_component(&self, view: View) -> u64 {
         match view.store.is_metered() {
             true => view.steps_left() as u64,
             false => view.store.request.allowance.spent(self.is_write),
@@ -39,7 +40,7 @@ impl Grant {
     pub fn settle(&self, view: View) {
         view.store.meter().hold(self.held);
         match view.store.is_metered() {
-            true => view.store.meter().set_steps(self.end - self.budget.left() as usize),
+            true => view.store.meter().set_steps(self.step_limit - self.budget.left() as usize),
             false => view.store.request.allowance.settle(self.is_write, &self.budget),
         }
     }
@@ -57,10 +58,10 @@ pub fn metered(store: &Store, steps: u32) -> Option<Budget> {
     })
 }
 
-/// Returns the error for a run that did not get to its end.
+/// Returns the error for a run that was aborted.
 pub fn error(view: View, ended: Ended) -> Error {
-    if let Some(of_a_command) = view.store.meter().refusal() {
-        return of_a_command;
+    if let Some(command_error) = view.store.meter().refusal() {
+        return command_error;
     }
     let stays = "what it wrote before stays";
     match (ended, view.store.is_metered()) {

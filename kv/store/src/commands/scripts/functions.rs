@@ -3,7 +3,7 @@
 use crate::commands::keys::is_flush_mode;
 use crate::commands::row::Price::Forbidden;
 use crate::commands::row::{Call, FIRST, NINTH, Row, help, row};
-use crate::commands::scripts::budgets::Grant;
+use crate::commands::scripts::budgets::RunBudget;
 use crate::commands::scripts::{ENGINE, NOT_BUSY};
 use crate::keyspace::journal::Before;
 use crate::keyspace::store::Store;
@@ -19,9 +19,9 @@ use crate::scripts::source::Source;
 use crate::types::decoder::{Allowance, Decoder};
 use crate::types::rdb;
 
-pub const ROWS: &[Row] = &[row("function", -2, FIRST, &[SCRIPTING], NO_KEYS, Forbidden, "")
-    .writes(without_functions)
-    .with(SUBCOMMANDS)];
+pub const COMMANDS: &[Row] = &[row("function", -2, FIRST, &[SCRIPTING], NO_KEYS, Forbidden, "")
+    .writes(function_below_level_9)
+    .with_subcommands(SUBCOMMANDS)];
 
 #[rustfmt::skip]
 const SUBCOMMANDS: &[Row] = &[
@@ -61,17 +61,17 @@ const EXAMPLE: &str =
     "#!lua\tname=keys\nredis.register_function('first',function(k)return(k[1])end)";
 
 /// The type of a library in an RDB file.
-const LIBRARY: u8 = 0xf5;
+const RDB_LIBRARY_TYPE: u8 = 0xf5;
 
 fn define(view: View, name: String, text: &[u8]) -> Result<Library> {
-    let (source, grant) = (Source::new(text), Grant::new(view, true)?);
-    let functions = ENGINE.with(|engine| engine.define(source.program(), &grant.budget));
-    grant.settle(view);
+    let (source, run_budget) = (Source::new(text), RunBudget::new(view, true)?);
+    let functions = ENGINE.with(|engine| engine.define(source.program(), &run_budget.budget));
+    run_budget.settle(view);
     let functions = Some(functions?).filter(|functions| !functions.is_empty());
     Ok(Library::new(name, source, functions.ok_or("ERR No functions registered")?))
 }
 
-fn replace(store: &mut Store, libraries: Libraries) {
+fn replace_libraries(store: &mut Store, libraries: Libraries) {
     let old = std::mem::replace(&mut store.state.scripts.libraries, libraries);
     store.view().charge(old.all().count() * OF_UNIT);
     store.record(Before::Libraries(old));
@@ -94,7 +94,7 @@ fn load(store: &mut Store, call: &mut Call) -> Result {
         return Err(format!("ERR Library '{name}' already exists").into());
     }
     libraries.insert(define(store.view(), name.clone(), text)?)?;
-    replace(store, libraries);
+    replace_libraries(store, libraries);
     reply::bulk(call.reply, name.as_bytes());
     Ok(())
 }
@@ -104,12 +104,12 @@ fn delete(store: &mut Store, call: &mut Call) -> Result {
     if !libraries.remove(&String::from_utf8_lossy(call.shift())) {
         return Err("ERR Library not found".into());
     }
-    replace(store, libraries);
+    replace_libraries(store, libraries);
     reply::ok(call.reply);
     Ok(())
 }
 
-fn at_most_one(arguments: &Arguments, subcommand: &str) -> Result {
+fn check_at_most_one_argument(arguments: &Arguments, subcommand: &str) -> Result {
     let text = "ERR unknown subcommand or wrong number of arguments for";
     if arguments.len() > 1 {
         Err(format!("{text} '{subcommand}'. Try FUNCTION HELP.").into())
@@ -119,11 +119,11 @@ fn at_most_one(arguments: &Arguments, subcommand: &str) -> Result {
 }
 
 fn flush(store: &mut Store, call: &mut Call) -> Result {
-    at_most_one(&call.arguments, "flush")?;
+    check_at_most_one_argument(&call.arguments, "flush")?;
     if !is_flush_mode(&mut call.arguments) {
         return Err(BAD_FUNCTION_FLUSH.into());
     }
-    replace(store, Libraries::default());
+    replace_libraries(store, Libraries::default());
     reply::ok(call.reply);
     Ok(())
 }
@@ -131,7 +131,7 @@ fn flush(store: &mut Store, call: &mut Call) -> Result {
 fn dump(store: &mut Store, call: &mut Call) -> Result {
     let mut payload = Vec::new();
     for source in store.state.scripts.libraries.sources() {
-        payload.push(LIBRARY);
+        payload.push(RDB_LIBRARY_TYPE);
         rdb::put_string(source, &mut payload);
     }
     reply::bulk(call.reply, &rdb::sealed(payload));
@@ -140,7 +140,7 @@ fn dump(store: &mut Store, call: &mut Call) -> Result {
 
 fn restore(store: &mut Store, call: &mut Call) -> Result {
     let payload = call.shift();
-    at_most_one(&call.arguments, "restore")?;
+    check_at_most_one_argument(&call.arguments, "restore")?;
     let policy = call.arguments.next().unwrap_or(b"APPEND").to_ascii_uppercase();
     let mut libraries =
         match &policy[..] {
@@ -156,7 +156,7 @@ fn restore(store: &mut Store, call: &mut Call) -> Result {
         Allowance { level: store.state.level, room: store.state.limits.reply, work: usize::MAX };
     let (mut decoder, mut restored) = (Decoder::of_payload(&mut sources, allowance), Vec::new());
     while !decoder.is_at_end() {
-        if !matches!(decoder.take(), Ok([LIBRARY])) {
+        if !matches!(decoder.take(), Ok([RDB_LIBRARY_TYPE])) {
             return Err("ERR given type is not a function".into());
         }
         let text = decoder.string().or(Err("ERR Failed loading library payload"))?;
@@ -168,7 +168,7 @@ fn restore(store: &mut Store, call: &mut Call) -> Result {
         store.view().check_scratch(restored.iter().map(|library| library.size).sum())?;
     }
     restored.into_iter().try_for_each(|library| libraries.insert(library))?;
-    replace(store, libraries);
+    replace_libraries(store, libraries);
     reply::ok(call.reply);
     Ok(())
 }
@@ -242,7 +242,7 @@ fn stats(store: &mut Store, call: &mut Call) -> Result {
 const BAD_FUNCTION_FLUSH: &str = "ERR FUNCTION FLUSH only supports SYNC|ASYNC option";
 
 /// `FUNCTION` below level 9: only `FLUSH`, which test suites send, and no functions to flush.
-fn without_functions(_: &mut Store, call: &mut Call) -> Result {
+fn function_below_level_9(_: &mut Store, call: &mut Call) -> Result {
     let subcommand = call.shift();
     if !subcommand.eq_ignore_ascii_case(b"FLUSH") {
         return Err(Error::unknown_subcommand("FUNCTION", subcommand));

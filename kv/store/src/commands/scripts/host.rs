@@ -3,7 +3,7 @@
 use scripting::{Budget, CommandBuffer, Exhausted, ScriptHost};
 
 use crate::commands::databases;
-use crate::commands::row::{self, Bill, Call, Find, Invalid, Price, Row};
+use crate::commands::row::{self, Call, CommandLookup, Invalid, Price, PriceInput, Row};
 use crate::keyspace::meter::OUT_OF_MEMORY;
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
@@ -14,9 +14,9 @@ use crate::protocol::key_uses::NO_KEYS;
 use crate::protocol::reply;
 use crate::users::checks::{Claim, Refusal};
 
-/// The commands of a connection or a node for which scripts get the error of a forbidden command,
-/// not that of an unknown one.
-const OF_THE_SERVER: &[&str] = &[
+/// Commands that the server handles instead of the store. A script that calls one is told that it
+/// is not allowed, rather than unknown.
+const SERVER_COMMANDS: &[&str] = &[
     "auth",
     "client",
     "command",
@@ -35,8 +35,8 @@ const OF_THE_SERVER: &[&str] = &[
     "watch",
 ];
 
-/// Likewise, from level 10 on.
-const OF_SUBSCRIBERS: &[&str] =
+/// Commands that are treated like [`SERVER_COMMANDS`] from level 10 on.
+const SUBSCRIBER_COMMANDS: &[&str] =
     &["psubscribe", "punsubscribe", "ssubscribe", "subscribe", "sunsubscribe", "unsubscribe"];
 
 /// The commands that scripts may call although the store does not have them.
@@ -44,13 +44,13 @@ pub const EMULATED: &[&str] = &["ping", "echo", "time", "select"];
 
 const WRONG_ARITY: &str = "ERR Wrong number of args calling Redis command from script";
 
-/// A script's command is in memory as its words, and encoded.
+/// A script's command is in memory twice: as separate arguments, and encoded.
 const COPIES_OF_CALL: usize = 2;
 
-/// Memory that is kept for the next one, in bytes.
-const KEPT: usize = 64 << 10;
+/// The maximum capacity that the encoding buffer retains for the next command.
+const MAX_RETAINED_BUFFER_BYTES: usize = 64 << 10;
 
-/// The store, as a command or as a query has it.
+/// Access to the store: mutable for a log entry, or read-only for a query.
 pub enum Access<'a> {
     Write(&'a mut Store),
     Read(View<'a>),
@@ -66,7 +66,7 @@ impl Access<'_> {
 }
 
 /// A running script, as a client of the store.
-pub struct Caller<'a> {
+pub struct ScriptClient<'a> {
     pub access: Access<'a>,
     /// The database that the script has selected.
     database: u8,
@@ -74,25 +74,30 @@ pub struct Caller<'a> {
     /// Whether the store is at its memory limit, and the script has not written yet.
     is_full: bool,
     is_traced: bool,
-    find: Find,
-    /// Memory for the next request.
+    find: CommandLookup,
+    /// A reused buffer for encoding requests.
     encoded: Vec<u8>,
 }
 
-/// Returns the one of `names` that a request begins with.
+/// Returns the entry of `names` that matches the request's command name, if any.
 #[inline]
-fn listed(names: &[&'static str], request: &Arguments) -> Option<&'static str> {
+fn match_command_name(names: &[&'static str], request: &Arguments) -> Option<&'static str> {
     let given = request.clone().shift();
     let initial = given.first()?.to_ascii_lowercase();
     let mut alike = names.iter().copied().filter(|name| name.as_bytes()[0] == initial);
     alike.find(|name| name.as_bytes().eq_ignore_ascii_case(given))
 }
 
-impl<'s> Caller<'s> {
-    pub fn new(access: Access<'s>, may_write: bool, is_full: bool, find: Find) -> Caller<'s> {
+impl<'s> ScriptClient<'s> {
+    pub fn new(
+        access: Access<'s>,
+        may_write: bool,
+        is_full: bool,
+        find: CommandLookup,
+    ) -> ScriptClient<'s> {
         let database = access.view().scope.database;
         let is_traced = access.view().store.request.tracer.is_on();
-        Caller { access, database, may_write, is_full, is_traced, find, encoded: Vec::new() }
+        ScriptClient { access, database, may_write, is_full, is_traced, find, encoded: Vec::new() }
     }
 
     fn view(&self) -> View<'_> {
@@ -109,8 +114,12 @@ impl<'s> Caller<'s> {
         let store = self.view().store;
         match (self.find)(request.clone().shift()).filter(|row| row.level <= store.state.level) {
             Some(row) => !row.is_for_scripts(),
-            None if store.is_metered() && listed(OF_SUBSCRIBERS, request).is_some() => true,
-            None => listed(OF_THE_SERVER, request).is_some(),
+            None if store.is_metered()
+                && match_command_name(SUBSCRIBER_COMMANDS, request).is_some() =>
+            {
+                true
+            }
+            None => match_command_name(SERVER_COMMANDS, request).is_some(),
         }
     }
 
@@ -138,7 +147,7 @@ impl<'s> Caller<'s> {
     /// Checks the permissions of the script's user; `None` if scripts have no such command.
     fn check<'a>(&self, mut request: Arguments<'a>) -> Option<Result<(), Refusal<'a>>> {
         let View { store, scope, .. } = self.view();
-        let claim = if let Some(name) = listed(EMULATED, &request) {
+        let claim = if let Some(name) = match_command_name(EMULATED, &request) {
             let categories = if name == "time" { FAST } else { FAST.and(CONNECTION) };
             request.next();
             Claim::new(name, categories, &NO_KEYS, request)
@@ -160,7 +169,7 @@ impl<'s> Caller<'s> {
             ("ping", []) => reply::status(reply, "PONG"),
             ("ping" | "echo", [text]) => reply::bulk(reply, text),
             ("ping", _) => reply::wrong_arity(reply, name),
-            // On the scale of `EXPIREAT`, to which scripts pass it.
+            // Use the same clock as `EXPIREAT`, because scripts pass the result to it.
             ("time", []) => {
                 let now = self.view().now;
                 let micros = now.time.0.saturating_add_signed(now.ahead.unwrap_or(0));
@@ -200,7 +209,7 @@ impl<'s> Caller<'s> {
             reply::error(reply, &format!("ERR The user executing the script can't {what}"));
             return Ok(());
         }
-        if let Some(name) = listed(EMULATED, &request) {
+        if let Some(name) = match_command_name(EMULATED, &request) {
             self.trace(&request);
             self.emulate(name, &request.skip(1).collect::<Vec<_>>(), reply);
             return Ok(());
@@ -213,12 +222,12 @@ impl<'s> Caller<'s> {
         if !self.view().store.is_metered() {
             return self.run_at_level_9(call, budget);
         }
-        // The meter does not know what Lua has taken so far.
+        // Bring the request's meter up to date with the steps and memory that Lua has used so far.
         let store = self.view().store;
         let before = (store.state.limits.steps - budget.left()) as usize;
         store.meter().set_steps(before);
-        let of_run = store.state.limits.scratch.saturating_sub(budget.bytes_left());
-        store.meter().hold(of_run + COPIES_OF_CALL * request.length());
+        let run_bytes = store.state.limits.scratch.saturating_sub(budget.bytes_left());
+        store.meter().hold(run_bytes + COPIES_OF_CALL * request.length());
         self.run(call);
         let meter = self.view().store.meter();
         budget.spend(meter.steps() - before)?;
@@ -228,13 +237,15 @@ impl<'s> Caller<'s> {
     fn run_at_level_9(&mut self, call: Call, budget: &Budget) -> Result<(), Exhausted> {
         let (row, arguments) = (call.row, call.arguments.clone());
         let grown = matches!(row.price, Price::Growth(_)).then(|| arguments.clone().shift());
-        budget.spend(Bill { view: self.view(), row, arguments }.price())?;
-        let of_string = |view: View| grown.and_then(|key| view.get(key)).map_or(0, <[u8]>::len) / 8;
-        let before = of_string(self.view());
-        self.view().take_spent(); // by earlier commands, or by queries of this node alone
+        budget.spend(PriceInput { view: self.view(), row, arguments }.price())?;
+        let string_steps =
+            |view: View| grown.and_then(|key| view.get(key)).map_or(0, <[u8]>::len) / 8;
+        let before = string_steps(self.view());
+        // Discard the work counted for earlier commands, or for queries that ran only on this node.
+        self.view().take_spent();
         self.run(call);
         budget.spend(self.view().take_spent().saturating_mul(OF_UNIT))?;
-        budget.spend(of_string(self.view()).saturating_sub(before))
+        budget.spend(string_steps(self.view()).saturating_sub(before))
     }
 
     fn run(&mut self, mut call: Call) {
@@ -245,7 +256,7 @@ impl<'s> Caller<'s> {
     }
 }
 
-impl ScriptHost for Caller<'_> {
+impl ScriptHost for ScriptClient<'_> {
     fn call(
         &mut self,
         words: &CommandBuffer,
@@ -256,7 +267,7 @@ impl ScriptHost for Caller<'_> {
         arguments::encode_into(words.iter(), &mut encoded);
         let executed = self.execute(Arguments::again(&encoded), budget, reply);
         encoded.clear();
-        encoded.shrink_to(KEPT);
+        encoded.shrink_to(MAX_RETAINED_BUFFER_BYTES);
         self.encoded = encoded;
         executed
     }

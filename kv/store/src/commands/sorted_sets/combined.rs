@@ -1,6 +1,6 @@
 //! Commands that combine sorted sets.
 
-use crate::commands::collection_helpers::{self, Shape};
+use crate::commands::collection_helpers::{self, ReplyShape};
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, NINTH, Row, TENTH, row};
 use crate::commands::set_operations::Operator::{self, Difference, Intersection, Union};
@@ -16,10 +16,10 @@ use crate::protocol::numbers::integer;
 use crate::protocol::reply::{self, SYNTAX_ERROR};
 use crate::protocol::scores;
 
-const STORING: KeyUses = unlike(FirstAndCounted, REPLACES, READS);
+const STORE_KEY_USES: KeyUses = unlike(FirstAndCounted, REPLACES, READS);
 
 #[rustfmt::skip]
-pub const ROWS: &[Row] = &[
+pub const COMMANDS: &[Row] = &[
     row("zunion", -3, NINTH, &[SORTED_SET], keys(Counted, READS), PerArgument, "2 z s")
         .reads(|view, call| list(view, call, Union)),
     row("zinter", -3, NINTH, &[SORTED_SET], keys(Counted, READS), PerArgument, "2 z s")
@@ -28,17 +28,17 @@ pub const ROWS: &[Row] = &[
         .reads(|view, call| list(view, call, Difference)),
     row("zintercard", -3, NINTH, &[SORTED_SET], keys(Counted, READS), PerArgument, "2 z s")
         .reads(zintercard),
-    row("zunionstore", -4, NINTH, &[SORTED_SET], STORING, PerArgument, "y 2 z s")
+    row("zunionstore", -4, NINTH, &[SORTED_SET], STORE_KEY_USES, PerArgument, "y 2 z s")
         .grows(|store, call| combine_into(store, call, Union)),
-    row("zinterstore", -4, NINTH, &[SORTED_SET], STORING, PerArgument, "y 2 z s")
+    row("zinterstore", -4, NINTH, &[SORTED_SET], STORE_KEY_USES, PerArgument, "y 2 z s")
         .grows(|store, call| combine_into(store, call, Intersection)),
-    row("zdiffstore", -4, NINTH, &[SORTED_SET], STORING, PerArgument, "y 2 z s")
+    row("zdiffstore", -4, NINTH, &[SORTED_SET], STORE_KEY_USES, PerArgument, "y 2 z s")
         .grows(|store, call| combine_into(store, call, Difference)),
 ];
 
-/// What becomes of the result.
+/// Whether the command returns, stores or counts its result.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Use {
+enum ResultUse {
     Listed,
     Stored,
     Counted,
@@ -46,7 +46,7 @@ enum Use {
 
 struct Request<'a> {
     operands: Operands<'a>,
-    shape: Shape,
+    shape: ReplyShape,
     limit: usize,
 }
 
@@ -54,7 +54,7 @@ fn parse<'a>(
     view: View<'a>,
     call: &mut Call,
     operator: Operator,
-    used: Use,
+    used: ResultUse,
 ) -> Result<Request<'a>> {
     let Call { row, arguments, .. } = call;
     let count = integer(arguments.shift())?.max(0) as usize;
@@ -65,8 +65,8 @@ fn parse<'a>(
         return Err(SYNTAX_ERROR.into());
     }
     let mut operands = Operands::of(view, arguments.take(count), &[Kind::SortedSet, Kind::Set])?;
-    let (mut shape, mut limit) = (Shape::Members, 0);
-    let computes = operator != Difference && used != Use::Counted;
+    let (mut shape, mut limit) = (ReplyShape::Members, 0);
+    let computes = operator != Difference && used != ResultUse::Counted;
     while let Some(option) = arguments.next() {
         match &option.to_ascii_uppercase()[..] {
             b"WEIGHTS" if computes && arguments.len() >= count => {
@@ -75,7 +75,7 @@ fn parse<'a>(
                         .or(Err("ERR weight value is not a float"))?;
                 }
             }
-            // Not `f64::min` and `max`, which may return either of two zeros.
+            // Avoid `f64::min` and `f64::max`, which may return either 0.0 or -0.0 when given both.
             b"AGGREGATE" if computes => {
                 let name = arguments.shift().to_ascii_uppercase();
                 operands.ignores_scores = name == b"COUNT";
@@ -87,8 +87,8 @@ fn parse<'a>(
                     _ => return Err(SYNTAX_ERROR.into()),
                 }
             }
-            b"WITHSCORES" if used == Use::Listed => shape = Shape::WithScores,
-            b"LIMIT" if used == Use::Counted && arguments.len() > 0 => {
+            b"WITHSCORES" if used == ResultUse::Listed => shape = ReplyShape::WithScores,
+            b"LIMIT" if used == ResultUse::Counted && arguments.len() > 0 => {
                 limit = set_operations::limit(arguments.shift())?
             }
             _ => return Err(SYNTAX_ERROR.into()),
@@ -98,7 +98,7 @@ fn parse<'a>(
 }
 
 fn list(view: View, call: &mut Call, operator: Operator) -> Result {
-    let Request { operands, shape, .. } = parse(view, call, operator, Use::Listed)?;
+    let Request { operands, shape, .. } = parse(view, call, operator, ResultUse::Listed)?;
     let mut members = operands.combine(operator)?;
     members.sort_unstable_by(|one, other| scores::compare(one.1, other.1).then(one.0.cmp(other.0)));
     let members: Vec<_> =
@@ -109,7 +109,7 @@ fn list(view: View, call: &mut Call, operator: Operator) -> Result {
 
 fn combine_into(store: &mut Store, call: &mut Call, operator: Operator) -> Result {
     let target = call.shift();
-    let request = parse(store.view(), call, operator, Use::Stored)?;
+    let request = parse(store.view(), call, operator, ResultUse::Stored)?;
     let members = request.operands.combine(operator)?;
     store.check_building(Kind::SortedSet, members.iter().map(|(member, _)| member.len()))?;
     let set = super::collect(target, members);
@@ -118,7 +118,7 @@ fn combine_into(store: &mut Store, call: &mut Call, operator: Operator) -> Resul
 }
 
 fn zintercard(view: View, call: &mut Call) -> Result {
-    let Request { operands, limit, .. } = parse(view, call, Intersection, Use::Counted)?;
+    let Request { operands, limit, .. } = parse(view, call, Intersection, ResultUse::Counted)?;
     reply::count(call.reply, operands.count_common(limit)?);
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use crate::commands::collection_helpers::{self, Shape, Span};
+use crate::commands::collection_helpers::{self, IndexRange, ReplyShape};
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, NINTH, Row, row};
 use crate::keyspace::store::Store;
@@ -22,75 +22,82 @@ use crate::protocol::reply::{self, SYNTAX_ERROR};
 use crate::protocol::scores;
 
 #[rustfmt::skip]
-pub const ROWS: &[Row] = &[
+pub const COMMANDS: &[Row] = &[
     row("zrange", -4, NINTH, &[SORTED_SET], key(READS), PerArgument, "z 0 N")
         .reads(|view, call| list(view, call, None)),
     row("zrevrange", -4, NINTH, &[SORTED_SET], key(READS), PerArgument, "z 0 N")
-        .reads(|view, call| list(view, call, Some((By::Rank, Back)))),
+        .reads(|view, call| list(view, call, Some((RangeKind::Rank, Back)))),
     row("zrangebyscore", -4, NINTH, &[SORTED_SET], key(READS), PerArgument, "z N N")
-        .reads(|view, call| list(view, call, Some((By::Score, Front)))),
+        .reads(|view, call| list(view, call, Some((RangeKind::Score, Front)))),
     row("zrevrangebyscore", -4, NINTH, &[SORTED_SET], key(READS), PerArgument, "z N N")
-        .reads(|view, call| list(view, call, Some((By::Score, Back)))),
+        .reads(|view, call| list(view, call, Some((RangeKind::Score, Back)))),
     row("zrangebylex", -4, NINTH, &[SORTED_SET], key(READS), PerArgument, "z - +")
-        .reads(|view, call| list(view, call, Some((By::Member, Front)))),
+        .reads(|view, call| list(view, call, Some((RangeKind::Member, Front)))),
     row("zrevrangebylex", -4, NINTH, &[SORTED_SET], key(READS), PerArgument, "z + -")
-        .reads(|view, call| list(view, call, Some((By::Member, Back)))),
+        .reads(|view, call| list(view, call, Some((RangeKind::Member, Back)))),
     row("zcount", 4, NINTH, &[SORTED_SET, FAST], key(READS), PerArgument, "z N N")
-        .reads(|view, call| count(view, call, By::Score)),
+        .reads(|view, call| count(view, call, RangeKind::Score)),
     row("zlexcount", 4, NINTH, &[SORTED_SET, FAST], key(READS), PerArgument, "z - +")
-        .reads(|view, call| count(view, call, By::Member)),
+        .reads(|view, call| count(view, call, RangeKind::Member)),
     row("zrangestore", -5, NINTH, &[SORTED_SET], unlike(Two, REPLACES, READS), PerArgument,
         "y z 0 N")
         .grows(zrangestore),
     row("zremrangebyrank", 4, NINTH, &[SORTED_SET], key(DELETES), PerArgument, "z N N")
-        .writes(|store, call| remove(store, call, By::Rank)),
+        .writes(|store, call| remove(store, call, RangeKind::Rank)),
     row("zremrangebyscore", 4, NINTH, &[SORTED_SET], key(DELETES), PerArgument, "y N N")
-        .writes(|store, call| remove(store, call, By::Score)),
+        .writes(|store, call| remove(store, call, RangeKind::Score)),
     row("zremrangebylex", 4, NINTH, &[SORTED_SET], key(DELETES), PerArgument, "y [2 [3")
-        .writes(|store, call| remove(store, call, By::Member)),
+        .writes(|store, call| remove(store, call, RangeKind::Member)),
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum By {
+enum RangeKind {
     Rank,
     Score,
     Member,
 }
 
-/// A cut through a sorted set. The flags say whether what is equal lies before it.
+/// A boundary between two elements of a sorted set. The flag says whether elements equal to the
+/// value lie before the boundary.
 #[derive(Clone, Copy)]
-enum Cut<'a> {
+enum Boundary<'a> {
     At(End),
     Score(f64, bool),
     Member(&'a [u8], bool),
 }
 
-impl Cut<'_> {
-    fn parse<'a>(view: View, by: By, bound: &'a [u8], is_upper: bool) -> Result<Cut<'a>> {
+impl Boundary<'_> {
+    fn parse<'a>(
+        view: View,
+        by: RangeKind,
+        bound: &'a [u8],
+        is_upper: bool,
+    ) -> Result<Boundary<'a>> {
         let score = |text| {
             scores::parse_bound(text)
                 .or_else(|| scores::hexadecimal(view.store.state.level, text))
                 .ok_or("ERR min or max is not a float")
         };
         Ok(match (by, bound) {
-            (By::Score, [b'(', text @ ..]) => Cut::Score(score(text)?, !is_upper),
-            (By::Score, text) => Cut::Score(score(text)?, is_upper),
-            (_, b"-") => Cut::At(Front),
-            (_, b"+") => Cut::At(Back),
-            (_, [b'(', member @ ..]) => Cut::Member(member, !is_upper),
-            (_, [b'[', member @ ..]) => Cut::Member(member, is_upper),
+            (RangeKind::Score, [b'(', text @ ..]) => Boundary::Score(score(text)?, !is_upper),
+            (RangeKind::Score, text) => Boundary::Score(score(text)?, is_upper),
+            (_, b"-") => Boundary::At(Front),
+            (_, b"+") => Boundary::At(Back),
+            (_, [b'(', member @ ..]) => Boundary::Member(member, !is_upper),
+            (_, [b'[', member @ ..]) => Boundary::Member(member, is_upper),
             _ => return Err("ERR min or max not valid string range item".into()),
         })
     }
 
-    fn place(self, set: &Collection) -> usize {
+    fn index_in(self, set: &Collection) -> usize {
         match self {
-            Cut::At(Front) => 0,
-            Cut::At(Back) => set.len(),
-            Cut::Score(score, or_equal) => set.count_below(score, or_equal),
-            // By places, not along the tree: members of different scores are in no order, and all
-            // nodes must still find the same.
-            Cut::Member(bound, or_equal) => {
+            Boundary::At(Front) => 0,
+            Boundary::At(Back) => set.len(),
+            Boundary::Score(score, or_equal) => set.count_below(score, or_equal),
+            // Search by index instead of descending the tree. Members with different scores are not
+            // in lexicographic order, so the result would depend on the tree's shape, which may
+            // differ between nodes.
+            Boundary::Member(bound, or_equal) => {
                 let mut open = 0..set.len();
                 while !open.is_empty() {
                     let middle = open.start.midpoint(open.end);
@@ -104,102 +111,104 @@ impl Cut<'_> {
     }
 }
 
-/// Returns a sorted set, and its places between two bounds that are given as seen from an end.
-fn between<'a>(
+/// Returns the sorted set at `key`, and the range of indexes between two bounds. The bounds are
+/// given in the direction that starts at `from`.
+fn resolve_range<'a>(
     view: View<'a>,
     [key, first, last]: [&[u8]; 3],
-    by: By,
+    by: RangeKind,
     from: End,
 ) -> Result<(&'a Collection, Range<usize>)> {
-    if by == By::Rank {
-        let (span, set) = (Span::parse(first, last)?, view.collection(key, SortedSet)?);
-        let ranks = span.among(set.len());
+    if by == RangeKind::Rank {
+        let (span, set) = (IndexRange::parse(first, last)?, view.collection(key, SortedSet)?);
+        let ranks = span.resolve_within(set.len());
         return Ok((set, from.part(0..set.len(), ranks.start, ranks.len())));
     }
     let (lower, upper) = if from == Front { (first, last) } else { (last, first) };
-    let cuts = [Cut::parse(view, by, lower, false)?, Cut::parse(view, by, upper, true)?];
+    let cuts = [Boundary::parse(view, by, lower, false)?, Boundary::parse(view, by, upper, true)?];
     let set = view.collection(key, SortedSet)?;
-    let [start, end] = cuts.map(|cut| cut.place(set));
+    let [start, end] = cuts.map(|cut| cut.index_in(set));
     Ok((set, start.min(end)..end))
 }
 
-/// What `ZRANGE` and its relatives have selected.
+/// The range of elements that `ZRANGE` or one of its variants has selected.
 struct Selection<'a> {
     set: &'a Collection,
-    places: Range<usize>,
+    indexes: Range<usize>,
     from: End,
-    shape: Shape,
+    shape: ReplyShape,
 }
 
-/// `named` is what the command's name says, so that no option may.
+/// Parses the arguments and selects the range. `named` is the kind and direction that the command's
+/// name implies, which options then cannot override.
 fn select<'a>(
     view: View<'a>,
     arguments: &mut Arguments,
-    named: Option<(By, End)>,
+    named: Option<(RangeKind, End)>,
     stores: bool,
 ) -> Result<Selection<'a>> {
     let (bounds, (mut by, mut from)) = (arguments.several(), named.unzip());
-    let (mut shape, mut skipped, mut count) = (Shape::Members, 0, -1);
+    let (mut shape, mut skipped, mut count) = (ReplyShape::Members, 0, -1);
     while let Some(option) = arguments.next() {
         match &option.to_ascii_uppercase()[..] {
-            b"WITHSCORES" if !stores => shape = Shape::WithScores,
+            b"WITHSCORES" if !stores => shape = ReplyShape::WithScores,
             b"LIMIT" if arguments.len() >= 2 => {
                 (skipped, count) = (integer(arguments.shift())?, integer(arguments.shift())?)
             }
             b"REV" if from.is_none() => from = Some(Back),
-            b"BYSCORE" if by.is_none() => by = Some(By::Score),
-            b"BYLEX" if by.is_none() => by = Some(By::Member),
+            b"BYSCORE" if by.is_none() => by = Some(RangeKind::Score),
+            b"BYLEX" if by.is_none() => by = Some(RangeKind::Member),
             _ => return Err(SYNTAX_ERROR.into()),
         }
     }
-    let (by, from) = (by.unwrap_or(By::Rank), from.unwrap_or(Front));
+    let (by, from) = (by.unwrap_or(RangeKind::Rank), from.unwrap_or(Front));
     match by {
-        By::Rank if count == -1 => skipped = 0,
-        By::Rank => {
+        RangeKind::Rank if count == -1 => skipped = 0,
+        RangeKind::Rank => {
             let text = "ERR syntax error, LIMIT is only supported in combination with either \
                         BYSCORE or BYLEX";
             return Err(text.into());
         }
-        By::Member if shape == Shape::WithScores => {
+        RangeKind::Member if shape == ReplyShape::WithScores => {
             return Err(
                 "ERR syntax error, WITHSCORES not supported in combination with BYLEX".into()
             );
         }
-        By::Member | By::Score => {}
+        RangeKind::Member | RangeKind::Score => {}
     }
-    let (set, places) = between(view, bounds, by, from)?;
+    let (set, indexes) = resolve_range(view, bounds, by, from)?;
     let [skipped, count] =
         [skipped, count].map(|number| usize::try_from(number).unwrap_or(usize::MAX));
-    Ok(Selection { set, places: from.part(places, skipped, count), from, shape })
+    Ok(Selection { set, indexes: from.part(indexes, skipped, count), from, shape })
 }
 
-fn list(view: View, call: &mut Call, named: Option<(By, End)>) -> Result {
-    let Selection { set, places, from, shape } = select(view, &mut call.arguments, named, false)?;
-    collection_helpers::put_all(view, call.reply, shape, places.len(), set.elements(places, from))
+fn list(view: View, call: &mut Call, named: Option<(RangeKind, End)>) -> Result {
+    let Selection { set, indexes, from, shape } = select(view, &mut call.arguments, named, false)?;
+    collection_helpers::put_all(view, call.reply, shape, indexes.len(), set.elements(indexes, from))
 }
 
 fn zrangestore(store: &mut Store, call: &mut Call) -> Result {
     let target = call.shift();
-    let Selection { set, places, .. } = select(store.view(), &mut call.arguments, None, true)?;
-    store.check_building(SortedSet, set.elements(places.clone(), Front).map(Element::size))?;
-    let copy = Collection::of(SortedSet, target, set.elements(places, Front));
+    let Selection { set, indexes, .. } = select(store.view(), &mut call.arguments, None, true)?;
+    store.check_building(SortedSet, set.elements(indexes.clone(), Front).map(Element::size))?;
+    let copy = Collection::of(SortedSet, target, set.elements(indexes, Front));
     store.view().spend(work_costs::of(&copy));
     reply::count(call.reply, store.set_collection(target, copy));
     Ok(())
 }
 
-fn count(view: View, call: &mut Call, by: By) -> Result {
-    between(view, call.arguments.several(), by, Front)
-        .map(|(_, places)| reply::count(call.reply, places.len()))
+fn count(view: View, call: &mut Call, by: RangeKind) -> Result {
+    resolve_range(view, call.arguments.several(), by, Front)
+        .map(|(_, indexes)| reply::count(call.reply, indexes.len()))
 }
 
-fn remove(store: &mut Store, call: &mut Call, by: By) -> Result {
+fn remove(store: &mut Store, call: &mut Call, by: RangeKind) -> Result {
     let bounds @ [key, _, _] = call.arguments.several();
-    let (_, places) = between(store.view(), bounds, by, Front)?;
-    store.check_old_values(key, places.len())?;
-    reply::count(call.reply, store.edit(key, SortedSet, |set| set.remove(places.clone()))?);
+    let (_, indexes) = resolve_range(store.view(), bounds, by, Front)?;
+    store.check_old_values(key, indexes.len())?;
+    reply::count(call.reply, store.edit(key, SortedSet, |set| set.remove(indexes.clone()))?);
     store.state_change(key, |tap, _| {
-        let [first, last] = [places.start, places.end - 1].map(|place| place.to_string());
+        let [first, last] = [indexes.start, indexes.end - 1].map(|place| place.to_string());
         tap.put(&[b"ZREMRANGEBYRANK", key, first.as_bytes(), last.as_bytes()]);
     });
     Ok(())

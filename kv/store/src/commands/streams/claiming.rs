@@ -14,27 +14,27 @@ use crate::protocol::reply;
 /// The pending entries that have been idle for long enough.
 #[derive(Default)]
 pub struct Claimable {
-    /// Those to take over, the longest idle first.
+    /// The entries to claim, starting with the one that has been idle longest.
     pub ids: Vec<Id>,
-    /// Those whose message was deleted. They are left to `XAUTOCLAIM`, and must leave the index,
-    /// or they would wake blocked consumers again and again.
+    /// The entries whose message was deleted. They are left for `XAUTOCLAIM` to clean up, but must
+    /// be removed from the index, or they would keep waking blocked consumers.
     pub deleted: Vec<Id>,
     /// Number of pending entries that the group's new index will have.
     pub unindexed: usize,
 }
 
-/// Finds up to `most` pending entries that have been idle for `least_idle` milliseconds.
+/// Finds up to `most` pending entries that have been idle for `min_idle` milliseconds.
 pub fn claimable(
     view: View,
     (stream, group): (&Stream, Group),
-    least_idle: i64,
+    min_idle: i64,
     most: usize,
 ) -> Result<Claimable> {
     let unindexed = if group.has_index { 0 } else { stream.count_pending(group, None) };
     view.afford(unindexed * OF_STREAM)?;
     let mut found = Claimable { unindexed, ..Claimable::default() };
     for (delivered, id) in stream.pending_by_time(group) {
-        if found.ids.len() == most || idle_since(view, delivered) < least_idle {
+        if found.ids.len() == most || idle_since(view, delivered) < min_idle {
             break;
         }
         view.afford(OF_STREAM)?;
@@ -44,21 +44,22 @@ pub fn claimable(
     Ok(found)
 }
 
-/// For a blocked consumer, returns how many entries may be claimable, up to `most`, and in how many
-/// milliseconds the next of the others will be.
+/// For a blocked consumer, returns the number of entries that may be claimable now (at most
+/// `most`), and the milliseconds until the next entry becomes claimable.
 pub fn outlook(
     view: View,
     (stream, group): (&Stream, Group),
-    least_idle: i64,
+    min_idle: i64,
     most: usize,
 ) -> (usize, Option<u64>) {
     if !group.has_index {
-        // A look is not metered, so the consumer's own command has to create the index.
+        // This check is not metered, so it must not build the index. Wake the consumer, whose
+        // command will build it.
         return (stream.count_pending(group, None).min(1), None);
     }
     let mut count = 0;
     for (delivered, _) in stream.pending_by_time(group).take(most) {
-        match least_idle.saturating_sub(idle_since(view, delivered)) {
+        match min_idle.saturating_sub(idle_since(view, delivered)) {
             ..=0 => count += 1,
             left => return (count, Some(left.unsigned_abs())),
         }

@@ -1,7 +1,7 @@
 //! `XGROUP`: makes and removes the groups of a stream, and their consumers.
 
 use super::nack::owners_of_released;
-use super::replies::{misused, no_group};
+use super::replies::{no_group, subcommand_syntax_error};
 use super::{ids, replica_effects};
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, Row, TENTH, container, help, row};
@@ -15,20 +15,20 @@ use crate::protocol::key_uses::{DELETES, INSERTS, NO_KEYS, UPDATES, key};
 use crate::protocol::numbers::integer;
 use crate::protocol::reply;
 
-pub const ROWS: &[Row] = &[container("xgroup", TENTH, &[STREAM], XGROUP)];
+pub const COMMANDS: &[Row] = &[container("xgroup", TENTH, &[STREAM], XGROUP)];
 
 #[rustfmt::skip]
 const XGROUP: &[Row] = &[
     row("xgroup|create", -5, TENTH, &[STREAM], key(INSERTS), PerArgument, "x g 0 mkstream | x K $")
-        .tells("xgroup-create").grows(create),
+        .event_name("xgroup-create").grows(create),
     row("xgroup|setid", -5, TENTH, &[STREAM], key(UPDATES), PerArgument, "x g N")
-        .tells("xgroup-setid").writes(setid),
+        .event_name("xgroup-setid").writes(setid),
     row("xgroup|destroy", 4, TENTH, &[STREAM], key(DELETES), PerArgument, "x K")
-        .tells("xgroup-destroy").writes(destroy),
+        .event_name("xgroup-destroy").writes(destroy),
     row("xgroup|createconsumer", 5, TENTH, &[STREAM], key(INSERTS), PerArgument, "x g K")
-        .tells("xgroup-createconsumer").grows(createconsumer),
+        .event_name("xgroup-createconsumer").grows(createconsumer),
     row("xgroup|delconsumer", 5, TENTH, &[STREAM], key(DELETES), PerArgument, "x g K")
-        .tells("xgroup-delconsumer").writes(delconsumer),
+        .event_name("xgroup-delconsumer").writes(delconsumer),
     row("xgroup|help", 2, TENTH, &[STREAM], NO_KEYS, PerArgument, "")
         .reads(|_, call| help(call, HELP)),
 ];
@@ -44,7 +44,7 @@ const HELP: &[&str] = &[
 const NO_KEY: &str = "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you \
     may want to use the MKSTREAM option to create an empty stream automatically.";
 
-fn existing<'a>(store: &'a Store, key: &[u8], name: &[u8]) -> Result<(&'a Stream, Group)> {
+fn existing_group<'a>(store: &'a Store, key: &[u8], name: &[u8]) -> Result<(&'a Stream, Group)> {
     let stream = store.view().stream(key)?.ok_or(NO_KEY)?;
     Ok((stream, stream.group(name).ok_or_else(|| no_group(key, name))?))
 }
@@ -56,7 +56,7 @@ fn options(call: &mut Call, may_make: bool) -> Result<(bool, Option<u64>)> {
         match &option.to_ascii_uppercase()[..] {
             b"MKSTREAM" if may_make => makes = true,
             b"ENTRIESREAD" if call.arguments.len() > 0 => read = integer(call.shift())?,
-            _ => return Err(misused(call.row.name)),
+            _ => return Err(subcommand_syntax_error(call.row.name)),
         }
         if read < -1 {
             return Err("ERR value for ENTRIESREAD must be positive or -1".into());
@@ -70,22 +70,22 @@ fn create(store: &mut Store, call: &mut Call) -> Result {
     let (makes, read) = options(call, true)?;
     let stream = store.view().stream(key)?;
     let last = stream.map(|stream| stream.last).or(makes.then_some(Id::ZERO)).ok_or(NO_KEY)?;
-    let last = if id == b"$" { last } else { ids::strict(id)? };
+    let last = if id == b"$" { last } else { ids::parse(id)? };
     if stream.is_some_and(|stream| stream.group(name).is_some()) {
         return Err("BUSYGROUP Consumer Group name already exists".into());
     }
     store.edit_stream(key, |stream| _ = stream.set_group(name, last, read));
-    replica_effects::group(store, [key, name], true);
+    replica_effects::replicate_group(store, [key, name], true);
     reply::ok(call.reply);
     Ok(())
 }
 
 fn setid(store: &mut Store, call: &mut Call) -> Result {
     let [key, name, id] = call.arguments.several();
-    let ((_, read), (stream, _)) = (options(call, false)?, existing(store, key, name)?);
-    let last = if id == b"$" { stream.last } else { ids::bound(id, 0)? };
+    let ((_, read), (stream, _)) = (options(call, false)?, existing_group(store, key, name)?);
+    let last = if id == b"$" { stream.last } else { ids::parse_bound(id, 0)? };
     store.edit_stream(key, |stream| _ = stream.set_group(name, last, read));
-    replica_effects::group(store, [key, name], false);
+    replica_effects::replicate_group(store, [key, name], false);
     reply::ok(call.reply);
     Ok(())
 }
@@ -102,7 +102,8 @@ fn destroy(store: &mut Store, call: &mut Call) -> Result {
 
 fn createconsumer(store: &mut Store, call: &mut Call) -> Result {
     let [key, name, consumer] = call.arguments.several();
-    let ((stream, group), now) = (existing(store, key, name)?, store.state.now.millis(Scale::Log));
+    let ((stream, group), now) =
+        (existing_group(store, key, name)?, store.state.now.millis(Scale::Log));
     let is_new = stream.consumer(group, consumer).is_none();
     if is_new {
         store.check_room(3 * consumer.len())?;
@@ -114,7 +115,7 @@ fn createconsumer(store: &mut Store, call: &mut Call) -> Result {
 
 fn delconsumer(store: &mut Store, call: &mut Call) -> Result {
     let [key, name, consumer] = call.arguments.several();
-    let (stream, group) = existing(store, key, name)?;
+    let (stream, group) = existing_group(store, key, name)?;
     let released = owners_of_released(store.view(), stream, group);
     let number = stream.consumer(group, consumer).map(|known| known.number);
     let number = number.filter(|number| !released.contains(number));

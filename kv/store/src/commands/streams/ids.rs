@@ -13,67 +13,67 @@ fn number(text: &[u8]) -> Result<u64> {
     Ok(text.and_then(|text| text.trim_ascii_start().parse().ok()).ok_or(INVALID)?)
 }
 
-/// Parses an id. `sequence` stands in if it has only milliseconds.
-fn with(text: &[u8], sequence: u64) -> Result<Id> {
+/// Parses an id, using `sequence` if the text has only the milliseconds part.
+fn parse_with_default_sequence(text: &[u8], sequence: u64) -> Result<Id> {
     match text.iter().position(|byte| *byte == b'-') {
         Some(dash) => Ok(Id::new(number(&text[..dash])?, number(&text[dash + 1..])?)),
         None => Ok(Id::new(number(text)?, sequence)),
     }
 }
 
-pub fn strict(text: &[u8]) -> Result<Id> {
-    with(text, 0)
+pub fn parse(text: &[u8]) -> Result<Id> {
+    parse_with_default_sequence(text, 0)
 }
 
-pub fn all(arguments: Arguments) -> Result<Vec<Id>> {
-    arguments.map(strict).collect()
+pub fn parse_all(arguments: Arguments) -> Result<Vec<Id>> {
+    arguments.map(parse).collect()
 }
 
-/// Like [`with`], and also takes `-` and `+`.
-pub fn bound(text: &[u8], sequence: u64) -> Result<Id> {
+/// Like [`parse_with_default_sequence`], but also accepts `-` and `+`.
+pub fn parse_bound(text: &[u8], sequence: u64) -> Result<Id> {
     match text {
         b"-" => Ok(Id::ZERO),
         b"+" => Ok(Id::MAX),
-        _ => with(text, sequence),
+        _ => parse_with_default_sequence(text, sequence),
     }
 }
 
-/// Parses the bounds of a range. One that begins with `(` is not a part of it.
-pub fn range(start: &[u8], end: &[u8]) -> Result<RangeInclusive<Id>> {
+/// Parses the bounds of a range. A bound that begins with `(` is exclusive.
+pub fn parse_range(start: &[u8], end: &[u8]) -> Result<RangeInclusive<Id>> {
     let start = match start.strip_prefix(b"(") {
-        Some(text) => strict(text)?.next().ok_or("ERR invalid start ID for the interval")?,
-        None => bound(start, 0)?,
+        Some(text) => parse(text)?.next().ok_or("ERR invalid start ID for the interval")?,
+        None => parse_bound(start, 0)?,
     };
     let end = match end.strip_prefix(b"(") {
-        Some(text) => Id(with(text, u64::MAX)?
+        Some(text) => Id(parse_with_default_sequence(text, u64::MAX)?
             .0
             .checked_sub(1)
             .ok_or("ERR invalid end ID for the interval")?),
-        None => bound(end, u64::MAX)?,
+        None => parse_bound(end, u64::MAX)?,
     };
     Ok(start..=end)
 }
 
 /// The id that `XADD` asks for.
 #[derive(Clone, Copy)]
-pub enum Wanted {
+pub enum RequestedId {
     Any,
     InMillisecond(u64),
     Exactly(Id),
 }
 
-impl Wanted {
-    pub fn parse(text: &[u8]) -> Result<Wanted> {
+impl RequestedId {
+    pub fn parse(text: &[u8]) -> Result<RequestedId> {
         match text {
-            b"*" => Ok(Wanted::Any),
-            [millis @ .., b'-', b'*'] => number(millis).map(Wanted::InMillisecond),
-            _ => strict(text).map(Wanted::Exactly),
+            b"*" => Ok(RequestedId::Any),
+            [millis @ .., b'-', b'*'] => number(millis).map(RequestedId::InMillisecond),
+            _ => parse(text).map(RequestedId::Exactly),
         }
     }
 
-    pub fn checked(self) -> Result<Wanted> {
+    pub fn checked(self) -> Result<RequestedId> {
         match self {
-            Wanted::Exactly(Id::ZERO) => {
+            RequestedId::Exactly(Id::ZERO) => {
                 Err("ERR The ID specified in XADD must be greater than 0-0".into())
             }
             _ => Ok(self),
@@ -86,10 +86,14 @@ impl Wanted {
             .next()
             .ok_or("ERR The stream has exhausted the last possible ID, unable to add more items")?;
         let id = match self {
-            Wanted::Any => Some(Id::new(now, 0).max(next)),
-            Wanted::InMillisecond(millis) if millis > last.halves()[0] => Some(Id::new(millis, 0)),
-            Wanted::InMillisecond(millis) => Some(next).filter(|next| next.halves()[0] == millis),
-            Wanted::Exactly(id) => Some(id).filter(|id| *id >= next),
+            RequestedId::Any => Some(Id::new(now, 0).max(next)),
+            RequestedId::InMillisecond(millis) if millis > last.halves()[0] => {
+                Some(Id::new(millis, 0))
+            }
+            RequestedId::InMillisecond(millis) => {
+                Some(next).filter(|next| next.halves()[0] == millis)
+            }
+            RequestedId::Exactly(id) => Some(id).filter(|id| *id >= next),
         };
         Ok(id.ok_or(
             "ERR The ID specified in XADD is equal or smaller than the target stream top item",

@@ -1,8 +1,10 @@
 //! `XINFO`: describes a stream, its groups and their consumers.
 
 use super::nack::{count_visible_consumers, visible_consumers};
-use super::replies::{misused, no_group, put_array, put_entries, put_entry, put_id};
-use crate::commands::collection_helpers::FEWER_ELEMENTS;
+use super::replies::{
+    no_group, put_array, put_entries, put_entry, put_id, subcommand_syntax_error,
+};
+use crate::commands::collection_helpers::FEWER_ELEMENTS_HINT;
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, Row, TENTH, container, help, row};
 use crate::keyspace::typed::OF_STREAM;
@@ -17,7 +19,7 @@ use crate::protocol::key_uses::{NO_KEYS, READS, key};
 use crate::protocol::numbers::integer;
 use crate::protocol::reply;
 
-pub const ROWS: &[Row] = &[container("xinfo", TENTH, &[STREAM], XINFO)];
+pub const COMMANDS: &[Row] = &[container("xinfo", TENTH, &[STREAM], XINFO)];
 
 #[rustfmt::skip]
 const XINFO: &[Row] = &[
@@ -38,13 +40,13 @@ const HELP: &[&str] = &[
     "CONSUMERS <group>: the consumers of one.",
 ];
 
-/// Appends the name of a field, and returns the reply for its value.
+/// Appends the name of a map field, and returns the buffer so that the caller can append the value.
 fn field<'a>(reply: &'a mut Vec<u8>, name: &str) -> &'a mut Vec<u8> {
     reply::bulk(reply, name.as_bytes());
     reply
 }
 
-fn existing<'a>(view: View<'a>, key: &[u8]) -> Result<&'a Stream> {
+fn existing_stream<'a>(view: View<'a>, key: &[u8]) -> Result<&'a Stream> {
     Ok(view.stream(key)?.ok_or("ERR no such key")?)
 }
 
@@ -62,7 +64,7 @@ fn put_position(view: View, reply: &mut Vec<u8>, stream: &Stream, group: Group) 
 }
 
 fn groups(view: View, call: &mut Call) -> Result {
-    let stream = existing(view, call.shift())?;
+    let stream = existing_stream(view, call.shift())?;
     put_array(view, call.reply, stream.groups(), |reply, (name, group)| {
         reply::map(reply, 6);
         reply::bulk(field(reply, "name"), name);
@@ -74,7 +76,7 @@ fn groups(view: View, call: &mut Call) -> Result {
 
 fn consumers(view: View, call: &mut Call) -> Result {
     let [key, name] = call.arguments.several();
-    let (stream, now) = (existing(view, key)?, view.now.millis(Scale::Log));
+    let (stream, now) = (existing_stream(view, key)?, view.now.millis(Scale::Log));
     let group = stream.group(name).ok_or_else(|| no_group(key, name))?;
     put_array(
         view,
@@ -95,15 +97,15 @@ fn consumers(view: View, call: &mut Call) -> Result {
 }
 
 fn stream(view: View, call: &mut Call) -> Result {
-    const USUAL_COUNT: usize = 10;
-    let stream = existing(view, call.shift())?;
+    const DEFAULT_COUNT: usize = 10;
+    let stream = existing_stream(view, call.shift())?;
     let words = Vec::from_iter(call.arguments.by_ref().take(4).map(<[u8]>::to_ascii_uppercase));
     let full = match Vec::from_iter(words.iter().map(Vec::as_slice))[..] {
         [] => None,
-        [b"FULL"] => Some(USUAL_COUNT),
+        [b"FULL"] => Some(DEFAULT_COUNT),
         [b"FULL", b"COUNT", b"0"] => Some(usize::MAX),
-        [b"FULL", b"COUNT", count] => Some(integer(count)?.try_into().unwrap_or(USUAL_COUNT)),
-        _ => return Err(misused(call.row.name)),
+        [b"FULL", b"COUNT", count] => Some(integer(count)?.try_into().unwrap_or(DEFAULT_COUNT)),
+        _ => return Err(subcommand_syntax_error(call.row.name)),
     };
     let (begin, reply) = (call.reply.len(), &mut *call.reply);
     reply::map(reply, if full.is_some() { 9 } else { 10 });
@@ -122,7 +124,7 @@ fn stream(view: View, call: &mut Call) -> Result {
                 None => reply::null(field(reply, name)),
             }
         }
-        return view.check_reply(reply.len() - begin, FEWER_ELEMENTS);
+        return view.check_reply(reply.len() - begin, FEWER_ELEMENTS_HINT);
     };
     put_entries(
         view,
@@ -130,19 +132,20 @@ fn stream(view: View, call: &mut Call) -> Result {
         stream.entries(Id::ZERO..=Id::MAX, Front).take(count),
     )?;
     reply::array(field(reply, "groups"), stream.count_groups());
-    let full = Full { view, stream, count, begin };
+    let full = FullInfoReply { view, stream, count, begin };
     stream.groups().try_for_each(|(name, group)| full.put_group(reply, name, group))
 }
 
-/// The reply to `XINFO STREAM FULL`, which starts at `begin` and lists `count` of everything.
-struct Full<'a> {
+/// Writes the reply to `XINFO STREAM FULL`. `begin` is the reply's offset in the buffer, and
+/// `count` limits the length of each list of entries.
+struct FullInfoReply<'a> {
     view: View<'a>,
     stream: &'a Stream,
     count: usize,
     begin: usize,
 }
 
-impl Full<'_> {
+impl FullInfoReply<'_> {
     fn put_group(&self, reply: &mut Vec<u8>, name: &[u8], group: Group) -> Result {
         reply::map(reply, 7);
         reply::bulk(field(reply, "name"), name);
@@ -153,17 +156,17 @@ impl Full<'_> {
             count_visible_consumers(self.view, self.stream, group),
         );
         visible_consumers(self.view, self.stream, group).try_for_each(|(name, consumer)| {
-            let of_day = |time: i64| time.saturating_add(self.view.now.lead());
+            let to_wall_time = |time: i64| time.saturating_add(self.view.now.lead());
             reply::map(reply, 5);
             reply::bulk(field(reply, "name"), name);
-            reply::integer(field(reply, "seen-time"), of_day(consumer.seen));
-            reply::integer(field(reply, "active-time"), consumer.active.map_or(-1, of_day));
+            reply::integer(field(reply, "seen-time"), to_wall_time(consumer.seen));
+            reply::integer(field(reply, "active-time"), consumer.active.map_or(-1, to_wall_time));
             self.put_pending(reply, group, Some(consumer.number))
         })
     }
 
     fn put_pending(&self, reply: &mut Vec<u8>, group: Group, consumer: Option<u64>) -> Result {
-        let Full { view, stream, count, begin } = *self;
+        let FullInfoReply { view, stream, count, begin } = *self;
         reply::count(field(reply, "pel-count"), stream.count_pending(group, consumer));
         let listed = stream.pending_among(group, consumer, Id::ZERO..=Id::MAX).take(count);
         put_array(view, field(reply, "pending"), listed, |reply, (id, pending)| {
@@ -175,6 +178,6 @@ impl Full<'_> {
             reply::integer(reply, pending.time_of_day(view.now.lead()));
             reply::count(reply, pending.deliveries as usize);
         })?;
-        view.check_reply(reply.len() - begin, FEWER_ELEMENTS)
+        view.check_reply(reply.len() - begin, FEWER_ELEMENTS_HINT)
     }
 }

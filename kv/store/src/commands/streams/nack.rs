@@ -1,14 +1,14 @@
-//! `XNACK`, and what a link takes of the commands of Redis 8.2 and later before clients have them:
+//! `XNACK`, and early versions of commands from Redis 8.2 and later that only a link can use:
 //! `XNACK` below level 13, and the [deletions](super::deletions) below level 12.
 //!
-//! A released entry belongs to [`NOBODY`], and has been idle since the UNIX epoch. Below level 14 it
-//! is given to a *placeholder* instead: a consumer with the empty name that has never got an entry,
-//! and which replies hide from level 13 on. Raising the level does not visit the streams, so a
-//! placeholder keeps its entries until a client uses its name.
+//! A released entry belongs to [`NOBODY`], and has been idle since the UNIX epoch. Below level 14
+//! it is given to a *placeholder* instead: a consumer with the empty name that has never got an
+//! entry, and which replies hide from level 13 on. Raising the level does not visit the streams, so
+//! a placeholder keeps its entries until a client uses its name.
 
 use messages::Level;
 
-use super::deletions::{References, afford};
+use super::deletions::{ReferencePolicy, charge_lookups};
 use super::{ids, replica_effects};
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, Row, TENTH, THIRTEENTH, row};
@@ -26,40 +26,46 @@ use crate::protocol::numbers::{at_least, integer};
 use crate::protocol::reply::{self, SYNTAX_ERROR, quotable};
 
 #[rustfmt::skip]
-pub const ROWS: &[Row] = &[
+pub const COMMANDS: &[Row] = &[
     row("xnack", -7, THIRTEENTH, &[STREAM, FAST], key(UPDATES), PerArgument,
         "x g fail ids 2 N N | x g silent ids 1 N retrycount N force")
-        .unpublished().writes(xnack),
+        .without_notification().writes(xnack),
 ];
 
-/// These are in no table. Nobody reads their replies.
+/// Commands that only a link can run. They are not in the command table, and their replies are
+/// discarded.
 #[rustfmt::skip]
-pub const ONLY_FED: &[Row] = &[
+pub const LINK_ONLY_COMMANDS: &[Row] = &[
     row("xdelex", -5, TENTH, &[STREAM], key(DELETES), PerArgument, "")
-        .tells("xdel").writes(|store, call| delete(store, call, false)),
+        .event_name("xdel").writes(|store, call| delete(store, call, false)),
     row("xackdel", -6, TENTH, &[STREAM], key(DELETES), PerArgument, "")
-        .tells("xdel").writes(|store, call| delete(store, call, true)),
+        .event_name("xdel").writes(|store, call| delete(store, call, true)),
     row("xnack", -7, TENTH, &[STREAM], key(UPDATES), PerArgument, "")
-        .unpublished().writes(xnack_of_link),
+        .without_notification().writes(xnack_from_link),
 ];
 
-/// Trims a stream entry by entry, and returns how many have gone.
-pub fn trim(store: &mut Store, key: &[u8], excess: Excess, references: References) -> Result<u64> {
+/// Trims a stream entry by entry, and returns the number of entries removed.
+pub fn trim(
+    store: &mut Store,
+    key: &[u8],
+    excess: Excess,
+    references: ReferencePolicy,
+) -> Result<u64> {
     let Some(stream) = store.view().stream(key)? else { return Ok(0) };
-    let mut going = Vec::new();
+    let mut to_remove = Vec::new();
     for id in stream.entries(Id::ZERO..=Id::MAX, Front).map(|entry| entry.id) {
         match excess {
-            Excess::Above(most) if stream.len - going.len() as u64 <= most => break,
+            Excess::Above(most) if stream.len - to_remove.len() as u64 <= most => break,
             Excess::Before(first) if id >= first => break,
-            _ => afford(store.view(), stream, 1)?,
+            _ => charge_lookups(store.view(), stream, 1)?,
         }
-        going.extend((!references.prevent(stream, id)).then_some(id));
+        to_remove.extend((!references.prevents_deletion(stream, id)).then_some(id));
     }
-    store.edit_stream(key, |stream| references.trim(stream, &going));
-    Ok(going.len() as u64)
+    store.edit_stream(key, |stream| references.trim(stream, &to_remove));
+    Ok(to_remove.len() as u64)
 }
 
-/// Takes the ids behind `IDS` and their number. `option` gets each other word.
+/// Parses `IDS`, the count and the ids that follow it. Calls `option` for every other argument.
 fn parse<'a>(
     rest: &mut Arguments<'a>,
     mut option: impl FnMut(&[u8], &mut Arguments<'a>) -> Option<()>,
@@ -68,7 +74,7 @@ fn parse<'a>(
     while let Some(word) = rest.next() {
         if word.eq_ignore_ascii_case(b"IDS") {
             let count = at_least(1, rest.shift(), SYNTAX_ERROR)?;
-            ids = ids::all(rest.first(count))?;
+            ids = ids::parse_all(rest.first(count))?;
             rest.nth(count - 1).ok_or(SYNTAX_ERROR)?;
         } else {
             option(&word.to_ascii_uppercase(), rest).ok_or(SYNTAX_ERROR)?;
@@ -79,12 +85,13 @@ fn parse<'a>(
 
 fn delete(store: &mut Store, call: &mut Call, has_group: bool) -> Result {
     let (key, name) = (call.shift(), has_group.then(|| call.shift()));
-    let mut references = References::default();
-    let ids =
-        parse(&mut call.arguments, |word, _| References::named(word).map(|it| references = it))?;
+    let mut references = ReferencePolicy::default();
+    let ids = parse(&mut call.arguments, |word, _| {
+        ReferencePolicy::named(word).map(|it| references = it)
+    })?;
     reply::ok(call.reply);
     let Some(stream) = store.view().stream(key)? else { return Ok(()) };
-    afford(store.view(), stream, ids.len())?;
+    charge_lookups(store.view(), stream, ids.len())?;
     let group = name.map(|name| stream.group(name));
     store.edit_stream(key, |stream| {
         for id in ids {
@@ -110,8 +117,9 @@ pub fn owners_of_released(view: View, stream: &Stream, group: Group) -> [u64; 2]
     [NOBODY, placeholder(view, stream, group).map_or(NOBODY, |consumer| consumer.number)]
 }
 
-/// Keeps the entries of a placeholder from a consumer that is about to get entries under its name.
-pub fn free_name(stream: &mut Stream, group: Group, name: &[u8], level: Level) {
+/// Moves the placeholder's pending entries to [`NOBODY`] before a real consumer with the empty name
+/// receives entries.
+pub fn vacate_placeholder(stream: &mut Stream, group: Group, name: &[u8], level: Level) {
     if name.is_empty()
         && level >= Level::FOURTEENTH
         && let Some(placeholder) = inactive_unnamed(stream, group)
@@ -137,29 +145,29 @@ pub fn count_visible_consumers(view: View, stream: &Stream, group: Group) -> usi
 /// The arguments of `XNACK` after the group.
 struct Release {
     ids: Vec<Id>,
-    /// Returns an entry's new number of deliveries, unless one is `stated`.
+    /// Computes an entry's new delivery count, unless `retry_count` is given.
     recount: fn(u64) -> u64,
-    stated: Option<u64>,
-    /// An entry that is not pending becomes so.
+    retry_count: Option<u64>,
+    /// `FORCE`: an entry that is not pending is made pending.
     forces: bool,
 }
 
 impl Release {
-    fn of_mode(mode: &[u8]) -> Option<Release> {
+    fn from_mode(mode: &[u8]) -> Option<Release> {
         let recount: fn(u64) -> u64 = match &mode.to_ascii_uppercase()[..] {
             b"SILENT" => |count| count.saturating_sub(1),
             b"FAIL" => |count| count,
             b"FATAL" => |_| i64::MAX as u64,
             _ => return None,
         };
-        Some(Release { ids: Vec::new(), recount, stated: None, forces: false })
+        Some(Release { ids: Vec::new(), recount, retry_count: None, forces: false })
     }
 
-    /// Returns the entries that were released.
+    /// Releases the entries, and returns the ids of those that were affected.
     fn apply(self, store: &mut Store, key: &[u8], name: &[u8]) -> Result<Vec<Id>> {
-        let Release { mut ids, recount, stated, forces } = self;
-        let (stream, group) = super::pending::existing(store.view(), key, name)?;
-        afford(store.view(), stream, ids.len())?;
+        let Release { mut ids, recount, retry_count, forces } = self;
+        let (stream, group) = super::pending::existing_group(store.view(), key, name)?;
+        charge_lookups(store.view(), stream, ids.len())?;
         let bytes = ids.len() * group.bytes_per_pending();
         store.check_room_to_drain(bytes, if forces { 0 } else { bytes })?;
         let (now, delivered) =
@@ -171,7 +179,7 @@ impl Release {
                 let before = stream.pending(group, id).map(|it| it.deliveries).or_else(forced);
                 let Some(before) = before else { return false };
                 let consumer = if has_nobody { NOBODY } else { stream.see(group, b"", now, None) };
-                let deliveries = stated.unwrap_or_else(|| recount(before));
+                let deliveries = retry_count.unwrap_or_else(|| recount(before));
                 stream.deliver(group, id, Pending { consumer, delivered, deliveries });
                 true
             });
@@ -182,8 +190,8 @@ impl Release {
 
 fn xnack(store: &mut Store, call: &mut Call) -> Result {
     let ([key, name, mode], rest) = (call.arguments.several(), &mut call.arguments);
-    super::pending::existing(store.view(), key, name)?;
-    let mut release = Release::of_mode(mode).ok_or("ERR mode must be SILENT, FAIL, or FATAL")?;
+    super::pending::existing_group(store.view(), key, name)?;
+    let mut release = Release::from_mode(mode).ok_or("ERR mode must be SILENT, FAIL, or FATAL")?;
     let mut words = None;
     while let Some(option) = rest.next() {
         match (&option.to_ascii_uppercase()[..], rest.len()) {
@@ -195,7 +203,8 @@ fn xnack(store: &mut Store, call: &mut Call) -> Result {
             (b"FORCE", _) => release.forces = true,
             (b"RETRYCOUNT", 1..) => {
                 let count = u64::try_from(integer(rest.shift())?);
-                release.stated = Some(count.or(Err("ERR Invalid RETRYCOUNT value, must be >= 0"))?);
+                release.retry_count =
+                    Some(count.or(Err("ERR Invalid RETRYCOUNT value, must be >= 0"))?);
             }
             _ => {
                 let text = [b"ERR Unrecognized XNACK option '", quotable(option, 128), b"'"];
@@ -203,23 +212,26 @@ fn xnack(store: &mut Store, call: &mut Call) -> Result {
             }
         }
     }
-    release.ids = ids::all(words.ok_or("ERR syntax error, expected IDS keyword")?)?;
+    release.ids = ids::parse_all(words.ok_or("ERR syntax error, expected IDS keyword")?)?;
     let released = release.apply(store, key, name)?;
     if !released.is_empty() {
-        replica_effects::deliveries(store, [key, name, b""], &released, &[]);
+        replica_effects::replicate_deliveries(store, [key, name, b""], &released, &[]);
     }
     reply::count(call.reply, released.len());
     Ok(())
 }
 
-/// Below level 13. A link records its errors in the replicated state, so they must stay as they are.
-fn xnack_of_link(store: &mut Store, call: &mut Call) -> Result {
+/// Handles `XNACK` from a link below level 13. A link records errors in the replicated state, so
+/// these error messages must not change.
+fn xnack_from_link(store: &mut Store, call: &mut Call) -> Result {
     let [key, name, mode] = call.arguments.several();
-    let mut release = Release::of_mode(mode).ok_or(SYNTAX_ERROR)?;
+    let mut release = Release::from_mode(mode).ok_or(SYNTAX_ERROR)?;
     release.ids = parse(&mut call.arguments, |word, rest| {
         match word {
             b"FORCE" => release.forces = true,
-            b"RETRYCOUNT" => release.stated = Some(integer(rest.next()?).ok()?.try_into().ok()?),
+            b"RETRYCOUNT" => {
+                release.retry_count = Some(integer(rest.next()?).ok()?.try_into().ok()?)
+            }
             _ => return None,
         }
         Some(())

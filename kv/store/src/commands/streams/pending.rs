@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use messages::Level;
 
-use super::nack::{free_name, owners_of_released, visible_consumers};
+use super::nack::{owners_of_released, vacate_placeholder, visible_consumers};
 use super::replies::{no_key_or_group, put_array, put_entry, put_id};
 use super::{ids, replica_effects};
 use crate::commands::row::Price::PerArgument;
@@ -22,24 +22,25 @@ use crate::protocol::numbers::integer;
 use crate::protocol::reply::{self, SYNTAX_ERROR, quotable};
 
 #[rustfmt::skip]
-pub const ROWS: &[Row] = &[
+pub const COMMANDS: &[Row] = &[
     row("xack", -4, TENTH, &[STREAM, FAST], key(UPDATES), PerArgument, "x g N N")
-        .unpublished().writes(xack),
+        .without_notification().writes(xack),
     row("xpending", -3, TENTH, &[STREAM], key(READS), PerArgument, "x g | x g idle 0 - + N K")
         .reads(xpending),
     row("xclaim", -6, TENTH, &[STREAM, FAST], key(UPDATES), PerArgument, "x g K 0 N N | x g K 0 N force justid")
-        .unpublished().writes(xclaim),
+        .without_notification().writes(xclaim),
     row("xautoclaim", -6, TENTH, &[STREAM, FAST], key(DELETES), PerArgument, "x g K 0 - count N")
-        .unpublished().writes(xautoclaim),
+        .without_notification().writes(xautoclaim),
 ];
 
-pub fn existing<'a>(view: View<'a>, key: &[u8], name: &[u8]) -> Result<(&'a Stream, Group)> {
+pub fn existing_group<'a>(view: View<'a>, key: &[u8], name: &[u8]) -> Result<(&'a Stream, Group)> {
     let found = view.stream(key)?.and_then(|stream| Some((stream, stream.group(name)?)));
     found.ok_or_else(|| no_key_or_group(key, name, ""))
 }
 
-/// Counts another delivery. From level 13 on, the count stays at the maximum that `XNACK FATAL` sets.
-pub fn one_more(deliveries: u64, level: Level) -> u64 {
+/// Counts another delivery. From level 13 on, the count stays at the maximum that `XNACK FATAL`
+/// sets.
+pub fn next_delivery_count(deliveries: u64, level: Level) -> u64 {
     deliveries.saturating_add(1).min(if level >= THIRTEENTH { i64::MAX as u64 } else { u64::MAX })
 }
 
@@ -58,7 +59,7 @@ fn xack(store: &mut Store, call: &mut Call) -> Result {
         reply::count(call.reply, 0);
         return Ok(());
     };
-    let ids = ids::all(call.arguments.clone())?;
+    let ids = ids::parse_all(call.arguments.clone())?;
     let count = store
         .edit_stream(key, |stream| ids.iter().filter(|id| stream.acknowledge(group, **id)).count());
     reply::count(call.reply, count);
@@ -68,25 +69,25 @@ fn xack(store: &mut Store, call: &mut Call) -> Result {
 fn xpending(view: View, call: &mut Call) -> Result {
     let [key, name] = call.arguments.several();
     if call.arguments.len() == 0 {
-        return summary(view, call.reply, existing(view, key, name)?);
+        return summary(view, call.reply, existing_group(view, key, name)?);
     }
-    let (mut least_idle, mut rest) = (0, call.arguments.clone());
+    let (mut min_idle, mut rest) = (0, call.arguments.clone());
     if let Some(behind) = rest.behind_name(b"IDLE").filter(|_| (3..=6).contains(&rest.len())) {
         rest = behind;
-        least_idle = integer(rest.shift())?;
+        min_idle = integer(rest.shift())?;
     }
     if rest.len() < 3 || call.arguments.len() > 6 {
         return Err(SYNTAX_ERROR.into());
     }
     let [start, end, count] = rest.several();
-    let (count, ids) = (integer(count)?.max(0) as usize, ids::range(start, end)?);
-    let (stream, group) = existing(view, key, name)?;
+    let (count, ids) = (integer(count)?.max(0) as usize, ids::parse_range(start, end)?);
+    let (stream, group) = existing_group(view, key, name)?;
     let released = owners_of_released(view, stream, group);
     let number_of = |name| stream.consumer(group, name).map(|known| known.number);
     let consumer = rest.next().map(|name| number_of(name).filter(|it| !released.contains(it)));
     let is_released = |pending: &Pending| released.contains(&pending.consumer);
     let all = stream.pending_among(group, consumer.flatten(), ids).inspect(|_| view.spend(1));
-    let listed = all.filter(|(_, it)| is_released(it) || idle(view, *it) >= least_idle);
+    let listed = all.filter(|(_, it)| is_released(it) || idle(view, *it) >= min_idle);
     let listed = listed.take(if consumer == Some(None) { 0 } else { count });
     put_array(view, call.reply, listed, |reply, (id, pending)| {
         reply::array(reply, 4);
@@ -117,20 +118,22 @@ fn summary(view: View, reply: &mut Vec<u8>, (stream, group): (&Stream, Group)) -
     })
 }
 
-/// What a claim is going to do. It is replied first, since a long reply must leave all as it is.
+/// The planned effects of `XCLAIM` or `XAUTOCLAIM`. The reply is written before they are applied,
+/// because nothing may change if the reply is too long.
 #[derive(Default)]
 struct Claim {
     /// The entries that the consumer gets.
     taken: Vec<Id>,
     /// The pending entries whose messages are gone. They are dropped.
     gone: Vec<Id>,
-    /// Such entries are claimed instead, as by a master before Redis 7.
+    /// Whether entries with deleted messages are claimed instead of dropped, as masters before
+    /// Redis 7 do.
     keeps_deleted: bool,
     wants_only_ids: bool,
     /// The time of the delivery, if not now.
     time: Option<i64>,
     deliveries: Option<u64>,
-    /// An id that the group is moved to, if that is ahead.
+    /// The `LASTID` option. The group's last delivered id advances to it if it is greater.
     last: Id,
     /// The owners of released entries, which may be claimed at any time.
     released: [u64; 2],
@@ -143,12 +146,12 @@ impl Claim {
         stream: &Stream,
         id: Id,
         pending: Pending,
-        least_idle: i64,
+        min_idle: i64,
     ) -> Result {
         view.afford(2 * OF_STREAM)?;
         if stream.entry(id).is_none() && !self.keeps_deleted {
             self.gone.push(id);
-        } else if idle(view, pending) >= least_idle || self.released.contains(&pending.consumer) {
+        } else if idle(view, pending) >= min_idle || self.released.contains(&pending.consumer) {
             self.taken.push(id);
         }
         view.check_gathered(self.gone.len() + self.taken.len())
@@ -166,38 +169,40 @@ impl Claim {
     fn apply(self, store: &mut Store, names @ [key, name, consumer]: [&[u8]; 3], group: Group) {
         if self.taken.is_empty() && self.gone.is_empty() && self.last <= group.last {
             store.mark_consumer_seen(key, group, consumer);
-            return replica_effects::deliveries(store, names, &[], &[]);
+            return replica_effects::replicate_deliveries(store, names, &[], &[]);
         }
         let (now, is_fed) = (store.state.now.millis(Scale::Log), store.is_fed());
         let (delivered, level) = (self.time.map_or(now, |time| time.min(now)), store.state.level);
         store.note_if_new_consumer(key, group, consumer);
         store.edit_stream(key, |stream| {
             let read = match is_fed && self.last > group.last && self.taken == [self.last] {
-                // Up to Redis 7.0, that is all that a master says of a read.
+                // Up to Redis 7.0, a master replicates a read only as this `XCLAIM`, so advance the
+                // read counter here.
                 true => stream.advanced(group, &self.taken).read,
                 false => group.read,
             };
             stream.set_group(name, group.last.max(self.last), read);
             self.gone.iter().for_each(|id| _ = stream.acknowledge(group, *id));
-            free_name(stream, group, consumer, level);
+            vacate_placeholder(stream, group, consumer, level);
             let consumer = stream.see(group, consumer, now, self.taken.first().map(|_| now));
             for id in &self.taken {
                 let before = stream.pending(group, *id).map_or(1, |pending| pending.deliveries);
-                let counted = if self.wants_only_ids { before } else { one_more(before, level) };
+                let counted =
+                    if self.wants_only_ids { before } else { next_delivery_count(before, level) };
                 let deliveries = self.deliveries.unwrap_or(counted);
                 stream.deliver(group, *id, Pending { consumer, delivered, deliveries });
             }
         });
-        replica_effects::deliveries(store, names, &self.taken, &self.gone);
+        replica_effects::replicate_deliveries(store, names, &self.taken, &self.gone);
     }
 }
 
 fn xclaim(store: &mut Store, call: &mut Call) -> Result {
     let (names @ [key, name, consumer], view) = (call.arguments.several(), store.view());
-    let (stream, group) = existing(view, key, name)?;
-    let least_idle =
+    let (stream, group) = existing_group(view, key, name)?;
+    let min_idle =
         integer(call.shift()).or(Err("ERR Invalid min-idle-time argument for XCLAIM"))?;
-    let ids = Vec::from_iter(call.arguments.clone().map_while(|word| ids::strict(word).ok()));
+    let ids = Vec::from_iter(call.arguments.clone().map_while(|word| ids::parse(word).ok()));
     let mut options = call.arguments.clone().skip(ids.len());
     let (mut claim, mut forces) = (Claim::default(), false);
     while let Some(option) = options.next() {
@@ -207,7 +212,7 @@ fn xclaim(store: &mut Store, call: &mut Call) -> Result {
                 |_| format!("ERR Invalid {} option argument for XCLAIM", name.escape_ascii());
             integer(options.next().unwrap_or_default()).map_err(invalid)
         };
-        let of_day = |time: i64| (time >= 0).then(|| time.saturating_sub(view.now.lead()));
+        let from_wall_time = |time: i64| (time >= 0).then(|| time.saturating_sub(view.now.lead()));
         match &name[..] {
             b"FORCE" => forces = true,
             b"JUSTID" => claim.wants_only_ids = true,
@@ -216,9 +221,9 @@ fn xclaim(store: &mut Store, call: &mut Call) -> Result {
                 claim.time = Some(view.now.millis(Scale::Log).saturating_sub(number()?))
                     .filter(|time| *time >= 0);
             }
-            b"TIME" if has_value => claim.time = of_day(number()?),
+            b"TIME" if has_value => claim.time = from_wall_time(number()?),
             b"RETRYCOUNT" if has_value => claim.deliveries = number()?.try_into().ok(),
-            b"LASTID" if has_value => claim.last = ids::strict(options.next().unwrap_or_default())?,
+            b"LASTID" if has_value => claim.last = ids::parse(options.next().unwrap_or_default())?,
             _ => {
                 return Err([b"ERR Unrecognized XCLAIM option '", quotable(option, 128), b"'"]
                     .concat()
@@ -228,13 +233,13 @@ fn xclaim(store: &mut Store, call: &mut Call) -> Result {
     }
     claim.released = owners_of_released(view, stream, group);
     let forced = forces.then_some(Pending { consumer: NOBODY, delivered: i64::MIN, deliveries: 1 });
-    // A repeated id finds its entry as the first claim has left it.
+    // If an id is repeated, the second claim must see the idle time that the first one set.
     let idle_after = claim.time.map_or(0, |time| idle_since(view, time));
-    let is_taken_once = idle_after < least_idle && view.store.state.level >= Level::FOURTEENTH;
+    let is_taken_once = idle_after < min_idle && view.store.state.level >= Level::FOURTEENTH;
     let mut named = BTreeSet::new();
     for id in ids.into_iter().filter(|id| !is_taken_once || named.insert(*id)) {
         if let Some(pending) = stream.pending(group, id).or(forced) {
-            claim.consider(view, stream, id, pending, least_idle)?;
+            claim.consider(view, stream, id, pending, min_idle)?;
         }
     }
     check_room(store, stream, group, consumer, if forces { claim.taken.len() } else { 0 })?;
@@ -243,20 +248,21 @@ fn xclaim(store: &mut Store, call: &mut Call) -> Result {
     Ok(())
 }
 
-/// Checks that there is room for a consumer, and for so many new pending entries.
+/// Checks that there is memory for the consumer and for `new` additional pending entries.
 fn check_room(store: &Store, stream: &Stream, group: Group, consumer: &[u8], new: usize) -> Result {
-    let of_name = 3 * consumer.len();
-    let present = stream.consumer(group, consumer).map_or(0, |_| of_name);
-    store.check_room_to_drain(of_name + new * group.bytes_per_pending(), present)
+    let name_bytes = 3 * consumer.len();
+    let present = stream.consumer(group, consumer).map_or(0, |_| name_bytes);
+    store.check_room_to_drain(name_bytes + new * group.bytes_per_pending(), present)
 }
 
 fn xautoclaim(store: &mut Store, call: &mut Call) -> Result {
-    /// For each entry that may be claimed, this many are looked at.
-    const LOOKS: usize = 10;
+    /// `XAUTOCLAIM` scans at most this many pending entries for each one that it may claim.
+    const SCAN_FACTOR: usize = 10;
     let (names @ [key, name, consumer], view) = (call.arguments.several(), store.view());
-    let least_idle =
+    let min_idle =
         integer(call.shift()).or(Err("ERR Invalid min-idle-time argument for XAUTOCLAIM"))?;
-    let (ids, mut count, mut claim) = (ids::range(call.shift(), b"+")?, 100, Claim::default());
+    let (ids, mut count, mut claim) =
+        (ids::parse_range(call.shift(), b"+")?, 100, Claim::default());
     while let Some(option) = call.arguments.next() {
         match &option.to_ascii_uppercase()[..] {
             b"JUSTID" => claim.wants_only_ids = true,
@@ -268,11 +274,11 @@ fn xautoclaim(store: &mut Store, call: &mut Call) -> Result {
             _ => return Err(SYNTAX_ERROR.into()),
         }
     }
-    let (stream, group) = existing(view, key, name)?;
+    let (stream, group) = existing_group(view, key, name)?;
     claim.released = owners_of_released(view, stream, group);
     let mut left = stream.pending_among(group, None, ids);
-    for (id, pending) in left.by_ref().take(count * LOOKS) {
-        claim.consider(view, stream, id, pending, least_idle)?;
+    for (id, pending) in left.by_ref().take(count * SCAN_FACTOR) {
+        claim.consider(view, stream, id, pending, min_idle)?;
         if claim.taken.len() + claim.gone.len() == count {
             break;
         }

@@ -1,15 +1,16 @@
-//! `XREAD` and `XREADGROUP`. Here they never wait.
+//! `XREAD` and `XREADGROUP`. These handlers never block. The server retries them for blocked
+//! clients.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use messages::Level;
 
-use super::nack::{free_name, owners_of_released};
-use super::pending::one_more;
+use super::nack::{owners_of_released, vacate_placeholder};
+use super::pending::next_delivery_count;
 use super::replies::{no_key_or_group, put_array, put_entries, put_entry, put_id};
 use super::{claiming, ids, replica_effects};
-use crate::commands::collection_helpers::FEWER_ELEMENTS;
+use crate::commands::collection_helpers::FEWER_ELEMENTS_HINT;
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, Row, TENTH, THIRTEENTH, row};
 use crate::keyspace::store::Store;
@@ -28,19 +29,19 @@ use crate::protocol::numbers::{integer, timeout_in_millis};
 use crate::protocol::reply::{self, SYNTAX_ERROR};
 
 #[rustfmt::skip]
-pub const ROWS: &[Row] = &[
+pub const COMMANDS: &[Row] = &[
     row("xread", -4, TENTH, &[STREAM, BLOCKING], keys(Keys::Streams, READS), PerArgument,
         "count N streams x N | block 1 streams x w $ 0")
         .reads(xread),
     row("xreadgroup", -7, TENTH, &[STREAM, BLOCKING], keys(Keys::Streams, READS), PerArgument,
         "group g K count N streams x > | group g K streams x 0 | group g K block 1 noack streams x >")
-        .unpublished().writes(xreadgroup),
+        .without_notification().writes(xreadgroup),
 ];
 
 /// In place of an id, asks for the last entry of a stream.
 pub const LAST: &[u8] = b"+";
 
-/// The arguments of both commands.
+/// The parsed arguments of `XREAD` or `XREADGROUP`.
 pub struct Reading<'a> {
     /// The argument of `BLOCK`.
     pub timeout: Option<Duration>,
@@ -49,7 +50,7 @@ pub struct Reading<'a> {
     pub group: Option<[&'a [u8]; 2]>,
     /// The argument of `CLAIM`, in milliseconds.
     pub least_idle: Option<i64>,
-    is_acknowledged: bool,
+    needs_acknowledgement: bool,
     keys: Arguments<'a>,
     ids: Arguments<'a>,
 }
@@ -57,7 +58,7 @@ pub struct Reading<'a> {
 impl<'a> Reading<'a> {
     pub fn parse(mut rest: Arguments<'a>, has_group: bool, level: Level) -> Result<Reading<'a>> {
         let mut least_idle = None;
-        let (mut timeout, mut count, mut group, mut is_acknowledged) = (None, 0, None, true);
+        let (mut timeout, mut count, mut group, mut needs_acknowledgement) = (None, 0, None, true);
         let only_in_group = |option| {
             format!(
                 "ERR The {option} option is only supported by XREADGROUP. You called XREAD instead."
@@ -76,7 +77,7 @@ impl<'a> Reading<'a> {
                 (b"CLAIM", 1..) if level >= THIRTEENTH => {
                     least_idle = Some(idle_time(rest.shift())?)
                 }
-                (b"NOACK", _) if has_group => is_acknowledged = false,
+                (b"NOACK", _) if has_group => needs_acknowledgement = false,
                 (b"NOACK", _) => return Err(only_in_group("NOACK").into()),
                 _ => return Err(SYNTAX_ERROR.into()),
             }
@@ -90,7 +91,7 @@ impl<'a> Reading<'a> {
         let keys = rest.first(rest.len() / 2);
         rest.nth(keys.len() - 1);
         let count = if count > 0 { count as usize } else { usize::MAX };
-        Ok(Reading { timeout, count, group, least_idle, is_acknowledged, keys, ids: rest })
+        Ok(Reading { timeout, count, group, least_idle, needs_acknowledgement, keys, ids: rest })
     }
 
     /// Iterates over the keys, each with the id after which it is read; `None` for `$` and `>`.
@@ -105,7 +106,7 @@ impl<'a> Reading<'a> {
                 The {0} ID would just return an empty result set.", id.escape_ascii()).into()),
             (b">", false) => Err("ERR The > ID can be specified only when calling XREADGROUP using the GROUP \
                 <group> <consumer> option.".into()),
-            _ => ids::strict(id).map(Some),
+            _ => ids::parse(id).map(Some),
         }))
     }
 }
@@ -135,7 +136,7 @@ fn put_streams<T>(
         reply::array(reply, 2);
         reply::bulk(reply, key);
         put(reply, stream, which)?;
-        view.check_reply(reply.len() - begin, FEWER_ELEMENTS)
+        view.check_reply(reply.len() - begin, FEWER_ELEMENTS_HINT)
     })
 }
 
@@ -158,17 +159,17 @@ fn xread(view: View, call: &mut Call) -> Result {
 
 /// The entries that a consumer gets from one stream.
 struct Delivery {
-    /// The group as it is afterwards.
+    /// The group's state after the delivery.
     group: Group,
     /// With `CLAIM`, the pending entries that it takes over. They precede `ids`.
     claimed: Option<Vec<Id>>,
     ids: Vec<Id>,
-    /// Whether the consumer has had them before.
+    /// Whether the consumer is re-reading its own pending entries.
     is_history: bool,
 }
 
 fn group_of<'a>(view: View<'a>, key: &[u8], name: &[u8]) -> Result<(&'a Stream, Group)> {
-    // Only Redis 7.0 has other errors for a consumer that was blocked.
+    // Below level 11, a consumer that was blocked gets the special errors that only Redis 7.0 has.
     let has_slept = view.store.request.has_slept && view.store.state.level < Level::ELEVENTH;
     let stream = view.stream(key);
     if has_slept && !matches!(stream, Ok(Some(_))) {
@@ -188,13 +189,13 @@ fn xreadgroup(store: &mut Store, call: &mut Call) -> Result {
     let reading = Reading::parse(call.arguments.clone(), true, level)?;
     let [name, consumer] = reading.group.unwrap_or_default();
     let (mut deliveries, mut gathered) = (Vec::new(), 0);
-    // A key may be named twice: its group as it will be, and the entries that will be pending.
+    // A key may be listed twice, so track each key's updated group and newly pending entries.
     let (mut earlier, mut claimed_in) = (BTreeMap::new(), BTreeSet::new());
     let (mut index_updates, mut to_index) = (Vec::new(), 0);
     let mut least_idle = reading.least_idle;
     for (key, id) in reading.sources() {
         let ((stream, group), id) = (group_of(view, key, name)?, id?);
-        // Redis ignores `CLAIM` from the first stream on whose history is read.
+        // Redis ignores `CLAIM` for the first stream whose history is read, and for all later ones.
         least_idle = least_idle.filter(|_| id.is_none() || level < Level::FOURTEENTH);
         let (group, fresh) = earlier.entry(key).or_insert((group, Vec::new()));
         let most = reading.count.min(store.state.limits.scratch / size_of::<Id>());
@@ -239,7 +240,7 @@ fn xreadgroup(store: &mut Store, call: &mut Call) -> Result {
         view.afford((2 + taken_over + ids.len()) * OF_STREAM + (name.len() + consumer.len()) / 16)?;
         if id.is_none() {
             *group = stream.advanced(*group, &ids);
-            fresh.extend(ids.iter().filter(|_| reading.is_acknowledged));
+            fresh.extend(ids.iter().filter(|_| reading.needs_acknowledgement));
         }
         if id.is_some() || taken_over + ids.len() > 0 {
             deliveries.push((
@@ -249,14 +250,15 @@ fn xreadgroup(store: &mut Store, call: &mut Call) -> Result {
             ));
         }
     }
-    let new = deliveries.iter().filter(|(.., each)| reading.is_acknowledged && !each.is_history);
+    let new =
+        deliveries.iter().filter(|(.., each)| reading.needs_acknowledgement && !each.is_history);
     let new: usize = new.map(|(.., each)| each.ids.len() * each.group.bytes_per_pending()).sum();
     let known = earlier
         .iter()
         .filter_map(|(key, (group, _))| view.stream(key).ok()??.consumer(*group, consumer));
-    let of_name = 3 * consumer.len();
-    let needed = new + to_index * OF_INDEXED + earlier.len() * of_name;
-    store.check_room_to_drain(needed, known.count() * of_name)?;
+    let name_bytes = 3 * consumer.len();
+    let needed = new + to_index * OF_INDEXED + earlier.len() * name_bytes;
+    store.check_room_to_drain(needed, known.count() * name_bytes)?;
     put_streams(view, call.reply, &deliveries, |reply, stream, delivery| {
         delivery.put(view, reply, stream)
     })?;
@@ -268,12 +270,12 @@ fn xreadgroup(store: &mut Store, call: &mut Call) -> Result {
         store.edit_stream(key, |stream| delivery.record(stream, &reading, now, level));
         let mut delivered = delivery.claimed.unwrap_or_default();
         delivered.extend(delivery.ids);
-        replica_effects::deliveries(store, [key, name, consumer], &delivered, &[]);
+        replica_effects::replicate_deliveries(store, [key, name, consumer], &delivered, &[]);
         earlier.remove(key);
     }
     for (key, (group, _)) in earlier {
         store.mark_consumer_seen(key, group, consumer);
-        replica_effects::deliveries(store, [key, name, consumer], &[], &[]);
+        replica_effects::replicate_deliveries(store, [key, name, consumer], &[], &[]);
     }
     for (key, deleted) in index_updates {
         store.edit_stream(key, |stream| stream.update_index(name, &deleted));
@@ -311,18 +313,18 @@ impl Delivery {
     fn record(&self, stream: &mut Stream, reading: &Reading, now: i64, level: Level) {
         let ([name, consumer], group) = (reading.group.unwrap_or_default(), self.group);
         let claimed = self.claimed.as_deref().unwrap_or_default();
-        let is_active = (!self.is_history && reading.is_acknowledged) || !claimed.is_empty();
-        free_name(stream, group, consumer, level);
+        let is_active = (!self.is_history && reading.needs_acknowledgement) || !claimed.is_empty();
+        vacate_placeholder(stream, group, consumer, level);
         let consumer = stream.see(group, consumer, now, is_active.then_some(now));
         stream.set_group(name, group.last, group.read);
         let own = self.ids.iter().map(|id| (*id, self.is_history));
         for (id, was_pending) in claimed.iter().map(|id| (*id, true)).chain(own) {
             let before = match was_pending {
                 true => stream.entry(id).and(stream.pending(group, id)).map(|it| it.deliveries),
-                false => reading.is_acknowledged.then_some(0),
+                false => reading.needs_acknowledgement.then_some(0),
             };
             if let Some(before) = before {
-                let deliveries = one_more(before, level);
+                let deliveries = next_delivery_count(before, level);
                 stream.deliver(group, id, Pending { consumer, delivered: now, deliveries });
             }
         }

@@ -1,5 +1,6 @@
-//! States the changes of streams for replicas, by what a stream holds after a command. Ids, trims and
-//! deliveries depend on the time and on where blocks end, which differ in a replica.
+//! Generates the commands that replicate stream changes to Redis replicas, based on the stream's
+//! state after a command. The original commands cannot be forwarded, because ids, trims and
+//! deliveries depend on the time and on block boundaries, which differ on a replica.
 
 use crate::keyspace::replica_writer::Tap;
 use crate::keyspace::store::Store;
@@ -10,7 +11,7 @@ use crate::types::export_target::Target;
 use crate::types::value::Value;
 
 #[inline]
-fn state(store: &mut Store, key: &[u8], write: impl Fn(&mut Tap, &Stream)) {
+fn replicate(store: &mut Store, key: &[u8], write: impl Fn(&mut Tap, &Stream)) {
     store.state_change(key, |tap, pair| {
         if let Some(Value::Stream(stream)) = pair.held() {
             write(tap, stream);
@@ -18,20 +19,22 @@ fn state(store: &mut Store, key: &[u8], write: impl Fn(&mut Tap, &Stream)) {
     });
 }
 
-/// Writes a command. The blanks in `before` and `after` separate words.
+/// Writes a command that consists of the space-separated words of `before`, then `names`, then the
+/// words of `after`.
 fn put(tap: &mut Tap, before: &str, names: &[&[u8]], after: &str) {
     let [before, after] = [before, after].map(|text| text.split_whitespace().map(str::as_bytes));
     tap.put(&Vec::from_iter(before.chain(names.iter().copied()).chain(after)));
 }
 
-/// Returns options about counters, unless the target has none.
-fn counters(tap: &Tap, options: String) -> String {
+/// Returns `options`, or nothing if the replica is Redis 6.2, which has no entry counters.
+fn counter_options(tap: &Tap, options: String) -> String {
     if tap.target() > Target::Redis62 { options } else { String::new() }
 }
 
-/// The stream has got its last entry, if there are `words`, and has lost `removed` first ones.
-pub fn entries(store: &mut Store, key: &[u8], words: Arguments, removed: u64) {
-    state(store, key, |tap, stream| {
+/// Replicates the addition of the stream's last entry if `words` is not empty, and a trim if
+/// `removed` is not zero.
+pub fn replicate_add_and_trim(store: &mut Store, key: &[u8], words: Arguments, removed: u64) {
+    replicate(store, key, |tap, stream| {
         let (id, words) = (stream.last.to_string(), words.clone().map(|word| word as &[u8]));
         tap.put_list(&[b"XADD", key, id.as_bytes()], words);
         if removed > 0 {
@@ -40,32 +43,33 @@ pub fn entries(store: &mut Store, key: &[u8], words: Arguments, removed: u64) {
     });
 }
 
-/// The stream has lost its first entries, of which some are `acknowledged` in all groups.
-pub fn trim(store: &mut Store, key: &[u8], acknowledged: &[Id]) {
-    state(store, key, |tap, stream| {
+/// Replicates a trim, after acknowledging the entries `acknowledged` in all groups.
+pub fn replicate_trim(store: &mut Store, key: &[u8], acknowledged: &[Id]) {
+    replicate(store, key, |tap, stream| {
         acknowledge(tap, stream, None, acknowledged);
         put(tap, "XTRIM", &[key], &format!("MAXLEN {}", stream.len));
     });
 }
 
-/// Some entries are `acknowledged` in a group, or else in all, and some are `deleted`.
-pub fn deletions(
+/// Replicates the acknowledgement of entries in `group` (or in all groups if it is `None`), and the
+/// deletion of entries.
+pub fn replicate_deletions(
     store: &mut Store,
     key: &[u8],
     group: Option<&[u8]>,
     acknowledged: &[Id],
     deleted: &[Id],
 ) {
-    state(store, key, |tap, stream| {
+    replicate(store, key, |tap, stream| {
         acknowledge(tap, stream, group, acknowledged);
         if !deleted.is_empty() {
-            put(tap, "XDEL", &[key], &listed(deleted.iter()));
+            put(tap, "XDEL", &[key], &join_ids(deleted.iter()));
         }
     });
 }
 
 fn acknowledge(tap: &mut Tap, stream: &Stream, group: Option<&[u8]>, ids: &[Id]) {
-    let mut tell = |name| put(tap, "XACK", &[&stream.key, name], &listed(ids.iter()));
+    let mut tell = |name| put(tap, "XACK", &[&stream.key, name], &join_ids(ids.iter()));
     match group {
         _ if ids.is_empty() => {}
         Some(name) => tell(name),
@@ -73,22 +77,23 @@ fn acknowledge(tap: &mut Tap, stream: &Stream, group: Option<&[u8]>, ids: &[Id])
     }
 }
 
-pub fn last_id(store: &mut Store, key: &[u8]) {
-    state(store, key, |tap, Stream { last, added, last_deleted, .. }| {
+pub fn replicate_last_id(store: &mut Store, key: &[u8]) {
+    replicate(store, key, |tap, Stream { last, added, last_deleted, .. }| {
         let last_deleted = last_deleted.min(last);
-        let options = counters(tap, format!("ENTRIESADDED {added} MAXDELETEDID {last_deleted}"));
+        let options =
+            counter_options(tap, format!("ENTRIESADDED {added} MAXDELETEDID {last_deleted}"));
         put(tap, "XSETID", &[key], &format!("{last} {options}"));
     });
 }
 
 fn position(tap: &Tap, Group { last, read, .. }: Group) -> String {
     let read = read.map_or(-1, |read| read as i64);
-    format!("{last} {}", counters(tap, format!("ENTRIESREAD {read}")))
+    format!("{last} {}", counter_options(tap, format!("ENTRIESREAD {read}")))
 }
 
-/// A group was made or moved.
-pub fn group(store: &mut Store, names @ [key, name]: [&[u8]; 2], is_new: bool) {
-    state(store, key, |tap, stream| {
+/// Replicates the creation of a group, or a change of its position.
+pub fn replicate_group(store: &mut Store, names @ [key, name]: [&[u8]; 2], is_new: bool) {
+    replicate(store, key, |tap, stream| {
         let Some(position) = stream.group(name).map(|group| position(tap, group)) else { return };
         match is_new {
             true => put(tap, "XGROUP CREATE", &names, &format!("{position} MKSTREAM")),
@@ -97,20 +102,21 @@ pub fn group(store: &mut Store, names @ [key, name]: [&[u8]; 2], is_new: bool) {
     });
 }
 
-/// A consumer was seen, may have got the entries `taken`, and has dropped the pending ones that are
-/// `gone`. Its group may have moved.
-pub fn deliveries(
+/// Replicates a consumer's read or claim: the consumer's existence, the entries `taken`, the
+/// dropped pending entries `gone`, and the group's position.
+pub fn replicate_deliveries(
     store: &mut Store,
     names @ [key, name, consumer]: [&[u8]; 3],
     taken: &[Id],
     gone: &[Id],
 ) {
-    state(store, key, |tap, stream| {
+    replicate(store, key, |tap, stream| {
         let Some(group) = stream.group(name) else { return };
         let own = stream.consumer(group, consumer).map(|known| known.number);
         let lead = tap.now.lead();
         let pending = taken.iter().filter_map(|id| {
-            // A claim of an entry that was deleted would drop it.
+            // Skip deleted entries, because `XCLAIM` would drop them from the replica's pending
+            // list.
             let pending = stream.entry(*id).and(stream.pending(group, *id))?;
             let is_released = consumer.is_empty() && pending.consumer == NOBODY;
             (Some(pending.consumer) == own || is_released)
@@ -121,18 +127,18 @@ pub fn deliveries(
             put(tap, "XGROUP CREATECONSUMER", &names, "");
         }
         for alike in pending.chunk_by(|one, next| one.1 == next.1) {
-            let ids = listed(alike.iter().map(|(id, _)| id));
+            let ids = join_ids(alike.iter().map(|(id, _)| id));
             let (time, count) = alike[0].1;
             let options = format!("TIME {time} RETRYCOUNT {count} FORCE JUSTID");
             put(tap, "XCLAIM", &names, &format!("0 {ids} {options}"));
         }
         if !gone.is_empty() {
-            put(tap, "XACK", &[key, name], &listed(gone.iter()));
+            put(tap, "XACK", &[key, name], &join_ids(gone.iter()));
         }
         put(tap, "XGROUP SETID", &[key, name], &position(tap, group));
     });
 }
 
-fn listed<'a>(ids: impl Iterator<Item = &'a Id>) -> String {
+fn join_ids<'a>(ids: impl Iterator<Item = &'a Id>) -> String {
     Vec::from_iter(ids.map(Id::to_string)).join(" ")
 }

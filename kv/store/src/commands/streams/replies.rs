@@ -26,7 +26,7 @@ pub fn put_entry(reply: &mut Vec<u8>, entry: Entry) {
     entry.words().for_each(|word| reply::bulk(reply, word));
 }
 
-/// Appends an array whose length shows only at its end.
+/// Appends an array whose length is not known in advance, by inserting the header afterwards.
 pub fn put_array<T>(
     view: View,
     reply: &mut Vec<u8>,
@@ -50,22 +50,26 @@ pub fn put_entries<'a>(
 }
 
 /// Returns an error that quotes two names.
-fn quoting([before, between, after]: [&str; 3], one: &[u8], other: &[u8]) -> Error {
+fn error_with_names([before, between, after]: [&str; 3], one: &[u8], other: &[u8]) -> Error {
     let [one, other] = [one, other].map(|name| quotable(name, 1024));
     [before.as_bytes(), one, between.as_bytes(), other, after.as_bytes()].concat().into()
 }
 
-/// The error of a command that does not tell a missing key from a missing group.
+/// Returns the error for commands that do not distinguish a missing key from a missing group.
 pub fn no_key_or_group(key: &[u8], group: &[u8], end: &str) -> Error {
-    quoting(["NOGROUP No such key '", "' or consumer group '", &format!("'{end}")], key, group)
+    error_with_names(
+        ["NOGROUP No such key '", "' or consumer group '", &format!("'{end}")],
+        key,
+        group,
+    )
 }
 
 pub fn no_group(key: &[u8], group: &[u8]) -> Error {
-    quoting(["NOGROUP No such consumer group '", "' for key name '", "'"], group, key)
+    error_with_names(["NOGROUP No such consumer group '", "' for key name '", "'"], group, key)
 }
 
-/// The error for a subcommand whose arguments make no sense.
-pub fn misused(name: &str) -> Error {
+/// Returns the error for a subcommand with invalid arguments.
+pub fn subcommand_syntax_error(name: &str) -> Error {
     let (container, subcommand) = name.split_once('|').unwrap_or_default();
     let container = container.to_uppercase();
     format!("ERR unknown subcommand or wrong number of arguments for '{subcommand}'. Try {container} HELP.").into()
