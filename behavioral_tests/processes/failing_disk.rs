@@ -43,8 +43,8 @@ fn check_end(cluster: &mut Cluster, node: usize, doing: &str, error: &str) {
     let log = cluster.log(node);
     // The periodic update of the superblock may meet the failing disk before the log does.
     let (file, doing) = match log.last().is_some_and(|line| line.contains("/superblock: ")) {
-        true => (cluster.data(node).join("superblock"), "write"),
-        false => (log_file(&cluster.data(node)), doing),
+        true => (cluster.data_directory(node).join("superblock"), "write"),
+        false => (log_file(&cluster.data_directory(node)), doing),
     };
     let naming: Vec<&String> =
         log.iter().filter(|line| line.contains(&*file.to_string_lossy())).collect();
@@ -204,7 +204,7 @@ fn a_directory_is_read_where_nothing_can_be_locked_and_that_is_said() {
     assert_eq!(cluster.ask(1, &["SET", "key", "kept"]), ok());
     cluster.kill_all();
     let mut inspect = raft();
-    inspect.arg("inspect").arg(cluster.data(1));
+    inspect.arg("inspect").arg(cluster.data_directory(1));
     for error in ["EBADF", "ENOLCK", "EOPNOTSUPP"] {
         let output = refusing(&inspect, &format!("flock:error={error}"), &[]).output();
         let output = output.expect("strace runs");

@@ -30,7 +30,7 @@ fn bootstrap(nodes: usize, mount: impl Fn(&Path) -> Command) -> Cluster {
     let settings = [("RAFT_STORAGE_SEGMENT", "4MiB")];
     let cluster = Cluster::bootstrap(nodes, &settings);
     for node in cluster.all() {
-        let data = cluster.data(node);
+        let data = cluster.data_directory(node);
         let created = fs::read_dir(&data).expect("a folder").map(|file| file.expect("a file"));
         let created: Vec<(PathBuf, Vec<u8>)> =
             created.map(|file| (file.path(), fs::read(file.path()).expect("readable"))).collect();
@@ -51,7 +51,7 @@ fn in_memory(data: &Path) -> Command {
 
 /// Fills a node's disk up to [`LEFT`]. Returns the ballast file.
 fn fill(cluster: &Cluster, node: usize) -> PathBuf {
-    let data = cluster.data(node);
+    let data = cluster.data_directory(node);
     let files = fs::read_dir(&data).expect("a folder").map(|file| file.expect("a file"));
     let used: u64 = files.map(|file| file.metadata().expect("a file").len()).sum();
     let ballast = data.join("ballast");
@@ -144,7 +144,7 @@ fn a_witness_frees_its_full_disk_when_the_data_node_returns() {
         }
     }
     assert_eq!(cluster.info(3).number("raft_disk_full"), 0);
-    fs::write(cluster.data(3).join("rest"), vec![1; LEFT as usize]).expect_err("no room");
+    fs::write(cluster.data_directory(3).join("rest"), vec![1; LEFT as usize]).expect_err("no room");
 
     cluster.start(2);
     await_some("room", || (cluster.info(1).text("raft_survives") == "1").then_some(()));
@@ -166,7 +166,7 @@ fn a_lack_of_inodes_is_announced_and_named() {
         mount
     });
     cluster.start_all();
-    let ballast = cluster.data(1).join("ballast");
+    let ballast = cluster.data_directory(1).join("ballast");
     fs::create_dir(&ballast).expect("an inode");
     let fill = || (0..100).for_each(|name| drop(File::create(ballast.join(name.to_string()))));
     fill();
@@ -200,7 +200,7 @@ fn full_with_spare_segments(verify: &str) -> Cluster {
 }
 
 fn spare_segments(cluster: &Cluster) -> usize {
-    let files = fs::read_dir(cluster.data(1)).expect("a folder").flatten();
+    let files = fs::read_dir(cluster.data_directory(1)).expect("a folder").flatten();
     files.filter(|file| file.file_name().to_string_lossy().starts_with("gone-")).count()
 }
 
@@ -224,8 +224,8 @@ fn spare_segments_make_way_for_other_users_of_the_disk() {
 
 /// Takes all free space but `left` bytes at once. Returns the ballast file.
 fn leave(cluster: &Cluster, node: usize, left: u64) -> PathBuf {
-    let system = rustix::fs::statvfs(cluster.data(node)).expect("a file system");
-    let ballast = cluster.data(node).join("ballast");
+    let system = rustix::fs::statvfs(cluster.data_directory(node)).expect("a file system");
+    let ballast = cluster.data_directory(node).join("ballast");
     let bytes = vec![1; (system.f_bavail * system.f_frsize - left) as usize];
     drop(fs::write(&ballast, bytes)); // the node may have taken some
     ballast
@@ -259,7 +259,7 @@ fn history_takes_a_tenth_of_the_volume_and_yields_to_writes_and_snapshots() {
         assert!(!matches!(reply, Reply::Error(_)), "{reply:?}");
     };
     let retained = || {
-        let files = fs::read_dir(cluster.data(1)).expect("a folder").flatten();
+        let files = fs::read_dir(cluster.data_directory(1)).expect("a folder").flatten();
         let files = files.filter(|it| it.path().extension() == Some("retained".as_ref()));
         files.flat_map(|it| it.metadata()).map(|it| it.len()).sum::<u64>()
     };
@@ -279,9 +279,10 @@ fn a_write_to_a_suddenly_full_disk_erases_only_the_history_that_it_must() {
         return;
     }
     let (cluster, bytes) = (bootstrap(1, in_memory), vec![1; 1 << 20]);
-    let path = |number| cluster.data(1).join(format!("{number:010}-{:016}.log.retained", 0));
+    let path =
+        |number| cluster.data_directory(1).join(format!("{number:010}-{:016}.log.retained", 0));
     (1..=5).for_each(|number| fs::write(path(number), &bytes).expect("room"));
-    let mut disk = DirectoryDisk::open(&cluster.data(1)).expect("it is not in use");
+    let mut disk = DirectoryDisk::open(&cluster.data_directory(1)).expect("it is not in use");
     leave(&cluster, 1, 0);
     let oldest = || (1..=5).find(|number| path(*number).exists());
     disk.create("draft", 0).expect("room");
@@ -327,7 +328,7 @@ fn backups_work_while_all_disks_are_full() {
     cluster.others(behind).into_iter().for_each(|node| drop(leave(&cluster, node, 0)));
     (20..1_000).find(|number| is_oom(&set(&mut client, *number))).expect("a refusal");
     let run = |command: &mut Command| {
-        let output = command.current_dir(cluster.folder()).output().expect("it runs");
+        let output = command.current_dir(cluster.directory()).output().expect("it runs");
         String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
     };
     await_some("a true status", || {
@@ -339,7 +340,7 @@ fn backups_work_while_all_disks_are_full() {
     assert!(told.contains(&format!(" {keys} keys")), "{told}");
     let url = format!("redis://{}", cluster.address(cluster.leader()));
     let told = run(raft_at("redis-cli").args(["-u", &url, "--rdb", "all.rdb"]));
-    let file = fs::read(cluster.folder().join("all.rdb")).expect(&told);
+    let file = fs::read(cluster.directory().join("all.rdb")).expect(&told);
     assert!(String::from_utf8_lossy(&file).contains(&key(keys as usize - 1)), "{told}");
 }
 
@@ -467,7 +468,7 @@ fn on_btrfs_a_full_disk_is_no_failure_either() {
     let mut numbers = 0..;
     for is_restored in [false, true] {
         if is_restored {
-            put_back(&cluster.data(1));
+            put_back(&cluster.data_directory(1));
         }
         cluster.start(1);
         let mut client = cluster.client(1);
@@ -491,10 +492,10 @@ fn on_btrfs_a_full_disk_is_no_failure_either() {
     // place. It then warns that a full disk may stop it. But btrfs may find space at any later
     // moment.
     await_some("a start without space for copies", || {
-        put_back(&cluster.data(1));
+        put_back(&cluster.data_directory(1));
         let ballast = fill_up(&btrfs);
         let mut serve = raft();
-        serve.arg("serve").arg("--config").arg(cluster.data(1).with_extension("toml"));
+        serve.arg("serve").arg("--config").arg(cluster.data_directory(1).with_extension("toml"));
         let warning = " is on btrfs, which needs free space ";
         let line = Process::start(&mut serve)
             .log_where(|line| line.contains(warning) || line.contains(" ready: "));

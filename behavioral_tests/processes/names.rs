@@ -109,7 +109,7 @@ fn bootstrap_with(
 ) -> Cluster {
     let cluster = Cluster::bootstrap(3, &[("RAFT_PEER_TRANSPORT", transport)]);
     for node in cluster.all() {
-        let file = cluster.data(node).with_extension("toml");
+        let file = cluster.data_directory(node).with_extension("toml");
         let text = fs::read_to_string(&file).expect("readable");
         fs::write(&file, rewrite(&cluster, text)).expect("written");
     }

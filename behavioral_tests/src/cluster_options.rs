@@ -51,8 +51,8 @@ impl ClusterOptions {
             Some(path) => DataDirectory::Given(path.clone()),
             None => DataDirectory::temporary(prefix)?,
         };
-        let builder = Builder::new(nodes).program(&program).patience(TIMEOUT);
-        Ok((builder.folder(&std::path::absolute(directory.path())?), directory))
+        let builder = Builder::new(nodes).program(&program).timeout(TIMEOUT);
+        Ok((builder.directory(&std::path::absolute(directory.path())?), directory))
     }
 }
 

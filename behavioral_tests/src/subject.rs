@@ -37,8 +37,8 @@ impl Subject {
         }
     }
 
-    /// See [`Failure::untold`]. A seed draws the same settings for both machines.
+    /// See [`Failure::without_final_state`]. A seed draws the same settings for both machines.
     pub fn untold(self, violation: String, plan: &Plan) -> Failure {
-        Failure::untold(violation, Keys::new(self.profile), plan)
+        Failure::without_final_state(violation, Keys::new(self.profile), plan)
     }
 }

@@ -17,7 +17,7 @@ pub struct Histogram {
 impl Histogram {
     /// Counts a duration.
     #[inline]
-    pub fn note(&mut self, Micros(took): Micros) {
+    pub fn record(&mut self, Micros(took): Micros) {
         self.sum += took;
         self.buckets[(took.next_power_of_two().ilog2() as usize).min(BUCKETS - 1)] += 1;
     }

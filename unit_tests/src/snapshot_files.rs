@@ -9,7 +9,7 @@ use messages::{
     SnapshotPart, Term,
 };
 use servers::machine::Chunks;
-use servers::storage::snapshot_files::{SnapshotFiles, Stored, Taken, Whole};
+use servers::storage::snapshot_files::{SnapshotFiles, SnapshotResult, Stored, Whole};
 use servers::storage::{Disk, OpenError, Options, Owner, Recovered, Wal};
 use simulation::SimulatedDisk;
 use states::{HardState, Write, WriteId};
@@ -75,9 +75,12 @@ pub fn take<D: Disk>(
     meta: &SnapshotMeta,
     chunks: Vec<Vec<u8>>,
 ) -> Whole {
-    snapshot_files.take(meta, Box::new(Given(chunks.into()))).expect("a healthy disk");
+    snapshot_files.begin_snapshot(meta, Box::new(Given(chunks.into()))).expect("a healthy disk");
     loop {
-        if let Some(whole) = snapshot_files.go_on().expect("a healthy disk").and_then(Taken::whole)
+        if let Some(whole) = snapshot_files
+            .write_next_chunk()
+            .expect("a healthy disk")
+            .and_then(SnapshotResult::complete_file)
         {
             return whole;
         }
@@ -112,7 +115,7 @@ pub fn part(file: &[u8], position: LogPosition, offset: usize, length: usize) ->
 pub fn receive_snapshot(from: NodeId, position: LogPosition) -> (SnapshotPart, Stored) {
     let file = snapshot_of(OWNER.cluster, position, vec![vec![1; 8]]);
     let part = part(&file, position, 0, file.len());
-    let stored = SnapshotFiles::new(SimulatedDisk::new(), OWNER.cluster).store(from, &part);
+    let stored = SnapshotFiles::new(SimulatedDisk::new(), OWNER.cluster).store_part(from, &part);
     (part, stored.expect("a healthy disk"))
 }
 
@@ -202,7 +205,8 @@ impl Directory {
     pub fn received(&mut self, position: LogPosition) -> Whole {
         let file = snapshot_of(OWNER.cluster, position, vec![vec![9; 300]]);
         let part = part(&file, position, 0, file.len());
-        let stored = self.wal.snapshot_files().store(NodeId(2), &part).expect("a healthy disk");
+        let stored =
+            self.wal.snapshot_files().store_part(NodeId(2), &part).expect("a healthy disk");
         stored.whole.expect("all of it")
     }
 

@@ -215,6 +215,34 @@ fn the_program_has_layers() {
 }
 
 #[test]
+fn the_redis_server_has_layers() {
+    let layers = [
+        "prefetch",
+        "protocol",
+        "alternative_commands",
+        "server",
+        "backend",
+        "background",
+        "client_quota",
+        "replies",
+        "fetch",
+        "connection_state",
+        "handlers",
+        "commands",
+        "session_request",
+        "route_target",
+        "catalog",
+        "execute",
+        "parser",
+        "connection",
+        "http",
+        "sentinel",
+        "listener",
+    ];
+    check_layers("kv/redis_server/src", &layers);
+}
+
+#[test]
 fn the_store_has_layers_and_no_cycle() {
     let layers = [
         "protocol",

@@ -47,6 +47,6 @@ pub fn record(program: &Path, count: u64) -> anyhow::Result<Vec<History>> {
         ensure!(outcomes.iter().all(|it| it.is_answer()), "the last read has failed: {outcomes:?}");
         histories.push(history.events());
     }
-    cluster.end()?;
+    cluster.shut_down()?;
     Ok(histories)
 }

@@ -24,7 +24,7 @@ fn an_empty_node_forwards_or_refuses() {
     cluster.caught_up();
     cluster.ask(leader, &["RAFT.SNAPSHOT"]);
     cluster.kill(node);
-    fs::remove_dir_all(cluster.data(node)).unwrap();
+    fs::remove_dir_all(cluster.data_directory(node)).unwrap();
     let ports = Ports::claim(1).expect("a free port");
     cluster.set(node, "RAFT_HTTP_LISTEN", ports.address(0).to_string());
     cluster.start(node);

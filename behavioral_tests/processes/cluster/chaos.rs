@@ -7,7 +7,7 @@ use std::time::Duration;
 use behavioral_tests::chaos::{self, Ends, Plan, Report, kinds};
 use linearizability::Verdict;
 use linearizability::kv::Checked;
-use testbed::history::Findings;
+use testbed::history::CheckResult;
 use testbed::load;
 
 use crate::common::cluster::builder;
@@ -50,7 +50,7 @@ fn ten_seconds(acknowledged: u64, verdict: Verdict) -> Report {
         ends: Ends::default(),
         longest_stall: Duration::from_secs(10),
         back: Some(Duration::ZERO),
-        findings: Findings {
+        findings: CheckResult {
             checked: Checked { verdict, operations: 0, keys: 0, components: 0 },
             unchecked_keys: 0,
             took: Duration::ZERO,

@@ -88,7 +88,7 @@ fn files(directory: &Path, ending: &str) -> Vec<PathBuf> {
 
 /// Damages the node's files with this ending where they hold a text.
 fn flip_on_disk(cluster: &Cluster, node: usize, ending: &str, text: &str) {
-    let files = files(&cluster.data(node), ending).into_iter().map(open);
+    let files = files(&cluster.data_directory(node), ending).into_iter().map(open);
     let flipped = files.map(|file| flip(&file, 0, file.metadata().expect("a size").len(), text));
     assert!(flipped.sum::<usize>() > 0, "the value is on the disk");
 }
@@ -105,7 +105,10 @@ fn await_healed(cluster: &mut Cluster, node: usize) {
     cluster.log_where(node, |line| line.contains("this node has everything, and votes"));
     assert_eq!(cluster.ask(node, &["GET", "account"]), bulk(VALUE));
     assert_eq!(local_read(cluster, node, "logged"), Some(bulk(IN_THE_LOG)));
-    assert!(!files(&cluster.data(node).join("aside-1"), ".log").is_empty(), "its files are kept");
+    assert!(
+        !files(&cluster.data_directory(node).join("aside-1"), ".log").is_empty(),
+        "its files are kept"
+    );
     await_some("all are well", || run(cluster, node, &["verify"]).status.success().then_some(()));
 }
 
@@ -120,7 +123,7 @@ fn interrupt_quarantine(data: &Path, is_moved: fn(&str) -> bool) {
 
 fn assert_nothing_quarantined(cluster: &Cluster) {
     for node in cluster.all() {
-        assert!(!cluster.data(node).join("aside-1").exists(), "node {node}");
+        assert!(!cluster.data_directory(node).join("aside-1").exists(), "node {node}");
     }
 }
 
@@ -151,7 +154,7 @@ fn a_backup_of_flipped_memory_is_taken_again_from_another_node() {
 
 /// Returns what the command says, and whether the backup has the intact value.
 fn back_up(cluster: &Cluster, node: usize) -> (String, bool) {
-    let file = cluster.folder().join(format!("backup-of-{node}"));
+    let file = cluster.directory().join(format!("backup-of-{node}"));
     let output = run(cluster, node, &["backup", &file.to_string_lossy()]);
     assert!(output.status.success(), "{output:?}");
     let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
@@ -175,7 +178,7 @@ fn deleted_files_are_noticed_long_before_the_next_scrub() {
     let mut cluster = filled(3, &[]);
     let node = cluster.others(cluster.leader())[0];
     assert!(run(&cluster, node, &["snapshot"]).status.success());
-    let data = cluster.data(node);
+    let data = cluster.data_directory(node);
     let delete = |ending| files(&data, ending).iter().try_for_each(fs::remove_file).expect("ours");
     delete(".snap");
     await_some("a new snapshot", || files(&data, ".snap").pop());
@@ -194,7 +197,8 @@ fn a_snapshot_that_rots_is_replaced_from_memory() {
     flip_on_disk(&cluster, leader, ".snap", VALUE);
     cluster.log_where(leader, |line| line.contains("replacing it with a new snapshot"));
     let has = |text: &str| {
-        let mut snapshots = files(&cluster.data(leader), ".snap").into_iter().flat_map(fs::read);
+        let mut snapshots =
+            files(&cluster.data_directory(leader), ".snap").into_iter().flat_map(fs::read);
         snapshots.any(|bytes| memchr::memmem::find(&bytes, text.as_bytes()).is_some())
     };
     let is_replaced = || has(VALUE) && !has(&VALUE.replace("100", "109"));
@@ -207,7 +211,7 @@ fn a_backup_is_whole_though_the_snapshot_has_just_rotted() {
     let cluster = filled(1, &[]);
     assert!(run(&cluster, 1, &["snapshot"]).status.success());
     flip_on_disk(&cluster, 1, ".snap", VALUE);
-    let backup = cluster.folder().join("backup");
+    let backup = cluster.directory().join("backup");
     let output = run(&cluster, 1, &["backup", &backup.to_string_lossy()]);
     assert!(output.status.success(), "{output:?}");
 }
@@ -219,7 +223,7 @@ fn a_node_that_starts_on_a_damaged_log_heals_also_if_a_crash_interrupts_that() {
     flip_on_disk(&cluster, 1, ".log", IN_THE_LOG);
     cluster.start_node(1).expect("it starts");
     cluster.log_where(1, |line| line.contains("this node cannot start"));
-    interrupt_quarantine(&cluster.data(2), |name| name == "superblock");
+    interrupt_quarantine(&cluster.data_directory(2), |name| name == "superblock");
     cluster.start_node(2).expect("it starts");
     cluster.log_where(2, |line| line.contains("resyncing from the others"));
     cluster.log_where(2, |line| line.contains("this node has everything, and votes"));
@@ -227,7 +231,7 @@ fn a_node_that_starts_on_a_damaged_log_heals_also_if_a_crash_interrupts_that() {
 
     // Once the last file has moved, the directory no longer looks damaged, but empty.
     cluster.kill(3);
-    interrupt_quarantine(&cluster.data(3), servers::storage::is_ours);
+    interrupt_quarantine(&cluster.data_directory(3), servers::storage::is_ours);
     cluster.start_node(3).expect("it starts");
     await_healed(&mut cluster, 3);
 }
@@ -292,7 +296,7 @@ fn a_wrong_node_that_may_not_heal_serves_nobody_but_votes_also_after_a_start() {
         matches!(&reply, Some(Reply::Error(text)) if text.contains("data differs")),
         "{reply:?}"
     );
-    let backup = cluster.folder().join("backup");
+    let backup = cluster.directory().join("backup");
     assert!(!run(&cluster, wrong, &["backup", &backup.to_string_lossy()]).status.success());
     assert_nothing_quarantined(&cluster);
 }

@@ -199,7 +199,10 @@ fn small_nodes_live_through_requests_at_the_borders_and_restarts() {
             cluster.kill(node);
             cluster.start(node);
         }
-        cluster.all().into_iter().for_each(|node| assert_eq!(cluster.node(node).ended(), None));
+        cluster
+            .all()
+            .into_iter()
+            .for_each(|node| assert_eq!(cluster.node(node).take_exit_description(), None));
     }
     cluster.ask(1, &["config", "set", "maxmemory", "1gb"]);
     let digests = await_some("backups at one position", || {
@@ -237,14 +240,14 @@ fn a_node_with_a_low_maxmemory_lowers_the_limit_only_when_the_data_fit() {
 /// Replaces one node and adds another, both with a setting that allows 16 MiB of data.
 fn add_small_nodes(key: &'static str, value: &str) {
     let settings = [("RAFT_MEMORY", "2GiB"), ("RAFT_MAXMEMORY_POLICY", "allkeys-random")];
-    let mut cluster = Cluster::create(&builder(3, &settings).room(1));
+    let mut cluster = Cluster::create(&builder(3, &settings).spare_nodes(1));
     cluster.start_all();
     await_limit(&cluster, 2, 1024 * MIB);
     for key in 0..20 {
         cluster.ask(2, &["setrange", &key.to_string(), "1000000", "x"]);
     }
     cluster.kill(1);
-    fs::remove_dir_all(cluster.data(1)).unwrap();
+    fs::remove_dir_all(cluster.data_directory(1)).unwrap();
     cluster.set(1, key, value);
     cluster.start(1);
     cluster.log_where(1, |line| line.contains("has everything, and votes"));

@@ -133,7 +133,7 @@ fn large_writes_to_a_full_cache_wait_for_eviction() {
 #[test]
 #[ignore = "slow"]
 fn a_small_learner_keeps_large_requests_out_of_the_log_until_it_is_removed() {
-    let mut cluster = Cluster::create(&builder(1, &ROOMY).room(1));
+    let mut cluster = Cluster::create(&builder(1, &ROOMY).spare_nodes(1));
     cluster.start_all();
     cluster.set(1, "RAFT_MEMORY", "256MiB");
     let learner = cluster.join().expect("a node with the new setting of the first");

@@ -114,7 +114,7 @@ fn the_holes_between_values_are_given_back_also_after_a_snapshot_was_installed()
     );
     [1, 2].into_iter().for_each(|node| drop(cluster.ask(node, &["raft.snapshot"])));
     cluster.kill_all();
-    fs::remove_dir_all(cluster.data(3)).unwrap();
+    fs::remove_dir_all(cluster.data_directory(3)).unwrap();
     cluster.start_all();
     cluster.log_where(3, |line| line.contains("has everything, and votes"));
     for_each(

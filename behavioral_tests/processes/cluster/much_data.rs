@@ -31,7 +31,7 @@ fn lengthen_log(cluster: &Cluster, node: usize, mebibytes: u64) {
 }
 
 fn damage_second_segment(cluster: &Cluster, node: usize) {
-    let files = cluster.data(node).read_dir().unwrap().map(|file| file.unwrap().path());
+    let files = cluster.data_directory(node).read_dir().unwrap().map(|file| file.unwrap().path());
     let mut segments = Vec::from_iter(files.filter(|it| it.extension() == Some("log".as_ref())));
     segments.sort();
     let file = fs::File::options().write(true).open(&segments[1]).unwrap();
@@ -168,12 +168,16 @@ fn a_log_that_is_larger_than_the_memory_is_replayed_inspected_and_recovered() {
     assert_eq!(cluster.info(1).number("raft_snapshot_index"), 0);
     cluster.kill(1);
 
-    let (listed, inspecting) = measure(raft().arg("inspect").arg(cluster.data(1)));
+    let (listed, inspecting) = measure(raft().arg("inspect").arg(cluster.data_directory(1)));
     let counts = Vec::from_iter(listed.lines().filter(|line| line.ends_with("INCR count")));
     assert_eq!(counts.len(), 192);
     let (until, _) = counts[140].split_once(' ').unwrap();
     let (directory, mut recover) = (tempfile::tempdir().unwrap(), raft());
-    recover.arg("recover").arg(directory.path().join("new")).arg("--from").arg(cluster.data(1));
+    recover
+        .arg("recover")
+        .arg(directory.path().join("new"))
+        .arg("--from")
+        .arg(cluster.data_directory(1));
     let (said, recovering) =
         measure(recover.args(["--members", &cluster.address(1), "--until", until]));
     assert!(said.contains(&format!(": 2 keys up to {until},")), "{said}");
@@ -226,7 +230,7 @@ fn a_node_exits_if_its_log_is_damaged_before_it_is_replayed() {
 fn check_config_advises_against_the_former_rate() {
     let cluster = Cluster::bootstrap(1, &[]);
     let mut check = raft();
-    check.arg("check-config").arg(cluster.data(1).with_extension("toml"));
+    check.arg("check-config").arg(cluster.data_directory(1).with_extension("toml"));
     assert!(!outcome(&mut check).1.contains("former default"));
     let (code, said) = outcome(check.env("RAFT_STORAGE_SNAPSHOT_RATE", "12MiB"));
     assert!(code == Some(0) && said.contains("former default"), "{said}");

@@ -66,7 +66,8 @@ fn a_start_restores_a_large_snapshot_early_and_drops_it_if_it_is_damaged() {
     for is_damaged in [false, true] {
         cluster.kill(1);
         if is_damaged {
-            let files = fs::read_dir(cluster.data(1)).unwrap().map(|file| file.unwrap().path());
+            let files =
+                fs::read_dir(cluster.data_directory(1)).unwrap().map(|file| file.unwrap().path());
             let newest = files.filter(|it| it.extension() == Some("snap".as_ref())).max().unwrap();
             let file = OpenOptions::new().write(true).open(newest).unwrap();
             file.write_all_at(b"x", file.metadata().unwrap().len() - 2).unwrap();
@@ -174,7 +175,8 @@ impl Behind {
         self.load.set_heavy(false);
         await_some("no other snapshot is due soon", || {
             let grown = self.cluster.info(self.leader).number("raft_log_since_snapshot");
-            let directory = fs::read_dir(self.cluster.data(self.leader)).expect("a folder");
+            let directory =
+                fs::read_dir(self.cluster.data_directory(self.leader)).expect("a folder");
             let names = directory.map(|entry| entry.expect("an entry").file_name());
             let taking = names.into_iter().any(|name| name.to_string_lossy().starts_with("taken-"));
             let soon = grown >= THRESHOLD / 4 * 3;
@@ -185,12 +187,12 @@ impl Behind {
 
     /// Returns the snapshot that the node is receiving, if any.
     fn receiving(&self) -> Option<Receiving> {
-        receiving(&self.cluster.data(self.node))
+        receiving(&self.cluster.data_directory(self.node))
     }
 
     /// Returns the size of the complete file, which the leader has.
     fn whole(&self, receiving: &Receiving) -> Option<u64> {
-        let path = self.cluster.data(self.leader).join(&receiving.name);
+        let path = self.cluster.data_directory(self.leader).join(&receiving.name);
         Some(fs::metadata(path).ok()?.len())
     }
 

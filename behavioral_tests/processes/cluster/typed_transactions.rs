@@ -4,7 +4,7 @@
 use std::io::Write;
 use std::process::Stdio;
 
-use testbed::fake::Fake;
+use testbed::fake::FakeServer;
 
 use crate::common::raft;
 
@@ -21,8 +21,8 @@ fn typed(at: &str, lines: &str) -> (String, String) {
 
 /// Starts a server that replies as a node does to a transaction. It closes the connection on
 /// commands that begin with `dies_at`.
-fn queues(dies_at: &'static str) -> Fake {
-    Fake::start(move |words| {
+fn queues(dies_at: &'static str) -> FakeServer {
+    FakeServer::start(move |words| {
         Some(match words[0].as_str() {
             word if word == dies_at => return None,
             "RAFT.SESSION" => b":1024\r\n".to_vec(),
@@ -52,7 +52,7 @@ fn what_is_typed_between_multi_and_exec_is_queued_as_it_is() {
         "DISCARD",
         "RAFT.SESSION CLOSE 1024",
     ];
-    assert_eq!(node.asked(), asked);
+    assert_eq!(node.received_commands(), asked);
 }
 
 /// Only a lost reply to `EXEC` leaves it open whether the transaction was applied.
@@ -67,7 +67,7 @@ fn what_became_of_a_transaction_whose_connection_was_lost_is_said() {
         let text = "the server closed the connection; it may or may not have been applied";
         let unsure = format!("raft: {}: {text}\n", dying.address);
         assert_eq!(complaints, if refused == 0 { unsure } else { String::new() }, "{dies_at}");
-        let mut asked = [dying.asked(), other.asked()].concat();
+        let mut asked = [dying.received_commands(), other.received_commands()].concat();
         asked.retain(|command| command != "RAFT.STATUS"); // the check of each address's cluster
         let (once, next) = asked.split_at(asked.len() - 3);
         assert_eq!(once, &["multi", "set a 1", "incr a", "exec"][..once.len()], "{dies_at}");

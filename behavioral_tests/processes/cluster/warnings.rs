@@ -114,7 +114,8 @@ fn an_old_copy_of_a_directory_does_not_stay_unnoticed() {
     let leader = cluster.leader();
     let node = cluster.others(leader)[0];
     cluster.kill(node);
-    let (data, backup) = (cluster.data(node), cluster.data(node).with_extension("backup"));
+    let (data, backup) =
+        (cluster.data_directory(node), cluster.data_directory(node).with_extension("backup"));
     copy(&data, &backup);
     for _ in 0..2 {
         cluster.start(node);
@@ -140,7 +141,8 @@ fn a_directory_that_runs_twice_is_told_by_the_others() {
     let leader = cluster.leader();
     let node = cluster.others(leader)[0];
     cluster.kill(node);
-    let (data, copied) = (cluster.data(node), cluster.data(node).with_extension("copy"));
+    let (data, copied) =
+        (cluster.data_directory(node), cluster.data_directory(node).with_extension("copy"));
     copy(&data, &copied);
     cluster.start(node);
     let ports = Ports::claim(4).expect("free ports");

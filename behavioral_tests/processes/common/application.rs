@@ -78,7 +78,7 @@ pub fn adopt_directory(data: &Path) {
 pub fn adopt(cluster: &mut testbed::Cluster) {
     let Some(variables) = variables() else { return };
     for number in 1..=cluster.nodes.len() {
-        adopt_directory(&cluster.data(number));
+        adopt_directory(&cluster.data_directory(number));
         cluster.node(number).program = SCRIPT.into();
         cluster.node(number).settings.extend(variables.clone());
     }

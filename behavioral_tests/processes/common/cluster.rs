@@ -46,7 +46,7 @@ pub struct Info(view::Info);
 pub fn builder(nodes: usize, settings: &[(&'static str, &'static str)]) -> Builder {
     Builder::new(nodes as u16)
         .program(Path::new(&program()))
-        .patience(TIMEOUT)
+        .timeout(TIMEOUT)
         .settings(&CALM)
         .settings(settings)
 }
@@ -255,7 +255,7 @@ impl Cluster {
     pub fn log_where(&mut self, node: usize, accepts: impl Fn(&str) -> bool) -> String {
         let start = Instant::now();
         loop {
-            let ended = self.node(node).ended();
+            let ended = self.node(node).take_exit_description();
             let log = self.log(node);
             if let Some(at) = log.iter().skip(self.seen[node - 1]).position(|line| accepts(line)) {
                 self.seen[node - 1] += at + 1;
@@ -292,7 +292,8 @@ impl Cluster {
     /// Waits until a node's log files contain `text` this many times.
     pub fn await_written(&self, node: usize, text: &str, count: usize) {
         await_some("the entries in the log", || {
-            let files = self.data(node).read_dir().ok()?.flatten().map(|file| file.path());
+            let files =
+                self.data_directory(node).read_dir().ok()?.flatten().map(|file| file.path());
             let segments = files.filter(|path| path.extension() == Some("log".as_ref()));
             let log = Vec::from_iter(segments.flat_map(std::fs::read)).concat();
             (memchr::memmem::find_iter(&log, text).count() == count).then_some(())
@@ -352,7 +353,8 @@ impl Cluster {
 
     /// Returns the log of a node that does not run, one line per entry, such as `5@3  SET a 1`.
     pub fn entries(&self, node: usize) -> Vec<String> {
-        let output = raft().arg("inspect").arg(self.data(node)).output().expect("it runs");
+        let output =
+            raft().arg("inspect").arg(self.data_directory(node)).output().expect("it runs");
         let text = String::from_utf8(output.stdout).expect("text");
         assert!(output.status.success(), "node {node}: {text}");
         text.lines().filter(|line| index_of(line).is_some()).map(str::to_owned).collect()

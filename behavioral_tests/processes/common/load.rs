@@ -77,7 +77,7 @@ impl Load {
 /// Sends commands, and repeats each [`AT_ONCE`] of them until all are answered.
 fn send(history: &Arc<History>, address: &str, bytes: usize, commands: &[Command]) {
     let connection = Connection::open(history, address, TIMEOUT).expect("it listens");
-    let mut connection = connection.padded(bytes);
+    let mut connection = connection.with_padding(bytes);
     for some in commands.chunks(AT_ONCE) {
         super::cluster::await_some("answers", || {
             let (outcomes, result) = connection.pipeline(some);

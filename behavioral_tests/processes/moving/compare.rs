@@ -2,7 +2,7 @@
 //! other.
 
 use client::{Client, Reply};
-use migration::compare::servers;
+use migration::compare::compare_servers;
 
 use super::redis::{NEWER, Redis};
 use crate::common::cluster::Cluster;
@@ -73,7 +73,7 @@ const LATER_DEADLINE: Case = ("due", "pexpireat K 4000000000100", "", "its expir
 /// Sends lines as one types them, and fails at an error.
 pub fn run(client: &mut Client, lines: &[&str]) {
     for line in lines.iter().filter(|line| !line.is_empty()) {
-        let words = client::render::words(line).expect("words");
+        let words = client::render::split_words(line).expect("words");
         let reply = client.call(&words).expect("an answer");
         assert!(!matches!(reply, Reply::Error(_)), "{line}: {reply:?}");
     }
@@ -81,7 +81,7 @@ pub fn run(client: &mut Client, lines: &[&str]) {
 
 fn finds([mut one, mut other]: [Client; 2], more: &[Case]) {
     [&mut one, &mut other].into_iter().for_each(|client| run(client, DATA));
-    let outcome = servers(&mut one, &mut other).unwrap();
+    let outcome = compare_servers(&mut one, &mut other).unwrap();
     assert_eq!((outcome.differences, outcome.keys), (vec![], 2512));
     let cases = [CASES, more].concat();
     for (number, (key, at_one, at_other, _)) in cases.iter().enumerate() {
@@ -93,7 +93,7 @@ fn finds([mut one, mut other]: [Client; 2], more: &[Case]) {
         }
     }
     for _ in 0..2 {
-        let found = servers(&mut one, &mut other).unwrap().differences;
+        let found = compare_servers(&mut one, &mut other).unwrap().differences;
         let found = Vec::from_iter(found.iter().map(ToString::to_string));
         for (number, case) in cases.iter().enumerate() {
             let is_it = |text: &String| {
@@ -127,7 +127,7 @@ fn elements_are_asked_for_in_parts_that_fit_a_reply() {
     run(&mut clients[0], &["rpush list a"]);
     run(&mut clients[1], &["rpush list b"]);
     let [one, other] = &mut clients;
-    let found = servers(one, other).unwrap().differences;
+    let found = compare_servers(one, other).unwrap().differences;
     assert!(found[0].to_string().ends_with("index 9018 differs"), "{found:?}");
 }
 
@@ -139,7 +139,7 @@ fn a_redis_is_compared_with_a_cluster_and_stays_as_it_is() {
     run(&mut redis.client(), &["pfadd seen new"]);
     let changes = || redis.info().number("rdb_changes_since_last_save");
     let before = changes();
-    servers(&mut redis.client(), &mut cluster.client(1)).unwrap();
+    compare_servers(&mut redis.client(), &mut cluster.client(1)).unwrap();
     assert_eq!(changes(), before);
 }
 
@@ -167,7 +167,7 @@ mod newer {
                 });
             }
             run(&mut other, &["hset more c 1"]);
-            let found = servers(&mut one, &mut other).unwrap().differences;
+            let found = compare_servers(&mut one, &mut other).unwrap().differences;
             let found = Vec::from_iter(found.iter().map(ToString::to_string));
             let expected = "key \"more\" in database 0: its element \"c\" is missing";
             assert!(matches!(&found[..], [one] if one.starts_with(expected)), "{name}: {found:?}");

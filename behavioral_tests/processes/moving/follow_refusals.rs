@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use client::{Reply, request};
-use testbed::fake::Fake;
+use testbed::fake::FakeServer;
 
 use super::follow::{arrives, caught_up, fails, follow};
 use crate::common::cluster::{Cluster, bulk, ok};
@@ -17,11 +17,11 @@ fn text(text: &str) -> Vec<u8> {
 }
 
 /// Returns a master that has sent these commands behind this copy.
-fn master(copy: &[u8], commands: &str) -> Fake {
+fn master(copy: &[u8], commands: &str) -> FakeServer {
     let commands = commands.split_terminator("; ");
     let stream = commands.flat_map(|line| request(&Vec::from_iter(line.split(' '))));
     let (copy, stream) = (copy.to_vec(), Vec::from_iter(stream));
-    Fake::start(move |words| {
+    FakeServer::start(move |words| {
         Some(match Vec::from_iter(words.iter().map(String::as_str))[..] {
             ["INFO", _] => text("redis_mode:standalone\r\n"),
             ["REPLCONF", "ACK", _] => Vec::new(),
@@ -41,7 +41,7 @@ fn master(copy: &[u8], commands: &str) -> Fake {
 #[ignore = "slow"]
 fn what_is_no_master_is_named() {
     let (cluster, nobody) = (Cluster::start_new(1, &[]), Ports::claim(1).unwrap());
-    let sentinel = Fake::start(|_| {
+    let sentinel = FakeServer::start(|_| {
         Some(text("redis_mode:sentinel\r\nmaster0:name=m,status=ok,address=10.0.0.1:6379,slaves=1"))
     });
     for (url, code, why) in [
@@ -53,9 +53,9 @@ fn what_is_no_master_is_named() {
         assert_eq!(fails(&mut follow(url, &cluster), why), Some(code));
     }
     let mut spooling = follow(&sentinel.address, &cluster);
-    spooling.arg("--spool").arg(cluster.folder().join("none"));
+    spooling.arg("--spool").arg(cluster.directory().join("none"));
     assert_eq!(fails(&mut spooling, "--spool"), Some(73));
-    let other = Fake::start(|_| Some("-ERR unknown command 'RAFT.LINK'\r\n"));
+    let other = FakeServer::start(|_| Some("-ERR unknown command 'RAFT.LINK'\r\n"));
     fails(raft().args(["follow", &sentinel.address, "--at", &other.address]), "a Raft node?");
 }
 
@@ -114,7 +114,7 @@ fn a_source_that_was_followed_is_retried_unless_it_needs_an_operator() {
     // The source answers one command with this, and closes the connection at each acknowledgement.
     let fault = Arc::new(Mutex::new(("PSYNC", "-ERR BGSAVE failed, replication can't continue")));
     let shared = Arc::clone(&fault);
-    let source = Fake::start(move |words| {
+    let source = FakeServer::start(move |words| {
         let (failing, reply) = *shared.lock().unwrap();
         Some(match Vec::from_iter(words.iter().map(String::as_str))[..] {
             ["REPLCONF", "ACK", _] if failing.is_empty() => Vec::new(),

@@ -182,7 +182,7 @@ int RedisModule_OnLoad(void **context) {
 #[ignore = "needs redis-server"]
 fn a_module_without_keys_blocks_the_plan_if_it_stores_data() {
     let cluster = Cluster::start_new(1, &[]);
-    let [source, module] = ["idle.c", "idle.so"].map(|name| cluster.folder().join(name));
+    let [source, module] = ["idle.c", "idle.so"].map(|name| cluster.directory().join(name));
     fs::write(&source, MODULE).unwrap();
     succeeds(Command::new("cc").args(["-shared", "-fPIC", "-o"]).args([&module, &source]));
     let redis = Redis::start(&["--loadmodule", module.to_str().unwrap()]);
@@ -196,7 +196,7 @@ fn a_self_signed_certificate_is_trusted_only_if_it_is_given_and_names_no_other_h
     let (cluster, ports) = (Cluster::start_new(1, &[]), Ports::claim(1).unwrap());
     let extensions = ["subjectAltName=IP:127.0.0.1", "nsComment=none", "subjectAltName=DNS:other"];
     let [named, nameless, other] = extensions.map(|extension| {
-        let file = cluster.folder().join(extension).display().to_string();
+        let file = cluster.directory().join(extension).display().to_string();
         let words = "req -x509 -nodes -newkey ed25519 -subj /CN=redis -addext".split(' ');
         let rest = [extension, "-out", &file, "-keyout", &format!("{file}.key")];
         succeeds(Command::new("openssl").args(words).args(rest));

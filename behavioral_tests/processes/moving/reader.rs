@@ -104,7 +104,8 @@ impl Restored {
 
 #[track_caller]
 fn assert_equal(redis: &Redis, ours: &mut Client) {
-    let outcome = migration::compare::servers(&mut redis.client(), ours).expect("both answer");
+    let outcome =
+        migration::compare::compare_servers(&mut redis.client(), ours).expect("both answer");
     assert_eq!(outcome.differences, []);
     assert!(outcome.keys > 700);
 }

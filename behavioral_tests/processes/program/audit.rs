@@ -130,7 +130,7 @@ fn a_start_from_a_backup_is_logged() {
     let (index, file) = (cluster.caught_up(), directory.path().join("backup.raft"));
     succeeds(raft().arg("backup").arg(&file).args(["--at", &cluster.address(1)]));
     cluster.kill(1);
-    let config = cluster.data(1).with_extension("toml");
+    let config = cluster.data_directory(1).with_extension("toml");
     succeeds(raft().arg("restore").arg(&file).arg("--config").arg(config));
     cluster.start_node(1).unwrap();
     let wanted = format!("user=local client=- index={index} outcome=done command=restore");

@@ -13,7 +13,7 @@ use std::thread;
 use client::{Client, Reply};
 use messages::Level;
 use tempfile::TempDir;
-use testbed::fake::Fake;
+use testbed::fake::FakeServer;
 use testbed::links::Cut;
 
 use crate::common::application::{self, also_embedded, data_address, is_embedded};
@@ -378,8 +378,9 @@ fn what_is_no_whole_backup_is_refused_before_anything_is_written() {
     let bytes = fs::read(&file).expect("a backup");
     let mut flipped = bytes.clone();
     flipped[bytes.len() / 2] ^= 1;
-    let snapshot = names(&cluster.data(1)).into_iter().find(|name| name.ends_with(".snap"));
-    let snapshot = cluster.data(1).join(snapshot.expect("the backup made one"));
+    let snapshot =
+        names(&cluster.data_directory(1)).into_iter().find(|name| name.ends_with(".snap"));
+    let snapshot = cluster.data_directory(1).join(snapshot.expect("the backup made one"));
     let (bad, new) = (directory.path().join("bad"), directory.path().join("new"));
     let restore = |file: &Path| {
         let mut command = raft();
@@ -417,17 +418,17 @@ fn a_backup_that_fails_leaves_no_file() {
     let file = directory.path().join("backup").to_string_lossy().into_owned();
     let at = |address: &str| run(&["backup", &file, "--at", address]);
     failed(&at("127.0.0.1:1"), 69, "no node answers at 127.0.0.1:1");
-    let other = Fake::start(|_| Some("-ERR unknown command 'RAFT.BACKUP'\r\n"));
+    let other = FakeServer::start(|_| Some("-ERR unknown command 'RAFT.BACKUP'\r\n"));
     failed(&at(&other.address), 1, "it is not a Raft node");
     let begun = "*3\r\n$3\r\n5@3\r\n:4\r\n$1\r\n1\r\n";
     let sent = AtomicBool::new(false);
-    let changed = Fake::start(move |words| match &*words[1] {
+    let changed = FakeServer::start(move |words| match &*words[1] {
         "BEGIN" => Some(begun),
         _ if sent.swap(true, SeqCst) => Some("*2\r\n:4\r\n$0\r\n\r\n"),
         _ => Some("*2\r\n:0\r\n$4\r\nRSNP\r\n"),
     });
     failed(&at(&changed.address), 65, "backup is damaged at byte 0: ");
-    let dying = Fake::start(move |words| (words[1] == "BEGIN").then_some(begun));
+    let dying = FakeServer::start(move |words| (words[1] == "BEGIN").then_some(begun));
     let output = at(&dying.address);
     let lines = String::from_utf8(output.stderr).expect("text");
     assert_eq!(output.status.code(), Some(69), "{lines}");

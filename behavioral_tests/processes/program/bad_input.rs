@@ -144,15 +144,16 @@ fn with_snapshots() -> Cluster {
         for key in 0..8 {
             assert_eq!(ask(&mut client, &["SET", &format!("large-{key}"), &value]), ok());
         }
-        let names = names(&cluster.data(1));
+        let names = names(&cluster.data_directory(1));
         let first = names.iter().any(|name| name.starts_with("0000000001-") && is_live(name));
-        (!first && snapshots(&cluster.data(1)).len() == 2).then_some(())
+        (!first && snapshots(&cluster.data_directory(1)).len() == 2).then_some(())
     });
     assert_eq!(ask(&mut client, &["SET", "last", "acknowledged"]), ok());
     cluster.kill(1);
-    let all = snapshots(&cluster.data(1));
+    let all = snapshots(&cluster.data_directory(1));
     for older in &all[..all.len() - 2] {
-        fs::remove_file(cluster.data(1).join(older)).expect("the node was about to remove it");
+        fs::remove_file(cluster.data_directory(1).join(older))
+            .expect("the node was about to remove it");
     }
     cluster
 }
@@ -216,10 +217,10 @@ const LONGER: Harm = |bytes| bytes.push(b'?');
 #[ignore = "slow"]
 fn the_newest_snapshot_may_be_worth_nothing() {
     let foreign = with_snapshots();
-    let theirs = snapshots(&foreign.data(1)).pop().expect("a snapshot");
-    let theirs = fs::read(foreign.data(1).join(theirs)).expect("a file");
+    let theirs = snapshots(&foreign.data_directory(1)).pop().expect("a snapshot");
+    let theirs = fs::read(foreign.data_directory(1).join(theirs)).expect("a file");
     let mut cluster = with_snapshots();
-    let data = cluster.data(1);
+    let data = cluster.data_directory(1);
     let healthy = read(&data);
     let [older, newest] = both(&data);
     let harm = |harm: Harm| {
@@ -256,7 +257,7 @@ fn the_newest_snapshot_may_be_worth_nothing() {
 #[ignore = "slow"]
 fn a_node_without_the_snapshot_that_its_log_follows_does_not_start() {
     let cluster = with_snapshots();
-    let data = cluster.data(1);
+    let data = cluster.data_directory(1);
     let healthy = read(&data);
     let [older, newest] = both(&data);
     let gone = |names: &[&String]| {

@@ -391,7 +391,11 @@ fn an_error_does_not_end_the_wait_for_a_leader() {
     let always = |reply| server(move |stream| answering(stream, |_| Some(reply)));
     let acknowledged = |address, timeout| {
         let load = Load { addresses: vec![address], clients: 1, ..Load::default() };
-        Generator::new(&load).expect("a connection").through(|| Ok(()), timeout).expect("a wait").0
+        Generator::new(&load)
+            .expect("a connection")
+            .measure_outage(|| Ok(()), timeout)
+            .expect("a wait")
+            .0
     };
     assert_eq!(
         acknowledged(always("-CLUSTERDOWN no leader\r\n"), Duration::from_millis(200)),

@@ -64,7 +64,7 @@ fn the_clients_of_all_nodes_are_listed_and_a_user_is_disconnected_everywhere() {
 fn applications_without_tls_stand_out_and_subcommands_do_not() {
     let (authority, ports) = (CertificateAuthority::default(), Ports::claim(1).unwrap());
     let (mut cluster, http) = (encryption::bootstrap(1, &authority), ports.address(0));
-    let (address, file) = (cluster.address(1), cluster.data(1).with_extension("toml"));
+    let (address, file) = (cluster.address(1), cluster.data_directory(1).with_extension("toml"));
     let with_own_settings = || succeeds(raft().env("RAFT_CONFIG", &file).arg("status"));
     cluster.set(1, "RAFT_HTTP_LISTEN", http.to_string());
     cluster.set(1, "RAFT_TLS_CLIENTS", "preferred");

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::sync::{Arc, Mutex};
 
-use testbed::fake::Fake;
+use testbed::fake::FakeServer;
 
 const THREE: &str = "127.0.0.1:11001,127.0.0.1:11002,127.0.0.1:11003";
 
@@ -179,7 +179,7 @@ fn a_closed_stdout_ends_every_subcommand_quietly() {
     let directory = tempfile::tempdir().expect("a folder");
     let file = created(directory.path()).join("n1.toml");
     let other = directory.path().join("other");
-    let node = Fake::start(|_| Some(b"+PONG\r\n".to_vec()));
+    let node = FakeServer::start(|_| Some(b"+PONG\r\n".to_vec()));
     let file = file.to_str().expect("text");
     let cases: [&[&str]; 5] = [
         &["--help"],
@@ -457,7 +457,7 @@ fn said(leader: Option<&str>, role: &str, own: &str) -> Vec<u8> {
 
 #[test]
 fn status_exits_69_without_a_leader_and_0_with_one() {
-    let lost = Fake::start(|_| Some(said(None, "candidate", NOBODY)));
+    let lost = FakeServer::start(|_| Some(said(None, "candidate", NOBODY)));
     let output = run(&["status", "--at", &lost.address]);
     assert_eq!((code(&output), stderr(&output)), (69, ""));
     assert!(stdout(&output).ends_with("term 3, no leader; writes wait for one\n"));
@@ -465,7 +465,7 @@ fn status_exits_69_without_a_leader_and_0_with_one() {
     let address = Arc::new(Mutex::new(String::new()));
     let own = Arc::clone(&address);
     let node =
-        Fake::start(move |_| Some(said(Some("1"), "leader", &own.lock().expect("no panic"))));
+        FakeServer::start(move |_| Some(said(Some("1"), "leader", &own.lock().expect("no panic"))));
     node.address.clone_into(&mut address.lock().expect("no panic"));
     let output = run(&["status", "--at", &node.address]);
     assert_eq!((code(&output), stderr(&output)), (0, ""));
@@ -479,7 +479,7 @@ fn status_exits_69_without_a_leader_and_0_with_one() {
 
 #[test]
 fn status_as_json_has_the_documented_fields() {
-    let node = Fake::start(|_| Some(said(Some("1"), "leader", NOBODY)));
+    let node = FakeServer::start(|_| Some(said(Some("1"), "leader", NOBODY)));
     let output = run(&["status", "--at", &node.address, "-o", "json"]);
     assert_eq!((code(&output), stderr(&output)), (0, ""));
     let json: serde_json::Value = serde_json::from_str(stdout(&output)).expect("JSON");
@@ -495,7 +495,8 @@ fn status_as_json_has_the_documented_fields() {
 
 #[test]
 fn snapshot_prints_one_line_or_says_why_there_is_none() {
-    let node = Fake::start(|_| Some(b"*3\r\n$3\r\n5@3\r\n:12897485\r\n$2\r\nn1\r\n".to_vec()));
+    let node =
+        FakeServer::start(|_| Some(b"*3\r\n$3\r\n5@3\r\n:12897485\r\n$2\r\nn1\r\n".to_vec()));
     let taken = run(&["snapshot", "--at", &node.address]);
     succeeded(&taken, "node n1 has a snapshot up to 5@3, 12.3 MiB\n");
     let cases: [(&[u8], i32, &str); 3] = [
@@ -504,7 +505,7 @@ fn snapshot_prints_one_line_or_says_why_there_is_none() {
         (b"-ERR unknown command 'RAFT.SNAPSHOT'\r\n", 1, ""),
     ];
     for (reply, code, text) in cases {
-        let node = Fake::start(move |_| Some(reply.to_vec()));
+        let node = FakeServer::start(move |_| Some(reply.to_vec()));
         let address = &node.address;
         let line = match text {
             "" => format!("{address} does not support snapshots: is it a Raft node?"),

@@ -25,7 +25,8 @@ fn start() -> (Cluster, usize, usize) {
 }
 
 fn start_with(more: fn(Builder) -> Builder) -> (Cluster, usize, usize) {
-    let builder = builder(3, &[("RAFT_CLIENT_TIMEOUT", "30s")]).within("/dev/shm".as_ref());
+    let builder =
+        builder(3, &[("RAFT_CLIENT_TIMEOUT", "30s")]).temporary_parent("/dev/shm".as_ref());
     let mut cluster = Cluster::create(&more(builder));
     cluster.start_all();
     cluster.caught_up();
@@ -36,7 +37,7 @@ fn start_with(more: fn(Builder) -> Builder) -> (Cluster, usize, usize) {
 
 fn doctor(cluster: &Cluster) -> Command {
     let mut command = raft();
-    command.args(["doctor", "--last", "5 s", "--at", &cluster.members().join(",")]);
+    command.args(["doctor", "--last", "5 s", "--at", &cluster.all_addresses().join(",")]);
     command
 }
 
@@ -133,7 +134,7 @@ fn a_slow_disk_is_named() {
     let (mut cluster, leader, follower) = start();
     let (pid, syncs) =
         (cluster.node(follower).pid().expect("it runs"), Syncs::Slow(Duration::from_millis(200)));
-    let _strace = Strace::attach(pid, syncs, &cluster.folder().join("strace")).expect("strace");
+    let _strace = Strace::attach(pid, syncs, &cluster.directory().join("strace")).expect("strace");
     under_load(&cluster, leader, ORDINARY, SET, || {
         await_some("a warning", || cluster.log(follower).concat().find("disk has been slow"));
         names(&mut doctor(&cluster), &["slow-disk"], &format!("node {follower}"))

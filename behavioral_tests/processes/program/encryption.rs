@@ -14,7 +14,7 @@ use crate::common::{Ports, Process, TIMEOUT, program, raft, raft_at};
 
 /// Returns a node's file with its certificate and key.
 fn own(cluster: &Cluster, node: usize) -> PathBuf {
-    cluster.data(node).with_extension("pem")
+    cluster.data_directory(node).with_extension("pem")
 }
 
 /// Creates a cluster whose files require TLS everywhere.
@@ -22,7 +22,7 @@ pub fn bootstrap(nodes: usize, authority: &CertificateAuthority) -> Cluster {
     let cluster = Cluster::bootstrap(nodes, &[]);
     for node in cluster.all() {
         fs::copy(authority.member(&node.to_string()), own(&cluster, node)).unwrap();
-        let file = cluster.data(node).with_extension("toml");
+        let file = cluster.data_directory(node).with_extension("toml");
         let text = fs::read_to_string(&file)
             .unwrap()
             .replace("\nclients = \"off\"", "\nclients = 'required'")
@@ -80,7 +80,7 @@ fn a_cluster_serves_and_repairs_a_lost_disk_over_tls() {
         succeeds(&mut tool(&cluster, 1, &trusted, &format!("transfer {node}")));
     }
     cluster.kill(3);
-    fs::remove_dir_all(cluster.data(3)).unwrap();
+    fs::remove_dir_all(cluster.data_directory(3)).unwrap();
     cluster.start(3);
     assert!(succeeds(&mut tool(&cluster, 3, &trusted, "cli strlen long")).contains("3000003"));
 }
@@ -146,7 +146,7 @@ fn files_are_renewed_without_a_restart_and_only_by_valid_ones() {
 fn a_node_does_not_start_with_files_that_others_would_refuse() {
     let (authority, other) = (CertificateAuthority::default(), CertificateAuthority::default());
     let cluster = bootstrap(1, &authority);
-    let file = cluster.data(1).with_extension("toml");
+    let file = cluster.data_directory(1).with_extension("toml");
     let expired = authority.issue(&["raft.internal", "1.raft.internal"], 2000);
     for (key, value, why) in [
         ("CERTIFICATE", expired, "has expired"),
@@ -264,7 +264,7 @@ fn by_the_recipe(change: (&str, &str)) -> Cluster {
     let recipe = page.split("```").find_map(|block| block.strip_prefix("sh\n")).unwrap();
     assert!(recipe.contains(change.0));
     let mut cluster = Cluster::bootstrap(1, &[("RAFT_TLS_CLIENTS", "required")]);
-    let (directory, recipe) = (cluster.folder().to_owned(), recipe.replace(change.0, change.1));
+    let (directory, recipe) = (cluster.directory().to_owned(), recipe.replace(change.0, change.1));
     succeeds(Command::new("sh").current_dir(&directory).args(["-ec", &recipe]));
     cluster.set(1, "RAFT_TLS_CERTIFICATE", directory.join("n1.crt"));
     cluster.set(1, "RAFT_TLS_KEY", directory.join("n1.key"));
@@ -289,7 +289,7 @@ fn strict_client(cluster: &Cluster, authority: &Path) -> Process {
 #[ignore = "needs openssl"]
 fn a_strict_client_takes_the_recipe_and_sees_each_end_of_its_connection() {
     let mut cluster = by_the_recipe(("-days 365 ", "-days 1 "));
-    let trusted = cluster.folder().join("ca.crt");
+    let trusted = cluster.directory().join("ca.crt");
     cluster.start_all();
     let status = succeeds(&mut tool(&cluster, 1, &trusted, "status"));
     assert!(!status.contains("expires"), "the certificate has all its lifetime left: {status}");
@@ -309,7 +309,7 @@ fn applications_get_the_public_certificate_and_subcommands_the_nodes_own() {
     cluster.set(1, "RAFT_TLS_PUBLIC_CERTIFICATE", &file);
     fails(&mut cluster.node(1).command(), "tls.public_certificate_key");
     let mut check = raft();
-    check.arg("check-config").arg(cluster.folder().join("n1.toml"));
+    check.arg("check-config").arg(cluster.directory().join("n1.toml"));
     check.envs(
         cluster.node(1).command().get_envs().filter_map(|(name, value)| Some((name, value?))),
     );

@@ -114,7 +114,7 @@ fn subcommands_encrypt_with_the_secret_or_say_that_they_do_not() {
     let (address, sent) = record(cluster.address(1));
     let has_sent = |text: &str| String::from_utf8_lossy(&sent.lock().unwrap()).contains(text);
     let run = |line: &str, variables: &[(&str, &str)]| {
-        let mut command = within(cluster.folder(), line);
+        let mut command = within(cluster.directory(), line);
         command.envs([("RAFT_AT", &*address), ("RAFT_PASSWORD", PASSWORD), (SECRET, OURS)]);
         command.envs(variables.iter().copied());
         command

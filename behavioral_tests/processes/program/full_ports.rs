@@ -24,7 +24,7 @@ pub fn pool(cluster: &Cluster, node: usize, size: usize) -> Vec<TcpStream> {
 
 fn returns_after_a_lost_disk(mut cluster: Cluster) {
     cluster.kill(3);
-    fs::remove_dir_all(cluster.data(3)).unwrap();
+    fs::remove_dir_all(cluster.data_directory(3)).unwrap();
     let _pools = [1, 2].map(|node| pool(&cluster, node, 50));
     cluster.start(3);
     cluster.log_where(3, |line| line.contains("has everything, and votes"));

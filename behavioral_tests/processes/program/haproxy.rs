@@ -48,7 +48,7 @@ fn clients_outlast_a_node_behind_haproxy_with_tls() {
     let second = recipe.replace("listen raft", "listen encrypting").replace("check-ssl", "ssl");
     let both =
         recipe.replace("127.0.0.1:6379", &passing) + &second.replace("127.0.0.1:6379", &encrypting);
-    let file = cluster.folder().join("haproxy.cfg");
+    let file = cluster.directory().join("haproxy.cfg");
     fs::write(&file, format!("global\n    maxconn 100\n{both}")).unwrap();
     let mut haproxy = Command::new("/usr/sbin/haproxy");
     let mut haproxy =

@@ -23,7 +23,7 @@ const FEW_MIB: u64 = 16 << 10;
 /// Returns the resident memory of a node's process, in KiB.
 fn resident(cluster: &mut Cluster, node: usize) -> u64 {
     let pid = cluster.node(node).pid().expect("it runs");
-    benchmark::machine::resident(pid).expect("it runs") >> 10
+    benchmark::machine::resident_memory(pid).expect("it runs") >> 10
 }
 
 fn check_memory(cluster: &mut Cluster, node: usize, before: u64) {

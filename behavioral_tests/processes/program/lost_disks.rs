@@ -37,7 +37,7 @@ fn put_back((data, copied): &Directories) {
 
 /// Stops a node, copies its directory, and starts it again.
 fn copy_directory(cluster: &mut Cluster, node: usize) -> Directories {
-    let (data, copied) = (cluster.data(node), cluster.folder().join("yesterday"));
+    let (data, copied) = (cluster.data_directory(node), cluster.directory().join("yesterday"));
     cluster.kill(node);
     copy(&data, &copied);
     cluster.start(node);
@@ -58,7 +58,7 @@ fn a_node_whose_directory_was_removed_gets_everything_again() {
     cluster.caught_up();
     let [_, lost, other] = cluster.roles();
     cluster.kill(lost);
-    fs::remove_dir_all(cluster.data(lost)).expect("a folder");
+    fs::remove_dir_all(cluster.data_directory(lost)).expect("a folder");
     cluster.start(lost);
     votes_again(&mut cluster, lost);
     for next in [lost, cluster.leader()] {
@@ -77,7 +77,7 @@ fn a_node_whose_directory_was_removed_gets_everything_again() {
     // Twice in an hour is no accident.
     cluster.start(other);
     cluster.kill(lost);
-    fs::remove_dir_all(cluster.data(lost)).expect("a folder");
+    fs::remove_dir_all(cluster.data_directory(lost)).expect("a folder");
     cluster.start_node(lost).expect("it starts");
     cluster.log_where(lost, |line| line.contains("empty within the last hour, too"));
 }
@@ -130,7 +130,7 @@ fn filled() -> (Cluster, [usize; 3]) {
 
 /// Copies the directory of a node that runs.
 fn copy_running(cluster: &mut Cluster, node: usize) -> Directories {
-    let (data, copied) = (cluster.data(node), cluster.folder().join("yesterday"));
+    let (data, copied) = (cluster.data_directory(node), cluster.directory().join("yesterday"));
     cluster.pause(node);
     copy(&data, &copied);
     cluster.resume(node);
@@ -143,7 +143,8 @@ fn remembered(cluster: &Cluster, observer: usize, node: usize) {
     // The directories themselves are locked.
     let beside = tempfile::tempdir().expect("a folder");
     let read = |node| {
-        fs::copy(cluster.data(node).join("superblock"), beside.path().join("superblock")).ok()?;
+        fs::copy(cluster.data_directory(node).join("superblock"), beside.path().join("superblock"))
+            .ok()?;
         Superblock::read(&DirectoryDisk::open_read_only(beside.path()).ok()?).ok()
     };
     await_some("a disk that remembers another", || {
@@ -236,7 +237,7 @@ fn a_node_keeps_answered_writes_from_a_leader_that_a_copy_has_elected() {
 /// A second process for a node, with another directory and other ports.
 fn serve_beside(cluster: &Cluster, node: usize, data: &Path, ports: &Ports) -> Command {
     let mut serve = serve();
-    serve.arg("--config").arg(cluster.folder().join(format!("n{node}.toml")));
+    serve.arg("--config").arg(cluster.directory().join(format!("n{node}.toml")));
     serve.envs(&cluster.nodes[node - 1].settings);
     serve.arg("--data").arg(data);
     let [client, peer] = [0, 1].map(|number| ports.address(number).to_string());
@@ -248,7 +249,7 @@ fn serve_beside(cluster: &Cluster, node: usize, data: &Path, ports: &Ports) -> C
 #[ignore = "slow"]
 fn an_empty_directory_does_not_take_the_name_of_a_living_voter() {
     let (cluster, nodes) = filled();
-    let (empty, ports) = (cluster.folder().join("empty"), Ports::claim(2).expect("free ports"));
+    let (empty, ports) = (cluster.directory().join("empty"), Ports::claim(2).expect("free ports"));
     for node in nodes {
         let mut second = Process::start(&mut serve_beside(&cluster, node, &empty, &ports));
         let said = second.log_where(|line| {
@@ -280,8 +281,8 @@ fn a_copy_of_a_node_refuses_to_run_beside_it() {
     cluster.caught_up();
     let ports = Ports::claim(2).expect("free ports");
     for node in cluster.all() {
-        let copied = cluster.folder().join(format!("copy{node}"));
-        copy(&cluster.data(node), &copied);
+        let copied = cluster.directory().join(format!("copy{node}"));
+        copy(&cluster.data_directory(node), &copied);
         let _ = fs::remove_file(copied.join("lock"));
         let mut serve = serve_beside(&cluster, node, &copied, &ports);
         failed(&serve.output().expect("it runs"), failure_code(65), "is already running");
@@ -299,7 +300,7 @@ fn two_emptied_directories_of_three_elect_nobody() {
     cluster.caught_up();
     cluster.kill_all();
     for node in [1, 2] {
-        fs::remove_dir_all(cluster.data(node)).expect("a folder");
+        fs::remove_dir_all(cluster.data_directory(node)).expect("a folder");
     }
     cluster.start(3);
     for node in [1, 2] {
@@ -316,7 +317,7 @@ fn two_emptied_directories_of_three_elect_nobody() {
 
     // What is left makes a new cluster, and nothing that node 3 had is lost.
     cluster.kill_all();
-    let (new, left) = (cluster.folder().join("new"), cluster.data(3));
+    let (new, left) = (cluster.directory().join("new"), cluster.data_directory(3));
     let recover = |words: &[&str]| {
         let mut recover = raft();
         recover.arg("recover").arg(&new).arg("--from").arg(&left).args(words);
@@ -345,7 +346,7 @@ fn two_emptied_directories_of_three_elect_nobody() {
 #[ignore = "slow"]
 fn an_emptied_directory_is_refused_if_nobody_is_there_or_it_is_not_wanted() {
     let mut cluster = Cluster::create(&builder(3, &[("RAFT_CLUSTER_READMIT", "false")]));
-    fs::remove_dir_all(cluster.data(1)).expect("a folder");
+    fs::remove_dir_all(cluster.data_directory(1)).expect("a folder");
     cluster.start_node(1).expect("it starts");
     assert_eq!(cluster.exit_code(1), Some(failure_code(65)));
     cluster.set(1, "RAFT_CLUSTER_READMIT", "true");

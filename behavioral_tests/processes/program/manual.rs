@@ -60,7 +60,7 @@ fn every_other_command_works_on_a_new_cluster() {
         }
         let (cluster, directory) =
             (Cluster::start_new(3, &[]), tempfile::tempdir().expect("a folder"));
-        std::os::unix::fs::symlink(cluster.folder(), directory.path().join("cluster"))
+        std::os::unix::fs::symlink(cluster.directory(), directory.path().join("cluster"))
             .expect("a link");
         let mut shell = Command::new("bash");
         shell.env("PATH", format!("{programs}:{}", env::var("PATH").expect("a path")));

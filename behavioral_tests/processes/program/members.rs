@@ -12,7 +12,7 @@ use client::{Client, Reply};
 use rustix::process::Signal;
 use serde_json::json;
 use tempfile::TempDir;
-use testbed::fake::Fake;
+use testbed::fake::FakeServer;
 
 use crate::common::application::{
     adopt_directory, also_embedded, data_address, is_embedded, serve,
@@ -336,7 +336,7 @@ fn a_waiting_change_ends_when_another_changes_the_members() {
 #[test]
 #[ignore = "slow"]
 fn adding_a_node_beside_a_witness_and_a_dead_data_node_says_why_it_does_not_vote() {
-    let mut cluster = Cluster::create(&builder(3, &[]).witness(true).room(1));
+    let mut cluster = Cluster::create(&builder(3, &[]).witness(true).spare_nodes(1));
     cluster.start_all();
     cluster.caught_up();
     cluster.kill(2);
@@ -357,7 +357,7 @@ fn adding_a_node_beside_a_witness_and_a_dead_data_node_says_why_it_does_not_vote
 fn a_command_that_reaches_a_deposed_leader_may_be_repeated() {
     let address = Arc::new(OnceLock::<String>::new());
     let own = Arc::clone(&address);
-    let deposed = Fake::start(move |words| {
+    let deposed = FakeServer::start(move |words| {
         let row = json!({"name": "1", "id": "0", "address": own.wait(), "voter": true});
         let status = json!({
             "cluster": "ours", "node": "1", "role": "leader", "leader_address": own.wait(),

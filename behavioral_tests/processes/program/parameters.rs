@@ -28,7 +28,7 @@ fn restart(cluster: &mut Cluster, node: usize) {
 
 #[test]
 fn parameters_outlast_a_restart_of_all_nodes_and_reach_a_replacement() {
-    let mut cluster = Cluster::create(&builder(3, &[]).room(4));
+    let mut cluster = Cluster::create(&builder(3, &[]).spare_nodes(4));
     cluster.start_all();
     let parameters = [
         ("timeout", "300"),
@@ -81,7 +81,7 @@ fn only_an_edit_of_the_configuration_undoes_config_set() {
     await_all(&cluster, ["50"; 3]);
 
     cluster.kill(3);
-    fs::remove_dir_all(cluster.data(3)).unwrap();
+    fs::remove_dir_all(cluster.data_directory(3)).unwrap();
     cluster.set(3, variable, "400");
     cluster.start(3);
     cluster.await_written(1, "raft.configured", 5);

@@ -30,7 +30,8 @@ fn keeps_out(mut client: Client) {
 fn holds_no_secret(cluster: &Cluster, node: usize) {
     assert!(!cluster.log(node).concat().contains(SECRET));
     let mut grep = std::process::Command::new("grep");
-    let found = grep.env("LC_ALL", "C").args(["-rqF", SECRET]).arg(cluster.data(node)).status();
+    let found =
+        grep.env("LC_ALL", "C").args(["-rqF", SECRET]).arg(cluster.data_directory(node)).status();
     assert_eq!(found.expect("it runs").code(), Some(1));
 }
 
@@ -44,7 +45,7 @@ fn subcommands_and_an_emptied_node_log_in_with_the_password() {
     });
     failed(&run(&cluster, 1, "", &["status"]), 1, "Set $RAFT_PASSWORD");
     failed(&run(&cluster, 1, "guess", &["status"]), 1, "WRONGPASS");
-    let file = cluster.folder().join("backup");
+    let file = cluster.directory().join("backup");
     done(&run(&cluster, 2, SECRET, &["backup", file.to_str().expect("text")]));
     for line in
         ["member list", "why-leader", "snapshot", "set lease 1ms", "bench --clients 1 --time 1s"]
@@ -55,7 +56,7 @@ fn subcommands_and_an_emptied_node_log_in_with_the_password() {
     }
     cluster.kill(3);
     holds_no_secret(&cluster, 3);
-    fs::remove_dir_all(cluster.data(3)).expect("a folder");
+    fs::remove_dir_all(cluster.data_directory(3)).expect("a folder");
     cluster.start(3);
     cluster.log_where(3, |line| line.contains("this node has everything, and votes"));
     assert_eq!(done(&run(&cluster, 3, SECRET, &["cli", "get", "a"])), "1\n");

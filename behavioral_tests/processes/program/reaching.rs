@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use client::{Client, Reply};
 use rustix::process::Signal;
-use testbed::fake::Fake;
+use testbed::fake::FakeServer;
 
 use crate::common::application::also_embedded;
 use crate::common::cluster::{Cluster, ask, await_some, builder, ok};
@@ -27,11 +27,11 @@ impl Club {
 
     /// Passes requests to these nodes in turn. In the replies, all members have an address at which
     /// nobody listens.
-    fn tunnel_to(&self, nodes: &[usize]) -> Fake {
+    fn tunnel_to(&self, nodes: &[usize]) -> FakeServer {
         let targets = Vec::from_iter(nodes.iter().map(|node| self.address(*node)));
         let members = [1, 2, 3].map(|node| self.address(node));
         let (nowhere, turn) = (self.address(6), AtomicUsize::new(0));
-        Fake::start(move |words| {
+        FakeServer::start(move |words| {
             let target = &targets[turn.fetch_add(1, Relaxed) % targets.len()];
             let mut reply = Client::connect(target, TIMEOUT).ok()?.call(words).ok()?;
             if let Reply::Bulk(bytes) = &mut reply {
@@ -50,7 +50,8 @@ fn commands_for_the_leader_work_through_a_tunnel_or_a_load_balancer() {
     let club = Club::start();
     let [leader, follower, third] = club.roles();
     let (tunnel, balancer) = (club.tunnel_to(&[follower]), club.tunnel_to(&[1, 2, 3]));
-    let through = |way: &Fake, words: &[&str]| run(&[words, &["--at", &way.address]].concat());
+    let through =
+        |way: &FakeServer, words: &[&str]| run(&[words, &["--at", &way.address]].concat());
     for way in [&tunnel, &balancer] {
         assert_eq!(done(&through(way, &["member", "list"])).matches(" votes").count(), 3);
         done(&through(way, &["set", "lease", "0ms"]));
@@ -151,7 +152,7 @@ fn a_client_does_not_continue_at_another_cluster() {
     let mut client = client::cluster::Cluster::new(Some(&addresses)).expect("addresses");
     assert_eq!(client.call(&["SET", "a", "1"]).expect("a reply"), ok());
     ours.kill(1);
-    client.leave_node();
+    client.switch_to_next_node();
     let error = client.call(&["SET", "a", "2"]).expect_err("it belongs to the first cluster");
     assert!(error.to_string().contains("belongs to cluster"), "{error}");
 }

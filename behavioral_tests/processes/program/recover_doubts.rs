@@ -3,7 +3,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use servers::storage::{self, DirectoryDisk, GroupCommit, Job, Opened, Options, Superblock};
+use servers::storage::{
+    self, DirectoryDisk, GroupCommit, Job, OpenedDirectory, Options, Superblock,
+};
 use testbed::ports::Ports;
 
 use crate::common::cluster::{Cluster, await_some};
@@ -30,9 +32,9 @@ fn killed() -> (Cluster, [PathBuf; 2]) {
 }
 
 fn copy(cluster: &Cluster, name: &str) -> PathBuf {
-    let copy = cluster.folder().join(name);
+    let copy = cluster.directory().join(name);
     fs::create_dir_all(&copy).unwrap();
-    for file in fs::read_dir(cluster.data(1)).unwrap().flatten() {
+    for file in fs::read_dir(cluster.data_directory(1)).unwrap().flatten() {
         if storage::is_ours(&file.file_name().to_string_lossy()) {
             fs::copy(file.path(), copy.join(file.file_name())).unwrap();
         }
@@ -77,7 +79,7 @@ fn a_wrong_directory_is_skipped() {
 fn mark_as_suspect(directory: &Path) {
     let disk = DirectoryDisk::open(directory).unwrap();
     let expected = Superblock::read(&disk).unwrap().identity.expected();
-    let Opened { wal, mut known_incarnations, .. } =
+    let OpenedDirectory { wal, mut known_incarnations, .. } =
         storage::open(disk, &expected, &Options::default(), 1).unwrap();
     known_incarnations.set_suspect(true);
     let mut writer = GroupCommit::new(wal);

@@ -24,7 +24,8 @@ fn a_cluster_is_made_of_the_log_before_a_flush_that_a_snapshot_covers() {
     ];
     commands.iter().for_each(|command| drop(cluster.ask(1, command)));
     cluster.kill_all();
-    let listed = text(&raft().args(["inspect", "--times"]).arg(cluster.data(1)).output().unwrap());
+    let listed =
+        text(&raft().args(["inspect", "--times"]).arg(cluster.data_directory(1)).output().unwrap());
     let lines = Vec::from_iter(listed.lines());
     let flush = lines.iter().position(|line| line.ends_with("  flushall")).expect(&listed);
     let [time, position, _] = Vec::from_iter(lines[flush - 1].split("  "))[..] else {
@@ -33,7 +34,11 @@ fn a_cluster_is_made_of_the_log_before_a_flush_that_a_snapshot_covers() {
     let (directory, ports) = (tempfile::tempdir().unwrap(), Ports::claim(1).unwrap());
     let recover = |until: &str, name: &str| {
         let mut command = raft();
-        command.arg("recover").arg(directory.path().join(name)).arg("--from").arg(cluster.data(1));
+        command
+            .arg("recover")
+            .arg(directory.path().join(name))
+            .arg("--from")
+            .arg(cluster.data_directory(1));
         command.args(["--members", &format!("127.0.0.1:{}", ports.port(1)), "--until", until]);
         command.output().unwrap()
     };
@@ -89,9 +94,9 @@ fn a_flush_is_undone_after_backups_and_restarts_as_far_as_status_says() {
         cluster.kill(1);
         let recover = |until: u64| {
             let mut command = raft();
-            command.current_dir(cluster.folder()).args(["recover", &format!("new-{until}")]);
+            command.current_dir(cluster.directory()).args(["recover", &format!("new-{until}")]);
             command.args(["--until", &until.to_string(), "--members", &cluster.address(1)]);
-            text(&command.arg("--from").arg(cluster.data(1)).output().unwrap())
+            text(&command.arg("--from").arg(cluster.data_directory(1)).output().unwrap())
         };
         for (until, told) in [(last, ": 2 keys up to"), (first, "to any point from")] {
             let output = recover(until);

@@ -14,7 +14,7 @@ const SECRET: (&str, &str) = ("RAFT_CLUSTER_SECRET", "5f1c0e7a9b3d48e2a6c47d10b8
 
 fn run(cluster: &Cluster, node: usize, variables: &[(&str, &str)], line: &str) -> Output {
     let mut command = raft();
-    command.current_dir(cluster.folder()).env("RAFT_AT", cluster.address(node));
+    command.current_dir(cluster.directory()).env("RAFT_AT", cluster.address(node));
     command.envs(variables.iter().copied()).args(line.split(' ')).output().expect("it runs")
 }
 
@@ -40,7 +40,7 @@ fn restart(cluster: &mut Cluster, node: usize, password: &str) {
 /// Waits until the log of a node holds at least this many reports about passwords.
 fn await_reports(cluster: &Cluster, node: usize, count: usize) {
     await_some("the nodes' reports", || {
-        let files = cluster.data(node).read_dir().ok()?.flatten().map(|file| file.path());
+        let files = cluster.data_directory(node).read_dir().ok()?.flatten().map(|file| file.path());
         let segments = files.filter(|path| path.extension() == Some("log".as_ref()));
         let log = Vec::from_iter(segments.flat_map(fs::read)).concat();
         (memchr::memmem::find_iter(&log, "raft.password").count() >= count).then_some(())
@@ -54,7 +54,7 @@ fn a_rebuilt_host_without_the_password_serves_no_data() {
     await_reports(&cluster, 1, 3);
     assert_eq!(ask(&mut logged_in(&cluster, 1, "hush"), &["SET", "a", "1"]), ok());
     cluster.kill(3);
-    fs::remove_dir_all(cluster.data(3)).expect("a directory");
+    fs::remove_dir_all(cluster.data_directory(3)).expect("a directory");
     cluster.set(3, PASSWORD, "");
     cluster.start(3);
     assert_refused(&mut cluster.client(3), &["GET", "a"], "NOAUTH");
@@ -113,7 +113,7 @@ fn a_restored_copy_says_how_to_set_or_drop_the_password() {
     cluster.kill_all();
 
     let mut copy = Cluster::bootstrap(1, &[SECRET]);
-    let (backup, data) = (cluster.folder().join("all.raft"), copy.data(1));
+    let (backup, data) = (cluster.directory().join("all.raft"), copy.data_directory(1));
     let mut restore = raft();
     restore.envs(&copy.nodes[0].settings).env("RAFT_CONFIG", &copy.nodes[0].config);
     fs::remove_dir_all(&data).expect("a directory");
@@ -169,7 +169,7 @@ fn the_secret_alone_authorizes_commands_and_healing() {
         assert!(output.status.success(), "{line}: {output:?}");
     }
     cluster.kill(3);
-    fs::remove_dir_all(cluster.data(3)).expect("a directory");
+    fs::remove_dir_all(cluster.data_directory(3)).expect("a directory");
     cluster.start(3);
     cluster.log_where(3, |line| line.contains("this node has everything, and votes"));
     assert_eq!(done(&run(&cluster, 3, &[SECRET], "cli get a")), "1\n");

@@ -66,7 +66,7 @@ fn a_stranger_gets_nothing_and_changes_nothing(transport: &'static str) {
             assert!(cluster.status(member)["members"][2]["boot"].is_null(), "it was heard");
         }
         cluster.kill(3);
-        assert!(!holds(&cluster.data(3), "for members only"));
+        assert!(!holds(&cluster.data_directory(3), "for members only"));
     }
     cluster.log_where(1, |line| line.contains("it has no cluster.secret"));
 
@@ -75,7 +75,7 @@ fn a_stranger_gets_nothing_and_changes_nothing(transport: &'static str) {
     assert_eq!(cluster.ask(3, &["GET", "a"]), bulk("for members only"));
 
     cluster.kill(3);
-    fs::remove_dir_all(cluster.data(3)).unwrap();
+    fs::remove_dir_all(cluster.data_directory(3)).unwrap();
     cluster.set(3, SECRET, OTHER);
     cluster.start_node(3).unwrap();
     assert_eq!(cluster.exit_code(3), Some(65));
@@ -140,7 +140,7 @@ fn with_certificates_a_node_needs_both_and_a_lost_disk_needs_no_password() {
     cluster.log_where(3, |line| line.contains("closes the connection"));
 
     cluster.kill(3);
-    fs::remove_dir_all(cluster.data(3)).unwrap();
+    fs::remove_dir_all(cluster.data_directory(3)).unwrap();
     cluster.start_node(3).unwrap();
     assert_eq!(cluster.exit_code(3), Some(65));
     let last = cluster.log(3).pop().unwrap();
@@ -249,7 +249,7 @@ fn a_member_without_the_secret_or_tls_of_the_others_is_reported() {
 #[ignore = "slow"]
 fn a_secret_is_the_same_however_it_is_saved_and_a_weak_one_is_refused() {
     let mut cluster = Cluster::bootstrap(2, &[]);
-    let (file, config) = (cluster.folder().join("secret"), cluster.node(1).config.clone());
+    let (file, config) = (cluster.directory().join("secret"), cluster.node(1).config.clone());
     let check = |variable: &str, value: &str| {
         let mut command = raft();
         command.arg("check-config").arg(&config).env(variable, value);
@@ -276,10 +276,10 @@ fn a_secret_is_the_same_however_it_is_saved_and_a_weak_one_is_refused() {
     succeeds(from_file.env_remove(SECRET));
     fs::write(&config, text.replace("\nsecret_file = \"\"", "\nsecret_file = 'secret'")).unwrap();
     cluster.set(2, SECRET, format!("'{OURS}'"));
-    let left_open = cluster.data(1).join("superblock");
+    let left_open = cluster.data_directory(1).join("superblock");
     fs::set_permissions(&left_open, Permissions::from_mode(0o644)).unwrap();
     cluster.start_all();
     assert_eq!(cluster.ask(1, &["SET", "a", "1"]), ok());
     cluster.kill(1);
-    assert_private(&cluster.data(1));
+    assert_private(&cluster.data_directory(1));
 }

@@ -29,7 +29,7 @@ impl Cluster {
     }
 
     fn file(&self, node: usize) -> PathBuf {
-        self.data(node).with_extension("toml")
+        self.data_directory(node).with_extension("toml")
     }
 
     /// Returns the command that starts a node. The election timeout is short for a single node, and
@@ -168,7 +168,7 @@ fn log_lines_as_json_are_objects_with_the_same_facts() {
 fn a_second_process_on_a_data_directory_exits_73() {
     let cluster = Cluster::bootstrap(1);
     let _node = cluster.start(1);
-    let directory = cluster.data(1);
+    let directory = cluster.data_directory(1);
     let expected = format!(
         "raft: {} is in use by another process. Stop that process first",
         directory.display()
@@ -191,7 +191,7 @@ fn a_node_whose_lock_file_was_replaced_acknowledges_no_write_and_exits() {
     let mut node = cluster.start(1);
     let mut client = cluster.client(1);
     assert_eq!(ask(&mut client, &["SET", "a", "1"]), cluster::ok());
-    let lock = cluster.data(1).join("lock");
+    let lock = cluster.data_directory(1).join("lock");
     fs::remove_file(&lock).and_then(|()| fs::write(&lock, "")).expect("a lock file");
     assert_ne!(client.call(&["SET", "a", "2"]).ok(), Some(cluster::ok()));
     node.log_where(|line| line.contains("lock was replaced, so another process may be using"));
@@ -243,18 +243,18 @@ fn a_port_in_use_is_named_and_exits_1() {
 #[test]
 fn an_emptied_directory_makes_a_stranger_and_exits_65() {
     let cluster = Cluster::bootstrap(1);
-    fs::remove_dir_all(cluster.data(1)).expect("a folder");
-    fs::create_dir(cluster.data(1)).expect("a folder");
+    fs::remove_dir_all(cluster.data_directory(1)).expect("a folder");
+    fs::create_dir(cluster.data_directory(1)).expect("a folder");
     let (code, line) = cluster.refused(1, &[]);
     assert_eq!(code, Some(65), "{line}");
     assert!(line.contains("never held a node, or was emptied"), "{line}");
-    assert!(!cluster.data(1).join("superblock").exists(), "nothing was created");
+    assert!(!cluster.data_directory(1).join("superblock").exists(), "nothing was created");
 }
 
 #[test]
 fn a_directory_of_another_node_or_cluster_exits_65() {
     let (cluster, other) = (Cluster::bootstrap(3), Cluster::bootstrap(3));
-    let data = |cluster: &Cluster, node| cluster.data(node).display().to_string();
+    let data = |cluster: &Cluster, node| cluster.data_directory(node).display().to_string();
     for directory in [data(&cluster, 2), data(&other, 1)] {
         let (code, line) = cluster.refused(1, &["--data", &directory]);
         assert_eq!(code, Some(65), "{line}");
@@ -272,7 +272,7 @@ fn other_members_than_at_creation_exit_65() {
     let (code, line) = cluster.refused(1, &[]);
     let expected = format!(
         "raft: {} was created with the members 1, but the configuration names 1, 2; expected the same",
-        cluster.data(1).display()
+        cluster.data_directory(1).display()
     );
     assert_eq!((code, line), (Some(65), expected));
 }
@@ -297,7 +297,8 @@ fn a_stopped_nodes_log_can_be_read_and_damage_in_it_exits_65() {
     node.signal(Signal::TERM);
     assert_eq!(node.exit_code(), Some(0));
 
-    let inspect = || raft().arg("inspect").arg(cluster.data(1)).output().expect("it runs");
+    let inspect =
+        || raft().arg("inspect").arg(cluster.data_directory(1)).output().expect("it runs");
     let output = inspect();
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert_eq!(output.status.code(), Some(0), "{text}");
@@ -305,7 +306,7 @@ fn a_stopped_nodes_log_can_be_read_and_damage_in_it_exits_65() {
         assert!(text.lines().any(|shown| shown == line), "{line} in {text}");
     }
 
-    let file = log_file(&cluster.data(1));
+    let file = log_file(&cluster.data_directory(1));
     let mut bytes = fs::read(&file).expect("the log");
     let at = bytes.windows(3).position(|part| part == b"a b").expect("the first command");
     bytes[at] ^= 1;

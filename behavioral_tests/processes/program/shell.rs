@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::{Output, Stdio};
 
 use client::Client;
-use testbed::fake::Fake;
+use testbed::fake::FakeServer;
 
 use crate::common::cluster::{CALM, Cluster, ask, await_some, bulk, ok};
 use crate::common::shape::Shape;
@@ -23,8 +23,8 @@ fn port(address: &str) -> &str {
     address.rsplit_once(':').expect("a port").1
 }
 
-fn agreeing() -> Fake {
-    Fake::start(|_| Some("+OK\r\n"))
+fn agreeing() -> FakeServer {
+    FakeServer::start(|_| Some("+OK\r\n"))
 }
 
 #[test]
@@ -63,7 +63,10 @@ fn a_command_goes_to_the_cluster_that_its_line_names_or_nowhere() {
         failed(&typed(&usual.address, &line), 2, what);
     }
     failed(&typed(&usual.address, &format!("cli -u rediss://:pw@{at} get k")), 1, "$RAFT_CACERT");
-    assert_eq!((usual.asked(), meant.asked()), (vec![], vec!["get k".to_owned(); lines.len()]));
+    assert_eq!(
+        (usual.received_commands(), meant.received_commands()),
+        (vec![], vec!["get k".to_owned(); lines.len()])
+    );
 }
 
 #[test]
@@ -72,7 +75,10 @@ fn words_that_look_like_options_can_be_data_and_h_alone_is_help() {
     let at = &usual.address;
     for line in ["-- echo --at", &format!("-- echo --at {at}"), "echo -h", "echo -a b -n 1 --raw"] {
         done(&typed(at, &format!("cli {line}")));
-        assert_eq!(usual.asked().last().expect("it was sent"), line.trim_start_matches("-- "));
+        assert_eq!(
+            usual.received_commands().last().expect("it was sent"),
+            line.trim_start_matches("-- ")
+        );
     }
     for line in ["cli -h", "cli --raw -h", "cli -h --raw", "status -h"] {
         assert!(done(&typed(at, line)).contains("USAGE:"), "{line}");

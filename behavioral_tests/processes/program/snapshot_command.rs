@@ -26,7 +26,7 @@ fn told(output: &Output) -> (u64, String) {
 
 /// Returns a node's snapshot files, unfinished ones included.
 fn files(cluster: &Cluster, node: usize) -> Vec<PathBuf> {
-    let files = fs::read_dir(cluster.data(node)).expect("a folder");
+    let files = fs::read_dir(cluster.data_directory(node)).expect("a folder");
     let paths = files.map(|file| file.expect("a file").path());
     paths
         .filter(|path| path.to_string_lossy().contains(".snap"))
@@ -156,7 +156,7 @@ fn a_node_that_takes_nothing_of_a_snapshot_is_given_up_and_said() {
     cluster.ask(leader, &["RAFT.SNAPSHOT"]);
     cluster.start(gone);
     await_some("the transfer begins", || {
-        let mut files = fs::read_dir(cluster.data(gone)).ok()?.flatten();
+        let mut files = fs::read_dir(cluster.data_directory(gone)).ok()?.flatten();
         files.find(|file| file.file_name().to_string_lossy().starts_with("received-"))
     });
     cluster.signal(gone, Signal::STOP);

@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use serde_json::{Value, json};
-use testbed::fake::Fake;
+use testbed::fake::FakeServer;
 use testbed::view::Info;
 
 use crate::common::cluster::Cluster;
@@ -58,13 +58,13 @@ fn bulk(text: &str) -> String {
 }
 
 /// Starts a server that gives the status of `node` in `cluster`, and this reply to `INFO`.
-fn member(node: &str, cluster: &str, info: String, members: &Arc<OnceLock<Value>>) -> Fake {
+fn member(node: &str, cluster: &str, info: String, members: &Arc<OnceLock<Value>>) -> FakeServer {
     let members = Arc::clone(members);
     let status = json!({
         "cluster": cluster, "node": node, "role": "follower", "term": 1, "refused_frames": 0,
         "lifecycle": lifecycle(),
     });
-    Fake::start(move |words| {
+    FakeServer::start(move |words| {
         let mut status = status.clone();
         status["members"] = members.wait().clone();
         let reply = if words[0] == "INFO" { info.clone() } else { bulk(&status.to_string()) };
@@ -82,7 +82,7 @@ fn status_shows_the_version_that_each_member_names() {
         member("3", "ours", "-NOPERM no right to INFO\r\n".to_owned(), &members),
         member("4", "another", runs("0.7.0"), &members),
     ];
-    let row = |(number, node): (u8, &Fake)| json!({"name": number.to_string(), "id": "0", "address": node.address, "voter": true});
+    let row = |(number, node): (u8, &FakeServer)| json!({"name": number.to_string(), "id": "0", "address": node.address, "voter": true});
     members.set((1..).zip(&nodes).map(row).collect()).expect("set once");
     let (table, json) = shown(&nodes[0].address, nodes.len());
     assert_eq!(table, ["0.6.0", RELEASED, "-", "-"]);
@@ -90,12 +90,12 @@ fn status_shows_the_version_that_each_member_names() {
 }
 
 /// Starts a server that answers as a leader of version 0.4.0 does.
-fn outdated_leader() -> Fake {
+fn outdated_leader() -> FakeServer {
     let status = json!({
         "cluster": "00000000000000c1", "node": "1", "role": "leader", "leader": "1", "term": 1,
         "level": 12, "refused_frames": 0, "members": [], "lifecycle": {"recovering": false},
     });
-    Fake::start(move |words| match &*words[0] {
+    FakeServer::start(move |words| match &*words[0] {
         "RAFT.STATUS" => Some(bulk(&status.to_string()).into_bytes()),
         "RAFT.TAKEOVER" => Some(bulk(&json!({"status": status}).to_string()).into_bytes()),
         _ => Some(b"-ERR wrong number of arguments\r\n".to_vec()),
@@ -132,7 +132,7 @@ fn an_upgrade_never_goes_to_another_cluster_at_the_address_that_the_leader_state
             "cluster": "ours", "node": "1", "role": "leader", "leader_address": stated, "term": 1,
             "refused_frames": 0, "members": vec![row; count], "lifecycle": lifecycle(),
         });
-        let mapped = Fake::start(move |words| match &*words[0] {
+        let mapped = FakeServer::start(move |words| match &*words[0] {
             "RAFT.STATUS" => Some(bulk(&status.to_string()).into_bytes()),
             _ => Some(b"-ERR it has arrived\r\n".to_vec()),
         });

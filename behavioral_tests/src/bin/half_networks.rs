@@ -100,7 +100,7 @@ fn run(options: &Options) -> Result<()> {
         );
         climbs += terms.iter().filter(|risen| **risen > MOST_TERMS).count();
     }
-    cluster.end()?;
+    cluster.shut_down()?;
     ensure!(climbs == 0, "{climbs} times, terms rose by more than {MOST_TERMS}");
     Ok(())
 }

@@ -97,7 +97,7 @@ fn run(options: &Options) -> Result<()> {
     }
     ensure!(!noticed, "clients got errors");
     check(&cluster, &told)?;
-    cluster.end()?;
+    cluster.shut_down()?;
     println!("each of {} keys has as many counts as its client made", told.len());
     Ok(())
 }

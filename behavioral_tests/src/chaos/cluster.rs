@@ -18,7 +18,7 @@ use console::exit::{self, STORAGE};
 use messages::NodeId;
 use rustix::process::Signal;
 use servers::storage::{DirectoryDisk, Superblock};
-use testbed::faults::Victims;
+use testbed::faults::FaultTarget;
 use testbed::history::History;
 use testbed::links::Links;
 use testbed::load::{Load, Mix, Plan};
@@ -195,7 +195,7 @@ impl FaultyCluster {
         (condition.may_fail, condition.started) = (false, Some(Instant::now()));
         self.cluster.start_node(node)?;
         let moved = self.cluster.node(node).settings.get(DATA).map(PathBuf::from);
-        let data = moved.unwrap_or_else(|| self.cluster.data(node));
+        let data = moved.unwrap_or_else(|| self.cluster.data_directory(node));
         let pid = self.cluster.node(node).pid().expect("it was just started");
         self.links().identify_process(node, pid);
         self.processes.lock().expect("no holder panics").insert(node, (pid, data));
@@ -204,7 +204,9 @@ impl FaultyCluster {
 
     /// Starts a node for the first time, and returns its id.
     fn start_new(&mut self, node: usize) -> Result<NodeId> {
-        let id = Superblock::read(&DirectoryDisk::open(&self.cluster.data(node))?)?.identity.node;
+        let id = Superblock::read(&DirectoryDisk::open(&self.cluster.data_directory(node))?)?
+            .identity
+            .node;
         self.links().identify(node, id);
         self.start_node(node).map(|()| id)
     }
@@ -271,7 +273,7 @@ impl FaultyCluster {
     fn move_to_small_disk(&mut self, node: usize) -> Result<()> {
         self.stop(node)?;
         let mount = self.directory.join(format!("n{node}.small"));
-        let disk = SmallDisk::take_in(&self.cluster.data(node), &mount)?;
+        let disk = SmallDisk::take_in(&self.cluster.data_directory(node), &mount)?;
         self.cluster.node(node).settings.insert(DATA, disk.directory().into());
         // These writes only fill the disk, so their outcomes are not checked.
         let filler = Load::start(&History::new(), self.cluster.addresses(), filler());
@@ -324,7 +326,7 @@ impl FaultyCluster {
         let logs = self.logs().into_iter().chain([self.old_hosts_log()]);
         let logs = Vec::from_iter(logs.map(|log| (fs::read(&log).unwrap_or_default(), log)));
         drop(self.mess);
-        self.cluster.end()?;
+        self.cluster.shut_down()?;
         for condition in &mut self.conditions {
             if let Some((disk, _)) = condition.small_disk.take() {
                 disk.bring_back()?;
@@ -358,13 +360,13 @@ enum Expected {
     Stopped,
 }
 
-impl Victims for FaultyCluster {
+impl FaultTarget for FaultyCluster {
     fn nodes(&self) -> usize {
         self.cluster.nodes.len()
     }
 
     fn leader(&mut self) -> Option<usize> {
-        Victims::leader(&mut self.cluster)
+        FaultTarget::leader(&mut self.cluster)
     }
 
     fn links(&self) -> &Links {
@@ -461,7 +463,7 @@ impl Victims for FaultyCluster {
 
     fn check(&mut self) -> Result<()> {
         ensure!(
-            !self.history.is_unexplained(),
+            !self.history.has_violation(),
             "ended early, since what clients saw cannot be explained"
         );
         for node in 1..=self.nodes() {

@@ -30,7 +30,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use linearizability::kv::Command;
 use testbed::Builder;
-use testbed::faults::{Faults, Pace, Victims};
+use testbed::faults::{FaultTarget, FaultTiming, Faults};
 use testbed::history::{Connection, History, Outcome};
 use testbed::load::{self, Keys, Load, Mix};
 
@@ -88,14 +88,17 @@ pub struct Plan {
 /// other failures are in the report.
 pub fn run(plan: &Plan) -> Result<Report> {
     let further = kinds::FURTHER.into_iter().filter(|kind| !plan.without.contains(kind));
-    let builder = plan.cluster.clone().folder(&plan.directory).links().settings(&SETTINGS);
+    let builder = plan.cluster.clone().directory(&plan.directory).links().settings(&SETTINGS);
     let history = History::new();
     let directory = plan.directory.clone();
     let mut cluster =
         FaultyCluster::start(&builder, directory, further.collect(), plan.lease, &history)?;
     let addresses = cluster.addresses();
     let load = Load::start(&history, addresses.clone(), load_plan(plan));
-    let pace = Pace { lasts: Pace::default().lasts.start..plan.longest, ..Pace::default() };
+    let pace = FaultTiming {
+        lasts: FaultTiming::default().lasts.start..plan.longest,
+        ..FaultTiming::default()
+    };
     let mut faults = Faults::new(plan.seed, pace).without(plan.without.clone());
     cluster.availability = Some(Availability::start(addresses.clone()));
     let harmed = harm(plan, &mut cluster, &mut faults);

@@ -28,7 +28,7 @@ pub struct Report {
     /// Time after the last fault until all nodes served clients again. `None` if they never did.
     pub back: Option<Duration>,
     /// Result of the check of the history.
-    pub findings: history::Findings,
+    pub findings: history::CheckResult,
     /// Everything that went wrong, one sentence each. Empty if the run passed.
     pub failures: Vec<String>,
 }

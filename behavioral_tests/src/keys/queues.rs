@@ -6,7 +6,7 @@ mod promises;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use hub::{Errand, Hub, Inbox, Lead, Purpose, Wish};
+use hub::{Hub, HubRequest, Inbox, LeaderView, RequestToken, SubscriptionChange};
 use library::simulation::{Chance, Inside, Violation};
 use messages::{Level, Operation};
 use servers::group::api::{Batch, Outcome};
@@ -34,8 +34,8 @@ const RARELY: u64 = 25;
 #[derive(Default)]
 pub struct Queues {
     nodes: BTreeMap<usize, Node>,
-    /// The errands under way, by their tags, each with its node and that node's start.
-    errands: BTreeMap<u64, ((usize, u32), Purpose)>,
+    /// The hub requests under way, by their tags, each with its node and that node's start.
+    hub_requests: BTreeMap<u64, ((usize, u32), RequestToken)>,
     /// Rises with each client, element, message and batch.
     last: u64,
     promises: Promises,
@@ -50,7 +50,7 @@ impl std::fmt::Debug for Queues {
 struct Node {
     run: u32,
     hub: Hub,
-    outcomes: Vec<(Purpose, Outcome)>,
+    outcomes: Vec<(RequestToken, Outcome)>,
     waiters: BTreeMap<u64, (Rc<Inbox>, Waiting)>,
     subscribers: BTreeMap<u64, (Rc<Inbox>, Listening)>,
 }
@@ -65,10 +65,10 @@ impl Queues {
     }
 
     pub fn on_outcome(&mut self, tag: u64, outcome: Outcome) -> Result<(), Violation> {
-        match (self.errands.remove(&tag), outcome) {
-            (Some(((node, run), purpose)), outcome) => {
+        match (self.hub_requests.remove(&tag), outcome) {
+            (Some(((node, run), token)), outcome) => {
                 if let Some(node) = self.nodes.get_mut(&node).filter(|node| node.run == run) {
-                    node.outcomes.push((purpose, outcome));
+                    node.outcomes.push((token, outcome));
                 }
                 Ok(())
             }
@@ -98,8 +98,8 @@ impl Queues {
             }
         };
         let mut node = self.nodes.remove(&place).filter(|node| node.run == run).unwrap_or_else(new);
-        for (purpose, outcome) in std::mem::take(&mut node.outcomes) {
-            node.hub.on_outcome(purpose, &outcome, now);
+        for (token, outcome) in std::mem::take(&mut node.outcomes) {
+            node.hub.on_outcome(token, &outcome, now);
         }
         let mut batches = Vec::new();
         if !is_asked {
@@ -116,15 +116,15 @@ impl Queues {
                     (self.last, Batch { arrived: now, operations, stale: None })
                 }));
         }
-        node.hub.step(now, || Lead::of(server.status()));
+        node.hub.step(now, || LeaderView::of(server.status()));
         node.hub.take_closed().into_iter().for_each(|(client, _)| node.leave(client));
         node.read_mail(&mut self.promises)?;
-        for Errand { batch, purpose } in node.hub.take_errands() {
+        for HubRequest { batch, token } in node.hub.take_requests() {
             self.last += 1;
-            self.errands.insert(self.last, ((place, run), purpose));
+            self.hub_requests.insert(self.last, ((place, run), token));
             batches.push((self.last, batch));
         }
-        if self.errands.values().all(|(of, _)| *of != (place, run)) {
+        if self.hub_requests.values().all(|(of, _)| *of != (place, run)) {
             node.check_sleepers(server.machine().machine(), now)?;
         }
         self.nodes.insert(place, node);
@@ -148,12 +148,20 @@ impl Node {
             6..12 if self.waiters.len() < CLIENTS => {
                 let request =
                     encode(&format!("blpop q {}", chance.one_of(&["0", "0", "0.001", "0.2"])));
-                self.hub.wait(Rc::clone(&inbox), Wait::of(SCOPE, Arguments::again(&request))?, now);
+                self.hub.block_client(
+                    Rc::clone(&inbox),
+                    Wait::of(SCOPE, Arguments::again(&request))?,
+                    now,
+                );
                 self.waiters.insert(number, (inbox, promises.begin_wait()));
             }
             12..15 if self.subscribers.len() < CLIENTS => {
-                let wish = Wish { audience: Audience::Channel, adds: true, names: vec![b"c"] };
-                self.hub.listen(&inbox, wish, now);
+                let change = SubscriptionChange {
+                    audience: Audience::Channel,
+                    adds: true,
+                    names: vec![b"c"],
+                };
+                self.hub.change_subscriptions(&inbox, change, now);
                 self.subscribers.insert(number, (inbox, promises.begin_listening()));
             }
             15 => {
@@ -170,17 +178,17 @@ impl Node {
     }
 
     fn leave(&mut self, client: u64) {
-        self.hub.leave(client);
+        self.hub.remove_client(client);
         self.waiters.remove(&client);
         self.subscribers.remove(&client);
     }
 
-    /// Checks that a node without errands has no element for its sleepers, or is about to act.
+    /// Checks that a node without hub requests has no element for its sleepers, or is about to act.
     fn check_sleepers(&self, store: &Store, now: Time) -> Result<(), Violation> {
         let mut length = Vec::new();
         let acts =
             self.hub.is_yielding() || self.hub.deadline().is_some_and(|due| due <= now + SOON);
-        if self.hub.sleeping() > 0 && !acts {
+        if self.hub.sleeping_client_count() > 0 && !acts {
             store.query(&SCOPE.around(&encode("llen q")), &mut length);
         }
         match &length[..] {

@@ -86,7 +86,7 @@ pub fn run(cluster: Builder, duration: Duration, seed: u64) -> Result<()> {
             let what = format!("round {round}: slow links from node {leader}");
             let took = slow_link::run(&mut cluster, leader).with_context(|| what.clone())?;
             println!("{what}: writes succeed after {} ms", took.as_millis());
-            let committed = cluster.committed();
+            let committed = cluster.highest_commit_index();
             cluster.wait_until_applied(committed)?;
             (leader, view, _) = cluster.wait_for_leader(Instant::now())?;
             continue;
@@ -99,7 +99,7 @@ pub fn run(cluster: Builder, duration: Duration, seed: u64) -> Result<()> {
         check_term(&mut cluster, view.term).with_context(|| what.clone())?;
         println!("{what}: its longest wait is {} ms", longest.as_millis());
     }
-    cluster.end()
+    cluster.shut_down()
 }
 
 fn check_term(cluster: &mut Cluster, term: u64) -> Result<()> {

@@ -34,7 +34,7 @@ impl Deployment<'_> {
     /// Restarts the archiver as systemd would. Fails if a node has exited, or a write was lost.
     pub fn supervise(&mut self) -> Result<()> {
         for host in self.hosts_where(|_| true) {
-            if let Some(description) = self[host].node.ended() {
+            if let Some(description) = self[host].node.take_exit_description() {
                 bail!("a node has exited\n{description}");
             }
         }

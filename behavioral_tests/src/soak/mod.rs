@@ -21,7 +21,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use client::{Client, login};
 use console::signals::{self, Interrupt};
 use testbed::Builder;
-use testbed::faults::{Faults, Pace, Victims};
+use testbed::faults::{FaultTarget, FaultTiming, Faults};
 use testbed::history::History;
 
 use crate::chaos::kinds::{CARELESS, FURTHER, MEMBERS};
@@ -128,7 +128,7 @@ struct Soak<'a> {
 
 impl Soak<'_> {
     fn start<'a>(plan: &'a Plan, data: &Path) -> Result<Soak<'a>> {
-        let builder = plan.cluster.clone().folder(data).links().settings(&SETTINGS);
+        let builder = plan.cluster.clone().directory(data).links().settings(&SETTINGS);
         let (directory, history) = (plan.directory.clone(), History::new());
         let cluster = FaultyCluster::start(
             &builder,
@@ -190,8 +190,8 @@ impl Soak<'_> {
     fn rounds(&mut self) -> Result<()> {
         let Plan { duration, seed, ref without, .. } = *self.plan;
         let quiet = Duration::from_secs(1)..Duration::from_secs(7);
-        let mut faults =
-            Faults::new(seed, Pace { quiet, ..Pace::default() }).without(without.clone());
+        let mut faults = Faults::new(seed, FaultTiming { quiet, ..FaultTiming::default() })
+            .without(without.clone());
         let (start, mut log) = (Instant::now(), self.open_log("faults.txt")?);
         self.interrupt.spare_process();
         for round in 0.. {

@@ -89,7 +89,7 @@ pub fn record(
 
 fn usage(pid: u32, data: &Path) -> Option<[f64; RESOURCES.len()]> {
     let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).ok()?.count();
-    let memory = benchmark::machine::resident(pid).filter(|bytes| *bytes > 0)?;
+    let memory = benchmark::machine::resident_memory(pid).filter(|bytes| *bytes > 0)?;
     let [disk, retained] = disk_usage(data)?;
     Some([memory as f64 / MIB, descriptors as f64, disk, retained])
 }

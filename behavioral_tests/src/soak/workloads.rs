@@ -161,7 +161,7 @@ impl Worker {
             other => other.map_err(|error| error.to_string()),
         };
         if result.is_err() || rand::random_ratio(1, REQUESTS_PER_CONNECTION) {
-            cluster.leave_node();
+            cluster.switch_to_next_node();
         }
         Ok(result.map_err(|error| self.note(error)).ok())
     }

@@ -98,7 +98,7 @@ impl StateMachine for Count {
 fn calm_world(adjust: impl FnOnce(&mut Conditions)) -> World<impl Workload> {
     let plan = Plan { nodes: Some(3), ..Plan::new(1, 0) };
     let mut world = World::new(Simulation::of(Count::default), &plan, false);
-    world.conditions = Conditions { election: 300_000, ..world.conditions.calm() };
+    world.conditions = Conditions { election: 300_000, ..world.conditions.without_faults() };
     adjust(&mut world.conditions);
     world.flipping = false;
     for node in &mut world.nodes {

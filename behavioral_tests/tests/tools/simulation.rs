@@ -2,7 +2,9 @@
 
 use behavioral_tests::keys::Keys;
 use behavioral_tests::subject::Subject;
-use library::simulation::{BATCH, Failed, Kind, Mark, Named, Plan, Profile, Report, Seeds};
+use library::simulation::{
+    Failed, Kind, MIN_SEEDS_FOR_COVERAGE, Mark, Named, Plan, Profile, Report, Seeds,
+};
 
 /// Number of inputs that the servers of each seed take.
 const STEPS: u64 = 8_000;
@@ -72,7 +74,7 @@ fn a_plan_says_how_many_nodes_there_are_and_can_be_read_again() {
 #[ignore = "slow"]
 fn a_batch_that_never_came_into_a_situation_fails() {
     let narrow = report(1..2); // a single seed never meets all situations
-    let batch = Seeds::new(1..1 + BATCH);
+    let batch = Seeds::new(1..1 + MIN_SEEDS_FOR_COVERAGE);
     let Err(Failed::Missed(missed, _)) = batch.check_coverage(narrow.clone()) else {
         panic!("it passed")
     };
@@ -90,7 +92,7 @@ fn a_batch_that_never_came_into_a_situation_fails() {
         panic!("it passed")
     };
     assert!(missed.contains(&of_time), "something does: {missed:?}");
-    let some = Seeds::new(1..BATCH);
+    let some = Seeds::new(1..MIN_SEEDS_FOR_COVERAGE);
     let tamed = Seeds { without: vec![Kind::Loss], ..batch.clone() };
     let alike = Seeds { nodes: Some(3), ..batch };
     for seeds in [some, tamed, alike] {

@@ -39,6 +39,6 @@ impl Config {
 
 fn is_loopback(address: &str) -> bool {
     Address::read(address).is_ok_and(|it| it.is_loopback())
-        || dns::resolve_within(address, dns::SLOW_LOOKUP)
+        || dns::resolve_within(address, dns::LOOKUP_TIMEOUT)
             .is_ok_and(|found| found.iter().all(|socket| socket.ip().is_loopback()))
 }

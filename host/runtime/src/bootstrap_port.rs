@@ -23,7 +23,7 @@ use messages::{ClusterId, Level, NodeId, NodeKind};
 use serde::{Deserialize, Serialize};
 use servers::lifecycle::HostAnswer;
 use servers::lifecycle::bootstrap::Offer;
-use servers::net::listen::Claimed;
+use servers::net::listen::BoundAddress;
 use servers::net::socket::Encryption;
 use servers::os::log;
 use servers::os::threads::{named, spawn_when_possible};
@@ -235,7 +235,7 @@ impl BootstrapPort {
 }
 
 async fn serve(
-    claimed: Claimed,
+    claimed: BoundAddress,
     encryption: Option<Arc<dyn Encryption>>,
     access: Access,
     replies: watch::Receiver<Replies>,

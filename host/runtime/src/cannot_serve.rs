@@ -8,7 +8,7 @@ use admin::protocol::report;
 use admin::protocol::status::ClusterStatus;
 use admin::{Admin, Dialer};
 use messages::{ClusterId, NodeId, Term};
-use servers::lifecycle::Service;
+use servers::lifecycle::ServiceState;
 use servers::storage::WalError;
 use tokio::sync::watch;
 
@@ -51,7 +51,7 @@ async fn find(embedded: &Embedded, admin: Arc<Admin>) -> Option<Error> {
         return Some(Error::of_kind(ErrorKind::Outdated, why));
     }
     // A node that was removed while it was down can be added again with its data.
-    let has_missed_removal = admin.standing.borrow().service == Service::Removed;
+    let has_missed_removal = admin.lifecycle_status.borrow().service == ServiceState::Removed;
     if own.membership.is_member(own.id) && (!has_missed_removal || embedded.waits_to_be_added) {
         return None;
     }

@@ -17,10 +17,10 @@ use console::text;
 use servers::lifecycle::bootstrap::Offer;
 use servers::lifecycle::takeover::Plan;
 use servers::lifecycle::{
-    self, Action, Directory, Exit, Fact, HostAnswer, Lifecycle, ListedHost, Origin,
-    REPLACEMENT_INTERVAL, Report, Standing, Start, creation, directory,
+    self, Action, Directory, ExitReason, HostAnswer, Lifecycle, LifecycleEvent, LifecycleStatus,
+    ListedHost, Origin, REPLACEMENT_INTERVAL, Report, StartParameters, creation, directory,
 };
-use servers::net::SLOW_CONNECTION;
+use servers::net::MAX_CONNECT_TIME;
 use servers::node::start::RunningNode;
 use servers::os::clock;
 use servers::os::log;
@@ -58,8 +58,8 @@ pub trait Service {
     fn start_node(
         &mut self,
         settings: &DriverSettings,
-        start: &Start,
-        standing: watch::Receiver<Standing>,
+        start: &StartParameters,
+        lifecycle_status: watch::Receiver<LifecycleStatus>,
         takeover: Requests,
     ) -> Result<RunningNode, NotStarted>;
 
@@ -113,13 +113,13 @@ pub struct Driver<S> {
     settings: DriverSettings,
     service: S,
     lifecycle: Lifecycle,
-    facts: (mpsc::UnboundedSender<Fact>, mpsc::UnboundedReceiver<Fact>),
+    facts: (mpsc::UnboundedSender<LifecycleEvent>, mpsc::UnboundedReceiver<LifecycleEvent>),
     requests: (Requests, mpsc::UnboundedReceiver<Asked>),
-    standing: watch::Sender<Standing>,
+    lifecycle_status: watch::Sender<LifecycleStatus>,
     /// Keeps the directory locked while no node has it.
     disk: Option<DirectoryDisk>,
     is_intact: bool,
-    /// The marks have more than their file, which an older version has written.
+    /// The takeover state has more than its file, which an older version has written.
     has_unstored_marks: bool,
     restore: Option<Restore>,
     bootstrap_port: Option<BootstrapPort>,
@@ -130,13 +130,13 @@ impl<S: Service> Driver<S> {
     /// Creates a driver that has not looked at the node's files yet.
     ///
     /// # Errors
-    /// If the marks of a takeover cannot be read.
+    /// If the takeover state cannot be read.
     pub fn new(mut settings: DriverSettings, service: S) -> Result<Driver<S>, Failure> {
         let config = &settings.config;
         let others = config.members.iter().filter(|member| member.name != config.name);
         let host =
             |it: &config::Member| ListedHost { name: it.name.clone(), address: it.client.clone() };
-        let (marks, has_unstored_marks) = takeover::read_marks(&config.data)?;
+        let (takeover_state, has_unstored_marks) = takeover::read_marks(&config.data)?;
         let lifecycle = Lifecycle::new(lifecycle::LifecycleSettings {
             name: config.name.clone(),
             directory: config.data.display().to_string(),
@@ -149,7 +149,7 @@ impl<S: Service> Driver<S> {
             kind: config.kind(),
             has_secret: config.secret.get().is_some(),
             has_peer_tls: config.tls.peers != Mode::Off,
-            marks,
+            takeover_state,
             readmits: config.readmit,
             replacement_interval: REPLACEMENT_INTERVAL,
             joins: settings.join.is_some(),
@@ -157,17 +157,17 @@ impl<S: Service> Driver<S> {
             heartbeat: config.heartbeat.into(),
             election: config.election.into(),
         });
-        let (facts, standing) = (mpsc::unbounded_channel(), watch::Sender::default());
+        let (facts, lifecycle_status) = (mpsc::unbounded_channel(), watch::Sender::default());
         let sender = facts.0.clone();
         settings.security.stray_calls =
-            Arc::new(move |call| drop(sender.send(Fact::StrayCall(call))));
+            Arc::new(move |call| drop(sender.send(LifecycleEvent::StrayCall(call))));
         Ok(Driver {
             settings,
             service,
             lifecycle,
             facts,
             requests: mpsc::unbounded_channel(),
-            standing,
+            lifecycle_status,
             disk: None,
             is_intact: false,
             has_unstored_marks,
@@ -187,7 +187,7 @@ impl<S: Service> Driver<S> {
         self.perform(Action::Inspect).await?;
         if self.has_unstored_marks {
             // Only now does this process hold the directory's lock.
-            self.perform(Action::Mark(self.lifecycle.settings().marks.clone())).await?;
+            self.perform(Action::Mark(self.lifecycle.settings().takeover_state.clone())).await?;
         }
         loop {
             let deadline = self.lifecycle.deadline();
@@ -201,7 +201,7 @@ impl<S: Service> Driver<S> {
                     continue;
                 }
                 Some(fact) = self.facts.1.recv() => fact,
-                () = tokio::time::sleep(span), if deadline.is_some() => Fact::Tick(self.report()),
+                () = tokio::time::sleep(span), if deadline.is_some() => LifecycleEvent::Tick(self.report()),
             };
             for action in self.lifecycle.step((clock::now(), clock::wall()), fact) {
                 self.perform(action).await?;
@@ -224,7 +224,7 @@ impl<S: Service> Driver<S> {
                 let (dialer, own) =
                     (self.settings.security.dialer.patient(), self.settings.application.clone());
                 // An answer that misses its round still tells the lifecycle that the host is slow.
-                let timeout = Duration::from_micros(timeout.0).max(SLOW_CONNECTION);
+                let timeout = Duration::from_micros(timeout.0).max(MAX_CONNECT_TIME);
                 let (successions, report) =
                     (self.settings.security.successions.clone(), self.report());
                 let has_secret = self.lifecycle.settings().has_secret;
@@ -234,7 +234,7 @@ impl<S: Service> Driver<S> {
                         .filter(|own| answer.may_hide_successor(own.cluster, has_secret))
                         .and_then(|own| successions?.find(&address, &own));
                     let answer = successor.map_or(answer, HostAnswer::Successor);
-                    Fact::Answer { round, address, answer }
+                    LifecycleEvent::Answer { round, address, answer }
                 });
             }
             Action::Offer(..) if self.settings.config.is_standalone => {} // no other node asks
@@ -261,7 +261,7 @@ impl<S: Service> Driver<S> {
             Action::Start(start) => self.start_incarnation(&start)?,
             Action::Join
                 if self.settings.waits_to_be_added
-                    && self.lifecycle.settings().marks.succession.is_none() =>
+                    && self.lifecycle.settings().takeover_state.succession.is_none() =>
             {
                 log::info!("waiting to be added");
             }
@@ -269,23 +269,25 @@ impl<S: Service> Driver<S> {
                 let others =
                     self.lifecycle.settings().others.iter().map(|host| host.address.clone());
                 let successor =
-                    self.lifecycle.settings().marks.succession.clone().map(|it| it.hosts);
+                    self.lifecycle.settings().takeover_state.succession.clone().map(|it| it.hosts);
                 let told = successor.or_else(|| self.settings.join.clone());
                 let cluster = told.unwrap_or_else(|| others.collect());
                 let dialer = self.settings.security.dialer.patient();
                 let own =
                     self.settings.config.me().map(|own| own.client.clone()).unwrap_or_default();
                 self.in_background(move || {
-                    Fact::Joined(dialer.join(&cluster, &own).map_err(|error| error.to_string()))
+                    LifecycleEvent::Joined(
+                        dialer.join(&cluster, &own).map_err(|error| error.to_string()),
+                    )
                 });
             }
-            Action::Publish(standing) => {
+            Action::Publish(lifecycle_status) => {
                 if let (Some(successions), Some(lineage)) =
-                    (&self.settings.security.successions, &standing.lineage)
+                    (&self.settings.security.successions, &lifecycle_status.lineage)
                 {
                     successions.announce(&self.settings.config.data, lineage);
                 }
-                self.standing.send_replace(standing);
+                self.lifecycle_status.send_replace(lifecycle_status);
             }
             Action::Stop => self.stop_node().await?,
             Action::ClearRemovedDamage => {
@@ -301,10 +303,10 @@ impl<S: Service> Driver<S> {
                     );
                 }
             }
-            Action::Mark(marks) => {
-                takeover::write_marks(&self.settings.config.data, marks.clone())?;
+            Action::Mark(takeover_state) => {
+                takeover::write_marks(&self.settings.config.data, takeover_state.clone())?;
                 if let Some(node) = &self.node {
-                    node.mailbox().detach(marks.detaches(node.identity().cluster));
+                    node.mailbox().detach(takeover_state.detaches(node.identity().cluster));
                 }
             }
             Action::Found(old, identity) => self.found(old, &identity)?,
@@ -325,14 +327,14 @@ impl<S: Service> Driver<S> {
                     self.service.on_stage(DriverStage::Bootstrap(&text::plain(&line)));
                 }
             }
-            Action::Exit(Exit::Storage(error)) => return Err(error.into()),
-            Action::Exit(Exit::Refused(why)) => return Err(Failure::new(exit::DATA, why)),
+            Action::Exit(ExitReason::Storage(error)) => return Err(error.into()),
+            Action::Exit(ExitReason::Refused(why)) => return Err(Failure::new(exit::DATA, why)),
         }
         Ok(())
     }
 
     /// Supplies a fact from a thread that ends by its own timeouts.
-    fn in_background(&self, find: impl FnOnce() -> Fact + Send + 'static) {
+    fn in_background(&self, find: impl FnOnce() -> LifecycleEvent + Send + 'static) {
         let facts = self.facts.0.clone();
         drop(self.settings.security.pool.run(move || drop(facts.send(find()))));
     }
@@ -350,13 +352,13 @@ impl<S: Service> Driver<S> {
         Ok(directory::inspect(
             self.disk.insert(disk),
             self.lifecycle.settings(),
-            creation::ticket(),
+            creation::new_ticket(),
         )?)
     }
 
     fn note(&mut self, found: Directory) {
         self.is_intact = matches!(found, Directory::Intact(_));
-        self.facts.0.send(Fact::Directory(found)).expect("this has the receiver");
+        self.facts.0.send(LifecycleEvent::Directory(found)).expect("this has the receiver");
     }
 
     fn refuse_foreign(&self, found: Option<Application>) -> Result<(), Failure> {
@@ -386,14 +388,15 @@ impl<S: Service> Driver<S> {
         Ok(())
     }
 
-    fn start_incarnation(&mut self, start: &Start) -> Result<(), Failure> {
+    fn start_incarnation(&mut self, start: &StartParameters) -> Result<(), Failure> {
         let mut unlocked = self.take_disk()?.another();
         self.discard_uploads();
         let cluster = start.identity.cluster;
         self.settings.config.cluster = cluster;
         self.settings.config.set_kind(self.lifecycle.settings().kind);
-        let (standing, requests) = (self.standing.subscribe(), self.requests.0.clone());
-        match self.service.start_node(&self.settings, start, standing, requests) {
+        let (lifecycle_status, requests) =
+            (self.lifecycle_status.subscribe(), self.requests.0.clone());
+        match self.service.start_node(&self.settings, start, lifecycle_status, requests) {
             Ok(node) => {
                 // Only now, so that a failed migration leaves the directory as it was.
                 self.mark(&mut unlocked)?;
@@ -420,7 +423,8 @@ impl<S: Service> Driver<S> {
         let node = self.node.as_ref()?;
         let names = node_settings::names(&self.settings.config, node.identity());
         let (status, check) = node.mailbox().published().checked_status();
-        let takeover = self.lifecycle.settings().marks.summary(names.cluster, status.last.index);
+        let takeover =
+            self.lifecycle.settings().takeover_state.summary(names.cluster, status.last.index);
         Some(Report { takeover, ..admin::protocol::report::own(&names, &status, check) })
     }
 }

@@ -15,8 +15,8 @@ use servers::group::outcomes::Program;
 use servers::group::server::ServerSettings;
 use servers::group::status::Leadership;
 use servers::lifecycle::takeover::Plan;
-use servers::lifecycle::{Directory, Standing, Start};
-use servers::net::listen::Claimed;
+use servers::lifecycle::{Directory, LifecycleStatus, StartParameters};
+use servers::net::listen::BoundAddress;
 use servers::node::mailbox::Mailbox;
 use servers::node::start::{RunningNode, StartError};
 use servers::os::lazy_timer;
@@ -188,8 +188,8 @@ impl Service for EmbeddedService<'_> {
     fn start_node(
         &mut self,
         settings: &DriverSettings,
-        start: &Start,
-        standing: watch::Receiver<Standing>,
+        start: &StartParameters,
+        lifecycle_status: watch::Receiver<LifecycleStatus>,
         takeover: Requests,
     ) -> Result<RunningNode, NotStarted> {
         let DriverSettings { config, security, application, .. } = settings;
@@ -204,13 +204,13 @@ impl Service for EmbeddedService<'_> {
         let (published, encryption) = (self.published.admin.clone(), security.clients.clone());
         let Embedded { lease, migrates, .. } = *self.embedded;
         let serve = move |mailbox: Mailbox| async move {
-            let admin = Admin::new(of_admin, mailbox, standing);
+            let admin = Admin::new(of_admin, mailbox, lifecycle_status);
             published.send_replace(Some(Arc::clone(&admin)));
             spawn_local(become_ready(Arc::clone(&admin)));
             if lease.is_some() || migrates {
                 spawn_local(state_membership(Arc::clone(&admin), lease, migrates));
             }
-            let listen = |port: Claimed| port.listen().expect("the runtime takes a socket");
+            let listen = |port: BoundAddress| port.listen().expect("the runtime takes a socket");
             #[cfg(feature = "http")]
             if let Some(http) = http {
                 spawn_local(Arc::clone(&admin).serve_http(listen(http)));
@@ -294,7 +294,7 @@ impl Service for EmbeddedService<'_> {
 }
 
 /// Returns the administrative port, and that for HTTP.
-fn claim_ports(config: &Config) -> Result<(Claimed, Option<Claimed>), Failure> {
+fn claim_ports(config: &Config) -> Result<(BoundAddress, Option<BoundAddress>), Failure> {
     let http = match config.http_listen.as_str() {
         OFF => None,
         address if cfg!(feature = "http") => Some(claim(address, "HTTP", "Builder::http")?),
@@ -303,7 +303,7 @@ fn claim_ports(config: &Config) -> Result<(Claimed, Option<Claimed>), Failure> {
     Ok((claim(&config.client_listen, "administration", "Builder::address")?, http))
 }
 
-fn claim(address: &str, what: &str, setter: &str) -> Result<Claimed, Failure> {
+fn claim(address: &str, what: &str, setter: &str) -> Result<BoundAddress, Failure> {
     ports::claim(address, |_| Ok(()), what, setter)
 }
 

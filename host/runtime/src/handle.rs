@@ -80,7 +80,7 @@ impl Running {
     pub async fn submit(&self, batch: Batch, placement: Placement, shares: bool) -> Outcome {
         let (arrived, writes) = (batch.arrived, batch.operations.iter().any(Operation::is_command));
         if let Some(node) = self.serving().await {
-            let outcome = match node.mailbox.refusal(&node.standing).await {
+            let outcome = match node.mailbox.refusal(&node.lifecycle_status).await {
                 Some(refusal) => refusal,
                 None if shares => node.mailbox.submit_shared(batch, placement).await,
                 None => node.mailbox.submit_at(batch, placement).await,
@@ -277,7 +277,7 @@ impl RunningState {
         shared
             .end
             .thread
-            .spawn_as(large_thread("lifecycle"), move || drop(sender.send(drive())))?;
+            .spawn_with(large_thread("lifecycle"), move || drop(sender.send(drive())))?;
         Ok(shared)
     }
 

@@ -9,10 +9,10 @@ use admin::server::takeover::Requests;
 use config::Config;
 use messages::Contact;
 use servers::group::server::ServerSettings;
-use servers::lifecycle::Start;
+use servers::lifecycle::StartParameters;
 use servers::node::start::NodeSettings;
 use servers::os::threads::Interrupt;
-use servers::peers::addresses::Configured;
+use servers::peers::addresses::ConfiguredAddresses;
 use servers::storage::application::Application;
 use servers::storage::{Identity, Options};
 use servers::transport::Network;
@@ -31,7 +31,7 @@ pub fn log_options(config: &Config) -> Options {
 }
 
 /// Returns the connections to the listed members, and to those that a leader has named.
-pub fn network(config: &Config, start: &Start, security: &Security) -> Network {
+pub fn network(config: &Config, start: &StartParameters, security: &Security) -> Network {
     let peers = config.members.iter().map(|member| (member.name.clone(), member.peer.clone()));
     let (listen, peers) = (config.peer_listen.clone(), peers.collect());
     let network = config.transport.network(listen, peers, security.peers.clone());
@@ -45,10 +45,10 @@ pub fn network(config: &Config, start: &Start, security: &Security) -> Network {
 
 /// Returns the settings of a node. Its memory is unlimited unless the configuration is
 /// [fitted](Config::fitted).
-pub fn node_settings(config: &Config, start: &Start, network: Network) -> NodeSettings {
+pub fn node_settings(config: &Config, start: &StartParameters, network: Network) -> NodeSettings {
     let configured = |member: &config::Member| {
         let config::Member { name, client, peer } = member.clone();
-        (name, Configured { peer, client })
+        (name, ConfiguredAddresses { peer, client })
     };
     let if_limited = |bytes| if config.memory == 0 { u64::MAX } else { bytes };
     NodeSettings {

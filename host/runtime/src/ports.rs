@@ -5,7 +5,7 @@ use std::io;
 use config::Config;
 use console::exit::{self, Failure};
 use servers::net::ephemeral_ports;
-use servers::net::listen::{Claimed, Prepare};
+use servers::net::listen::{BoundAddress, ConfigureSocket};
 
 /// Returns the port of a `HOST:PORT`, or 0 if there is none.
 pub fn port(address: &str) -> u16 {
@@ -13,7 +13,7 @@ pub fn port(address: &str) -> u16 {
 }
 
 /// Listens for clients. `prepare` sets the options of the sockets.
-pub fn for_clients(config: &Config, prepare: Prepare) -> Result<Claimed, Failure> {
+pub fn for_clients(config: &Config, prepare: ConfigureSocket) -> Result<BoundAddress, Failure> {
     claim(
         &config.client_listen,
         prepare,
@@ -23,13 +23,18 @@ pub fn for_clients(config: &Config, prepare: Prepare) -> Result<Claimed, Failure
 }
 
 /// Listens at an address. The error says `what` for, and which `key` to change.
-pub fn claim(address: &str, prepare: Prepare, what: &str, key: &str) -> Result<Claimed, Failure> {
-    Claimed::claim(address, prepare).map_err(|error| {
+pub fn claim(
+    address: &str,
+    prepare: ConfigureSocket,
+    what: &str,
+    key: &str,
+) -> Result<BoundAddress, Failure> {
+    BoundAddress::bind(address, prepare).map_err(|error| {
         let why = match error.kind() {
             io::ErrorKind::AddrInUse => format!(
                 "port {} is in use{}; stop the process that is using it, or change {key}",
                 port(address),
-                ephemeral_ports::about(address)
+                ephemeral_ports::port_in_use_hint(address)
             ),
             _ => format!("{error}; change {key}"),
         };

@@ -17,7 +17,7 @@ use servers::lifecycle::{Directory, bootstrap, creation, offline_replay};
 use servers::machine::{Chunks, StateMachine};
 use servers::os::log;
 use servers::storage::application::{self, Application};
-use servers::storage::backup::{self, LooseFile};
+use servers::storage::backup::{self, StandaloneFile};
 use servers::storage::format::snapshot::Reader;
 use servers::storage::{self, DirectoryDisk, Identity, OpenError, Superblock};
 
@@ -118,7 +118,7 @@ pub(crate) fn of_backup(
 ) -> Result<(ClusterId, SnapshotMeta, Restore), Refusal> {
     let name = path.display();
     let file = File::open(path).map_err(|error| format!("cannot open {name}: {error}"))?;
-    let mut file = LooseFile::new(file, name.to_string());
+    let mut file = StandaloneFile::new(file, name.to_string());
     match backup::take_label(&mut file).map_err(describe)?.map(Application::Named) {
         Some(owner) if owner == *own => {}
         Some(owner) => return Err(format!("{name} belongs to {owner}, not to {own}").into()),
@@ -183,7 +183,7 @@ pub(crate) fn of_survivor(
             "{name} belongs to a witness and holds no data. Use a data node's directory"
         ));
     }
-    if storage::is_wrong(&disk).map_err(|error| error.to_string())? {
+    if storage::has_wrong_data(&disk).map_err(|error| error.to_string())? {
         return Err(format!("{name} holds wrong data. Use another node's directory, or a backup"));
     }
     if superblock.known_incarnations.is_suspect() {
@@ -239,7 +239,7 @@ pub(crate) fn describe(error: OpenError) -> String {
 
 /// The chunks of a backup, which are not interpreted.
 struct Copying<'a> {
-    reader: Reader<'a, LooseFile>,
+    reader: Reader<'a, StandaloneFile>,
     error: Option<io::Error>,
 }
 

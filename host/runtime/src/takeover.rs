@@ -1,5 +1,5 @@
-//! The files of a [forced takeover](servers::lifecycle::takeover): its marks, and the quarantined
-//! files from which a successor begins or to which a node returns.
+//! The files of a [forced takeover](servers::lifecycle::takeover): its takeover state, and the
+//! quarantined files from which a successor begins or to which a node returns.
 
 use std::fs;
 use std::io::{self, Write};
@@ -8,26 +8,28 @@ use std::path::{Path, PathBuf};
 use admin::protocol::takeover::Recorded;
 use console::exit::{self, Failure};
 use messages::{ClusterId, LogPosition};
-use servers::lifecycle::takeover::{Marks, Stage, Succession};
+use servers::lifecycle::takeover::{Stage, Succession, TakeoverState};
 use servers::storage::{self, DirectoryDisk, Superblock};
 
 const FILE: &str = "takeover";
 
-/// Returns the marks of a data directory, and whether they were completed and should be stored.
-pub(crate) fn read_marks(data: &Path) -> Result<(Marks, bool), Failure> {
+/// Returns the takeover state of a data directory, and whether it was completed and should be
+/// stored.
+pub(crate) fn read_marks(data: &Path) -> Result<(TakeoverState, bool), Failure> {
     let path = data.join(FILE);
     if !path.exists() {
-        return Ok((Marks::default(), false));
+        return Ok((TakeoverState::default(), false));
     }
     let failed = |code, why| Failure::new(code, format!("cannot read {}: {why}", path.display()));
     let json = fs::read(&path).map_err(|error| failed(exit::STORAGE, error.to_string()))?;
     let recorded: Recorded = serde_json::from_slice(&json)
         .map_err(|_| failed(exit::DATA, "it is damaged; see docs/sites.md".to_owned()))?;
-    let (is_incomplete, mut marks) = (recorded.lacks_stage(), Marks::from(recorded));
-    if let Some(succession) = marks.succession.as_mut().filter(|_| is_incomplete) {
+    let (is_incomplete, mut takeover_state) =
+        (recorded.lacks_stage(), TakeoverState::from(recorded));
+    if let Some(succession) = takeover_state.succession.as_mut().filter(|_| is_incomplete) {
         complete(succession, data);
     }
-    Ok((marks, is_incomplete))
+    Ok((takeover_state, is_incomplete))
 }
 
 /// Finds out from the files what version 0.4.0 has not recorded of a move.
@@ -47,15 +49,15 @@ fn complete(succession: &mut Succession, data: &Path) {
     succession.left_at = find(data, succession.from).and_then::<LogPosition, _>(last);
 }
 
-/// Replaces the marks of a data directory, durably and at once.
+/// Replaces the takeover state of a data directory, durably and at once.
 ///
 /// # Errors
 /// If the disk fails.
-pub fn write_marks(data: &Path, marks: Marks) -> Result<(), Failure> {
+pub fn write_marks(data: &Path, takeover_state: TakeoverState) -> Result<(), Failure> {
     let path = data.join(FILE);
     let write = || -> io::Result<()> {
-        if marks != Marks::default() {
-            return replace_file(data, FILE, &serde_json::to_vec(&Recorded::from(marks))?);
+        if takeover_state != TakeoverState::default() {
+            return replace_file(data, FILE, &serde_json::to_vec(&Recorded::from(takeover_state))?);
         }
         if path.exists() {
             fs::remove_file(&path)?;

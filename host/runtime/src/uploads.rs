@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use admin::protocol::report;
 use console::exit::Failure;
-use servers::lifecycle::takeover::{Marks, Stage};
+use servers::lifecycle::takeover::{Stage, TakeoverState};
 use servers::storage;
 
 /// Begins the name of a verified backup. As a hidden file, it prevents no bootstrap.
@@ -70,10 +70,14 @@ pub(crate) fn verify(data: &Path, state: u64, check: CheckUpload) -> io::Result<
 }
 
 /// Deletes all backups but that of a plan which the node has yet to carry out.
-pub(crate) fn discard(data: &Path, marks: &Marks) -> io::Result<()> {
-    let has_entered =
-        |to| marks.succession.as_ref().is_some_and(|it| it.to == to && it.stage != Stage::Entering);
-    let pending = marks.plan.as_ref().filter(|plan| !has_entered(plan.to));
+pub(crate) fn discard(data: &Path, takeover_state: &TakeoverState) -> io::Result<()> {
+    let has_entered = |to| {
+        takeover_state
+            .succession
+            .as_ref()
+            .is_some_and(|it| it.to == to && it.stage != Stage::Entering)
+    };
+    let pending = takeover_state.plan.as_ref().filter(|plan| !has_entered(plan.to));
     let needed = pending.and_then(|plan| Some(path(data, plan.upload.as_ref()?.state)));
     for prefix in [PARTIAL, VERIFIED] {
         let paths = with_prefix(data, prefix).into_iter().map(|it| path_of(data, prefix, it));
@@ -90,8 +94,9 @@ pub(crate) fn discard(data: &Path, marks: &Marks) -> io::Result<()> {
 /// Returns the names and sizes of the files from which a node's log can be replayed. Its identity
 /// comes first, since that must not be newer than the log that is copied with it.
 pub(crate) fn node_files(data: &Path) -> Vec<(String, u64)> {
-    let marks = [storage::WRONG_DATA, storage::DISPUTED_DATA];
-    let names = names(data).filter(|name| storage::is_ours(name) || marks.contains(&&**name));
+    let takeover_state = [storage::WRONG_DATA, storage::DISPUTED_DATA];
+    let names =
+        names(data).filter(|name| storage::is_ours(name) || takeover_state.contains(&&**name));
     let sizes = names.filter_map(|name| Some((data.join(&name).metadata().ok()?.len(), name)));
     let mut files = Vec::from_iter(sizes.map(|(size, name)| (name, size)));
     files.sort_by_key(|(name, _)| (name != storage::superblock::FILE, name.clone()));

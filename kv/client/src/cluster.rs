@@ -14,10 +14,10 @@ use config::Address;
 use config::local_node::{HostAddresses, LocalNode};
 use console::exit::{self, Failure};
 
-use crate::choices::Choices;
+use crate::connection_setup::ConnectionSetup;
 use crate::fallback::{self, Fallback};
 use crate::url::ClusterAddress;
-use crate::{CallError, Client, Holds, Lost, Reply, login};
+use crate::{CallError, Client, LostTransaction, Reply, TransactionState, login};
 
 /// Address of the cluster if none is given.
 pub const DEFAULT_ADDRESS: &str = "127.0.0.1:7001";
@@ -35,8 +35,8 @@ pub struct Cluster {
     next: usize,
     fallback: Fallback,
     client: Option<Client>,
-    lost: Lost,
-    choices: Choices,
+    lost: LostTransaction,
+    connection_setup: ConnectionSetup,
     /// The commands of the open transaction, from `MULTI` on. A witness queues them and refuses
     /// only `EXEC`, so they must then be replayed at another node.
     transaction: Vec<Vec<Vec<u8>>>,
@@ -75,13 +75,22 @@ impl Cluster {
     }
 
     fn unconnected(addresses: Vec<String>, fallback: Fallback) -> Cluster {
-        let (client, lost, timeout) = (None, Lost::default(), CALL_TIMEOUT);
-        let (choices, transaction) = (Choices::default(), Vec::new());
-        Cluster { addresses, next: 0, fallback, client, lost, choices, transaction, timeout }
+        let (client, lost, timeout) = (None, LostTransaction::default(), CALL_TIMEOUT);
+        let (connection_setup, transaction) = (ConnectionSetup::default(), Vec::new());
+        Cluster {
+            addresses,
+            next: 0,
+            fallback,
+            client,
+            lost,
+            connection_setup,
+            transaction,
+            timeout,
+        }
     }
 
     /// Returns another client of the same cluster, which starts at the address that answered last.
-    pub fn another(&self) -> Cluster {
+    pub fn new_client(&self) -> Cluster {
         let new = Cluster::unconnected(self.addresses.clone(), self.fallback.clone());
         Cluster { next: self.next, ..new }
     }
@@ -110,8 +119,8 @@ impl Cluster {
     pub fn in_database(mut self, database: Option<u8>) -> Cluster {
         match database {
             None => {}
-            Some(0) => self.choices = Choices::default(), // a user may be denied `SELECT`
-            Some(number) => self.choices.note(&["SELECT", &number.to_string()], None),
+            Some(0) => self.connection_setup = ConnectionSetup::default(), // a user may be denied `SELECT`
+            Some(number) => self.connection_setup.record(&["SELECT", &number.to_string()], None),
         }
         self
     }
@@ -169,8 +178,8 @@ impl Cluster {
     }
 
     /// Returns the state that would be lost with the connection.
-    pub fn holds(&self) -> Holds {
-        self.client.as_ref().map_or(Holds::Nothing, Client::holds)
+    pub fn transaction_state(&self) -> TransactionState {
+        self.client.as_ref().map_or(TransactionState::Nothing, Client::transaction_state)
     }
 
     /// Returns the address to which the next command is sent first.
@@ -184,12 +193,12 @@ impl Cluster {
     /// Sends a command to the first address that takes it, and waits for its reply.
     pub fn call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Result<Reply, ClusterError> {
         let result = self.send_with_failover(words);
-        self.choices.note(words, result.as_ref().ok());
-        match self.holds() {
-            Holds::Queue => {
+        self.connection_setup.record(words, result.as_ref().ok());
+        match self.transaction_state() {
+            TransactionState::Queue => {
                 self.transaction.push(words.iter().map(|it| it.as_ref().to_vec()).collect())
             }
-            Holds::Nothing | Holds::Watched => self.transaction.clear(),
+            TransactionState::Nothing | TransactionState::Watched => self.transaction.clear(),
         }
         result
     }
@@ -211,7 +220,7 @@ impl Cluster {
         let Some(mut client) = self.client.take() else {
             return Err(ClusterError::Unreachable(Vec::new()));
         };
-        match client.wait_for_ever().and_then(|_| client.receive()) {
+        match client.clear_read_timeout().and_then(|_| client.receive()) {
             Ok(message) => Ok(self.keep_connection(client, message)),
             Err(error) => Err(self.fail_with_unknown_outcome(CallError::NotSent(error))),
         }
@@ -219,7 +228,7 @@ impl Cluster {
 
     /// Sends a command over the open connection, or else tries each address in turn.
     fn send_with_failover<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Result<Reply, ClusterError> {
-        if let Some(refusal) = self.lost.refuse(words) {
+        if let Some(refusal) = self.lost.refuse_command(words) {
             return Ok(refusal);
         }
         let (mut failures, mut queued) = (Vec::new(), Vec::new());
@@ -232,8 +241,8 @@ impl Cluster {
                 }
                 Ok(reply) => return Ok(self.keep_connection(client, reply)),
                 Err(error) => {
-                    self.lost.note(client.holds());
-                    let refusal = self.lost.refuse(words);
+                    self.lost.record(client.transaction_state());
+                    let refusal = self.lost.refuse_command(words);
                     match (error, refusal) {
                         // The connection was closed after the last reply, so it is safe to
                         // reconnect.
@@ -255,7 +264,7 @@ impl Cluster {
             )
             .and_then(|client| client.set_timeout(self.timeout).map(|()| client));
             let called = connected.map_err(CallError::NotSent).and_then(|mut client| {
-                self.choices.repeat(words, |choice| client.call(choice))?;
+                self.connection_setup.replay(words, |choice| client.call(choice))?;
                 self.check_cluster(&mut client).map_err(CallError::NotSent)?;
                 queued.iter().try_for_each(|command| client.call(command).map(drop))?;
                 client.call(words).map(|reply| (client, reply))
@@ -333,7 +342,9 @@ impl Cluster {
         client.set_timeout(self.timeout)?;
         let unknown = match &reply {
             _ if reply.is_full() => return Err(tls::full()),
-            Reply::Error(text) if text.starts_with("DENIED ") => return Err(login::denied(text)),
+            Reply::Error(text) if text.starts_with("DENIED ") => {
+                return Err(login::denial_error(text));
+            }
             Reply::Error(text) if login::is_denial(text) => {
                 "checking its cluster needs +raft.status"
             }
@@ -393,8 +404,8 @@ impl Cluster {
     }
 
     /// Closes the connection, so that the next command tries the next address first.
-    pub fn leave_node(&mut self) {
-        self.lost.note(self.holds());
+    pub fn switch_to_next_node(&mut self) {
+        self.lost.record(self.transaction_state());
         self.client = None;
         self.fallback.add_listed_members(&mut self.addresses);
         self.advance_to_next_address();

@@ -79,7 +79,7 @@ impl Fallback {
         };
         let found = text::plain(&status.cluster);
         match (expected, listed) {
-            (Some(expected), _) if !continues(status, &expected) => {
+            (Some(expected), _) if !is_same_cluster_or_successor(status, &expected) => {
                 return Err(format!("it belongs to cluster {found}, not to {expected}"));
             }
             (None, Some(listed)) if !has_listed_members(status, listed, &self.host.name) => {
@@ -94,7 +94,7 @@ impl Fallback {
 }
 
 /// Returns whether a node belongs to this cluster, or to one that has taken over from it.
-pub fn continues(status: &ClusterStatus, cluster: &str) -> bool {
+pub fn is_same_cluster_or_successor(status: &ClusterStatus, cluster: &str) -> bool {
     let mut superseded = report::of(status).into_iter().flat_map(|report| report.superseded);
     status.cluster == cluster || superseded.any(|old| format!("{:016x}", old.0) == cluster)
 }

@@ -2,20 +2,20 @@
 //! tests. It never sends a command twice; its errors say whether the command may have had an
 //! effect.
 //!
-//! - [`cluster`]: a client that fails over between nodes; [`numbered`]: exactly-once writes;
+//! - [`cluster`]: a client that fails over between nodes; [`session_client`]: exactly-once writes;
 //! - [`fallback`]: which other nodes may be used if one does not answer;
-//! - [`login`]: authentication and TLS; [`choices`]: restores the user and database after
+//! - [`login`]: authentication and TLS; [`connection_setup`]: restores the user and database after
 //!   reconnecting;
 //! - [`render`]: formatting of replies; [`status`]: the status that a node reports.
 
-pub mod choices;
 pub mod cluster;
+pub mod connection_setup;
 pub mod fallback;
 pub mod info;
 mod local_credentials;
 pub mod login;
-pub mod numbered;
 pub mod render;
+pub mod session_client;
 pub mod status;
 pub mod url;
 
@@ -38,7 +38,7 @@ const TRANSACTION_LOST: &str =
 
 /// State that the server keeps for a connection and that is lost with it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Holds {
+pub enum TransactionState {
     /// No such state.
     #[default]
     Nothing,
@@ -52,17 +52,17 @@ pub enum Holds {
 /// the transaction must not be sent over the next connection, where each command would be executed
 /// on its own.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Lost(bool);
+pub struct LostTransaction(bool);
 
-impl Lost {
+impl LostTransaction {
     /// Records the loss of a connection with this state.
-    pub fn note(&mut self, held: Holds) {
-        self.0 |= held != Holds::Nothing;
+    pub fn record(&mut self, held: TransactionState) {
+        self.0 |= held != TransactionState::Nothing;
     }
 
     /// Returns the error for a command that must not be sent: any command up to the one that ends
     /// the transaction.
-    pub fn refuse<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Option<Reply> {
+    pub fn refuse_command<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Option<Reply> {
         const TRANSACTION_ENDS: [&[u8]; 4] = [b"exec", b"discard", b"unwatch", b"reset"];
         let lost = self.0;
         let name = words.first().map(AsRef::as_ref).unwrap_or_default();
@@ -76,7 +76,7 @@ impl Lost {
 pub struct Client {
     address: String,
     stream: BufReader<Stream>,
-    holds: Holds,
+    holds: TransactionState,
 }
 
 impl Client {
@@ -127,7 +127,7 @@ impl Client {
         stream.set_nodelay(true)?;
         set_timeout(&stream, timeout)?;
         let stream = BufReader::new(encrypt(address, stream)?);
-        Ok(Client { address: address.to_owned(), stream, holds: Holds::default() })
+        Ok(Client { address: address.to_owned(), stream, holds: TransactionState::default() })
     }
 
     /// The address as it was given to [`connect`](Client::connect).
@@ -142,7 +142,7 @@ impl Client {
 
     /// Removes the read timeout. Returns a clone of the socket, which another thread can shut down
     /// to interrupt a read.
-    pub fn wait_for_ever(&self) -> io::Result<TcpStream> {
+    pub fn clear_read_timeout(&self) -> io::Result<TcpStream> {
         let socket = self.stream.get_ref().socket();
         socket.set_read_timeout(None).and_then(|()| socket.try_clone())
     }
@@ -151,7 +151,8 @@ impl Client {
     pub fn call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Result<Reply, CallError> {
         self.check_open().map_err(CallError::NotSent)?;
         let name = words.first().map(AsRef::as_ref).unwrap_or_default();
-        let is_queued = self.holds == Holds::Queue && !name.eq_ignore_ascii_case(b"exec");
+        let is_queued =
+            self.holds == TransactionState::Queue && !name.eq_ignore_ascii_case(b"exec");
         let lost = if is_queued { CallError::NotSent } else { CallError::Unknown };
         self.send(words).map_err(lost)?;
         let reply = self.receive().map_err(lost)?;
@@ -161,20 +162,20 @@ impl Client {
 
     /// Returns the transaction state that the server keeps for this connection, as inferred from
     /// the replies to [`call`](Client::call).
-    pub fn holds(&self) -> Holds {
+    pub fn transaction_state(&self) -> TransactionState {
         self.holds
     }
 
-    fn holds_after_reply(&self, name: &[u8], reply: &Reply) -> Holds {
+    fn holds_after_reply(&self, name: &[u8], reply: &Reply) -> TransactionState {
         let Reply::Status(status) = reply else {
             // `EXEC` ends the transaction, whatever its result.
-            let ends = self.holds == Holds::Queue && name.eq_ignore_ascii_case(b"exec");
-            return if ends { Holds::Nothing } else { self.holds };
+            let ends = self.holds == TransactionState::Queue && name.eq_ignore_ascii_case(b"exec");
+            return if ends { TransactionState::Nothing } else { self.holds };
         };
         match (name.to_ascii_lowercase().as_slice(), status.as_str()) {
-            (b"multi", "OK") => Holds::Queue,
-            (b"watch", "OK") => Holds::Watched,
-            (b"discard" | b"unwatch", "OK") | (b"reset", _) => Holds::Nothing,
+            (b"multi", "OK") => TransactionState::Queue,
+            (b"watch", "OK") => TransactionState::Watched,
+            (b"discard" | b"unwatch", "OK") | (b"reset", _) => TransactionState::Nothing,
             _ => self.holds,
         }
     }
@@ -218,7 +219,7 @@ impl Client {
             Err(error) => Err(error),
             Ok(0) => Err(closed()),
             Ok(_) if self.stream.buffer().starts_with(b"-DENIED") => {
-                Err(login::denied(&resp::line(&mut self.stream)?[1..]))
+                Err(login::denial_error(&resp::line(&mut self.stream)?[1..]))
             }
             Ok(_) if self.stream.buffer() == tls::FULL.as_bytes() => Err(tls::full()),
             Ok(_) => Err(invalid("unexpected bytes")),
@@ -227,13 +228,13 @@ impl Client {
 }
 
 /// Returns whether a command subscribes, so that messages follow its reply.
-pub fn subscribes<W: AsRef<[u8]>>(words: &[W]) -> bool {
+pub fn is_subscribe_command<W: AsRef<[u8]>>(words: &[W]) -> bool {
     let name = words.first().map(|name| name.as_ref().to_ascii_lowercase());
     matches!(name.as_deref(), Some(b"subscribe" | b"psubscribe" | b"ssubscribe"))
 }
 
 /// Returns the timeout of a blocking command, or `None` if the command does not block.
-pub fn wait_of<W: AsRef<[u8]>>(words: &[W]) -> Option<Duration> {
+pub fn blocking_timeout<W: AsRef<[u8]>>(words: &[W]) -> Option<Duration> {
     let request = arguments::encode(words.iter().map(AsRef::as_ref));
     let is = |name: &[u8]| words.first().is_some_and(|it| it.as_ref().eq_ignore_ascii_case(name));
     if is(b"wait") || is(b"waitaof") {

@@ -121,7 +121,7 @@ impl Credentials {
 
 fn unreadable_settings_error(refusal: &str, why: &dyn Display) -> io::Error {
     let code = refusal.split(' ').next().unwrap_or_default();
-    login::denied(&format!("{code} cannot log in with the node's settings: {why}."))
+    login::denial_error(&format!("{code} cannot log in with the node's settings: {why}."))
 }
 
 /// Warns once for each address, unless certificates encrypt the connection.

@@ -45,7 +45,7 @@ static NEEDS_TLS: OnceLock<()> = OnceLock::new();
 /// Set by [`prefer_secret`].
 static PREFERS_SECRET: OnceLock<()> = OnceLock::new();
 
-/// Set by [`insist_on_secret`].
+/// Set by [`require_secret`].
 static NEEDS_SECRET: OnceLock<()> = OnceLock::new();
 
 /// Set by [`prefer_password`].
@@ -166,7 +166,7 @@ pub fn prefer_secret() {
 }
 
 /// Like [`prefer_secret`], and fails at a node that refuses this host's secret, as a node would.
-pub fn insist_on_secret() {
+pub fn require_secret() {
     prefer_secret();
     NEEDS_SECRET.get_or_init(|| ());
 }
@@ -250,7 +250,7 @@ pub fn is_about_tls(error: &str) -> bool {
 }
 
 /// Returns a node's error, with advice appended if it is about the password or TLS.
-pub fn explained(error: &str) -> String {
+pub fn with_advice(error: &str) -> String {
     let (advice, variable) = match error.split(' ').next() {
         Some("NOAUTH") if error.contains("client.password") => return text::plain(error),
         Some("NOAUTH") => ("Set", PASSWORD_VARIABLE),
@@ -263,13 +263,13 @@ pub fn explained(error: &str) -> String {
 }
 
 /// Converts a node's denial into an I/O error, with advice.
-pub(crate) fn denied(error: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::PermissionDenied, Unanswered::of_reply(error, explained))
+pub(crate) fn denial_error(error: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::PermissionDenied, Unanswered::of_reply(error, with_advice))
 }
 
 /// Returns a dialer that logs in as this process does.
 pub fn dialer() -> Dialer {
-    Dialer::new(explained, |address, set_up, timeout, words| {
+    Dialer::new(with_advice, |address, set_up, timeout, words| {
         Client::connect_with_timeouts(address, set_up, timeout)
             .map_err(CallError::NotSent)?
             .call(words)
@@ -322,7 +322,7 @@ impl Client {
             }
         }
         match refusal {
-            Some(refusal) if refusal.starts_with("DENIED ") => Err(denied(&refusal)),
+            Some(refusal) if refusal.starts_with("DENIED ") => Err(denial_error(&refusal)),
             _ => client.log_in().map(|()| client),
         }
     }
@@ -366,7 +366,7 @@ impl Client {
         let mut result = Ok(());
         for words in logins() {
             match self.call(&words) {
-                Ok(Reply::Error(text)) if is_denial(&text) => result = Err(denied(&text)),
+                Ok(Reply::Error(text)) if is_denial(&text) => result = Err(denial_error(&text)),
                 Ok(reply) if reply.is_full() => return Err(tls::full()),
                 Ok(_) => return Ok(()),
                 Err(CallError::NotSent(error) | CallError::Unknown(error)) => {

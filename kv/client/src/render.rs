@@ -69,7 +69,7 @@ fn write_array(text: &mut String, replies: &[Reply], indent: usize) {
 
 /// Splits a line into words. The escapes are `\n \r \t \a \b \xHH` within `"..."`, and `\'` within
 /// `'...'`. A closing quote must be followed by a space or the end.
-pub fn words(line: &str) -> Result<Vec<Vec<u8>>, String> {
+pub fn split_words(line: &str) -> Result<Vec<Vec<u8>>, String> {
     let is_space = |byte: u8| byte.is_ascii_whitespace();
     Ok(split::words(line.as_bytes(), is_space, is_space)?)
 }

@@ -29,7 +29,7 @@ pub fn ask(cluster: &mut Cluster) -> Result<ClusterStatus, Failure> {
             serde_json::from_slice(json).ok()
         }
         Reply::Error(error) if !error.starts_with("ERR unknown command") => {
-            let text = format!("{}: {}", cluster.address(), login::explained(error));
+            let text = format!("{}: {}", cluster.address(), login::with_advice(error));
             let code = if reply.is_unavailable() { exit::UNAVAILABLE } else { exit::FAILED };
             return Err(Failure::new(code, text));
         }

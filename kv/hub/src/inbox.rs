@@ -166,7 +166,7 @@ impl Inbox {
         self.is_asleep.get()
     }
 
-    pub(crate) fn answer(&self, outcome: Outcome) {
+    pub(crate) fn set_outcome(&self, outcome: Outcome) {
         self.outcome.set(Some(Box::new(outcome)));
         self.wake();
     }

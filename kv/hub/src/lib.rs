@@ -1,7 +1,7 @@
 //! The hub manages a node's clients that block on keys, subscribe to channels, track keys or
 //! monitor requests (see `docs/internals/design.md`). It learns of changes from the store's events,
-//! and has the node submit [requests](Errand) to the cluster. It has no clock, socket or task, so
-//! the Redis server and the simulator drive the same code.
+//! and has the node submit [requests](HubRequest) to the cluster. It has no clock, socket or task,
+//! so the Redis server and the simulator drive the same code.
 //!
 //! A *waiter* is a blocked client, and a *line* is the queue of waiters that want the same thing
 //! from one key. A *probe* is a linearizable read of what some lines could take, and a *peek* is
@@ -37,11 +37,11 @@ use store::subscriber_counts;
 use store::subscriptions::Epoch;
 
 pub use inbox::Inbox;
-pub use node_requests::{Errand, Purpose};
+pub use node_requests::{HubRequest, RequestToken};
 pub use order::{Barrier, Conflicts};
-pub use stale_epochs::Lead;
-pub use subscribers::{Wish, is_temporary};
-pub use tracking_clients::Interest;
+pub use stale_epochs::LeaderView;
+pub use subscribers::{SubscriptionChange, is_temporary_failure};
+pub use tracking_clients::TrackingOptions;
 
 use inbox::PushSender;
 use node_requests::{Outbox, Probe, RequestKind};
@@ -127,7 +127,7 @@ impl Hub {
     }
 
     /// Blocks a client until its inbox gets an outcome.
-    pub fn wait(&mut self, inbox: Rc<Inbox>, wait: Wait, now: Time) {
+    pub fn block_client(&mut self, inbox: Rc<Inbox>, wait: Wait, now: Time) {
         self.waiters.add(inbox, wait, now);
         self.update_event_filters(now);
     }
@@ -138,8 +138,13 @@ impl Hub {
     }
 
     /// Changes a client's subscriptions. Its inbox gets the confirmations, and then an outcome.
-    pub fn listen(&mut self, inbox: &Rc<Inbox>, wish: Wish, now: Time) {
-        self.subscribers.change(inbox, wish);
+    pub fn change_subscriptions(
+        &mut self,
+        inbox: &Rc<Inbox>,
+        change: SubscriptionChange,
+        now: Time,
+    ) {
+        self.subscribers.change(inbox, change);
         self.update_event_filters(now);
     }
 
@@ -150,7 +155,7 @@ impl Hub {
     }
 
     /// Starts sending invalidations to a client, or replaces its tracking options.
-    pub fn track(&mut self, inbox: &Rc<Inbox>, interest: Interest, now: Time) {
+    pub fn track(&mut self, inbox: &Rc<Inbox>, interest: TrackingOptions, now: Time) {
         self.take_events(now);
         if self.trackers.len() == 0 {
             self.invalidated_until = now;
@@ -161,7 +166,7 @@ impl Hub {
 
     /// Stops sending invalidations to a client.
     pub fn untrack(&mut self, client: u64) {
-        self.trackers.leave(client);
+        self.trackers.remove_client(client);
     }
 
     /// Returns the number of tracking clients.
@@ -218,11 +223,11 @@ impl Hub {
     }
 
     /// Removes a client that has disconnected or was reset.
-    pub fn leave(&mut self, client: u64) {
-        self.waiters.leave(client);
-        self.subscribers.leave(client);
+    pub fn remove_client(&mut self, client: u64) {
+        self.waiters.remove_client(client);
+        self.subscribers.remove_client(client);
         self.pending_changes.remove(&client);
-        self.trackers.leave(client);
+        self.trackers.remove_client(client);
         self.monitors.remove(&client);
         self.required_permissions.remove(&client);
     }
@@ -243,8 +248,8 @@ impl Hub {
     }
 
     /// Returns the number of blocked clients that have found nothing so far.
-    pub fn sleeping(&self) -> usize {
-        self.waiters.sleeping()
+    pub fn sleeping_client_count(&self) -> usize {
+        self.waiters.sleeping_count()
     }
 
     /// Returns whether an element is being left to another node's waiters for the moment.
@@ -276,12 +281,12 @@ impl Hub {
                     self.subscribers.notify(&notes, classes, &mut self.outbox);
                 }
                 Event::Tried { node, lines, is_served } => {
-                    self.waiters.on_tried(node, &lines, is_served, now)
+                    self.waiters.on_attempt_applied(node, &lines, is_served, now)
                 }
                 Event::Read(waiter, reply) => self.waiters.on_read(waiter, reply),
                 Event::Published(message) => self.subscribers.deliver(&message, &mut self.outbox),
                 Event::Listened { epoch, ticket, users } => {
-                    self.subscribers.on_listened(epoch, ticket, &users, &mut self.outbox);
+                    self.subscribers.on_change_applied(epoch, ticket, &users, &mut self.outbox);
                 }
                 Event::Users(users) => self.check_all_permissions(&users),
                 Event::Epochs(epochs) => {
@@ -298,7 +303,7 @@ impl Hub {
 
     /// Does all work that is due. Must be called after new events, after any other call, and at the
     /// deadline.
-    pub fn step(&mut self, now: Time, lead: impl FnOnce() -> Option<Lead>) {
+    pub fn step(&mut self, now: Time, lead: impl FnOnce() -> Option<LeaderView>) {
         self.take_events(now);
         self.waiters.step(now, &mut self.outbox);
         self.subscribers.step(now, &mut self.outbox);
@@ -341,8 +346,8 @@ impl Hub {
     }
 
     /// Takes the batches to submit.
-    pub fn take_errands(&mut self) -> Vec<Errand> {
-        std::mem::take(&mut self.outbox.errands)
+    pub fn take_requests(&mut self) -> Vec<HubRequest> {
+        std::mem::take(&mut self.outbox.hub_requests)
     }
 
     /// Takes the clients whose connections must be closed, each with the reason. They get no more
@@ -352,7 +357,7 @@ impl Hub {
     }
 
     /// Handles the outcome of a request that the node has submitted for the hub.
-    pub fn on_outcome(&mut self, Purpose(reason): Purpose, outcome: &Outcome, now: Time) {
+    pub fn on_outcome(&mut self, RequestToken(reason): RequestToken, outcome: &Outcome, now: Time) {
         self.take_events(now);
         match reason {
             RequestKind::Probe(probe) => self.on_probe(probe, outcome, now),

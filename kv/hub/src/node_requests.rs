@@ -13,16 +13,16 @@ pub const MAX_BATCH_BYTES: usize = 256 << 10;
 
 /// A batch that the node is to submit on behalf of the hub.
 #[derive(Debug)]
-pub struct Errand {
+pub struct HubRequest {
     /// The batch to submit.
     pub batch: Batch,
     /// Must be passed back to the hub with the batch's outcome.
-    pub purpose: Purpose,
+    pub token: RequestToken,
 }
 
 /// An opaque token that tells the hub which request an outcome belongs to.
 #[derive(Debug)]
-pub struct Purpose(pub(crate) RequestKind);
+pub struct RequestToken(pub(crate) RequestKind);
 
 /// What a request to the node is for.
 #[derive(Debug)]
@@ -47,7 +47,7 @@ pub struct Probe {
 /// The hub's output, until its driver takes it.
 #[derive(Debug, Default)]
 pub struct Outbox {
-    pub errands: Vec<Errand>,
+    pub hub_requests: Vec<HubRequest>,
     /// Clients to close, each with the reason.
     pub closed: Vec<(u64, &'static str)>,
 }
@@ -58,7 +58,7 @@ impl Outbox {
         // would never learn their outcome.
         let stale = matches!(reason, RequestKind::Peek(_)).then_some(ANY_STALENESS_WITH_LEADER);
         let batch = Batch { arrived: now, operations, stale };
-        self.errands.push(Errand { batch, purpose: Purpose(reason) });
+        self.hub_requests.push(HubRequest { batch, token: RequestToken(reason) });
     }
 }
 

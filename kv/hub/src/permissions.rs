@@ -59,7 +59,7 @@ impl Hub {
         self.trackers.check_permissions(inbox.client, is_allowed, users, &mut self.outbox);
         if !is_allowed {
             inbox.close_with_reason(REVOKED, &mut self.outbox);
-            self.leave(inbox.client);
+            self.remove_client(inbox.client);
         }
     }
 }

@@ -10,17 +10,17 @@ use store::subscriptions::Epoch;
 use crate::PROBE_INTERVAL;
 
 /// What a leader knows of the other nodes.
-pub struct Lead {
+pub struct LeaderView {
     /// The leader's term.
     pub term: Term,
     /// The other members.
     pub peers: Vec<PeerStatus>,
 }
 
-impl Lead {
+impl LeaderView {
     /// Returns `None` unless this is the status of a leader.
-    pub fn of(Status { role, term, peers, .. }: Status) -> Option<Lead> {
-        (role == Role::Leader).then_some(Lead { term, peers })
+    pub fn of(Status { role, term, peers, .. }: Status) -> Option<LeaderView> {
+        (role == Role::Leader).then_some(LeaderView { term, peers })
     }
 }
 
@@ -46,12 +46,12 @@ impl StaleEpochs {
         &mut self,
         own: Epoch,
         now: Time,
-        lead: impl FnOnce() -> Option<Lead>,
+        lead: impl FnOnce() -> Option<LeaderView>,
     ) -> Vec<Epoch> {
         if self.deadline(own).is_none_or(|due| now < due) {
             return Vec::new();
         }
-        let (term, peers) = lead().map(|Lead { term, peers }| (term, peers)).unzip();
+        let (term, peers) = lead().map(|LeaderView { term, peers }| (term, peers)).unzip();
         let before = self.leading_since.filter(|(known, _)| Some(*known) == term);
         self.leading_since = before.or(term.map(|term| (term, now)));
         let led = self.leading_since.map_or(0, |(_, since)| (now - since).0);

@@ -30,7 +30,7 @@ const MAX_NAME_BYTES: usize = 8 << 20;
 type Name = Rc<[u8]>;
 
 /// A request to subscribe or unsubscribe.
-pub struct Wish<'a> {
+pub struct SubscriptionChange<'a> {
     /// Whether the names are channels, patterns or shard channels.
     pub audience: Audience,
     /// True to subscribe, false to unsubscribe.
@@ -78,7 +78,7 @@ pub struct Subscribers {
 /// Returns whether a subscription change that has failed with this outcome may succeed later. Its
 /// client must then be closed: Redis has no such error, so client libraries subscribe again only on
 /// a new connection.
-pub fn is_temporary(failure: &Outcome) -> bool {
+pub fn is_temporary_failure(failure: &Outcome) -> bool {
     match failure {
         Outcome::Done { replies, .. } => replies.iter().any(|it| Deferral::of(it, false).is_some()),
         other => *other != Outcome::Refused(NodeRefusal::Witness),
@@ -138,7 +138,11 @@ impl Subscribers {
     }
 
     /// Starts a client's subscription change, or completes it at once if no count changes.
-    pub fn change(&mut self, inbox: &Rc<Inbox>, Wish { audience, adds, names }: Wish) {
+    pub fn change(
+        &mut self,
+        inbox: &Rc<Inbox>,
+        SubscriptionChange { audience, adds, names }: SubscriptionChange,
+    ) {
         let new = || Subscriber { inbox: Rc::clone(inbox), names: Default::default() };
         let subscriber = self.all.entry(inbox.client).or_insert_with(new);
         let own = &subscriber.names[audience as usize];
@@ -191,7 +195,7 @@ impl Subscribers {
         }
     }
 
-    pub fn leave(&mut self, client: u64) {
+    pub fn remove_client(&mut self, client: u64) {
         let Some(Subscriber { inbox, mut names }) = self.all.remove(&client) else { return };
         self.subscribed -= usize::from(inbox.counts.take() != [0; 3]);
         inbox.subscribed_name_bytes.set(0);
@@ -221,7 +225,7 @@ impl Subscribers {
     }
 
     fn close(&mut self, client: u64, reason: &'static str, outbox: &mut Outbox) {
-        self.leave(client);
+        self.remove_client(client);
         outbox.closed.push((client, reason));
     }
 
@@ -315,7 +319,7 @@ impl Subscribers {
                 (refusal, client) => {
                     self.changes.remove(ticket);
                     match client {
-                        Some(client) if is_temporary(&refusal) => {
+                        Some(client) if is_temporary_failure(&refusal) => {
                             self.close(client, "its subscriptions cannot be changed now", outbox)
                         }
                         Some(client) => self.finish_request(client, refusal),
@@ -326,7 +330,13 @@ impl Subscribers {
         }
     }
 
-    pub fn on_listened(&mut self, epoch: Epoch, ticket: u64, users: &Users, outbox: &mut Outbox) {
+    pub fn on_change_applied(
+        &mut self,
+        epoch: Epoch,
+        ticket: u64,
+        users: &Users,
+        outbox: &mut Outbox,
+    ) {
         let Some(change) = (epoch == self.epoch).then(|| self.changes.remove(&ticket)).flatten()
         else {
             return;
@@ -396,7 +406,7 @@ impl Subscribers {
 
     fn finish_request(&mut self, client: u64, outcome: Outcome) {
         let Some(Subscriber { inbox, .. }) = self.all.get(&client) else { return };
-        inbox.answer(outcome);
+        inbox.set_outcome(outcome);
         if !inbox.is_subscribed() {
             self.all.remove(&client);
         }

@@ -124,7 +124,7 @@ impl RecentChanges {
     }
 
     /// Records a change. `author` is the client that need not be notified of it.
-    pub fn note(&mut self, key: &[u8], revision: u64, author: Option<u64>) {
+    pub fn record(&mut self, key: &[u8], revision: u64, author: Option<u64>) {
         let bucket = self.bucket(key);
         let last_by_others =
             if bucket.author == author { bucket.last_by_others } else { bucket.revision };
@@ -132,7 +132,7 @@ impl RecentChanges {
     }
 
     /// Returns the revision of the key's last change of which this client must be notified.
-    pub fn last(&mut self, key: &[u8], client: u64) -> u64 {
+    pub fn last_change(&mut self, key: &[u8], client: u64) -> u64 {
         let bucket = self.bucket(key);
         if bucket.author == Some(client) { bucket.last_by_others } else { bucket.revision }
     }

@@ -23,7 +23,7 @@ const MAX_EVICTIONS_PER_CALL: usize = 8_192;
 
 /// The options that a client has set with `CLIENT TRACKING ON`.
 #[derive(Clone, Default)]
-pub struct Interest {
+pub struct TrackingOptions {
     /// The prefixes of broadcast mode. If there are any, the client is notified of all keys that
     /// begin with one, whatever it has read. No prefix begins with another.
     pub prefixes: BTreeSet<Box<[u8]>>,
@@ -33,7 +33,7 @@ pub struct Interest {
     pub redirect: Option<(u64, Weak<Inbox>)>,
 }
 
-impl Interest {
+impl TrackingOptions {
     /// Returns the prefix with which a key begins.
     pub fn prefix_of(&self, key: &[u8]) -> Option<&[u8]> {
         let before = self.prefixes.range::<[u8], _>((Unbounded, Included(key))).next_back();
@@ -52,7 +52,7 @@ impl Interest {
 
 struct TrackingClient {
     inbox: Rc<Inbox>,
-    interest: Interest,
+    interest: TrackingOptions,
     /// The keys that the batch in flight reads for the first time.
     reading: Vec<Box<[u8]>>,
     /// While a batch is in flight, the invalidations that are held back until its replies are sent.
@@ -142,11 +142,11 @@ impl TrackingClients {
         self.first_mark.wrapping_add(client)
     }
 
-    pub fn add(&mut self, inbox: &Rc<Inbox>, interest: Interest) {
+    pub fn add(&mut self, inbox: &Rc<Inbox>, interest: TrackingOptions) {
         self.broadcast.extend((!interest.prefixes.is_empty()).then_some(inbox.client));
         let new = || TrackingClient {
             inbox: Rc::clone(inbox),
-            interest: Interest::default(),
+            interest: TrackingOptions::default(),
             reading: Vec::new(),
             held: None,
             rules: None,
@@ -154,7 +154,7 @@ impl TrackingClients {
         self.all.entry(inbox.client).or_insert_with(new).interest = interest;
     }
 
-    pub fn leave(&mut self, client: u64) {
+    pub fn remove_client(&mut self, client: u64) {
         self.broadcast.remove(&client);
         let Some(TrackingClient { reading, .. }) = self.all.remove(&client) else { return };
         // End the reads in flight, or the client would miss these keys if it tracks again.
@@ -208,9 +208,9 @@ impl TrackingClients {
     pub fn extend_batch(&mut self, client: u64, keys: Option<&[&[u8]]>, outbox: &mut Outbox) {
         let Some(tracker) = self.all.get_mut(&client) else { return };
         let Some(keys) = keys else { return tracker.invalidate(&[], &self.sender, outbox) };
-        let new = keys
-            .iter()
-            .filter(|key| self.readers.begin_read(client, key, self.changes.last(key, client)));
+        let new = keys.iter().filter(|key| {
+            self.readers.begin_read(client, key, self.changes.last_change(key, client))
+        });
         tracker.reading.extend(new.map(|key| Box::from(*key)));
         self.evict(usize::MAX, outbox);
     }
@@ -265,7 +265,7 @@ impl TrackingClients {
             let ignores_own =
                 |client: &u64| self.all.get(client).is_some_and(|it| it.interest.ignores_own);
             let spared = client_of(note.author).filter(ignores_own);
-            self.changes.note(key, note.revision, spared);
+            self.changes.record(key, note.revision, spared);
             let mut clients = self.readers.on_change(key, note.revision, spared);
             clients.retain(|client| {
                 self.all.get(client).is_some_and(|it| users.may_inspect(it.inbox.user(), key))

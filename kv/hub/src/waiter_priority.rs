@@ -35,7 +35,7 @@ impl NodePriorities {
 
     /// Returns the time that another node gets for its attempt, estimated from this node's own
     /// round trip.
-    pub fn grace(&self) -> Micros {
+    pub fn grace_period(&self) -> Micros {
         Micros(
             GRACE_RANGE_MICROS.1.min(GRACE_RANGE_MICROS.0 + self.attempts[0].min(self.attempts[1])),
         )
@@ -43,7 +43,7 @@ impl NodePriorities {
 
     /// Records a node's attempt. The node joins the line's order if it found nothing, and leaves it
     /// if it was served.
-    pub fn note(&mut self, line: &Line, node: NodeId, is_served: bool) {
+    pub fn record_attempt(&mut self, line: &Line, node: NodeId, is_served: bool) {
         if is_served {
             return self.remove_nodes(line, |other| other == node);
         }
@@ -67,7 +67,7 @@ impl NodePriorities {
     }
 
     /// Returns the nodes that go before this one.
-    pub fn before(&self, line: &Line, node: NodeId) -> &[NodeId] {
+    pub fn nodes_ahead(&self, line: &Line, node: NodeId) -> &[NodeId] {
         self.lines
             .get(line)
             .and_then(|nodes| nodes.split(|other| *other == node).next())

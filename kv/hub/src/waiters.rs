@@ -110,7 +110,7 @@ impl Waiters {
         self.all.is_empty()
     }
 
-    pub fn sleeping(&self) -> usize {
+    pub fn sleeping_count(&self) -> usize {
         self.sleeping
     }
 
@@ -181,7 +181,7 @@ impl Waiters {
             .is_some()
     }
 
-    pub fn leave(&mut self, client: u64) {
+    pub fn remove_client(&mut self, client: u64) {
         let Some(number) = self.by_client.get(&client).copied() else { return };
         self.withdraw(number);
         self.remove(number);
@@ -223,7 +223,7 @@ impl Waiters {
     /// Removes a waiter, and gives its client the outcome.
     fn finish(&mut self, number: u64, outcome: Outcome) {
         let Some(Waiter { inbox, wait, .. }) = self.remove(number) else { return };
-        inbox.answer(if outcome == local_reply(NIL) {
+        inbox.set_outcome(if outcome == local_reply(NIL) {
             local_reply(wait.nothing())
         } else {
             outcome
@@ -272,12 +272,12 @@ impl Waiters {
 
     /// Starts attempts for the oldest waiters of a line, except for elements left to other nodes.
     fn serve(&mut self, line: &Line, now: Time) {
-        let others = self.priorities.before(line, self.node).len() as u64;
+        let others = self.priorities.nodes_ahead(line, self.node).len() as u64;
         while let Some(queue) = self.lines.get_mut(line).filter(|queue| queue.available > 0)
             && let Some(&first) = queue.idle.first()
         {
             if queue.available <= others {
-                let until = *queue.held_until.get_or_insert(now + self.priorities.grace());
+                let until = *queue.held_until.get_or_insert(now + self.priorities.grace_period());
                 self.graces.insert((until, line.clone()));
                 return;
             }
@@ -322,9 +322,9 @@ impl Waiters {
 
     /// Handles any node's attempt. A node that applies a push and another node's pop in one step
     /// sees no element, so it makes an attempt anyway, to get its turn.
-    pub fn on_tried(&mut self, node: NodeId, lines: &[Line], is_served: bool, now: Time) {
+    pub fn on_attempt_applied(&mut self, node: NodeId, lines: &[Line], is_served: bool, now: Time) {
         for line in lines {
-            self.priorities.note(line, node, is_served);
+            self.priorities.record_attempt(line, node, is_served);
             let Some(queue) = self.lines.get_mut(line).filter(|_| is_served && node != self.node)
             else {
                 continue;
@@ -357,7 +357,7 @@ impl Waiters {
                 .get_mut(&line)
                 .is_some_and(|queue| queue.held_until.take_if(|it| *it == due).is_some())
             {
-                let passed = self.priorities.before(&line, self.node).to_vec();
+                let passed = self.priorities.nodes_ahead(&line, self.node).to_vec();
                 self.priorities.remove_nodes(&line, |node| passed.contains(&node));
                 self.serve(&line, now);
             }

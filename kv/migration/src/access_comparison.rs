@@ -9,7 +9,7 @@ use console::exit;
 use messages::Level;
 
 use crate::acl_translation::{self, AclUser};
-use crate::dry_run_store::Rehearsal;
+use crate::dry_run_store::DryRunStore;
 use crate::inventory::RaftCluster;
 use crate::quoting::quote_word;
 use crate::requests::{self, request};
@@ -115,9 +115,12 @@ impl AccessComparison {
         &mut self,
         accounts: &mut [AclUser],
     ) -> Vec<anyhow::Result<Option<String>>> {
-        let (mut unknown, mut rehearsal) = (BTreeMap::new(), Rehearsal::at(Level::NEWEST));
+        let (mut unknown, mut dry_run_store) =
+            (BTreeMap::new(), DryRunStore::at_level(Level::NEWEST));
         // Existing users count towards the size limit of all users.
-        self.to.accounts().for_each(|present| drop(rehearsal.user(&present.request())));
+        self.to
+            .accounts()
+            .for_each(|present| drop(dry_run_store.apply_setuser(&present.request())));
         let Protection { client, is_ours, .. } = &mut self.to;
         let mut check = |account: &mut AclUser| {
             let omitted = account.translate(|name| {
@@ -137,7 +140,7 @@ impl AccessComparison {
             }
             acl_translation::dry_run(client, &account.request()[3..])?;
             if *is_ours {
-                rehearsal.user(&account.request()).map_err(|why| anyhow!(why))?;
+                dry_run_store.apply_setuser(&account.request()).map_err(|why| anyhow!(why))?;
             }
             Ok(omitted)
         };

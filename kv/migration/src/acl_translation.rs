@@ -10,7 +10,7 @@ use store::users::rule::UNKNOWN_NAME;
 use store::users::user::User;
 use store::users::{Claim, DEFAULT_NAME, Permissions};
 
-use crate::dry_run_store::Rehearsal;
+use crate::dry_run_store::DryRunStore;
 use crate::inventory;
 use crate::quoting::quote_word;
 use crate::requests::{self, Request, bytes, items, request};
@@ -202,13 +202,13 @@ impl AclUser {
     /// Servers spell equal permissions differently, so the rules are evaluated rather than
     /// compared.
     pub fn exceeds(&self, other: &AclUser) -> bool {
-        let mut rehearsal = Rehearsal::at(Level::NEWEST);
+        let mut dry_run_store = DryRunStore::at_level(Level::NEWEST);
         for (name, account) in [(b"0", self), (b"1", other)] {
             let mut account = AclUser { name: name.into(), ..account.clone() };
             account.translate(is_unknown_here);
-            let _ = rehearsal.user(&account.request()); // fails for restrictions that we lack
+            let _ = dry_run_store.apply_setuser(&account.request()); // fails for restrictions that we lack
         }
-        let users = rehearsal.users();
+        let users = dry_run_store.users();
         let Some((id, user)) = users.named(b"0") else { return false };
         let Some((other_id, other)) = users.named(b"1") else { return true };
         let has_more = |patterns: fn(&Permissions) -> Vec<Vec<u8>>, all: &[u8]| {

@@ -77,7 +77,7 @@ pub(crate) struct DatabaseScan {
 
 /// Compares two servers that nobody writes to. Afterwards, any database may be selected on the
 /// connections.
-pub fn servers(first: &mut Client, second: &mut Client) -> anyhow::Result<Outcome> {
+pub fn compare_servers(first: &mut Client, second: &mut Client) -> anyhow::Result<Outcome> {
     ServerPair::new([first, second], DataOrigin::Copy)?.compare_all(|_| true, |_| Ok(()))
 }
 

@@ -13,17 +13,17 @@ use crate::quoting::quote_word;
 use crate::requests::{self, Request, bytes, field, items, request};
 
 /// An in-process store without keys, for validating requests before they are sent to the cluster.
-pub struct Rehearsal {
+pub struct DryRunStore {
     store: Store,
     index: u64,
 }
 
-impl Rehearsal {
+impl DryRunStore {
     /// Creates a store that follows the rules of this level.
-    pub fn at(level: Level) -> Rehearsal {
+    pub fn at_level(level: Level) -> DryRunStore {
         let mut store = Store::new();
         store.raise_level(level.min(Level::NEWEST));
-        Rehearsal { store, index: 0 }
+        DryRunStore { store, index: 0 }
     }
 
     fn next_entry(&mut self) -> Applied {
@@ -38,7 +38,7 @@ impl Rehearsal {
     /// # Errors
     /// If the code does not load. The error has the code's first line, which names a library, and
     /// the reason.
-    pub fn code(&mut self, words: &[&[u8]]) -> anyhow::Result<()> {
+    pub fn apply_script_request(&mut self, words: &[&[u8]]) -> anyhow::Result<()> {
         let [name, .., source] = words else { return Ok(()) };
         if !name.eq_ignore_ascii_case(b"function") && !name.eq_ignore_ascii_case(b"script") {
             return Ok(());
@@ -52,14 +52,19 @@ impl Rehearsal {
     }
 
     /// Loads each function library of a server.
-    pub(crate) fn libraries(&mut self, of: &mut Client) -> anyhow::Result<Vec<anyhow::Result<()>>> {
+    pub(crate) fn load_libraries(
+        &mut self,
+        of: &mut Client,
+    ) -> anyhow::Result<Vec<anyhow::Result<()>>> {
         let list = requests::ask_if_known(of, request!["FUNCTION", "LIST", "WITHCODE"])?;
         let sources = list.iter().flat_map(items).filter_map(|it| field(it, "library_code"));
-        Ok(sources.map(|source| self.code(&[b"FUNCTION", b"LOAD", bytes(source)])).collect())
+        Ok(sources
+            .map(|source| self.apply_script_request(&[b"FUNCTION", b"LOAD", bytes(source)]))
+            .collect())
     }
 
     /// Applies an `ACL SETUSER` as a node does. Returns it encoded, with its passwords hashed.
-    pub(crate) fn user(&mut self, request: &Request) -> Result<Vec<u8>, String> {
+    pub(crate) fn apply_setuser(&mut self, request: &Request) -> Result<Vec<u8>, String> {
         let error = |reply: &[u8]| {
             plain(String::from_utf8_lossy(reply).trim_end().trim_start_matches("-ERR "))
         };

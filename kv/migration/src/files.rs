@@ -24,12 +24,12 @@ pub use redis_server::KEEP_NODE_PASSWORD;
 pub use parsing::Summary;
 use parsing::{Item, ReadContext, Sink};
 use source::Source;
-pub use source::{Gauge, is_piped, open, unreadable};
-pub use unsupported::{Drops, Loss};
+pub use source::{ReadProgress, is_piped, open, unreadable};
+pub use unsupported::{AllowedDrops, UnsupportedData};
 pub use users::Users;
 
 /// A callback that receives a request and the number of its database.
-pub type Put<'a> = &'a mut dyn FnMut(u8, &[&[u8]]) -> anyhow::Result<()>;
+pub type RequestSink<'a> = &'a mut dyn FnMut(u8, &[&[u8]]) -> anyhow::Result<()>;
 
 /// Converts an RDB to requests, and stops at its end. Expired keys are included.
 ///
@@ -38,8 +38,8 @@ pub type Put<'a> = &'a mut dyn FnMut(u8, &[&[u8]]) -> anyhow::Result<()>;
 pub fn rdb(
     input: &mut dyn BufRead,
     name: &str,
-    drops: &Drops,
-    put: Put,
+    drops: &AllowedDrops,
+    put: RequestSink,
 ) -> anyhow::Result<Summary> {
     let mut sink = as_requests(put);
     let mut context = ReadContext::new(name, drops, &mut sink);
@@ -47,7 +47,7 @@ pub fn rdb(
     Ok(context.summary)
 }
 
-fn as_requests(put: Put) -> impl FnMut(u8, Item) -> anyhow::Result<()> {
+fn as_requests(put: RequestSink) -> impl FnMut(u8, Item) -> anyhow::Result<()> {
     |database, item| match item {
         Item::Request(request) => put(database, &Vec::from_iter(request)),
         Item::Key(key) => {
@@ -70,7 +70,7 @@ pub struct Files {
     has_manifest: bool,
     /// The directories that may contain an ACL file.
     acl_directories: Vec<PathBuf>,
-    gauge: Gauge,
+    gauge: ReadProgress,
 }
 
 impl Files {
@@ -81,7 +81,7 @@ impl Files {
     /// If one of them cannot be read, or if the path is only a part of such a directory.
     pub fn open(path: &Path) -> Result<Files, Failure> {
         let listed = manifest::files(path)?;
-        let mut gauge = Gauge::default();
+        let mut gauge = ReadProgress::default();
         let paths = listed.clone().unwrap_or_else(|| vec![path.to_owned()]);
         let sources = paths.iter().map(|path| Source::open(path, &mut gauge));
         let sources: Vec<Source> = sources.collect::<Result<_, _>>()?;
@@ -118,7 +118,7 @@ impl Files {
     }
 
     /// Returns a handle that shows how much has been read.
-    pub fn gauge(&self) -> Gauge {
+    pub fn progress(&self) -> ReadProgress {
         self.gauge.clone()
     }
 
@@ -126,11 +126,15 @@ impl Files {
     ///
     /// # Errors
     /// If the file cannot be read, or has a line that is not a valid user.
-    pub fn users(&self, named: Option<&Path>, drops: &Drops) -> Result<Option<Users>, Failure> {
+    pub fn users(
+        &self,
+        named: Option<&Path>,
+        drops: &AllowedDrops,
+    ) -> Result<Option<Users>, Failure> {
         let mut acl_directories =
             self.acl_directories.iter().map(|directory| directory.join(users::FILE));
         let found = acl_directories
-            .find(|file| !drops.allow(Loss::Users) && file.symlink_metadata().is_ok());
+            .find(|file| !drops.allow(UnsupportedData::Users) && file.symlink_metadata().is_ok());
         let is_of_redis_6 = self.sources[0].head.starts_with(b"REDIS0009");
         named.or(found.as_deref()).map(|path| Users::read(path, is_of_redis_6)).transpose()
     }
@@ -140,13 +144,13 @@ impl Files {
     ///
     /// # Errors
     /// A [`Failure`] that names the cause and the key, or the error of `put`.
-    pub fn requests(self, drops: &Drops, put: Put) -> anyhow::Result<Summary> {
+    pub fn requests(self, drops: &AllowedDrops, put: RequestSink) -> anyhow::Result<Summary> {
         self.read(drops, &mut as_requests(put))
     }
 
-    fn read(self, drops: &Drops, sink: Sink) -> anyhow::Result<Summary> {
+    fn read(self, drops: &AllowedDrops, sink: Sink) -> anyhow::Result<Summary> {
         if !self.is_of_redis() {
-            let kind = other_kind(&self.sources[0].head);
+            let kind = describe_unsupported_file(&self.sources[0].head);
             let text = format!("{} is not a Redis or Valkey file: {kind}", self.name);
             return Err(Failure::new(exit::DATA, text).into());
         }
@@ -164,7 +168,7 @@ impl Files {
 }
 
 /// Describes a file of an unsupported kind, judging by its first 512 bytes.
-pub fn other_kind(head: &[u8]) -> &'static str {
+pub fn describe_unsupported_file(head: &[u8]) -> &'static str {
     match head {
         [] => "it is empty",
         _ if rdb::has_signature(head) || aof::has_signature(head) => {

@@ -37,14 +37,14 @@ use console::units::rounded_size;
 use messages::Level;
 
 use self::position::Position;
-use self::preconditions::Start;
+use self::preconditions::StartMode;
 use self::receiver::{FullCopy, Receiver};
 use self::reporter::Reporter;
 use self::spool::{Spool, SpoolDirectory, StreamProgress};
 use self::stream::StreamParser;
 use crate::access_comparison::protection_gaps;
-use crate::dry_run_store::Rehearsal;
-use crate::files::{self, Drops, Put, Summary};
+use crate::dry_run_store::DryRunStore;
+use crate::files::{self, AllowedDrops, RequestSink, Summary};
 use crate::inventory::{FENCE, RaftCluster};
 use crate::link::{self, Feeder, Link, Phase, Status};
 use crate::source_server::{Info, Server};
@@ -70,7 +70,7 @@ pub struct FollowRequest<'a> {
     /// The addresses of our cluster, as `--at` gives them.
     pub at: Option<&'a str>,
     /// The kinds of data that may be skipped.
-    pub drops: &'a Drops,
+    pub drops: &'a AllowedDrops,
     /// The directory in which the full copy and the stream are buffered.
     pub spool: &'a Path,
     /// Maximum size of the buffered stream, in bytes.
@@ -102,7 +102,9 @@ pub fn follow(request: FollowRequest) -> anyhow::Result<()> {
                 replace,
             )?,
             // The server has been followed before, so its address is known to be right.
-            Err(failure) if failure.code() == exit::UNAVAILABLE && was_followed => Start::Resume,
+            Err(failure) if failure.code() == exit::UNAVAILABLE && was_followed => {
+                StartMode::Resume
+            }
             Err(failure) => bail!(failure),
         };
     if !request.allow_less_protection {
@@ -119,10 +121,10 @@ pub fn follow(request: FollowRequest) -> anyhow::Result<()> {
 }
 
 /// Fails if the cluster protects the data less than the server does.
-fn check_protection(server: &Server, at: Option<&str>, start: &Start) -> anyhow::Result<()> {
+fn check_protection(server: &Server, at: Option<&str>, start: &StartMode) -> anyhow::Result<()> {
     let found = match (protection_gaps(server, &RaftCluster::at(at)), start) {
         // A link must resume even while a side is down. It was checked when it began.
-        (Err(_), Start::Resume) => return Ok(()),
+        (Err(_), StartMode::Resume) => return Ok(()),
         (found, _) => found?,
     };
     if !found.is_empty() {
@@ -211,11 +213,11 @@ struct Follower<'a> {
 }
 
 impl Follower<'_> {
-    fn run(&mut self, start: Start) -> anyhow::Result<Infallible> {
+    fn run(&mut self, start: StartMode) -> anyhow::Result<Infallible> {
         let (mut server, mut resumed) = (self.request.server.clone(), None);
         match start {
-            Start::Begin { replaces } => self.pending_begin = Some(replaces),
-            Start::Resume => {
+            StartMode::Begin { replaces } => self.pending_begin = Some(replaces),
+            StartMode::Resume => {
                 server = server.as_followed();
                 // The position is stable only after resuming, since an earlier follower may have
                 // kept feeding.
@@ -286,14 +288,15 @@ impl Follower<'_> {
     fn load_copy(&mut self, FullCopy { file, offset, spool }: FullCopy) -> anyhow::Result<()> {
         self.report.track_stream(&spool);
         // Validate the copy first, so that one that cannot be loaded leaves the cluster unchanged.
-        let mut rehearsal = Rehearsal::at(self.level);
-        let checked =
-            self.read_copy("checking the copy", &file, &mut |_, it| rehearsal.code(it))?;
+        let mut dry_run_store = DryRunStore::at_level(self.level);
+        let checked = self.read_copy("checking the copy", &file, &mut |_, it| {
+            dry_run_store.apply_script_request(it)
+        })?;
         let status = self.check_link()?;
         self.check_master_data_loss(&status, &spool.progress().id, checked.keys)?;
         self.status = match self.pending_begin.take() {
             Some(replaces) => self.link.begin(self.request.server.address(), replaces)?,
-            None => self.link.again(self.status.run)?,
+            None => self.link.restart_full_copy(self.status.run)?,
         };
         let mut feeder = self.link.feeder(&self.status)?;
         let mut push = |database, words: &[&[u8]]| Ok(feeder.push(database, words)?);
@@ -303,12 +306,17 @@ impl Follower<'_> {
             Position { id: spool.progress().id, offset, database: summary.stream_database };
         feeder.mark(&position)?;
         feeder.flush()?;
-        summary.to_string().lines().for_each(|line| self.report.say(line));
-        self.report.say(format!("loaded {} keys; clients can read them now", summary.keys));
+        summary.to_string().lines().for_each(|line| self.report.print(line));
+        self.report.print(format!("loaded {} keys; clients can read them now", summary.keys));
         self.feed(feeder, position, &spool)
     }
 
-    fn read_copy(&self, step: &'static str, mut file: &File, put: Put) -> anyhow::Result<Summary> {
+    fn read_copy(
+        &self,
+        step: &'static str,
+        mut file: &File,
+        put: RequestSink,
+    ) -> anyhow::Result<Summary> {
         let size = file.rewind().and_then(|()| file.metadata());
         let size = size.map_err(|error| self.directory.io_failure(&error))?.len();
         let work = self.report.begin(step, Some(size));

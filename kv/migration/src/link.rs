@@ -81,7 +81,7 @@ pub struct Link {
 }
 
 /// Returns whether a node's error is temporary, and says nothing about the request itself.
-pub fn is_passing(reply: &Reply) -> bool {
+pub fn is_transient(reply: &Reply) -> bool {
     let is_one = |text: &str| matches!(text.split(' ').next(), Some("TRYAGAIN" | "UNCERTAIN"));
     reply.is_unavailable() || matches!(reply, Reply::Error(text) if is_one(text))
 }
@@ -92,7 +92,7 @@ fn refusal(error: &str) -> Error {
         Some(text) if text.starts_with("unknown command") && !text.contains(LEVEL_TOO_LOW) => {
             "the server at --at does not support RAFT.LINK; is it a Raft node?".to_owned()
         }
-        text => login::explained(text.unwrap_or(error)),
+        text => login::with_advice(text.unwrap_or(error)),
     })
 }
 
@@ -133,11 +133,12 @@ impl Link {
             let problem = match self.cluster.call(&[&["RAFT.LINK"], words].concat()) {
                 Ok(reply) => {
                     self.has_answered = true;
-                    let (Reply::Error(text), true) = (&reply, is_passing(&reply)) else {
+                    let (Reply::Error(text), true) = (&reply, is_transient(&reply)) else {
                         return Ok((reply, is_repeated));
                     };
-                    let problem = format!("{}: {}", self.cluster.address(), login::explained(text));
-                    self.cluster.leave_node();
+                    let problem =
+                        format!("{}: {}", self.cluster.address(), login::with_advice(text));
+                    self.cluster.switch_to_next_node();
                     problem
                 }
                 Err(error) if error.is_denial() => return Err(Error::Refused(error.to_string())),
@@ -204,7 +205,7 @@ impl Link {
 
     /// Removes all keys and functions to prepare an open link, even a broken one, for the next full
     /// copy.
-    pub fn again(&mut self, run: u64) -> Result<Status, Error> {
+    pub fn restart_full_copy(&mut self, run: u64) -> Result<Status, Error> {
         self.start_next_run(&["AGAIN", &run.to_string()], run, |status| status.serial == 0)
     }
 
@@ -260,7 +261,7 @@ impl Link {
         {
             max_request = String::from_utf8_lossy(size).parse().unwrap_or(max_request);
         }
-        let cluster = self.cluster.another();
+        let cluster = self.cluster.new_client();
         let link = Link { has_answered: true, ..Link::new(cluster).with_timeout(self.timeout) };
         Ok(Feeder::new(link, from, max_request.min(store::MAX_UNSTAGED)))
     }

@@ -15,8 +15,8 @@ use store::MAX_VALUE;
 use store::scope::DATABASES;
 
 use crate::compare::{Key, describe_key};
-use crate::files::Loss;
-use crate::follow::preconditions::{self, Start};
+use crate::files::UnsupportedData;
+use crate::follow::preconditions::{self, StartMode};
 use crate::follow::{FollowRequest, SMALL_BACKLOG};
 use crate::inventory::{self, RaftCluster};
 use crate::link::Link;
@@ -107,11 +107,11 @@ impl Plan<'_> {
         match preconditions::decide_start(&status, keys > 0, server.address(), &self.info, replace)
         {
             Err(refusal) => self.obstacles.push(format!("At present {refusal}.")),
-            Ok(Start::Resume) => self.facts.push("The cluster is already following it.".into()),
-            Ok(Start::Begin { .. }) if keys > 0 => {
+            Ok(StartMode::Resume) => self.facts.push("The cluster is already following it.".into()),
+            Ok(StartMode::Begin { .. }) if keys > 0 => {
                 self.warnings.push(format!("--replace removes the cluster's {keys} keys."));
             }
-            Ok(Start::Begin { .. }) => {}
+            Ok(StartMode::Begin { .. }) => {}
         }
         Ok(())
     }
@@ -138,11 +138,12 @@ impl Plan<'_> {
         });
         for (kind, (count, first)) in types {
             let (what, loss) = match &*kind {
-                TOO_LONG => {
-                    (format!("Strings above {}", rounded_size(MAX_VALUE as u64)), Loss::LongStrings)
-                }
-                "array" => ("Arrays".to_owned(), Loss::Arrays),
-                _ => (format!("Keys of a module's type {kind}"), Loss::Modules),
+                TOO_LONG => (
+                    format!("Strings above {}", rounded_size(MAX_VALUE as u64)),
+                    UnsupportedData::LongStrings,
+                ),
+                "array" => ("Arrays".to_owned(), UnsupportedData::Arrays),
+                _ => (format!("Keys of a module's type {kind}"), UnsupportedData::Modules),
             };
             self.report_loss(
                 loss,
@@ -150,12 +151,12 @@ impl Plan<'_> {
             );
         }
         if let Some(text) = inventory::describe_unsupported_databases(&mut self.old)? {
-            self.report_loss(Loss::Databases, text);
+            self.report_loss(UnsupportedData::Databases, text);
         }
         Ok(())
     }
 
-    fn report_loss(&mut self, loss: Loss, text: String) {
+    fn report_loss(&mut self, loss: UnsupportedData, text: String) {
         match self.request.drops.allow(loss) {
             true => self.warnings.push(text),
             false => self.obstacles.push(format!("{text} --drop {loss} continues without them.")),

@@ -13,7 +13,7 @@ const FLAGS: usize = 2;
 const SUBCOMMANDS: usize = 9;
 
 /// A command that `rename-command` has given another name.
-pub struct Renamed {
+pub struct RenamedCommand {
     /// The command's original name, in lower case.
     pub name: String,
     /// Whether the server may send the command to its replicas, under the new name.
@@ -21,7 +21,7 @@ pub struct Renamed {
 }
 
 /// Returns the renamed commands of a server, ordered by name. Fails if it does not answer `COMMAND`.
-pub fn list(client: &mut Client) -> anyhow::Result<Vec<Renamed>> {
+pub fn list(client: &mut Client) -> anyhow::Result<Vec<RenamedCommand>> {
     let all = requests::ask(client, request!["COMMAND"])?;
     let all = items(&all);
     let requests = Vec::from_iter(all.iter().map(|it| request!["COMMAND", "INFO", name(it)]));
@@ -31,7 +31,7 @@ pub fn list(client: &mut Client) -> anyhow::Result<Vec<Renamed>> {
     });
     let mut renamed = Vec::from_iter(renamed.map(|(listed, _)| {
         let name = name(listed).to_ascii_lowercase().escape_ascii().to_string();
-        Renamed { is_replicated: writes(listed) || REPLICATED_READS.contains(&&*name), name }
+        RenamedCommand { is_replicated: writes(listed) || REPLICATED_READS.contains(&&*name), name }
     }));
     renamed.sort_by(|one, other| one.name.cmp(&other.name));
     Ok(renamed)

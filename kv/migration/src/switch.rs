@@ -207,7 +207,7 @@ fn compare(
     let stats = if is_followed && status.phase.is_open() && status.phase != Phase::Fenced {
         let _feed = ChangeFeedGuard::new(ours.cluster()?)?;
         let worker =
-            Worker::start(cutover::sides(server, ours)?, ours.cluster()?, options.clone())?;
+            Worker::start(cutover::connect_sides(server, ours)?, ours.cluster()?, options.clone())?;
         worker.report(operator, None)?.unwrap_or_default()
     } else {
         let is_replica = is_followed || status.phase == Phase::Fenced;

@@ -4,12 +4,12 @@ use admin::server::commands::MembershipRestrictions;
 use admin::{Caller, Reply};
 use config::limits::Files;
 use messages::{Level, LogIndex, LogPosition};
-use servers::background::pinned_snapshots::HeldSnapshot;
-use servers::group::admin::levels::NotRaised;
-use servers::group::admin::requests::{Done, NotDone, Order};
+use servers::background::pinned_snapshots::PinnedSnapshot;
+use servers::group::admin::levels::RaiseLevelError;
+use servers::group::admin::requests::{AdminError, AdminSuccess, Order};
 use servers::group::api::{Batch, Outcome, Snapshot, SnapshotError, Status};
-use servers::group::health::digests::{NotVerified, Verified};
-use servers::monitoring::observer::Stages;
+use servers::group::health::digests::{VerifyError, VerifyOutcome};
+use servers::monitoring::observer::StageDurations;
 use servers::node::request_batching::HangUp;
 use servers::storage::retention::DiskUsage;
 use states::Time;
@@ -78,8 +78,8 @@ pub trait Backend: 'static {
     }
 
     /// Returns the latency histograms of the stages that requests pass through.
-    fn stages(&self) -> Stages {
-        Stages::default()
+    fn stages(&self) -> StageDurations {
+        StageDurations::default()
     }
 
     /// Returns the configuration key of each certificate file, with its expiry time in Unix
@@ -103,7 +103,7 @@ pub trait Backend: 'static {
 
     /// Returns the number of nodes that are known to have the committed entry at `index` on disk.
     /// `WAIT` polls this until the number is high enough.
-    fn holders(&self, index: LogIndex) -> impl Future<Output = usize> {
+    fn durable_copy_count(&self, index: LogIndex) -> impl Future<Output = usize> {
         let _ = index;
         std::future::ready(0)
     }
@@ -113,13 +113,13 @@ pub trait Backend: 'static {
     fn snapshot(&self) -> impl Future<Output = Result<Snapshot, SnapshotError>>;
 
     /// Like [`snapshot`](Backend::snapshot), for `RAFT.BACKUP`, which needs no file.
-    fn backup(&self) -> impl Future<Output = Result<HeldSnapshot, SnapshotError>> {
-        async { self.snapshot().await.map(HeldSnapshot::new) }
+    fn backup(&self) -> impl Future<Output = Result<PinnedSnapshot, SnapshotError>> {
+        async { self.snapshot().await.map(PinnedSnapshot::new) }
     }
 
     /// Like [`backup`](Backend::backup), but takes the snapshot during a deep check, in which the
     /// nodes compare their data.
-    fn checked_backup(&self) -> impl Future<Output = Result<HeldSnapshot, SnapshotError>> {
+    fn checked_backup(&self) -> impl Future<Output = Result<PinnedSnapshot, SnapshotError>> {
         self.backup()
     }
 
@@ -149,7 +149,7 @@ pub trait Backend: 'static {
     /// until `held` and its clones are dropped.
     fn read_snapshot(
         &self,
-        held: &HeldSnapshot,
+        held: &PinnedSnapshot,
         offset: u64,
     ) -> impl Future<Output = Option<Vec<u8>>> {
         let _ = (held, offset);
@@ -178,16 +178,16 @@ pub trait Backend: 'static {
     }
 
     /// Makes all nodes compare their data and scrub their files, for `RAFT.VERIFY`.
-    fn verify(&self) -> impl Future<Output = Result<Verified, NotVerified>> {
-        std::future::ready(Err(NotVerified::Unsupported))
+    fn verify(&self) -> impl Future<Output = Result<VerifyOutcome, VerifyError>> {
+        std::future::ready(Err(VerifyError::Unsupported))
     }
 
     /// Asks the leader to transfer leadership, be it this node or another, for `SENTINEL FAILOVER`.
     fn ask_for_transfer(&self) {}
 
     /// Raises the log's level to the newest that this program knows, for `RAFT.UPGRADE`.
-    fn raise_level(&self) -> impl Future<Output = Result<Level, NotRaised>> {
-        std::future::ready(Err(NotRaised::NotLeader))
+    fn raise_level(&self) -> impl Future<Output = Result<Level, RaiseLevelError>> {
+        std::future::ready(Err(RaiseLevelError::NotLeader))
     }
 
     /// Returns the membership changes that the node refuses, for `RAFT.MEMBER` and `RAFT.SET`.
@@ -210,8 +210,8 @@ pub trait Backend: 'static {
     }
 
     /// Executes an admin request, for `RAFT.TRANSFER`, `RAFT.MEMBER` and `RAFT.SET`.
-    fn order(&self, order: Order) -> impl Future<Output = Result<Done, NotDone>> {
+    fn administer(&self, order: Order) -> impl Future<Output = Result<AdminSuccess, AdminError>> {
         let _ = order;
-        std::future::ready(Err(NotDone::NotLeader))
+        std::future::ready(Err(AdminError::NotLeader))
     }
 }

@@ -365,7 +365,12 @@ impl<B: Backend> Connection<B> {
         server.count_refused();
         if let ProtocolError::Foreign(protocol) = error {
             let (now, from) = ((server.settings.clock)(), self.stream.tcp().peer_addr().ok());
-            server.protocol_warnings.note(now, from, protocol, self.requests.parser.foreign());
+            server.protocol_warnings.record(
+                now,
+                from,
+                protocol,
+                self.requests.parser.foreign_prefix(),
+            );
         } else if self.requests.parser.is_oversized() {
             let subject = format!("Protocol error: {error}: it");
             self.output.buffer.extend(self.requests.admission.limit.refusal(&subject));

@@ -12,7 +12,7 @@ use admin::server::commands::{MOST_ENTRIES, dispatch};
 use config::limits::Files;
 use messages::LogPosition;
 use servers::group::api::{ANY_STALENESS, Outcome};
-use servers::monitoring::observer::Stages;
+use servers::monitoring::observer::StageDurations;
 use store::memory_commands::Gauge;
 
 use crate::backend::Backend;
@@ -88,7 +88,7 @@ pub struct Fetched {
     pub log: Vec<LogPosition>,
     pub snapshot: Option<Reply>,
     pub files: Option<Files>,
-    pub stages: Option<Box<Stages>>,
+    pub stages: Option<Box<StageDurations>>,
     pub keyspace: Option<String>,
     pub level: Option<Reply>,
     pub verified: Option<Reply>,
@@ -101,7 +101,7 @@ pub struct Fetched {
     pub backup_chunk: Option<Part>,
     /// The number of nodes that have the connection's last write. The error says why that write's
     /// log index could not be determined.
-    pub holders: Option<Result<usize, Outcome>>,
+    pub durable_copy_count: Option<Result<usize, Outcome>>,
 }
 
 /// A shared empty value for batches that fetch nothing. Building one for each would cost more than
@@ -157,5 +157,5 @@ async fn keyspace<B: Backend>(backend: &B, server: &RedisServer) -> Option<Strin
         backend,
     )
     .await?;
-    String::from_utf8(replies::body(&reply)?.to_vec()).ok()
+    String::from_utf8(replies::bulk_content(&reply)?.to_vec()).ok()
 }

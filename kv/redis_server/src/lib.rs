@@ -52,9 +52,9 @@ pub use listener::on_memory_sample;
 pub use listener::serve;
 pub use server::RedisServer;
 pub use server::access::Access;
-pub use server::memory_pressure::Measured;
+pub use server::memory_pressure::MemorySample;
 pub use server::settings::{Member, Settings};
-pub use server::shared_parameters::Process;
+pub use server::shared_parameters::ProcessHooks;
 
 /// Returns the names of all commands that clients can use, in alphabetical order.
 pub fn commands() -> BTreeSet<&'static str> {

@@ -13,7 +13,7 @@ use crate::connection::{Connection, buffer_pool};
 use crate::prefetch::Prefetching;
 use crate::server::client_list::Client;
 use crate::server::encryption::Tls;
-use crate::server::memory_pressure::Measured;
+use crate::server::memory_pressure::MemorySample;
 use crate::server::{ACCEPT_RETRY_DELAY, RedisServer, reserved_connections};
 
 /// Accepts client connections until the server stops, and spawns a task for each. Also spawns the
@@ -69,8 +69,12 @@ pub async fn serve<B: Backend>(
 /// Records a new sample of the process's memory usage, and updates the memory budget for clients.
 /// If memory is short, frees the pooled connection buffers, and disconnects the clients that use
 /// the most memory until the others fit the budget.
-pub fn on_memory_sample(server: &RedisServer, measured: Measured) {
-    server.memory.pressure.record_sample(measured, server.connected(), (server.settings.clock)());
+pub fn on_memory_sample(server: &RedisServer, measured: MemorySample) {
+    server.memory.pressure.record_sample(
+        measured,
+        server.connected_clients(),
+        (server.settings.clock)(),
+    );
     if let Some(shared_hub) = &server.shared_hub {
         shared_hub.with_hub(|hub| hub.set_budget(server.memory.client_budget()));
     }

@@ -147,7 +147,7 @@ impl Parser {
     }
 
     /// Returns the beginning of the request that caused [`ProtocolError::Foreign`].
-    pub fn foreign(&self) -> &[u8] {
+    pub fn foreign_prefix(&self) -> &[u8] {
         &self.foreign
     }
 

@@ -142,7 +142,7 @@ fn put_uncertain(info: OperationInfo, position: Option<LogPosition>, out: &mut V
 
 /// Splits an array of the store into its elements. Returns `None` if `array` is not exactly one
 /// complete array.
-pub fn parts(array: &[u8]) -> Option<Vec<&[u8]>> {
+pub fn split_array(array: &[u8]) -> Option<Vec<&[u8]>> {
     let end = line_end(array)?;
     let count = usize::try_from(parse_decimal(array[..end - 2].strip_prefix(b"*")?)?).ok()?;
     let mut rest = &array[end..];
@@ -156,7 +156,7 @@ pub fn parts(array: &[u8]) -> Option<Vec<&[u8]>> {
 }
 
 /// Returns the content of a bulk string, or `None` if `bulk` is anything else.
-pub fn body(bulk: &[u8]) -> Option<&[u8]> {
+pub fn bulk_content(bulk: &[u8]) -> Option<&[u8]> {
     let end = line_end(bulk).filter(|_| bulk[0] == b'$')?;
     bulk.get(end..bulk.len() - 2)
 }

@@ -228,7 +228,7 @@ impl<B: Backend> SentinelConnection<B> {
                 server.count_refused();
                 return Ok(());
             }
-            let stall = server.settings.write_stall;
+            let stall = server.settings.write_stall_timeout;
             tokio::time::timeout(stall, stream.write_all(&self.out)).await??;
             tokio::time::timeout(stall, stream.flush()).await??;
             self.out = Vec::new();

@@ -212,7 +212,7 @@ impl RedisServer {
 
     /// Sets the callback with which the node explains refusals in more detail.
     #[must_use]
-    pub fn explained_by(
+    pub fn with_refusal_explainer(
         self,
         explain: impl Fn(&Outcome) -> Option<String> + 'static,
     ) -> RedisServer {
@@ -226,21 +226,21 @@ impl RedisServer {
 
     /// Sets this node's memory size and configured memory limit.
     #[must_use]
-    pub fn on_host(self, host: VoterReport) -> RedisServer {
+    pub fn with_host_memory(self, host: VoterReport) -> RedisServer {
         self.memory.host.set(Some(host));
         self
     }
 
     /// Tells the server the level at which its data directory was created.
     #[must_use]
-    pub fn created_at(self, level: Level) -> RedisServer {
+    pub fn with_initial_level(self, level: Level) -> RedisServer {
         self.memory.predates_limits.set(level < Level::TENTH);
         self
     }
 
     /// Tells the server how many hosts the configuration lists.
     #[must_use]
-    pub fn with_listed(self, listed: usize) -> RedisServer {
+    pub fn with_listed_host_count(self, listed: usize) -> RedisServer {
         RedisServer { listed, ..self }
     }
 
@@ -264,14 +264,18 @@ impl RedisServer {
 
     /// Sets how the node presents itself to clients, and the source of the members' liveness.
     #[must_use]
-    pub fn appearing(self, mode: ClientMode, presence: watch::Receiver<Presence>) -> RedisServer {
+    pub fn with_presentation(
+        self,
+        mode: ClientMode,
+        presence: watch::Receiver<Presence>,
+    ) -> RedisServer {
         RedisServer { mode, presence, ..self }
     }
 
     /// Returns the number of clients that are in a blocking command, a pause or a `WAIT`.
-    pub(crate) fn blocked(&self) -> usize {
+    pub(crate) fn blocked_clients(&self) -> usize {
         self.suspended_clients.get()
-            + self.shared_hub.as_ref().map_or(0, |it| it.hub.borrow().sleeping())
+            + self.shared_hub.as_ref().map_or(0, |it| it.hub.borrow().sleeping_client_count())
     }
 
     /// Makes the hub disconnect a client as soon as its user may no longer run `command`.
@@ -296,7 +300,9 @@ impl RedisServer {
 
     /// Removes a client's blocking command, subscriptions, tracking and monitoring from the hub.
     pub(crate) fn leave_hub(&self, client: u64) {
-        self.shared_hub.iter().for_each(|shared_hub| shared_hub.with_hub(|hub| hub.leave(client)));
+        self.shared_hub
+            .iter()
+            .for_each(|shared_hub| shared_hub.with_hub(|hub| hub.remove_client(client)));
     }
 
     /// Returns whether the user `default` has a password, or is off.
@@ -351,17 +357,17 @@ impl RedisServer {
     }
 
     /// Returns the number of open connections.
-    pub fn connected(&self) -> usize {
+    pub fn connected_clients(&self) -> usize {
         self.connected.get()
     }
 
     /// Returns the number of connections that wait for the outcome of a batch.
-    pub fn waiting(&self) -> usize {
+    pub fn waiting_clients(&self) -> usize {
         self.batches_in_flight.get()
     }
 
     /// Returns the size of all replies that are being sent, in bytes.
-    pub fn unsent(&self) -> usize {
+    pub fn unsent_bytes(&self) -> usize {
         self.unsent_reply_bytes.get()
     }
 
@@ -372,7 +378,7 @@ impl RedisServer {
 
     /// Returns the number of connections that were closed because they violated the protocol or a
     /// limit.
-    pub fn refused(&self) -> u64 {
+    pub fn refused_connections(&self) -> u64 {
         self.refused.get()
     }
 
@@ -434,7 +440,7 @@ impl RedisServer {
     }
 
     /// Records whether a leader is known.
-    pub fn set_led(&self, led: bool) {
+    pub fn set_leader_known(&self, led: bool) {
         let since = self.leaderless_since.get().unwrap_or_else(self.settings.clock);
         self.leaderless_since.set((!led).then_some(since));
         if led {

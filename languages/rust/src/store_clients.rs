@@ -49,7 +49,7 @@ const ATTEMPTS: usize = 100;
 #[derive(Clone)]
 pub struct StoreClients {
     mailbox: Mailbox,
-    standing: watch::Receiver<Standing>,
+    lifecycle_status: watch::Receiver<Standing>,
     address: String,
 }
 
@@ -60,14 +60,15 @@ pub struct StoreClients {
 pub fn start(
     address: &str,
     mailbox: Mailbox,
-    standing: watch::Receiver<Standing>,
+    lifecycle_status: watch::Receiver<Standing>,
 ) -> anyhow::Result<()> {
     let listener = TcpListener::bind(address);
     let listener =
         listener.with_context(|| format!("cannot listen for gRPC clients at {address}"))?;
     listener.set_nonblocking(true)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let service = StoreClients { mailbox: mailbox.clone(), standing, address: address.to_owned() };
+    let service =
+        StoreClients { mailbox: mailbox.clone(), lifecycle_status, address: address.to_owned() };
     let serving = async move {
         let listener = tokio::net::TcpListener::from_std(listener).expect("in a runtime");
         let service = ClientsServer::new(service).max_decoding_message_size(LONGEST_MESSAGE);
@@ -86,7 +87,11 @@ pub fn start(
 impl StoreClients {
     async fn submit(&self, operations: Vec<Operation>) -> Result<Vec<Bytes>, Status> {
         let batch = Batch { arrived: clock::now(), operations, stale: None };
-        match self.mailbox.submit_if_serving(&self.standing, batch, Placement::Anywhere).await {
+        match self
+            .mailbox
+            .submit_if_serving(&self.lifecycle_status, batch, Placement::Anywhere)
+            .await
+        {
             Outcome::Done { replies, .. } => {
                 let is_denial =
                     |reply: &Bytes| reply.starts_with(b"-NOAUTH") || reply.starts_with(b"-NOPERM");

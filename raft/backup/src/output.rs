@@ -6,11 +6,11 @@ use console::text;
 const UNCHANGED: &str = ". Nothing was changed";
 
 /// Appends "Nothing was changed" to the message of a failure.
-pub fn unchanged(failure: Failure) -> Failure {
+pub fn with_unchanged_note(failure: Failure) -> Failure {
     Failure::new(failure.code(), format!("{}{UNCHANGED}", without_unchanged_note(failure)))
 }
 
-/// Removes what [`unchanged`] adds, so that the failure can be part of another message.
+/// Removes what [`with_unchanged_note`] adds, so that the failure can be part of another message.
 pub(crate) fn without_unchanged_note(failure: Failure) -> Failure {
     Failure::new(failure.code(), failure.to_string().trim_end_matches(UNCHANGED))
 }
@@ -21,7 +21,7 @@ pub fn count_with_noun(count: usize, what: &str) -> String {
 }
 
 /// Formats a key or an argument as people would type it.
-pub fn word(bytes: &[u8]) -> String {
+pub fn quote_word(bytes: &[u8]) -> String {
     let is_simple =
         |it: char| it.is_alphanumeric() || (it.is_ascii_graphic() && !"\"'\\".contains(it));
     match str::from_utf8(bytes) {

@@ -15,12 +15,12 @@ use crate::fill;
 use crate::machine::Processes;
 use crate::options::{Compare, Load};
 use crate::redis::Redis;
-use crate::report::{percent, rounded, table, took};
+use crate::report::{format_micros, format_rounded, percent, table};
 use crate::requests::Operation::{self, Get, Set};
 use crate::rounds::{self, Round, Verdict};
 use crate::samples::{self, Sample};
-use crate::series::{Point, Series, drawn};
-use crate::test_servers::{self, Hosted, Server};
+use crate::series::{Point, Series, panel_spec};
+use crate::test_servers::{self, Server, TestCluster};
 
 /// Operation, number of clients, and requests in flight on each.
 const LOADS: [(Operation, usize, usize); 8] = [
@@ -91,8 +91,8 @@ fn transports(options: &Compare) -> Vec<Transport> {
 fn start(options: &Compare, place: &BenchDirectory) -> anyhow::Result<Servers> {
     let mut servers = Servers::new();
     for transport in transports(options) {
-        let setup = test_servers::usual(3, Some(transport));
-        let mut hosted = Hosted::start(place, setup, options.spread)?;
+        let setup = test_servers::default_builder(3, Some(transport));
+        let mut hosted = TestCluster::start(place, setup, options.spread)?;
         hosted.set_lease(options.lease)?;
         servers.push(Box::new(hosted));
     }
@@ -141,7 +141,7 @@ fn measure(options: &Compare, place: &BenchDirectory, rows: &mut Vec<Row>) -> an
             }
             let load = Load { operation, clients, pipeline, time, ..Load::default() };
             let load = Load { warm_up: Some(warm_up), seed: round, ..load };
-            let samples = samples::in_turn(round, servers.len(), |number| {
+            let samples = samples::sample_each(round, servers.len(), |number| {
                 sample(&mut servers, number, load.clone())
             })?;
             let (ours, theirs) = samples.split_at(transports.len());
@@ -169,15 +169,15 @@ impl Row {
         let most =
             |figure: fn(Sample) -> f64| percent(figure(ours).max(theirs.map_or(0.0, figure)));
         cells.extend([
-            rounded(ours.rate),
-            of_theirs(|sample| rounded(sample.rate)),
+            format_rounded(ours.rate),
+            of_theirs(|sample| format_rounded(sample.rate)),
             match ratio {
                 _ if noisy => "noisy".to_owned(),
                 Some(ratio) => format!("{:.2} ({:.2}–{:.2})", ratio.median, ratio.min, ratio.max),
                 None => "-".to_owned(),
             },
-            both(|sample| took(sample.p50)),
-            both(|sample| took(sample.p99)),
+            both(|sample| format_micros(sample.p50)),
+            both(|sample| format_micros(sample.p99)),
             both(|sample| format!("{:.1}", sample.cpu)),
             most(|sample| sample.foreign),
             most(|sample| sample.stolen),
@@ -236,8 +236,8 @@ fn draw(options: &Compare, place: &BenchDirectory, directory: &Path) -> anyhow::
         }
         servers.into_iter().try_for_each(|server| server.end())?;
         let panels = [
-            drawn("SET, operations a second", &[("rate", "")], 1.0),
-            drawn("SET, p99 in ms", &[("p99", "")], 1e-3),
+            panel_spec("SET, operations a second", &[("rate", "")], 1.0),
+            panel_spec("SET, p99 in ms", &[("p99", "")], 1e-3),
         ];
         let path = directory.join(file);
         series.draw(cause, &[], panels, &path)?;

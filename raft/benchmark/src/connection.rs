@@ -9,7 +9,7 @@ use std::time::Duration;
 use client::Client;
 use console::text;
 
-use crate::replies::{Outcome, Replies};
+use crate::replies::{Outcome, ReplyParser};
 use crate::requests::{Requests, Session};
 
 /// Maximum size of requests that are sent together, in bytes, unless a single one is larger.
@@ -26,7 +26,7 @@ pub struct Connection {
     pub is_free: bool,
     pipeline: usize,
     session: Option<Session>,
-    replies: Replies,
+    replies: ReplyParser,
     /// Encoded requests, of which the first `sent` bytes are sent.
     out: Vec<u8>,
     sent: usize,
@@ -36,7 +36,7 @@ pub struct Connection {
 
 /// Reason why a connection can no longer be used.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Lost(pub String);
+pub struct ConnectionLost(pub String);
 
 impl Connection {
     /// Connects to a server, and opens a session if the requests need one. Blocks until that is
@@ -56,7 +56,7 @@ impl Connection {
             is_free: true,
             pipeline,
             session,
-            replies: Replies::default(),
+            replies: ReplyParser::default(),
             out: Vec::new(),
             sent: 0,
             due: VecDeque::with_capacity(pipeline),
@@ -79,21 +79,21 @@ impl Connection {
     }
 
     /// Sends the added requests, as far as the socket accepts them.
-    pub fn flush(&mut self) -> Result<(), Lost> {
+    pub fn flush(&mut self) -> Result<(), ConnectionLost> {
         let stream: &mut dyn Write = self.encrypted.as_mut().map_or(&mut self.stream, |tls| tls);
         while self.sent < self.out.len() {
             match stream.write(&self.out[self.sent..]) {
                 Ok(count) => self.sent += count,
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
                 Err(error) if error.kind() == ErrorKind::Interrupted => (),
-                Err(error) => return Err(Lost(client::reason(&error))),
+                Err(error) => return Err(ConnectionLost(client::reason(&error))),
             }
         }
         self.out.clear();
         self.sent = 0;
         match stream.flush() {
             Err(error) if error.kind() != ErrorKind::WouldBlock => {
-                Err(Lost(client::reason(&error)))
+                Err(ConnectionLost(client::reason(&error)))
             }
             _ => Ok(()),
         }
@@ -105,24 +105,24 @@ impl Connection {
         &mut self,
         buffer: &mut [u8],
         mut answered: impl FnMut(u64, Outcome<'_>),
-    ) -> Result<(), Lost> {
+    ) -> Result<(), ConnectionLost> {
         loop {
             let stream: &mut dyn Read = self.encrypted.as_mut().map_or(&mut self.stream, |tls| tls);
             let count = match stream.read(buffer) {
-                Ok(0) => return Err(Lost("closed by the server".into())),
+                Ok(0) => return Err(ConnectionLost("closed by the server".into())),
                 Ok(count) => count,
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
                 Err(error) if error.kind() == ErrorKind::Interrupted => continue,
-                Err(error) => return Err(Lost(client::reason(&error))),
+                Err(error) => return Err(ConnectionLost(client::reason(&error))),
             };
             let mut unasked = None;
             let fed = self.replies.feed(&buffer[..count], |outcome| match self.due.pop_front() {
                 Some(due) => answered(due, outcome),
                 None => unasked = Some(unasked_text(outcome)),
             });
-            fed.map_err(|_| Lost("it sent a reply that is not valid RESP".into()))?;
+            fed.map_err(|_| ConnectionLost("it sent a reply that is not valid RESP".into()))?;
             if let Some(text) = unasked {
-                return Err(Lost(text));
+                return Err(ConnectionLost(text));
             }
             // The buffer was not filled, so the socket is empty. An event will tell when more
             // arrives.

@@ -14,9 +14,9 @@ use serde_json::json;
 use crate::directory::BenchDirectory;
 use crate::generator::Generator;
 use crate::options::{Failover, Fault, Load};
-use crate::report::{in_micros, took};
-use crate::requests::MOST_KEYS;
-use crate::test_servers::{self, Hosted, Server};
+use crate::report::{format_micros, in_micros};
+use crate::requests::MAX_KEYS;
+use crate::test_servers::{self, Server, TestCluster};
 
 /// Time without an acknowledged write after which a cluster counts as dead.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -41,8 +41,8 @@ pub fn failover(options: Failover) -> anyhow::Result<()> {
         return Err(Failure::new(exit::USAGE, text).into());
     }
     let place = BenchDirectory::new(options.hosting.data.as_deref())?;
-    let setup = test_servers::usual(options.cluster, options.hosting.transport);
-    let mut hosted = Hosted::start(&place, setup, false)?;
+    let setup = test_servers::default_builder(options.cluster, options.hosting.transport);
+    let mut hosted = TestCluster::start(&place, setup, false)?;
     hosted.set_lease(options.lease)?;
     let mut gaps = Vec::new();
     let mut errors = BTreeMap::new();
@@ -76,8 +76,9 @@ pub fn failover(options: Failover) -> anyhow::Result<()> {
             "errors": errors,
         });
         let text = || {
-            let [median, p90, worst] = [median, p90, worst].map(|millis| took(millis * 1e3));
-            let waits = waits.map(|millis| took(millis * 1e3));
+            let [median, p90, worst] =
+                [median, p90, worst].map(|millis| format_micros(millis * 1e3));
+            let waits = waits.map(|millis| format_micros(millis * 1e3));
             let errors = errors.iter().map(|(word, count)| format!("{count} × {word}"));
             let errors = errors.reduce(|all, one| format!("{all}, {one}"));
             format!(
@@ -95,14 +96,14 @@ pub fn failover(options: Failover) -> anyhow::Result<()> {
         };
         options.output.print(text, &json)?;
     }
-    hosted.cluster.end()?;
+    hosted.cluster.shut_down()?;
     ended
 }
 
 /// Makes the leader fail once. Adds the errors that clients got, and the connections that they
 /// lost. When it returns, all nodes follow a leader again.
 fn once(
-    hosted: &mut Hosted,
+    hosted: &mut TestCluster,
     fault: Fault,
     seed: u64,
     errors: &mut BTreeMap<String, u64>,
@@ -119,7 +120,7 @@ fn once(
         rate: Some(1_000.0 * others.len() as f64),
         addresses: others,
         size: 8,
-        keys: MOST_KEYS,
+        keys: MAX_KEYS,
         seed,
         ..Load::default()
     };
@@ -129,12 +130,12 @@ fn once(
         Fault::Pause => cluster.node(leader).pause(),
         Fault::Stop => cluster.node(leader).signal(Signal::TERM).map(drop),
     };
-    let (first, findings) = generator.through(strike, TIMEOUT)?;
+    let (first, results) = generator.measure_outage(strike, TIMEOUT)?;
     let first = first.ok_or_else(|| {
         let text = format!("no write was acknowledged within {} s of the fault", TIMEOUT.as_secs());
         Failure::new(exit::UNAVAILABLE, text)
     })?;
-    for (word, count) in findings.errors.into_iter().chain(findings.lost) {
+    for (word, count) in results.errors.into_iter().chain(results.lost) {
         *errors.entry(word).or_default() += count;
     }
     match fault {
@@ -146,7 +147,7 @@ fn once(
         cluster.start_node(leader)?;
     }
     cluster.wait_until_all_follow()?;
-    Ok(Gap { first: in_micros(first) / 1e3, longest: findings.longest_wait as f64 / 1e6 })
+    Ok(Gap { first: in_micros(first) / 1e3, longest: results.longest_wait as f64 / 1e6 })
 }
 
 /// Returns the number that this share of some numbers does not exceed.

@@ -15,13 +15,13 @@ use console::exit::{self, Failure};
 use mio::event::Event;
 use mio::{Events, Interest, Poll, Token};
 
-use crate::connection::{Connection, Lost};
-use crate::findings::Findings;
-use crate::machine::{Others, Reading};
+use crate::connection::{Connection, ConnectionLost};
+use crate::machine::{OtherProcessTimes, Reading};
 use crate::open_files;
 use crate::options::Load;
 use crate::os::Timer;
 use crate::requests::Requests;
+use crate::results::LoadResults;
 
 /// Time limit for a server to accept a connection.
 const CONNECT: Duration = Duration::from_secs(5);
@@ -36,17 +36,17 @@ const BUFFER: usize = 64 << 10;
 /// Token of the timer of an open loop. Connections have the tokens from 0.
 const TIMER: Token = Token(usize::MAX);
 
-/// Connects, keeps up the load for its time, and returns the findings. Fails if a server cannot be
-/// reached. Connections that are lost later are among the findings.
-pub fn run(load: &Load) -> Result<Findings, Failure> {
+/// Connects, keeps up the load for its time, and returns the results. Fails if a server cannot be
+/// reached. Connections that are lost later are among the results.
+pub fn run(load: &Load) -> Result<LoadResults, Failure> {
     run_until(load, &AtomicBool::new(false))
 }
 
 /// Like [`run`], but ends early soon after `stop` is set.
-pub fn run_until(load: &Load, stop: &AtomicBool) -> Result<Findings, Failure> {
+pub fn run_until(load: &Load, stop: &AtomicBool) -> Result<LoadResults, Failure> {
     let mut generator = Generator::new(load)?;
     generator.run(stop).map_err(failed)?;
-    Ok(generator.findings)
+    Ok(generator.results)
 }
 
 fn failed(error: io::Error) -> Failure {
@@ -75,13 +75,13 @@ pub struct Generator {
     timer_at: u64,
     poll: Poll,
     buffer: Box<[u8]>,
-    findings: Findings,
+    results: LoadResults,
 }
 
 impl Generator {
     /// Opens the connections, distributed evenly over the addresses.
     pub fn new(load: &Load) -> Result<Generator, Failure> {
-        open_files::allow(load.clients, || format!("--clients {}", load.clients))?;
+        open_files::raise_limit(load.clients, || format!("--clients {}", load.clients))?;
         let requests = Requests::new(load);
         let poll = Poll::new().map_err(failed)?;
         let mut connections = Vec::with_capacity(load.clients);
@@ -107,54 +107,54 @@ impl Generator {
             timer_at: u64::MAX,
             poll,
             buffer: vec![0; BUFFER].into_boxed_slice(),
-            findings: Findings::default(),
+            results: LoadResults::default(),
         })
     }
 
     /// Keeps up the load while `strike` does something to the servers. Returns how long it took
     /// from then until a request succeeded that was due later, or `None` if none does within
-    /// `timeout`. The findings also have what became of all others.
-    pub fn through(
+    /// `timeout`. The results also have what became of all others.
+    pub fn measure_outage(
         mut self,
         strike: impl FnOnce() -> anyhow::Result<()>,
         timeout: Duration,
-    ) -> anyhow::Result<(Option<Duration>, Findings)> {
+    ) -> anyhow::Result<(Option<Duration>, LoadResults)> {
         self.began = Instant::now();
         self.keep_up(nanos(AROUND), |_| false)?;
         let struck = self.now();
         strike()?;
         let begin = self.now();
-        self.findings.window = begin..begin + nanos(timeout);
+        self.results.window = begin..begin + nanos(timeout);
         // A request that was given up has a latency, too.
-        let is_over = |findings: &Findings| findings.latencies.len() > findings.unanswered;
-        self.keep_up(self.findings.window.end, is_over)?;
+        let is_over = |results: &LoadResults| results.latencies.len() > results.unanswered;
+        self.keep_up(self.results.window.end, is_over)?;
         let after = Duration::from_nanos(self.now() - struck);
-        let succeeded = is_over(&self.findings).then_some(after);
-        self.findings.window.end = self.now() + nanos(AROUND);
-        self.keep_up(self.findings.window.end, |_| false)?;
+        let succeeded = is_over(&self.results).then_some(after);
+        self.results.window.end = self.now() + nanos(AROUND);
+        self.keep_up(self.results.window.end, |_| false)?;
         self.finish()?;
-        Ok((succeeded, self.findings))
+        Ok((succeeded, self.results))
     }
 
     fn run(&mut self, stop: &AtomicBool) -> io::Result<()> {
         let processes = &self.load.processes.clone();
-        let is_stopped = |_: &Findings| stop.load(Ordering::Relaxed);
+        let is_stopped = |_: &LoadResults| stop.load(Ordering::Relaxed);
         self.began = Instant::now();
         self.keep_up(nanos(self.load.warm_up()), is_stopped)?;
-        let others = Others::take(processes);
+        let others = OtherProcessTimes::take(processes);
         let reading = Reading::take(processes)?;
         let begin = self.now();
-        self.findings.window = begin..begin + nanos(self.load.time);
+        self.results.window = begin..begin + nanos(self.load.time);
         // Short work beside the load can end before the first reply.
-        let timeout = self.findings.window.end.min(begin + nanos(GRACE));
-        self.keep_up(timeout, |findings| findings.operations > 0)?;
-        self.keep_up(self.findings.window.end, is_stopped)?;
-        self.findings.window.end = self.now().min(self.findings.window.end);
+        let timeout = self.results.window.end.min(begin + nanos(GRACE));
+        self.keep_up(timeout, |results| results.operations > 0)?;
+        self.keep_up(self.results.window.end, is_stopped)?;
+        self.results.window.end = self.now().min(self.results.window.end);
         let reading_at_end = Reading::take(processes)?;
-        self.findings.time = Duration::from_nanos(self.findings.window.end - begin);
+        self.results.time = Duration::from_nanos(self.results.window.end - begin);
         self.finish()?;
-        let others = Others::take(processes).since(&others);
-        self.findings.usage = Some(reading_at_end.since(&reading, others));
+        let others = OtherProcessTimes::take(processes).since(&others);
+        self.results.usage = Some(reading_at_end.since(&reading, others));
         Ok(())
     }
 
@@ -163,11 +163,11 @@ impl Generator {
     }
 
     /// Keeps up the load until `end`, or until `is_done` is true or all connections are lost.
-    fn keep_up(&mut self, end: u64, is_done: impl Fn(&Findings) -> bool) -> io::Result<()> {
+    fn keep_up(&mut self, end: u64, is_done: impl Fn(&LoadResults) -> bool) -> io::Result<()> {
         let mut events = Events::with_capacity(1_024);
         loop {
             let now = self.now();
-            if now >= end || self.alive == 0 || is_done(&self.findings) {
+            if now >= end || self.alive == 0 || is_done(&self.results) {
                 return Ok(());
             }
             self.issue(now);
@@ -178,7 +178,7 @@ impl Generator {
     /// Waits for missing replies, and sends requests that were due but found no connection free.
     /// Gives up what is still unanswered after [`GRACE`].
     fn finish(&mut self) -> io::Result<()> {
-        let end = self.findings.window.end;
+        let end = self.results.window.end;
         let is_owed = |generator: &Generator| generator.next_due(end) < end;
         let mut events = Events::with_capacity(1_024);
         loop {
@@ -192,10 +192,10 @@ impl Generator {
         }
         let now = self.now();
         for due in self.connections.iter().flatten().flat_map(Connection::unanswered) {
-            self.findings.gave_up(due, now);
+            self.results.record_unanswered(due, now);
         }
         while is_owed(self) {
-            self.findings.gave_up(self.next_due(end), now);
+            self.results.record_unanswered(self.next_due(end), now);
             self.issued += 1;
         }
         Ok(())
@@ -215,10 +215,10 @@ impl Generator {
         let number = event.token().0;
         let Some(connection) = &mut self.connections[number] else { return };
         let mut read_at = None;
-        let (findings, began) = (&mut self.findings, self.began);
+        let (results, began) = (&mut self.results, self.began);
         let read = connection.read(&mut self.buffer, |due, outcome| {
             let now = *read_at.get_or_insert_with(|| nanos(began.elapsed()));
-            findings.answered(due, now, outcome);
+            results.record_reply(due, now, outcome);
         });
         match read {
             Ok(()) => {
@@ -240,7 +240,7 @@ impl Generator {
         loop {
             while let Some(number) = self.free.front().copied() {
                 let due = self.next_due(now);
-                if due >= self.findings.window.end {
+                if due >= self.results.window.end {
                     break;
                 }
                 if due > now {
@@ -274,15 +274,15 @@ impl Generator {
         self.timer.set(Duration::from_nanos(at - now));
     }
 
-    fn lose(&mut self, number: usize, lost: &Lost) {
+    fn lose(&mut self, number: usize, lost: &ConnectionLost) {
         let Some(mut connection) = self.connections[number].take() else { return };
         let now = self.now();
         for due in connection.unanswered() {
-            self.findings.gave_up(due, now);
+            self.results.record_unanswered(due, now);
         }
         // An error does not matter: the socket is closed on return, which deregisters it, too.
         let _ = self.poll.registry().deregister(&mut connection.stream);
-        self.findings.note_lost(&lost.0);
+        self.results.record_lost_connection(&lost.0);
         self.alive -= 1;
     }
 }

@@ -4,7 +4,7 @@
 //!
 //! - `options`: the command line, and `Load`, which describes the requests and their target;
 //! - [`generator`]: keeps up a load over [`connection`]s, which send [`requests`] and skip
-//!   [`replies`]; [`findings`]: its results;
+//!   [`replies`]; [`results`]: its results;
 //! - [`fill`]: writes the keys that a load reads; `open_files`: the limit of open files;
 //! - [`machine`]: use of the processors by servers, generator and others; `samples` and
 //!   [`rounds`]: several servers measured in turn;
@@ -18,7 +18,6 @@ pub mod connection;
 pub mod directory;
 mod failover;
 pub mod fill;
-pub mod findings;
 pub mod generator;
 pub mod machine;
 pub mod open_files;
@@ -29,6 +28,7 @@ pub mod redis;
 pub mod replies;
 pub mod report;
 pub mod requests;
+pub mod results;
 pub mod rounds;
 pub mod samples;
 pub mod series;
@@ -50,7 +50,7 @@ use self::directory::BenchDirectory;
 use self::machine::Processes;
 use self::options::Kind;
 use self::requests::Operation;
-use test_servers::{Hosted, Server};
+use test_servers::{Server, TestCluster};
 
 /// Time limit for connecting to each address of a name.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(6);
@@ -89,7 +89,7 @@ fn others(options: &Bench) -> anyhow::Result<()> {
     let cluster = Cluster::new(options.at.as_deref())?;
     let addresses = cluster.addresses().iter().map(|address| resolve(address));
     let addresses = addresses.collect::<Result<_, _>>()?;
-    if let Some(gone) = options.pid.iter().find(|id| machine::resident(**id).is_none()) {
+    if let Some(gone) = options.pid.iter().find(|id| machine::resident_memory(**id).is_none()) {
         let text = format!("--pid {gone}: there is no such process");
         return Err(Failure::new(exit::USAGE, text).into());
     }
@@ -101,24 +101,24 @@ fn others(options: &Bench) -> anyhow::Result<()> {
 fn own_cluster(options: &Bench, nodes: u16) -> anyhow::Result<()> {
     signals::end_at_first().context("cannot wait for signals")?;
     let place = BenchDirectory::new(options.hosting.data.as_deref())?;
-    let setup = test_servers::usual(nodes, options.hosting.transport);
-    let mut hosted = Hosted::start(&place, setup, options.spread)?;
+    let setup = test_servers::default_builder(nodes, options.hosting.transport);
+    let mut hosted = TestCluster::start(&place, setup, options.spread)?;
     let addresses = hosted.addresses()?;
     if options.load.operation == Operation::Get {
         fill::fill(addresses[0], &options.load)?;
     }
-    let load = Load { addresses, processes: hosted.measured(), ..options.load.clone() };
+    let load = Load { addresses, processes: hosted.measured_processes(), ..options.load.clone() };
     let measured = measure(options, load, Some(&hosted.description()));
-    hosted.cluster.end()?;
+    hosted.cluster.shut_down()?;
     measured
 }
 
-/// Runs the load and prints its findings. Fails if they are not representative of the servers.
+/// Runs the load and prints its results. Fails if they are not representative of the servers.
 fn measure(options: &Bench, load: Load, cluster: Option<&str>) -> anyhow::Result<()> {
-    let findings = generator::run(&load)?;
-    let json = report::json(&load, &findings, cluster);
-    options.output.print(|| report::text(&load, &findings, cluster), &json)?;
-    match findings.trouble() {
+    let results = generator::run(&load)?;
+    let json = report::json(&load, &results, cluster);
+    options.output.print(|| report::text(&load, &results, cluster), &json)?;
+    match results.problem() {
         Some(problem) => Err(Failure::new(exit::UNAVAILABLE, problem).into()),
         None => Ok(()),
     }
@@ -126,7 +126,7 @@ fn measure(options: &Bench, load: Load, cluster: Option<&str>) -> anyhow::Result
 
 /// Returns the first address of a host that accepts connections, or else the first one.
 fn resolve(address: &str) -> Result<SocketAddr, Failure> {
-    let found = dns::resolve_within(address, dns::SLOW_LOOKUP)
+    let found = dns::resolve_within(address, dns::LOOKUP_TIMEOUT)
         .map_err(|error| Failure::new(exit::UNAVAILABLE, format!("{address}: {error}")))?;
     let answers = |found: &&SocketAddr| TcpStream::connect_timeout(found, CONNECT_TIMEOUT).is_ok();
     Ok(*found.iter().find(answers).unwrap_or(&found[0]))

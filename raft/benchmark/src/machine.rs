@@ -11,9 +11,9 @@ use rustix::time::{ClockId, clock_gettime};
 use servers::os::{is_linux, kernel_file};
 
 /// Share of a core above which other work makes a measurement noisy.
-pub const MOST_FOREIGN: f64 = 0.15;
+pub const MAX_OTHER_CPU_SHARE: f64 = 0.15;
 /// Share of the machine above which the time taken by a hypervisor makes a measurement noisy.
-pub const MOST_STOLEN: f64 = 0.04;
+pub const MAX_STOLEN_CPU_SHARE: f64 = 0.04;
 
 /// Processes that belong to a measurement, besides this one, which is the generator.
 #[derive(Clone, Debug, Default)]
@@ -30,7 +30,7 @@ pub struct Usage {
     /// Share of a core used by the generator.
     pub generator: f64,
     /// Use by all servers together. `None` if none were named or one of them has ended.
-    pub servers: Option<Servers>,
+    pub servers: Option<ServerUsage>,
     /// Share of a core used by processes that do not belong to the measurement.
     pub foreign: f64,
     /// Time taken by a hypervisor, as a share of the whole machine.
@@ -39,7 +39,7 @@ pub struct Usage {
 
 /// Use by servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Servers {
+pub struct ServerUsage {
     /// User and system time.
     pub cpu: Duration,
     /// Resident memory at the end, in bytes.
@@ -49,7 +49,7 @@ pub struct Servers {
 impl Usage {
     /// Returns whether other work took so much that the measurement should not be quoted.
     pub fn is_noisy(&self) -> bool {
-        self.foreign > MOST_FOREIGN || self.stolen > MOST_STOLEN
+        self.foreign > MAX_OTHER_CPU_SHARE || self.stolen > MAX_STOLEN_CPU_SHARE
     }
 }
 
@@ -84,12 +84,12 @@ impl Reading {
         })
     }
 
-    /// Returns the use since an earlier reading. `others` comes from [`Others::since`] for the same
-    /// time.
-    pub fn since(&self, earlier: &Reading, others: Shares) -> Usage {
+    /// Returns the use since an earlier reading. `others` comes from [`OtherProcessTimes::since`]
+    /// for the same time.
+    pub fn since(&self, earlier: &Reading, others: OtherCpuShares) -> Usage {
         let seconds = (self.at - earlier.at).as_secs_f64().max(1e-9);
         let generator = self.generator.saturating_sub(earlier.generator).as_secs_f64();
-        let servers = self.servers.zip(earlier.servers).map(|(now, before)| Servers {
+        let servers = self.servers.zip(earlier.servers).map(|(now, before)| ServerUsage {
             cpu: Duration::from_secs_f64(in_seconds(now.own.saturating_sub(before.own))),
             memory: now.memory,
         });
@@ -115,7 +115,7 @@ impl Reading {
 /// CPU time of all processes that do not belong to a measurement, in ticks. Slow to read, as each
 /// process has a file of its own.
 #[derive(Clone, Copy, Debug)]
-pub struct Others {
+pub struct OtherProcessTimes {
     at: Instant,
     processes: u64,
     kernel: u64,
@@ -123,7 +123,7 @@ pub struct Others {
 
 /// CPU time of other processes, as shares of a core.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Shares {
+pub struct OtherCpuShares {
     /// Share of ordinary processes, which is foreign work.
     pub processes: f64,
     /// Share of kernel threads. They work for the processes that write and send most, which are
@@ -131,11 +131,11 @@ pub struct Shares {
     pub kernel: f64,
 }
 
-impl Others {
+impl OtherProcessTimes {
     /// Reads the times. A process's time includes that of ended children that it has waited for, so
     /// that the sum never falls because a process ends.
-    pub fn take(ours: &Processes) -> Others {
-        let mut others = Others { at: Instant::now(), processes: 0, kernel: 0 };
+    pub fn take(ours: &Processes) -> OtherProcessTimes {
+        let mut others = OtherProcessTimes { at: Instant::now(), processes: 0, kernel: 0 };
         for (id, process) in Process::all() {
             let is_ours = id == std::process::id() || ours.servers.contains(&id);
             if !is_ours && !ours.aside.contains(&id) {
@@ -148,10 +148,10 @@ impl Others {
     }
 
     /// Returns the shares of a core since an earlier reading.
-    pub fn since(&self, earlier: &Others) -> Shares {
+    pub fn since(&self, earlier: &OtherProcessTimes) -> OtherCpuShares {
         let seconds = (self.at - earlier.at).as_secs_f64().max(1e-9);
         let share = |now: u64, before| in_seconds(now.saturating_sub(before)) / seconds;
-        Shares {
+        OtherCpuShares {
             processes: share(self.processes, earlier.processes),
             kernel: share(self.kernel, earlier.kernel),
         }
@@ -159,22 +159,22 @@ impl Others {
 }
 
 /// Returns the resident memory of a process in bytes, or `None` if there is no such process.
-pub fn resident(id: u32) -> Option<u64> {
+pub fn resident_memory(id: u32) -> Option<u64> {
     Process::of(id).map(|process| process.memory)
 }
 
 /// Returns the memory that is free, or would be freed for a process that needs it, in bytes.
-pub fn available() -> Option<u64> {
+pub fn available_memory() -> Option<u64> {
     size_in("/proc/meminfo", "MemAvailable:")
 }
 
 /// Returns the most resident memory that a process has had, in bytes.
-pub fn peak(id: u32) -> Option<u64> {
+pub fn peak_memory(id: u32) -> Option<u64> {
     size_in(&format!("/proc/{id}/status"), "VmHWM:")
 }
 
-/// Lets [`peak`] begin anew (proc_pid_clear_refs(5)).
-pub fn forget_peak(id: u32) -> std::io::Result<()> {
+/// Resets the value that [`peak_memory`] returns (proc_pid_clear_refs(5)).
+pub fn reset_peak_memory(id: u32) -> std::io::Result<()> {
     if is_linux() { fs::write(format!("/proc/{id}/clear_refs"), "5") } else { Ok(()) }
 }
 
@@ -281,8 +281,8 @@ mod tests {
         let memory = 777 * page_size() as u64;
         let process = Process { own: 33, children: 77, memory, is_kernel: false };
         assert_eq!(Process::read(stat), Some(process));
-        assert_eq!(available() > Some(0), is_linux());
-        assert!(resident(std::process::id()) > Some(0));
+        assert_eq!(available_memory() > Some(0), is_linux());
+        assert!(resident_memory(std::process::id()) > Some(0));
         let gone = Processes { servers: vec![u32::MAX], aside: vec![] };
         assert_eq!(Reading::take(&gone).expect("counters").servers, None);
     }
@@ -308,7 +308,7 @@ mod tests {
         let used = |busy: u64, stolen: u64, processes, kernel| {
             let (busy, stolen) = (second * busy / 100, second * stolen / 100);
             let after = reading(1, [busy, stolen, 2 * second], 250, second / 2);
-            after.since(&reading(0, [0; 3], 0, 0), Shares { processes, kernel })
+            after.since(&reading(0, [0; 3], 0, 0), OtherCpuShares { processes, kernel })
         };
         let quiet = used(75, 0, 0.0, 0.0);
         assert_eq!((quiet.generator, quiet.foreign, quiet.stolen), (0.25, 0.0, 0.0));

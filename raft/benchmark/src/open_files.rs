@@ -8,7 +8,7 @@ const OTHERS: u64 = 64;
 
 /// Makes sure that this process can open this many connections. Fails if the hard limit is too low.
 /// `asked` then names what needs them.
-pub fn allow(connections: usize, asked: impl FnOnce() -> String) -> Result<(), Failure> {
+pub fn raise_limit(connections: usize, asked: impl FnOnce() -> String) -> Result<(), Failure> {
     let needed = connections as u64 + OTHERS;
     let limit = getrlimit(Resource::Nofile);
     if limit.current.is_none_or(|most| most >= needed) {

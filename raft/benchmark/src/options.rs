@@ -14,7 +14,7 @@ use structopt::StructOpt;
 use structopt::clap::AppSettings;
 
 use crate::machine::Processes;
-use crate::requests::{MOST_KEYS, Operation};
+use crate::requests::{MAX_KEYS, Operation};
 
 /// Benchmarks any server that speaks the Redis protocol
 #[derive(Debug, StructOpt)]
@@ -78,8 +78,8 @@ pub(crate) struct Compare {
     /// Duration of the leader's read lease, as in `raft set lease`
     #[structopt(long, value_name = "DURATION", default_value = "0", parse(try_from_str = argument_parsers::duration))]
     pub lease: Duration,
-    /// Also measures more clients and more requests in flight, and draws the curves as SVG files in
-    /// DIR
+    /// Also measures more clients and more requests in flight, and generates the curves as SVG
+    /// files in DIR
     #[structopt(long, value_name = "DIR", parse(from_os_str))]
     pub plots: Option<PathBuf>,
     /// Directory for the servers' logs, on a real disk [default: the system's directory for
@@ -210,13 +210,13 @@ impl Load {
         self.warm_up.unwrap_or((self.time / 5).min(Duration::from_secs(2)))
     }
 
-    /// Returns a name for messages: the operation and [`Load::width`].
+    /// Returns a name for messages: the operation and [`Load::describe_concurrency`].
     pub fn name(&self) -> String {
-        format!("{} {}", self.operation.name(), self.width())
+        format!("{} {}", self.operation.name(), self.describe_concurrency())
     }
 
     /// Returns the number of clients, and of requests in flight on each if that is more than one.
-    pub fn width(&self) -> String {
+    pub fn describe_concurrency(&self) -> String {
         match self.pipeline {
             1 => self.clients.to_string(),
             pipeline => format!("{} × {pipeline}", self.clients),
@@ -261,7 +261,7 @@ fn count(text: &str) -> Result<usize, String> {
 }
 
 fn keys(text: &str) -> Result<u64, String> {
-    within(text, "", 1..=MOST_KEYS)
+    within(text, "", 1..=MAX_KEYS)
 }
 
 fn rate(text: &str) -> Result<f64, String> {
@@ -290,7 +290,8 @@ fn expected_time(text: &str) -> String {
 }
 
 fn operation(text: &str) -> Result<Operation, String> {
-    let named = Operation::ALL.into_iter().find(|one| one.word().eq_ignore_ascii_case(text));
+    let named =
+        Operation::ALL.into_iter().find(|one| one.argument_name().eq_ignore_ascii_case(text));
     named.ok_or_else(|| format!("'{text}': expected set, incr, get or do"))
 }
 

@@ -1,4 +1,4 @@
-//! Starts a Redis server to be measured beside ours. Like ours, it syncs every write.
+//! Starts a Redis server to be compared with ours. Like ours, it syncs every write.
 
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -32,7 +32,7 @@ impl Redis {
     pub fn start(place: &BenchDirectory) -> anyhow::Result<Option<Redis>> {
         let port = Ports::claim(1).context("no port is free")?;
         let mut guard = Guard::start(&place.program()?, Some(&place.directory))?;
-        let process = match spawn(guard.folder(), port.first()) {
+        let process = match spawn(guard.directory(), port.first()) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             process => process.context("cannot start redis-server")?,
         };
@@ -57,8 +57,8 @@ impl Redis {
     }
 
     /// Starts a server that was killed, and waits until it has read its data.
-    pub fn start_again(&mut self) -> anyhow::Result<()> {
-        self.process = spawn(self.guard.folder(), self.address.port())?;
+    pub fn restart(&mut self) -> anyhow::Result<()> {
+        self.process = spawn(self.guard.directory(), self.address.port())?;
         self.guard.watch(&self.process)?;
         self.wait_until_ready()
     }

@@ -21,11 +21,11 @@ pub enum Outcome<'a> {
 
 /// Error for bytes that are no replies of the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Garbage;
+pub struct ProtocolError;
 
 /// State of the reply that is being received.
 #[derive(Clone, Debug, Default)]
-pub struct Replies {
+pub struct ReplyParser {
     /// The beginning of a line that is not complete.
     line: Vec<u8>,
     /// Number of bytes of a string that are still missing, including its line end.
@@ -35,13 +35,13 @@ pub struct Replies {
     within_array: bool,
 }
 
-impl Replies {
+impl ReplyParser {
     /// Processes received bytes, and calls `completed` for each reply that they complete.
     pub fn feed(
         &mut self,
         mut bytes: &[u8],
         mut completed: impl FnMut(Outcome<'_>),
-    ) -> Result<(), Garbage> {
+    ) -> Result<(), ProtocolError> {
         while !bytes.is_empty() {
             if self.string > 0 {
                 let taken = self.string.min(bytes.len() as u64);
@@ -62,7 +62,7 @@ impl Replies {
             }
             self.line.extend_from_slice(part);
             if self.line.len() > MOST_LINE {
-                return Err(Garbage);
+                return Err(ProtocolError);
             }
             if end.is_some() {
                 let line = std::mem::take(&mut self.line);
@@ -72,7 +72,11 @@ impl Replies {
         Ok(())
     }
 
-    fn line(&mut self, line: &[u8], completed: impl FnMut(Outcome<'_>)) -> Result<(), Garbage> {
+    fn line(
+        &mut self,
+        line: &[u8],
+        completed: impl FnMut(Outcome<'_>),
+    ) -> Result<(), ProtocolError> {
         let (kind, rest) = line.split_at(1);
         let rest = rest.trim_ascii_end();
         let length = || std::str::from_utf8(rest).ok()?.parse::<i64>().ok();
@@ -90,9 +94,9 @@ impl Replies {
                     self.within_array = true;
                     Outcome::Done
                 }
-                _ => return Err(Garbage),
+                _ => return Err(ProtocolError),
             },
-            _ => return Err(Garbage),
+            _ => return Err(ProtocolError),
         };
         self.value(outcome, completed);
         Ok(())
@@ -114,8 +118,8 @@ mod tests {
     use super::*;
 
     /// Returns what is reported of these bytes if they arrive in parts that end at `cuts`.
-    fn told(bytes: &[u8], cuts: &[usize]) -> Result<Vec<String>, Garbage> {
-        let mut replies = Replies::default();
+    fn told(bytes: &[u8], cuts: &[usize]) -> Result<Vec<String>, ProtocolError> {
+        let mut replies = ReplyParser::default();
         let mut told = Vec::new();
         let mut begin = 0;
         for end in cuts.iter().copied().chain([bytes.len()]) {
@@ -152,7 +156,7 @@ mod tests {
         let long = [b"+".as_slice(), &[b'x'; MOST_LINE + 1]].concat();
         let array = b"*99999999999999999999\r\n";
         for bytes in [&b"HTTP/1.1 400\r\n"[..], b"$x\r\n", b"$-2\r\n", b"\r\n", array, &long] {
-            assert_eq!(told(bytes, &[]), Err(Garbage), "{}", bytes.escape_ascii());
+            assert_eq!(told(bytes, &[]), Err(ProtocolError), "{}", bytes.escape_ascii());
         }
         let text = "E".repeat(1_000);
         let told = told(format!("-{text}\r\n+OK\r\n").as_bytes(), &[500]).expect("replies");

@@ -1,27 +1,27 @@
-//! Formats the findings of a load, as text and as JSON. Also formats numbers and tables for people.
+//! Formats the results of a load, as text and as JSON. Also formats numbers and tables for people.
 
 use std::time::Duration;
 
 use comfy_table::{CellAlignment, Table, presets};
 use serde_json::{Value, json};
 
-use crate::findings::Findings;
 use crate::options::Load;
+use crate::results::LoadResults;
 
 /// Share of a core above which the generator may be the bottleneck, instead of the servers.
 const BUSY_GENERATOR: f64 = 0.9;
 
-/// Returns the findings of a load as JSON. Names, units and meanings must never change. Shares are
+/// Returns the results of a load as JSON. Names, units and meanings must never change. Shares are
 /// of one core, except for `stolen`, which is of the whole machine. `cluster` describes the cluster
 /// if it was created for this load.
-pub fn json(load: &Load, findings: &Findings, cluster: Option<&str>) -> Value {
-    let usage = findings.usage;
+pub fn json(load: &Load, results: &LoadResults, cluster: Option<&str>) -> Value {
+    let usage = results.usage;
     // Unless the servers' processes are known, their work cannot be told from foreign work.
     let known = usage.filter(|usage| usage.servers.is_some());
     let servers = usage.and_then(|usage| usage.servers).map(|servers| {
         json!({
-            "cpu": servers.cpu.as_secs_f64() / findings.time.as_secs_f64().max(1e-9),
-            "cpu_us_per_operation": findings.cpu_per_operation().map(in_micros),
+            "cpu": servers.cpu.as_secs_f64() / results.time.as_secs_f64().max(1e-9),
+            "cpu_us_per_operation": results.cpu_per_operation().map(in_micros),
             "memory_bytes": servers.memory,
         })
     });
@@ -35,20 +35,20 @@ pub fn json(load: &Load, findings: &Findings, cluster: Option<&str>) -> Value {
         "keys": load.keys,
         "rate": load.rate,
         "warm_up_seconds": load.warm_up().as_secs_f64(),
-        "seconds": findings.time.as_secs_f64(),
-        "operations": findings.operations,
-        "operations_per_second": findings.rate(),
+        "seconds": results.time.as_secs_f64(),
+        "operations": results.operations,
+        "operations_per_second": results.rate(),
         "latency_us": {
-            "p50": findings.micros(0.5),
-            "p99": findings.micros(0.99),
-            "p999": findings.micros(0.999),
-            "max": findings.micros(1.0),
+            "p50": results.latency_quantile(0.5),
+            "p99": results.latency_quantile(0.99),
+            "p999": results.latency_quantile(0.999),
+            "max": results.latency_quantile(1.0),
         },
-        "errors": findings.errors,
-        "first_error": findings.first_error,
-        "nothing": findings.nothing,
-        "unanswered": findings.unanswered,
-        "lost": findings.lost,
+        "errors": results.errors,
+        "first_error": results.first_error,
+        "nothing": results.nothing,
+        "unanswered": results.unanswered,
+        "lost": results.lost,
         "generator_cpu": usage.map(|usage| usage.generator),
         "servers": servers,
         "foreign": known.map(|usage| usage.foreign),
@@ -57,33 +57,34 @@ pub fn json(load: &Load, findings: &Findings, cluster: Option<&str>) -> Value {
     })
 }
 
-/// Returns the findings of a load as text. `cluster` is as for [`json()`].
-pub fn text(load: &Load, findings: &Findings, cluster: Option<&str>) -> String {
-    let mut lines = vec![headline(load, findings)];
+/// Returns the results of a load as text. `cluster` is as for [`json()`].
+pub fn text(load: &Load, results: &LoadResults, cluster: Option<&str>) -> String {
+    let mut lines = vec![headline(load, results)];
     lines.extend(cluster.map(str::to_owned));
     let mut line = |name: &str, text: String| lines.push(format!("{name:<11} {text}"));
-    let rate = rounded(findings.rate());
-    line("operations", format!("{rate}/s ({} in all)", findings.operations));
-    let [p50, p99, p999, max] = [0.5, 0.99, 0.999, 1.0].map(|share| took(findings.micros(share)));
+    let rate = format_rounded(results.rate());
+    line("operations", format!("{rate}/s ({} in all)", results.operations));
+    let [p50, p99, p999, max] =
+        [0.5, 0.99, 0.999, 1.0].map(|share| format_micros(results.latency_quantile(share)));
     line("latency", format!("p50 {p50} · p99 {p99} · p99.9 {p999} · max {max}"));
-    line("errors", errors(findings));
-    if findings.nothing > 0 {
-        line("not found", format!("{} keys did not exist", findings.nothing));
+    line("errors", errors(results));
+    if results.nothing > 0 {
+        line("not found", format!("{} keys did not exist", results.nothing));
     }
-    if findings.unanswered > 0 {
-        line("unanswered", format!("{} requests", findings.unanswered));
+    if results.unanswered > 0 {
+        line("unanswered", format!("{} requests", results.unanswered));
     }
-    for (reason, count) in &findings.lost {
+    for (reason, count) in &results.lost {
         line("lost", format!("{count} of {} connections: {reason}", load.clients));
     }
-    let Some(usage) = findings.usage else { return lines.join("\n") };
+    let Some(usage) = results.usage else { return lines.join("\n") };
     let busy = if usage.generator > BUSY_GENERATOR { "; it may be the bottleneck" } else { "" };
     line("generator", format!("{} of a core{busy}", percent(usage.generator)));
     let stolen = percent(usage.stolen);
     if let Some(servers) = usage.servers {
-        let each = findings.cpu_per_operation().map(in_micros);
+        let each = results.cpu_per_operation().map(in_micros);
         let each = each.map_or(String::new(), |cpu| format!("{cpu:.1} µs of CPU per operation · "));
-        let share = percent(servers.cpu.as_secs_f64() / findings.time.as_secs_f64().max(1e-9));
+        let share = percent(servers.cpu.as_secs_f64() / results.time.as_secs_f64().max(1e-9));
         let memory = bytes(servers.memory as f64);
         line("servers", format!("{each}{share} of a core · {memory} resident"));
         let noisy = if usage.is_noisy() { "; too noisy to be reliable" } else { "" };
@@ -96,12 +97,12 @@ pub fn text(load: &Load, findings: &Findings, cluster: Option<&str>) -> String {
     lines.join("\n")
 }
 
-fn headline(load: &Load, findings: &Findings) -> String {
+fn headline(load: &Load, results: &LoadResults) -> String {
     let Load { operation, size, keys, clients, pipeline, .. } = load;
     let value =
         if operation.has_value() { format!(", values of {size} bytes") } else { String::new() };
     let rate = load.rate.map_or(String::new(), |rate| format!(", target rate {rate}/s"));
-    let (seconds, warm_up) = (findings.time.as_secs_f64(), load.warm_up().as_secs_f64());
+    let (seconds, warm_up) = (results.time.as_secs_f64(), load.warm_up().as_secs_f64());
     let addresses: Vec<String> = load.addresses.iter().map(ToString::to_string).collect();
     format!(
         "{}{value}, {keys} keys, {clients} clients × {pipeline} in flight{rate}, {seconds:.1} s after \
@@ -111,9 +112,9 @@ fn headline(load: &Load, findings: &Findings) -> String {
     )
 }
 
-fn errors(findings: &Findings) -> String {
-    let Some(first) = &findings.first_error else { return "none".to_owned() };
-    let words = findings.errors.iter().map(|(word, count)| format!("{word} {count}"));
+fn errors(results: &LoadResults) -> String {
+    let Some(first) = &results.first_error else { return "none".to_owned() };
+    let words = results.errors.iter().map(|(word, count)| format!("{word} {count}"));
     format!("{}; the first: {first}", words.collect::<Vec<_>>().join(" · "))
 }
 
@@ -143,11 +144,11 @@ pub fn in_micros(duration: Duration) -> f64 {
 }
 
 /// Formats microseconds with a suitable unit, such as `1.23 ms`.
-pub fn took(micros: f64) -> String {
+pub fn format_micros(micros: f64) -> String {
     match micros {
-        ..1e3 => rounded(micros) + " µs",
-        1e3..1e6 => rounded(micros / 1e3) + " ms",
-        _ => rounded(micros / 1e6) + " s",
+        ..1e3 => format_rounded(micros) + " µs",
+        1e3..1e6 => format_rounded(micros / 1e3) + " ms",
+        _ => format_rounded(micros / 1e6) + " s",
     }
 }
 
@@ -156,20 +157,20 @@ pub fn bytes(bytes: f64) -> String {
     let units = [("GiB", 30), ("MiB", 20), ("KiB", 10)];
     let fitting = units.into_iter().find(|(_, shift)| bytes >= f64::from(1 << shift));
     let (unit, shift) = fitting.unwrap_or(("B", 0));
-    format!("{} {unit}", rounded(bytes / f64::from(1 << shift)))
+    format!("{} {unit}", format_rounded(bytes / f64::from(1 << shift)))
 }
 
 /// Formats a number with three digits, or as a whole number if it has more.
-pub fn rounded(number: f64) -> String {
+pub fn format_rounded(number: f64) -> String {
     match number {
         ..10.0 => format!("{number:.2}"),
         10.0..100.0 => format!("{number:.1}"),
-        _ => grouped(number),
+        _ => format_thousands(number),
     }
 }
 
 /// Formats a number as a whole one, with commas between thousands.
-pub fn grouped(number: f64) -> String {
+pub fn format_thousands(number: f64) -> String {
     let mut text = format!("{number:.0}");
     let mut at = text.len();
     while at > 3 {
@@ -198,12 +199,15 @@ mod tests {
             (212_345.0, "212 ms"),
             (2_500_000.0, "2.50 s"),
         ] {
-            assert_eq!(took(micros), text);
+            assert_eq!(format_micros(micros), text);
         }
         for (number, text) in [(0.0, "0.00 B"), (1_023.0, "1,023 B"), (3.5e6, "3.34 MiB")] {
             assert_eq!(bytes(number), text);
         }
-        assert_eq!([rounded(43_210.4), rounded(1_234_567.0)], ["43,210", "1,234,567"]);
+        assert_eq!(
+            [format_rounded(43_210.4), format_rounded(1_234_567.0)],
+            ["43,210", "1,234,567"]
+        );
         assert_eq!(percent(0.156), "16 %");
     }
 }

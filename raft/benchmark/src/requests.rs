@@ -18,7 +18,7 @@ use crate::options::Load;
 const DIGITS: usize = 12;
 
 /// Maximum number of keys that `DIGITS` can tell apart.
-pub const MOST_KEYS: u64 = 10_u64.pow(DIGITS as u32);
+pub const MAX_KEYS: u64 = 10_u64.pow(DIGITS as u32);
 
 /// The command that a load sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +39,7 @@ impl Operation {
         [Operation::Set, Operation::Incr, Operation::Get, Operation::Do];
 
     /// Returns the operation's name on the command line.
-    pub fn word(self) -> &'static str {
+    pub fn argument_name(self) -> &'static str {
         match self {
             Operation::Set => "set",
             Operation::Incr => "incr",
@@ -64,7 +64,7 @@ impl Operation {
     }
 }
 
-/// Generates the requests of one load. Keys are drawn uniformly, from a seed.
+/// Generates the requests of one load. Keys are chosen uniformly, from a seed.
 #[derive(Clone, Debug)]
 pub struct Requests {
     template: Vec<u8>,

@@ -10,11 +10,11 @@ use anyhow::{Context, anyhow};
 use console::exit::{self, Failure};
 use serde::Serialize;
 
-use crate::findings::Findings;
 use crate::generator;
 use crate::machine::Usage;
 use crate::options::Load;
 use crate::report::in_micros;
+use crate::results::LoadResults;
 
 /// Figures of one server under one load. There is none if the server failed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
@@ -45,25 +45,25 @@ pub struct Sample {
 
 impl Sample {
     /// Returns the figures of a load, or `None` if the servers' CPU time is not known.
-    pub fn of(findings: &Findings) -> Option<Sample> {
-        let usage = findings.usage?;
+    pub fn of(results: &LoadResults) -> Option<Sample> {
+        let usage = results.usage?;
         let Usage { generator, foreign, stolen, .. } = usage;
         Some(Sample {
-            rate: findings.rate(),
-            p50: findings.micros(0.5),
-            p99: findings.micros(0.99),
-            cpu: in_micros(findings.cpu_per_operation()?),
+            rate: results.rate(),
+            p50: results.latency_quantile(0.5),
+            p99: results.latency_quantile(0.99),
+            cpu: in_micros(results.cpu_per_operation()?),
             generator,
             foreign,
             stolen,
             noisy: usage.is_noisy(),
-            longest: findings.micros(1.0),
-            time: findings.time,
+            longest: results.latency_quantile(1.0),
+            time: results.time,
         })
     }
 
     /// Returns this sample as one that is quoted together with another: it is noisy if either is.
-    pub fn quoted_with(self, other: &Sample) -> Sample {
+    pub fn with_noise_of(self, other: &Sample) -> Sample {
         Sample {
             foreign: self.foreign.max(other.foreign),
             stolen: self.stolen.max(other.stolen),
@@ -80,29 +80,29 @@ pub fn sample(load: &Load, name: &str) -> anyhow::Result<Sample> {
 }
 
 /// Measures a server for as long as `work` runs, but no longer than the load's time.
-pub fn beside<T>(
+pub fn sample_during<T>(
     load: &Load,
     name: &str,
     work: impl FnOnce() -> anyhow::Result<T>,
 ) -> anyhow::Result<(T, Sample)> {
     let stop = AtomicBool::new(false);
-    let (done, findings) = thread::scope(|scope| {
+    let (done, results) = thread::scope(|scope| {
         let loading = scope.spawn(|| generator::run_until(load, &stop));
         let done = work();
         stop.store(true, Ordering::Relaxed);
         (done, loading.join())
     });
     let done = done?;
-    let findings = findings.map_err(|_| anyhow!("{name}: the load generator panicked"))??;
-    Ok((done, checked(load, name, &findings)?))
+    let results = results.map_err(|_| anyhow!("{name}: the load generator panicked"))??;
+    Ok((done, checked(load, name, &results)?))
 }
 
-fn checked(load: &Load, name: &str, findings: &Findings) -> anyhow::Result<Sample> {
+fn checked(load: &Load, name: &str, results: &LoadResults) -> anyhow::Result<Sample> {
     let what = || format!("{name}, {}", load.name());
-    if let Some(problem) = findings.trouble() {
+    if let Some(problem) = results.problem() {
         return Err(Failure::new(exit::UNAVAILABLE, format!("{}: {problem}", what())).into());
     }
-    Sample::of(findings).with_context(|| format!("{}: nothing was measured", what()))
+    Sample::of(results).with_context(|| format!("{}: nothing was measured", what()))
 }
 
 /// Takes samples until the machine does no other work during one, but at most `tries`, and returns
@@ -122,7 +122,7 @@ pub fn first_clean(
 
 /// Measures each of several servers once, and returns the samples by their numbers. In every second
 /// round the last server comes first, so that the first turn is not always the same server's.
-pub fn in_turn(
+pub fn sample_each(
     round: u64,
     servers: usize,
     mut sample: impl FnMut(usize) -> anyhow::Result<Sample>,
@@ -157,7 +157,7 @@ mod tests {
     fn servers_take_turns_and_samples_keep_their_places() {
         for (round, expected) in [(0, [0, 1, 2]), (1, [2, 0, 1])] {
             let mut order = Vec::new();
-            let samples = in_turn(round, 3, |number| {
+            let samples = sample_each(round, 3, |number| {
                 order.push(number);
                 Ok(Sample { rate: number as f64, ..Sample::default() })
             });

@@ -6,7 +6,7 @@ use std::path::Path;
 use serde::Serialize;
 
 use crate::plots::{self, Panel};
-use crate::report::{bytes, percent, rounded, table, took};
+use crate::report::{bytes, format_micros, format_rounded, percent, table};
 use crate::samples::Sample;
 
 /// A column of the table: the name of the figure in JSON, the title, and the unit. `rate`, `p99`
@@ -28,7 +28,7 @@ pub enum Unit {
 
 /// Description of one panel of a plot.
 #[derive(Clone, Copy, Debug)]
-pub struct Drawn {
+pub struct PanelSpec {
     /// The figures that are drawn, with their unit.
     pub caption: &'static str,
     /// Names of the figures, each with the name of its curve, which may be empty if there is only
@@ -39,12 +39,12 @@ pub struct Drawn {
 }
 
 /// Describes a panel.
-pub const fn drawn(
+pub const fn panel_spec(
     caption: &'static str,
     figures: &'static [(&'static str, &'static str)],
     scale: f64,
-) -> Drawn {
-    Drawn { caption, figures, scale }
+) -> PanelSpec {
+    PanelSpec { caption, figures, scale }
 }
 
 /// Figures that were measured together.
@@ -106,9 +106,9 @@ impl Point {
 impl Unit {
     fn text(self, figure: f64) -> String {
         match self {
-            Unit::Number => rounded(figure),
+            Unit::Number => format_rounded(figure),
             Unit::Bytes => bytes(figure),
-            Unit::Micros => took(figure),
+            Unit::Micros => format_micros(figure),
             Unit::Share => format!("{figure:.2}"),
         }
     }
@@ -136,7 +136,7 @@ impl Series {
         &self,
         axis: &str,
         columns: &[Column],
-        panels: [Drawn; 2],
+        panels: [PanelSpec; 2],
         path: &Path,
     ) -> anyhow::Result<()> {
         let mut causes: Vec<&str> = self.points.iter().map(|point| &*point.at).collect();
@@ -148,7 +148,7 @@ impl Series {
 
     /// Returns a panel with a curve for each load and figure. Noisy points are left out, except for
     /// figures in bytes, which do not depend on other work.
-    fn panel(&self, columns: &[Column], drawn: &Drawn, causes: &[&str]) -> Panel {
+    fn panel(&self, columns: &[Column], drawn: &PanelSpec, causes: &[&str]) -> Panel {
         let is_of_bytes =
             |figure| columns.iter().any(|(name, _, unit)| *name == figure && *unit == Unit::Bytes);
         let mut panel = Panel { caption: drawn.caption, curves: Vec::new() };
@@ -174,9 +174,9 @@ mod tests {
 
     const COLUMNS: &[Column] =
         &[("rate", "operations/s", Unit::Number), ("memory", "memory", Unit::Bytes)];
-    const PANELS: [Drawn; 2] = [
-        drawn("KiB", &[("memory", "")], 1.0 / 1_024.0),
-        drawn("p99 in ms", &[("p99", "p99")], 1e-3),
+    const PANELS: [PanelSpec; 2] = [
+        panel_spec("KiB", &[("memory", "")], 1.0 / 1_024.0),
+        panel_spec("p99 in ms", &[("p99", "p99")], 1e-3),
     ];
 
     fn series() -> Series {

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use config::Transport;
 use console::exit::{self, Failure};
-use testbed::builder::{Builder, Pace, Setup};
+use testbed::builder::{Builder, Setup, Timing};
 use testbed::cluster::Cluster;
 use testbed::node::Node;
 use testbed::view::View;
@@ -22,7 +22,7 @@ pub const TIMEOUT: Duration = Duration::from_secs(300);
 /// The variable of `cluster.secret`.
 const SECRET: &str = "RAFT_CLUSTER_SECRET";
 
-/// A server or cluster that can be measured beside others.
+/// A server or cluster that can be compared with others.
 pub trait Server {
     /// Returns a short name, for messages and plots.
     fn name(&self) -> String;
@@ -38,7 +38,7 @@ pub trait Server {
 
 /// A cluster of our nodes, which are connected directly instead of through the test bed's links.
 #[derive(Debug)]
-pub struct Hosted {
+pub struct TestCluster {
     /// The nodes.
     pub cluster: Cluster,
     /// Whether the load is sent to all nodes, not only to the leader.
@@ -49,17 +49,21 @@ pub struct Hosted {
 
 /// Describes a cluster with this number of nodes and the default configuration, but for the
 /// secret in the environment, whose cost can so be measured.
-pub fn usual(nodes: u16, transport: Option<Transport>) -> Setup {
+pub fn default_builder(nodes: u16, transport: Option<Transport>) -> Setup {
     let transport = transport.unwrap_or_default();
     let secret = std::env::var(SECRET).ok().map(|secret| (SECRET, &*secret.leak()));
     let settings = Vec::from_iter(secret).leak();
-    Setup { nodes, absent: 0, pace: Pace::Usual, transport, has_links: false, settings }
+    Setup { nodes, absent: 0, pace: Timing::Usual, transport, has_links: false, settings }
 }
 
-impl Hosted {
+impl TestCluster {
     /// Creates and starts a cluster.
-    pub fn start(place: &BenchDirectory, setup: Setup, spread: bool) -> anyhow::Result<Hosted> {
-        let mut builder = Builder::from(setup).within(&place.directory);
+    pub fn start(
+        place: &BenchDirectory,
+        setup: Setup,
+        spread: bool,
+    ) -> anyhow::Result<TestCluster> {
+        let mut builder = Builder::from(setup).temporary_parent(&place.directory);
         if let Some(program) = &place.program {
             builder = builder.program(program);
         }
@@ -69,7 +73,7 @@ impl Hosted {
         let has_secret = setup.settings.iter().any(|(name, _)| *name == SECRET);
         let secret = if has_secret { " with a secret" } else { "" };
         let description = format!("{nodes} {plural} over {transport}{secret}, logs on {place}");
-        Ok(Hosted { cluster, spread, transport, description })
+        Ok(TestCluster { cluster, spread, transport, description })
     }
 
     /// Lets leaders answer reads by themselves for this long after a majority has answered.
@@ -83,7 +87,7 @@ impl Hosted {
 
     /// Waits for a leader. Returns its number and that of a follower, which does not exist if the
     /// cluster has only one node.
-    pub fn roles(&mut self) -> anyhow::Result<(usize, usize)> {
+    pub fn leader_and_follower(&mut self) -> anyhow::Result<(usize, usize)> {
         let (leader, ..) = self.cluster.wait_for_leader(Instant::now())?;
         Ok((leader, if leader == 1 { 2 } else { 1 }))
     }
@@ -94,7 +98,7 @@ impl Hosted {
     }
 
     /// Returns the addresses of all nodes for clients.
-    pub fn all(&self) -> anyhow::Result<Vec<SocketAddr>> {
+    pub fn all_addresses(&self) -> anyhow::Result<Vec<SocketAddr>> {
         (1..=self.cluster.nodes.len()).map(|number| self.address(number)).collect()
     }
 
@@ -116,7 +120,7 @@ impl Hosted {
         let begin = Instant::now();
         while !holds(&mut self.cluster) {
             let late = || format!("{otherwise} after {} s", TIMEOUT.as_secs());
-            let ended = self.cluster.nodes.iter_mut().find_map(Node::ended);
+            let ended = self.cluster.nodes.iter_mut().find_map(Node::take_exit_description);
             if let Some(why) = ended.or_else(|| (begin.elapsed() > TIMEOUT).then(late)) {
                 return Err(Failure::new(exit::UNAVAILABLE, why).into());
             }
@@ -126,12 +130,12 @@ impl Hosted {
     }
 
     /// Returns the cluster's processes as those of the measured servers.
-    pub fn measured(&self) -> Processes {
+    pub fn measured_processes(&self) -> Processes {
         Processes { servers: self.processes(), aside: Vec::new() }
     }
 }
 
-impl Server for Hosted {
+impl Server for TestCluster {
     fn name(&self) -> String {
         format!("raft, {} nodes over {}", self.cluster.nodes.len(), self.transport)
     }
@@ -142,9 +146,9 @@ impl Server for Hosted {
 
     fn addresses(&mut self) -> anyhow::Result<Vec<SocketAddr>> {
         if self.spread {
-            return self.all();
+            return self.all_addresses();
         }
-        let (leader, _) = self.roles()?;
+        let (leader, _) = self.leader_and_follower()?;
         Ok(vec![self.address(leader)?])
     }
 
@@ -153,6 +157,6 @@ impl Server for Hosted {
     }
 
     fn end(self: Box<Self>) -> anyhow::Result<()> {
-        self.cluster.end()
+        self.cluster.shut_down()
     }
 }

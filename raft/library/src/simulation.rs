@@ -66,7 +66,7 @@ use crate::{Application, DiskMachine, MemoryMachine, StateMachine};
 
 pub use simulation::checks::Violation;
 pub use simulation::counters::{Named, Tally};
-pub use simulation::coverage::{BATCH, Mark};
+pub use simulation::coverage::{MIN_SEEDS_FOR_COVERAGE, Mark};
 pub use simulation::profiles::Profile;
 pub use simulation::seeds::{Failed, FailedSeed, STEPS, Seeds, kinds, nodes, running};
 pub use simulation::settings::Kind;

@@ -3,12 +3,12 @@
 /// A set of numbers. Full words at the front are only counted, and empty words at the end are left
 /// out, so that equal sets have equal fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Bits {
+pub struct BitSet {
     full: u32,
     words: Vec<u64>,
 }
 
-impl Bits {
+impl BitSet {
     /// Returns whether `number` is in the set.
     pub fn contains(&self, number: usize) -> bool {
         let Some(word) = (number / 64).checked_sub(self.full as usize) else { return true };
@@ -16,7 +16,7 @@ impl Bits {
     }
 
     /// A copy of the set with one more number.
-    pub fn with(&self, number: usize) -> Bits {
+    pub fn with(&self, number: usize) -> BitSet {
         let mut bits = self.clone();
         bits.insert(number);
         bits
@@ -58,7 +58,7 @@ impl Bits {
     }
 
     /// Whether all of this set's numbers are in the other.
-    pub fn is_subset(&self, other: &Bits) -> bool {
+    pub fn is_subset(&self, other: &BitSet) -> bool {
         let end = self.full as usize + self.words.len();
         (0..end).all(|word| self.word(word) & !other.word(word) == 0)
     }

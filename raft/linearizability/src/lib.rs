@@ -16,7 +16,7 @@ mod timing;
 use std::collections::HashMap;
 use std::hash::Hash;
 
-use crate::single_object_search::{Budget, Exhausted, Object, Slot};
+use crate::single_object_search::{Budget, BudgetExhausted, ObjectSearch, Slot};
 
 /// The specification of the checked system.
 pub trait Model {
@@ -99,15 +99,15 @@ pub fn check<M: Model>(model: &M, history: &[Event<M::Operation>], budget: u64) 
         let (after, variants) = (previous.into_iter().collect(), vec![&one.operation]);
         slots.push(Slot { event, span, after, variants, is_shared: false, is_joint: false });
     }
-    let mut object = Object::new(Borrowed(model), slots);
+    let mut object = ObjectSearch::new(Borrowed(model), slots);
     match object.is_completable(object.root(), &mut Budget(budget)) {
         Ok(true) => Verdict::Linearizable,
-        Ok(false) => Verdict::NotLinearizable(report::of_object(
+        Ok(false) => Verdict::NotLinearizable(report::describe_object(
             &object,
             |event| report::line(history, event, model.describe(&history[event].operation)),
             |state| model.describe_state(state),
         )),
-        Err(Exhausted) => Verdict::Unknown,
+        Err(BudgetExhausted) => Verdict::Unknown,
     }
 }
 

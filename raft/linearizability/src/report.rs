@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::single_object_search::Object;
+use crate::single_object_search::ObjectSearch;
 use crate::{Event, Model};
 
 /// Maximum number of operations or states in one list.
@@ -14,24 +14,25 @@ const WIDTH: usize = 160;
 
 /// Describes why an object's operations have no order. `describe` turns the `event` of a slot into
 /// a line.
-pub fn of_object<M: Model>(
-    object: &Object<M>,
+pub fn describe_object<M: Model>(
+    object: &ObjectSearch<M>,
     describe: impl Fn(usize) -> String,
     describe_state: impl Fn(&M::State) -> String,
 ) -> String {
     let (count, ids) = object.furthest();
     let mut lines = vec![format!(
         "{count} of {} operations that returned can be put in order, no more. This one cannot:",
-        object.returned()
+        object.returned_count()
     )];
     let waiting: BTreeSet<(u64, usize)> = ids.iter().flat_map(|id| object.waiting(*id)).collect();
     let mut waiting = waiting.into_iter().map(|(_, event)| event);
     let unplaced = waiting.next();
     extend(&mut lines, unplaced.map(&describe));
     lines.push(String::from("At the moments it could have taken effect, the state could be:"));
-    let mut states: Vec<String> = (object.met_with(count.saturating_sub(NEAR), unplaced))
-        .map(|id| describe_state(object.state(id)))
-        .collect();
+    let mut states: Vec<String> = (object
+        .configurations_allowing(count.saturating_sub(NEAR), unplaced))
+    .map(|id| describe_state(object.state(id)))
+    .collect();
     states.sort();
     states.dedup();
     extend(&mut lines, states);

@@ -24,7 +24,7 @@
 use std::collections::HashMap;
 
 use crate::Model;
-use crate::bits::Bits;
+use crate::bits::BitSet;
 use crate::timing::Span;
 
 /// An operation as one object sees it.
@@ -44,26 +44,26 @@ pub struct Slot<O> {
 }
 
 /// The number of a configuration.
-pub type Id = u32;
+pub type ConfigurationId = u32;
 
 /// An operation that takes effect next.
 #[derive(Clone, Copy, Debug)]
 pub struct Move {
     pub event: usize,
     pub variant: usize,
-    pub next: Id,
+    pub next: ConfigurationId,
 }
 
 /// The budget is used up.
 #[derive(Debug)]
-pub struct Exhausted;
+pub struct BudgetExhausted;
 
 /// Number of steps left.
 pub struct Budget(pub u64);
 
 impl Budget {
-    pub fn spend(&mut self) -> Result<(), Exhausted> {
-        self.0 = self.0.checked_sub(1).ok_or(Exhausted)?;
+    pub fn spend(&mut self) -> Result<(), BudgetExhausted> {
+        self.0 = self.0.checked_sub(1).ok_or(BudgetExhausted)?;
         Ok(())
     }
 }
@@ -78,14 +78,14 @@ enum Fate {
 /// A configuration without the set of unknown operations used up.
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Core {
-    done: Bits,
+    done: BitSet,
     state: u32,
     without: Option<u32>,
 }
 
 struct Configuration {
     core: Core,
-    used: Bits,
+    used: BitSet,
     /// Number of definite operations that have taken effect.
     count: usize,
     fate: Fate,
@@ -100,13 +100,13 @@ enum Try {
 }
 
 struct Frame {
-    id: Id,
+    id: ConfigurationId,
     tries: Vec<Try>,
     next: usize,
 }
 
 /// One object and its part of the history.
-pub struct Object<M: Model> {
+pub struct ObjectSearch<M: Model> {
     model: M,
     /// Operations that returned, sorted by `invoked`.
     definite: Vec<Slot<M::Operation>>,
@@ -119,11 +119,11 @@ pub struct Object<M: Model> {
     states: Vec<M::State>,
     state_ids: HashMap<M::State, u32>,
     configurations: Vec<Configuration>,
-    ids: HashMap<Core, Vec<Id>>,
+    ids: HashMap<Core, Vec<ConfigurationId>>,
 }
 
-impl<M: Model> Object<M> {
-    pub fn new(model: M, slots: Vec<Slot<M::Operation>>) -> Object<M> {
+impl<M: Model> ObjectSearch<M> {
+    pub fn new(model: M, slots: Vec<Slot<M::Operation>>) -> ObjectSearch<M> {
         let mut by_time: Vec<usize> = (0..slots.len()).collect();
         by_time.sort_by_key(|place| slots[*place].span.invoked);
         let (known, _): (Vec<usize>, Vec<usize>) =
@@ -138,7 +138,7 @@ impl<M: Model> Object<M> {
         unknown.sort_by_key(|slot| slot.span.invoked);
         let twin = twins(&model, &unknown);
         let initial = model.initial();
-        let mut object = Object {
+        let mut object = ObjectSearch {
             model,
             definite,
             previous,
@@ -150,14 +150,14 @@ impl<M: Model> Object<M> {
             ids: HashMap::new(),
         };
         let state = object.name_state(initial);
-        let core = Core { done: Bits::default(), state, without: None };
-        object.name(core, Bits::default(), 0);
+        let core = Core { done: BitSet::default(), state, without: None };
+        object.name(core, BitSet::default(), 0);
         object
     }
 
     /// The maximum number of definite operations that could be ordered, and the configurations
     /// after that many.
-    pub fn furthest(&self) -> (usize, Vec<Id>) {
+    pub fn furthest(&self) -> (usize, Vec<ConfigurationId>) {
         let count = self.configurations.iter().map(|one| one.count).max().unwrap_or(0);
         let ids = (0..).zip(&self.configurations).filter(|(_, one)| one.count == count);
         (count, ids.map(|(id, _)| id).collect())
@@ -165,7 +165,11 @@ impl<M: Model> Object<M> {
 
     /// Configurations after at least `count` definite operations in which the event could come
     /// next, by time and connection.
-    pub fn met_with(&self, count: usize, event: Option<usize>) -> impl Iterator<Item = Id> + '_ {
+    pub fn configurations_allowing(
+        &self,
+        count: usize,
+        event: Option<usize>,
+    ) -> impl Iterator<Item = ConfigurationId> + '_ {
         let late = (0..).zip(&self.configurations).filter(move |(_, one)| one.count >= count);
         late.map(|(id, _)| id).filter(move |id| {
             self.candidates(*id).0.iter().any(|index| Some(self.definite[*index].event) == event)
@@ -173,13 +177,13 @@ impl<M: Model> Object<M> {
     }
 
     /// Number of operations that returned.
-    pub fn returned(&self) -> usize {
+    pub fn returned_count(&self) -> usize {
         self.definite.len()
     }
 
     /// The operations that could come next by time and connection, whatever their answer, each with
     /// its deadline. If there is none, all that are left.
-    pub fn waiting(&self, id: Id) -> impl Iterator<Item = (u64, usize)> + '_ {
+    pub fn waiting(&self, id: ConfigurationId) -> impl Iterator<Item = (u64, usize)> + '_ {
         let mut next = self.candidates(id).0;
         if next.is_empty() {
             next =
@@ -190,16 +194,20 @@ impl<M: Model> Object<M> {
     }
 
     /// The configuration before the first operation.
-    pub fn root(&self) -> Id {
+    pub fn root(&self) -> ConfigurationId {
         0
     }
 
-    pub fn state(&self, id: Id) -> &M::State {
+    pub fn state(&self, id: ConfigurationId) -> &M::State {
         &self.states[self.configurations[id as usize].core.state as usize]
     }
 
     /// Whether all operations that returned and have not taken effect yet still can.
-    pub fn is_completable(&mut self, id: Id, budget: &mut Budget) -> Result<bool, Exhausted> {
+    pub fn is_completable(
+        &mut self,
+        id: ConfigurationId,
+        budget: &mut Budget,
+    ) -> Result<bool, BudgetExhausted> {
         let mut stack = Vec::new();
         self.visit(id, &mut stack);
         while let Some(frame) = stack.last_mut() {
@@ -225,7 +233,11 @@ impl<M: Model> Object<M> {
     }
 
     /// All operations that can come next in a completion, the definite ones first.
-    pub fn moves(&mut self, id: Id, budget: &mut Budget) -> Result<&[Move], Exhausted> {
+    pub fn moves(
+        &mut self,
+        id: ConfigurationId,
+        budget: &mut Budget,
+    ) -> Result<&[Move], BudgetExhausted> {
         if self.configurations[id as usize].moves.is_none() {
             let mut moves = Vec::new();
             for chosen in self.tries(id) {
@@ -242,13 +254,13 @@ impl<M: Model> Object<M> {
     }
 
     /// The moves, if `moves` was called before.
-    pub fn known_moves(&self, id: Id) -> &[Move] {
+    pub fn known_moves(&self, id: ConfigurationId) -> &[Move] {
         self.configurations[id as usize].moves.as_deref().unwrap_or(&[])
     }
 
     /// Enters a configuration. Pushes it onto the stack if it must be searched; otherwise passes
     /// its fate on to its parent.
-    fn visit(&mut self, id: Id, stack: &mut Vec<Frame>) {
+    fn visit(&mut self, id: ConfigurationId, stack: &mut Vec<Frame>) {
         if self.configurations[id as usize].fate == Fate::Open {
             let fate = self.fate_from_kin(id);
             self.configurations[id as usize].fate = fate;
@@ -272,7 +284,7 @@ impl<M: Model> Object<M> {
 
     /// The fate, as far as it follows from configurations that differ only in the unknown
     /// operations used up.
-    fn fate_from_kin(&self, id: Id) -> Fate {
+    fn fate_from_kin(&self, id: ConfigurationId) -> Fate {
         let configuration = &self.configurations[id as usize];
         if configuration.count == self.definite.len() {
             return Fate::Completable;
@@ -290,7 +302,7 @@ impl<M: Model> Object<M> {
     /// The definite operations that may take effect next: those before them on their connection
     /// have taken effect, and none that is left returned before they were invoked. Returns also the
     /// earliest deadline of those left, and looks at none that was invoked after it.
-    fn candidates(&self, id: Id) -> (Vec<usize>, u64) {
+    fn candidates(&self, id: ConfigurationId) -> (Vec<usize>, u64) {
         let done = &self.configurations[id as usize].core.done;
         let mut deadline = u64::MAX;
         let mut candidates = Vec::new();
@@ -308,7 +320,7 @@ impl<M: Model> Object<M> {
         (candidates, deadline)
     }
 
-    fn tries(&self, id: Id) -> Vec<Try> {
+    fn tries(&self, id: ConfigurationId) -> Vec<Try> {
         let (mut candidates, deadline) = self.candidates(id);
         candidates.sort_by_key(|index| self.definite[*index].span.deadline);
         let used = &self.configurations[id as usize].used;
@@ -329,7 +341,7 @@ impl<M: Model> Object<M> {
     }
 
     /// A read that is possible here.
-    fn free_read(&mut self, id: Id) -> Option<Try> {
+    fn free_read(&mut self, id: ConfigurationId) -> Option<Try> {
         let (candidates, _) = self.candidates(id);
         let core = &self.configurations[id as usize].core;
         let found = candidates.into_iter().find(|index| {
@@ -347,7 +359,7 @@ impl<M: Model> Object<M> {
     }
 
     /// The configuration after the operation, if it is possible here.
-    fn take(&mut self, id: Id, chosen: Try) -> Option<Id> {
+    fn take(&mut self, id: ConfigurationId, chosen: Try) -> Option<ConfigurationId> {
         let (slot, variant) = self.slot(chosen);
         let is_shared = slot.is_shared;
         let configuration = &self.configurations[id as usize];
@@ -393,13 +405,14 @@ impl<M: Model> Object<M> {
         id
     }
 
-    fn name(&mut self, core: Core, used: Bits, count: usize) -> Id {
+    fn name(&mut self, core: Core, used: BitSet, count: usize) -> ConfigurationId {
         let kin = self.ids.entry(core.clone()).or_default();
         let known = kin.iter().find(|id| self.configurations[**id as usize].used == used);
         if let Some(id) = known {
             return *id;
         }
-        let id = Id::try_from(self.configurations.len()).expect("fewer than a budget's steps");
+        let id = ConfigurationId::try_from(self.configurations.len())
+            .expect("fewer than a budget's steps");
         kin.push(id);
         let fate = Fate::Open;
         self.configurations.push(Configuration { core, used, count, fate, moves: None });

@@ -73,7 +73,7 @@ impl Collector {
     }
 
     /// Adds a line of the demonstration that begins to run, or with its answer or error.
-    pub fn say(&self, line: &str, outcome: Option<Result<String, String>>) {
+    pub fn add_demo_line(&self, line: &str, outcome: Option<Result<String, String>>) {
         let failed = matches!(outcome, Some(Err(_)));
         let answer = outcome.map(|it| it.unwrap_or_else(|error| error));
         self.lock().ring.push(
@@ -87,7 +87,7 @@ impl Collector {
     }
 
     /// Returns the addresses of the nodes that answer.
-    pub fn answering(&self) -> Vec<String> {
+    pub fn responding_addresses(&self) -> Vec<String> {
         let all = self.lock();
         let nodes = all.nodes.values().filter(|node| node.now["kind"] == "frame");
         nodes.map(|node| node.address.clone()).collect()
@@ -100,7 +100,7 @@ impl Collector {
 
     /// Returns a value that changes when a node falls silent, or reports another term, leader or
     /// health. A verdict from before such a change is out of date.
-    pub fn outline(&self) -> Value {
+    pub fn state_fingerprint(&self) -> Value {
         let of_node = |Watched { now, .. }: &Watched| {
             json!([now["stand"]["term"], now["stand"]["leader"], now["health"]])
         };
@@ -238,7 +238,7 @@ impl Reader {
         let reply = match reply {
             Ok(Reply::Bulk(json)) => serde_json::from_slice(&json).ok().filter(Value::is_object),
             Ok(Reply::Error(text)) if !text.starts_with("ERR unknown command") => {
-                return Err(login::explained(&text));
+                return Err(login::with_advice(&text));
             }
             Ok(_) => None,
             Err(CallError::NotSent(why) | CallError::Unknown(why)) => return Err(reason(&why)),

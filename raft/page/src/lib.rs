@@ -12,4 +12,4 @@ mod origin_check;
 mod server;
 
 pub use collector::Collector;
-pub use server::{Buttons, serve};
+pub use server::{ButtonHandler, serve};

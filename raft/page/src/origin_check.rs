@@ -7,7 +7,7 @@ use admin::server::http_server::Request;
 use admin::server::http_server::header::{AUTHORIZATION, HOST, HeaderName, ORIGIN};
 use subtle::ConstantTimeEq;
 
-pub struct Guard {
+pub struct OriginCheck {
     pub token: String,
     /// The host at which the user has asked to listen.
     host: String,
@@ -23,14 +23,17 @@ fn header(request: &Request, name: HeaderName) -> Option<&str> {
     request.headers.get(name).map(|value| value.to_str().unwrap_or_default())
 }
 
-impl Guard {
-    pub fn new(listen: &str) -> Guard {
-        Guard { token: format!("{:032x}", rand::random::<u128>()), host: host_of(listen).into() }
+impl OriginCheck {
+    pub fn new(listen: &str) -> OriginCheck {
+        OriginCheck {
+            token: format!("{:032x}", rand::random::<u128>()),
+            host: host_of(listen).into(),
+        }
     }
 
     /// Returns why a request may be of another site, if it may. Any port is right, as behind a
     /// tunnel.
-    pub fn foreign(&self, request: &Request) -> Option<&'static str> {
+    pub fn why_cross_site(&self, request: &Request) -> Option<&'static str> {
         let address = header(request, HOST).unwrap_or_default();
         let host = host_of(address);
         let is_name = |name: &str| host.eq_ignore_ascii_case(name);

@@ -7,20 +7,20 @@ use admin::server::http_server::{self, Method, Request, Response, StatusCode};
 use anyhow::Context;
 use console::exit::{self, Failure};
 use percent_encoding::percent_decode_str;
-use servers::net::listen::Claimed;
+use servers::net::listen::BoundAddress;
 use tokio::runtime::{Builder, LocalOptions};
 
 use crate::collector::Collector;
 use crate::document::document;
-use crate::origin_check::Guard;
+use crate::origin_check::OriginCheck;
 
 /// Takes the line of a button. The error says why it will not run.
-pub type Buttons = Box<dyn Fn(&str) -> Result<(), String> + Send>;
+pub type ButtonHandler = Box<dyn Fn(&str) -> Result<(), String> + Send>;
 
 struct Server {
-    guard: Guard,
+    guard: OriginCheck,
     collector: Collector,
-    buttons: Option<Buttons>,
+    buttons: Option<ButtonHandler>,
     document: String,
 }
 
@@ -31,12 +31,13 @@ struct Server {
 pub fn serve(
     listen: &str,
     collector: Collector,
-    buttons: Option<Buttons>,
+    buttons: Option<ButtonHandler>,
 ) -> anyhow::Result<String> {
-    let claimed = Claimed::claim_at_once(listen).map_err(|error| {
+    let claimed = BoundAddress::bind_without_retry(listen).map_err(|error| {
         Failure::new(exit::FAILED, format!("cannot serve the page at {listen}: {error}"))
     })?;
-    let server = Server { guard: Guard::new(listen), collector, buttons, document: document() };
+    let server =
+        Server { guard: OriginCheck::new(listen), collector, buttons, document: document() };
     let (token, (tell, told)) = (server.guard.token.clone(), mpsc::channel());
     thread::Builder::new().name("page".to_owned()).spawn(move || {
         let runtime =
@@ -75,7 +76,7 @@ fn text(status: StatusCode, text: impl Into<String>) -> Response {
 
 impl Server {
     fn answer(&self, request: &Request) -> Response {
-        if let Some(why) = self.guard.foreign(request) {
+        if let Some(why) = self.guard.why_cross_site(request) {
             return text(StatusCode::FORBIDDEN, why);
         }
         let query = percent_decode_str(request.uri.query().unwrap_or_default()).decode_utf8_lossy();

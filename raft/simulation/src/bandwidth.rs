@@ -74,7 +74,7 @@ impl<W: Workload> World<W> {
                 continue;
             }
             self.traffic.on_sent(
-                (link, self.nodes[link.1].run()),
+                (link, self.nodes[link.1].start_count()),
                 (piece, size),
                 (self.now, until),
             )?;

@@ -46,12 +46,12 @@ impl<W: Workload> World<W> {
     /// Flips a bit on `node`: in its files if `in_files` is set, and otherwise in its memory.
     pub fn flip_at(&mut self, node: usize, in_files: bool) {
         let place = match in_files {
-            true => self.nodes[node].rot(&mut self.thief),
+            true => self.nodes[node].corrupt_file(&mut self.thief),
             false => self.nodes[node].flip(self.thief.random_range(1..u64::MAX)),
         };
         if let Some(place) = place {
             self.report.faults.add(Kind::BitFlip);
-            self.note(|| format!("a bit flips in {place} of n{}", self.nodes[node].id));
+            self.trace(|| format!("a bit flips in {place} of n{}", self.nodes[node].id));
         }
     }
 
@@ -66,7 +66,7 @@ impl<W: Workload> World<W> {
         // A node that has healed may show another to be wrong.
         for _ in 0..self.nodes.len() / 2 + 1 {
             self.await_health()?;
-            self.happen_until(self.conditions.verify_every + COMPARED, |_| false)?;
+            self.run_until(self.conditions.verify_every + COMPARED, |_| false)?;
             self.replace_suspects()?;
             if self.are_right() && self.conditions.scenario.profile.is_some() {
                 self.conditions.think = think;
@@ -92,7 +92,7 @@ impl<W: Workload> World<W> {
         if self.entries_behind() >= FAR_BEHIND {
             self.heals(|world| world.entries_behind() == 0)?;
         }
-        self.happen_until(self.conditions.verify_every + COMPARED, |_| false).map(drop)
+        self.run_until(self.conditions.verify_every + COMPARED, |_| false).map(drop)
     }
 
     /// Checks that one flipped bit heals. A node whose snapshot may be a copy of wrong data cannot
@@ -102,7 +102,8 @@ impl<W: Workload> World<W> {
         if self.heals(World::are_right)? {
             return Ok(());
         }
-        let reports = |node: &Node<_>| node.server().is_some_and(|it| !it.differing().is_empty());
+        let reports =
+            |node: &Node<_>| node.server().is_some_and(|it| !it.differing_nodes().is_empty());
         if self.snapshots_installed() == installed || !self.nodes.iter().all(reports) {
             return Err("health: one node's data is wrong, and stays so".to_owned());
         }
@@ -111,15 +112,15 @@ impl<W: Workload> World<W> {
     }
 
     fn are_right(&self) -> bool {
-        self.nodes.iter().all(Node::is_right)
+        self.nodes.iter().all(Node::is_correct)
     }
 
     /// Checks that a majority with the right data stops all others. Those that it cannot prove
-    /// wrong are then emptied by a person.
+    /// wrong are then emptied by the operator.
     fn replace_suspects(&mut self) -> Result<(), Violation> {
         let have_stopped = |world: &World<W>| {
             let serves = |it: &Node<_>| it.has_recovered() && !it.has_right_data();
-            let right = world.members_that(Node::is_right).count_ones() as usize;
+            let right = world.members_where(Node::is_correct).count_ones() as usize;
             2 * right <= world.nodes.len() || !world.nodes.iter().any(serves)
         };
         if !self.heals(have_stopped)? {
@@ -152,15 +153,15 @@ impl<W: Workload> World<W> {
     }
 
     /// No node heals without a healthy majority. If an intact node that is suspect prevents
-    /// one, a person helps ("When a node cannot heal" in `docs/restoring.md`).
+    /// one, the operator intervenes ("When a node cannot heal" in `docs/restoring.md`).
     pub(crate) fn unblock_healing(&mut self) -> Result<(), Violation> {
-        if 2 * self.members_that(Node::has_recovered).count_ones() as usize > self.nodes.len() {
+        if 2 * self.members_where(Node::has_recovered).count_ones() as usize > self.nodes.len() {
             return Ok(());
         }
         let is_outnumbered = |it: &Node<_>| it.is_suspect() && it.is_intact();
         let heals_by_hand = self.nodes.iter().any(is_outnumbered) && !self.is_stranded();
         for node in 0..self.nodes.len() {
-            let is_damaged = self.nodes[node].is_unwell() && !self.nodes[node].is_intact();
+            let is_damaged = self.nodes[node].knows_of_damage() && !self.nodes[node].is_intact();
             if is_damaged && heals_by_hand && !self.risks_blank_majority(node) {
                 self.report.coverage.add_extra("node beside a suspect one emptied by a person");
                 self.empty_disk(node, self.now)?;

@@ -11,7 +11,8 @@ use rand::RngExt;
 use servers::group::health::member_health::Integrity;
 use servers::lifecycle::bootstrap::Offer;
 use servers::lifecycle::{
-    self, Action, Fact, HostAnswer, Lifecycle, LifecycleSettings, ListedHost, Origin, directory,
+    self, Action, HostAnswer, Lifecycle, LifecycleEvent, LifecycleSettings, ListedHost, Origin,
+    directory,
 };
 use servers::storage::{self, Disk, Identity, OpenError, Options, Superblock};
 use states::random::SplitMix64;
@@ -52,7 +53,7 @@ struct Asking {
     offer: Option<Offer>,
     actions: VecDeque<Action>,
     /// Facts on their way to the lifecycle.
-    facts: VecDeque<Fact>,
+    facts: VecDeque<LifecycleEvent>,
 }
 
 #[derive(Default)]
@@ -75,7 +76,7 @@ struct World {
     report: Report,
 }
 
-/// Runs the bootstrap that a seed draws.
+/// Runs the bootstrap that a seed generates.
 ///
 /// # Errors
 /// The property that did not hold.
@@ -124,7 +125,7 @@ impl World {
         while process.actions.is_empty() {
             let fact = process.facts.pop_front().unwrap_or_else(|| {
                 process.now = process.lifecycle.deadline().expect("it waits for something");
-                Fact::Tick(None)
+                LifecycleEvent::Tick(None)
             });
             process.actions.extend(process.lifecycle.step((process.now, WallTime(0)), fact));
         }
@@ -155,7 +156,7 @@ impl World {
             kind: NodeKind::Data,
             has_secret: false,
             has_peer_tls: false,
-            marks: Default::default(),
+            takeover_state: Default::default(),
             directory: name(node),
             others: others
                 .map(|other| ListedHost { name: name(other), address: name(other) })
@@ -189,10 +190,14 @@ impl World {
         match action {
             Action::Inspect => {
                 let found = directory::inspect(&mut node.disk, process.lifecycle.settings(), seed)?;
-                process.facts.push_front(Fact::Directory(found));
+                process.facts.push_front(LifecycleEvent::Directory(found));
             }
             Action::Ask { round, address, .. } => {
-                process.facts.extend(answer.map(|answer| Fact::Answer { round, address, answer }));
+                process.facts.extend(answer.map(|answer| LifecycleEvent::Answer {
+                    round,
+                    address,
+                    answer,
+                }));
             }
             Action::Offer(offer, _) => process.offer = Some(offer),
             Action::Create(new) => {

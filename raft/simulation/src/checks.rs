@@ -16,8 +16,8 @@ use servers::group::apply::sessions::Limits;
 use servers::machine::StateMachine;
 use states::Log;
 
-use crate::exactly_once_model::Once;
-use crate::recording_machine::{Seen, chain};
+use crate::exactly_once_model::ExactlyOnceModel;
+use crate::recording_machine::{CommandHistory, extend_hash};
 use crate::reference_machine::Reference;
 
 /// Describes a violated property, in the form `name of the property: what happened`.
@@ -42,7 +42,7 @@ pub struct SafetyChecker<M> {
     /// starting at 1.
     history_position_by_command_id: BTreeMap<u64, u64>,
     /// The length and hash of the command history after each executed command.
-    history_hash_after_each_command: Vec<Seen>,
+    history_hash_after_each_command: Vec<CommandHistory>,
     /// Commands committed since the last call of `take_newly_committed_commands`.
     newly_committed_commands: Vec<Bytes>,
     /// The reference state machine with which the nodes are compared. It executes each committed
@@ -55,7 +55,7 @@ pub struct SafetyChecker<M> {
     refused_commands: BTreeSet<u64>,
     /// An independent model of sessions and deduplication, which decides which committed commands
     /// take effect.
-    session_model: Once,
+    session_model: ExactlyOnceModel,
     /// The digest of the session table at each applied index, as reported by the first node to get
     /// there. All other nodes must match it.
     session_digests: BTreeMap<LogIndex, u64>,
@@ -78,7 +78,7 @@ pub struct AppliedState {
     pub applied: LogIndex,
     /// The length and hash of the history of commands that the node has executed. It may include
     /// some commands of the entry after `applied`.
-    pub command_history: Seen,
+    pub command_history: CommandHistory,
     /// Digest of the state machine. `None` while an entry is partly applied, because that entry's
     /// time may already have changed the state.
     pub digest: Option<u64>,
@@ -102,7 +102,7 @@ impl<M: StateMachine> SafetyChecker<M> {
             reference: Reference::new(machine),
             reference_changed_without_command: false,
             refused_commands: BTreeSet::new(),
-            session_model: Once::new(limits),
+            session_model: ExactlyOnceModel::new(limits),
             session_digests: BTreeMap::new(),
         }
     }
@@ -167,7 +167,7 @@ impl<M: StateMachine> SafetyChecker<M> {
         };
         for entry in entries {
             let LogPosition { term, index } = entry.position;
-            hash = chain(hash ^ hash_time_and_payload(entry), &term.0.to_le_bytes());
+            hash = extend_hash(hash ^ hash_time_and_payload(entry), &term.0.to_le_bytes());
             match self.find_written_entry(entry.position).map(|known| known.prefix_hash) {
                 Some(known) if known == hash => {}
                 Some(_) => {

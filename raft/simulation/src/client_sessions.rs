@@ -11,11 +11,11 @@ use servers::machine::StateMachine;
 use states::random::SplitMix64;
 
 use crate::checks::{SafetyChecker, Violation};
-use crate::recording_machine::{Shown, number_of};
+use crate::recording_machine::{RecordedReply, number_of};
 
 /// One client's session.
 #[derive(Default)]
-pub struct Numbered {
+pub struct ClientSession {
     id: Option<SessionId>,
     last: u64,
     pending: Option<Pending>,
@@ -37,7 +37,7 @@ pub struct Pending {
 }
 
 /// The final outcome of a command, as far as its client knows it.
-pub enum Known {
+pub enum KnownOutcome {
     /// The command took effect: the state machine's reply, and the command's place among all
     /// commands.
     Done(Bytes, u64),
@@ -58,7 +58,7 @@ pub fn is_of_session(operations: &[Operation]) -> bool {
     )
 }
 
-impl Numbered {
+impl ClientSession {
     /// Ends the command under way, and returns it.
     pub fn take(&mut self) -> Option<Pending> {
         self.pending.take()
@@ -70,7 +70,7 @@ impl Numbered {
     }
 
     /// Whether the next command can begin: there is a session, and nothing is under way in it.
-    pub fn is_free(&self) -> bool {
+    pub fn is_idle(&self) -> bool {
         self.id.is_some() && !self.is_under_way()
     }
 
@@ -82,7 +82,7 @@ impl Numbered {
     }
 
     /// The operation to send while no command can begin.
-    pub fn go_on(&mut self, random: &mut SplitMix64) -> Operation {
+    pub fn next_operation(&mut self, random: &mut SplitMix64) -> Operation {
         if let Some(late) = self.late.take() {
             return late;
         }
@@ -106,7 +106,7 @@ impl Numbered {
     }
 
     /// The batch was lost with its node, or its outcome is uncertain.
-    pub fn lose(&mut self) {
+    pub fn on_batch_lost(&mut self) {
         if let Some(pending) = &mut self.pending {
             pending.lost = true;
         }
@@ -119,7 +119,7 @@ impl Numbered {
         asked: &Operation,
         outcome: &Outcome,
         checks: &mut SafetyChecker<M>,
-    ) -> Result<Option<Known>, Violation> {
+    ) -> Result<Option<KnownOutcome>, Violation> {
         match outcome {
             Outcome::Done { replies, .. } => {
                 let [reply] = &replies[..] else {
@@ -129,7 +129,7 @@ impl Numbered {
                 self.on_answer(asked, reply, answer, checks)
             }
             Outcome::Uncertain { .. } => {
-                self.lose();
+                self.on_batch_lost();
                 Ok(None)
             }
             Outcome::NoLeader { .. }
@@ -141,7 +141,7 @@ impl Numbered {
                     Some(pending) if !pending.lost => {
                         checks.on_command_refused(number_of(&pending.command))?;
                         self.last -= 1; // it is in no log: the number is free again
-                        Ok(Some(Known::Refused))
+                        Ok(Some(KnownOutcome::Refused))
                     }
                     _ => Ok(None),
                 }
@@ -165,7 +165,7 @@ impl Numbered {
         reply: &Bytes,
         answer: SessionAnswer,
         checks: &mut SafetyChecker<M>,
-    ) -> Result<Option<Known>, Violation> {
+    ) -> Result<Option<KnownOutcome>, Violation> {
         if let Operation::OpenSession = asked {
             let SessionAnswer::Opened(id) = answer else {
                 return Err(format!("session: opening was answered {answer:?}"));
@@ -177,7 +177,7 @@ impl Numbered {
             self.late = self.command(); // as if a copy had been delayed
             let is_over = answer == SessionAnswer::Ended && self.has_ended(checks);
             let wrong = || format!("session: closing was answered {answer:?}");
-            return is_over.then_some(Some(Known::Unknown)).ok_or_else(wrong);
+            return is_over.then_some(Some(KnownOutcome::Unknown)).ok_or_else(wrong);
         }
         let (Some(command), Some(pending)) = (self.command(), &self.pending) else {
             let has_ended = matches!(asked, Operation::Session { session, .. } if !checks.is_session_open(*session));
@@ -191,17 +191,18 @@ impl Numbered {
         match answer {
             SessionAnswer::Reply(own) => {
                 let own = reply.slice_ref(own);
-                let shown = Shown::decode(&own).ok_or("session: a reply that no machine gave")?;
+                let shown =
+                    RecordedReply::decode(&own).ok_or("session: a reply that no machine gave")?;
                 checks.on_client_reply(&command, &shown, pending.floor)?;
-                Ok(Some(Known::Done(shown.own, shown.seen.length)))
+                Ok(Some(KnownOutcome::Done(shown.own, shown.seen.length)))
             }
-            SessionAnswer::NotKept => Ok(Some(Known::Unknown)),
+            SessionAnswer::NotKept => Ok(Some(KnownOutcome::Unknown)),
             SessionAnswer::Closed => {
                 checks.on_command_refused(number_of(&pending.command))?;
                 self.late = Some(command);
-                Ok(Some(Known::Refused))
+                Ok(Some(KnownOutcome::Refused))
             }
-            SessionAnswer::NoSession if self.has_ended(checks) => Ok(Some(Known::Unknown)),
+            SessionAnswer::NoSession if self.has_ended(checks) => Ok(Some(KnownOutcome::Unknown)),
             other => Err(format!("session: its newest number was answered {other:?}")),
         }
     }

@@ -9,9 +9,9 @@ use states::Micros;
 use states::random::SplitMix64;
 
 use crate::checks::{SafetyChecker, Violation};
-use crate::client_sessions::{Known, Numbered, Pending, is_of_session};
+use crate::client_sessions::{ClientSession, KnownOutcome, Pending, is_of_session};
 use crate::random::Chance;
-use crate::recording_machine::{Shown, number_of, numbered, own_part, with_cost};
+use crate::recording_machine::{RecordedReply, number_of, numbered, user_command, with_cost};
 use crate::settings::Conditions;
 use crate::workload::{Answer, Exchange, Request, Workload};
 
@@ -35,7 +35,7 @@ impl Outcomes {
 
 /// A batch under way.
 #[derive(Clone)]
-pub struct Asked {
+pub struct PendingBatch {
     /// Commands, each with its number, and queries.
     pub operations: Vec<Operation>,
     /// Whether the client accepts stale reads, of what its node has applied.
@@ -49,24 +49,24 @@ pub struct Asked {
 
 /// Numbers of commands that the replies to a new batch must show at least.
 #[derive(Clone, Copy, Debug)]
-pub struct Floor {
+pub struct LowerBounds {
     /// Committed commands: for linearizable operations.
     pub all: u64,
     /// Commands that the node has applied: for stale reads.
     pub node: u64,
-    /// Commands that were committed longer ago than [`AGE`]: for reads that may be so old.
+    /// Commands that were committed longer ago than [`MAX_READ_AGE`]: for reads that may be so old.
     pub aged: u64,
 }
 
 /// The age that the reads of some clients may have, microseconds.
-pub const AGE: Micros = Micros(100_000);
+pub const MAX_READ_AGE: Micros = Micros(100_000);
 
-/// All clients, and the workload that draws their requests.
+/// All clients, and the workload that generates their requests.
 pub struct Clients<W> {
     /// The workload that generates the requests and checks their replies.
     pub workload: W,
-    asked: Vec<Option<Asked>>,
-    sessions: Vec<Numbered>,
+    asked: Vec<Option<PendingBatch>>,
+    sessions: Vec<ClientSession>,
     next_number: u64,
     moment: u64,
     /// Bytes without meaning in each command.
@@ -90,7 +90,7 @@ impl<W: Workload> Clients<W> {
         Clients {
             workload,
             asked,
-            sessions: (0..count).map(|_| Numbered::default()).collect(),
+            sessions: (0..count).map(|_| ClientSession::default()).collect(),
             next_number: 0,
             moment: 0,
             padding: 0,
@@ -102,23 +102,23 @@ impl<W: Workload> Clients<W> {
         }
     }
 
-    /// Draws the client's next batch, to be handed to a node at once. Returns also whether its
+    /// Generates the client's next batch, to be handed to a node at once. Returns also whether its
     /// reads may be stale.
-    pub fn ask(
+    pub fn next_batch(
         &mut self,
         client: usize,
         random: &mut SplitMix64,
         conditions: &Conditions,
-        floor: Floor,
+        floor: LowerBounds,
     ) -> (Vec<Operation>, Option<Micros>) {
         if self.goes_by_session(client, random, conditions) {
             return (vec![self.ask_in_session(client, random, floor)], None);
         }
         let stale = random.random_range(0..10_000) < conditions.stale;
-        let age = stale.then(|| if random.random_bool(0.5) { AGE } else { ANY_STALENESS });
+        let age = stale.then(|| if random.random_bool(0.5) { MAX_READ_AGE } else { ANY_STALENESS });
         let floor = match age {
             None => floor.all,
-            Some(AGE) => floor.node.max(floor.aged),
+            Some(MAX_READ_AGE) => floor.node.max(floor.aged),
             Some(_) => floor.node,
         };
         let count = random.random_range(1..=conditions.batch);
@@ -129,7 +129,8 @@ impl<W: Workload> Clients<W> {
             let query = reads || (!self.only_writes && random.random_bool(0.4));
             operations.push(self.draw(random, query));
         }
-        let asked = Asked { operations: operations.clone(), stale, floor, moment: self.tick() };
+        let asked =
+            PendingBatch { operations: operations.clone(), stale, floor, moment: self.tick() };
         self.asked[client] = Some(asked);
         (operations, age)
     }
@@ -148,20 +149,21 @@ impl<W: Workload> Clients<W> {
         &mut self,
         client: usize,
         random: &mut SplitMix64,
-        floor: Floor,
+        floor: LowerBounds,
     ) -> Operation {
         let moment = self.tick();
-        let operation = if self.sessions[client].is_free() {
+        let operation = if self.sessions[client].is_idle() {
             self.workload.begin_batch(&mut Chance(random));
             let Operation::Command(command) = self.draw(random, false) else {
                 unreachable!("a command was asked for")
             };
             self.sessions[client].begin(command, moment, floor.all)
         } else {
-            self.sessions[client].go_on(random)
+            self.sessions[client].next_operation(random)
         };
         let operations = vec![operation.clone()];
-        self.asked[client] = Some(Asked { operations, stale: false, floor: floor.all, moment });
+        self.asked[client] =
+            Some(PendingBatch { operations, stale: false, floor: floor.all, moment });
         operation
     }
 
@@ -170,11 +172,11 @@ impl<W: Workload> Clients<W> {
             return Operation::Query(self.workload.query(&mut Chance(random)));
         }
         let command = self.workload.command(&mut Chance(random));
-        Operation::Command(self.numbered(&command))
+        Operation::Command(self.assign_number(&command))
     }
 
     /// Gives a command the next number.
-    pub fn numbered(&mut self, command: &[u8]) -> Bytes {
+    pub fn assign_number(&mut self, command: &[u8]) -> Bytes {
         self.next_number += 1;
         let command = numbered(self.next_number, self.padding, command);
         if self.cost > 0 { with_cost(command, self.cost) } else { command }
@@ -186,7 +188,7 @@ impl<W: Workload> Clients<W> {
     }
 
     /// The batch whose outcome the client waits for.
-    pub fn asked(&self, client: usize) -> Option<&Asked> {
+    pub fn pending_batch(&self, client: usize) -> Option<&PendingBatch> {
         self.asked[client].as_ref()
     }
 
@@ -196,21 +198,21 @@ impl<W: Workload> Clients<W> {
     }
 
     /// The client's batch was lost with its node.
-    pub fn lose(&mut self, client: usize) -> Result<(), Violation> {
+    pub fn on_batch_lost(&mut self, client: usize) -> Result<(), Violation> {
         let Some(asked) = self.asked[client].take() else { return Ok(()) };
         self.outcomes.uncertain += 1;
         if is_of_session(&asked.operations) {
-            self.sessions[client].lose();
+            self.sessions[client].on_batch_lost();
             return Ok(());
         }
         self.end(client, &asked, Answer::Unknown, Vec::new())
     }
 
     /// The run is over: the outcomes of commands that are still under way in sessions stay unknown.
-    pub fn give_up(&mut self) -> Result<(), Violation> {
+    pub fn abandon_pending(&mut self) -> Result<(), Violation> {
         for client in 0..self.sessions.len() {
             if let Some(pending) = self.sessions[client].take() {
-                self.end_pending(client, pending, Known::Unknown)?;
+                self.end_pending(client, pending, KnownOutcome::Unknown)?;
             }
         }
         Ok(())
@@ -219,7 +221,7 @@ impl<W: Workload> Clients<W> {
     fn on_session_outcome(
         &mut self,
         client: usize,
-        asked: &Asked,
+        asked: &PendingBatch,
         outcome: &Outcome,
         checks: &mut SafetyChecker<W::Machine>,
     ) -> Result<(), Violation> {
@@ -246,15 +248,15 @@ impl<W: Workload> Clients<W> {
         &mut self,
         client: usize,
         pending: Pending,
-        known: Known,
+        known: KnownOutcome,
     ) -> Result<(), Violation> {
         let Pending { command, moment, floor, .. } = pending;
         let operations = vec![Operation::Command(command)];
-        let asked = Asked { operations, stale: false, floor, moment };
+        let asked = PendingBatch { operations, stale: false, floor, moment };
         let (answer, places) = match known {
-            Known::Done(own, place) => (Answer::Done(vec![own]), vec![place]),
-            Known::Refused => (Answer::Refused, Vec::new()),
-            Known::Unknown => (Answer::Unknown, Vec::new()),
+            KnownOutcome::Done(own, place) => (Answer::Done(vec![own]), vec![place]),
+            KnownOutcome::Refused => (Answer::Refused, Vec::new()),
+            KnownOutcome::Unknown => (Answer::Unknown, Vec::new()),
         };
         self.end(client, &asked, answer, places)
     }
@@ -277,7 +279,7 @@ impl<W: Workload> Clients<W> {
         let answer = match outcome {
             Outcome::Done { replies, .. } => {
                 self.outcomes.done += 1;
-                let read: Vec<_> = replies.iter().filter_map(Shown::decode).collect();
+                let read: Vec<_> = replies.iter().filter_map(RecordedReply::decode).collect();
                 places = read.iter().map(|shown| shown.seen.length).collect();
                 Answer::Done(read.into_iter().map(|shown| shown.own).collect())
             }
@@ -300,13 +302,13 @@ impl<W: Workload> Clients<W> {
     fn end(
         &mut self,
         client: usize,
-        asked: &Asked,
+        asked: &PendingBatch,
         answer: Answer,
         places: Vec<u64>,
     ) -> Result<(), Violation> {
         let request = |operation: &Operation| match operation {
             Operation::Query(query) => Some(Request::Query(query.clone())),
-            other => other.command().map(|command| Request::Command(own_part(command))),
+            other => other.command().map(|command| Request::Command(user_command(command))),
         };
         let exchange = Exchange {
             client,
@@ -323,7 +325,7 @@ impl<W: Workload> Clients<W> {
 
 /// Checks that a batch may have this outcome.
 pub fn check_outcome<M: servers::machine::StateMachine>(
-    asked: &Asked,
+    asked: &PendingBatch,
     outcome: &Outcome,
     checks: &mut SafetyChecker<M>,
 ) -> Result<(), Violation> {
@@ -343,7 +345,7 @@ pub fn check_outcome<M: servers::machine::StateMachine>(
     }
 }
 
-fn numbers(asked: &Asked) -> impl Iterator<Item = u64> {
+fn numbers(asked: &PendingBatch) -> impl Iterator<Item = u64> {
     let commands = asked.operations.iter().filter_map(Operation::command);
     commands.map(|command| number_of(command))
 }
@@ -351,7 +353,7 @@ fn numbers(asked: &Asked) -> impl Iterator<Item = u64> {
 /// Checks that nothing came between the operations of a batch: each sees the list of commands as
 /// the one before it left it.
 fn check_replies<M: servers::machine::StateMachine>(
-    asked: &Asked,
+    asked: &PendingBatch,
     replies: &[Bytes],
     checks: &mut SafetyChecker<M>,
 ) -> Result<(), Violation> {
@@ -361,7 +363,7 @@ fn check_replies<M: servers::machine::StateMachine>(
     }
     let mut last = None;
     for (operation, reply) in asked.operations.iter().zip(replies) {
-        let shown = Shown::decode(reply).ok_or("outcome: a reply that no machine gave")?;
+        let shown = RecordedReply::decode(reply).ok_or("outcome: a reply that no machine gave")?;
         checks.on_client_reply(operation, &shown, asked.floor)?;
         let seen = shown.seen;
         let commands = u64::from(operation.command().is_some());

@@ -15,7 +15,7 @@ use crate::world::Report;
 
 type Draw = Arc<dyn Fn(&mut Chance) -> Vec<u8> + Send + Sync>;
 
-/// The part of a [`Workload`] that draws requests, and learns their answers.
+/// The part of a [`Workload`] that generates requests, and learns their answers.
 pub trait Generator: Send + Sync {
     /// Returns a copy of the generator, for another run.
     fn duplicate(&self) -> Box<dyn Generator>;
@@ -32,7 +32,7 @@ pub struct Simulation<M> {
     machine: Arc<dyn Fn() -> M + Send + Sync>,
     command: Option<Draw>,
     query: Option<Draw>,
-    /// Draws what has no closure. Each run has a copy.
+    /// Chooses what has no closure. Each run has a copy.
     generator: Option<Box<dyn Generator>>,
 }
 
@@ -60,7 +60,7 @@ impl<M: StateMachine> Simulation<M> {
         Simulation { generator: Some(Box::new(generator)), ..self }
     }
 
-    /// Sets how a client's command is drawn.
+    /// Sets how a client's command is generated.
     #[must_use]
     pub fn commands(
         mut self,
@@ -70,7 +70,7 @@ impl<M: StateMachine> Simulation<M> {
         self
     }
 
-    /// Sets how a client's query is drawn.
+    /// Sets how a client's query is generated.
     #[must_use]
     pub fn queries(
         mut self,

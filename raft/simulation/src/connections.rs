@@ -58,7 +58,7 @@ impl<W: Workload> World<W> {
             if !self.nodes[peer].is_up()
                 || self.route(peer, self.member(node)) != Some(node)
                 || self.network.is_cut((node, peer))
-                || !self.happens(self.conditions.told)
+                || !self.occurs_with_chance(self.conditions.told)
             {
                 continue;
             }
@@ -112,7 +112,7 @@ impl<W: Workload> World<W> {
     /// Cuts the leader off, and lets the others notice at once: they elect another while it may
     /// hold a lease. `is_deaf` says that only the way to the leader is cut.
     pub fn cut_leader_off(&mut self, is_deaf: bool) {
-        let Some(leader) = self.nodes.iter().position(Node::leads) else { return };
+        let Some(leader) = self.nodes.iter().position(Node::is_leader) else { return };
         self.report.faults.add(Kind::CutOff);
         let is_cut = |&(from, to): &LinkId| to == leader || (from == leader && !is_deaf);
         let partition = self.network.cut(self.network.all().filter(is_cut).collect());
@@ -131,7 +131,7 @@ impl<W: Workload> World<W> {
     }
 
     fn tell(&mut self, at: u64, node: usize, change: Change) {
-        let run = self.nodes[node].run();
+        let run = self.nodes[node].start_count();
         self.schedule(at, Event::Connection { node, run, change });
     }
 
@@ -143,10 +143,10 @@ impl<W: Workload> World<W> {
         run: u32,
         change: Change,
     ) -> Result<(), Violation> {
-        if !self.nodes[node].take_connection(run, change) {
+        if !self.nodes[node].receive_connection_change(run, change) {
             return Ok(());
         }
-        self.note(|| format!("n{}: {change:?}", self.nodes[node].id));
+        self.trace(|| format!("n{}: {change:?}", self.nodes[node].id));
         self.wake(node);
         if let Change::Lost(peer) = change {
             let nodes = &self.nodes;
@@ -161,14 +161,14 @@ impl<W: Workload> World<W> {
     /// Lets connections to the leader of a quiet cluster flap. At one follower that must change
     /// neither leader nor term. At a majority one election follows as a rule, and more if the
     /// leader is heard again in the middle of it or appends an entry meanwhile.
-    pub(crate) fn play_flaps(&mut self) -> Result<(), Violation> {
+    pub(crate) fn run_flap_scenario(&mut self) -> Result<(), Violation> {
         let at_many = self.random.random_bool(0.4);
         let mark = if at_many { Mark::FlapAtMany } else { Mark::FlapAtOne };
         // Slow frames and syncs of the time with faults might depose a leader.
-        self.happen_until(self.under_way_for(), |_| false)?;
-        self.happen_until(2 * self.conditions.election, |_| false)?;
+        self.run_until(self.under_way_for(), |_| false)?;
+        self.run_until(2 * self.conditions.election, |_| false)?;
         self.await_leader()?;
-        if !self.happen_until(5_000_000, |world| world.followed().is_some())? {
+        if !self.run_until(5_000_000, |world| world.followed().is_some())? {
             return Err("liveness: five quiet seconds, and some follow nobody".to_string());
         }
         let Some((leader, term)) = self.followed() else { return Ok(()) };
@@ -179,9 +179,9 @@ impl<W: Workload> World<W> {
             let nodes = if at_many { &others[..] } else { &[one] };
             nodes.iter().for_each(|node| self.flap(*node, leader));
             let pause = self.random.random_range(1_000..2 * self.conditions.election);
-            self.happen_until(pause, |_| false)?;
+            self.run_until(pause, |_| false)?;
         }
-        self.happen_until(2 * self.conditions.election, |_| false)?;
+        self.run_until(2 * self.conditions.election, |_| false)?;
         let most = if at_many { term + MOST_ELECTIONS } else { term };
         let terms = self.nodes.iter().filter_map(Node::replica).map(|replica| replica.term().0);
         let last = terms.max().unwrap_or(term);
@@ -202,7 +202,7 @@ impl<W: Workload> World<W> {
 
     /// Position and term of the leader, if all nodes follow it.
     fn followed(&self) -> Option<(usize, u64)> {
-        let leader = self.nodes.iter().position(Node::leads)?;
+        let leader = self.nodes.iter().position(Node::is_leader)?;
         let own = self.nodes[leader].server()?.leadership();
         let follows = |node: &Node<_>| {
             node.server().is_some_and(|server| {

@@ -205,7 +205,7 @@ named! {
 }
 
 /// Situations that only a state machine reaches in which something is due at some time.
-pub const OF_TIME: [Mark; 2] = [Mark::ReadHeld, Mark::Aged];
+pub const TIMER_SITUATIONS: [Mark; 2] = [Mark::ReadHeld, Mark::Aged];
 
 /// A seed had so many outages that it committed too little before they ended.
 pub(crate) const STARVED: &str = "too few commits under faults";
@@ -213,7 +213,7 @@ pub(crate) const STARVED: &str = "too few commits under faults";
 pub(crate) const STRANDED: &str = "no intact majority at the end";
 /// A majority served while the other nodes were down, or behind a small MTU.
 pub(crate) const SERVED_BY_MAJORITY: &str = "served by a majority";
-/// A majority served while the other nodes had lasting faults.
+/// A majority served while the other nodes had persistent faults.
 pub(crate) const SERVED_BESIDE_SICK: &str = "served beside a sick minority";
 /// A write succeeded soon after a burst of load.
 pub(crate) const SERVED_AFTER_OVERLOAD: &str = "served after an overload";
@@ -242,11 +242,11 @@ pub(crate) const ABANDONED: &str = "writes continued without a data node";
 pub(crate) const WITNESS_SKIPPED: &str = "witness skipped to a snapshot";
 
 /// Number of seeds from which on a batch must reach every mark.
-pub const BATCH: u64 = 300;
+pub const MIN_SEEDS_FOR_COVERAGE: u64 = 300;
 
 /// Minimum number of committed entries; a seed with fewer has tested nothing. Without faults every
 /// client gets its answers; with them, one client may wait for seconds again and again.
-pub fn least_commits(conditions: &Conditions, steps: u64) -> u64 {
+pub fn min_commits(conditions: &Conditions, steps: u64) -> u64 {
     let calm = conditions.fault_every == 0
         && conditions.loss == 0
         && conditions.scenario.profile.is_none();

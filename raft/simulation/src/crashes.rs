@@ -1,12 +1,12 @@
 //! Crashes, pauses and restarts of simulated nodes.
 
 use rand::RngExt;
-use servers::lifecycle::Start;
+use servers::lifecycle::StartParameters;
 use servers::transport::Lane;
 
 use crate::checks::Violation;
 use crate::coverage::Mark;
-use crate::node::Beginning;
+use crate::node::StartResult;
 use crate::offline_damage::Verdict;
 use crate::settings::{DAMAGES, Kind, pick};
 use crate::workload::Workload;
@@ -31,9 +31,9 @@ impl<W: Workload> World<W> {
             }
             return Ok(());
         }
-        self.note(|| format!("n{} crashes", self.nodes[node].id));
+        self.trace(|| format!("n{} crashes", self.nodes[node].id));
         self.report.crashes += 1;
-        if self.nodes[node].keeps_something() {
+        if self.nodes[node].has_background_work() {
             self.report.coverage.add(Mark::CrashInSnapshot);
         }
         self.note_crash(node);
@@ -48,7 +48,7 @@ impl<W: Workload> World<W> {
             {
                 continue;
             }
-            self.clients.lose(client)?;
+            self.clients.on_batch_lost(client)?;
             let at = self.now + self.random.random_range(0..50_000);
             self.schedule(at, Event::Ask { client });
         }
@@ -62,7 +62,7 @@ impl<W: Workload> World<W> {
     }
 
     /// Ends the node by a fault of this kind, and keeps it down until `ends`.
-    pub(crate) fn end_until(
+    pub(crate) fn take_down_until(
         &mut self,
         kind: Kind,
         node: usize,
@@ -86,17 +86,23 @@ impl<W: Workload> World<W> {
             return Ok(());
         }
         self.try_damage(node)?;
-        self.mishandle_database(node);
+        self.damage_database(node);
         if let Some(verdict) = self.nodes[node].damage(&self.cluster, &mut self.thief)? {
-            self.note(|| format!("the files of n{} are damaged: {verdict:?}", self.nodes[node].id));
+            self.trace(|| {
+                format!("the files of n{} are damaged: {verdict:?}", self.nodes[node].id)
+            });
             self.report.damaged.add(verdict);
         }
         self.launch(node)
     }
 
     /// Starts the server of a process.
-    pub(crate) fn start(&mut self, node: usize, start: &Start) -> Result<Beginning, Violation> {
-        let dies = self.happens(self.conditions.crash_in_start);
+    pub(crate) fn start(
+        &mut self,
+        node: usize,
+        start: &StartParameters,
+    ) -> Result<StartResult, Violation> {
+        let dies = self.occurs_with_chance(self.conditions.crash_in_start);
         if dies {
             self.nodes[node].fail_disk(self.random.random_range(0..12));
         }
@@ -110,8 +116,8 @@ impl<W: Workload> World<W> {
             self.note_durable(node); // a database is opened after the log
         }
         match begun {
-            Beginning::Started { cut, snapshot } => {
-                self.note(|| format!("n{} starts, cut a tail off: {cut}", self.nodes[node].id));
+            StartResult::Started { cut, snapshot } => {
+                self.trace(|| format!("n{} starts, cut a tail off: {cut}", self.nodes[node].id));
                 if snapshot {
                     self.report.coverage.add(Mark::SnapshotStarted);
                 }
@@ -127,20 +133,20 @@ impl<W: Workload> World<W> {
                 self.note_start(node, cut || is_torn);
                 self.schedule_turn(node, self.now + 1);
                 self.open_connections(node);
-                self.recall_frames(node);
+                self.replay_old_frames(node);
             }
-            Beginning::Failed(_) if dies => {
+            StartResult::Failed(_) if dies => {
                 self.report.faults.add(Kind::CrashInStart);
                 self.nodes[node].lose_power(&mut self.random);
             }
-            Beginning::Failed(_) | Beginning::Damaged(_) => {}
+            StartResult::Failed(_) | StartResult::Damaged(_) => {}
         }
         Ok(begun)
     }
 
     /// Before a node starts, checks in some cases how it would start on a damaged disk.
     fn try_damage(&mut self, node: usize) -> Result<(), Violation> {
-        if !self.happens(self.conditions.damage) {
+        if !self.occurs_with_chance(self.conditions.damage) {
             return Ok(());
         }
         let random = &mut self.random;
@@ -162,14 +168,16 @@ impl<W: Workload> World<W> {
         let stands = self.random.random_bool(0.5) && !self.conditions.leases;
         let deaf = self.random.random_bool(0.5);
         self.nodes[node].pause(self.now, stands, deaf);
-        self.note(|| format!("n{} pauses, clock too: {stands}, deaf: {deaf}", self.nodes[node].id));
+        self.trace(|| {
+            format!("n{} pauses, clock too: {stands}, deaf: {deaf}", self.nodes[node].id)
+        });
         self.schedule(ends, Event::Resume { node });
         if !stands && !deaf {
             self.schedule(self.now + 1, Event::KeepAlive { node });
         }
     }
 
-    /// Sends the signs of life of a paused node, as if it were busy, until its pause ends.
+    /// Sends the keep-alive messages of a paused node, as if it were busy, until its pause ends.
     pub(crate) fn keep_alive(&mut self, node: usize) -> Result<(), Violation> {
         let server = self.nodes[node].server().filter(|_| !self.nodes[node].is_awake());
         let Some(server) = server else { return Ok(()) };
@@ -182,20 +190,20 @@ impl<W: Workload> World<W> {
         Ok(())
     }
 
-    /// Ends a node's pause. The node goes on where it was interrupted.
+    /// Ends a node's pause. The node continues where it was interrupted.
     pub(crate) fn resume(&mut self, node: usize) -> Result<(), Violation> {
         if !self.nodes[node].resume(self.now) {
             return Ok(());
         }
         self.note_resume(node);
         self.resume_lifecycle(node)?;
-        let undone = self.nodes[node].take_undone();
+        let undone = self.nodes[node].take_deferred_effects();
         self.perform(node, undone, None)?;
-        if let Some(run) = self.nodes[node].sync_waits() {
+        if let Some(run) = self.nodes[node].deferred_sync() {
             self.on_sync(node, run)?;
         }
         self.schedule_turn(node, self.now + 1);
-        self.schedule_keeping(node);
+        self.schedule_background_step(node);
         self.begin_sync(node)
     }
 }

@@ -5,7 +5,7 @@ use servers::group::apply::disk_machine::OnDisk;
 use servers::machine::StateMachine;
 
 use crate::checks::Violation;
-use crate::disk::databases::Mistake;
+use crate::disk::databases::OperatorMistake;
 use crate::node::Node;
 use crate::workload::Workload;
 use crate::world::World;
@@ -15,17 +15,17 @@ const TIDIED: u64 = 15_000_000;
 
 impl<W: Workload> World<W> {
     /// Lets half of the planned damage hit the database instead of the node's own files.
-    pub(crate) fn mishandle_database(&mut self, node: usize) {
+    pub(crate) fn damage_database(&mut self, node: usize) {
         let other = self.nodes[(node + 1) % self.nodes.len()].database();
         let Some(other) = other.filter(|_| self.nodes.len() > 1) else { return };
         let (name, mistake) = match self.thief.random_range(0..6) {
-            0 => ("deleted database", Mistake::Delete),
-            1 => ("older copy of a database", Mistake::RestoreOlderCopy),
-            2 => ("another node's database", Mistake::ReplaceBy(other)),
+            0 => ("deleted database", OperatorMistake::Delete),
+            1 => ("older copy of a database", OperatorMistake::RestoreOlderCopy),
+            2 => ("another node's database", OperatorMistake::ReplaceBy(other)),
             _ => return,
         };
-        if self.nodes[node].mishandle_database(&mistake) {
-            self.note(|| format!("n{}: {name}", self.nodes[node].id));
+        if self.nodes[node].damage_database(&mistake) {
+            self.trace(|| format!("n{}: {name}", self.nodes[node].id));
             self.report.faults.add_extra(name);
         }
     }
@@ -40,7 +40,7 @@ impl<W: Workload> World<W> {
                 return Err(format!("state-machine safety: {id}'s database differs at rest"));
             }
         }
-        match self.happen_until(TIDIED, |world| !world.nodes.iter().any(Node::has_spare_copies))? {
+        match self.run_until(TIDIED, |world| !world.nodes.iter().any(Node::has_spare_copies))? {
             true => Ok(()),
             false => {
                 Err("storage: at rest, a node keeps an export or a second database".to_owned())

@@ -14,7 +14,7 @@ use std::io;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use servers::storage::files::disk::{Blank, Disk};
+use servers::storage::files::disk::{Disk, InitialContent};
 
 use self::databases::Images;
 use self::file::SimulatedFile;
@@ -64,7 +64,8 @@ pub enum Operation {
 pub enum Room {
     /// Bytes by which files can still grow. Existing content can always be overwritten.
     Bytes(u64),
-    /// Likewise, but nothing tells of it before a file cannot grow, as with a user's quota.
+    /// Space is limited as well, but that only shows when a file cannot grow, as with a user's
+    /// quota.
     Quota(u64),
     /// Number of writes, creations and renames that still succeed, whatever their size. Syncs are
     /// not limited.
@@ -397,7 +398,7 @@ impl Disk for SimulatedDisk {
         self.clone()
     }
 
-    fn create(&mut self, name: &str, length: u64) -> io::Result<Blank> {
+    fn create(&mut self, name: &str, length: u64) -> io::Result<InitialContent> {
         let mut platter = self.lock();
         platter.attempt(Operation::Create)?;
         if platter.names.contains_key(name) {
@@ -415,7 +416,7 @@ impl Disk for SimulatedDisk {
         file.older = platter.writes.as_ref().map(|_| BTreeMap::new());
         platter.files.insert(id, file);
         platter.change(NameChange::Created(name.to_owned(), id));
-        Ok(if again { Blank::Leftovers } else { Blank::Zeros })
+        Ok(if again { InitialContent::Leftovers } else { InitialContent::Zeros })
     }
 
     fn prepare(&mut self, length: u64) -> bool {

@@ -8,7 +8,7 @@ use rand::RngExt;
 
 use crate::checks::Violation;
 use crate::coverage::SERVED_BESIDE_TWIN;
-use crate::final_recovery::SETTLE;
+use crate::final_recovery::SETTLE_TIMEOUT;
 use crate::network::LinkId;
 use crate::node::Node;
 use crate::profiles::Profile;
@@ -103,13 +103,13 @@ impl<W: Workload> World<W> {
         if self.nodes[member].is_awake() && self.thief.random_bool(0.7) {
             self.pause(member);
         }
-        self.end_until(Kind::Kill, self.conditions.nodes, at)
+        self.take_down_until(Kind::Kill, self.conditions.nodes, at)
     }
 
-    /// Draws the peers that still reach the old host: mostly as many followers as make a majority
-    /// with it.
+    /// Generates the peers that still reach the old host: mostly as many followers as make a
+    /// majority with it.
     fn draw_stale(&mut self, member: usize) -> u32 {
-        let mut stale = self.members_that(|node| !node.leads()) & !(1 << member);
+        let mut stale = self.members_where(|node| !node.is_leader()) & !(1 << member);
         while stale.count_ones() as usize > self.conditions.nodes / 2 {
             stale &= !(1 << self.thief.random_range(0..self.conditions.nodes));
         }
@@ -132,7 +132,7 @@ impl<W: Workload> World<W> {
         let side = twins.stale & !(1 << twins.member) | 1 << self.conditions.nodes;
         let crosses = |(from, to): &LinkId| (side >> from ^ side >> to) & 1 == 1;
         let partition = self.network.cut(self.network.all().filter(crosses).collect());
-        self.note(|| format!("the side of the old twin: {:08b}", side as u8));
+        self.trace(|| format!("the side of the old twin: {:08b}", side as u8));
         self.schedule(ends, Event::Heal { partition });
     }
 
@@ -149,7 +149,7 @@ impl<W: Workload> World<W> {
         self.asked.retain(|node| *node != old);
         self.nodes[old].repair_disk();
         self.resume(old)?;
-        self.happen_until(self.under_way_for() + self.conditions.election, |_| false)?;
+        self.run_until(self.under_way_for() + self.conditions.election, |_| false)?;
         if !self.is_fenced(old) {
             return self.end_twins();
         }
@@ -170,7 +170,7 @@ impl<W: Workload> World<W> {
     /// Whether a committed fence has replaced the directory of a host.
     fn is_fenced(&self, host: usize) -> bool {
         let own = &self.nodes[host];
-        let durable = own.promises().durable().generation();
+        let durable = own.durable_state().durable().generation();
         let generation = own.replica().map_or(durable, |it| it.directory_generation());
         self.observed.fences.iter().any(|(at, fence)| {
             (fence.node, Some(at.term)) == (own.id, self.checks.committed_term(at.index))
@@ -178,8 +178,9 @@ impl<W: Workload> World<W> {
         })
     }
 
-    /// Checks that a replacement comes to count and to serve beside its fenced twin.
-    pub(crate) fn outlast_twin(&mut self) -> Result<(), Violation> {
+    /// Checks that a replacement node eventually counts towards majorities and serves clients,
+    /// while its fenced twin is still running.
+    pub(crate) fn check_replacement_serves(&mut self) -> Result<(), Violation> {
         let Some(Twins { member, .. }) = self.twins else { return Ok(()) };
         let asked = std::mem::replace(&mut self.asked, vec![member]);
         self.observed.forget_writes(member);
@@ -187,7 +188,7 @@ impl<W: Workload> World<W> {
             (world.observed.has_written(member) || world.is_witness(member))
                 && world.nodes[member].has_recovered()
         };
-        if self.catch_up_until(SETTLE, serves)? {
+        if self.catch_up_until(SETTLE_TIMEOUT, serves)? {
             self.report.coverage.add_extra(SERVED_BESIDE_TWIN);
         } else if self.must_readmit(member) {
             return Err(format!(
@@ -205,22 +206,22 @@ impl<W: Workload> World<W> {
         is_member
             && self.is_fenced(self.conditions.nodes)
             && !self.is_stranded()
-            && !self.nodes[member].is_unwell()
+            && !self.nodes[member].knows_of_damage()
     }
 
     /// Notes what the old host has promised in the name of the new one.
     fn outlive(&mut self, member: usize, old: usize) {
         let others = self.nodes[..old].iter().filter_map(|node| node.replica());
         let fenced = others.map(|it| it.log().latest_fence_index(self.nodes[old].id)).max();
-        let promises = self.nodes[old].promises().clone();
-        self.nodes[member].outlive(promises, fenced.unwrap_or(LogIndex(0)));
+        let promises = self.nodes[old].durable_state().clone();
+        self.nodes[member].forget_replaced_host(promises, fenced.unwrap_or(LogIndex(0)));
     }
 
     /// Turns the old host off for good.
     pub(crate) fn end_twins(&mut self) -> Result<(), Violation> {
         let Some(Twins { member, .. }) = self.twins else { return Ok(()) };
         let host = self.conditions.nodes;
-        self.note(|| format!("the old twin of n{} is turned off", self.nodes[host].id));
+        self.trace(|| format!("the old twin of n{} is turned off", self.nodes[host].id));
         self.kill(host)?;
         self.outlive(member, host);
         self.nodes.remove(host);

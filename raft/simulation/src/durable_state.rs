@@ -18,13 +18,14 @@ use crate::checks::{Violation, hash_time_and_payload};
 /// Time within which a running node records a sync outside its log, in microseconds.
 const RECORDED_WITHIN: u64 = 1_200_000;
 
-/// Term, vote and log of one node, as durable.
+/// Tracks the term, vote and log that must be durable on one node's disk.
 #[derive(Clone, Debug, Default)]
-pub struct Promises {
-    durable: Kept,
+pub struct DurableState {
+    durable: PersistedState,
     /// Batches that are written and not synced, oldest first.
     staged: VecDeque<Batch>,
-    /// Terms and votes on disks that were lost. What they promised was promised.
+    /// The terms and votes on disks that were lost. They remain binding although the node has
+    /// forgotten them.
     lost: Vec<HardState>,
     /// The disk has been lost, and no leader has trusted the node since.
     forgets: bool,
@@ -40,7 +41,7 @@ pub struct Promises {
 
 /// Term, vote and log on a disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Kept {
+pub struct PersistedState {
     hard_state: HardState,
     /// A snapshot covers the log up to here.
     base: LogPosition,
@@ -65,7 +66,7 @@ pub struct Change {
     pub added: Vec<LogPosition>,
 }
 
-impl Kept {
+impl PersistedState {
     /// The generation of the directory.
     pub fn generation(&self) -> LogIndex {
         self.hard_state.data_directory_generation
@@ -114,13 +115,13 @@ impl Kept {
     }
 
     /// Whether `found` is what is recorded here, perhaps with a later snapshot.
-    fn is(&self, found: &Kept) -> bool {
+    fn is(&self, found: &PersistedState) -> bool {
         self.hard_state == found.hard_state && self.behind(found.base) == Some(&found.log)
     }
 }
 
-impl Promises {
-    /// A batch was written. A crash may lose it until it is synced.
+impl DurableState {
+    /// Records that a batch was written. A crash may lose it until it is synced.
     pub fn on_staged(&mut self, write: &Write) {
         self.staged.push_back(Batch {
             hard_state: write.hard_state,
@@ -130,7 +131,7 @@ impl Promises {
         });
     }
 
-    /// A sync has returned that covers all staged batches.
+    /// Records that a sync of all staged batches has completed.
     pub fn on_synced(&mut self) -> Change {
         let mut change = Change::default();
         while let Some(batch) = self.staged.pop_front() {
@@ -149,7 +150,7 @@ impl Promises {
         self.durable.take(batch, change);
     }
 
-    /// The node has taken a turn. Only if it is at rest has it written all that it meant to.
+    /// Records the end of a turn. The node has only written all that it intended to if it is idle.
     pub fn on_turn(&mut self, clock: u64, is_at_rest: bool) {
         let new = self.recent.iter_mut().rev().take_while(|(at, _)| at.is_none());
         new.for_each(|(at, _)| *at = Some(clock));
@@ -157,7 +158,7 @@ impl Promises {
         while self.recent.pop_front_if(|(at, _)| at.is_some_and(is_recorded)).is_some() {}
     }
 
-    /// The node has shut down in order, so all its syncs must be recorded.
+    /// Records a clean shutdown, after which all of the node's syncs must be recorded on its disk.
     pub fn on_closed(&mut self) {
         self.recent.clear();
     }
@@ -170,7 +171,7 @@ impl Promises {
 
     /// The other directory of this member is gone. It may have been the one that counted, by the
     /// member's newest fence.
-    pub fn on_twin_lost(&mut self, twin: Promises, fenced: LogIndex) {
+    pub fn on_twin_lost(&mut self, twin: DurableState, fenced: LogIndex) {
         let state = twin.durable.hard_state;
         let own = self.durable.hard_state;
         self.twin_held = twin.twin_held.max(twin.durable.end().1.index);
@@ -179,29 +180,30 @@ impl Promises {
     }
 
     /// Whether the node has forgotten something, and its disk does not say so.
-    pub fn is_unaware(&self) -> bool {
+    pub fn has_undetected_loss(&self) -> bool {
         self.forgets && !self.durable.hard_state.recovering_from_data_loss
     }
 
-    /// The node gets another disk: an empty one, or an older copy of its own.
-    pub fn on_lost(&mut self, durable: Kept) {
+    /// Records that the node gets another disk: an empty one, or an older copy of its own.
+    pub fn on_lost(&mut self, durable: PersistedState) {
         let lost = std::mem::take(self);
         let votes = lost.lost.into_iter().chain([lost.durable.hard_state]).collect();
-        *self = Promises { durable, lost: votes, forgets: true, ..Promises::default() };
+        *self = DurableState { durable, lost: votes, forgets: true, ..DurableState::default() };
     }
 
-    /// The node takes an id under which nothing was promised.
+    /// Records that the node takes a new id, under which it has never voted or acknowledged an
+    /// entry.
     pub fn on_new_id(&mut self) {
         self.forgets = false;
     }
 
     /// What the disk holds.
-    pub fn durable(&self) -> Kept {
+    pub fn durable(&self) -> PersistedState {
         self.durable.clone()
     }
 
     /// Whether the node may have forgotten something, as its disk was lost.
-    pub fn forgets(&self) -> bool {
+    pub fn may_have_lost_data(&self) -> bool {
         self.forgets
     }
 
@@ -211,7 +213,7 @@ impl Promises {
     }
 
     /// Whether the disk holds no entry.
-    pub fn is_blank(&self) -> bool {
+    pub fn has_no_entries(&self) -> bool {
         self.durable.base == LogPosition::ZERO && self.durable.log.is_empty()
     }
 
@@ -257,7 +259,7 @@ impl Promises {
 
     /// Whether its vote in this term is durably given to the candidate, or can no longer be given
     /// to any.
-    pub fn elects(&self, term: Term, candidate: NodeId) -> bool {
+    pub fn has_durable_vote_for(&self, term: Term, candidate: NodeId) -> bool {
         let given = |state: &HardState| (state.term, state.voted_for) == (term, Some(candidate));
         self.keeps_vote(term, candidate) || self.lost.iter().any(given)
     }
@@ -339,8 +341,8 @@ impl Promises {
         self.staged.is_empty() && self.durable.is(&kept(recovered))
     }
 
-    /// Checks what a restart has found: all that was durable, and perhaps some of the later
-    /// batches, each of them whole.
+    /// Checks the state that a restart has recovered: it must be all that was durable, and may
+    /// include some of the later batches, each of them complete.
     pub fn on_recovered(
         &mut self,
         node: NodeId,
@@ -352,8 +354,9 @@ impl Promises {
             let Some(batch) = self.staged.pop_front() else {
                 // A full disk may have room for a received snapshot, and not for the log's new
                 // beginning.
-                let covers =
-                    |kept: &Kept| found.base.index.0 >= kept.base.index.0 + kept.log.len() as u64;
+                let covers = |kept: &PersistedState| {
+                    found.base.index.0 >= kept.base.index.0 + kept.log.len() as u64
+                };
                 if found.log.is_empty()
                     && found.hard_state == self.durable.hard_state
                     && covers(&self.durable)
@@ -361,7 +364,7 @@ impl Promises {
                     self.durable.reset(found.base, &mut change);
                     break;
                 }
-                let Kept { hard_state, base, log } = found;
+                let PersistedState { hard_state, base, log } = found;
                 return Err(format!(
                     "promise: {node} forgot what was durable: it starts with {hard_state:?} and {} \
                      entries after {base}",
@@ -383,10 +386,10 @@ impl Promises {
     }
 }
 
-fn kept(recovered: &Recovered) -> Kept {
+fn kept(recovered: &Recovered) -> PersistedState {
     let base = recovered.snapshot.as_ref().map_or(LogPosition::ZERO, |meta| meta.position);
     let log = recovered.entries.iter().map(fact).collect();
-    Kept { hard_state: recovered.hard_state, base, log }
+    PersistedState { hard_state: recovered.hard_state, base, log }
 }
 
 fn fact(entry: &Entry) -> (Term, u64) {

@@ -10,7 +10,7 @@ use servers::group::apply::sessions::Limits;
 use crate::coverage::Mark;
 
 /// All sessions, as the committed log makes them.
-pub struct Once {
+pub struct ExactlyOnceModel {
     limits: Limits,
     open: BTreeMap<u64, Open>,
     /// The last entry, and its time.
@@ -40,11 +40,11 @@ struct Open {
     fates: BTreeMap<u64, bool>,
 }
 
-impl Once {
-    pub fn new(limits: Limits) -> Once {
+impl ExactlyOnceModel {
+    pub fn new(limits: Limits) -> ExactlyOnceModel {
         let last = (LogPosition::ZERO, LogTime(0));
         let (open, batches) = (BTreeMap::new(), BTreeMap::new());
-        Once { limits, open, last, batches, is_void: false, now: 0, marks: Vec::new() }
+        ExactlyOnceModel { limits, open, last, batches, is_void: false, now: 0, marks: Vec::new() }
     }
 
     /// Whether a session is open.

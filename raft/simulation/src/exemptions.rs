@@ -11,8 +11,8 @@ use crate::workload::Workload;
 use crate::world::World;
 
 impl<W: Workload> World<W> {
-    /// The members for which something holds, one bit each.
-    pub(crate) fn members_that(&self, holds: impl Fn(&Node<W::Machine>) -> bool) -> u32 {
+    /// Returns a bit mask of the members that satisfy a condition.
+    pub(crate) fn members_where(&self, holds: impl Fn(&Node<W::Machine>) -> bool) -> u32 {
         let members = (0..self.conditions.nodes).filter(|node| holds(&self.nodes[*node]));
         members.fold(0, |members, node| members | 1 << node)
     }
@@ -35,17 +35,18 @@ impl<W: Workload> World<W> {
             Fault::Redeploy if scenario.has_hashed_ids => false,
             Fault::Redeploy | Fault::RollBack => may_lose(),
             // Hosts with different lists bootstrap no cluster.
-            Fault::EditList => !self.is_unformed(),
+            Fault::EditList => !self.is_bootstrap_pending(),
             Fault::Pause => self.nodes[node].is_awake(),
             Fault::RestartTwin => self.twins.is_some(),
-            Fault::LongIsolation => !self.is_unformed() && self.is_dispensable(0),
+            Fault::LongIsolation => !self.is_bootstrap_pending() && self.is_dispensable(0),
             _ => true,
         }
     }
 
     /// Safety: with hashed ids, a majority of empty nodes looks like a new cluster.
     pub(crate) fn risks_blank_majority(&self, node: usize) -> bool {
-        let filled = self.members_that(|it| it.is_intact() && !it.promises().is_blank());
+        let filled =
+            self.members_where(|it| it.is_intact() && !it.durable_state().has_no_entries());
         let blank = self.conditions.nodes - (filled & !(1 << node)).count_ones() as usize;
         self.conditions.scenario.has_hashed_ids && 2 * blank > self.conditions.nodes
     }
@@ -68,13 +69,14 @@ impl<W: Workload> World<W> {
     /// Safety: a copy that meets no informant looks like a late start. So until it is recognized, it
     /// exchanges frames only with nodes whose disks can tell.
     pub(crate) fn lacks_informant(&self, (from, to): LinkId) -> bool {
-        self.nodes[from].deceives(to) || self.nodes[to].deceives(from)
+        self.nodes[from].has_rollback_hidden_from(to)
+            || self.nodes[to].has_rollback_hidden_from(from)
     }
 
     /// Liveness: whether the other intact members are a majority by the logs of all running nodes.
     /// Most seeds lose only such disks, or they would soon have nothing left to test.
     pub(crate) fn is_dispensable(&self, node: usize) -> bool {
-        let others = self.members_that(Node::is_intact) & !(1 << node);
+        let others = self.members_where(Node::is_intact) & !(1 << node);
         let mut logs = self.nodes.iter().filter_map(Node::replica).map(|replica| replica.log());
         self.nodes[node].is_up() && logs.all(|log| self.are_majority(others, log))
     }
@@ -82,21 +84,21 @@ impl<W: Workload> World<W> {
     /// A host does not stand for a voter whose id it has given up. A witness cannot make up for
     /// what an abandoned data node lacks.
     pub(crate) fn are_majority(&self, hosts: u32, log: &Log) -> bool {
-        let gone = log.membership().all().filter(|id| self.cluster.place(*id).is_none());
+        let gone = log.membership().all().filter(|id| self.cluster.current_host_of(*id).is_none());
         let gone = gone.filter_map(|id| self.cluster.host(id));
         let hosts = gone.fold(hosts, |hosts, host| hosts & !(1 << host));
-        let abandoned = self.members_that(|it| log.roles().abandoned.contains(&it.id));
+        let abandoned = self.members_where(|it| log.roles().abandoned.contains(&it.id));
         let (voters, _) = self.voters_of(log);
         // Hosts alone would count too few voters if one host has both an old and a new id.
         let is_present = |id| self.cluster.host(id).is_some_and(|host| hosts >> host & 1 == 1);
         quorum::is_quorum(log.membership(), is_present)
-            && (voters.decide(hosts & !abandoned) || voters.decide(hosts & self.data_hosts()))
+            && (voters.is_quorum(hosts & !abandoned) || voters.is_quorum(hosts & self.data_hosts()))
     }
 
-    /// Liveness: whether faults have left no majority of intact voters, by the newest intact log.
-    /// The cluster must then wait for a person.
+    /// Liveness: whether faults have left no majority of intact voters, according to the newest
+    /// intact log. The cluster must then wait for an operator.
     pub(crate) fn is_stranded(&self) -> bool {
-        let intact = self.members_that(Node::is_intact);
+        let intact = self.members_where(Node::is_intact);
         let replicas = self.nodes.iter().filter(|it| it.is_intact()).filter_map(Node::replica);
         let newest = replicas.map(|replica| replica.log()).max_by_key(|log| log.last());
         newest.map_or(intact == 0, |log| !self.are_majority(intact, log))

@@ -4,7 +4,7 @@
 use rand::RngExt;
 
 use crate::checks::Violation;
-use crate::network::{LinkId, Room};
+use crate::network::{LinkId, StuckBehavior};
 use crate::node::Node;
 use crate::settings::{FAULTS, Kind, pick};
 use crate::workload::Workload;
@@ -31,25 +31,26 @@ impl<W: Workload> World<W> {
             return Ok(());
         };
         self.report.faults.add(kind);
-        let node = self.victim();
+        let node = self.pick_victim();
         match kind {
-            Kind::Crash | Kind::Kill => return self.end_until(kind, node, ends),
+            Kind::Crash | Kind::Kill => return self.take_down_until(kind, node, ends),
             Kind::CrashOfAll => {
-                return (0..self.nodes.len()).try_for_each(|node| self.end_until(kind, node, ends));
+                return (0..self.nodes.len())
+                    .try_for_each(|node| self.take_down_until(kind, node, ends));
             }
             Kind::Pause => self.pause(node),
-            Kind::WallJump => self.nodes[node].set_wall(&mut self.random),
+            Kind::WallJump => self.nodes[node].skew_wall_clock(&mut self.random),
             Kind::Raise => return self.upgrade(ends),
             // Half of the disk errors during a snapshot come between its rename and the sync of its
             // directory.
             Kind::DiskError
-                if self.nodes[node].keeps_something() && self.random.random_bool(0.5) =>
+                if self.nodes[node].has_background_work() && self.random.random_bool(0.5) =>
             {
                 self.nodes[node].fail_disk_after_rename();
             }
             Kind::DiskError => self.nodes[node].fail_disk(self.random.random_range(0..20)),
             Kind::FailingSync => self.nodes[node].fail_sync(),
-            Kind::GrayDisk => self.nodes[node].gray_until(ends),
+            Kind::GrayDisk => self.nodes[node].slow_syncs_until(ends),
             Kind::FullDisk => {
                 // Nodes may share a disk.
                 let all = self.random.random_bool(0.3);
@@ -65,13 +66,13 @@ impl<W: Workload> World<W> {
         Ok(())
     }
 
-    /// Draws the node that a fault hits.
-    pub(crate) fn victim(&mut self) -> usize {
+    /// Chooses the node that a fault hits.
+    pub(crate) fn pick_victim(&mut self) -> usize {
         let any = self.random.random_range(0..self.nodes.len());
         if self.random.random_range(0..10_000) >= self.conditions.at_leader {
             return any;
         }
-        self.nodes.iter().position(Node::leads).unwrap_or(any)
+        self.nodes.iter().position(Node::is_leader).unwrap_or(any)
     }
 
     /// Cuts links in the shape that `kind` names.
@@ -96,7 +97,7 @@ impl<W: Workload> World<W> {
             here != there && (!one_way || here == outwards)
         };
         let links: Vec<LinkId> = self.network.all().filter(cut).collect();
-        self.note(|| format!("{kind:?}: {shape:?}, cut are {links:?}"));
+        self.trace(|| format!("{kind:?}: {shape:?}, cut are {links:?}"));
         let partition = self.network.cut(links);
         self.schedule(ends, Event::Heal { partition });
         if kind == Kind::Flapping {
@@ -120,9 +121,9 @@ impl<W: Workload> World<W> {
         let until = self.now + self.random.random_range(10_000..LONGEST_CLOG);
         let frames = self.random.random_range(0..20);
         let room = match kind {
-            Kind::FullQueue if self.random.random_bool(0.5) => Room::RefusesNewest(frames),
-            Kind::FullQueue => Room::DropsOldest(frames + 1),
-            _ => Room::Endless,
+            Kind::FullQueue if self.random.random_bool(0.5) => StuckBehavior::RefusesNewest(frames),
+            Kind::FullQueue => StuckBehavior::DropsOldest(frames + 1),
+            _ => StuckBehavior::Endless,
         };
         let which = self.random.random_range(0..3);
         let random = &mut self.random;
@@ -135,9 +136,9 @@ impl<W: Workload> World<W> {
                 _ => (from == victim || to == victim) && random.random_bool(0.3),
             })
             .collect();
-        self.note(|| format!("stuck until {until}, {room:?}: {links:?}"));
+        self.trace(|| format!("stuck until {until}, {room:?}: {links:?}"));
         for link in links {
-            self.network.stick(link, until, room);
+            self.network.hold_frames_until(link, until, room);
             self.schedule(until, Event::Unstick { link });
         }
     }
@@ -145,7 +146,7 @@ impl<W: Workload> World<W> {
     /// Delivers the frames that a link held, if the time for which it was stuck is over.
     pub(crate) fn on_unstick(&mut self, link: LinkId) {
         for (lane, frame) in self.network.release(link, self.now) {
-            self.travel(link, lane, frame);
+            self.send_frame(link, lane, frame);
         }
     }
 
@@ -154,14 +155,14 @@ impl<W: Workload> World<W> {
         self.network.heal_all();
         for link in self.network.all() {
             for (lane, frame) in self.network.release(link, u64::MAX) {
-                self.travel(link, lane, frame);
+                self.send_frame(link, lane, frame);
             }
         }
     }
 
     /// Delivers old frames from or to a node again, just after its start.
-    pub(crate) fn recall_frames(&mut self, node: usize) {
-        for (to, frame) in self.network.recall(node) {
+    pub(crate) fn replay_old_frames(&mut self, node: usize) {
+        for (to, frame) in self.network.take_saved_frames(node) {
             self.report.faults.add(Kind::EarlierBoot);
             let at = self.now + self.random.random_range(0..300_000);
             self.schedule(at, Event::Frame { to, frame, corrupt: false });

@@ -1,5 +1,5 @@
-//! A minority of the nodes has lasting faults, while the others restart and the members change. The
-//! healthy majority must commit writes before any of those faults is repaired.
+//! A minority of the nodes has persistent faults, while the others restart and the members change.
+//! The healthy majority must commit writes before any of those faults is repaired.
 //!
 //! A node that is down is the easiest case. A sick node still answers heartbeats, or still leads.
 
@@ -13,9 +13,9 @@ use states::{Decision, Role, Space};
 use crate::checks::Violation;
 use crate::counters::{Named, named};
 use crate::coverage::SERVED_BESIDE_SICK;
-use crate::final_recovery::SETTLE;
+use crate::final_recovery::SETTLE_TIMEOUT;
 use crate::network::LinkId;
-use crate::node::{Node, TurnEnd};
+use crate::node::{Node, TurnResult};
 use crate::settings::{Conditions, Kind};
 use crate::workload::Workload;
 use crate::world::{Event, World};
@@ -73,14 +73,14 @@ enum Step {
 
 /// The faults of the present episode.
 #[derive(Default)]
-pub(crate) struct Sickness {
+pub(crate) struct MinorityFaults {
     ailments: Vec<(usize, Ailment)>,
     partitions: Vec<u64>,
     /// The bytes that each lane of a slow link carries in a second.
     slow_links: BTreeMap<LinkId, u64>,
 }
 
-impl Sickness {
+impl MinorityFaults {
     pub fn bandwidth(&self, link: LinkId) -> Option<u64> {
         self.slow_links.get(&link).copied()
     }
@@ -101,7 +101,7 @@ pub(crate) struct OpenChange {
 }
 
 impl Conditions {
-    /// Draws the settings of a cluster with a sick minority, often with very small limits.
+    /// Generates the settings of a cluster with a sick minority, often with very small limits.
     pub(crate) fn draw_sick_minority(&mut self, random: &mut SplitMix64) {
         (self.scenario.has_sick_minority, self.scenario.is_reckless) = (true, false);
         self.nodes = [3, 5][random.random_range(0..2)];
@@ -115,13 +115,13 @@ impl Conditions {
 impl<W: Workload> World<W> {
     /// Runs one episode, and further ones until the servers have taken `steps` inputs.
     pub(crate) fn run_sick_episodes(&mut self, steps: u64) -> Result<(), Violation> {
-        let is_healthy = |world: &World<W>| world.nodes.iter().all(Node::is_right);
+        let is_healthy = |world: &World<W>| world.nodes.iter().all(Node::is_correct);
         loop {
-            self.happen_until(SETTLE, |world| world.nodes.iter().all(Node::is_up))?;
+            self.run_until(SETTLE_TIMEOUT, |world| world.nodes.iter().all(Node::is_up))?;
             self.call_all_back()?;
             self.await_leader()?;
             // The checks at the end of the run deal with a node that does not heal.
-            if !self.happen_until(SETTLE, is_healthy)? {
+            if !self.run_until(SETTLE_TIMEOUT, is_healthy)? {
                 break;
             }
             self.run_sick_episode()?;
@@ -135,15 +135,15 @@ impl<W: Workload> World<W> {
     fn run_sick_episode(&mut self) -> Result<(), Violation> {
         // Nodes must have confirmed each other's data before they can prove one of them wrong.
         let warm_up = self.thief.random_range(0..2 * self.conditions.verify_every);
-        self.happen_until(warm_up, |_| false)?;
+        self.run_until(warm_up, |_| false)?;
         let (sick, steps) = self.draw_episode();
         for step in steps {
             self.take_step(step)?;
             let longest = [1, 1, 300_000, 2_500_000][self.thief.random_range(0..4)];
             let pause = self.thief.random_range(0..longest);
-            self.happen_until(pause, |_| false)?;
+            self.run_until(pause, |_| false)?;
         }
-        self.happen_until(INCUBATION, |_| false)?;
+        self.run_until(INCUBATION, |_| false)?;
         if self.check_majority_serves(sick)? {
             self.report.coverage.add_extra(SERVED_BESIDE_SICK);
             self.check_change_ends(sick)?;
@@ -156,7 +156,7 @@ impl<W: Workload> World<W> {
         let count = self.conditions.nodes;
         let data_nodes = (0..count).filter(|node| !self.is_witness(*node)).count();
         let witness = self.conditions.scenario.witness.map(|it| it.host);
-        let leader = self.nodes.iter().position(Node::leads).unwrap_or(0);
+        let leader = self.nodes.iter().position(Node::is_leader).unwrap_or(0);
         let random = &mut self.thief;
         let mut nodes = Vec::from_iter((0..count).filter(|node| *node != leader));
         nodes.shuffle(random);
@@ -198,10 +198,10 @@ impl<W: Workload> World<W> {
             Step::Restart(node) => {
                 let back = self.now + self.thief.random_range(1_000..1_500_000);
                 let kind = if self.thief.random_bool(0.5) { Kind::Kill } else { Kind::Crash };
-                self.end_until(kind, node, back)?;
+                self.take_down_until(kind, node, back)?;
             }
             Step::Remove(node) => {
-                self.note(|| format!("remove n{}", self.nodes[node].id));
+                self.trace(|| format!("remove n{}", self.nodes[node].id));
                 self.remove_member(node);
             }
             Step::ChangeMembers => self.change_members(),
@@ -211,12 +211,12 @@ impl<W: Workload> World<W> {
     }
 
     fn sicken(&mut self, node: usize, ailment: Ailment) -> Result<(), Violation> {
-        self.note(|| format!("n{} is {}", self.nodes[node].id, ailment.name()));
+        self.trace(|| format!("n{} is {}", self.nodes[node].id, ailment.name()));
         self.report.faults.add_extra(ailment.name());
         self.sickness.ailments.push((node, ailment));
         match ailment {
             Ailment::HangingDisk => self.hang_disk(node, u64::MAX),
-            Ailment::SlowDisk => self.nodes[node].gray_until(u64::MAX),
+            Ailment::SlowDisk => self.nodes[node].slow_syncs_until(u64::MAX),
             Ailment::FullDisk => self.report_space(node, Space::Full),
             Ailment::WrongData => self.flip_at(node, false),
             Ailment::SmallMtu => self.shrink_mtu_of(node),
@@ -224,7 +224,7 @@ impl<W: Workload> World<W> {
             Ailment::CutLinks | Ailment::OneWayLinks => self.cut_links_of(node, ailment),
             Ailment::SlowMachine => self.keep_busy(node),
             Ailment::StuckMachine => self.throttle(node, true),
-            Ailment::Outage => self.end_until(Kind::Crash, node, u64::MAX)?,
+            Ailment::Outage => self.take_down_until(Kind::Crash, node, u64::MAX)?,
         }
         Ok(())
     }
@@ -256,12 +256,12 @@ impl<W: Workload> World<W> {
                 _ => links.extend(both),
             }
         }
-        self.note(|| format!("cut are {links:?}"));
+        self.trace(|| format!("cut are {links:?}"));
         self.sickness.partitions.push(self.network.cut(links));
     }
 
-    /// Lets a slow state machine execute its next long command. The node only sends signs of life
-    /// meanwhile.
+    /// Lets a slow state machine execute its next long command. The node only sends keep-alive
+    /// messages meanwhile.
     pub(crate) fn keep_busy(&mut self, node: usize) {
         if !self.sickness.has(node, Ailment::SlowMachine) {
             return;
@@ -272,7 +272,7 @@ impl<W: Workload> World<W> {
         self.schedule(next, Event::LongCommand { node });
     }
 
-    /// Lets a node send only signs of life until a long command `ends`.
+    /// Lets a node send only keep-alive messages until a long command `ends`.
     pub(crate) fn stay_busy(&mut self, node: usize, ends: u64) {
         self.nodes[node].pause(self.now, false, false);
         let is_own = |event: &Event| matches!(event, Event::KeepAlive { node: it } if *it == node);
@@ -284,19 +284,19 @@ impl<W: Workload> World<W> {
 
     /// Returns whether a node with a slow state machine leads.
     pub(crate) fn has_slow_leader(&self) -> bool {
-        let mut leaders = (0..self.nodes.len()).filter(|node| self.nodes[*node].leads());
+        let mut leaders = (0..self.nodes.len()).filter(|node| self.nodes[*node].is_leader());
         leaders.any(|node| self.sickness.has(node, Ailment::SlowMachine))
     }
 
     fn cure(&mut self) -> Result<(), Violation> {
-        self.note(|| "all sick nodes are repaired".to_owned());
-        let Sickness { ailments, partitions, .. } = std::mem::take(&mut self.sickness);
+        self.trace(|| "all sick nodes are repaired".to_owned());
+        let MinorityFaults { ailments, partitions, .. } = std::mem::take(&mut self.sickness);
         partitions.into_iter().for_each(|partition| self.network.heal(partition));
         self.small_mtus.clear();
         self.hanging_disks.clear();
         for (node, ailment) in ailments {
             match ailment {
-                Ailment::SlowDisk => self.nodes[node].gray_until(0),
+                Ailment::SlowDisk => self.nodes[node].slow_syncs_until(0),
                 Ailment::FullDisk => self.report_space(node, Space::Enough),
                 Ailment::StuckMachine => self.throttle(node, false),
                 Ailment::Outage => {
@@ -306,7 +306,7 @@ impl<W: Workload> World<W> {
                 _ => {}
             }
         }
-        self.happen_until(self.under_way_for() + 2 * self.conditions.election, |_| false).map(drop)
+        self.run_until(self.under_way_for() + 2 * self.conditions.election, |_| false).map(drop)
     }
 
     /// Checks that no change of the voters stays open. A change with a witness only ends when a
@@ -314,7 +314,8 @@ impl<W: Workload> World<W> {
     fn check_change_ends(&mut self, sick: u32) -> Result<(), Violation> {
         let excluded = sick | !self.data_hosts();
         let has_ended = |world: &World<W>| {
-            let leaders = world.nodes.iter().filter(|node| node.leads()).filter_map(Node::replica);
+            let leaders =
+                world.nodes.iter().filter(|node| node.is_leader()).filter_map(Node::replica);
             let newest = leaders.max_by_key(|replica| replica.term());
             newest.is_some_and(|it| !it.membership().is_joint())
                 || !world.must_serve_without(excluded)
@@ -327,7 +328,11 @@ impl<W: Workload> World<W> {
 
     /// Checks after each turn that a leader commits the change that it has begun, or rolls it back,
     /// both in time and before it steps down. No later leader may roll the change back.
-    pub(crate) fn check_rollback(&mut self, node: usize, turn: &TurnEnd) -> Result<(), Violation> {
+    pub(crate) fn check_rollback(
+        &mut self,
+        node: usize,
+        turn: &TurnResult,
+    ) -> Result<(), Violation> {
         let Some(replica) = self.nodes[node].replica() else { return Ok(()) };
         let (log, clock) = (replica.log(), self.nodes[node].clock(self.now));
         for decision in &turn.decisions {

@@ -32,7 +32,9 @@ impl<W: Workload> World<W> {
 
     fn play(&mut self) -> Result<(), Violation> {
         // (a) S1 leads, and its entries reach no other node.
-        let Some(first) = self.nodes.iter().position(|node| node.leads()) else { return Ok(()) };
+        let Some(first) = self.nodes.iter().position(|node| node.is_leader()) else {
+            return Ok(());
+        };
         self.asked = vec![first];
         let alone = self.cut_all(|&(from, to)| from == first || to == first);
         if !self.until(|world| world.old_tail(first).is_some())? {
@@ -69,7 +71,7 @@ impl<W: Workload> World<W> {
 
     fn cut_all(&mut self, cut: impl FnMut(&LinkId) -> bool) -> u64 {
         let links = self.network.all().filter(cut).collect();
-        self.note(|| format!("figure 8: cut are {links:?}"));
+        self.trace(|| format!("figure 8: cut are {links:?}"));
         self.network.cut(links)
     }
 
@@ -80,7 +82,7 @@ impl<W: Workload> World<W> {
             if so(self) {
                 return Ok(true);
             }
-            self.happen()?;
+            self.process_next_event()?;
         }
         Ok(false)
     }
@@ -99,7 +101,7 @@ impl<W: Workload> World<W> {
     fn stands(&mut self, but: usize) -> Option<usize> {
         (0..self.nodes.len()).find(|place| {
             let node = &self.nodes[*place];
-            let own = |term| node.promises().voted_in(term) == Some(node.id);
+            let own = |term| node.durable_state().voted_in(term) == Some(node.id);
             *place != but
                 && node.role() == Role::Candidate
                 && node.replica().is_some_and(|replica| own(replica.term()))

@@ -19,8 +19,8 @@ use crate::workload::Workload;
 use crate::world::{Event, World};
 
 /// Longest time until all nodes have the same log, or one more has got a snapshot, microseconds.
-/// Snapshots go to one node after the other, and a seed may draw parts of a hundred bytes.
-pub(crate) const SETTLE: u64 = 20_000_000;
+/// Snapshots go to one node after the other, and a seed may generate parts of a hundred bytes.
+pub(crate) const SETTLE_TIMEOUT: u64 = 20_000_000;
 /// Time in which clients must get answers: the longest wait of a request, and some traffic.
 const ANSWERED: u64 = 8_000_000;
 /// Time in which nodes that catch up must come closer to the others.
@@ -51,7 +51,7 @@ impl<W: Workload> World<W> {
             _ if self.conditions.scenario.profile.is_some() => {}
             (3.., 0..3) => self.serve_past_a_cut()?,
             (3..5, 3..5) => self.play_figure_8()?,
-            (3.., 5..8) => self.play_flaps()?,
+            (3.., 5..8) => self.run_flap_scenario()?,
             _ => {}
         }
         self.lose_node_during_promotion()?;
@@ -75,8 +75,8 @@ impl<W: Workload> World<W> {
     /// Runs for at least `shortest` microseconds, and returns whether `per_client` requests for
     /// each client succeed in time. `route` chooses the nodes that clients ask.
     ///
-    /// A majority may first have to catch up, at whatever rate the seed drew. So the time counts
-    /// from the last progress on the entries that exist now; later entries buy no time.
+    /// A majority may first have to catch up, at whatever rate the seed generated. So the time
+    /// counts from the last progress on the entries that exist now; later entries buy no time.
     pub fn await_answers(
         &mut self,
         per_client: u64,
@@ -91,7 +91,7 @@ impl<W: Workload> World<W> {
         let (mut least, mut progressed) = (self.backlog(target), begun);
         while self.now < progressed + ANSWERED {
             route(self);
-            if self.happen_until(100_000, is_served)? {
+            if self.run_until(100_000, is_served)? {
                 return Ok(true);
             }
             let backlog = self.backlog(target);
@@ -102,8 +102,8 @@ impl<W: Workload> World<W> {
         Ok(false)
     }
 
-    /// Runs until `done` holds, and returns whether it does. The wait goes on while nodes make progress
-    /// on the entries that exist now, or on snapshots in their place.
+    /// Runs until `done` holds, and returns whether it does. The wait continues while nodes make
+    /// progress on the entries that exist now, or on snapshots in their place.
     pub(crate) fn await_progress(
         &mut self,
         done: impl Fn(&World<W>) -> bool,
@@ -113,7 +113,7 @@ impl<W: Workload> World<W> {
         let mut setbacks_left = self.nodes.len() - 1;
         loop {
             let before = self.backlog(target);
-            if self.catch_up_until(SETTLE, &done)? {
+            if self.catch_up_until(SETTLE_TIMEOUT, &done)? {
                 return Ok(true);
             }
             match self.backlog(target).cmp(&before) {
@@ -146,7 +146,7 @@ impl<W: Workload> World<W> {
             self.asked = vec![node];
             let serves =
                 |world: &World<W>| world.observed.has_written(node) || world.is_witness(node);
-            if !serves(self) && !self.catch_up_until(SETTLE, serves)? {
+            if !serves(self) && !self.catch_up_until(SETTLE_TIMEOUT, serves)? {
                 return Err(format!("liveness: no write succeeds through {}", self.nodes[node].id));
             }
         }
@@ -158,7 +158,7 @@ impl<W: Workload> World<W> {
     }
 
     /// Checks that the cluster recovers. Returns false if no intact majority is left for that.
-    pub fn recovers(&mut self) -> Result<bool, Violation> {
+    pub fn check_cluster_recovers(&mut self) -> Result<bool, Violation> {
         if self.stays_stranded()? {
             return Ok(false);
         }
@@ -175,16 +175,17 @@ impl<W: Workload> World<W> {
         if are_back(self) {
             return Ok(false);
         }
-        self.happen_until(self.under_way_for() + CAUGHT_UP_SOME, are_back)?;
+        self.run_until(self.under_way_for() + CAUGHT_UP_SOME, are_back)?;
         Ok(self.is_stranded())
     }
 
     pub(crate) fn end_faults(&mut self) -> Result<(), Violation> {
         let has_backlogs = self.conditions.scenario.bandwidth.is_some();
         // Slow syncs end later, in `serve_without`.
-        self.conditions = Conditions { sync: self.conditions.sync, ..self.conditions.calm() };
+        self.conditions =
+            Conditions { sync: self.conditions.sync, ..self.conditions.without_faults() };
         if has_backlogs {
-            self.happen_until(self.under_way_for(), |_| false)?;
+            self.run_until(self.under_way_for(), |_| false)?;
         }
         (self.flipping, self.foreign) = (false, 0);
         self.correct_lists()?;
@@ -195,7 +196,7 @@ impl<W: Workload> World<W> {
         let is_planned =
             |event: &Event| matches!(event, Event::Shutdown { .. } | Event::Unthrottle { .. });
         while self.events.values().any(is_planned) {
-            self.happen()?;
+            self.process_next_event()?;
         }
         self.hanging_disks.clear();
         self.repair_links();
@@ -213,7 +214,7 @@ impl<W: Workload> World<W> {
             }
         }
         self.serve_without(absent)?;
-        self.outlast_twin()
+        self.check_replacement_serves()
     }
 
     /// Time until all syncs and frames have ended that are under way now.
@@ -228,7 +229,7 @@ impl<W: Workload> World<W> {
     /// faults: slow frames make nodes believe that they still hear a leader.
     pub fn await_leader(&mut self) -> Result<u64, Violation> {
         let longest = self.under_way_for() + TIMEOUTS_TO_ELECT * self.conditions.election;
-        if !self.happen_until(longest, |world| world.led().is_some())? {
+        if !self.run_until(longest, |world| world.led().is_some())? {
             return Err(
                 "liveness: ten election timeouts without trouble, and no leader".to_string()
             );
@@ -240,9 +241,9 @@ impl<W: Workload> World<W> {
     /// The nodes, the newest leader included, that follow it and are linked with it in both
     /// directions. `None` unless they are a majority of its voters.
     fn led(&self) -> Option<Vec<usize>> {
-        let leader = self.nodes.iter().filter(|node| node.leads()).filter_map(Node::replica);
+        let leader = self.nodes.iter().filter(|node| node.is_leader()).filter_map(Node::replica);
         let leader = leader.max_by_key(|replica| replica.term())?;
-        let place = self.cluster.place(leader.id)?;
+        let place = self.cluster.current_host_of(leader.id)?;
         let follows = |node: &usize| {
             let linked =
                 !self.network.is_cut((place, *node)) && !self.network.is_cut((*node, place));
@@ -255,7 +256,7 @@ impl<W: Workload> World<W> {
         let led: Vec<usize> = (0..self.nodes.len()).filter(follows).collect();
         let places = led.iter().fold(0, |places, place| places | 1 << place);
         let (voters, _) = self.voters_of(leader.log());
-        voters.decide(places).then_some(led)
+        voters.is_quorum(places).then_some(led)
     }
 
     /// Some links stay cut, but a majority of nodes reach each other: they must elect a leader and
@@ -266,7 +267,7 @@ impl<W: Workload> World<W> {
         let at_rest = self.random.random_bool(0.5);
         if at_rest {
             self.asked.clear();
-            self.happen_until(5_000_000, World::is_settled)?;
+            self.run_until(5_000_000, World::is_settled)?;
         }
         let mark = match self.random.random_bool(0.5) {
             true => self.cut_one_way(),
@@ -274,7 +275,7 @@ impl<W: Workload> World<W> {
         };
         let first = self.await_leader()?;
         if at_rest {
-            self.happen_until(TIMEOUTS_TO_ELECT * self.conditions.election, |_| false)?;
+            self.run_until(TIMEOUTS_TO_ELECT * self.conditions.election, |_| false)?;
         }
         let shortest = TIMEOUTS_TO_ELECT * self.conditions.election;
         let served =
@@ -295,30 +296,30 @@ impl<W: Workload> World<W> {
     /// Waits for nodes whose disks still hang, or were lost: they are no part of a majority yet.
     /// One that looks stale recovers again if it applies a write of its higher incarnation.
     pub(crate) fn await_all_counting(&mut self) -> Result<(), Violation> {
-        self.happen_until(self.under_way_for(), |_| false)?;
+        self.run_until(self.under_way_for(), |_| false)?;
         let end = LogIndex(self.longest_log());
         let is_through = |it: &Server<_>| it.applied() >= end && !it.replica().is_recovering();
-        let counts = |node: &Node<_>| match node.promises() {
-            it if it.forgets() => false,
+        let counts = |node: &Node<_>| match node.durable_state() {
+            it if it.may_have_lost_data() => false,
             it => !it.looks_stale || node.server().is_some_and(is_through),
         };
-        self.catch_up_until(SETTLE, |world| world.nodes.iter().all(counts)).map(drop)
+        self.catch_up_until(SETTLE_TIMEOUT, |world| world.nodes.iter().all(counts)).map(drop)
     }
 
     /// Cuts all links from one node, or all links to it.
     fn cut_one_way(&mut self) -> Mark {
-        let node = self.victim();
+        let node = self.pick_victim();
         let outwards = self.random.random_bool(0.5);
         let cut = |&(from, to): &LinkId| if outwards { from == node } else { to == node };
         let links = self.network.all().filter(cut).collect();
-        self.note(|| format!("cut one way for long: {links:?}"));
+        self.trace(|| format!("cut one way for long: {links:?}"));
         self.network.cut(links);
         Mark::ServedOneWay
     }
 
     /// Cuts links so that two halves reach each other only through one node.
     fn cut_to_a_bridge(&mut self) -> Mark {
-        let bridge = self.victim();
+        let bridge = self.pick_victim();
         let half = (self.nodes.len() - 1) / 2;
         let others: Vec<usize> = (0..self.nodes.len()).filter(|node| *node != bridge).collect();
         let here = |node: usize| others.iter().position(|other| *other == node).map(|at| at < half);
@@ -327,7 +328,7 @@ impl<W: Workload> World<W> {
             _ => false,
         };
         let links = self.network.all().filter(cut).collect();
-        self.note(|| format!("a bridge for long, cut are {links:?}"));
+        self.trace(|| format!("a bridge for long, cut are {links:?}"));
         self.network.cut(links);
         Mark::ServedBridge
     }
@@ -343,7 +344,7 @@ impl<W: Workload> World<W> {
         self.asking = false;
         let installed = World::snapshots_installed;
         let (first, mut before) = (installed(self), installed(self));
-        while !self.catch_up_until(SETTLE, World::is_settled)? {
+        while !self.catch_up_until(SETTLE_TIMEOUT, World::is_settled)? {
             if installed(self) == before || installed(self) > first + self.nodes.len() as u64 {
                 return Err("liveness: nodes did not converge".to_string());
             }
@@ -352,13 +353,15 @@ impl<W: Workload> World<W> {
         // Both must hold at the same moment: while something is due by log time, no-op entries
         // still come.
         let rests = World::is_at_rest;
-        if !self.happen_until(SETTLE, rests)? {
+        if !self.run_until(SETTLE_TIMEOUT, rests)? {
             let loads: Vec<QueueLengths> =
                 self.nodes.iter().filter_map(Node::server).map(Server::queue_lengths).collect();
             return Err(format!("bounds: nobody asks, and there wait {loads:?}"));
         }
         let is_tidy = |world: &World<W>| !world.nodes.iter().any(Node::has_received_file);
-        if !is_tidy(self) && !self.happen_until(SETTLE, |world| rests(world) && is_tidy(world))? {
+        if !is_tidy(self)
+            && !self.run_until(SETTLE_TIMEOUT, |world| rests(world) && is_tidy(world))?
+        {
             return Err("storage: at rest, a node keeps a snapshot that it was sent".to_string());
         }
         Ok(())
@@ -434,9 +437,9 @@ impl<W: Workload> World<W> {
         Ok(())
     }
 
-    /// Like [`happen_until`](Self::happen_until), but adds time as long as nodes catch up, since a
-    /// seed may draw no snapshots and one entry for each round trip. Only then may requests come as
-    /// fast as entries travel, so only then do they pause for nodes that are far behind.
+    /// Like [`run_until`](Self::run_until), but adds time as long as nodes catch up, since a
+    /// seed may generate no snapshots and one entry for each round trip. Only then may requests
+    /// come as fast as entries travel, so only then do they pause for nodes that are far behind.
     pub(crate) fn catch_up_until(
         &mut self,
         longest: u64,
@@ -444,19 +447,19 @@ impl<W: Workload> World<W> {
     ) -> Result<bool, Violation> {
         let (was_asking, mut behind) = (self.asking, u64::MAX);
         let is_narrow = self.conditions.window == 1 && self.conditions.append_bytes <= ONE_ENTRY;
-        let mut is_done = self.happen_until(longest, &done)?;
+        let mut is_done = self.run_until(longest, &done)?;
         while !is_done && self.entries_behind() < behind {
             behind = self.entries_behind();
             self.asking &= behind < FAR_BEHIND || !is_narrow;
-            is_done = self.happen_until(CAUGHT_UP_SOME, &done)?;
+            is_done = self.run_until(CAUGHT_UP_SOME, &done)?;
         }
         if was_asking && !self.asking {
-            self.ask_again();
+            self.resume_requests();
         }
         Ok(is_done)
     }
 
-    pub(crate) fn ask_again(&mut self) {
+    pub(crate) fn resume_requests(&mut self) {
         self.asking = true;
         for client in 0..self.conditions.clients {
             self.schedule(self.now, Event::Ask { client });
@@ -464,7 +467,7 @@ impl<W: Workload> World<W> {
     }
 
     /// Runs until `done` holds, or for `longest` microseconds. Returns whether `done` holds.
-    pub fn happen_until(
+    pub fn run_until(
         &mut self,
         longest: u64,
         done: impl Fn(&World<W>) -> bool,
@@ -473,7 +476,7 @@ impl<W: Workload> World<W> {
         while self.now < end {
             let slice = self.now + 20_000;
             while self.now < slice {
-                self.happen()?;
+                self.process_next_event()?;
             }
             if done(self) {
                 return Ok(true);

@@ -29,7 +29,7 @@ impl<W: Workload> World<W> {
     }
 
     pub(crate) fn hang_thread(&mut self, node: usize, thread: DiskThread, until: u64) {
-        self.note(|| format!("n{}: {thread:?} hangs", self.nodes[node].id));
+        self.trace(|| format!("n{}: {thread:?} hangs", self.nodes[node].id));
         self.hanging_disks.insert((node, thread), until);
     }
 

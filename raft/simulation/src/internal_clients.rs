@@ -6,18 +6,18 @@ use servers::group::api::Outcome;
 use states::Time;
 
 use crate::checks::Violation;
-use crate::clients::{Asked, check_outcome};
+use crate::clients::{PendingBatch, check_outcome};
 use crate::random::Chance;
-use crate::recording_machine::Shown;
+use crate::recording_machine::RecordedReply;
 use crate::workload::{Inside, Workload};
 use crate::world::World;
 
 impl<W: Workload> World<W> {
-    pub(crate) fn run_inside(&mut self, node: usize) -> Result<(), Violation> {
+    pub(crate) fn run_internal_clients(&mut self, node: usize) -> Result<(), Violation> {
         let own = &self.nodes[node];
         let Some(server) = own.server().filter(|_| own.is_awake()) else { return Ok(()) };
         let inside = Inside {
-            node: (node, own.run()),
+            node: (node, own.start_count()),
             server,
             now: Time(own.clock(self.now)),
             is_asked: self.asking,
@@ -26,11 +26,11 @@ impl<W: Workload> World<W> {
         for (tag, mut batch) in self.clients.workload.inside(inside)? {
             for operation in &mut batch.operations {
                 if let Operation::Command(command) = operation {
-                    *command = self.clients.numbered(command);
+                    *command = self.clients.assign_number(command);
                 }
             }
             let client = self.conditions.clients + tag as usize;
-            let asked = Asked {
+            let asked = PendingBatch {
                 operations: batch.operations.clone(),
                 stale: batch.stale.is_some(),
                 floor: if batch.stale.is_some() {
@@ -41,7 +41,7 @@ impl<W: Workload> World<W> {
                 moment: 0,
             };
             self.own_batches.insert(client, asked);
-            self.nodes[node].take_batch(client, batch);
+            self.nodes[node].submit_batch(client, batch);
             self.wake(node);
         }
         Ok(())
@@ -50,12 +50,13 @@ impl<W: Workload> World<W> {
     pub(crate) fn on_own_outcome(
         &mut self,
         client: usize,
-        asked: &Asked,
+        asked: &PendingBatch,
         mut outcome: Outcome,
     ) -> Result<(), Violation> {
         check_outcome(asked, &outcome, &mut self.checks)?;
         if let Outcome::Done { replies, .. } = &mut outcome {
-            *replies = replies.iter().filter_map(Shown::decode).map(|shown| shown.own).collect();
+            *replies =
+                replies.iter().filter_map(RecordedReply::decode).map(|shown| shown.own).collect();
         }
         self.own_outcomes += 1;
         self.clients.workload.on_own_outcome((client - self.conditions.clients) as u64, outcome)

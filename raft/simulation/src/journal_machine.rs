@@ -14,7 +14,7 @@ use servers::machine::Applied;
 use servers::machine::disk::{DiskStateMachine, Note, SyncJob};
 
 use crate::profiles::Profile;
-use crate::recording_machine::chain;
+use crate::recording_machine::extend_hash;
 use crate::{Chance, Workload};
 
 const FILE: &str = "journal";
@@ -74,7 +74,7 @@ impl DiskStateMachine for Journal {
         reply: &mut Vec<u8>,
     ) -> io::Result<()> {
         let now = now.duration_since(SystemTime::UNIX_EPOCH).map_err(io::Error::other)?;
-        self.hash = chain(self.hash ^ now.as_micros() as u64, command);
+        self.hash = extend_hash(self.hash ^ now.as_micros() as u64, command);
         reply.write_all(&self.hash.to_be_bytes())
     }
 

@@ -9,7 +9,7 @@ use crate::checks::Violation;
 
 /// Returns whether a node hears a leader by this message. A node with too many entries to apply
 /// drops appends unread, as if they were lost.
-pub fn shows_leader(message: &Message, is_flooded: bool) -> bool {
+pub fn is_leader_contact(message: &Message, is_flooded: bool) -> bool {
     match message {
         Message::AppendEntries(_) => !is_flooded,
         other => matches!(other, Message::Heartbeat(_)),
@@ -18,7 +18,7 @@ pub fn shows_leader(message: &Message, is_flooded: bool) -> bool {
 
 /// Messages from leaders to one node in its present run. Times are of its own clock.
 #[derive(Debug, Default)]
-pub struct Hearing {
+pub struct LeaderContact {
     heard: Option<Heard>,
     /// The leader, if the node heard one when its present turn began, and nothing has hinted since
     /// that the leader is gone.
@@ -35,7 +35,7 @@ struct Heard {
     at: u64,
 }
 
-impl Hearing {
+impl LeaderContact {
     /// A turn begins, of a node in this term.
     pub fn begin(&mut self, term: Term, clock: u64, election: u64) {
         self.undisturbed =

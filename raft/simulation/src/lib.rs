@@ -129,7 +129,11 @@ impl Failure {
     /// Builds a report for a run whose final state is not available, for example after a panic. The
     /// report has no node states, `steps` is the planned number, and the trace is taken from the
     /// events that this thread has recorded.
-    pub fn untold<W: Workload>(violation: Violation, workload: W, plan: &Plan) -> Failure {
+    pub fn without_final_state<W: Workload>(
+        violation: Violation,
+        workload: W,
+        plan: &Plan,
+    ) -> Failure {
         let conditions = format!("{:?}", World::new(workload, plan, false).conditions());
         Failure {
             violation,
@@ -161,7 +165,7 @@ pub fn run<W: Workload>(workload: impl Fn() -> W, plan: &Plan) -> Result<Report,
     World::new(workload(), plan, false).run(plan.steps).map_err(|violation| {
         let mut failure = match run_traced(workload(), plan) {
             Err(failure) => failure,
-            Ok(_) => Box::new(Failure::untold(String::new(), workload(), plan)),
+            Ok(_) => Box::new(Failure::without_final_state(String::new(), workload(), plan)),
         };
         if failure.violation != violation {
             failure.violation = format!(

@@ -12,7 +12,9 @@ use messages::{ClusterId, Term};
 use rand::RngExt;
 use servers::group::server::Server;
 use servers::lifecycle::bootstrap::Offer;
-use servers::lifecycle::{Action, Directory, Fact, HostAnswer, Lifecycle, Origin, Report, Service};
+use servers::lifecycle::{
+    Action, Directory, HostAnswer, Lifecycle, LifecycleEvent, Origin, Report, ServiceState,
+};
 use states::Micros;
 
 use self::action_checks::{Evidence, Round, lists};
@@ -21,7 +23,7 @@ use crate::checks::Violation;
 use crate::coverage::{POSTPONED, QUARANTINED, REMOVED, STAYED_OUT, YIELDED};
 use crate::faulty_minority::Ailment;
 use crate::network::LinkId;
-use crate::node::Beginning;
+use crate::node::StartResult;
 use crate::profiles::{Profile, Trigger};
 use crate::workload::Workload;
 use crate::world::{Event, World};
@@ -43,7 +45,7 @@ pub(crate) struct Process {
 
 /// A question of a process to a listed host.
 #[derive(Clone, Copy)]
-pub(crate) struct Question {
+pub(crate) struct StatusRequest {
     process: u64,
     round: u64,
     member: usize,
@@ -67,7 +69,7 @@ impl<W: Workload> World<W> {
         self.nodes.iter().position(|it| it.process.as_ref().is_some_and(|it| it.number == number))
     }
 
-    fn pass(&mut self, node: usize, fact: Fact) -> Result<(), Violation> {
+    fn pass(&mut self, node: usize, fact: LifecycleEvent) -> Result<(), Violation> {
         let Some(mut process) = self.nodes[node].process.take() else { return Ok(()) };
         let actions = process.lifecycle.step(self.nodes[node].moment(self.now), fact);
         self.act(node, process, actions)
@@ -86,10 +88,11 @@ impl<W: Workload> World<W> {
                 Ok(None) => {}
                 Ok(Some(found)) => {
                     let moment = self.nodes[node].moment(self.now);
-                    actions.extend(process.lifecycle.step(moment, Fact::Directory(found)));
+                    actions
+                        .extend(process.lifecycle.step(moment, LifecycleEvent::Directory(found)));
                 }
                 Err(why) => {
-                    self.note(|| format!("n{} exits: {why}", self.nodes[node].id));
+                    self.trace(|| format!("n{} exits: {why}", self.nodes[node].id));
                     self.nodes[node].kill();
                     self.nodes[node].note_exit();
                     if !self.flipping
@@ -124,9 +127,10 @@ impl<W: Workload> World<W> {
         let (id, evidence) = (self.nodes[node].id, &mut process.evidence);
         match action {
             Action::Inspect => {
-                // The first ticket of an initial member is the id that the seed has drawn for it.
+                // The first ticket of an initial member is the id that the seed has generated for
+                // it.
                 let is_later = matches!(process.lifecycle.settings().origin, Origin::Bootstrap(_))
-                    && !self.is_unformed();
+                    && !self.is_bootstrap_pending();
                 let ticket = if is_later { self.thief.random() } else { id.0 };
                 let found = self.nodes[node].inspect(process.lifecycle.settings(), ticket)?;
                 return Ok(Ok(Some(found)));
@@ -138,23 +142,23 @@ impl<W: Workload> World<W> {
                 let mut listed = 0..self.conditions.nodes + self.conditions.scenario.foreign_hosts;
                 let member = listed.find(|host| self.cluster.address(*host) == address);
                 let member = member.ok_or_else(|| format!("lifecycle: {id} asks {address}"))?;
-                self.ask_member(node, Question { process: process.number, round, member });
+                self.ask_member(node, StatusRequest { process: process.number, round, member });
             }
             Action::Create(creation) => {
                 process.offer = None;
                 if self.conditions.scenario.asks_peers {
-                    self.identify(node, &creation, evidence)?;
+                    self.assign_identity(node, &creation, evidence)?;
                 }
                 return Ok(self.nodes[node].create(&creation, self.thief.random())?.map(|()| None));
             }
             Action::Start(start) => match self.start(node, &start)? {
-                Beginning::Started { .. } => {
+                StartResult::Started { .. } => {
                     evidence.on_start();
                     process.names =
                         Some(member_lists::names(&start.identity, process.lifecycle.settings()));
                 }
-                Beginning::Damaged(found) => return Ok(Ok(Some(*found))),
-                Beginning::Failed(error) => return Ok(Err(error)),
+                StartResult::Damaged(found) => return Ok(Ok(Some(*found))),
+                StartResult::Failed(error) => return Ok(Err(error)),
             },
             Action::Stop => self.kill(node)?,
             Action::ClearRemovedDamage => {
@@ -169,9 +173,9 @@ impl<W: Workload> World<W> {
                         "quarantine: {id} gives up its files, and only {sound:?} count"
                     ));
                 }
-                self.note(|| format!("n{id} quarantines its files"));
+                self.trace(|| format!("n{id} quarantines its files"));
                 self.report.coverage.add_extra(QUARANTINED);
-                self.pull_trigger(node, Trigger::Quarantined);
+                self.fire_trigger(node, Trigger::Quarantined);
                 self.discard_files(node);
                 // Random faults too seldom remove a node just while its directory is empty.
                 if self.conditions.scenario.profile == Some(Profile::Joins)
@@ -181,15 +185,15 @@ impl<W: Workload> World<W> {
                     self.remove_member(node);
                 }
             }
-            Action::Log(_, line) => self.note(|| format!("n{id}: {line}")),
+            Action::Log(_, line) => self.trace(|| format!("n{id}: {line}")),
             Action::Exit(why) => return Ok(Err(format!("{why:?}"))),
-            Action::Publish(standing) => {
+            Action::Publish(lifecycle_status) => {
                 evidence
-                    .on_publish(standing.service)
+                    .on_publish(lifecycle_status.service)
                     .map_err(|what| format!("lifecycle: {id} {what}"))?;
-                match standing.service {
-                    Service::Removed => self.report.coverage.add_extra(REMOVED),
-                    Service::OtherCluster => self.report.coverage.add_extra(YIELDED),
+                match lifecycle_status.service {
+                    ServiceState::Removed => self.report.coverage.add_extra(REMOVED),
+                    ServiceState::OtherCluster => self.report.coverage.add_extra(YIELDED),
                     _ => {}
                 }
             }
@@ -231,9 +235,9 @@ impl<W: Workload> World<W> {
     pub(crate) fn await_service(&mut self) -> Result<(), Violation> {
         let serve = |world: &World<W>| {
             let mut processes = world.nodes.iter().flat_map(|node| &node.process);
-            processes.all(|it| it.evidence.service == Service::Open)
+            processes.all(|it| it.evidence.service == ServiceState::Open)
         };
-        match serve(self) || self.happen_until(3 * LATEST, serve)? {
+        match serve(self) || self.run_until(3 * LATEST, serve)? {
             true => Ok(()),
             false => Err("liveness: a member keeps its clients out".to_owned()),
         }
@@ -248,7 +252,7 @@ impl<W: Workload> World<W> {
         }
         let round = own.process.as_ref().map(|it| it.evidence.round.number);
         let report = self.own_report(node);
-        self.pass(node, Fact::Tick(report.clone()))?;
+        self.pass(node, LifecycleEvent::Tick(report.clone()))?;
         let is_up = self.nodes[node].is_up();
         if let Some(Process { evidence, lifecycle, .. }) = &mut self.nodes[node].process
             && let Some(own) = report
@@ -265,7 +269,7 @@ impl<W: Workload> World<W> {
         self.nodes[node].process.take().map_or(Ok(()), |it| self.act(node, it, Vec::new()))
     }
 
-    fn ask_member(&mut self, from: usize, question: Question) {
+    fn ask_member(&mut self, from: usize, question: StatusRequest) {
         // Without answers, the node never learns that it may give up its data and heal.
         if self.sickness.has(from, Ailment::WrongData) {
             return;
@@ -279,7 +283,7 @@ impl<W: Workload> World<W> {
         }
     }
 
-    pub(crate) fn on_question(&mut self, node: usize, question: Question) {
+    pub(crate) fn on_status_request(&mut self, node: usize, question: StatusRequest) {
         let asker = self.host_of(question.process).filter(|_| !self.nodes[node].is_paused());
         let Some(at) = asker.and_then(|asker| self.crossing((node, asker))) else { return };
         let own = &self.nodes[node];
@@ -295,17 +299,18 @@ impl<W: Workload> World<W> {
             }
         };
         let answer = Box::new(answer.unwrap_or(HostAnswer::Down));
-        let is_sound = own.replica().is_some_and(|it| !it.is_recovering()) && !own.is_unwell();
+        let is_sound =
+            own.replica().is_some_and(|it| !it.is_recovering()) && !own.knows_of_damage();
         self.schedule(at, Event::Answer { question, answer, is_sound });
     }
 
     pub(crate) fn on_answer(
         &mut self,
-        question: Question,
+        question: StatusRequest,
         answer: HostAnswer,
         is_sound: bool,
     ) -> Result<(), Violation> {
-        let Question { process, round, member } = question;
+        let StatusRequest { process, round, member } = question;
         let node = self.host_of(process).filter(|node| !self.nodes[*node].is_paused());
         let Some(node) = node else { return Ok(()) };
         let (id, clock) = (self.nodes[node].id, self.nodes[node].clock(self.now));
@@ -319,7 +324,7 @@ impl<W: Workload> World<W> {
             }
         }
         let address = self.cluster.address(member);
-        self.pass(node, Fact::Answer { round, address, answer })
+        self.pass(node, LifecycleEvent::Answer { round, address, answer })
     }
 
     /// When a question or an answer arrives, unless it is lost.

@@ -9,17 +9,17 @@ use states::Log;
 
 use crate::checks::Violation;
 
-/// Voters by their places in the cluster, one bit each.
+/// Sets of voters, as bit masks of their positions in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Voters {
-    /// Those before a change, or without one.
+    /// The current voters, or during a membership change the old ones.
     pub present: u32,
-    /// Those after a change that is under way; otherwise none.
+    /// The new voters during a membership change; otherwise empty.
     pub next: u32,
 }
 
-/// All statements of members and roles that any node has written.
-pub struct Stated {
+/// All membership and role entries that any node has written.
+pub struct LoggedMemberships {
     places: BTreeMap<NodeId, usize>,
     initial_members: Membership,
     entries: BTreeMap<(LogIndex, Term), Arc<Membership>>,
@@ -32,18 +32,19 @@ impl Voters {
         Voters { present: (1 << nodes) - 1, next: 0 }
     }
 
-    /// Whether these nodes are a majority, and of both halves during a change.
-    pub fn decide(self, nodes: u32) -> bool {
+    /// Returns whether these nodes are a majority; during a membership change, of both the old and
+    /// the new voters.
+    pub fn is_quorum(self, nodes: u32) -> bool {
         let most = |half: u32| 2 * (half & nodes).count_ones() > half.count_ones();
         most(self.present) && (self.next == 0 || most(self.next))
     }
 }
 
-impl Stated {
+impl LoggedMemberships {
     /// Begins with the initial members of the cluster, in the order of their places.
-    pub fn new(ids: Vec<NodeId>) -> Stated {
+    pub fn new(ids: Vec<NodeId>) -> LoggedMemberships {
         let initial_members = Membership::of(ids.iter().copied());
-        Stated {
+        LoggedMemberships {
             places: ids.into_iter().zip(0..).collect(),
             initial_members,
             entries: BTreeMap::new(),
@@ -51,18 +52,19 @@ impl Stated {
         }
     }
 
-    /// Notes the place of a node that joins. No statement may have two nodes of one place.
+    /// Records the position of a joining node. No membership may contain two nodes at the same
+    /// position.
     pub fn assign(&mut self, id: NodeId, place: usize) {
         self.places.insert(id, place);
     }
 
-    /// Returns whether a node has ever been stated as a member.
+    /// Returns whether any membership entry has ever listed a node.
     pub fn knows(&self, id: NodeId) -> bool {
         self.initial_members.is_member(id)
             || self.entries.values().any(|members| members.is_member(id))
     }
 
-    /// Returns whether a committed entry states the members.
+    /// Returns whether a membership entry has been committed.
     pub fn is_in_log(&self, committed: impl Fn(LogIndex) -> Option<Term>) -> bool {
         self.entries.keys().any(|(index, term)| committed(*index) == Some(*term))
     }
@@ -108,8 +110,9 @@ impl Stated {
         Ok(())
     }
 
-    /// Returns the last statements of a log, newest first, the initial members' last. `committed`
-    /// returns the term of the committed entry at an index, for entries that the log no longer has.
+    /// Returns the last memberships of a log, newest first and ending with the initial one.
+    /// `committed` returns the term of the committed entry at an index, for entries that the log no
+    /// longer has.
     fn of<'a>(
         &'a self,
         log: &'a Log,
@@ -123,8 +126,8 @@ impl Stated {
         stated.map(|(_, members)| &**members).chain([&self.initial_members])
     }
 
-    /// Returns the voters by the newest statements of a log: the last one, and the one before,
-    /// which may have been in force earlier in the same turn.
+    /// Returns the voters of the last two memberships in a log. The older one may have been in
+    /// force earlier in the same turn.
     pub fn voters(
         &self,
         log: &Log,
@@ -141,7 +144,7 @@ impl Stated {
 
     /// Voters change in two steps: "once the joint consensus has been committed, the system then
     /// transitions to the new configuration" (paper, section 6). Checks the last step of a log.
-    pub fn on_statement(
+    pub fn on_membership_entry(
         &self,
         log: &Log,
         committed: impl Fn(LogIndex) -> Option<Term>,

@@ -63,8 +63,8 @@ impl<W: Workload> World<W> {
     /// Stops `node` until the time `ends`, and discards its files.
     pub fn empty_disk(&mut self, node: usize, ends: u64) -> Result<(), Violation> {
         self.report.faults.add(Kind::EmptiedDisk);
-        self.end_until(Kind::EmptiedDisk, node, ends)?;
-        self.note(|| format!("n{} loses its disk", self.nodes[node].id));
+        self.take_down_until(Kind::EmptiedDisk, node, ends)?;
+        self.trace(|| format!("n{} loses its disk", self.nodes[node].id));
         self.discard_files(node);
         Ok(())
     }
@@ -82,11 +82,11 @@ impl<W: Workload> World<W> {
         }
         self.report.faults.add(Kind::OlderDisk);
         if self.thief.random_bool(0.7) {
-            self.black_out(ends)?;
+            self.crash_all(ends)?;
         }
-        self.end_until(Kind::OlderDisk, node, ends)?;
+        self.take_down_until(Kind::OlderDisk, node, ends)?;
         let informants = self.informants(node);
-        self.note(|| {
+        self.trace(|| {
             format!("n{} gets an older disk, as {informants:b} know", self.nodes[node].id)
         });
         self.nodes[node].take_older_disk(informants);
@@ -96,6 +96,6 @@ impl<W: Workload> World<W> {
 
     /// The members whose disks can tell that the copy of a node's disk is out of date.
     fn informants(&self, node: usize) -> u32 {
-        self.members_that(|other| self.nodes[node].has_older_disk_for(other))
+        self.members_where(|other| self.nodes[node].has_older_disk_for(other))
     }
 }

@@ -17,7 +17,7 @@ use crate::world::{Event, World};
 const WRITES: u64 = 5;
 
 impl Conditions {
-    /// Draws syncs that outlast the election timeout, at all nodes or at all but one.
+    /// Generates syncs that outlast the election timeout, at all nodes or at all but one.
     pub(crate) fn draw_slow_disks(&mut self, random: &mut SplitMix64) {
         self.scenario.slow_disks = Some(if random.random_bool(0.7) { u32::MAX } else { !1 });
         (self.sync, self.scenario.interval) = (random.random_range(300_000..900_000), 6_000_000);
@@ -27,7 +27,7 @@ impl Conditions {
 }
 
 impl<W: Workload> World<W> {
-    /// Draws the nodes that stay down, one bit each, and stops those that still run.
+    /// Chooses the nodes that stay down, one bit each, and stops those that still run.
     pub(crate) fn stop_minority(&mut self) -> Result<u32, Violation> {
         let mut absent = 0;
         let first = self.thief.random_range(0..self.conditions.nodes);
@@ -35,8 +35,8 @@ impl<W: Workload> World<W> {
             let chance = if self.nodes[node].is_up() { 0.2 } else { 0.7 };
             if self.thief.random_bool(chance) && self.must_serve_without(absent | 1 << node) {
                 absent |= 1 << node;
-                self.note(|| format!("n{} stays down", self.nodes[node].id));
-                self.end_until(Kind::Kill, node, self.now)?;
+                self.trace(|| format!("n{} stays down", self.nodes[node].id));
+                self.take_down_until(Kind::Kill, node, self.now)?;
             }
         }
         let is_absent = |node: &usize| absent >> node & 1 == 1;
@@ -45,7 +45,7 @@ impl<W: Workload> World<W> {
     }
 
     /// Checks that writes succeed without the absent nodes, and then starts those. Disks are still as
-    /// slow as the seed drew them, since that must not prevent an election.
+    /// slow as the seed generated them, since that must not prevent an election.
     pub(crate) fn serve_without(&mut self, absent: u32) -> Result<(), Violation> {
         let has_faults =
             absent != 0 || !self.small_mtus.is_empty() || self.conditions.sync > QUICK_SYNC;
@@ -67,7 +67,7 @@ impl<W: Workload> World<W> {
         let asked = self.asked.clone();
         self.ask_members(excluded);
         // Commands from the time with faults prove nothing.
-        self.happen_until(self.under_way_for(), |_| false)?;
+        self.run_until(self.under_way_for(), |_| false)?;
         self.ask_members(excluded);
         let wanted = self.served_writes() + WRITES;
         let has_served = |world: &World<W>| {
@@ -106,7 +106,7 @@ impl<W: Workload> World<W> {
     fn leader_out_of_reach(&self, hosts: &[usize]) -> Option<usize> {
         let is_out_of_reach =
             |leader: &usize| !hosts.iter().any(|host| self.can_forward(*host, *leader));
-        (0..self.nodes.len()).filter(|node| self.nodes[*node].leads()).find(is_out_of_reach)
+        (0..self.nodes.len()).filter(|node| self.nodes[*node].is_leader()).find(is_out_of_reach)
     }
 
     fn can_forward(&self, host: usize, leader: usize) -> bool {
@@ -117,7 +117,7 @@ impl<W: Workload> World<W> {
     /// Sends clients to the intact hosts that are members by the newest log. Returns whether those
     /// have changed, as they do if a membership change was under way.
     fn ask_members(&mut self, absent: u32) -> bool {
-        let present = self.members_that(Node::is_intact) & !absent;
+        let present = self.members_where(Node::is_intact) & !absent;
         let mut hosts = Vec::from_iter((0..self.nodes.len()).filter(|it| present >> it & 1 == 1));
         let logs = hosts.iter().filter_map(|node| Some(self.nodes[*node].replica()?.log()));
         if let Some(newest) = logs.max_by_key(|log| log.last()) {
@@ -125,7 +125,7 @@ impl<W: Workload> World<W> {
         }
         if let Some(leader) = self.leader_out_of_reach(&hosts) {
             hosts.push(leader);
-        } else if let Some(leader) = self.nodes.iter().position(Node::leads) {
+        } else if let Some(leader) = self.nodes.iter().position(Node::is_leader) {
             // Clients leave a node that is cut off from the leader, since it rejects their requests.
             hosts.retain(|host| self.is_witness(*host) || self.can_forward(*host, leader));
         }
@@ -136,7 +136,7 @@ impl<W: Workload> World<W> {
     /// the logs of all running nodes that have not missed a committed change.
     pub(crate) fn must_serve_without(&self, absent: u32) -> bool {
         let faulty = self.small_mtus.iter().fold(0, |bits, mtu| bits | 1 << mtu.host);
-        let present = self.members_that(Node::is_intact) & !absent & !faulty;
+        let present = self.members_where(Node::is_intact) & !absent & !faulty;
         let replicas = || self.nodes.iter().filter_map(Node::replica);
         let has_committed = |it: &&Replica| it.log().membership_index() <= it.commit_index();
         let committed = replicas().filter(has_committed).map(|it| it.membership().version).max();

@@ -15,26 +15,26 @@ const COPIES: usize = 512;
 /// Maximum number of repeated appends in a row that end before what the follower has acknowledged.
 const MOST_NEEDLESS: u32 = 10;
 
-/// The state of one node in its present run, as its messages show it.
+/// Checks the messages of one node's current run, and tracks the state that they reveal.
 #[derive(Debug, Default)]
-pub struct Lines {
+pub struct MessageChecker {
     run: u32,
     /// The newest incarnations of the other nodes, by their places.
     incarnations: BTreeMap<usize, Boot>,
     office: Option<Office>,
-    /// The latest moment of the world's time for which a quorum has confirmed that the node led.
+    /// The latest moment of the simulated time for which a quorum has confirmed that the node led.
     confirmed: u64,
     /// How far other nodes have reported its log to be committed, and shown that it agrees with theirs.
     told: LogIndex,
     /// Reads forwarded to other nodes: their numbers, and when they were sent.
     copies: VecDeque<(u64, u64)>,
     /// Messages that the present turn has taken.
-    pub taken: Taken,
+    pub taken: ReceivedCounts,
 }
 
-/// Messages that a turn has taken, counted.
+/// The numbers of messages that a turn has received, by kind.
 #[derive(Debug, Default)]
-pub struct Taken {
+pub struct ReceivedCounts {
     /// Raft requests, by the sender's position in the cluster.
     pub requests: Vec<u32>,
     /// For each piece of the log that was read from the disk, its receiver's position.
@@ -51,7 +51,7 @@ pub struct Taken {
 #[derive(Debug)]
 struct Office {
     term: Term,
-    /// When each heartbeat round was sent, in the world's time.
+    /// When each heartbeat round was sent, in the simulated time.
     rounds: Vec<u64>,
     /// The send time of the newest round that each node has echoed.
     echoed: Vec<u64>,
@@ -64,7 +64,7 @@ struct Office {
 /// Appends to one follower.
 #[derive(Debug, Default)]
 struct Follower {
-    /// Whether the leader had nothing to do with this node when its last turn ended.
+    /// Whether the leader was not replicating to this node when its last turn ended.
     is_stranger: bool,
     /// Whether its last reply said that it is recovering.
     is_recovering: bool,
@@ -81,11 +81,11 @@ struct Follower {
     needless: u32,
 }
 
-impl Lines {
-    /// A turn begins in this run of the node.
+impl MessageChecker {
+    /// Records that a turn begins in this run of the node.
     pub fn begin(&mut self, run: u32, nodes: usize) {
         if self.run != run {
-            *self = Lines { run, ..Lines::default() };
+            *self = MessageChecker { run, ..MessageChecker::default() };
         }
         self.taken.requests.clear();
         self.taken.requests.resize(nodes, 0);
@@ -95,8 +95,8 @@ impl Lines {
         self.taken.copies_done = 0;
     }
 
-    /// The turn takes a Raft message.
-    pub fn on_taken(&mut self, from: usize, term: Term, message: &Message) {
+    /// Records a Raft message that the turn receives.
+    pub fn on_received(&mut self, from: usize, term: Term, message: &Message) {
         if !message.is_reply() {
             self.taken.requests[from] += 1;
             match message {
@@ -116,7 +116,7 @@ impl Lines {
         let Some(office) = self.office.as_mut().filter(|office| office.term == term) else {
             return;
         };
-        // The leader may begin anew with a recovering node, and when its old directory returns.
+        // The leader may start over with a recovering node, and when its old directory returns.
         let follower = &mut office.followers[from];
         let is_recovering = matches!(message, Message::RecoveringReply(_));
         if std::mem::replace(&mut follower.is_recovering, is_recovering) || is_recovering {
@@ -139,7 +139,7 @@ impl Lines {
             }
             Message::AppendEntriesReply(reply) => office.followers[from].on_reply(&reply.outcome),
             Message::SnapshotReply(reply) => {
-                // Appends go on after the snapshot.
+                // Appends continue after the snapshot.
                 let follower = &mut office.followers[from];
                 follower.matched = follower.matched.max(reply.position.index);
                 follower.news = true;
@@ -161,22 +161,22 @@ impl Lines {
         }
     }
 
-    /// The turn takes a question for an index, which a follower sent then, in this term. It is as
-    /// good as an echo.
-    pub fn on_question(&mut self, from: usize, term: Term, sent: u64) {
+    /// Records a read index request that a follower sent at the given time and in the given term.
+    /// It confirms leadership just as a heartbeat reply does.
+    pub fn on_read_index_request(&mut self, from: usize, term: Term, sent: u64) {
         if let Some(office) = self.office.as_mut().filter(|office| office.term == term) {
             office.echoed[from] = office.echoed[from].max(sent);
         }
     }
 
-    /// A snapshot shows that the log is committed up to here.
+    /// Records a snapshot, which shows that the log is committed up to its index.
     pub fn on_snapshot(&mut self, covers: LogIndex) {
         self.told = self.told.max(covers);
     }
 
-    /// The turn has taken all messages: finds out what a majority of the voters, one bit each, has
-    /// confirmed.
-    pub fn settle(&mut self, place: usize, now: u64, voters: u32) {
+    /// Determines what a majority of the voters, given as a bit mask, has confirmed. Must be called
+    /// once the turn has received all its messages.
+    pub fn on_all_received(&mut self, place: usize, now: u64, voters: u32) {
         let Some(office) = &mut self.office else { return };
         office.echoed[place] = now;
         office.reads += self.taken.reads;
@@ -188,10 +188,10 @@ impl Lines {
         self.confirmed = self.confirmed.max(by_quorum.unwrap_or_default());
     }
 
-    /// The turn has ended, and the node leads this term, if any. `waiting` is the number of
-    /// requests that wait on a new leader: it may send heartbeat rounds for those that it had
-    /// forwarded before.
-    pub fn on_office(
+    /// Records which term the node leads after a turn, if any. `waiting` is the number of requests
+    /// that wait on a new leader, which may send heartbeat rounds for those that it had forwarded
+    /// before.
+    pub fn on_leader_term(
         &mut self,
         term: Option<Term>,
         nodes: usize,
@@ -219,16 +219,17 @@ impl Lines {
         }
     }
 
-    /// The connection to this node was lost. It may have started again, so the leader asks at once
-    /// how far its log matches.
+    /// Records that the connection to a peer was lost. The peer may have restarted, so the leader
+    /// immediately asks how far its log matches.
     pub fn on_lost(&mut self, place: usize) {
         if let Some(office) = &mut self.office {
             office.followers[place].news = true;
         }
     }
 
-    /// The turn has ended, and the leader replicates to this node, or not. It begins anew with one
-    /// that is added: replies up to the end of that turn may have come too early to count.
+    /// Records whether the leader replicates to a peer after a turn. Replication to an added peer
+    /// starts from scratch, since replies up to the end of that turn may have come too early to
+    /// count.
     pub fn on_follower(&mut self, place: usize, is_follower: bool) {
         let Some(office) = &mut self.office else { return };
         if !is_follower || office.followers[place].is_stranger {
@@ -236,12 +237,13 @@ impl Lines {
         }
     }
 
-    /// A leader has told at which index reads may run that came before this question was sent.
-    pub fn on_index(&mut self, number: u64) {
-        self.confirmed = self.confirmed.max(self.copied(number).unwrap_or_default());
+    /// Records the read index that a leader has returned. It is valid for reads that arrived before
+    /// the request was sent.
+    pub fn on_read_index(&mut self, number: u64) {
+        self.confirmed = self.confirmed.max(self.forwarded_at(number).unwrap_or_default());
     }
 
-    /// Checks the answer to a read that came at `asked`, in the world's time: a quorum must have
+    /// Checks the answer to a read that came at `asked`, in the simulated time: a quorum must have
     /// confirmed the leader since then ("the leader ... exchanges heartbeat messages with a
     /// majority of the cluster before responding to read-only requests", paper, section 8), or at
     /// most the longest lease before.
@@ -264,8 +266,8 @@ impl Lines {
         Ok(())
     }
 
-    /// A read is forwarded to another node.
-    pub fn on_copy(&mut self, number: u64, now: u64) {
+    /// Records that a read is forwarded to another node.
+    pub fn on_read_forwarded(&mut self, number: u64, now: u64) {
         if self.copies.len() == COPIES {
             self.copies.pop_front();
         }
@@ -273,7 +275,7 @@ impl Lines {
     }
 
     /// When the read with this number was forwarded.
-    pub fn copied(&self, number: u64) -> Option<u64> {
+    pub fn forwarded_at(&self, number: u64) -> Option<u64> {
         let place = self.copies.binary_search_by_key(&number, |(number, _)| *number).ok()?;
         Some(self.copies[place].1)
     }
@@ -303,9 +305,9 @@ impl Lines {
         Ok(())
     }
 
-    /// Checks an append to the follower at `to`. It must go on where the last one ended, or react
-    /// to news from the follower, or come a heartbeat interval after entries were last sent again
-    /// ("Silence is repaired" in docs/internals/design.md).
+    /// Checks an append to the follower at `to`. It must continue where the last one ended, or
+    /// react to news from the follower, or come a heartbeat interval after entries were last sent
+    /// again ("Silence is repaired" in docs/internals/design.md).
     pub fn on_append(
         &mut self,
         to: usize,
@@ -372,8 +374,8 @@ impl Follower {
 /// In one turn a node sends to each peer one message of a kind at most, and no more replies than it
 /// got requests.
 pub fn check_turn(
-    said: &[Said],
-    taken: &Taken,
+    said: &[SentCounts],
+    taken: &ReceivedCounts,
     (frames, peers): (usize, usize),
 ) -> Result<(), Violation> {
     if frames > 3 * peers {
@@ -396,7 +398,7 @@ pub fn check_turn(
 
 /// Number of messages that one turn sends to one peer, by kind.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Said {
+pub struct SentCounts {
     replies: u32,
     appends: u32,
     heartbeats: u32,
@@ -405,7 +407,7 @@ pub struct Said {
     lent: u32,
 }
 
-impl Said {
+impl SentCounts {
     /// Counts a message.
     pub fn add(&mut self, message: &Message) {
         match message {

@@ -57,13 +57,13 @@ struct Partition {
 /// A link that delivers nothing for a while, and then all that it holds.
 struct Stuck {
     until: u64,
-    room: Room,
+    room: StuckBehavior,
     frames: VecDeque<(Lane, Vec<u8>)>,
 }
 
 /// How a link that is stuck treats frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Room {
+pub enum StuckBehavior {
     /// Frames wait somewhere on the way, where space is unlimited.
     Endless,
     /// Frames wait in the sender's queue, which holds this many. Later ones are refused, and the
@@ -74,16 +74,16 @@ pub enum Room {
     DropsOldest(usize),
 }
 
-impl Room {
+impl StuckBehavior {
     /// Whether frames wait in the sender's memory.
     fn is_senders(self) -> bool {
-        self != Room::Endless
+        self != StuckBehavior::Endless
     }
 }
 
 /// Result of handing a frame to a link.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Handed {
+pub enum SendResult {
     /// The link is not stuck: the frame can travel.
     Free(Vec<u8>),
     /// The frame waits, perhaps instead of an older one.
@@ -177,23 +177,27 @@ impl Network {
     }
 
     /// Makes the link hold its frames until then. Does nothing if the link is stuck already.
-    pub fn stick(&mut self, link: LinkId, until: u64, room: Room) {
+    pub fn hold_frames_until(&mut self, link: LinkId, until: u64, room: StuckBehavior) {
         let stuck = Stuck { until, room, frames: VecDeque::new() };
         self.link(link).stuck.get_or_insert(stuck);
     }
 
     /// Hands a frame to a link.
-    pub fn hand(&mut self, link: LinkId, lane: Lane, frame: Vec<u8>) -> Handed {
-        let Some(stuck) = &mut self.link(link).stuck else { return Handed::Free(frame) };
+    pub fn send(&mut self, link: LinkId, lane: Lane, frame: Vec<u8>) -> SendResult {
+        let Some(stuck) = &mut self.link(link).stuck else { return SendResult::Free(frame) };
         match stuck.room {
-            Room::RefusesNewest(room) if stuck.frames.len() >= room => return Handed::Refused,
-            Room::DropsOldest(room) if stuck.frames.len() >= room => {
+            StuckBehavior::RefusesNewest(room) if stuck.frames.len() >= room => {
+                return SendResult::Refused;
+            }
+            StuckBehavior::DropsOldest(room) if stuck.frames.len() >= room => {
                 stuck.frames.pop_front();
             }
-            Room::Endless | Room::RefusesNewest(_) | Room::DropsOldest(_) => {}
+            StuckBehavior::Endless
+            | StuckBehavior::RefusesNewest(_)
+            | StuckBehavior::DropsOldest(_) => {}
         }
         stuck.frames.push_back((lane, frame));
-        Handed::Held
+        SendResult::Held
     }
 
     /// Lets data take so much of a lane's time, behind what it has been given. Returns the end.
@@ -228,7 +232,7 @@ impl Network {
     }
 
     /// Keeps a frame, to be sent again much later.
-    pub fn remember(&mut self, link: LinkId, frame: Vec<u8>) {
+    pub fn save_for_replay(&mut self, link: LinkId, frame: Vec<u8>) {
         if self.remembered.len() == REMEMBERED {
             self.remembered.pop_front();
         }
@@ -237,7 +241,7 @@ impl Network {
 
     /// Removes the remembered frames from and to a node. Returns them, oldest first, with their
     /// receivers.
-    pub fn recall(&mut self, node: usize) -> Vec<(usize, Vec<u8>)> {
+    pub fn take_saved_frames(&mut self, node: usize) -> Vec<(usize, Vec<u8>)> {
         let of_node = |link: LinkId| link.0 == node || link.1 == node;
         let (recalled, kept): (VecDeque<_>, VecDeque<_>) =
             self.remembered.drain(..).partition(|(link, _)| of_node(*link));

@@ -25,7 +25,7 @@ use servers::group::outbox::{Job, Parcel};
 use servers::group::server::{Event, Server};
 use servers::machine::StateMachine;
 use servers::node::turn;
-use servers::peers::gate::{Gate, Refused};
+use servers::peers::gate::{Gate, RefusalCounts};
 use servers::storage::snapshot_files::SnapshotFiles;
 use servers::storage::{self, Disk};
 use servers::transport::{Change, Lane};
@@ -33,18 +33,18 @@ use states::{Decision, Replica, Role, Time};
 
 use self::clocks::Pause;
 pub(crate) use self::driver_io::EPOCH;
-use self::driver_io::SimulatedEdges;
+use self::driver_io::SimulatedTurnInputs;
 use crate::checks::Violation;
 use crate::disk::SimulatedDisk;
-use crate::durable_state::{self, Promises};
+use crate::durable_state::{self, DurableState};
 use crate::lifecycle::Process;
 use crate::overload::is_abandoned;
 use crate::recording_machine::Recorder;
 use crate::turns::Effect;
-use crate::write_history::Ledger;
+use crate::write_history::WriteHistory;
 
 pub use self::cluster::Cluster;
-pub use self::startup::Beginning;
+pub use self::startup::StartResult;
 
 /// A node, running or not.
 pub struct Node<M> {
@@ -55,15 +55,16 @@ pub struct Node<M> {
     /// Number of times that it was started.
     run: u32,
     /// A record of what must be durable on its disk.
-    promises: Promises,
+    promises: DurableState,
     /// Changes of what is durable since the last `take_change`.
     change: durable_state::Change,
     /// An older copy of its disk.
     older: Option<directory::OlderDisk>,
-    /// If its disk is an older copy: its *informants*, the hosts that can tell, one bit each.
+    /// If the node's disk is an older copy, a bit mask of its *informants*: the hosts that know a
+    /// newer incarnation of it, and so can detect the rollback.
     informants: Option<u32>,
     /// The batches written to its log; kept only if its disk is to be damaged.
-    ledger: Option<Ledger>,
+    write_history: Option<WriteHistory>,
     flips: health::Flips,
     /// The incarnation with which its present directory last started.
     incarnation: Boot,
@@ -74,13 +75,14 @@ pub struct Node<M> {
     /// Total time for which its clock stood still.
     behind: u64,
     paused: Option<Pause>,
-    /// Set by the end of a pause until the next turn: what its clock showed when the pause began.
+    /// The node's clock when its last pause began. Only set between the end of that pause and the
+    /// next turn.
     woken: Option<u64>,
-    /// The simulator makes its disk fail.
+    /// Whether the simulator is injecting failures into the node's disk.
     disk_fails: bool,
-    /// A write that had waited for disk space was done.
+    /// Whether a write has completed after waiting for disk space.
     waited_for_room: bool,
-    /// Until this time its syncs are slow.
+    /// The time until which the node's syncs are slow.
     gray_until: u64,
     /// Offset of its wall clock, microseconds.
     wall: i64,
@@ -104,7 +106,7 @@ struct Up<M> {
     heard: BTreeMap<NodeId, Boot>,
     /// The connections that other processes have opened to it.
     inbound: Vec<dialing::Connection>,
-    /// When it next looks for nodes to call anew.
+    /// When the node next checks for peers to reconnect to.
     redials_at: u64,
     mailbox: Vec<Event>,
     /// The node's clock when the last event of the mailbox arrived.
@@ -125,13 +127,13 @@ struct Up<M> {
     turn_at: Option<u64>,
     waiting: BTreeMap<Token, usize>,
     next_token: u64,
-    /// Whether signs of life were sent for it since its last turn.
+    /// Whether keep-alive messages were sent for the node since its last turn.
     was_busy: bool,
     committed: LogIndex,
 }
 
 /// The result of a turn: effects to perform, and what changed.
-pub struct TurnEnd {
+pub struct TurnResult {
     /// Number of events taken, at least one.
     pub inputs: u64,
     /// Frames that may leave at once.
@@ -153,7 +155,7 @@ pub struct TurnEnd {
 }
 
 impl<M: StateMachine> Node<M> {
-    /// Whether it runs (it may be paused).
+    /// Returns whether the node's process is running, even if it is paused.
     pub fn is_up(&self) -> bool {
         self.up.is_some()
     }
@@ -174,14 +176,14 @@ impl<M: StateMachine> Node<M> {
     }
 
     /// Keeps the effects that a pause or crash prevents.
-    pub(crate) fn leave_undone(&mut self, effects: VecDeque<Effect>) {
+    pub(crate) fn defer_effects(&mut self, effects: VecDeque<Effect>) {
         if let Some(up) = &mut self.up {
             up.undone = effects;
         }
     }
 
     /// Returns the effects that a pause has prevented.
-    pub(crate) fn take_undone(&mut self) -> VecDeque<Effect> {
+    pub(crate) fn take_deferred_effects(&mut self) -> VecDeque<Effect> {
         self.up.as_mut().map(|up| std::mem::take(&mut up.undone)).unwrap_or_default()
     }
 
@@ -195,7 +197,12 @@ impl<M: StateMachine> Node<M> {
     /// Receives a frame. Returns false if it is lost, or refused by the gate. The gate must refuse
     /// a frame that is `corrupt`, or of an earlier incarnation than it has admitted of the same
     /// sender.
-    pub fn take_frame(&mut self, now: u64, frame: &[u8], corrupt: bool) -> Result<bool, Violation> {
+    pub fn receive_frame(
+        &mut self,
+        now: u64,
+        frame: &[u8],
+        corrupt: bool,
+    ) -> Result<bool, Violation> {
         if self.paused.as_ref().is_some_and(|pause| pause.deaf) {
             return Ok(false);
         }
@@ -234,14 +241,14 @@ impl<M: StateMachine> Node<M> {
     }
 
     /// Receives the change of a connection. Returns false if the run that it belongs to is over.
-    pub fn take_connection(&mut self, run: u32, change: Change) -> bool {
+    pub fn receive_connection_change(&mut self, run: u32, change: Change) -> bool {
         let Some(up) = self.up.as_mut().filter(|_| run == self.run) else { return false };
         up.changes.push_back(change);
         true
     }
 
     /// Peers whose lost connections its server has not taken yet.
-    pub fn lost(&self) -> impl Iterator<Item = NodeId> {
+    pub fn lost_peers(&self) -> impl Iterator<Item = NodeId> {
         let changes = self.up.iter().flat_map(|up| &up.changes);
         changes.filter_map(|change| match change {
             Change::Lost(peer) => Some(*peer),
@@ -251,7 +258,7 @@ impl<M: StateMachine> Node<M> {
 
     /// Schedules a turn. Returns the run that it belongs to, or `None` if the node is down or has
     /// an earlier turn scheduled.
-    pub fn wants_turn(&mut self, at: u64) -> Option<u32> {
+    pub fn request_turn(&mut self, at: u64) -> Option<u32> {
         let up = self.up.as_mut()?;
         if up.turn_at.is_some_and(|due| due <= at) {
             return None;
@@ -266,7 +273,7 @@ impl<M: StateMachine> Node<M> {
     }
 
     /// Events that its next turn will take.
-    pub fn coming(&self) -> &[Event] {
+    pub fn next_turn_events(&self) -> &[Event] {
         let gathered = self.up.as_ref().and_then(|up| up.gathered.as_deref());
         gathered.unwrap_or_else(|| self.mailbox())
     }
@@ -285,8 +292,9 @@ impl<M: StateMachine> Node<M> {
         true
     }
 
-    /// Takes a turn with all that has arrived. Returns `None` if the node is down or paused.
-    pub fn turn(&mut self, now: u64) -> Result<Option<TurnEnd>, Violation> {
+    /// Runs one event loop iteration with all events that have arrived. Returns `None` if the node
+    /// is down or paused.
+    pub fn turn(&mut self, now: u64) -> Result<Option<TurnResult>, Violation> {
         let clock = self.clock(now);
         let (id, run) = (self.id, self.run);
         let Some(up) = &mut self.up else { return Ok(None) };
@@ -297,7 +305,7 @@ impl<M: StateMachine> Node<M> {
         let early = up.gathered.take();
         let inputs = early.as_ref().unwrap_or(&up.mailbox).len().max(1) as u64;
         let before = self.woken.take().unwrap_or(clock);
-        let mut edges = SimulatedEdges {
+        let mut edges = SimulatedTurnInputs {
             early,
             mailbox: &mut up.mailbox,
             changes: &mut up.changes,
@@ -336,9 +344,10 @@ impl<M: StateMachine> Node<M> {
         let committed = up.server.replica().commit_index();
         let committed_before = std::mem::replace(&mut up.committed, committed);
         let role = up.server.state().role();
-        self.promises.on_turn(clock, self.is_at_rest() && jobs.is_empty() && !self.disk_fails());
+        self.promises
+            .on_turn(clock, self.is_at_rest() && jobs.is_empty() && !self.has_disk_fault());
         self.check_health(&tasks)?;
-        Ok(Some(TurnEnd {
+        Ok(Some(TurnResult {
             inputs,
             sends,
             jobs,
@@ -351,23 +360,23 @@ impl<M: StateMachine> Node<M> {
         }))
     }
 
-    /// The world's time at which its server needs a turn even if nothing arrives.
+    /// Returns the simulated time at which the server needs a turn even if no event arrives.
     pub fn deadline(&self) -> Option<u64> {
         let deadline = self.up.as_ref()?.server.deadline()?;
         Some(self.world_time(deadline) + 1)
     }
 
-    /// Whether it believes that it leads.
-    pub fn leads(&self) -> bool {
+    /// Returns whether the node believes that it is the leader.
+    pub fn is_leader(&self) -> bool {
         self.role() == Role::Leader
     }
 
-    /// Its role; follower if it is down.
+    /// Returns the node's role, or follower if the node is down.
     pub fn role(&self) -> Role {
         self.up.as_ref().map_or(Role::Follower, |up| up.server.state().role())
     }
 
-    /// Its server, if it runs.
+    /// Returns the node's server, or `None` if the node is down.
     pub fn server(&self) -> Option<&Server<Recorder<M>>> {
         self.up.as_ref().map(|up| &up.server)
     }
@@ -383,7 +392,7 @@ impl<M: StateMachine> Node<M> {
     }
 
     /// Number of its log's segments.
-    pub fn segments(&self) -> usize {
+    pub fn segment_count(&self) -> usize {
         let names = self.disk.list().unwrap_or_default();
         names.iter().filter(|name| name.ends_with(".log")).count()
     }
@@ -399,13 +408,13 @@ impl<M: StateMachine> Node<M> {
         self.disk.is_log_in_used_file()
     }
 
-    /// Its newest incarnation.
+    /// Returns the node's newest incarnation.
     pub fn incarnation(&self) -> Boot {
         self.server().map_or(self.incarnation, Server::incarnation)
     }
 
-    /// How often it was started.
-    pub fn run(&self) -> u32 {
+    /// Returns how often the node was started.
+    pub fn start_count(&self) -> u32 {
         self.run
     }
 
@@ -414,35 +423,35 @@ impl<M: StateMachine> Node<M> {
         self.paused.is_some()
     }
 
-    /// Whether it takes turns.
+    /// Returns whether the node is running and not paused.
     pub fn is_awake(&self) -> bool {
         self.is_up() && self.paused.is_none()
     }
 
     /// Frames that its gate has refused since it was started.
-    pub fn refused(&self) -> Refused {
+    pub fn refused_frames(&self) -> RefusalCounts {
         self.up.as_ref().map(|up| up.gate.refused()).unwrap_or_default()
     }
 
     /// A record of what must be durable on its disk.
-    pub fn promises(&self) -> &Promises {
+    pub fn durable_state(&self) -> &DurableState {
         &self.promises
     }
 
-    /// The state that does not depend on its role, if it runs.
+    /// Returns the Raft state that is common to all roles, or `None` if the node is down.
     pub fn replica(&self) -> Option<&Replica> {
         self.up.as_ref().map(|up| up.server.replica())
     }
 
     /// Reports to its server that these envelopes were certainly not sent.
-    pub fn not_sent(&mut self, to: NodeId, envelopes: &[Envelope]) {
+    pub fn report_unsent(&mut self, to: NodeId, envelopes: &[Envelope]) {
         if let Some(up) = &mut self.up {
             up.server.on_send_failed(to, envelopes);
         }
     }
 
     /// Encodes a frame to be sent, and checks that what it promises is durable.
-    pub fn seal(
+    pub fn encode_frame(
         &self,
         to: NodeId,
         lane: Lane,
@@ -452,7 +461,7 @@ impl<M: StateMachine> Node<M> {
             self.promises.on_sent(self.id, to, &envelope.content)?;
         }
         let up = self.up.as_ref().expect("only a node that runs sends");
-        Ok(up.gate.seal(up.server.incarnation(), to, lane, envelopes))
+        Ok(up.gate.encode_frame(up.server.incarnation(), to, lane, envelopes))
     }
 
     /// Last index, term and applied index, on which all nodes must agree in the end. `None` until

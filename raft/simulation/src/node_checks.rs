@@ -14,7 +14,7 @@ use crate::checks::Violation;
 pub struct View<'a> {
     /// The node.
     pub id: NodeId,
-    /// How often it was started.
+    /// Returns how often the node was started.
     pub run: u32,
     /// Its role.
     pub role: Role,
@@ -30,14 +30,14 @@ pub struct View<'a> {
 
 impl View<'_> {
     /// Whether it leads.
-    pub fn leads(&self) -> bool {
+    pub fn is_leader(&self) -> bool {
         self.role == Role::Leader
     }
 }
 
 /// The state that one node has shown in its present run.
 #[derive(Debug, Default)]
-pub struct Seat {
+pub struct NodeChecker {
     run: u32,
     term: Term,
     commit: LogIndex,
@@ -58,11 +58,11 @@ struct Office {
     open: usize,
 }
 
-impl Seat {
+impl NodeChecker {
     /// Term, commit index and applied index never fall while a node runs.
     pub fn on_turn(&mut self, view: &View) -> Result<(), Violation> {
         if self.run != view.run {
-            *self = Seat { run: view.run, ..Seat::default() };
+            *self = NodeChecker { run: view.run, ..NodeChecker::default() };
         }
         let before = (self.term, self.commit, self.applied);
         let now = (view.term, view.commit, view.applied);
@@ -90,7 +90,7 @@ impl Seat {
         written: impl Iterator<Item = &'a Entry>,
         config: &Config,
     ) -> Result<(), Violation> {
-        if !view.leads() {
+        if !view.is_leader() {
             self.office = None;
             return Ok(());
         }

@@ -19,15 +19,15 @@ use servers::group::server::{Event, Server};
 use servers::machine::StateMachine;
 use states::{Log, Role};
 
-use self::log_time::Leads;
+use self::log_time::LogTimeOffsets;
 use self::recoveries::{Fence, Received};
 use crate::checks::{AppliedState, Violation};
 use crate::coverage::{LENT_FROM_DISK, Mark};
-use crate::leader_stickiness::{Hearing, shows_leader};
+use crate::leader_stickiness::{LeaderContact, is_leader_contact};
 use crate::logged_membership::Voters;
-use crate::message_checks::{Lines, Said};
-use crate::node::TurnEnd;
-use crate::node_checks::{Seat, View, check_load};
+use crate::message_checks::{MessageChecker, SentCounts};
+use crate::node::TurnResult;
+use crate::node_checks::{NodeChecker, View, check_load};
 use crate::profiles::Fault;
 use crate::recording_machine::number_of;
 use crate::workload::Workload;
@@ -39,7 +39,7 @@ const FAR: u64 = 40;
 const OLD_TWINS: usize = 16;
 
 /// Observations of a cluster so far.
-pub struct Observed {
+pub struct Observations {
     nodes: Vec<Seen>,
     /// The candidates of each term, one bit for each node.
     candidates: BTreeMap<Term, u32>,
@@ -52,16 +52,16 @@ pub struct Observed {
     asked: Vec<(u64, bool)>,
     /// Size of the largest entry, in bytes.
     largest: usize,
-    leads: Leads,
+    leads: LogTimeOffsets,
     pub fences: BTreeMap<LogPosition, Fence>,
 }
 
 /// Observations of one node.
 #[derive(Default)]
 struct Seen {
-    seat: Seat,
-    lines: Lines,
-    hearing: Hearing,
+    seat: NodeChecker,
+    lines: MessageChecker,
+    hearing: LeaderContact,
     received: Received,
     /// The term whose leader it suspects to be gone, and since when.
     suspects: Option<(Term, u64)>,
@@ -87,19 +87,19 @@ struct Seen {
     paused: Option<u64>,
     /// Applied index and length of the list of commands after its last turn.
     progress: (LogIndex, u64),
-    said: Vec<Said>,
+    said: Vec<SentCounts>,
 }
 
-impl Observed {
-    pub fn new(nodes: usize, clients: usize) -> Observed {
-        Observed {
+impl Observations {
+    pub fn new(nodes: usize, clients: usize) -> Observations {
+        Observations {
             nodes: (0..=nodes).map(|_| Seen::default()).collect(),
             candidates: BTreeMap::new(),
             successor: None,
             placed: Vec::new(),
             asked: vec![(0, false); clients],
             largest: 0,
-            leads: Leads::default(),
+            leads: LogTimeOffsets::default(),
             fences: BTreeMap::new(),
         }
     }
@@ -116,14 +116,20 @@ impl Observed {
         self.nodes[node].has_written = false;
     }
 
-    pub fn on_ask(&mut self, client: usize, now: u64, operations: &[Operation], stale: bool) {
+    pub fn on_client_request(
+        &mut self,
+        client: usize,
+        now: u64,
+        operations: &[Operation],
+        stale: bool,
+    ) {
         let reads = !stale && !operations.iter().any(Operation::is_command);
         self.asked[client] = (now, reads);
     }
 }
 
 impl<W: Workload> World<W> {
-    /// The voters by the newest statements of a log.
+    /// Returns the voters of the newest memberships in a log.
     pub(crate) fn voters_of(&self, log: &Log) -> (Voters, Voters) {
         self.stated.voters(log, |index| self.checks.committed_term(index))
     }
@@ -143,7 +149,7 @@ impl<W: Workload> World<W> {
         }
         self.note_received(node);
         let seen = &mut self.observed.nodes[node];
-        let run = self.nodes[node].run();
+        let run = self.nodes[node].start_count();
         seen.lines.begin(run, self.conditions.nodes);
         let clock = self.nodes[node].clock(self.now);
         if let Some(replica) = self.nodes[node].replica() {
@@ -151,10 +157,10 @@ impl<W: Workload> World<W> {
         }
         let listens =
             |from| self.nodes[node].server().is_some_and(|it| it.accepts_messages_from(from));
-        let is_flooded = self.nodes[node].server().is_some_and(Server::is_flooded);
+        let is_flooded = self.nodes[node].server().is_some_and(Server::has_apply_backlog);
         let mut questions = Vec::new();
         let mut recognized = BTreeSet::new();
-        for event in self.nodes[node].coming() {
+        for event in self.nodes[node].next_turn_events() {
             match event {
                 Event::Batch { batch, .. } => {
                     seen.lines.taken.reads += u64::from(is_read(batch));
@@ -177,8 +183,8 @@ impl<W: Workload> World<W> {
                                 }
                             }
                             Content::Raft { term, message } => {
-                                seen.lines.on_taken(place, *term, message);
-                                if shows_leader(message, is_flooded) {
+                                seen.lines.on_received(place, *term, message);
+                                if is_leader_contact(message, is_flooded) {
                                     seen.hearing.on_leader(*from, *incarnation, *term, clock);
                                 }
                             }
@@ -213,7 +219,7 @@ impl<W: Workload> World<W> {
                                     part.offset + part.bytes.len() as u64 >= part.total_size;
                                 seen.lines.taken.copies_done += u64::from(is_last);
                                 if is_last {
-                                    seen.lines.on_index(part.request_id);
+                                    seen.lines.on_read_index(part.request_id);
                                 }
                             }
                             Content::SnapshotPartReply(_)
@@ -230,7 +236,7 @@ impl<W: Workload> World<W> {
                                 let done = matches!(reply.outcome, ForwardOutcome::Done(_));
                                 seen.lines.taken.copies_done += u64::from(done);
                                 if let ForwardOutcome::ReadIndex(..) = reply.outcome {
-                                    seen.lines.on_index(reply.request_id);
+                                    seen.lines.on_read_index(reply.request_id);
                                 }
                             }
                         }
@@ -255,7 +261,7 @@ impl<W: Workload> World<W> {
                     seen.hearing.on_contact(*from, clock);
                 }
                 Event::Background(BackgroundEvent::Fetched(fetch, _)) => {
-                    seen.lines.taken.fetched.extend(self.cluster.place(fetch.to));
+                    seen.lines.taken.fetched.extend(self.cluster.current_host_of(fetch.to));
                 }
                 Event::Outdated(..)
                 | Event::Written(_)
@@ -264,9 +270,12 @@ impl<W: Workload> World<W> {
                 | Event::Background(_) => {}
             }
         }
-        for peer in self.nodes[node].lost() {
+        for peer in self.nodes[node].lost_peers() {
             seen.hearing.on_lost(peer); // after all events
-            self.cluster.place(peer).into_iter().for_each(|place| seen.lines.on_lost(place));
+            self.cluster
+                .current_host_of(peer)
+                .into_iter()
+                .for_each(|place| seen.lines.on_lost(place));
         }
         let voters = self.nodes[node].replica().map_or(0, |replica| {
             let committed = |index| self.checks.committed_term(index);
@@ -274,19 +283,19 @@ impl<W: Workload> World<W> {
         });
         for (from, term, number) in questions {
             let sent = self.copied(from, number).unwrap_or_default();
-            self.observed.nodes[node].lines.on_question(from, term, sent);
+            self.observed.nodes[node].lines.on_read_index_request(from, term, sent);
         }
         let member = self.member(node);
-        self.observed.nodes[node].lines.settle(member, self.now, voters);
+        self.observed.nodes[node].lines.on_all_received(member, self.now, voters);
     }
 
     /// When a member forwarded the read with this number.
     fn copied(&self, member: usize, number: u64) -> Option<u64> {
-        self.hosts(member).find_map(|host| self.observed.nodes[host].lines.copied(number))
+        self.hosts(member).find_map(|host| self.observed.nodes[host].lines.forwarded_at(number))
     }
 
     /// Checks a node after its turn, before the effects of that turn are performed.
-    pub(crate) fn check(&mut self, node: usize, turn: &TurnEnd) -> Result<(), Violation> {
+    pub(crate) fn check(&mut self, node: usize, turn: &TurnResult) -> Result<(), Violation> {
         let Some(server) = self.nodes[node].server() else { return Ok(()) };
         let replica = server.replica();
         let (log, term) = (replica.log(), replica.term());
@@ -312,30 +321,30 @@ impl<W: Workload> World<W> {
             self.checks.on_written(log, &write.entries)?;
             self.stated.on_written(&write.entries);
             if write.entries.iter().any(states_members) {
-                self.stated.on_statement(log, |index| self.checks.committed_term(index))?;
+                self.stated.on_membership_entry(log, |index| self.checks.committed_term(index))?;
             }
             for entry in &write.entries {
                 self.observed.largest = self.observed.largest.max(entry.size());
                 note_commands(&mut self.observed.placed, coverage, entry);
-                let is_own = view.leads() && entry.position.term == term;
+                let is_own = view.is_leader() && entry.position.term == term;
                 if is_own && self.conditions.scenario.faults.contains(&Fault::MinorityClock) {
                     self.observed.leads.on_appended(log, entry, self.now)?;
                 }
             }
         }
-        if view.leads() {
+        if view.is_leader() {
             self.checks.check_leader_unique_and_complete((view.id, turn.run), term, log)?;
         }
         let (from, to) = (turn.committed_before, view.commit);
         if to > from {
             let known = self.checks.committed();
-            if view.leads() && seen.seat.has_led(&view) {
+            if view.is_leader() && seen.seat.has_led(&view) {
                 let committed = |index| self.checks.committed_term(index);
                 let (voters, before) = self.stated.voters(log, committed);
                 let is_new = written().flat_map(|write| &write.entries).any(states_members);
                 let decide = |disks: u32| {
                     let nodes = disks | disks >> OLD_TWINS;
-                    voters.decide(nodes) || is_new && before.decide(nodes)
+                    voters.is_quorum(nodes) || is_new && before.is_quorum(nodes)
                 };
                 self.checks.on_leader_commit((view.id, term), log, to, decide)?;
                 if view.log.durable_index() < to {
@@ -360,7 +369,9 @@ impl<W: Workload> World<W> {
             }
             if to.0 > known {
                 for other in &self.nodes {
-                    let Some(leader) = other.replica().filter(|_| other.leads()) else { continue };
+                    let Some(leader) = other.replica().filter(|_| other.is_leader()) else {
+                        continue;
+                    };
                     if leader.term() > term {
                         self.checks.check_later_leader_has_entry(leader.id, leader.log(), to)?;
                     }
@@ -388,7 +399,7 @@ impl<W: Workload> World<W> {
         }
         let limit = self.conditions.waiting_bytes;
         let waiting = (
-            self.nodes[node].waiting(),
+            self.nodes[node].waiting_clients(),
             self.conditions.clients + self.own_batches.len() + self.impatience.abandoned.len(),
         );
         let load = server.queue_lengths();
@@ -403,16 +414,16 @@ impl<W: Workload> World<W> {
         self.check_recovery(node, turn)
     }
 
-    fn digest(&mut self, node: usize, turn: &TurnEnd) {
+    fn digest(&mut self, node: usize, turn: &TurnResult) {
         let Some(replica) = self.nodes[node].replica() else { return };
         let (id, term, last, commit) =
             (replica.id, replica.term(), replica.log().last(), replica.commit_index());
         for number in [id.0, term.0, last.term.0, last.index.0, commit.0, turn.inputs, self.now] {
             self.report.digest =
-                crate::recording_machine::chain(self.report.digest, &number.to_le_bytes());
+                crate::recording_machine::extend_hash(self.report.digest, &number.to_le_bytes());
         }
         let (role, decisions) = (turn.role, &turn.decisions);
-        self.note(|| format!("n{id}@{term} {role} last={last} commit={commit} {decisions:?}"));
+        self.trace(|| format!("n{id}@{term} {role} last={last} commit={commit} {decisions:?}"));
     }
 }
 

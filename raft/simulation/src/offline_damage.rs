@@ -10,14 +10,14 @@
 
 use messages::Boot;
 use rand::RngExt;
-use servers::storage::{self, Expected, OpenError, Opened, Options};
+use servers::storage::{self, ExpectedOwner, OpenError, OpenedDirectory, Options};
 use states::random::SplitMix64;
 
 use crate::checks::Violation;
 use crate::counters::named;
 use crate::disk::{Extent, Fate, SECTOR, SimulatedDisk};
 use crate::settings::Kind;
-use crate::write_history::Ledger;
+use crate::write_history::WriteHistory;
 
 named! {
     /// Result of a start on a damaged disk.
@@ -32,20 +32,20 @@ named! {
 }
 
 /// A disk before its node starts, and what is known of it.
-pub struct Trial<'a> {
+pub struct DamageTrial<'a> {
     /// The node's own disk.
     pub disk: &'a SimulatedDisk,
     /// The batches written to its log.
-    pub ledger: &'a Ledger,
+    pub write_history: &'a WriteHistory,
     /// The newest incarnation that the node ever had.
     pub newest: Boot,
     /// The cluster and the node that the disk belongs to.
-    pub expected: &'a Expected,
+    pub expected: &'a ExpectedOwner,
     /// Sizes of its log's segments.
     pub options: &'a Options,
 }
 
-impl Trial<'_> {
+impl DamageTrial<'_> {
     /// Damages a copy of the disk and opens it. Returns `None` if this was one fault more than a
     /// disk must survive.
     ///
@@ -81,11 +81,11 @@ impl Trial<'_> {
             return fail(format!("boot {} after {}", opened.incarnation, self.newest));
         }
         let found = &opened.recovered;
-        let held = match self.ledger.batches_of(found.hard_state, &found.entries) {
+        let held = match self.write_history.batches_of(found.hard_state, &found.entries) {
             None => return fail("it opens as a log that never was".to_string()),
             Some(held) => held,
         };
-        let proven = self.ledger.proven(&damaged);
+        let proven = self.write_history.proven_batches(&damaged);
         if held < proven {
             return fail(format!("{held} batches are found, {proven} are proven"));
         }
@@ -102,7 +102,7 @@ impl Trial<'_> {
                 ));
             }
         }
-        let is_cut = held < self.ledger.synced();
+        let is_cut = held < self.write_history.synced_batches();
         Ok(Some(if is_cut { Verdict::TailCut } else { Verdict::Survived }))
     }
 
@@ -126,7 +126,7 @@ impl Trial<'_> {
         &self,
         disk: &SimulatedDisk,
         random: &mut SplitMix64,
-    ) -> Result<Opened<SimulatedDisk>, OpenError> {
+    ) -> Result<OpenedDirectory<SimulatedDisk>, OpenError> {
         storage::open(disk.clone(), self.expected, self.options, random.random())
     }
 }
@@ -145,7 +145,7 @@ pub(crate) fn damage_tail(disk: &SimulatedDisk, random: &mut SplitMix64) -> Vec<
 
 /// Damages the disk. Returns where.
 pub(crate) fn damage(disk: &SimulatedDisk, kind: Kind, random: &mut SplitMix64) -> Vec<Extent> {
-    let used = disk.used();
+    let used = disk.used_lengths();
     let mut draw = || {
         let (name, used) = &used[random.random_range(0..used.len())];
         let sectors = used.div_ceil(SECTOR).max(1);
@@ -173,9 +173,9 @@ pub(crate) fn damage(disk: &SimulatedDisk, kind: Kind, random: &mut SplitMix64) 
             })]
         }
         Kind::ZeroedSector => vec![disk.corrupt_sector(name, sector, |bytes| bytes.fill(0))],
-        Kind::StaleSector => disk.age(name, random.random()).into_iter().collect(),
-        Kind::SwappedSectors => disk.swap((name, sector), other).into(),
-        _ if random.random_bool(0.3) => vec![disk.lose(name)],
+        Kind::StaleSector => disk.revert_sector(name, random.random()).into_iter().collect(),
+        Kind::SwappedSectors => disk.swap_sectors((name, sector), other).into(),
+        _ if random.random_bool(0.3) => vec![disk.remove_durably(name)],
         _ => vec![disk.truncate_at(name, sector * SECTOR + random.random_range(0..SECTOR))],
     }
 }

@@ -21,7 +21,7 @@ const LONGEST_RETURN: u64 = 60_000_000;
 /// Time within which a node that is not paused takes a turn, microseconds.
 const NEXT_TURN: u64 = 1_000;
 
-/// The leases that people set, microseconds.
+/// The lease durations that the operator sets, in microseconds.
 const LEASES: [u64; 4] = [0, 25_000, MAX_LEASE_MICROS, MAX_LEASE_MICROS];
 
 impl<W: Workload> World<W> {
@@ -73,7 +73,7 @@ impl<W: Workload> World<W> {
         }
         let Some(members) = self.members() else { return };
         let wanted = self.draw_members(&members);
-        self.note(|| format!("change the members to {wanted:?}"));
+        self.trace(|| format!("change the members to {wanted:?}"));
         self.administer(Order::Change(Arc::new(wanted)));
     }
 
@@ -128,15 +128,15 @@ impl<W: Workload> World<W> {
         wanted
     }
 
-    /// The members as a leader states them.
+    /// Returns the members according to a leader's log.
     pub fn members(&self) -> Option<Membership> {
-        let leader = self.nodes.iter().find(|node| node.leads())?;
+        let leader = self.nodes.iter().find(|node| node.is_leader())?;
         leader.replica().map(|replica| (**replica.membership()).clone())
     }
 
-    /// Gives an operator's order to the cluster, if it has a leader.
+    /// Submits an admin request to the cluster, if it has a leader.
     pub fn administer(&mut self, mut order: Order) {
-        if let Some(leader) = self.nodes.iter().position(Node::leads) {
+        if let Some(leader) = self.nodes.iter().position(Node::is_leader) {
             if let Order::Change(wanted) = &mut order
                 && self.conditions.scenario.asks_peers
             {
@@ -149,12 +149,12 @@ impl<W: Workload> World<W> {
 
     /// Lets all nodes vote again, since the checks at the end of a run expect the same of each.
     pub fn call_all_back(&mut self) -> Result<(), Violation> {
-        self.happen_until(NEXT_TURN, |_| false)?; // a node that was paused may still have an admin request
+        self.run_until(NEXT_TURN, |_| false)?; // a node that was paused may still have an admin request
         if self.all_vote() {
             return Ok(());
         }
-        // A seed may draw that the log keeps nothing for slow followers. While it grows quickly,
-        // they would need one snapshot after the other.
+        // A seed may generate that the log keeps nothing for slow followers. While it grows
+        // quickly, they would need one snapshot after the other.
         self.asking = false;
         let mut end = self.now + LONGEST_RETURN;
         let mut has_helped = false;
@@ -167,18 +167,18 @@ impl<W: Workload> World<W> {
                 let strangers = strangers.filter(|id| self.stated.knows(*id) || is_damaged(*id));
                 let learner = |node| Learner { node, joins: true, replaces: BTreeSet::new() };
                 let learners: BTreeSet<Learner> = strangers.map(learner).collect();
-                let gone = members.all().find(|id| self.cluster.place(*id).is_none());
+                let gone = members.all().find(|id| self.cluster.current_host_of(*id).is_none());
                 if let Some(host) = gone.and_then(|id| self.cluster.host(id)) {
                     self.remove_member(host);
                 } else if learners != members.learners {
                     self.administer(Order::Change(Arc::new(Membership { learners, ..members })));
                 }
             }
-            self.happen_until(4 * self.conditions.election, World::all_vote)?;
+            self.run_until(4 * self.conditions.election, World::all_vote)?;
             if self.now > end {
                 if let Some(copy) = self.nodes.iter().position(|it| it.informants() == Some(0)) {
                     self.empty_disk(copy, self.now)?;
-                } else if !has_helped && self.nodes.iter().any(Node::is_unwell) {
+                } else if !has_helped && self.nodes.iter().any(Node::knows_of_damage) {
                     has_helped = true;
                     self.unblock_healing()?;
                 } else {
@@ -187,7 +187,7 @@ impl<W: Workload> World<W> {
                 end = self.now + LONGEST_RETURN;
             }
         }
-        self.ask_again();
+        self.resume_requests();
         Ok(())
     }
 

@@ -9,9 +9,9 @@ use states::Micros;
 use states::random::SplitMix64;
 
 use crate::checks::Violation;
-use crate::clients::{Asked, check_outcome};
+use crate::clients::{PendingBatch, check_outcome};
 use crate::coverage::{ABANDONED_REFUSED, SERVED_AFTER_OVERLOAD};
-use crate::final_recovery::SETTLE;
+use crate::final_recovery::SETTLE_TIMEOUT;
 use crate::node::Node;
 use crate::settings::Conditions;
 use crate::workload::Workload;
@@ -24,16 +24,16 @@ const FIRST_ABANDONED: usize = usize::MAX / 2;
 
 /// The batches whose clients have given up, while their nodes still have them.
 #[derive(Default)]
-pub(crate) struct Impatience {
+pub(crate) struct AbandonedBatches {
     /// How long clients wait for an outcome at present, if that is limited.
     patience: Option<u64>,
-    pub abandoned: BTreeMap<usize, Asked>,
+    pub abandoned: BTreeMap<usize, PendingBatch>,
     count: usize,
 }
 
 impl Conditions {
-    /// Draws a cluster without faults. In half of the seeds, its links are the bottleneck.
-    pub(crate) fn draw_overload(&mut self, random: &mut SplitMix64) {
+    /// Generates a cluster without faults. In half of the seeds, its links are the bottleneck.
+    pub(crate) fn generate_overload(&mut self, random: &mut SplitMix64) {
         (self.scenario.has_overload, self.scenario.is_reckless) = (true, false);
         self.scenario.bandwidth =
             random.random_bool(0.5).then(|| random.random_range(1_000..5_000));
@@ -51,7 +51,7 @@ impl<W: Workload> World<W> {
     /// Runs one burst, and further ones until the servers have taken `steps` inputs.
     pub(crate) fn run_bursts(&mut self, steps: u64) -> Result<(), Violation> {
         self.clients.active = 1;
-        self.happen_until(SETTLE, |world| world.nodes.iter().all(Node::is_up))?;
+        self.run_until(SETTLE_TIMEOUT, |world| world.nodes.iter().all(Node::is_up))?;
         self.await_leader()?;
         self.await_all_counting()?;
         let term = self.await_leader()?;
@@ -78,19 +78,20 @@ impl<W: Workload> World<W> {
             random.random_bool(0.6).then(|| random.random_range(500_000..2_000_000));
         let length = random.random_range(3_000_000..10_000_000);
         self.clients.active = self.conditions.clients;
-        self.note(|| format!("a burst of commands that take {} µs", self.clients.cost));
+        self.trace(|| format!("a burst of commands that take {} µs", self.clients.cost));
         self.report.faults.add_extra("burst of load");
-        self.ask_again();
-        self.happen_until(length, |_| false)?;
+        self.resume_requests();
+        self.run_until(length, |_| false)?;
 
-        self.note(|| "the burst ends".to_owned());
+        self.trace(|| "the burst ends".to_owned());
         (self.clients.active, self.clients.padding, self.clients.cost) = (1, 0, 0);
         (self.impatience.patience, self.clients.only_writes) = (None, true);
         (0..self.conditions.clients).try_for_each(|client| self.give_up(client))?;
         // What is on a link cannot be taken back, and only its bytes are limited.
-        let recovery = if has_slow_links { self.under_way_for() + SETTLE } else { RECOVERY };
+        let recovery =
+            if has_slow_links { self.under_way_for() + SETTLE_TIMEOUT } else { RECOVERY };
         let before = self.clients.answered_writes;
-        if !self.happen_until(recovery, |world| world.clients.answered_writes > before)? {
+        if !self.run_until(recovery, |world| world.clients.answered_writes > before)? {
             return Err("liveness: an overload has ended, and no write succeeds".to_owned());
         }
         self.clients.only_writes = false;
@@ -99,14 +100,16 @@ impl<W: Workload> World<W> {
     }
 
     /// Lets a client that has just asked give up later, if clients are impatient.
-    pub(crate) fn limit_patience(&mut self, client: usize) {
-        if let Some((patience, asked)) = self.impatience.patience.zip(self.clients.asked(client)) {
+    pub(crate) fn schedule_client_timeout(&mut self, client: usize) {
+        if let Some((patience, asked)) =
+            self.impatience.patience.zip(self.clients.pending_batch(client))
+        {
             self.schedule(self.now + patience, Event::GiveUp { client, moment: asked.moment });
         }
     }
 
     pub(crate) fn on_give_up(&mut self, client: usize, moment: u64) -> Result<(), Violation> {
-        match self.clients.asked(client) {
+        match self.clients.pending_batch(client) {
             Some(asked) if asked.moment == moment => self.give_up(client),
             _ => Ok(()),
         }
@@ -114,13 +117,13 @@ impl<W: Workload> World<W> {
 
     /// Lets a client close its connection, and send another request.
     fn give_up(&mut self, client: usize) -> Result<(), Violation> {
-        let Some(asked) = self.clients.asked(client).cloned() else { return Ok(()) };
+        let Some(asked) = self.clients.pending_batch(client).cloned() else { return Ok(()) };
         let number = FIRST_ABANDONED + self.impatience.count;
         if self.nodes.iter_mut().any(|node| node.hand_over_batch(client, number)) {
-            self.note(|| format!("client {client} gives up"));
+            self.trace(|| format!("client {client} gives up"));
             self.impatience.count += 1;
             self.impatience.abandoned.insert(number, asked);
-            self.clients.lose(client)?;
+            self.clients.on_batch_lost(client)?;
             self.schedule(self.now, Event::Ask { client });
         }
         Ok(())
@@ -129,7 +132,7 @@ impl<W: Workload> World<W> {
     /// Checks the outcome of a batch whose client has given up. A refused one must never be applied.
     pub(crate) fn on_abandoned_outcome(
         &mut self,
-        asked: &Asked,
+        asked: &PendingBatch,
         outcome: &Outcome,
     ) -> Result<(), Violation> {
         if *outcome == Outcome::Busy {
@@ -139,9 +142,12 @@ impl<W: Workload> World<W> {
     }
 
     /// Lets a node be busy for as long as the commands of its turn have taken.
-    pub(crate) fn spend(&mut self, node: usize, work: u64) {
+    pub(crate) fn spend_apply_time(&mut self, node: usize, work: u64) {
         if work > 0 && self.nodes[node].is_awake() {
-            self.nodes[node].server_mut().into_iter().for_each(|it| it.note_work(Micros(work)));
+            self.nodes[node]
+                .server_mut()
+                .into_iter()
+                .for_each(|it| it.add_apply_time(Micros(work)));
             self.stay_busy(node, self.now + work);
         }
     }

@@ -1,5 +1,5 @@
-//! Profiles force a few features and faults on together, and most others off. Ordinary seeds draw
-//! each of them independently, so they reach such combinations too rarely.
+//! Profiles force a few features and faults on together, and most others off. Ordinary seeds
+//! generate each of them independently, so they reach such combinations too rarely.
 
 mod faults;
 mod scenario;
@@ -95,7 +95,7 @@ named! {
         WitnessMembers = "witness-members",
         /// The witness and data nodes are removed, and their hosts join again under new ids.
         WitnessJoins = "witness-joins",
-        /// A minority has lasting faults, while other nodes restart and the members change.
+        /// A minority has persistent faults, while other nodes restart and the members change.
         SickMinority = "sick-minority",
         /// The same in a cluster with a witness.
         SickWitness = "sick-witness",
@@ -247,7 +247,7 @@ impl Profile {
         }
     }
 
-    /// Turns the settings that a seed has drawn into those of this profile.
+    /// Turns the settings that a seed has generated into those of this profile.
     pub(crate) fn apply(self, drawn: &Conditions, random: &mut SplitMix64) -> Conditions {
         let mut conditions = Conditions {
             nodes: [3, 3, 3, 4, 5, 5][random.random_range(0..6)],
@@ -275,9 +275,9 @@ impl Profile {
                 is_reckless: random.random_bool(0.15),
                 ..Scenario::default()
             },
-            ..drawn.calm()
+            ..drawn.without_faults()
         };
-        conditions.draw_snapshots(random);
+        conditions.generate_snapshots(random);
         self.force(&mut conditions, random);
         conditions
     }
@@ -306,7 +306,7 @@ impl Profile {
             }
             Profile::Upgrade => {
                 let levels = [Level::FIRST, Level::NINTH, Level::TENTH, Level::TWELFTH];
-                conditions.begin_at(levels[random.random_range(0..levels.len())]);
+                conditions.set_initial_level(levels[random.random_range(0..levels.len())]);
             }
             Profile::Refills => {
                 (conditions.nodes, scenario.is_reckless) = (3, false);
@@ -364,11 +364,11 @@ impl Profile {
             Profile::SickMinority => conditions.draw_sick_minority(random),
             Profile::SickWitness => {
                 conditions.draw_sick_minority(random);
-                conditions.draw_witness(random);
+                conditions.generate_witness(random);
                 conditions.scenario.bandwidth = None; // its check of copies allows no lost frames
             }
             Profile::SlowDisks => conditions.draw_slow_disks(random),
-            Profile::Overload => conditions.draw_overload(random),
+            Profile::Overload => conditions.generate_overload(random),
             Profile::Restores => {
                 (scenario.restore_time, scenario.has_long_logs) = (400_000, true);
                 conditions.delay = 30_000; // the restore must end within one round trip of a probe
@@ -425,7 +425,7 @@ impl Profile {
                 if self == Profile::Witness {
                     (conditions.weights, conditions.fault_every) = ([1; FAULTS.len()], 2_000_000);
                 }
-                conditions.draw_witness(random);
+                conditions.generate_witness(random);
             }
             Profile::Mixed => {
                 for _ in 0..2 {

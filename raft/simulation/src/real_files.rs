@@ -16,27 +16,28 @@ use servers::group::apply::disk_machine::engine::{Content, Database, Engine, Sou
 use servers::machine::disk::{Note, SyncJob};
 use servers::machine::typed::Timer;
 use servers::machine::{Applied, Upgrade};
-use servers::storage::files::machine::Scratch;
+use servers::storage::files::machine::ScratchDirectory;
 
 use crate::disk::SimulatedDisk;
 use crate::disk::databases::Image;
-use crate::recording_machine::{MEMORY, Memory};
+use crate::recording_machine::{RECORDER_STATE_BYTES, RecorderState};
 
 /// Number of commits from one image to the next.
 const COMMITS_PER_IMAGE: u64 = 16;
 /// Bytes at the end of a note: the number of its commit, most significant byte first, and the memory.
-const TRAILER: usize = 8 + MEMORY;
+const TRAILER: usize = 8 + RECORDER_STATE_BYTES;
 
 /// A temporary place for a database's directory.
 #[derive(Clone)]
-pub(crate) struct Workplace(Arc<Scratch>);
+pub(crate) struct TemporaryDirectory(Arc<ScratchDirectory>);
 
-impl Workplace {
+impl TemporaryDirectory {
     /// Prefers memory, where the machine's own syncs cost nothing.
-    pub fn new() -> io::Result<Workplace> {
+    pub fn new() -> io::Result<TemporaryDirectory> {
         let preferred = env::var_os("TMPDIR").unwrap_or("/dev/shm".into());
-        let scratch = Scratch::new(preferred.as_ref()).or_else(|_| Scratch::new(&env::temp_dir()));
-        Ok(Workplace(Arc::new(scratch?)))
+        let scratch = ScratchDirectory::new(preferred.as_ref())
+            .or_else(|_| ScratchDirectory::new(&env::temp_dir()));
+        Ok(TemporaryDirectory(Arc::new(scratch?)))
     }
 
     pub fn directory(&self) -> PathBuf {
@@ -49,7 +50,7 @@ impl Workplace {
 pub(crate) struct Mount {
     pub engine: Arc<dyn Engine>,
     pub disk: SimulatedDisk,
-    pub memory: Arc<Memory>,
+    pub memory: Arc<RecorderState>,
 }
 
 impl fmt::Debug for Mount {
@@ -59,7 +60,12 @@ impl fmt::Debug for Mount {
 }
 
 impl Mount {
-    fn wrap(&self, database: Box<dyn Database>, name: &Path, place: Workplace) -> Box<Mounted> {
+    fn wrap(
+        &self,
+        database: Box<dyn Database>,
+        name: &Path,
+        place: TemporaryDirectory,
+    ) -> Box<Mounted> {
         let (name, outages) = (name.display().to_string(), self.disk.outages());
         Box::new(Mounted { database, mount: self.clone(), name, outages, commits: 0, place })
     }
@@ -73,11 +79,11 @@ impl Engine for Mount {
     ) -> io::Result<Box<dyn Database>> {
         self.disk.create_database(&name.to_string_lossy())?;
         if let Some(from) = &mut from {
-            let mut memory = [0; MEMORY];
+            let mut memory = [0; RECORDER_STATE_BYTES];
             from.read_exact(&mut memory)?;
             self.memory.decode(&memory);
         }
-        let place = Workplace::new()?;
+        let place = TemporaryDirectory::new()?;
         Ok(self.wrap(self.engine.create(&place.directory(), from)?, name, place))
     }
 
@@ -86,7 +92,7 @@ impl Engine for Mount {
     }
 
     fn open(&self, name: &Path) -> io::Result<Option<Box<dyn Database>>> {
-        let place = Workplace::new()?;
+        let place = TemporaryDirectory::new()?;
         self.disk
             .read_database(&name.to_string_lossy())
             .unwrap_or_default()
@@ -118,7 +124,7 @@ struct Mounted {
     /// Those of the disk when this was opened. After one more, nothing reaches the disk.
     outages: u64,
     commits: u64,
-    place: Workplace,
+    place: TemporaryDirectory,
 }
 
 impl Mounted {

@@ -21,14 +21,14 @@ use crate::real_files::Mount;
 /// Bytes at the beginning of a command: its number, then the length of the padding that follows.
 const NUMBER: usize = 8;
 const HEAD: usize = NUMBER + 4;
-/// Bytes of an encoded [`Seen`].
+/// Bytes of an encoded [`CommandHistory`].
 const SEEN: usize = 16;
-/// Bytes before the state machine's own reply: [`Seen`], and the time by which a query was
-/// answered.
+/// Bytes before the state machine's own reply: [`CommandHistory`], and the time by which a query
+/// was answered.
 const SHOWN: usize = SEEN + 8;
 
 /// The number of all commands that the machine's timers bring. Those of clients begin above it.
-pub(crate) const OF_TIMER: u64 = 0;
+pub(crate) const TIMER_COMMAND_NUMBER: u64 = 0;
 
 thread_local! {
     /// The virtual time that this thread's recorders have spent on commands, in microseconds.
@@ -43,7 +43,7 @@ pub(crate) fn work_clock() -> Time {
 /// A state machine, and the list of the commands that it has executed.
 #[derive(Debug)]
 pub struct Recorder<M> {
-    memory: Arc<Memory>,
+    memory: Arc<RecorderState>,
     machine: M,
     /// The log's level, which may change what commands do.
     level: Level,
@@ -56,12 +56,12 @@ pub struct Recorder<M> {
     mount: Option<Mount>,
 }
 
-/// Bytes of an encoded [`Memory`].
-pub(crate) const MEMORY: usize = 24;
+/// Bytes of an encoded [`RecorderState`].
+pub(crate) const RECORDER_STATE_BYTES: usize = 24;
 
 /// What a recorder adds to the state. A machine on disk stores it in its database.
 #[derive(Debug, Default)]
-pub(crate) struct Memory {
+pub(crate) struct RecorderState {
     length: AtomicU64,
     hash: AtomicU64,
     /// Stands for bits that have flipped in its memory. It goes into snapshots and the digests of
@@ -69,7 +69,7 @@ pub(crate) struct Memory {
     flipped: AtomicU64,
 }
 
-impl Memory {
+impl RecorderState {
     fn words(&self) -> [&AtomicU64; 3] {
         [&self.length, &self.hash, &self.flipped]
     }
@@ -104,25 +104,28 @@ impl Chunks for RecorderChunks {
 
 /// The list of commands as an operation saw it, its own command included.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Seen {
+pub struct CommandHistory {
     /// Commands in the list.
     pub length: u64,
     /// Hash of all of them and their replies, in order.
     pub hash: u64,
 }
 
-impl Seen {
+impl CommandHistory {
     /// The empty list.
-    pub const EMPTY: Seen = Seen { length: 0, hash: 0 };
+    pub const EMPTY: CommandHistory = CommandHistory { length: 0, hash: 0 };
 
     /// The list with one more command (its number included) and the state machine's reply to it.
-    pub fn then(self, command: &[u8], reply: &[u8]) -> Seen {
-        Seen { length: self.length + 1, hash: chain(chain(self.hash, command), reply) }
+    pub fn then(self, command: &[u8], reply: &[u8]) -> CommandHistory {
+        CommandHistory {
+            length: self.length + 1,
+            hash: extend_hash(extend_hash(self.hash, command), reply),
+        }
     }
 
-    fn decode(bytes: &[u8]) -> Option<Seen> {
+    fn decode(bytes: &[u8]) -> Option<CommandHistory> {
         let (length, hash) = bytes.split_at_checked(8)?;
-        Some(Seen {
+        Some(CommandHistory {
             length: u64::from_le_bytes(length.try_into().ok()?),
             hash: u64::from_le_bytes(hash.try_into().ok()?),
         })
@@ -138,22 +141,22 @@ impl Seen {
 
 /// A decoded reply of a [`Recorder`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Shown {
+pub struct RecordedReply {
     /// The list that the operation saw.
-    pub seen: Seen,
+    pub seen: CommandHistory,
     /// Time by which a query was answered, if not by that of the last entry.
     pub now: Option<LogTime>,
     /// The state machine's own reply.
     pub own: Bytes,
 }
 
-impl Shown {
+impl RecordedReply {
     /// Decodes a reply. Returns `None` if it is too short.
-    pub fn decode(reply: &Bytes) -> Option<Shown> {
+    pub fn decode(reply: &Bytes) -> Option<RecordedReply> {
         let (seen, rest) = reply.split_at_checked(SEEN)?;
         let now = u64::from_le_bytes(*rest.first_chunk()?);
         let now = (now > 0).then_some(LogTime(now));
-        Some(Shown { seen: Seen::decode(seen)?, now, own: reply.slice(SHOWN..) })
+        Some(RecordedReply { seen: CommandHistory::decode(seen)?, now, own: reply.slice(SHOWN..) })
     }
 }
 
@@ -192,7 +195,7 @@ pub fn number_of(command: &[u8]) -> u64 {
 }
 
 /// The part of a command that the user's state machine gets.
-pub fn own_part(command: &Bytes) -> Bytes {
+pub fn user_command(command: &Bytes) -> Bytes {
     command.slice(own_start(command)..)
 }
 
@@ -209,8 +212,9 @@ impl<M: StateMachine> Recorder<M> {
         }
     }
 
-    /// Likewise. If the machine is on disk, it is put on this one.
-    pub(crate) fn on(disk: &SimulatedDisk, mut machine: M) -> Recorder<M> {
+    /// Creates a recorder for a state machine. If the machine stores its data on disk, it uses the
+    /// given simulated disk.
+    pub(crate) fn on_disk(disk: &SimulatedDisk, mut machine: M) -> Recorder<M> {
         let engine = OnDisk::of(&mut machine).map(|machine| Arc::clone(&machine.engine));
         let mount =
             engine.map(|engine| Mount { engine, disk: disk.clone(), memory: Arc::default() });
@@ -236,9 +240,9 @@ impl<M: StateMachine> Recorder<M> {
     }
 
     /// The list after the last command.
-    pub fn seen(&self) -> Seen {
+    pub fn seen(&self) -> CommandHistory {
         let [length, hash, _] = self.memory.words().map(|word| word.load(Ordering::Relaxed));
-        Seen { length, hash }
+        CommandHistory { length, hash }
     }
 
     /// The wrapped state machine.
@@ -328,9 +332,9 @@ impl<M: StateMachine> StateMachine for Recorder<M> {
     }
 
     fn digest(&self) -> u64 {
-        let seen = chain(self.seen().hash, &self.level.0.to_le_bytes());
+        let seen = extend_hash(self.seen().hash, &self.level.0.to_le_bytes());
         let quick = self.machine.quick_digest().filter(|_| self.level >= Level::TENTH);
-        chain(seen ^ quick.unwrap_or(0), &self.machine.digest().to_le_bytes())
+        extend_hash(seen ^ quick.unwrap_or(0), &self.machine.digest().to_le_bytes())
     }
 
     fn failure(&self) -> Option<String> {
@@ -348,7 +352,10 @@ impl<M: StateMachine> StateMachine for Recorder<M> {
     /// Simulated nodes state no version, and all run the same program.
     fn next_timer(&self, _: u32) -> Option<Timer> {
         let Timer { due, command } = self.machine.next_timer(u32::MAX)?;
-        Some(Timer { due, command: command.map(|own| numbered(OF_TIMER, 0, &own).into()) })
+        Some(Timer {
+            due,
+            command: command.map(|own| numbered(TIMER_COMMAND_NUMBER, 0, &own).into()),
+        })
     }
 
     fn on_installed(&self) {
@@ -366,7 +373,7 @@ impl<M: StateMachine> StateMachine for Recorder<M> {
 }
 
 /// Adds bytes to a running hash: a rotation and a product for each eight of them.
-pub fn chain(hash: u64, bytes: &[u8]) -> u64 {
+pub fn extend_hash(hash: u64, bytes: &[u8]) -> u64 {
     let (words, rest) = bytes.as_chunks::<8>();
     let mut last = [0; 8];
     last[..rest.len()].copy_from_slice(rest);

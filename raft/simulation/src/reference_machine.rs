@@ -7,19 +7,20 @@ use servers::group::apply::disk_machine::OnDisk;
 use servers::machine::StateMachine;
 
 use crate::checks::Violation;
-use crate::real_files::Workplace;
+use crate::real_files::TemporaryDirectory;
 use crate::recording_machine::Recorder;
 
 pub(crate) struct Reference<M> {
     recorder: Recorder<M>,
     /// The files of a machine on disk, or why it could not be opened.
-    place: Option<Result<Workplace, Violation>>,
+    place: Option<Result<TemporaryDirectory, Violation>>,
 }
 
 impl<M: StateMachine> Reference<M> {
     pub fn new(mut machine: M) -> Reference<M> {
         let place = OnDisk::of(&mut machine).map(|machine| {
-            let place = Workplace::new().map_err(|why| format!("no temporary directory: {why}"))?;
+            let place = TemporaryDirectory::new()
+                .map_err(|why| format!("no temporary directory: {why}"))?;
             machine.open_new(place.directory()).map(|()| place).map_err(|why| why.to_string())
         });
         Reference { recorder: Recorder::new(machine), place }

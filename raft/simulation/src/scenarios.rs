@@ -11,7 +11,7 @@ use states::{Decision, Role};
 use crate::bootstrap;
 use crate::checks::Violation;
 use crate::counters::Named;
-use crate::node::{Node, TurnEnd};
+use crate::node::{Node, TurnResult};
 use crate::profiles::{Fault, Profile, Trigger};
 use crate::settings::Kind;
 use crate::workload::Workload;
@@ -25,27 +25,27 @@ const BOOTSTRAPS: usize = 20;
 const LONGEST_BOOTSTRAP: u64 = 15_000_000;
 /// Time for which a leader tries to tell a node of its removal.
 const FAREWELL: u64 = 3_000_000;
-/// Interval at which a shutdown goes on.
+/// Interval between two steps of a shutdown.
 const SHUTDOWN_POLL: u64 = 10_000;
 /// Time after which a shutdown abandons the requests under way.
 const SHUTDOWN_TIMEOUT: u64 = 3_500_000;
 
 impl<W: Workload> World<W> {
     /// Runs until empty hosts have formed their cluster. Lost disks and wrong lists would give it other
-    /// ids than the seed has drawn, so those meet in worlds of their own.
+    /// ids than the seed has generated, so those meet in worlds of their own.
     pub(crate) fn bootstrap(&mut self) -> Result<(), Violation> {
         if self.conditions.scenario.profile == Some(Profile::Bootstrap) {
             (0..BOOTSTRAPS).try_for_each(|_| bootstrap::run(self.thief.random()).map(drop))?;
         }
-        let is_formed = |world: &World<W>| !world.is_unformed();
-        if is_formed(self) || self.happen_until(LONGEST_BOOTSTRAP, is_formed)? {
+        let is_formed = |world: &World<W>| !world.is_bootstrap_pending();
+        if is_formed(self) || self.run_until(LONGEST_BOOTSTRAP, is_formed)? {
             return Ok(());
         }
         // It needs rounds in which all hosts answer.
-        let calm = self.conditions.calm();
+        let calm = self.conditions.without_faults();
         let conditions = std::mem::replace(&mut self.conditions, calm);
         self.events.retain(|_, event| !matches!(event, Event::Inject { .. }));
-        if !self.happen_until(LONGEST_BOOTSTRAP, is_formed)? {
+        if !self.run_until(LONGEST_BOOTSTRAP, is_formed)? {
             return Err("liveness: empty hosts form no cluster".to_owned());
         }
         self.conditions = conditions;
@@ -58,7 +58,7 @@ impl<W: Workload> World<W> {
         if self.conditions.scenario.faults.contains(&Fault::MinorityClock) {
             for node in 0..self.nodes.len() {
                 if self.may_inject(Fault::MinorityClock, node) {
-                    self.nodes[node].toggle_wall(&mut self.thief);
+                    self.nodes[node].toggle_wall_clock_skew(&mut self.thief);
                 }
             }
         }
@@ -72,7 +72,7 @@ impl<W: Workload> World<W> {
     }
 
     /// Lets faults follow some of the events of a turn.
-    pub(crate) fn pull_triggers(&mut self, node: usize, turn: &TurnEnd) {
+    pub(crate) fn fire_triggers(&mut self, node: usize, turn: &TurnResult) {
         let mut sent = turn.sends.iter().flat_map(|(_, _, envelopes)| envelopes);
         let forwards = sent.any(|envelope| matches!(envelope.content, Content::Forward(_)));
         let decided = turn.decisions.iter().filter_map(|decision| match decision {
@@ -96,11 +96,11 @@ impl<W: Workload> World<W> {
             .chain(turn.lends_from_disk().then_some(Trigger::Lending))
             .chain(restores.then_some(Trigger::Restoring))
         {
-            self.pull_trigger(node, trigger);
+            self.fire_trigger(node, trigger);
         }
     }
 
-    pub(crate) fn pull_trigger(&mut self, node: usize, trigger: Trigger) {
+    pub(crate) fn fire_trigger(&mut self, node: usize, trigger: Trigger) {
         // Forwarding is so frequent that it would crowd out the other faults of a profile.
         let is_damped = trigger == Trigger::Forwarded
             && self.conditions.scenario.profile != Some(Profile::Restarts);
@@ -133,21 +133,21 @@ impl<W: Workload> World<W> {
         let node = near.filter(|_| self.thief.random_bool(0.6)).unwrap_or(any);
         let is_at_leader =
             fault == Fault::Flip && self.conditions.scenario.profile == Some(Profile::Refills);
-        let node = self.nodes.iter().position(|it| is_at_leader && it.leads()).unwrap_or(node);
+        let node = self.nodes.iter().position(|it| is_at_leader && it.is_leader()).unwrap_or(node);
         // A late node should find a log that has been compacted.
         let is_early = self.conditions.scenario.starts_late && self.now < LATE_START;
         // Faults before the new twin runs would mostly prevent its fence.
         let has_twins = self.twins.is_some_and(|twins| self.nodes[twins.member].is_up());
         let is_useless = self.conditions.scenario.profile == Some(Profile::Fences)
             && !has_twins
-            && (fault != Fault::Replace || self.nodes[node].leads());
+            && (fault != Fault::Replace || self.nodes[node].is_leader());
         // With two nodes down, no leader changes during a restore.
         let is_second_outage = self.conditions.scenario.restore_time > 0
             && fault == Fault::Crash
             && !self.nodes.iter().all(Node::is_up);
         if !is_early && !is_useless && !is_second_outage && self.may_inject(fault, node) {
             self.report.faults.add_extra(fault.name());
-            self.note(|| format!("fault at n{}: {}", self.nodes[node].id, fault.name()));
+            self.trace(|| format!("fault at n{}: {}", self.nodes[node].id, fault.name()));
             self.inject(fault, node)?;
         }
         Ok(())
@@ -158,9 +158,9 @@ impl<W: Workload> World<W> {
         let ends = self.now + self.thief.random_range(10_000..self.conditions.fault_length);
         let back = if self.thief.random_bool(0.5) { soon } else { ends };
         match fault {
-            Fault::Restart => self.end_until(Kind::Kill, node, soon)?,
-            Fault::Crash => self.end_until(Kind::Crash, node, ends)?,
-            Fault::Blackout => self.black_out(soon)?,
+            Fault::Restart => self.take_down_until(Kind::Kill, node, soon)?,
+            Fault::Crash => self.take_down_until(Kind::Crash, node, ends)?,
+            Fault::Blackout => self.crash_all(soon)?,
             Fault::Shutdown => self.shut_down(node),
             Fault::Isolate => self.partition(Kind::Isolated, node, ends),
             Fault::Split => self.split(node, ends),
@@ -178,27 +178,27 @@ impl<W: Workload> World<W> {
                 self.nodes[node].plan_damage();
                 match self.thief.random_bool(0.5) {
                     true => self.shut_down(node),
-                    false => self.end_until(Kind::Crash, node, back)?,
+                    false => self.take_down_until(Kind::Crash, node, back)?,
                 }
             }
             Fault::Rot | Fault::Flip => self.flip_at(node, fault == Fault::Rot),
             Fault::WrongClock => {
-                self.nodes[node].toggle_wall(&mut self.thief);
-                self.end_until(Kind::Kill, node, back)?;
+                self.nodes[node].toggle_wall_clock_skew(&mut self.thief);
+                self.take_down_until(Kind::Kill, node, back)?;
             }
-            Fault::MinorityClock => self.nodes[node].toggle_wall(&mut self.thief),
+            Fault::MinorityClock => self.nodes[node].toggle_wall_clock_skew(&mut self.thief),
             Fault::BadSector => {
                 let Some(place) = self.nodes[node].break_sector(&mut self.thief) else {
                     return Ok(());
                 };
-                self.note(|| format!("{place} of n{} is unreadable", self.nodes[node].id));
+                self.trace(|| format!("{place} of n{} is unreadable", self.nodes[node].id));
                 if self.thief.random_bool(0.5) {
-                    self.end_until(Kind::Kill, node, back)?;
+                    self.take_down_until(Kind::Kill, node, back)?;
                 }
             }
             Fault::TornWrites => {
                 self.nodes.iter_mut().for_each(|node| node.plan_torn_write());
-                self.black_out(soon)?;
+                self.crash_all(soon)?;
             }
             Fault::Throttle => {
                 self.throttle(node, true);
@@ -209,7 +209,7 @@ impl<W: Workload> World<W> {
             Fault::Takeover => self.take_over(),
             Fault::Remove => {
                 if self.thief.random_bool(0.3) {
-                    self.end_until(Kind::Crash, node, ends + FAREWELL)?;
+                    self.take_down_until(Kind::Crash, node, ends + FAREWELL)?;
                 }
                 self.remove_member(node);
             }
@@ -221,8 +221,9 @@ impl<W: Workload> World<W> {
                 }
             }
             Fault::SlowDisks => {
-                let followers = self.nodes.iter_mut().filter(|it| it.is_intact() && !it.leads());
-                followers.for_each(|it| it.gray_until(ends));
+                let followers =
+                    self.nodes.iter_mut().filter(|it| it.is_intact() && !it.is_leader());
+                followers.for_each(|it| it.slow_syncs_until(ends));
             }
             Fault::HangDisk => self.hang_disk(node, ends),
             Fault::EditList => self.edit_list(node, soon)?,
@@ -252,14 +253,14 @@ impl<W: Workload> World<W> {
             return Ok(());
         }
         self.conditions.min_level = Level::OLDEST_SERVED;
-        self.black_out(ends)
+        self.crash_all(ends)
     }
 
     /// Crashes all nodes. They start again one by one, from `ends` on.
-    pub(crate) fn black_out(&mut self, ends: u64) -> Result<(), Violation> {
+    pub(crate) fn crash_all(&mut self, ends: u64) -> Result<(), Violation> {
         (0..self.nodes.len()).try_for_each(|node| {
             let later = self.thief.random_range(0..self.conditions.fault_length);
-            self.end_until(Kind::Crash, node, ends + later)
+            self.take_down_until(Kind::Crash, node, ends + later)
         })
     }
 
@@ -271,7 +272,7 @@ impl<W: Workload> World<W> {
     }
 
     fn shut_down(&mut self, node: usize) {
-        let run = self.nodes[node].run();
+        let run = self.nodes[node].start_count();
         let Some(server) = self.nodes[node].server_mut() else { return };
         server.prepare_for_shutdown();
         self.wake(node);
@@ -287,13 +288,16 @@ impl<W: Workload> World<W> {
         deadline: u64,
     ) -> Result<(), Violation> {
         let own = &mut self.nodes[node];
-        let is_same = own.run() == run;
+        let is_same = own.start_count() == run;
         let Some(server) = own.server_mut().filter(|_| is_same) else { return Ok(()) };
         server.stop_accepting_requests();
         if self.now >= deadline {
             server.time_out_all_clients();
         }
-        if (server.is_drained() || self.now >= deadline) && own.waiting() == 0 && own.is_at_rest() {
+        if (server.is_drained() || self.now >= deadline)
+            && own.waiting_clients() == 0
+            && own.is_at_rest()
+        {
             own.close()?;
             return self.kill(node);
         }

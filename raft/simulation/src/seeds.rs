@@ -16,7 +16,7 @@ use servers::machine::StateMachine;
 use servers::machine::typed::large_thread;
 
 use crate::counters::Named;
-use crate::coverage::{BATCH, Mark, OF_TIME, STARVED, STRANDED};
+use crate::coverage::{MIN_SEEDS_FOR_COVERAGE, Mark, STARVED, STRANDED, TIMER_SITUATIONS};
 use crate::profiles::Profile;
 use crate::settings::Kind;
 use crate::shrink::shrink;
@@ -55,7 +55,7 @@ pub struct Seeds {
     pub steps: u64,
     /// Kinds of faults to leave out.
     pub without: Vec<Kind>,
-    /// Number of nodes of every cluster, at least one. `None`: each seed draws it.
+    /// Number of nodes of every cluster, at least one. `None`: each seed generates it.
     pub nodes: Option<usize>,
     /// Number of seeds run at the same time; each uses one core.
     pub threads: usize,
@@ -102,7 +102,7 @@ impl Seeds {
     ///
     /// # Errors
     /// The first seed that failed, with a smaller plan that fails as well; or what never came up in
-    /// a batch of [`BATCH`] seeds or more with all kinds of faults.
+    /// a batch of [`MIN_SEEDS_FOR_COVERAGE`] seeds or more with all kinds of faults.
     pub fn run<W: Workload>(&self, workload: impl Fn() -> W + Sync) -> Result<Report, Failed> {
         let next = AtomicU64::new(self.range.start);
         let total = Mutex::new(Report::default());
@@ -182,7 +182,7 @@ impl Seeds {
             let violation = format!("assert: {}", panic_text(panic.as_ref()));
             // Only for the trace.
             drop(catch_unwind(AssertUnwindSafe(|| run_traced(workload(), plan))));
-            Err(Box::new(Failure::untold(violation, workload(), plan)))
+            Err(Box::new(Failure::without_final_state(violation, workload(), plan)))
         });
         RUNNING.set(None);
         outcome
@@ -198,8 +198,9 @@ impl Seeds {
 
     fn check_batch(&self, allowance: Allowance, total: Report) -> Result<Report, Failed> {
         let Allowance { impossible, starved } = allowance;
-        let timeless = OF_TIME.iter().all(|mark| total.coverage.of(*mark) == 0);
-        let asked = |name: &&str| !timeless || OF_TIME.iter().all(|mark| mark.name() != *name);
+        let timeless = TIMER_SITUATIONS.iter().all(|mark| total.coverage.of(*mark) == 0);
+        let asked =
+            |name: &&str| !timeless || TIMER_SITUATIONS.iter().all(|mark| mark.name() != *name);
         let situations = total
             .coverage
             .missed()
@@ -211,7 +212,9 @@ impl Seeds {
         ];
         let missed = situations.chain(total.faults.missed()).chain(excused.into_iter().flatten());
         let missed = Vec::from_iter(missed);
-        let is_whole = self.count() >= BATCH && self.without.is_empty() && self.nodes.is_none();
+        let is_whole = self.count() >= MIN_SEEDS_FOR_COVERAGE
+            && self.without.is_empty()
+            && self.nodes.is_none();
         if !is_whole || missed.is_empty() {
             return Ok(total);
         }
@@ -294,7 +297,7 @@ pub fn kinds(names: &str) -> Result<Vec<Kind>, String> {
 }
 
 impl fmt::Display for Failure {
-    /// The last events, the drawn settings, the nodes.
+    /// The last events, the generated settings, the nodes.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for line in &self.trace {
             writeln!(f, "{line}")?;

@@ -1,6 +1,6 @@
-//! The settings that a seed draws: how large the cluster is, which kinds of faults it has, and how
-//! strong. A fixed mix of faults hides bugs, so not only the moments of faults are drawn, but also
-//! their kinds.
+//! The settings that a seed generates: how large the cluster is, which kinds of faults it has, and
+//! how strong. A fixed mix of faults hides bugs, so not only the moments of faults are generated,
+//! but also their kinds.
 
 use messages::Level;
 use rand::RngExt;
@@ -227,12 +227,12 @@ pub struct Conditions {
     pub damages: [u32; DAMAGES.len()],
     /// Average time between two admin requests to a leader; zero: none.
     pub admin_request_every: u64,
-    /// Whether people change the members.
+    /// Whether the operator changes the membership.
     pub changes: bool,
-    /// Whether people let another node lead.
+    /// Whether the operator transfers leadership.
     pub transfers: bool,
-    /// Whether people set leases. Only if clocks run at nearly the same rate, and never stand
-    /// still.
+    /// Whether the operator sets leases. Only if clocks run at nearly the same rate, and never
+    /// stand still.
     pub leases: bool,
     /// Average time between two moments when a node loses its disk; zero: none.
     pub empty_every: u64,
@@ -275,8 +275,8 @@ pub struct Conditions {
 }
 
 impl Conditions {
-    /// Draws a run.
-    pub fn draw(random: &mut SplitMix64) -> Conditions {
+    /// Generates a run.
+    pub fn generate(random: &mut SplitMix64) -> Conditions {
         let lossy = random.random_bool(0.5);
         let slow = random.random_bool(0.3);
         let faulty = random.random_bool(0.8);
@@ -361,19 +361,20 @@ impl Conditions {
         }
     }
 
-    /// Draws which admin requests are made.
+    /// Chooses which admin requests are made.
     pub fn draw_admin_requests(&mut self, random: &mut SplitMix64) {
         self.changes = random.random_bool(0.6);
         self.transfers = random.random_bool(0.4);
         self.admin_request_every = random.random_range(100_000..2_000_000);
     }
 
-    /// Draws whether people set leases.
-    pub fn draw_leases(&mut self, random: &mut SplitMix64) {
+    /// Decides randomly whether the operator sets leases.
+    pub fn generate_leases(&mut self, random: &mut SplitMix64) {
         self.leases = self.clock_drift <= LEASED_DRIFT && random.random_bool(0.6);
     }
 
-    /// Draws whether nodes lose their disks. The checks of damage know only logs that stay.
+    /// Decides randomly whether nodes lose their disks. The checks of damage know only logs that
+    /// stay.
     pub fn draw_lost_disks(&mut self, random: &mut SplitMix64) {
         if self.damage == 0 && self.nodes >= 3 && random.random_bool(0.4) {
             self.empty_every = random.random_range(500_000..5_000_000);
@@ -381,9 +382,9 @@ impl Conditions {
         }
     }
 
-    /// Draws whether nodes check their data, and whether bits flip. Flips meet membership changes
-    /// and older copies in the profile `mixed`.
-    pub fn draw_health(&mut self, random: &mut SplitMix64) {
+    /// Decides randomly whether nodes check their data, and whether bits flip. Flips meet
+    /// membership changes and older copies in the profile `mixed`.
+    pub fn generate_health_checks(&mut self, random: &mut SplitMix64) {
         if self.damage > 0 || !random.random_bool(0.3) {
             return;
         }
@@ -391,18 +392,18 @@ impl Conditions {
         if self.nodes >= 3 && random.random_bool(0.7) {
             self.flip_every = random.random_range(1_000_000..6_000_000);
             (self.changes, self.older_disks) = (false, false);
-            self.begin_at(Level::NEWEST);
+            self.set_initial_level(Level::NEWEST);
         }
     }
 
     /// Lets a program whose highest level is `level` create the cluster.
-    pub fn begin_at(&mut self, level: Level) {
+    pub fn set_initial_level(&mut self, level: Level) {
         (self.first_level, self.min_level) = (level, level.min(Level::OLDEST_SERVED));
     }
 
-    /// Draws when snapshots are taken, and how they are sent. There are none if disks are damaged,
-    /// since the checks of damage know only logs.
-    pub fn draw_snapshots(&mut self, random: &mut SplitMix64) {
+    /// Chooses when snapshots are taken, and how they are sent. There are none if disks are
+    /// damaged, since the checks of damage know only logs.
+    pub fn generate_snapshots(&mut self, random: &mut SplitMix64) {
         if self.damage > 0 || random.random_bool(0.2) {
             return;
         }
@@ -417,9 +418,9 @@ impl Conditions {
         self.unloads_from = [0, u64::MAX][random.random_range(0..2)];
     }
 
-    /// Draws how processes ask each other. Where no data is lost, they start at once, as with the
+    /// Chooses how processes ask each other. Where no data is lost, they start at once, as with the
     /// library.
-    pub fn draw_questions(&mut self, random: &mut SplitMix64) {
+    pub fn generate_status_requests(&mut self, random: &mut SplitMix64) {
         let scenario = &mut self.scenario;
         let loses_data = scenario.profile.is_some() || self.empty_every + self.flip_every > 0;
         scenario.asks_peers = loses_data && !scenario.has_hashed_ids;
@@ -465,7 +466,7 @@ impl Conditions {
     }
 
     /// The faults of these settings that last for the whole run.
-    pub fn lasting(&self) -> impl Iterator<Item = Kind> {
+    pub fn permanent_faults(&self) -> impl Iterator<Item = Kind> {
         let lasting = [
             (Kind::SlowFrames, self.jitter > QUICK_FRAME),
             (Kind::Reordering, self.reorder),
@@ -477,7 +478,7 @@ impl Conditions {
     }
 
     /// The same settings without faults.
-    pub fn calm(&self) -> Conditions {
+    pub fn without_faults(&self) -> Conditions {
         Conditions {
             loss: 0,
             duplication: 0,
@@ -514,8 +515,8 @@ impl Conditions {
     }
 }
 
-/// Draws how often clients use sessions, and when these end. Gets a copy of the generator, so that
-/// this changes nothing else that a seed draws.
+/// Chooses how often clients use sessions, and when these end. Gets a copy of the generator, so
+/// that this changes nothing else that a seed generates.
 fn sessions(mut random: SplitMix64) -> (u32, Limits) {
     let often = [0, 0, 2_000, 9_000][random.random_range(0..4)];
     let limits = match random.random_range(0..3) {
@@ -526,14 +527,14 @@ fn sessions(mut random: SplitMix64) -> (u32, Limits) {
     (often, limits)
 }
 
-/// Draws the level at which the cluster is created, and the delay of its automatic upgrade.
+/// Generates the level at which the cluster is created, and the delay of its automatic upgrade.
 fn levels(mut random: SplitMix64) -> (Level, Option<Micros>) {
     let levels = [Level::FIRST, Level::OLDEST_SERVED, Level::NEWEST];
     let delay = Micros(random.random_range(0..5_000_000));
     (levels[random.random_range(0..levels.len())], random.random_bool(0.5).then_some(delay))
 }
 
-/// Draws weights: each kind is present with this chance, otherwise its weight is zero.
+/// Generates weights: each kind is present with this chance, otherwise its weight is zero.
 fn weights<const KINDS: usize>(random: &mut SplitMix64, present: f64) -> [u32; KINDS] {
     std::array::from_fn(|_| match random.random_bool(present) {
         true => random.random_range(1..10),

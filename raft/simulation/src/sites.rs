@@ -21,7 +21,7 @@ impl<W: Workload> World<W> {
 
     /// Asks a leader to swap the sites, or first to make the second one stand by.
     pub(crate) fn take_over(&mut self) {
-        let leader = self.nodes.iter().find(|node| node.leads());
+        let leader = self.nodes.iter().find(|node| node.is_leader());
         let Some(log) = leader.and_then(|it| it.replica()).map(|it| it.log()) else { return };
         let (members, [first, second]) = (log.membership(), self.sites());
         if members.voters == second {

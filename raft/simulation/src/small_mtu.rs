@@ -45,7 +45,7 @@ enum Aftermath {
 
 /// What a link with a small MTU does with a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Passage {
+pub(crate) enum FrameFate {
     Open,
     Lost,
     /// The transport reports that there is no connection.
@@ -53,18 +53,18 @@ pub(crate) enum Passage {
 }
 
 impl SmallMtu {
-    fn pass(&mut self, link: LinkId, lane: Lane, envelopes: &[Envelope], now: u64) -> Passage {
+    fn pass(&mut self, link: LinkId, lane: Lane, envelopes: &[Envelope], now: u64) -> FrameFate {
         if link.0 != self.host && !(self.is_symmetric && link.1 == self.host) {
-            return Passage::Open;
+            return FrameFate::Open;
         }
         let is_blocked = self.hit_at.get(&(link, lane)).map(|at| now < at + CONNECTION_TIMEOUT);
         match (self.aftermath, is_blocked) {
-            (Aftermath::Timeout | Aftermath::NoConnection, Some(true)) => Passage::Lost,
-            (Aftermath::NoConnection, Some(false)) if lane == Lane::Log => Passage::Refused,
-            _ if data_size(envelopes) < self.limit => Passage::Open,
+            (Aftermath::Timeout | Aftermath::NoConnection, Some(true)) => FrameFate::Lost,
+            (Aftermath::NoConnection, Some(false)) if lane == Lane::Log => FrameFate::Refused,
+            _ if data_size(envelopes) < self.limit => FrameFate::Open,
             _ => {
                 self.hit_at.insert((link, lane), now);
-                Passage::Lost
+                FrameFate::Lost
             }
         }
     }
@@ -72,17 +72,22 @@ impl SmallMtu {
 
 impl<W: Workload> World<W> {
     /// Decides what becomes of a frame. Both ends of its link may have a small MTU.
-    pub(crate) fn passage(&mut self, link: LinkId, lane: Lane, envelopes: &[Envelope]) -> Passage {
+    pub(crate) fn frame_fate(
+        &mut self,
+        link: LinkId,
+        lane: Lane,
+        envelopes: &[Envelope],
+    ) -> FrameFate {
         let now = self.now;
         let mut passages = self.small_mtus.iter_mut().map(|it| it.pass(link, lane, envelopes, now));
-        passages.find(|it| *it != Passage::Open).unwrap_or(Passage::Open)
+        passages.find(|it| *it != FrameFate::Open).unwrap_or(FrameFate::Open)
     }
 
     /// Gives the leader a small MTU as a rule, or else this node. Repairs the previous host.
     pub(crate) fn shrink_mtu(&mut self, node: usize) {
         self.small_mtus.clear();
         let leader =
-            self.nodes.iter().position(Node::leads).filter(|_| self.thief.random_bool(0.8));
+            self.nodes.iter().position(Node::is_leader).filter(|_| self.thief.random_bool(0.8));
         self.shrink_mtu_of(leader.unwrap_or(node));
     }
 
@@ -92,7 +97,7 @@ impl<W: Workload> World<W> {
         let limit = random.random_range(40..LARGE_FRAME);
         let (is_symmetric, aftermath) =
             (random.random_bool(0.5), aftermaths[random.random_range(0..aftermaths.len())]);
-        self.note(|| {
+        self.trace(|| {
             format!("n{} loses frames of {limit} bytes: {aftermath:?}", self.nodes[host].id)
         });
         let hit_at = BTreeMap::new();

@@ -63,7 +63,7 @@ pub(crate) fn describe_mailbox<M: StateMachine>(node: &Node<M>) -> Vec<String> {
         server::Event::Background(told) => vec![format!("{name} ← {told:?}")],
     };
     let mut lines: Vec<String> = node.mailbox().iter().flat_map(lines).collect();
-    lines.extend(node.lost().map(|peer| format!("{name} ← lost n{peer}")));
+    lines.extend(node.lost_peers().map(|peer| format!("{name} ← lost n{peer}")));
     if lines.is_empty() { vec![format!("{name} ← timeout")] } else { lines }
 }
 

@@ -13,7 +13,7 @@ use states::Role;
 use crate::checks::Violation;
 use crate::coverage::Mark;
 use crate::hanging_disks::DiskThread;
-use crate::node::TurnEnd;
+use crate::node::TurnResult;
 use crate::recording_machine::work_clock;
 use crate::settings::{Kind, QUICK_SYNC};
 use crate::trace;
@@ -32,7 +32,7 @@ pub(crate) enum Effect {
     Keep(BackgroundTask),
 }
 
-impl TurnEnd {
+impl TurnResult {
     pub(crate) fn lends_from_disk(&self) -> bool {
         self.role != Role::Leader
             && self.tasks.iter().any(|task| matches!(task, BackgroundTask::Fetch(_)))
@@ -50,7 +50,7 @@ impl TurnEnd {
 
 impl<W: Workload> World<W> {
     pub(crate) fn schedule_turn(&mut self, node: usize, at: u64) {
-        if let Some(run) = self.nodes[node].wants_turn(at) {
+        if let Some(run) = self.nodes[node].request_turn(at) {
             self.schedule(at, Event::Turn { node, run });
         }
     }
@@ -59,8 +59,10 @@ impl<W: Workload> World<W> {
         if !self.nodes[node].is_due(run, self.now) {
             return Ok(());
         }
-        self.note_all(|| trace::describe_mailbox(&self.nodes[node]));
-        if self.happens(self.conditions.pause_at_clock) && self.nodes[node].gather_early() {
+        self.trace_all(|| trace::describe_mailbox(&self.nodes[node]));
+        if self.occurs_with_chance(self.conditions.pause_at_clock)
+            && self.nodes[node].gather_early()
+        {
             self.report.faults.add(Kind::PauseAtClock);
             self.pause(node);
         }
@@ -69,12 +71,12 @@ impl<W: Workload> World<W> {
         let Some(turn) = self.nodes[node].turn(self.now)? else { return Ok(()) };
         let work = work_clock() - begun;
         if let Some(why) = self.nodes[node].server().and_then(|it| it.machine().failure()) {
-            self.nodes[node].leave_undone(turn.effects());
+            self.nodes[node].defer_effects(turn.effects());
             return self.on_disk_error(node, format!("state machine: {why}"));
         }
         if let Some(error) = self.nodes[node].server().and_then(|it| it.check_replay().err()) {
-            self.nodes[node].leave_undone(turn.effects());
-            return match self.nodes[node].is_rotten() {
+            self.nodes[node].defer_effects(turn.effects());
+            return match self.nodes[node].has_corrupt_file() {
                 true => self.kill(node),
                 false => self.on_disk_error(node, error.to_string()),
             };
@@ -87,18 +89,18 @@ impl<W: Workload> World<W> {
         self.check(node, &turn)?;
         self.check_sites(node)?;
         self.check_rollback(node, &turn)?;
-        self.pull_triggers(node, &turn);
-        let pauses = self.happens(self.conditions.pause_in_turn);
+        self.fire_triggers(node, &turn);
+        let pauses = self.occurs_with_chance(self.conditions.pause_in_turn);
         let interruption = if pauses { Kind::PauseInTurn } else { Kind::CrashInTurn };
-        let interrupted = pauses || self.happens(self.conditions.crash_in_turn);
+        let interrupted = pauses || self.occurs_with_chance(self.conditions.crash_in_turn);
         self.perform(node, turn.effects(), interrupted.then_some(interruption))?;
-        self.run_inside(node)?;
+        self.run_internal_clients(node)?;
         if let Some(at) = self.nodes[node].deadline() {
             // A turn takes time, even if the next one is due at once.
             let at = at.max(self.now + self.random.random_range(5..200));
             self.schedule_turn(node, at);
         }
-        self.spend(node, work.0);
+        self.spend_apply_time(node, work.0);
         Ok(())
     }
 
@@ -117,14 +119,14 @@ impl<W: Workload> World<W> {
             match effect {
                 Effect::Send(parcel) => self.send(node, parcel)?,
                 Effect::Queue(job) => {
-                    self.nodes[node].queue(job);
+                    self.nodes[node].queue_write(job);
                     jobs = true;
                 }
                 Effect::Reply(client, outcome) => self.reply(node, client, outcome)?,
                 Effect::Keep(task) => {
                     self.check_task(node, &task)?;
-                    self.nodes[node].keep(task);
-                    self.schedule_keeping(node);
+                    self.nodes[node].queue_background_task(task);
+                    self.schedule_background_step(node);
                 }
             }
         }
@@ -133,9 +135,9 @@ impl<W: Workload> World<W> {
         };
         self.report.faults.add(kind);
         if kind == Kind::CrashInSync {
-            self.note_unsaid(&undone);
+            self.note_unsent(&undone);
         }
-        self.nodes[node].leave_undone(undone);
+        self.nodes[node].defer_effects(undone);
         if jobs && self.random.random_bool(0.5) {
             self.begin_sync(node)?; // the writer is another thread
         }
@@ -147,7 +149,7 @@ impl<W: Workload> World<W> {
     }
 
     fn reply(&mut self, node: usize, client: usize, outcome: Outcome) -> Result<(), Violation> {
-        self.note(|| format!("client {client}: {}", trace::kind_of(&outcome)));
+        self.trace(|| format!("client {client}: {}", trace::kind_of(&outcome)));
         if let Some(asked) = self.own_batches.remove(&client) {
             self.wake(node);
             return self.on_own_outcome(client, &asked, outcome);
@@ -163,8 +165,8 @@ impl<W: Workload> World<W> {
     }
 
     /// Schedules the next step of the node's background worker, if it has work.
-    pub(crate) fn schedule_keeping(&mut self, node: usize) {
-        if let Some(run) = self.nodes[node].wants_keeping() {
+    pub(crate) fn schedule_background_step(&mut self, node: usize) {
+        if let Some(run) = self.nodes[node].request_background_step() {
             let extra =
                 u64::from(self.nodes[node].restores_next()) * self.conditions.scenario.restore_time;
             let longest = self.conditions.sync.max(21) + extra;
@@ -174,7 +176,7 @@ impl<W: Workload> World<W> {
     }
 
     /// Lets the background worker do one task, or write one chunk of a snapshot.
-    pub(crate) fn on_keep(&mut self, node: usize, run: u32) -> Result<(), Violation> {
+    pub(crate) fn on_background_step(&mut self, node: usize, run: u32) -> Result<(), Violation> {
         if self.postpone_if_hanging(node, run, DiskThread::Worker) {
             return Ok(());
         }
@@ -186,7 +188,7 @@ impl<W: Workload> World<W> {
                 if told {
                     self.wake(node);
                 }
-                self.schedule_keeping(node);
+                self.schedule_background_step(node);
                 Ok(())
             }
             Err(error) => self.on_disk_error(node, error),
@@ -195,8 +197,8 @@ impl<W: Workload> World<W> {
 
     /// Lets the writer take all queued jobs, if it is idle.
     pub(crate) fn begin_sync(&mut self, node: usize) -> Result<(), Violation> {
-        let queued = self.nodes[node].queued();
-        if queued > 0 && self.happens(self.conditions.crash_in_staging) {
+        let queued = self.nodes[node].queued_writes();
+        if queued > 0 && self.occurs_with_chance(self.conditions.crash_in_staging) {
             let some = self.random.random_range(0..=queued);
             return match self.nodes[node].stage(some) {
                 Ok(None) => Ok(()),
@@ -214,7 +216,7 @@ impl<W: Workload> World<W> {
                     self.report.coverage.add(Mark::FullWaited);
                 }
                 let (least, longest) = match self.conditions.scenario.slow_disks {
-                    _ if self.nodes[node].is_gray(self.now) => (20, LONGEST_SYNC),
+                    _ if self.nodes[node].has_slow_syncs(self.now) => (20, LONGEST_SYNC),
                     Some(slow) if slow >> node & 1 == 1 => {
                         (self.conditions.sync * 4 / 5, self.conditions.sync)
                     }
@@ -233,10 +235,10 @@ impl<W: Workload> World<W> {
     /// Ends the process, since a failed disk operation is never tried again. Writes that were not
     /// synced can still be read, unless the host crashes, too.
     fn on_disk_error(&mut self, node: usize, error: Violation) -> Result<(), Violation> {
-        if !self.nodes[node].disk_fails() {
+        if !self.nodes[node].has_disk_fault() {
             return Err(error);
         }
-        self.note(|| format!("n{}: {error}", self.nodes[node].id));
+        self.trace(|| format!("n{}: {error}", self.nodes[node].id));
         if self.nodes[node].disk_is_full() {
             self.report.coverage.add(Mark::DiskFull);
         }
@@ -259,13 +261,14 @@ impl<W: Workload> World<W> {
             }
         };
         self.note_durable(node);
-        let interruption = self.happens(self.conditions.crash_in_sync).then_some(Kind::CrashInSync);
+        let interruption =
+            self.occurs_with_chance(self.conditions.crash_in_sync).then_some(Kind::CrashInSync);
         let promises = promises.into_iter().map(Effect::Send).collect();
         self.perform(node, promises, interruption)?;
         self.wake(node);
         self.begin_sync(node)?;
         if self.random.random_bool(0.02)
-            && let Err(error) = self.nodes[node].mark()
+            && let Err(error) = self.nodes[node].write_sync_marker()
         {
             return self.on_disk_error(node, error);
         }

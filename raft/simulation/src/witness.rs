@@ -12,8 +12,8 @@ use states::{Decision, Micros, Replica, Role};
 
 use crate::checks::Violation;
 use crate::coverage::{ABANDONED, BUDGET_HELD, WITNESS_SKIPPED};
-use crate::final_recovery::SETTLE;
-use crate::node::{Node, TurnEnd};
+use crate::final_recovery::SETTLE_TIMEOUT;
+use crate::node::{Node, TurnResult};
 use crate::profiles::Witness;
 use crate::settings::Conditions;
 use crate::workload::Workload;
@@ -25,9 +25,9 @@ const OUTAGE: u64 = 60_000_000;
 const WATCHED: u64 = 1_500_000;
 
 impl Conditions {
-    /// Draws 2+1 or 4+1, with a budget that an outage of a second or a few uses up, and sometimes
-    /// with slow links.
-    pub(crate) fn draw_witness(&mut self, random: &mut SplitMix64) {
+    /// Generates 2+1 or 4+1, with a budget that an outage of a second or a few uses up, and
+    /// sometimes with slow links.
+    pub(crate) fn generate_witness(&mut self, random: &mut SplitMix64) {
         self.nodes = [3, 3, 5][random.random_range(0..3)];
         (self.think, self.batch) = (100_000, 3);
         self.resident_bytes = [0, 1_000, usize::MAX][random.random_range(0..3)];
@@ -58,7 +58,11 @@ impl<W: Workload> World<W> {
 
     /// Checks after each turn of a witness that it neither leads nor passes on a state, and that the
     /// data nodes' disks hold all that it may drop.
-    pub(crate) fn check_witness(&mut self, node: usize, turn: &TurnEnd) -> Result<(), Violation> {
+    pub(crate) fn check_witness(
+        &mut self,
+        node: usize,
+        turn: &TurnResult,
+    ) -> Result<(), Violation> {
         let own = &self.nodes[node];
         let Some(server) = own.server().filter(|_| self.is_witness(node)) else { return Ok(()) };
         let mut sent = turn.sends.iter().flat_map(|(_, _, envelopes)| envelopes);
@@ -81,17 +85,19 @@ impl<W: Workload> World<W> {
             return Err("witness: a data node is abandoned without permission".to_owned());
         }
         // A replaced directory of the witness may have helped to commit what this one has skipped.
-        if own.promises().forgets() || node != self.member(node) {
+        if own.durable_state().may_have_lost_data() || node != self.member(node) {
             return Ok(());
         }
         let dropped = dropped_by(server.replica());
         // A lost disk is a failure that has already happened.
         let holds = |node: &Node<_>| {
-            let disk = node.promises();
-            disk.forgets() || disk.covers(dropped) || disk.term_at(dropped) == committed(dropped)
+            let disk = node.durable_state();
+            disk.may_have_lost_data()
+                || disk.covers(dropped)
+                || disk.term_at(dropped) == committed(dropped)
         };
         let holds = |id| {
-            self.cluster.place(id).is_none_or(|member| {
+            self.cluster.current_host_of(id).is_none_or(|member| {
                 !self.is_witness(member) && self.hosts(member).any(|host| holds(&self.nodes[host]))
             })
         };
@@ -114,7 +120,7 @@ impl<W: Workload> World<W> {
 
     /// Whether the budget is used up, and only absent or lost data nodes could change that.
     pub(crate) fn must_refuse_writes(&self, absent: u32) -> bool {
-        let present = self.members_that(Node::is_intact) & !absent & self.data_hosts();
+        let present = self.members_where(Node::is_intact) & !absent & self.data_hosts();
         self.may_not_abandon()
             && self.is_at_budget()
             && self.witness().is_some_and(|it| !self.are_majority(present, it.log()))
@@ -129,7 +135,7 @@ impl<W: Workload> World<W> {
         data_nodes.rotate_left(self.thief.random_range(0..self.nodes.len() - 1));
         let (absent, present) = data_nodes.split_at(data_nodes.len() / 2);
         let asked = std::mem::replace(&mut self.asked, present.to_vec());
-        self.take_out(absent)?;
+        self.disable_data_nodes(absent)?;
 
         let first = self.longest_log();
         let is_over = |world: &World<W>| {
@@ -139,7 +145,7 @@ impl<W: Workload> World<W> {
             })
         };
         self.await_leader()?;
-        if !self.happen_until(OUTAGE, is_over)? {
+        if !self.run_until(OUTAGE, is_over)? {
             return Err("liveness: the witness's budget is not used up in a minute".to_owned());
         }
         match witness.abandon_after {
@@ -164,7 +170,7 @@ impl<W: Workload> World<W> {
                     && node.replica().is_some_and(|it| it.log().roles().abandoned.is_empty())
             })
         };
-        if !self.catch_up_until(SETTLE, is_whole)? {
+        if !self.catch_up_until(SETTLE_TIMEOUT, is_whole)? {
             return Err("liveness: a data node stays abandoned".to_owned());
         }
         Ok(())
@@ -176,11 +182,11 @@ impl<W: Workload> World<W> {
                 "witness: it drops entries, or reports a budget that it has not used".to_owned()
             );
         }
-        self.happen_until(WATCHED, |_| false)?;
+        self.run_until(WATCHED, |_| false)?;
         let (commands, answers) =
             (self.checks.committed_command_count(), self.clients.outcomes.done);
-        self.happen_until(WATCHED, |_| false)?;
-        if !self.happen_until(OUTAGE, |world| world.clients.outcomes.done > answers)? {
+        self.run_until(WATCHED, |_| false)?;
+        if !self.run_until(OUTAGE, |world| world.clients.outcomes.done > answers)? {
             return Err("liveness: no read is answered at the witness's budget".to_owned());
         }
         if self.checks.committed_command_count() > commands {
@@ -198,7 +204,7 @@ impl<W: Workload> World<W> {
                     && it.witness_budget().is_some_and(|it| it.used < budget)
             })
         };
-        if !self.happen_until(SETTLE, has_dropped)? {
+        if !self.run_until(SETTLE_TIMEOUT, has_dropped)? {
             return Err("liveness: writes do not continue without the abandoned nodes".to_owned());
         }
         self.report.coverage.add_extra(ABANDONED);
@@ -216,7 +222,7 @@ impl<W: Workload> World<W> {
             log.is_ok_and(|(_, all)| all.iter().map(|it| it.size() as u64).sum::<u64>() < budget)
                 && world.is_at_rest()
         };
-        match is_short(self) || self.happen_until(SETTLE, is_short)? {
+        match is_short(self) || self.run_until(SETTLE_TIMEOUT, is_short)? {
             true => Ok(()),
             false => {
                 Err("bounds: at rest, the witness keeps entries that all nodes have".to_owned())

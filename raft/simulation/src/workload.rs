@@ -1,6 +1,6 @@
 //! The part of a simulation that a user supplies: a state machine, and the requests of its clients.
-//! Must never draw random numbers from anything but the [`Chance`] that it gets, otherwise a seed
-//! cannot be repeated.
+//! Must never generate random numbers from anything but the [`Chance`] that it gets, otherwise a
+//! seed cannot be repeated.
 
 use bytes::Bytes;
 use servers::group::api::{Batch, Outcome};
@@ -24,15 +24,15 @@ pub trait Workload {
     /// time.
     fn machine(&self) -> Self::Machine;
 
-    /// A client begins a batch: what is drawn until the next call belongs to it.
+    /// A client begins a batch: what is generated until the next call belongs to it.
     fn begin_batch(&mut self, chance: &mut Chance) {
         let _ = chance;
     }
 
-    /// Draws a command.
+    /// Generates a command.
     fn command(&mut self, chance: &mut Chance) -> Bytes;
 
-    /// Draws a query.
+    /// Generates a query.
     fn query(&mut self, chance: &mut Chance) -> Bytes;
 
     /// A batch has its outcome. Called in the order in which clients learn of theirs.
@@ -114,7 +114,7 @@ pub struct Exchange {
     pub answered: u64,
     /// Whether the client accepted stale reads, of what its node had applied.
     pub stale: bool,
-    /// The requests as drawn; executed in this order, with nothing of others in between.
+    /// The requests as generated; executed in this order, with nothing of others in between.
     pub operations: Vec<Request>,
     /// The client's answer.
     pub answer: Answer,
@@ -123,7 +123,7 @@ pub struct Exchange {
     pub places: Vec<u64>,
 }
 
-/// An operation of a workload, as drawn.
+/// An operation of a workload, as generated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
     /// Changes the state machine.

@@ -1,5 +1,5 @@
 //! One simulated cluster: nodes, network, clients and faults on one thread and virtual time. Must
-//! never read a real clock, nor draw random numbers from anything but the seed.
+//! never read a real clock, nor generate random numbers from anything but the seed.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -13,20 +13,20 @@ use states::random::SplitMix64;
 use crate::Plan;
 use crate::bandwidth::Traffic;
 use crate::checks::{SafetyChecker, Violation};
-use crate::clients::{AGE, Asked, Clients, Floor, Outcomes};
+use crate::clients::{Clients, LowerBounds, MAX_READ_AGE, Outcomes, PendingBatch};
 use crate::counters::Tally;
-use crate::coverage::{Coverage, STARVED, STRANDED, least_commits};
+use crate::coverage::{Coverage, STARVED, STRANDED, min_commits};
 use crate::duplicate_ids::Twins;
-use crate::faulty_minority::{OpenChange, Sickness};
-use crate::final_recovery::SETTLE;
+use crate::faulty_minority::{MinorityFaults, OpenChange};
+use crate::final_recovery::SETTLE_TIMEOUT;
 use crate::hanging_disks::HangingDisks;
-use crate::lifecycle::{Omissions, Question};
-use crate::logged_membership::Stated;
+use crate::lifecycle::{Omissions, StatusRequest};
+use crate::logged_membership::LoggedMemberships;
 use crate::network::{LinkId, Network};
 use crate::node::{Cluster, Node};
-use crate::observe::Observed;
+use crate::observe::Observations;
 use crate::offline_damage::Verdict;
-use crate::overload::Impatience;
+use crate::overload::AbandonedBatches;
 use crate::profiles::Scenario;
 use crate::scenarios::LATE_START;
 use crate::settings::{Conditions, Kind};
@@ -66,8 +66,8 @@ pub(crate) enum Event {
     Tick { process: u64 },
     Join { process: u64 },
     Repair,
-    Question { node: usize, question: Question },
-    Answer { question: Question, answer: Box<HostAnswer>, is_sound: bool },
+    Question { node: usize, question: StatusRequest },
+    Answer { question: StatusRequest, answer: Box<HostAnswer>, is_sound: bool },
 }
 
 impl Event {
@@ -148,9 +148,9 @@ pub struct World<W: Workload> {
     pub(crate) sequence: u64,
     pub(crate) events: BTreeMap<(u64, u64), Event>,
     pub(crate) random: SplitMix64,
-    /// Draws what people order.
+    /// Chooses what people order.
     pub(crate) operator: SplitMix64,
-    /// Draws when disks are lost, and the faults of a profile.
+    /// Chooses when disks are lost, and the faults of a profile.
     pub(crate) thief: SplitMix64,
     /// The parameters of this run.
     pub conditions: Conditions,
@@ -165,18 +165,18 @@ pub struct World<W: Workload> {
     /// The simulated network between the nodes.
     pub network: Network,
     pub(crate) small_mtus: Vec<SmallMtu>,
-    pub(crate) sickness: Sickness,
-    pub(crate) impatience: Impatience,
+    pub(crate) sickness: MinorityFaults,
+    pub(crate) impatience: AbandonedBatches,
     pub(crate) open_change: Option<OpenChange>,
     pub(crate) traffic: Traffic,
     pub(crate) hanging_disks: HangingDisks,
     pub(crate) clients: Clients<W>,
     /// The batches under way that nodes have submitted themselves, and how many have ended.
-    pub(crate) own_batches: BTreeMap<usize, Asked>,
+    pub(crate) own_batches: BTreeMap<usize, PendingBatch>,
     pub(crate) own_outcomes: u64,
     pub(crate) checks: SafetyChecker<W::Machine>,
-    pub(crate) stated: Stated,
-    pub(crate) observed: Observed,
+    pub(crate) stated: LoggedMemberships,
+    pub(crate) observed: Observations,
     /// Nodes that clients send requests to.
     pub asked: Vec<usize>,
     /// Whether bits still flip.
@@ -190,26 +190,26 @@ pub struct World<W: Workload> {
 }
 
 impl<W: Workload> World<W> {
-    /// Creates the cluster that the plan's seed draws.
+    /// Creates the cluster that the plan's seed generates.
     pub fn new(workload: W, plan: &Plan, traced: bool) -> World<W> {
         let mut random = SplitMix64::new(plan.seed);
-        let mut drawn = Conditions::draw(&mut random);
-        // Generators of their own, so that these draws change nothing else that a seed draws.
+        let mut drawn = Conditions::generate(&mut random);
+        // Generators of their own, so that these draws change nothing else that a seed generates.
         let mut operator = SplitMix64::new(plan.seed.rotate_left(32));
         drawn.draw_admin_requests(&mut operator);
         let mut thief = SplitMix64::new(plan.seed.rotate_left(16));
         drawn.draw_lost_disks(&mut thief);
-        drawn.draw_leases(&mut SplitMix64::new(plan.seed.rotate_left(48)));
-        drawn.draw_health(&mut SplitMix64::new(plan.seed.rotate_left(8)));
+        drawn.generate_leases(&mut SplitMix64::new(plan.seed.rotate_left(48)));
+        drawn.generate_health_checks(&mut SplitMix64::new(plan.seed.rotate_left(8)));
         match workload.profile() {
             Some(profile) => drawn = profile.apply(&drawn, &mut thief),
-            None => drawn.draw_snapshots(&mut SplitMix64::new(!plan.seed)),
+            None => drawn.generate_snapshots(&mut SplitMix64::new(!plan.seed)),
         }
-        drawn.draw_questions(&mut SplitMix64::new(plan.seed.rotate_left(24)));
+        drawn.generate_status_requests(&mut SplitMix64::new(plan.seed.rotate_left(24)));
         let mut conditions =
             plan.without.iter().fold(drawn, |conditions, kind| conditions.without(*kind));
         conditions.nodes = plan.nodes.unwrap_or(conditions.nodes);
-        let cluster = Cluster::draw(&mut random, conditions.nodes);
+        let cluster = Cluster::generate(&mut random, conditions.nodes);
         let cluster = if conditions.scenario.has_hashed_ids { cluster.hashed() } else { cluster };
         let nodes = cluster
             .ids()
@@ -225,8 +225,8 @@ impl<W: Workload> World<W> {
         let network = Network::new(conditions.nodes, conditions.uneven, &mut random);
         let clients = Clients::new(conditions.clients, workload);
         let checks = SafetyChecker::new(clients.workload.machine(), conditions.session_limits);
-        let stated = Stated::new(cluster.ids().collect());
-        let observed = Observed::new(conditions.nodes, conditions.clients);
+        let stated = LoggedMemberships::new(cluster.ids().collect());
+        let observed = Observations::new(conditions.nodes, conditions.clients);
         let mut world = World {
             now: 1_000_000,
             sequence: 0,
@@ -242,8 +242,8 @@ impl<W: Workload> World<W> {
             omissions: Omissions::default(),
             network,
             small_mtus: Vec::new(),
-            sickness: Sickness::default(),
-            impatience: Impatience::default(),
+            sickness: MinorityFaults::default(),
+            impatience: AbandonedBatches::default(),
             open_change: None,
             traffic: Traffic::default(),
             hanging_disks: HangingDisks::new(),
@@ -280,13 +280,13 @@ impl<W: Workload> World<W> {
         world.schedule_injection();
         world.schedule_repair();
         world.note_size();
-        for kind in world.conditions.lasting() {
+        for kind in world.conditions.permanent_faults() {
             world.report.faults.add(kind);
         }
         world
     }
 
-    /// The settings that the seed drew.
+    /// The settings that the seed generated.
     pub fn conditions(&self) -> &Conditions {
         &self.conditions
     }
@@ -311,7 +311,7 @@ impl<W: Workload> World<W> {
             Scenario { has_overload: true, .. } => self.run_bursts(steps)?,
             _ => self.happen_up_to(steps)?,
         }
-        let least = least_commits(&self.conditions, steps);
+        let least = min_commits(&self.conditions, steps);
         let is_starved = |world: &World<W>| {
             world.checks.committed() < least
                 && world.conditions.fault_every > 0
@@ -322,16 +322,17 @@ impl<W: Workload> World<W> {
                 self.happen_up_to(times * steps)?;
             }
         }
-        // A seed may draw so many outages that a majority is hardly ever connected.
+        // A seed may generate so many outages that a majority is hardly ever connected.
         let was_starved = is_starved(self);
         self.end_faults()?;
         if was_starved {
             self.report.coverage.add_extra(STARVED);
-            self.happen_until(SETTLE, |world| world.checks.committed() >= least)?;
+            self.run_until(SETTLE_TIMEOUT, |world| world.checks.committed() >= least)?;
         }
-        if !self.recovers()? {
+        if !self.check_cluster_recovers()? {
             self.report.coverage.add_extra(STRANDED);
-            (0..self.conditions.clients).try_for_each(|client| self.clients.lose(client))?;
+            (0..self.conditions.clients)
+                .try_for_each(|client| self.clients.on_batch_lost(client))?;
         } else {
             let commits = self.checks.committed();
             if commits < least {
@@ -341,7 +342,7 @@ impl<W: Workload> World<W> {
         self.report.commits = self.checks.committed();
         self.report.elections = self.checks.election_count() as u64;
         self.report.outcomes = self.clients.outcomes;
-        self.clients.give_up()?;
+        self.clients.abandon_pending()?;
         self.report.judged = self.clients.workload.finish()?;
         Ok(self.report.clone())
     }
@@ -354,7 +355,7 @@ impl<W: Workload> World<W> {
             && self.report.turns < 4 * steps
             && self.nodes.iter().any(may_start)
         {
-            self.happen()?;
+            self.process_next_event()?;
         }
         Ok(())
     }
@@ -365,7 +366,7 @@ impl<W: Workload> World<W> {
     }
 
     /// Performs the next event.
-    pub fn happen(&mut self) -> Result<(), Violation> {
+    pub fn process_next_event(&mut self) -> Result<(), Violation> {
         let Some(((at, _), event)) = self.events.pop_first() else {
             return Err("liveness: nothing will ever happen again".to_string());
         };
@@ -394,7 +395,7 @@ impl<W: Workload> World<W> {
                 self.nodes[node].free_disk();
                 self.begin_sync(node)?;
             }
-            Event::Keep { node, run } => self.on_keep(node, run)?,
+            Event::Keep { node, run } => self.on_background_step(node, run)?,
             Event::Inject { near } => self.on_injection(near)?,
             Event::Shutdown { node, run, deadline } => self.on_shutdown(node, run, deadline)?,
             Event::Unthrottle { node } => self.throttle(node, false),
@@ -402,7 +403,7 @@ impl<W: Workload> World<W> {
             Event::Join { process } => self.on_join(process)?,
             Event::Repair => self.on_repair()?,
             Event::Tick { process } => self.on_tick(process)?,
-            Event::Question { node, question } => self.on_question(node, question),
+            Event::Question { node, question } => self.on_status_request(node, question),
             Event::Answer { question, answer, is_sound } => {
                 self.on_answer(question, *answer, is_sound)?
             }
@@ -410,33 +411,33 @@ impl<W: Workload> World<W> {
         Ok(())
     }
 
-    pub(crate) fn note(&self, line: impl FnOnce() -> String) {
+    pub(crate) fn trace(&self, line: impl FnOnce() -> String) {
         if self.traced {
             trace::add(format!("{:>10.3} ms  {}", self.now as f64 / 1000.0, line()));
         }
     }
 
-    pub(crate) fn note_all(&self, lines: impl FnOnce() -> Vec<String>) {
+    pub(crate) fn trace_all(&self, lines: impl FnOnce() -> Vec<String>) {
         if self.traced {
-            lines().into_iter().for_each(|line| self.note(|| line));
+            lines().into_iter().for_each(|line| self.trace(|| line));
         }
     }
 
     fn on_frame(&mut self, to: usize, frame: &[u8], corrupt: bool) -> Result<(), Violation> {
-        let refused = self.nodes[to].refused();
-        if self.nodes[to].take_frame(self.now, frame, corrupt)? {
+        let refused = self.nodes[to].refused_frames();
+        if self.nodes[to].receive_frame(self.now, frame, corrupt)? {
             self.wake(to);
         } else {
             self.note_refusal(to, &refused);
-            if self.nodes[to].refused().older_incarnation > refused.older_incarnation {
+            if self.nodes[to].refused_frames().older_incarnation > refused.older_incarnation {
                 self.wake(to);
             }
         }
         Ok(())
     }
 
-    /// Draws whether something happens that has this chance, out of 10,000.
-    pub(crate) fn happens(&mut self, chance: u32) -> bool {
+    /// Decides randomly whether something happens that has this chance, out of 10,000.
+    pub(crate) fn occurs_with_chance(&mut self, chance: u32) -> bool {
         chance > 0 && self.random.random_range(0..10_000) < chance
     }
 
@@ -459,21 +460,21 @@ impl<W: Workload> World<W> {
         let applied = self.nodes[node].server().map_or(0, |server| server.machine().seen().length);
         let all = self.checks.committed_command_count();
         self.lengths.push_back((self.now, all));
-        let aged = self.length_at(self.nodes[node].time_before(self.now, AGE));
-        let floor = Floor { all, node: applied, aged };
+        let aged = self.length_at(self.nodes[node].time_before(self.now, MAX_READ_AGE));
+        let floor = LowerBounds { all, node: applied, aged };
         let (operations, stale) =
-            self.clients.ask(client, &mut self.random, &self.conditions, floor);
-        self.note(|| {
+            self.clients.next_batch(client, &mut self.random, &self.conditions, floor);
+        self.trace(|| {
             format!(
                 "client {client} asks {}: {}",
                 self.nodes[node].id,
                 trace::describe_operations(&operations)
             )
         });
-        self.observed.on_ask(client, self.now, &operations, stale.is_some());
+        self.observed.on_client_request(client, self.now, &operations, stale.is_some());
         let arrived = Time(self.nodes[node].clock(self.now));
-        self.nodes[node].take_batch(client, Batch { arrived, operations, stale });
-        self.limit_patience(client);
+        self.nodes[node].submit_batch(client, Batch { arrived, operations, stale });
+        self.schedule_client_timeout(client);
         self.wake(node);
     }
 

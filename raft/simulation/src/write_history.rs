@@ -10,7 +10,7 @@ use states::{HardState, Write};
 
 use crate::checks::hash_time_and_payload;
 use crate::disk::Extent;
-use crate::recording_machine::chain;
+use crate::recording_machine::extend_hash;
 
 /// The state of a log at some time: hard state, length, and a hash of all entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -31,7 +31,7 @@ struct Batch {
 
 /// All batches that the log holds, or may hold after a crash.
 #[derive(Debug, Default)]
-pub struct Ledger {
+pub struct WriteHistory {
     batches: Vec<Batch>,
     /// For each entry, a hash of the log up to and including it.
     hashes: Vec<u64>,
@@ -39,7 +39,7 @@ pub struct Ledger {
     synced: usize,
 }
 
-impl Ledger {
+impl WriteHistory {
     /// Batches were written together, to these places.
     pub fn on_written(&mut self, writes: &[Write], places: &[Extent]) {
         for write in writes {
@@ -52,7 +52,7 @@ impl Ledger {
     }
 
     /// A batch without content was written and synced.
-    pub fn on_marked(&mut self, places: Vec<Extent>) {
+    pub fn on_sync_marker(&mut self, places: Vec<Extent>) {
         self.add(self.last().hard_state, places);
         self.on_synced();
     }
@@ -79,7 +79,7 @@ impl Ledger {
     }
 
     /// Number of batches that are proven by what lies outside of the damaged places.
-    pub fn proven(&self, damaged: &[Extent]) -> usize {
+    pub fn proven_batches(&self, damaged: &[Extent]) -> usize {
         let touched = |place: &Extent| damaged.iter().any(|damage| damage.touches(place));
         let whole = |batch: &&Batch| !batch.places.iter().any(touched);
         let proofs = self.batches[..self.synced].iter().filter(whole);
@@ -87,7 +87,7 @@ impl Ledger {
     }
 
     /// Number of durable batches.
-    pub fn synced(&self) -> usize {
+    pub fn synced_batches(&self) -> usize {
         self.synced
     }
 
@@ -110,7 +110,10 @@ fn extend(hashes: &mut Vec<u64>, entries: &[Entry]) {
     for entry in entries {
         let before = hashes.last().copied().unwrap_or(0);
         let term = entry.position.term.0.to_le_bytes();
-        hashes.push(chain(chain(before, &term), &hash_time_and_payload(entry).to_le_bytes()));
+        hashes.push(extend_hash(
+            extend_hash(before, &term),
+            &hash_time_and_payload(entry).to_le_bytes(),
+        ));
     }
 }
 

@@ -15,19 +15,19 @@ use crate::configuration;
 
 /// The timing of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Pace {
+pub enum Timing {
     /// The timing of the configuration that `raft init` writes.
     Usual,
-    /// Timing for people who watch: heartbeat 1 s, election 3 s, client time-out 15 s.
+    /// Timing that is slow enough to watch: heartbeat 1 s, election 3 s, client time-out 15 s.
     Slow,
 }
 
-impl Pace {
+impl Timing {
     /// Returns the settings that differ from the configuration file.
     pub fn settings(self) -> Settings {
         match self {
-            Pace::Usual => &[],
-            Pace::Slow => {
+            Timing::Usual => &[],
+            Timing::Slow => {
                 &[("RAFT_HEARTBEAT", "1s"), ("RAFT_ELECTION", "3s"), ("RAFT_CLIENT_TIMEOUT", "15s")]
             }
         }
@@ -35,21 +35,19 @@ impl Pace {
 
     /// Returns the maximum time to wait for a leader, or for a state that the nodes reach once they
     /// have one. It is enough for several elections.
-    #[doc(alias = "timeout")]
-    pub fn patience(self) -> Duration {
+    pub fn timeout(self) -> Duration {
         match self {
-            Pace::Usual => Duration::from_secs(15),
-            Pace::Slow => Duration::from_secs(60),
+            Timing::Usual => Duration::from_secs(15),
+            Timing::Slow => Duration::from_secs(60),
         }
     }
 
     /// Returns the maximum time that a client waits for a reply. It is longer than the nodes'
     /// client time-out, within which they reply.
-    #[doc(alias = "client_timeout")]
-    pub fn client_patience(self) -> Duration {
+    pub fn client_timeout(self) -> Duration {
         match self {
-            Pace::Usual => Duration::from_millis(4_500),
-            Pace::Slow => Duration::from_secs(20),
+            Timing::Usual => Duration::from_millis(4_500),
+            Timing::Slow => Duration::from_secs(20),
         }
     }
 }
@@ -66,7 +64,7 @@ pub struct Builder {
     pub(crate) program: Option<PathBuf>,
     pub(crate) directory: Option<PathBuf>,
     pub(crate) within: Option<PathBuf>,
-    pub(crate) pace: Pace,
+    pub(crate) pace: Timing,
     pub(crate) timeout: Duration,
     pub(crate) has_links: bool,
     pub(crate) has_witness: bool,
@@ -85,8 +83,8 @@ impl Builder {
             program: None,
             directory: None,
             within: None,
-            pace: Pace::Usual,
-            timeout: Pace::Usual.patience(),
+            pace: Timing::Usual,
+            timeout: Timing::Usual.timeout(),
             has_links: false,
             has_witness: false,
             settings: BTreeMap::new(),
@@ -100,25 +98,23 @@ impl Builder {
     }
 
     /// Sets a permanent directory for configuration, data and logs.
-    #[doc(alias = "directory")]
-    pub fn folder(self, directory: &Path) -> Builder {
+    pub fn directory(self, directory: &Path) -> Builder {
         Builder { directory: Some(directory.to_owned()), ..self }
     }
 
     /// Sets the directory in which the temporary directory is created, instead of the system's.
-    pub fn within(self, directory: &Path) -> Builder {
+    pub fn temporary_parent(self, directory: &Path) -> Builder {
         Builder { within: Some(directory.to_owned()), ..self }
     }
 
     /// Sets the timing, and the matching time to wait for the cluster.
-    pub fn pace(self, pace: Pace) -> Builder {
-        Builder { pace, timeout: pace.patience(), ..self }.settings(pace.settings())
+    pub fn timing(self, pace: Timing) -> Builder {
+        Builder { pace, timeout: pace.timeout(), ..self }.settings(pace.settings())
     }
 
     /// Sets the maximum time to wait for a leader, or for a state that the nodes reach once they
     /// have one.
-    #[doc(alias = "timeout")]
-    pub fn patience(self, timeout: Duration) -> Builder {
+    pub fn timeout(self, timeout: Duration) -> Builder {
         Builder { timeout, ..self }
     }
 
@@ -148,12 +144,12 @@ impl Builder {
     }
 
     /// Sets how many nodes [`start`](Builder::start) does not start: the last ones.
-    pub fn absent(self, absent: u16) -> Builder {
+    pub fn unstarted_nodes(self, absent: u16) -> Builder {
         Builder { absent, ..self }
     }
 
     /// Sets how many nodes can [`join`](Cluster::join) later, for which ports are kept free.
-    pub fn room(self, room: u16) -> Builder {
+    pub fn spare_nodes(self, room: u16) -> Builder {
         Builder { room, ..self }
     }
 
@@ -219,7 +215,7 @@ pub struct Setup {
     /// Number of nodes that are not started: the last ones.
     pub absent: u16,
     /// The cluster's timing.
-    pub pace: Pace,
+    pub pace: Timing,
     /// The transport between the nodes.
     pub transport: Transport,
     /// Whether there are links between the nodes that can be cut; otherwise nodes talk directly.
@@ -231,7 +227,7 @@ pub struct Setup {
 impl From<Setup> for Builder {
     fn from(setup: Setup) -> Builder {
         let Setup { nodes, absent, pace, transport, has_links, settings } = setup;
-        let builder = Builder::new(nodes).absent(absent).pace(pace).transport(transport);
+        let builder = Builder::new(nodes).unstarted_nodes(absent).timing(pace).transport(transport);
         Builder { has_links, ..builder }.settings(settings)
     }
 }

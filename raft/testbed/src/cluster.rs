@@ -13,13 +13,13 @@ use config::Address;
 use config::create::PEER_PORT_OFFSET;
 use console::signals::Interrupt;
 
-use super::builder::{self, Builder, Pace};
+use super::builder::{self, Builder, Timing};
 use super::configuration;
 use super::guard::Guard;
 use super::node::Node;
 use super::ports::Ports;
 use super::view::View;
-use crate::faults::Victims;
+use crate::faults::FaultTarget;
 use crate::links::Links;
 use crate::node::WITNESS;
 
@@ -34,11 +34,10 @@ pub struct Cluster {
     /// The proxies between the nodes, if the cluster was created with them.
     pub links: Links,
     /// The cluster's timing.
-    pub pace: Pace,
+    pub pace: Timing,
     /// Ends every wait for the nodes when it is requested.
     pub interrupt: Interrupt,
     /// Maximum time to wait for a leader, or for a state that the nodes reach once they have one.
-    #[doc(alias = "timeout")]
     pub patience: Duration,
     /// Directory of the configuration files, data directories and logs.
     directory: PathBuf,
@@ -58,7 +57,7 @@ impl Cluster {
             None => std::env::current_exe().context("cannot find the running program")?,
         };
         let guard = Guard::start(&program, builder.within.as_deref())?;
-        let directory = builder.directory.as_deref().unwrap_or(guard.folder());
+        let directory = builder.directory.as_deref().unwrap_or(guard.directory());
         let count = builder.nodes;
         let claimed = count + builder.room;
         let Some(ports) = Ports::claim(claimed) else {
@@ -111,8 +110,8 @@ impl Cluster {
         self.links =
             Links::between_all(&peers).context("cannot open the links between the nodes")?;
         for node in &mut self.nodes {
-            let behind = self.guard.folder().join(format!("n{}.links.toml", node.number));
-            configuration::write_behind(&node.config, node.number, &self.links, &behind)?;
+            let behind = self.guard.directory().join(format!("n{}.links.toml", node.number));
+            configuration::write_proxied_copy(&node.config, node.number, &self.links, &behind)?;
             node.config = behind;
         }
         Ok(())
@@ -130,7 +129,7 @@ impl Cluster {
     }
 
     /// Returns the data directory of a node that was there from the start.
-    pub fn data(&self, number: usize) -> PathBuf {
+    pub fn data_directory(&self, number: usize) -> PathBuf {
         self.directory.join(format!("n{number}"))
     }
 
@@ -160,7 +159,7 @@ impl Cluster {
 
     /// Creates a node by `raft init --join`, in a directory of its own as if on another host, and
     /// starts it. It is no member until the cluster is told to add it. Returns its number when it
-    /// answers. Needs [`room`](Builder::room), and a cluster without links.
+    /// answers. Needs [`spare_nodes`](Builder::spare_nodes), and a cluster without links.
     pub fn join(&mut self) -> anyhow::Result<usize> {
         let number = self.nodes.len() + 1;
         ensure!(number <= self.room, "no port is kept free for node {number}");
@@ -168,7 +167,10 @@ impl Cluster {
         let directory = self.directory.join(format!("joined{number}"));
         let Node { program, settings, .. } = &self.nodes[0];
         let mut init = Command::new(program);
-        init.envs(settings).arg("init").arg(&directory).args(["--join", &self.members().join(",")]);
+        init.envs(settings)
+            .arg("init")
+            .arg(&directory)
+            .args(["--join", &self.all_addresses().join(",")]);
         let told = builder::run_init(init.args(["--member", &address]))?;
         let name = told.strip_prefix("created node ").and_then(|rest| rest.split(' ').next());
         let name = name.with_context(|| format!("raft init names no node: {told}"))?.to_owned();
@@ -189,14 +191,13 @@ impl Cluster {
     }
 
     /// Returns the addresses for clients of all nodes, including a witness.
-    pub fn members(&self) -> Vec<String> {
+    pub fn all_addresses(&self) -> Vec<String> {
         self.nodes.iter().map(|node| node.address.clone()).collect()
     }
 
     /// Returns the temporary directory, which is removed when the cluster ends.
-    #[doc(alias = "directory")]
-    pub fn folder(&self) -> &Path {
-        self.guard.folder()
+    pub fn directory(&self) -> &Path {
+        self.guard.directory()
     }
 
     /// Puts another child process under the same guard. It must not have been waited for.
@@ -227,44 +228,45 @@ impl Cluster {
     /// Returns the leader. If several nodes believe that they lead, prefers one that a majority
     /// hears, then the one with the highest term.
     pub fn leader(&mut self) -> Option<(usize, View)> {
-        let heard = self.heard();
+        let heard = self.nodes_with_majority();
         let views = self.views().into_iter().enumerate();
         let leaders = views.filter_map(|(at, view)| Some((at + 1, view?)));
-        let leaders = leaders.filter(|(_, view)| view.leads());
+        let leaders = leaders.filter(|(_, view)| view.is_leader());
         leaders.max_by_key(|(number, view)| (heard.contains(number), view.term))
     }
 
     /// Returns the nodes that are awake and connected in both directions to a majority, themselves
     /// included.
-    pub fn heard(&self) -> Vec<usize> {
+    pub fn nodes_with_majority(&self) -> Vec<usize> {
         let awake = self.nodes.iter().filter(|node| node.is_awake()).map(|node| node.number);
         let awake: Vec<usize> = awake.collect();
-        let connects = |one, other| one == other || self.links.connects(one, other);
+        let connects = |one, other| one == other || self.links.are_connected(one, other);
         let hears = |node: usize| awake.iter().filter(|other| connects(node, **other)).count();
         awake.iter().copied().filter(|node| hears(*node) >= self.majority()).collect()
     }
 
     /// Returns the number of nodes that are awake.
-    pub fn awake(&self) -> usize {
+    pub fn awake_count(&self) -> usize {
         self.nodes.iter().filter(|node| node.is_awake()).count()
     }
 
     fn majority(&self) -> usize {
-        self.members().len() / 2 + 1
+        self.all_addresses().len() / 2 + 1
     }
 
     /// Asks all nodes, and returns the highest commit index that any has ever reported.
-    pub fn committed(&mut self) -> u64 {
+    pub fn highest_commit_index(&mut self) -> u64 {
         self.views();
         self.committed
     }
 
     /// Returns the reason why no leader can be elected, if too few nodes are awake or connected.
-    pub fn lacks_majority(&self) -> Option<String> {
-        let (awake, all, needed) = (self.awake(), self.members().len(), self.majority());
+    pub fn why_no_majority(&self) -> Option<String> {
+        let (awake, all, needed) =
+            (self.awake_count(), self.all_addresses().len(), self.majority());
         if awake < needed {
             Some(format!("no leader is possible: {awake} of {all} nodes awake, {needed} needed"))
-        } else if self.heard().is_empty() {
+        } else if self.nodes_with_majority().is_empty() {
             Some(format!(
                 "no leader is possible: nowhere do {needed} of {all} nodes hear each other"
             ))
@@ -278,7 +280,7 @@ impl Cluster {
     /// time from `since` to that moment.
     pub fn wait_for_leader(&mut self, since: Instant) -> anyhow::Result<(usize, View, Duration)> {
         let end = Instant::now() + self.patience;
-        let heard = self.heard();
+        let heard = self.nodes_with_majority();
         let mut seen: Option<(usize, View, Duration)> = None;
         loop {
             match self.leader().filter(|(number, _)| heard.contains(number)) {
@@ -322,21 +324,21 @@ impl Cluster {
 
     fn all_heard(&mut self, holds: impl Fn(&View) -> bool) -> bool {
         let views = self.views();
-        let heard = self.heard();
+        let heard = self.nodes_with_majority();
         let mut pairs = self.nodes.iter().zip(&views);
         pairs.all(|(node, view)| !heard.contains(&node.number) || view.as_ref().is_some_and(&holds))
     }
 
     /// Fails if a node has ended by itself, or if an interrupt was requested.
     pub fn check(&mut self) -> anyhow::Result<()> {
-        if let Some(describe_end) = self.nodes.iter_mut().find_map(Node::ended) {
+        if let Some(describe_end) = self.nodes.iter_mut().find_map(Node::take_exit_description) {
             bail!(describe_end);
         }
         ensure!(!self.interrupt.is_requested(), "interrupted");
         Ok(())
     }
 
-    /// Sleeps for a moment. Fails as [`Cluster::check`] does, and after `end`.
+    /// Sleeps for a moment. Fails as [`Cluster::check`] does, and after `shut_down`.
     fn wait_a_little(&mut self, end: Instant, what: &str) -> anyhow::Result<()> {
         self.check()?;
         if Instant::now() >= end {
@@ -353,13 +355,13 @@ impl Cluster {
     }
 
     /// Kills all nodes and removes the temporary directory.
-    pub fn end(mut self) -> anyhow::Result<()> {
+    pub fn shut_down(mut self) -> anyhow::Result<()> {
         self.kill_at_once(&(1..=self.nodes.len()).collect::<Vec<_>>())?;
         self.guard.release()
     }
 }
 
-impl Victims for Cluster {
+impl FaultTarget for Cluster {
     fn nodes(&self) -> usize {
         self.nodes.len()
     }

@@ -34,7 +34,7 @@ pub fn remove_secret(directory: &Path, nodes: usize) -> anyhow::Result<()> {
 ///
 /// # Panics
 /// If there is no link for a peer.
-pub fn write_behind(
+pub fn write_proxied_copy(
     file: &Path,
     number: usize,
     links: &Links,
@@ -82,7 +82,7 @@ mod tests {
         let targets = [17001, 17002, 17003].map(|port| ([127, 0, 0, 1], port).into());
         let links = Links::between_all(&targets).expect("ports");
 
-        write_behind(&file, 2, &links, &behind).expect("a valid configuration");
+        write_proxied_copy(&file, 2, &links, &behind).expect("a valid configuration");
         let written = config::load(Some(&behind), &[]).expect("a valid configuration").config;
         let mut expected = config::load(Some(&file), &[]).expect("a valid configuration").config;
         expected.members[0].peer = links.address(2, 1).to_string();

@@ -11,20 +11,20 @@ type Script = dyn Fn(&[String]) -> Option<Vec<u8>> + Send + Sync;
 /// A server that replies as a script says, and records all commands. Its threads, and with them its
 /// port, stay until the test process ends, so no other server can get the same port.
 #[derive(Debug)]
-pub struct Fake {
+pub struct FakeServer {
     /// The address at which the server listens.
     pub address: String,
     asked: Arc<Mutex<Vec<String>>>,
 }
 
-impl Fake {
+impl FakeServer {
     /// Starts a server.
     ///
     /// # Panics
     /// If the system has no free port.
     pub fn start<R: Into<Vec<u8>>>(
         script: impl Fn(&[String]) -> Option<R> + Send + Sync + 'static,
-    ) -> Fake {
+    ) -> FakeServer {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let address = listener.local_addr().expect("an address").to_string();
         let asked = Arc::new(Mutex::new(Vec::new()));
@@ -36,14 +36,14 @@ impl Fake {
                 thread::spawn(move || serve(stream, &*script, &remembered));
             }
         });
-        Fake { address, asked }
+        FakeServer { address, asked }
     }
 
     /// Returns all commands that were received, each with spaces between its words.
     ///
     /// # Panics
     /// If the script has panicked.
-    pub fn asked(&self) -> Vec<String> {
+    pub fn received_commands(&self) -> Vec<String> {
         self.asked.lock().expect("no panic").clone()
     }
 }

@@ -1,10 +1,10 @@
-//! Draws random faults and applies them to a cluster of real processes. Must never leave a fault
-//! behind: at the end everything is healed, whatever happened.
+//! Generates random faults and applies them to a cluster of real processes. Must never leave a
+//! fault behind: at the end everything is healed, whatever happened.
 //!
 //! There are three sorts of fault: of links, of processes, and those that only some clusters offer.
 //! They occur side by side, but at most one of each sort at a time. Each fault lasts for a while
-//! and is healed; then its sort pauses for a while. The same seed draws the same faults as long as
-//! the cluster reacts in the same way; their effects differ from run to run.
+//! and is healed; then its sort pauses for a while. The same seed generates the same faults as long
+//! as the cluster reacts in the same way; their effects differ from run to run.
 
 mod active;
 mod generator;
@@ -19,8 +19,8 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::links::Links;
-use active::Begun;
-use generator::{Deed, Facts, Fault, Sort};
+use active::ActiveFault;
+use generator::{ClusterFacts, Fault, FaultAction, FaultCategory};
 
 pub use generator::{KINDS, between};
 
@@ -32,7 +32,7 @@ const MOMENT: Duration = Duration::from_millis(5);
 
 /// The operations that faults need of a cluster, whose nodes are numbered from 1. Each method
 /// returns when its work is done; an error ends the run.
-pub trait Victims {
+pub trait FaultTarget {
     /// Returns the number of nodes.
     fn nodes(&self) -> usize;
 
@@ -77,7 +77,7 @@ pub trait Victims {
         Ok(())
     }
 
-    /// Undoes one of the further faults, even if [`begin`](Victims::begin) has failed.
+    /// Undoes one of the further faults, even if [`begin`](FaultTarget::begin) has failed.
     fn end(&mut self, name: &'static str, node: usize) -> Result<()> {
         let _ = (name, node);
         Ok(())
@@ -89,36 +89,36 @@ pub trait Victims {
     }
 }
 
-/// The duration of faults and of the pauses between them, each drawn from a range.
+/// The duration of faults and of the pauses between them, each chosen from a range.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Pace {
+pub struct FaultTiming {
     /// Duration of a fault.
     pub lasts: Range<Duration>,
     /// Pause of a sort after one of its faults.
     pub quiet: Range<Duration>,
 }
 
-impl Default for Pace {
+impl Default for FaultTiming {
     /// Returns a pace at which some faults last longer than elections (0.3 s) or clients' time-outs
     /// (2.5 s), and others are shorter than both.
-    fn default() -> Pace {
+    fn default() -> FaultTiming {
         let millis = Duration::from_millis;
-        Pace { lasts: millis(100)..millis(3_000), quiet: millis(200)..millis(1_500) }
+        FaultTiming { lasts: millis(100)..millis(3_000), quiet: millis(200)..millis(1_500) }
     }
 }
 
-/// Draws random faults, and counts them by kind.
+/// Generates random faults, and counts them by kind.
 #[derive(Debug)]
 pub struct Faults {
     random: StdRng,
-    pace: Pace,
+    pace: FaultTiming,
     without: BTreeSet<&'static str>,
     counts: BTreeMap<&'static str, u64>,
 }
 
 impl Faults {
-    /// Creates a source of faults. The same seed draws the same faults.
-    pub fn new(seed: u64, pace: Pace) -> Faults {
+    /// Creates a source of faults. The same seed generates the same faults.
+    pub fn new(seed: u64, pace: FaultTiming) -> Faults {
         let random = StdRng::seed_from_u64(seed);
         Faults { random, pace, without: BTreeSet::new(), counts: BTreeMap::new() }
     }
@@ -140,7 +140,7 @@ impl Faults {
     /// The first error of `victims`.
     pub fn run(
         &mut self,
-        victims: &mut impl Victims,
+        victims: &mut impl FaultTarget,
         time: Duration,
         say: &mut dyn FnMut(&str),
     ) -> Result<()> {
@@ -155,12 +155,12 @@ impl Faults {
 
     fn harm(
         &mut self,
-        victims: &mut impl Victims,
+        victims: &mut impl FaultTarget,
         end: Instant,
-        begun: &mut Vec<Begun>,
+        begun: &mut Vec<ActiveFault>,
         say: &mut dyn FnMut(&str),
     ) -> Result<()> {
-        let mut quiet = Sort::ALL.map(|sort| (sort, Instant::now() + self.draw_quiet()));
+        let mut quiet = FaultCategory::ALL.map(|sort| (sort, Instant::now() + self.draw_quiet()));
         while Instant::now() < end {
             victims.check()?;
             for (sort, quiet) in &mut quiet {
@@ -169,7 +169,7 @@ impl Faults {
                         heal(begun.remove(at), victims, say)?;
                         *quiet = Instant::now() + self.draw_quiet();
                     }
-                    Some(at) => begun[at].go_on(victims)?,
+                    Some(at) => begun[at].advance(victims)?,
                     None if *quiet <= Instant::now() => {
                         *quiet = Instant::now() + self.pace.quiet.start; // in case none can begin
                         self.begin(*sort, victims, begun, say)?;
@@ -184,30 +184,30 @@ impl Faults {
 
     fn begin(
         &mut self,
-        sort: Sort,
-        victims: &mut impl Victims,
-        begun: &mut Vec<Begun>,
+        sort: FaultCategory,
+        victims: &mut impl FaultTarget,
+        begun: &mut Vec<ActiveFault>,
         say: &mut dyn FnMut(&str),
     ) -> Result<()> {
         let Some(fault) = self.draw(sort, victims) else { return Ok(()) };
         say(&fault.to_string());
         *self.counts.entry(fault.kind).or_default() += 1;
         let lasts = self.random.random_range(self.pace.lasts.clone());
-        let mut fault = Begun::new(fault, lasts);
+        let mut fault = ActiveFault::new(fault, lasts);
         let done = fault.begin(victims);
         begun.push(fault); // before the error is returned, so that it is healed
         done
     }
 
-    fn draw(&mut self, sort: Sort, victims: &mut impl Victims) -> Option<Fault> {
+    fn draw(&mut self, sort: FaultCategory, victims: &mut impl FaultTarget) -> Option<Fault> {
         let (nodes, leader, further) = (victims.nodes(), victims.leader(), victims.further());
-        let facts = Facts { nodes, leader, further };
+        let facts = ClusterFacts { nodes, leader, further };
         (0..DRAWS).find_map(|_| {
-            let mut fault = generator::draw(&mut self.random, sort, &facts)?;
+            let mut fault = generator::generate(&mut self.random, sort, &facts)?;
             let allowed = match &mut fault.deed {
                 _ if self.without.contains(fault.kind) => false,
-                Deed::Further(name, node) => victims.allows(name, Some(*node)),
-                Deed::Kill(nodes) | Deed::RestartGently(nodes) => {
+                FaultAction::Further(name, node) => victims.allows(name, Some(*node)),
+                FaultAction::Kill(nodes) | FaultAction::RestartGently(nodes) => {
                     nodes.retain(|node| victims.allows(fault.kind, Some(*node)));
                     !nodes.is_empty()
                 }
@@ -222,7 +222,11 @@ impl Faults {
     }
 }
 
-fn heal(begun: Begun, victims: &mut impl Victims, say: &mut dyn FnMut(&str)) -> Result<()> {
+fn heal(
+    begun: ActiveFault,
+    victims: &mut impl FaultTarget,
+    say: &mut dyn FnMut(&str),
+) -> Result<()> {
     say(&format!("healed {}", begun.fault.kind));
     begun.end(victims)
 }

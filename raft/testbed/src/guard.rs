@@ -65,8 +65,7 @@ impl Guard {
     }
 
     /// Returns the temporary directory.
-    #[doc(alias = "directory")]
-    pub fn folder(&self) -> &Path {
+    pub fn directory(&self) -> &Path {
         &self.directory
     }
 

@@ -29,8 +29,8 @@ pub struct History {
     start: Instant,
     processes: AtomicU64,
     kept: Mutex<Kept>,
-    /// Result for the operations that [`History::settle`] has checked. Locked before `kept`, and
-    /// for as long as a check takes.
+    /// Result for the operations that [`History::check_and_prune`] has checked. Locked before
+    /// `kept`, and for as long as a check takes.
     checked_before: Mutex<Checked>,
 }
 
@@ -40,7 +40,8 @@ struct Kept {
     events: BTreeMap<u64, Event<Operation>>,
     next: u64,
     unchecked: Unchecked,
-    /// Operations that `settle` has checked and not found linearizable, kept for people to read.
+    /// Operations that `check_and_prune` has checked and not found linearizable, kept for people to
+    /// read.
     unexplained: Vec<Event<Operation>>,
 }
 
@@ -61,7 +62,7 @@ impl Default for Unchecked {
 
 /// Result of checking a history.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Findings {
+pub struct CheckResult {
     /// The checker's verdict, with the numbers of operations and keys that it covers.
     pub checked: Checked,
     /// Number of keys that were not checked, because commands that the checker does not know have
@@ -84,8 +85,8 @@ impl History {
         })
     }
 
-    /// Returns the number of recorded operations, without those that [`settle`](History::settle)
-    /// has removed.
+    /// Returns the number of recorded operations, without those that
+    /// [`check_and_prune`](History::check_and_prune) has removed.
     pub fn len(&self) -> usize {
         self.kept().events.len()
     }
@@ -95,8 +96,9 @@ impl History {
         self.len() == 0
     }
 
-    /// Returns the recorded operations, with those that [`settle`](History::settle) has not found
-    /// linearizable. Times are in nanoseconds since the history was created.
+    /// Returns the recorded operations, with those that
+    /// [`check_and_prune`](History::check_and_prune) has not found linearizable. Times are in
+    /// nanoseconds since the history was created.
     pub fn events(&self) -> Vec<Event<Operation>> {
         let kept = self.kept();
         kept.unexplained.iter().chain(kept.events.values()).cloned().collect()
@@ -109,27 +111,27 @@ impl History {
         keys.filter(|key| key.starts_with(prefix)).map(<[u8]>::to_vec).collect()
     }
 
-    /// Returns whether [`settle`](History::settle) has checked operations and not found them
-    /// linearizable, which includes checks that were given up. Never waits for a check.
-    pub fn is_unexplained(&self) -> bool {
+    /// Returns whether [`check_and_prune`](History::check_and_prune) has checked operations and not
+    /// found them linearizable, which includes checks that were given up. Never waits for a check.
+    pub fn has_violation(&self) -> bool {
         !self.kept().unexplained.is_empty()
     }
 
     /// Checks all operations up to now.
-    pub fn verify(&self) -> Findings {
+    pub fn verify(&self) -> CheckResult {
         let start = Instant::now();
-        let checked_before = locked(&self.checked_before);
+        let checked_before = lock_ignoring_poison(&self.checked_before);
         let (events, unchecked_keys) = checkable(&self.kept());
         let checked = both(&checked_before, kv::check(&events));
-        Findings { checked, unchecked_keys, took: start.elapsed() }
+        CheckResult { checked, unchecked_keys, took: start.elapsed() }
     }
 
     /// Checks the operations on keys with this prefix, and removes them from the history; only
     /// those not found linearizable are kept, apart from the rest. Does nothing if they cannot be
     /// checked separately. Meant for keys that no client uses any more: later operations on them
     /// are not checked.
-    pub fn settle(&self, prefix: &[u8]) {
-        let mut checked_before = locked(&self.checked_before);
+    pub fn check_and_prune(&self, prefix: &[u8]) {
+        let mut checked_before = lock_ignoring_poison(&self.checked_before);
         let Some(events) = self.take(prefix) else { return };
         let checked = kv::check(&events);
         if checked.verdict != Verdict::Linearizable {
@@ -161,7 +163,7 @@ impl History {
     }
 
     fn kept(&self) -> MutexGuard<'_, Kept> {
-        locked(&self.kept)
+        lock_ignoring_poison(&self.kept)
     }
 
     /// Records commands that are about to be sent. Returns their numbers.
@@ -216,7 +218,7 @@ impl History {
 
 /// Locks a mutex, even if a thread has panicked while holding it: the history stays usable, since
 /// operations are recorded before they are sent.
-pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock_ignoring_poison<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -270,7 +272,7 @@ fn may_matter(event: &Event<Operation>) -> bool {
     event.operation.replies.is_some() || event.operation.commands.iter().any(Command::is_write)
 }
 
-impl Findings {
+impl CheckResult {
     /// Returns whether a single copy of the data could have given all replies.
     pub fn is_linearizable(&self) -> bool {
         self.checked.verdict == Verdict::Linearizable

@@ -175,7 +175,7 @@ impl Links {
 
     /// Returns whether the links between two nodes are uncut in both directions. Links without a
     /// proxy are never cut.
-    pub fn connects(&self, one: usize, other: usize) -> bool {
+    pub fn are_connected(&self, one: usize, other: usize) -> bool {
         let both = [(one, other), (other, one)];
         let mut proxies = both.iter().filter_map(|link| self.ends.get(link));
         proxies.all(|end| end.condition.borrow().cut.is_none())
@@ -197,7 +197,7 @@ impl Links {
     }
 
     /// Gives a link a least delay, which stays when it is healed.
-    pub fn set_distance(&mut self, from: usize, to: usize, distance: Duration) {
+    pub fn set_base_delay(&mut self, from: usize, to: usize, distance: Duration) {
         self.ends.entry((from, to)).and_modify(|end| end.distance = distance);
         self.change(from, to, |_| {});
     }

@@ -1,5 +1,5 @@
 //! Clients that send random commands, all recorded in a [`History`]. Must never send a command
-//! twice: refused and lost commands are counted, and new ones are drawn.
+//! twice: refused and lost commands are counted, and new ones are generated.
 //!
 //! Each client is a thread with one connection at a time, over which it sends pipelines of random
 //! commands. It goes to the next node after a refusal, an unknown outcome or a lost connection, and
@@ -23,7 +23,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use crate::cluster::Cluster;
-use crate::history::{Connection, History, Outcome, Session, locked};
+use crate::history::{Connection, History, Outcome, Session, lock_ignoring_poison};
 
 pub use commands::{Keys, Mix};
 
@@ -37,8 +37,8 @@ const STAY: u32 = 50;
 /// this long at the present rate.
 const LAST_HALF: Duration = Duration::from_secs(60);
 
-/// Draws the name and arguments of any command. The parameter is a function that draws a random
-/// number below its argument.
+/// Generates the name and arguments of any command. The parameter is a function that generates a
+/// random number below its argument.
 pub type AnyCommand = fn(&mut dyn FnMut(usize) -> usize) -> Vec<Bytes>;
 
 /// What the clients of a load do.
@@ -48,7 +48,7 @@ pub struct Plan {
     pub clients: usize,
     /// Maximum number of commands in one pipeline.
     pub pipeline: usize,
-    /// The commands to draw from.
+    /// The commands to choose from.
     pub mix: Mix,
     /// The keys that commands use.
     pub keys: Keys,
@@ -59,9 +59,11 @@ pub struct Plan {
     /// Whether each client numbers its commands in a session, so that no outcome stays unknown.
     /// Such clients send single commands, and ignore `rate`, `padding` and `most`.
     pub sessions: bool,
-    /// Draws commands of any kind instead of those of `mix`. Each client then stays at one node.
+    /// Generates commands of any kind instead of those of `mix`. Each client then stays at one
+    /// node.
     pub any: Option<AnyCommand>,
-    /// Number of bytes to which values are padded when they are sent; see [`Connection::padded`].
+    /// Number of bytes to which values are padded when they are sent; see
+    /// [`Connection::with_padding`].
     pub padding: usize,
     /// Maximum number of operations in the history. When it is half full, clients slow down more
     /// and more.
@@ -126,7 +128,7 @@ struct LoadState {
     plan: Plan,
     start: Instant,
     stopping: AtomicBool,
-    /// Number of operations drawn so far.
+    /// Number of operations generated so far.
     drawn: AtomicU64,
     /// The generation of keys that each client uses.
     generations: Vec<AtomicU64>,
@@ -194,9 +196,10 @@ impl Load {
         }
     }
 
-    /// Changes the commands that clients draw from now on. Has no effect on clients with sessions.
+    /// Changes the commands that clients choose from now on. Has no effect on clients with
+    /// sessions.
     pub fn set_mix(&self, mix: Mix) {
-        *locked(&self.shared.mix) = mix;
+        *lock_ignoring_poison(&self.shared.mix) = mix;
     }
 
     /// Waits until this number of writes has been acknowledged.
@@ -269,7 +272,7 @@ impl LoadState {
     }
 
     fn tally(&self) -> MutexGuard<'_, Tally> {
-        locked(&self.tally)
+        lock_ignoring_poison(&self.tally)
     }
 
     /// Counts operations as under way if the goal leaves room for them. Returns whether it does.
@@ -304,7 +307,7 @@ impl LoadState {
         }
     }
 
-    /// Counts operations as drawn. Returns the time that they should take, so that all clients
+    /// Counts operations as generated. Returns the time that they should take, so that all clients
     /// together keep to the permitted rate.
     fn pause_after(&self, operations: usize) -> Duration {
         let Plan { clients, rate, most, .. } = self.plan;
@@ -328,7 +331,7 @@ impl LoadState {
             while next < used.unwrap_or(0) && !self.stopping() {
                 let prefix = self.plan.keys.generation(next).into_bytes();
                 self.look_back(&prefix);
-                self.history.settle(&prefix);
+                self.history.check_and_prune(&prefix);
                 next += 1;
             }
             thread::sleep(PAUSE);
@@ -341,7 +344,12 @@ impl LoadState {
         let reads: Vec<Command> = self.history.keys(prefix).into_iter().map(Command::Get).collect();
         for address in self.addresses.iter().cycle().take_while(|_| !self.stopping()) {
             if let Ok(node) = Connection::open(&self.history, address, self.plan.patience)
-                && node.padded(self.plan.padding).pipeline(&reads).0.iter().all(Outcome::is_answer)
+                && node
+                    .with_padding(self.plan.padding)
+                    .pipeline(&reads)
+                    .0
+                    .iter()
+                    .all(Outcome::is_answer)
             {
                 return;
             }
@@ -367,7 +375,7 @@ struct Worker<'a> {
     /// Index of the next node, modulo the number of nodes.
     turn: usize,
     connection: Option<Connection>,
-    drawer: commands::Drawer,
+    drawer: commands::CommandGenerator,
 }
 
 impl Worker<'_> {
@@ -379,7 +387,7 @@ impl Worker<'_> {
             random: StdRng::seed_from_u64(seed),
             turn: number,
             connection: None,
-            drawer: commands::Drawer::new(number),
+            drawer: commands::CommandGenerator::new(number),
         }
     }
 
@@ -415,7 +423,7 @@ impl Worker<'_> {
                 thread::sleep(PAUSE);
                 continue;
             }
-            let command = self.drawer.draw(&mut self.random, plan.mix, &plan.keys, 0);
+            let command = self.drawer.next_command(&mut self.random, plan.mix, &plan.keys, 0);
             self.shared.count(&command, &session.send(&command));
         }
         let counts = session.end();
@@ -444,9 +452,9 @@ impl Worker<'_> {
             let generation = self.shared.drawn.load(Ordering::Relaxed) / plan.keys.fresh_after;
             // Never decreases: the client no longer uses the keys of earlier generations.
             self.shared.generations[self.number].store(generation, Ordering::SeqCst);
-            let mix = *locked(&self.shared.mix);
+            let mix = *lock_ignoring_poison(&self.shared.mix);
             let commands: Vec<Command> = (0..operations)
-                .map(|_| self.drawer.draw(&mut self.random, mix, &plan.keys, generation))
+                .map(|_| self.drawer.next_command(&mut self.random, mix, &plan.keys, generation))
                 .collect();
             due = due.max(Instant::now()) + self.shared.pause_after(operations);
             let (outcomes, result) = connection.pipeline(&commands);
@@ -468,7 +476,7 @@ impl Worker<'_> {
         let address = &addresses[self.turn % addresses.len()];
         let connection = Connection::open(history, address, plan.patience);
         let connection = connection.inspect_err(|_| self.turn += 1).ok()?;
-        Some(connection.padded(plan.padding))
+        Some(connection.with_padding(plan.padding))
     }
 
     fn wait_until(&self, due: Instant) {

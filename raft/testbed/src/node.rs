@@ -117,7 +117,7 @@ impl Node {
 
     /// Returns a description of the node's end, with its last log lines, if the process has ended
     /// by itself. Returns it only once.
-    pub fn ended(&mut self) -> Option<String> {
+    pub fn take_exit_description(&mut self) -> Option<String> {
         self.exited().map(|status| self.describe_end(status))
     }
 

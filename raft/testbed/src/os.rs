@@ -128,7 +128,7 @@ pub(crate) fn kill_when_orphaned() -> io::Result<()> {
 /// Returns the inode of the socket at the other end of a TCP connection within 127.0.0.1. It uses
 /// sock_diag(7), since reading `/proc/net/tcp` takes long enough to delay elections.
 #[cfg(target_os = "linux")]
-pub(crate) fn other_end(own: SocketAddr, other: SocketAddr) -> Option<u32> {
+pub(crate) fn peer_socket_inode(own: SocketAddr, other: SocketAddr) -> Option<u32> {
     use rustix::net::{AddressFamily, SocketFlags, SocketType, netlink, socket_with};
 
     const SOCK_DIAG_BY_FAMILY: [u8; 2] = 20_u16.to_ne_bytes();
@@ -158,7 +158,7 @@ pub(crate) fn other_end(own: SocketAddr, other: SocketAddr) -> Option<u32> {
 }
 
 #[cfg(not(target_os = "linux"))]
-pub(crate) fn other_end(_: SocketAddr, _: SocketAddr) -> Option<u32> {
+pub(crate) fn peer_socket_inode(_: SocketAddr, _: SocketAddr) -> Option<u32> {
     None
 }
 

@@ -7,8 +7,7 @@ use client::Client;
 pub use client::info::Info;
 
 /// Maximum time to wait for a node's reply to `INFO`.
-#[doc(alias = "timeout")]
-pub const PATIENCE: Duration = Duration::from_secs(1);
+pub const INFO_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A node's state, as it reports it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -38,7 +37,7 @@ impl View {
     /// none.
     pub fn ask(connection: &mut Option<Client>, address: &str) -> Option<View> {
         if connection.is_none() {
-            *connection = Client::connect(address, PATIENCE).ok();
+            *connection = Client::connect(address, INFO_TIMEOUT).ok();
         }
         match Info::ask(connection.as_mut()?, "raft") {
             Ok(info) => View::read(&info?),
@@ -50,7 +49,7 @@ impl View {
     }
 
     /// Returns whether the node leads.
-    pub fn leads(&self) -> bool {
+    pub fn is_leader(&self) -> bool {
         self.role == "leader"
     }
 

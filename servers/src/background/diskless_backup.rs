@@ -9,7 +9,7 @@ use messages::{ClusterId, SnapshotMeta};
 use states::Micros;
 use tokio::sync::oneshot::Sender;
 
-use crate::background::pinned_snapshots::{HeldSnapshot, PartRequest};
+use crate::background::pinned_snapshots::{PartRequest, PinnedSnapshot};
 use crate::group::api::Snapshot;
 use crate::machine::Chunks;
 use crate::machine::headroom::Ceiling;
@@ -86,14 +86,14 @@ pub fn start(
     cluster: ClusterId,
     (meta, copies): (SnapshotMeta, [Box<dyn Chunks>; 2]),
     (node, threads): (Weak<()>, &Threads),
-    begun: Sender<HeldSnapshot>,
+    begun: Sender<PinnedSnapshot>,
 ) {
     let lease = Lease { ceiling: Ceiling::now(), node };
     let work = move || {
         let [measured, served] = copies.map(|chunks| Stream::new(cluster, &meta, chunks));
         let snapshot = Snapshot { position: meta.position, bytes: measure(measured, &lease)? };
         let (sender, requests) = mpsc::channel();
-        drop(begun.send(HeldSnapshot::diskless(snapshot, sender)));
+        drop(begun.send(PinnedSnapshot::diskless(snapshot, sender)));
         serve(served, &requests, &lease)
     };
     let report = |why: String| warn!("aborted a diskless backup: {why}");

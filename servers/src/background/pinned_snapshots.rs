@@ -8,7 +8,7 @@ use crate::group::api::Snapshot;
 
 /// An installed snapshot that is not removed as long as this handle or a clone exists.
 #[derive(Clone, Debug)]
-pub struct HeldSnapshot {
+pub struct PinnedSnapshot {
     /// The snapshot.
     pub snapshot: Snapshot,
     holder: Arc<()>,
@@ -16,14 +16,17 @@ pub struct HeldSnapshot {
     pub(crate) source: Option<mpsc::Sender<PartRequest>>,
 }
 
-impl HeldSnapshot {
+impl PinnedSnapshot {
     /// Creates a handle that pins the snapshot once `Mailbox::read_snapshot` has first found it.
-    pub fn new(snapshot: Snapshot) -> HeldSnapshot {
-        HeldSnapshot { snapshot, holder: Arc::default(), source: None }
+    pub fn new(snapshot: Snapshot) -> PinnedSnapshot {
+        PinnedSnapshot { snapshot, holder: Arc::default(), source: None }
     }
 
-    pub(crate) fn diskless(snapshot: Snapshot, source: mpsc::Sender<PartRequest>) -> HeldSnapshot {
-        HeldSnapshot { source: Some(source), ..HeldSnapshot::new(snapshot) }
+    pub(crate) fn diskless(
+        snapshot: Snapshot,
+        source: mpsc::Sender<PartRequest>,
+    ) -> PinnedSnapshot {
+        PinnedSnapshot { source: Some(source), ..PinnedSnapshot::new(snapshot) }
     }
 
     pub(crate) fn holder(&self) -> &Arc<()> {
@@ -34,7 +37,7 @@ impl HeldSnapshot {
 /// A request for a part of an installed snapshot, and the channel for its bytes.
 #[derive(Debug)]
 pub struct PartRequest {
-    pub(crate) held: HeldSnapshot,
+    pub(crate) held: PinnedSnapshot,
     pub(crate) offset: u64,
     pub(crate) length: usize,
     pub(crate) bytes: oneshot::Sender<Option<Vec<u8>>>,

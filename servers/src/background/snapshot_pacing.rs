@@ -30,7 +30,7 @@ pub const FAR_BEHIND: u64 = 32 << 20;
 
 /// The load figures that the node's thread shares with the background threads, to pace them.
 #[derive(Debug, Default)]
-pub struct Demand {
+pub struct ForegroundLoad {
     /// Total time in which a request or a log write has been waiting, in microseconds.
     waited: AtomicU64,
     target_bytes: AtomicU64,
@@ -41,19 +41,19 @@ pub struct Demand {
     written: AtomicU64,
 }
 
-impl Demand {
+impl ForegroundLoad {
     /// Adds a period in which a request or a log write was waiting.
     pub fn note_wait(&self, time: Micros) {
         self.waited.store(self.waited.load(Relaxed) + time.0, Relaxed); // only one thread writes
     }
 
     /// Records that a client waits for a snapshot, or for a part of one.
-    pub fn note_awaited(&self, now: Time) {
+    pub fn note_client_waiting(&self, now: Time) {
         self.awaited_until.store((now + QUIET_PERIOD).0, Relaxed);
     }
 
     /// Sets how many bytes of the current snapshot must be written before the worker may pause.
-    pub fn note_owed(&self, bytes: u64) {
+    pub fn set_target_bytes(&self, bytes: u64) {
         self.target_bytes.store(bytes, Relaxed);
     }
 
@@ -64,7 +64,7 @@ impl Demand {
 
     /// Returns whether the log must wait for the snapshot in progress, which is far behind its
     /// target of `due` bytes although it is written at full speed.
-    pub fn is_outrun(&self, due: u64) -> bool {
+    pub fn must_log_wait(&self, due: u64) -> bool {
         self.written.load(Relaxed) + FAR_BEHIND < due / 3 * 2
     }
 
@@ -78,14 +78,14 @@ impl Demand {
 /// Decides whether a check of the data or the files pauses between its steps. On an idle node,
 /// pauses would only delay the result.
 #[derive(Default)]
-pub(super) struct CheckPace {
+pub(super) struct CheckPacer {
     /// The time that others had waited at the last step, in microseconds.
     waited: u64,
     busy_until: Time,
 }
 
-impl CheckPace {
-    pub fn should_pause(&mut self, demand: &Demand, now: Time) -> bool {
+impl CheckPacer {
+    pub fn should_pause(&mut self, demand: &ForegroundLoad, now: Time) -> bool {
         if std::mem::replace(&mut self.waited, demand.waited.load(Relaxed)) < self.waited {
             self.busy_until = now + BUSY_AFTER_WAIT;
         }
@@ -95,7 +95,7 @@ impl CheckPace {
 
 /// Decides how long one background thread pauses.
 #[derive(Default)]
-pub struct Pace {
+pub struct Pacer {
     /// When a pause was last considered, and the total waiting time of requests until then.
     last: (Time, u64),
     worked: u64,
@@ -103,14 +103,14 @@ pub struct Pace {
     disturbed: Time,
 }
 
-impl Pace {
+impl Pacer {
     /// Returns whether no request has waited recently.
-    pub fn is_calm(&self, now: Time) -> bool {
+    pub fn is_idle(&self, now: Time) -> bool {
         now >= self.disturbed + QUIET_PERIOD
     }
 
     /// Records work that has ended at `now`. Returns when the next step may begin.
-    pub fn after(&mut self, worked: Micros, now: Time, demand: &Demand) -> Time {
+    pub fn next_step_after(&mut self, worked: Micros, now: Time, demand: &ForegroundLoad) -> Time {
         self.worked += worked.0;
         if self.worked < WORK_SLICE_MICROS {
             return now;

@@ -4,7 +4,7 @@
 use crate::group::apply::applier::hash_state;
 use crate::group::apply::disk_machine::{self, OnDisk};
 use crate::group::background::{BackgroundEvent, BackgroundTask};
-use crate::group::snapshots::{Replicated, restore};
+use crate::group::snapshots::{ReplicatedState, restore};
 use crate::machine::{DigestSteps, StateMachine};
 use crate::os::log::{info, warn};
 use crate::storage::scrub::Found;
@@ -34,7 +34,7 @@ pub fn perform<D: Disk>(
 ) -> Result<Option<BackgroundEvent>, WalError> {
     match task {
         BackgroundTask::Take { meta, chunks } => {
-            Ok(snapshot_files.take(&meta, chunks)?.map(BackgroundEvent::Taken))
+            Ok(snapshot_files.begin_snapshot(&meta, chunks)?.map(BackgroundEvent::Taken))
         }
         BackgroundTask::Checkpoint(checkpoint) => {
             let size = snapshot_files.disk().size_of_database(&checkpoint.directory);
@@ -44,7 +44,7 @@ pub fn perform<D: Disk>(
             )))
         }
         BackgroundTask::Store { from, part } => {
-            let stored = snapshot_files.store(from, &part)?;
+            let stored = snapshot_files.store_part(from, &part)?;
             if let Some(why) = &stored.lost {
                 warn!("threw away a partial snapshot from node {from}: {why}");
             }
@@ -99,11 +99,11 @@ pub fn perform<D: Disk>(
 ///
 /// # Errors
 /// If the disk fails.
-pub fn restored<M: StateMachine, D: Disk>(
+pub fn restore_snapshot<M: StateMachine, D: Disk>(
     snapshot_files: &mut SnapshotFiles<D>,
     whole: &Whole,
-    mut replicated: Replicated<M>,
-) -> Result<Option<Replicated<M>>, WalError> {
+    mut replicated: ReplicatedState<M>,
+) -> Result<Option<ReplicatedState<M>>, WalError> {
     let done = match OnDisk::of(&mut replicated.0) {
         Some(disk) => disk_machine::import(disk, &mut replicated.1, snapshot_files, whole)
             .map(|()| replicated.0.raise_level(whole.meta.level)),
@@ -118,7 +118,7 @@ pub fn restored<M: StateMachine, D: Disk>(
         }
         Err(OpenError::Io(error)) if !error.is_unreadable() => Err(error),
         Err(error) => {
-            warn!("cannot restore a received snapshot: {}", error.of_received());
+            warn!("cannot restore a received snapshot: {}", error.describe_for_received_file());
             Ok(None)
         }
     }

@@ -42,7 +42,8 @@ impl Throttle {
             }
         }
         server.apply_backpressure(
-            self.has_backpressure || thread.demand().is_outrun(server.leader_snapshot_min_bytes()),
+            self.has_backpressure
+                || thread.demand().must_log_wait(server.leader_snapshot_min_bytes()),
         );
     }
 
@@ -58,6 +59,6 @@ impl Throttle {
         if let Some(since) = std::mem::replace(&mut self.waits_since, waits.then_some(now)) {
             thread.demand().note_wait(now - since);
         }
-        thread.demand().note_owed(server.snapshot_pacing_target());
+        thread.demand().set_target_bytes(server.snapshot_pacing_target());
     }
 }

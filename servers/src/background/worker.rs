@@ -15,12 +15,14 @@ use messages::SnapshotMeta;
 use states::{Micros, Time};
 
 use crate::background::pinned_snapshots::PartRequest;
-use crate::background::snapshot_pacing::{CheckPace, Demand, FAR_BEHIND, MAX_COUNTED_WAIT, Pace};
-use crate::background::tasks::{digest, perform, restored};
+use crate::background::snapshot_pacing::{
+    CheckPacer, FAR_BEHIND, ForegroundLoad, MAX_COUNTED_WAIT, Pacer,
+};
+use crate::background::tasks::{digest, perform, restore_snapshot};
 use crate::group::apply::applier::hash_state;
 use crate::group::background::{BackgroundEvent, BackgroundTask};
 use crate::group::outcomes::self_check::{Rebuilt, SelfCheckTask};
-use crate::group::snapshots::Replicated;
+use crate::group::snapshots::ReplicatedState;
 use crate::machine::StateMachine;
 use crate::machine::disposal::{dispose_and_wait, trim};
 use crate::machine::typed::thread_for;
@@ -28,7 +30,7 @@ use crate::os::clock::now;
 use crate::os::log::warn;
 use crate::os::panics::{catch, lock, try_catch};
 use crate::os::threads::{Interrupt, Threads, spawn_when_possible, try_start};
-use crate::storage::retention::{DiskUsage, Outlook};
+use crate::storage::retention::{DiskUsage, RetentionInputs};
 use crate::storage::snapshot_files::{SnapshotFiles, Whole};
 use crate::storage::{Disk, WalError};
 
@@ -44,10 +46,10 @@ const IDLE_TIME_BEFORE_TRIM: Micros = Micros(1_000_000);
 pub enum WorkerReport<M> {
     /// A result for the server.
     Event(BackgroundEvent),
-    /// A restored snapshot, which the driver passes to [`Server::restored`].
+    /// A restored snapshot, which the driver passes to [`Server::set_restored_state`].
     ///
-    /// [`Server::restored`]: crate::group::server::Server::restored
-    Restored(SnapshotMeta, Replicated<M>),
+    /// [`Server::set_restored_state`]: crate::group::server::Server::restored
+    Restored(SnapshotMeta, ReplicatedState<M>),
     /// The result of a self-check, which the driver passes to the server.
     SelfChecked(Option<Box<Rebuilt<M>>>),
 }
@@ -57,17 +59,17 @@ enum Assignment<M> {
     BackgroundTask(BackgroundTask, Option<Arc<()>>),
     /// A machine, and the function that drops it.
     Free(M, fn(M)),
-    Restore(Whole, Replicated<M>),
-    SelfCheck(Box<SelfCheckTask>, Replicated<M>),
+    Restore(Whole, ReplicatedState<M>),
+    SelfCheck(Box<SelfCheckTask>, ReplicatedState<M>),
     Read(PartRequest),
-    Survey(Outlook),
+    Survey(RetentionInputs),
 }
 
 /// A handle to the thread, for the node's thread.
 pub struct Worker<M> {
     assignments: Option<mpsc::Sender<Assignment<M>>>,
     results: Arc<Mutex<Results<M>>>,
-    demand: Arc<Demand>,
+    demand: Arc<ForegroundLoad>,
     /// Counts the copies of the state that tasks hold: each of those tasks has a clone of this.
     copies: Arc<()>,
     /// See [`NodeSettings::is_guest`](crate::node::start::NodeSettings::is_guest).
@@ -83,7 +85,7 @@ struct Results<M> {
 }
 
 impl<M: StateMachine + 'static> Worker<M> {
-    /// Starts the thread. It calls `wake` when [`Worker::take`] has something new.
+    /// Starts the thread. It calls `wake` when [`Worker::take_results`] has something new.
     pub fn start<D, W>(snapshot_files: SnapshotFiles<D>, wake: W) -> Worker<M>
     where
         D: Disk + 'static,
@@ -112,7 +114,7 @@ impl<M: StateMachine + 'static> Worker<M> {
     }
 
     /// Returns the load figures that determine the thread's pace.
-    pub fn demand(&self) -> &Demand {
+    pub fn demand(&self) -> &ForegroundLoad {
         &self.demand
     }
 
@@ -129,7 +131,7 @@ impl<M: StateMachine + 'static> Worker<M> {
 
     /// Queues a task. `fresh` creates the state into which a snapshot is restored, and is only
     /// called for that.
-    pub fn submit(&self, task: BackgroundTask, fresh: impl FnOnce() -> Replicated<M>) {
+    pub fn submit(&self, task: BackgroundTask, fresh: impl FnOnce() -> ReplicatedState<M>) {
         let assignment = match task {
             BackgroundTask::Restore(whole) => Assignment::Restore(whole, fresh()),
             BackgroundTask::SelfCheck(task) => Assignment::SelfCheck(task, fresh()),
@@ -145,13 +147,13 @@ impl<M: StateMachine + 'static> Worker<M> {
 
     /// Queues a request for a part of a snapshot.
     pub fn read(&self, request: PartRequest) {
-        self.demand.note_awaited(now());
+        self.demand.note_client_waiting(now());
         self.assign(Assignment::Read(request));
     }
 
     /// Queues a check of the disk space that also trims the history. Returns the result of the
     /// previous check.
-    pub fn survey(&self, outlook: Outlook) -> DiskUsage {
+    pub fn check_disk_usage(&self, outlook: RetentionInputs) -> DiskUsage {
         self.assign(Assignment::Survey(outlook));
         lock(&self.results).usage
     }
@@ -166,7 +168,7 @@ impl<M: StateMachine + 'static> Worker<M> {
     ///
     /// # Errors
     /// If the disk has failed, or the thread has panicked.
-    pub fn take(&self) -> Result<VecDeque<WorkerReport<M>>, WalError> {
+    pub fn take_results(&self) -> Result<VecDeque<WorkerReport<M>>, WalError> {
         let mut results = lock(&self.results);
         match &results.failed {
             Some(error) => Err(error.clone()),
@@ -190,7 +192,7 @@ struct WorkerThread<M, D, W> {
     snapshot_files: SnapshotFiles<D>,
     incoming: mpsc::Receiver<Assignment<M>>,
     results: Arc<Mutex<Results<M>>>,
-    demand: Arc<Demand>,
+    demand: Arc<ForegroundLoad>,
     /// Assignments that wait for the current pause to end.
     queued: VecDeque<Assignment<M>>,
     /// The clone of [`Worker::copies`] for the snapshot that is being taken.
@@ -218,7 +220,7 @@ where
     }
 
     fn work(&mut self) -> Result<(), WalError> {
-        let (mut pace, mut paused_until) = (Pace::default(), Time(0));
+        let (mut pace, mut paused_until) = (Pacer::default(), Time(0));
         loop {
             if !self.gather(paused_until)? {
                 return Ok(());
@@ -230,13 +232,14 @@ where
             }
             self.write_chunk()?;
             let (ended, gap) = (now(), (begun - paused_until.min(begun)).min(MAX_COUNTED_WAIT));
-            paused_until = pace.after(Micros(gap.0 + (ended - begun).0), ended, &self.demand);
+            paused_until =
+                pace.next_step_after(Micros(gap.0 + (ended - begun).0), ended, &self.demand);
             let written = self.snapshot_files.bytes_written();
             if self.demand.is_urgent(written) {
                 paused_until = ended;
             }
             let is_far_behind = self.demand.is_urgent(written.map(|bytes| bytes + FAR_BEHIND));
-            self.snapshot_files.set_urgent(is_far_behind || pace.is_calm(ended));
+            self.snapshot_files.set_urgent(is_far_behind || pace.is_idle(ended));
         }
     }
 
@@ -284,7 +287,7 @@ where
             }
             Assignment::Read(request) => self.read(request),
             Assignment::Survey(outlook) => {
-                if let Some(usage) = self.snapshot_files.survey(outlook) {
+                if let Some(usage) = self.snapshot_files.apply_retention(outlook) {
                     lock(&self.results).usage = usage;
                 }
             }
@@ -300,7 +303,7 @@ where
     }
 
     fn write_chunk(&mut self) -> Result<(), WalError> {
-        let taken = self.snapshot_files.go_on()?;
+        let taken = self.snapshot_files.write_next_chunk()?;
         self.demand.note_written(self.snapshot_files.bytes_written());
         self.copy.take_if(|_| !self.snapshot_files.is_taking());
         if let Some(taken) = taken {
@@ -318,7 +321,7 @@ where
                 self.spawn_check(move || {
                     let _copy = copy;
                     let is_newest = |begun: Arc<AtomicU64>| begun.load(Ordering::Relaxed) == number;
-                    let mut pace = CheckPace::default();
+                    let mut pace = CheckPacer::default();
                     let should_continue = || {
                         if pace.should_pause(&demand, now()) && !demand.is_urgent(None) {
                             std::thread::sleep(DIGEST_PAUSE);
@@ -335,7 +338,7 @@ where
                 (checks.strong_count() > 0).then_some(BackgroundEvent::StateHashed(index, digest))
             }),
             BackgroundTask::Scrub(only) => {
-                let (demand, mut pace) = (Arc::clone(&self.demand), CheckPace::default());
+                let (demand, mut pace) = (Arc::clone(&self.demand), CheckPacer::default());
                 let reader = self.snapshot_files.scrubber(move || {
                     // A scrub of a single snapshot does not pause, because somebody is waiting for
                     // it.
@@ -374,7 +377,7 @@ where
     fn read(&mut self, request: PartRequest) {
         let PartRequest { held, offset, length, bytes } = request;
         let position = held.snapshot.position;
-        self.snapshot_files.hold(position, held.holder());
+        self.snapshot_files.pin(position, held.holder());
         let read = self.snapshot_files.read(position, offset, length).unwrap_or_else(|error| {
             warn!("cannot provide a snapshot to a client: {error}");
             None
@@ -382,12 +385,13 @@ where
         let _ = bytes.send(read); // the receiver may be gone
     }
 
-    fn restore(&mut self, whole: &Whole, fresh: Replicated<M>) -> Result<(), WalError> {
+    fn restore(&mut self, whole: &Whole, fresh: ReplicatedState<M>) -> Result<(), WalError> {
         // An allocator gives the memory of a thread to other threads only when that thread has
         // ended.
         let files = &mut self.snapshot_files;
         let done = std::thread::scope(|scope| {
-            let (thread, work) = (thread_for::<M>("restore"), || restored(files, whole, fresh));
+            let (thread, work) =
+                (thread_for::<M>("restore"), || restore_snapshot(files, whole, fresh));
             match try_start(work, |work| thread.spawn_scoped(scope, move || work.take()())) {
                 Ok(begun) => begun.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
                 Err((work, _)) => work(),

@@ -8,7 +8,9 @@ use states::{DiskReadRange, Fetch};
 use crate::group::outcomes::self_check::SelfCheckTask;
 use crate::machine::{Chunks, DigestSteps, FieldHashSteps};
 use crate::storage::scrub::Found;
-use crate::storage::snapshot_files::{Checkpoint, InstalledSnapshot, Stored, Taken, Whole};
+use crate::storage::snapshot_files::{
+    Checkpoint, InstalledSnapshot, SnapshotResult, Stored, Whole,
+};
 
 /// Work that the driver passes to the background worker.
 pub enum BackgroundTask {
@@ -44,8 +46,8 @@ pub enum BackgroundTask {
     Fetch(Fetch),
     /// Read entries that this node has yet to apply. `BackgroundEvent::Loaded` follows.
     Load(DiskReadRange),
-    /// Restore a snapshot into the result of `Server::fresh`. `Server::restored` and
-    /// `BackgroundEvent::Restored` follow.
+    /// Restore a snapshot into the result of `Server::empty_state`. `Server::set_restored_state`
+    /// and `BackgroundEvent::Restored` follow.
     Restore(Whole),
     /// Remove a snapshot that was received but is not needed.
     Discard(Whole),
@@ -69,7 +71,8 @@ pub enum BackgroundTask {
         /// The steps that compute the digest.
         steps: FieldHashSteps,
     },
-    /// Replay this node's files into the result of `Server::fresh`. `Server::self_checked` follows.
+    /// Replay this node's files into the result of `Server::empty_state`.
+    /// `Server::on_self_check_result` follows.
     SelfCheck(Box<SelfCheckTask>),
     /// Scrub the snapshot at this position, or all files if `None`. `BackgroundEvent::Scrub`
     /// follows.
@@ -86,9 +89,9 @@ pub enum BackgroundTask {
 #[derive(Debug)]
 pub enum BackgroundEvent {
     /// A snapshot of this node's state machine is complete, or has failed.
-    Taken(Taken),
+    Taken(SnapshotResult),
     /// A checkpoint is complete, or has failed. Also carries the size of the database in bytes.
-    Checkpointed(Taken, u64),
+    Checkpointed(SnapshotResult, u64),
     /// A part was written, or was not the next one.
     Stored {
         /// The sender.
@@ -115,7 +118,7 @@ pub enum BackgroundEvent {
     Fetched(Fetch, Vec<Entry>),
     /// Log entries were read for this node to apply. Empty if they could not be read.
     Loaded(DiskReadRange, Vec<Entry>),
-    /// A snapshot was restored and passed to `Server::restored`.
+    /// A snapshot was restored and passed to `Server::set_restored_state`.
     Restored,
     /// A snapshot has been installed on disk.
     InstalledSnapshot(InstalledSnapshot),

@@ -16,7 +16,7 @@ pub(crate) struct Peers(BTreeMap<NodeId, Peer>);
 
 /// A node whose frames arrive.
 #[derive(Clone, Copy, Debug)]
-pub struct Heard<'a> {
+pub struct HeardPeer<'a> {
     /// The node.
     pub node: NodeId,
     /// The addresses at which the node says that it can be reached.
@@ -59,7 +59,7 @@ struct AdmittedCopy {
 
 impl Peers {
     /// Notes a frame of a peer. Returns whether it is the first one of a newer incarnation.
-    pub fn note(&mut self, peer: NodeId, incarnation: Boot, now: Time) -> bool {
+    pub fn record_frame(&mut self, peer: NodeId, incarnation: Boot, now: Time) -> bool {
         let peer = self.0.entry(peer).or_insert_with(|| Peer { incarnation, ..Peer::default() });
         peer.heard = now;
         peer.frames += 1;
@@ -72,7 +72,7 @@ impl Peers {
     }
 
     /// Returns when a peer that has been heard last answered a heartbeat.
-    pub fn answered(&self, peer: NodeId) -> Option<Time> {
+    pub fn last_answered_at(&self, peer: NodeId) -> Option<Time> {
         self.0.get(&peer).map(|peer| peer.answered)
     }
 
@@ -119,7 +119,12 @@ impl Peers {
     }
 
     /// Returns a peer's newest incarnation, at most once in each interval.
-    pub fn remind(&mut self, peer: NodeId, now: Time, interval: Micros) -> Option<Boot> {
+    pub fn incarnation_reminder(
+        &mut self,
+        peer: NodeId,
+        now: Time,
+        interval: Micros,
+    ) -> Option<Boot> {
         let peer = self.0.get_mut(&peer).filter(|peer| now >= peer.reminds_at)?;
         peer.reminds_at = now + interval;
         Some(peer.incarnation)
@@ -139,12 +144,12 @@ impl Peers {
     }
 
     /// Returns when the peer was last heard.
-    pub fn heard(&self, peer: NodeId) -> Option<Time> {
+    pub fn last_heard_at(&self, peer: NodeId) -> Option<Time> {
         self.0.get(&peer).map(|peer| peer.heard)
     }
 
     /// Returns the number of frames from a peer.
-    pub fn frames(&self, peer: NodeId) -> u64 {
+    pub fn frame_count(&self, peer: NodeId) -> u64 {
         self.0.get(&peer).map_or(0, |peer| peer.frames)
     }
 

@@ -56,7 +56,7 @@ use crate::group::requests::no_ops::NO_OP;
 use crate::group::requests::pending::RequestStage;
 use crate::group::requests::proposals::refused;
 pub use crate::group::settings::{ServerSettings, WITNESS_LOG};
-use crate::group::snapshots::{Replicated, SnapshotState};
+use crate::group::snapshots::{ReplicatedState, SnapshotState};
 use crate::group::trace;
 use crate::machine::StateMachine;
 use crate::storage::snapshot_files::Whole;
@@ -108,7 +108,7 @@ impl<M: StateMachine> Server<M> {
     pub fn new(
         settings: ServerSettings,
         mut replica: Replica,
-        replicated: Replicated<M>,
+        replicated: ReplicatedState<M>,
         snapshot_size: u64,
         now: Time,
         wall_time: WallTime,
@@ -192,7 +192,7 @@ impl<M: StateMachine> Server<M> {
         let mut is_empty = true;
         for event in events {
             is_empty = false;
-            self.bookkeeping_schedule.note(&event);
+            self.bookkeeping_schedule.record_input(&event);
             self.on_event(event);
         }
         if is_empty {
@@ -216,7 +216,7 @@ impl<M: StateMachine> Server<M> {
     /// `apply_budget` operations, and replies to the requests that have finished or timed out. May
     /// be called again if there is more to apply.
     pub fn apply(&mut self) {
-        let commit = self.health.digests.stop_before(self.last_applicable_index());
+        let commit = self.health.digests.apply_limit(self.last_applicable_index());
         let budget = self.settings.apply_budget;
         let now = self.time_for_reads();
         self.note_waiting_unknown();

@@ -26,20 +26,21 @@ use crate::group::settings::ServerSettings;
 use crate::machine::StateMachine;
 use crate::os::log::warn;
 use crate::storage::format::snapshot;
-use crate::storage::snapshot_files::{Taken, Whole};
+use crate::storage::snapshot_files::{SnapshotResult, Whole};
 use crate::storage::{Damage, Job};
 
 pub(crate) use self::chunks::{Part, TaggedChunks, next_database_chunk, witness_file};
 pub use self::chunks::{
-    Replicated, all_chunks, file, machine_chunks, of_machine, restore, restore_by, version_in,
+    ReplicatedState, all_chunks, file, machine_chunks, of_machine, restore, restore_with,
+    version_in,
 };
 use self::exports::Exports;
 use self::failure_backpressure::WriteRateLimit;
 use self::idle_detection::IdleDetector;
 use self::obsolete::ObsoleteFiles;
-use self::receiving::Receiving;
-use self::sending::Sending;
-use self::turns::{Seat, Turns};
+use self::receiving::SnapshotReceiver;
+use self::sending::SnapshotSender;
+use self::turns::{MemberRank, SnapshotTurns};
 use self::witness_snapshots::CompactionPoints;
 
 /// Initial delay before a failed snapshot is retried.
@@ -73,12 +74,12 @@ pub(super) struct SnapshotState<M> {
     /// Files that newer snapshots have superseded, kept while a follower still needs them.
     pub obsolete_files: ObsoleteFiles,
     /// The outgoing snapshot transfer, and the followers that are waiting for one.
-    pub sending: Sending,
+    pub sending: SnapshotSender,
     /// Witnesses (voters without a state machine) that were sent a snapshot's metadata so that they
     /// skip ahead to it, each with the deadline for its acknowledgement.
     pub witness_ack_deadlines: BTreeMap<NodeId, Time>,
     /// The snapshot that is being received from the leader or restored.
-    pub receiving: Receiving<M>,
+    pub receiving: SnapshotReceiver<M>,
     /// If the last snapshot from the leader failed to restore, the commit index at that time.
     pub commit_at_restore_failure: Option<LogIndex>,
     /// Whether applying entries is paused because memory is low while a snapshot or digest holds a
@@ -98,8 +99,8 @@ impl<M: StateMachine> SnapshotState<M> {
                 .then(|| CompactionPoints::new(settings)),
             obsolete_files: ObsoleteFiles::default(),
             witness_ack_deadlines: BTreeMap::new(),
-            sending: Sending::new(settings, &replica.config),
-            receiving: Receiving::new(),
+            sending: SnapshotSender::new(settings, &replica.config),
+            receiving: SnapshotReceiver::new(),
             commit_at_restore_failure: None,
             is_apply_paused_for_memory: false,
         }
@@ -151,7 +152,7 @@ pub(crate) struct LocalSnapshots {
     /// Rate limit for the writes that are admitted while the log is full and snapshots fail.
     overdue_write_rate_limit: WriteRateLimit,
     /// Staggers the snapshots of a state machine that they block.
-    turns: Turns,
+    turns: SnapshotTurns,
 }
 
 /// Progress of a snapshot that this node is taking and has not installed yet.
@@ -365,28 +366,30 @@ impl LocalSnapshots {
         let (newest, is_damaged) =
             (self.newest_position(), self.file_integrity == FileIntegrity::Damaged);
         let is_on_disk = applier.machine.on_disk().is_some(); // if so, restarts replay no work
-        let worked = if is_on_disk || applier.worked() < MIN_APPLY_TIME_FOR_SNAPSHOT {
-            0
-        } else {
-            applier.worked().0
-        };
-        let grown = applier.logged().max(worked * LOG_BYTES_PER_APPLY_MICROSECOND);
-        let is_idle = self.idle_detector.note(now, grown, self.configured_threshold);
+        let worked =
+            if is_on_disk || applier.apply_time_since_snapshot() < MIN_APPLY_TIME_FOR_SNAPSHOT {
+                0
+            } else {
+                applier.apply_time_since_snapshot().0
+            };
+        let grown = applier.bytes_since_snapshot().max(worked * LOG_BYTES_PER_APPLY_MICROSECOND);
+        let is_idle = self.idle_detector.update(now, grown, self.configured_threshold);
         let due_after = if is_idle { self.idle_threshold_bytes() } else { self.threshold_bytes() };
         let has_turn = || {
             !applier.machine.is_blocked_by_snapshots()
-                || applier.logged() > self.log_bytes_allowed_after_snapshot()
-                || self.turns.may_begin(now, wall, Seat::of(replica))
+                || applier.bytes_since_snapshot() > self.log_bytes_allowed_after_snapshot()
+                || self.turns.may_begin(now, wall, MemberRank::of(replica))
         };
         let is_due = (grown >= due_after && has_turn())
             || self.requested_index > newest.index
             || is_damaged
             || self.machine_failure.is_some()
-            || self.is_log_over_twice_budget(applier.logged());
+            || self.is_log_over_twice_budget(applier.bytes_since_snapshot());
         let pause = match self.machine_failure {
             Some(_) if self.requested_index > newest.index => RETRY_DELAY,
             Some((_, pause))
-                if applier.logged() > 0 && self.is_log_over_twice_budget(applier.logged()) =>
+                if applier.bytes_since_snapshot() > 0
+                    && self.is_log_over_twice_budget(applier.bytes_since_snapshot()) =>
             {
                 pause.min(MAX_RETRY_DELAY_WHILE_THROTTLED)
             }
@@ -407,7 +410,7 @@ impl LocalSnapshots {
         if meta.membership.voters.is_empty() && !is_damaged {
             return None;
         }
-        let logged = applier.logged();
+        let logged = applier.bytes_since_snapshot();
         let task = match is_on_disk {
             true => BackgroundTask::Checkpoint(applier.checkpoint(meta)?),
             false => BackgroundTask::Take { meta, chunks: applier.snapshot()? },
@@ -436,22 +439,22 @@ impl LocalSnapshots {
 
     /// Handles the end of the task that wrote a snapshot file. On success, returns the log writer
     /// job that installs it, which thus runs after the queued writes of the entries that it covers.
-    pub fn on_write_finished(&mut self, taken: Taken, now: Time) -> Option<Job> {
+    pub fn on_write_finished(&mut self, taken: SnapshotResult, now: Time) -> Option<Job> {
         self.turns.on_ended(now);
         self.unreported_error = Some(match taken {
-            Taken::NoSpace { why } => {
+            SnapshotResult::NoSpace { why } => {
                 warn!("no space left for a snapshot: {why}");
                 self.disk_full_error = Some(why);
                 SnapshotError::NoSpace
             }
-            Taken::Failed { why } => {
+            SnapshotResult::Failed { why } => {
                 warn!("discarded a snapshot, since the state machine has failed: {why}");
                 let pause =
                     self.machine_failure.take().map_or(RETRY_DELAY, |(_, last)| Micros(2 * last.0));
                 self.machine_failure = Some((why.clone(), pause.min(MAX_RETRY_DELAY)));
                 SnapshotError::StateMachineFailed(why)
             }
-            Taken::Whole(whole) => {
+            SnapshotResult::Whole(whole) => {
                 self.pending = Some(PendingSnapshot::Installing(whole.clone()));
                 return Some(Job { snapshot_to_install: Some(whole), ..Job::default() });
             }

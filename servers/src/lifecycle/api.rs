@@ -9,7 +9,7 @@ use states::{Micros, Time};
 use crate::group::health::member_health::SelfCheck;
 pub use crate::group::health::report::{PeerReport, Report};
 use crate::lifecycle::bootstrap::{Bootstrapper, Offer};
-use crate::lifecycle::takeover::Marks;
+use crate::lifecycle::takeover::TakeoverState;
 use crate::os::log;
 use crate::storage::{Identity, OpenError};
 use crate::transport::StrayCall;
@@ -37,7 +37,7 @@ pub struct LifecycleSettings {
     /// Whether the node uses mutual TLS with its peers.
     pub has_peer_tls: bool,
     /// The takeover state that is stored in the data directory.
-    pub marks: Marks,
+    pub takeover_state: TakeoverState,
     /// Where the node's identity comes from.
     pub origin: Origin,
     /// Whether a member may replace a lost or damaged data directory automatically.
@@ -96,7 +96,7 @@ pub enum Origin {
 
 impl Origin {
     /// Returns the cluster that the configuration names.
-    pub fn pinned(&self) -> Option<ClusterId> {
+    pub fn pinned_cluster(&self) -> Option<ClusterId> {
         match self {
             Origin::Bootstrap(pinned) => *pinned,
             Origin::Created(cluster) => Some(*cluster),
@@ -107,7 +107,7 @@ impl Origin {
 
 /// An input to the lifecycle.
 #[derive(Debug)]
-pub enum Fact {
+pub enum LifecycleEvent {
     /// The result of [`Action::Inspect`], or the damage that made [`Action::Start`] fail.
     Directory(Directory),
     /// The result of [`Action::Ask`]. It may come late, or never.
@@ -133,7 +133,7 @@ pub enum Directory {
     /// The directory holds no node's files. With [`Origin::Bootstrap`], it has a bootstrap ticket.
     Empty(Option<Bootstrapper>),
     /// The directory belongs to this node. Damage to the log is only detected when the node starts.
-    Intact(Found),
+    Intact(InspectedNode),
     /// The directory is damaged, so the node cannot start.
     Damaged {
         /// The cluster id that could still be read from the files.
@@ -144,8 +144,8 @@ pub enum Directory {
     /// The node cannot start, but the directory may hold the only correct copy of the data: its log
     /// records a split brain, or its data is disputed.
     Diverged(OpenError),
-    /// The marks record a move to another cluster, and the files have not been moved yet. Carries
-    /// the last log index if the move depends on it.
+    /// The takeover state records a move to another cluster, and the files have not been moved yet.
+    /// Carries the last log index if the move depends on it.
     Succeeded(LogIndex),
     /// A crash has interrupted [`Action::Quarantine`].
     HalfQuarantined,
@@ -153,7 +153,7 @@ pub enum Directory {
 
 /// What inspecting an intact data directory reveals about its node.
 #[derive(Clone, Debug)]
-pub struct Found {
+pub struct InspectedNode {
     /// The node's identity.
     pub identity: Identity,
     /// A lower bound for the cluster's level.
@@ -215,7 +215,7 @@ pub enum Action {
     Inspect,
     /// Ask a host for its [`HostAnswer`], without waiting for it.
     Ask {
-        /// The probe round, to be passed back in [`Fact::Answer`].
+        /// The probe round, to be passed back in [`LifecycleEvent::Answer`].
         round: u64,
         /// The host's address.
         address: String,
@@ -226,21 +226,21 @@ pub enum Action {
     /// Until the directory is created, answer nodes with this offer and clients with this text.
     Offer(Offer, String),
     /// Fill the empty directory, by [`create`](super::directory::create).
-    Create(Creation),
+    Create(CreateParameters),
     /// Start the node.
-    Start(Start),
+    Start(StartParameters),
     /// Ask the leader once to add this node, without waiting for the result.
     Join,
     /// Publish this state to clients and operators.
-    Publish(Standing),
+    Publish(LifecycleStatus),
     /// Stop the node, and wait until it has released its directory.
     Stop,
     /// Mark the node as intact again, since compaction has removed its damaged segments.
     ClearRemovedDamage,
     /// Move the node's files into a subdirectory.
     Quarantine,
-    /// Record these marks durably, and detach a running node if they stop it.
-    Mark(Marks),
+    /// Record this takeover state durably, and detach a running node if it stops the node.
+    Mark(TakeoverState),
     /// Quarantine the node's files, and create a directory with this identity. Its state is the
     /// plan's upload, or else the state that the node had in the given cluster. After a crash, the
     /// old files may already be in quarantine.
@@ -259,12 +259,12 @@ pub enum Action {
     /// Log a line.
     Log(log::Level, String),
     /// Exit the process.
-    Exit(Exit),
+    Exit(ExitReason),
 }
 
 /// The parameters for creating a data directory.
 #[derive(Clone, Debug)]
-pub struct Creation {
+pub struct CreateParameters {
     /// The node's identity.
     pub identity: Identity,
     /// A lower bound for the cluster's level.
@@ -274,7 +274,7 @@ pub struct Creation {
     pub replaces: Option<Boot>,
 }
 
-impl Creation {
+impl CreateParameters {
     /// Returns whether the node is an initial member, which has the cluster's initial state and
     /// votes from the start.
     pub fn is_initial_member(&self) -> bool {
@@ -284,7 +284,7 @@ impl Creation {
 
 /// The parameters for starting a node.
 #[derive(Clone, Debug)]
-pub struct Start {
+pub struct StartParameters {
     /// The node's identity.
     pub identity: Identity,
     /// The new incarnation must be higher than this one, and than all that the directory records.
@@ -299,16 +299,16 @@ pub struct Start {
 
 /// The lifecycle state that a running node publishes to clients and operators.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Standing {
+pub struct LifecycleStatus {
     /// Whether the node serves clients.
-    pub service: Service,
+    pub service: ServiceState,
     /// The node's most serious problem.
     pub warning: Option<Warning>,
     /// In a cluster created by `Node::start`, the initial members that are not known to use
     /// `Node::builder` yet.
     pub unmigrated: Vec<String>,
     /// The takeover state that is stored in the data directory.
-    pub marks: Marks,
+    pub takeover_state: TakeoverState,
     /// Set if the node's cluster has taken over from another, or may be taken over.
     pub lineage: Option<Lineage>,
 }
@@ -322,7 +322,7 @@ pub struct Lineage {
     pub superseded: BTreeSet<ClusterId>,
 }
 
-impl Standing {
+impl LifecycleStatus {
     /// Returns why membership changes are not allowed yet, or `None` if they are. If a node of
     /// `Node::start` loses its directory, it assumes the initial members, even if they have been
     /// replaced.
@@ -337,11 +337,11 @@ impl Standing {
     /// can.
     pub fn why_not_ready(&self, check: &SelfCheck) -> Option<String> {
         match (self.service, &self.warning, check.readiness) {
-            (Service::Removed | Service::OtherCluster, Some(warning), _) => {
+            (ServiceState::Removed | ServiceState::OtherCluster, Some(warning), _) => {
                 Some(warning.text.clone())
             }
             (_, _, Err(why)) => Some(why.to_string()),
-            (Service::Open, _, Ok(())) => None,
+            (ServiceState::Open, _, Ok(())) => None,
             (_, _, Ok(())) => Some("the node is still looking for another cluster".to_owned()),
         }
     }
@@ -349,7 +349,7 @@ impl Standing {
 
 /// Whether a running node serves clients.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Service {
+pub enum ServiceState {
     /// The node serves clients.
     #[default]
     Open,
@@ -376,7 +376,7 @@ pub struct Warning {
 
 /// The reason why the process exits.
 #[derive(Debug)]
-pub enum Exit {
+pub enum ExitReason {
     /// The directory cannot be opened, and is not replaced.
     Storage(OpenError),
     /// The directory does not fit the cluster.

@@ -112,7 +112,7 @@ pub fn is_empty(disk: &impl Disk) -> Result<bool, OpenError> {
 ///
 /// # Errors
 /// If the disk fails.
-pub fn void_ticket(disk: &mut impl Disk) -> Result<(), OpenError> {
+pub fn remove_ticket(disk: &mut impl Disk) -> Result<(), OpenError> {
     let tickets = list(disk)?.into_iter().filter(|name| parse_ticket(name).is_some());
     let voided = disk.sync_dir().and_then(|()| {
         tickets.into_iter().try_for_each(|name| disk.remove(&name))?;
@@ -224,14 +224,15 @@ impl Bootstrapper {
 
     /// Returns the cluster that a restoring standby has seen. It must store that before it answers,
     /// since nothing else tells it after a restart which cluster has the restored state.
-    pub fn agreed(&self) -> Option<ClusterId> {
+    pub fn agreed_cluster(&self) -> Option<ClusterId> {
         self.offer
             .seen
             .filter(|_| self.restore_only_advice.is_some() && !self.offer.kind.can_vote())
     }
 
-    /// Restores the value that [`agreed`](Bootstrapper::agreed) returned before a restart.
-    pub fn recall(&mut self, agreed: Option<ClusterId>) {
+    /// Restores the value that [`agreed_cluster`](Bootstrapper::agreed_cluster) returned before a
+    /// restart.
+    pub fn set_agreed_cluster(&mut self, agreed: Option<ClusterId>) {
         self.offer.seen = self.offer.seen.or(agreed.filter(|_| self.restore_only_advice.is_some()));
     }
 
@@ -251,7 +252,9 @@ impl Bootstrapper {
     pub fn decide(&mut self, answers: &BTreeMap<String, MemberAnswer>) -> Step {
         match (self.step_for_running_cluster(answers), self.restore_only_advice.clone()) {
             (Some(step @ Step::Bootstrap(_)), _) | (Some(step), None) => step,
-            (Some(Step::Join(cluster)), _) if self.agreed() == Some(cluster) => Step::Join(cluster),
+            (Some(Step::Join(cluster)), _) if self.agreed_cluster() == Some(cluster) => {
+                Step::Join(cluster)
+            }
             (_, advice) => match (self.try_bootstrap(answers), advice) {
                 (Step::Wait(why), Some(advice)) => Step::Wait(format!("{why}. {advice}")),
                 (step, _) => step,

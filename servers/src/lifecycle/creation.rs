@@ -142,7 +142,7 @@ pub fn create_restored_application(
 }
 
 /// Like [`create_restored`], but for a node that carries the state of the cluster `from` into its
-/// successor. `plan` is `None` for marks written by version 0.4.0.
+/// successor. `plan` is `None` for a takeover state written by version 0.4.0.
 pub fn create_successor(
     disk: &mut impl Disk,
     identity: &Identity,
@@ -274,7 +274,7 @@ pub fn create_at(
 }
 
 /// Returns the incarnation that corresponds to the current wall-clock time.
-pub fn present() -> Boot {
+pub fn current_incarnation() -> Boot {
     Boot::at(clock::wall().0)
 }
 
@@ -315,13 +315,13 @@ pub(crate) fn clear_interrupted(disk: &mut impl Disk) -> Result<(), OpenError> {
 ///
 /// # Panics
 /// If `own` is not among `ports`.
-pub fn demonstration(ports: &[u16], own: u16) -> Identity {
+pub fn demo_identity(ports: &[u16], own: u16) -> Identity {
     let names: Vec<String> = ports.iter().map(u16::to_string).collect();
     by_names(&names, &own.to_string())
 }
 
 /// Returns a bootstrap ticket for a directory that is found empty now.
-pub fn ticket() -> u64 {
+pub fn new_ticket() -> u64 {
     restore_time::ticket(clock::wall(), seed())
 }
 

@@ -8,17 +8,18 @@ use messages::{Boot, LogIndex, NodeKind};
 use states::Config;
 
 use super::{
-    Action, Creation, Directory, Exit, Fact, Found, Lifecycle, LifecycleSettings, Origin,
-    REPLACEMENT_INTERVAL, Start,
+    Action, CreateParameters, Directory, ExitReason, InspectedNode, Lifecycle, LifecycleEvent,
+    LifecycleSettings, Origin, REPLACEMENT_INTERVAL, StartParameters,
 };
 use crate::lifecycle::bootstrap::{self, Bootstrapper};
 use crate::lifecycle::creation;
-use crate::lifecycle::takeover::{Marks, Stage};
+use crate::lifecycle::takeover::{Stage, TakeoverState};
 use crate::os::clock;
 use crate::storage::application::{self, Application};
 use crate::storage::format::snapshot;
 use crate::storage::{
-    self, DirectoryDisk, Disk, Expected, Identity, OpenError, Options, Superblock, Wal, WalError,
+    self, DirectoryDisk, Disk, ExpectedOwner, Identity, OpenError, Options, Superblock, Wal,
+    WalError,
 };
 
 /// Performs [`Action::Inspect`]. An empty directory that may bootstrap gets a ticket from `random`,
@@ -31,7 +32,7 @@ pub fn inspect(
     settings: &LifecycleSettings,
     random: u64,
 ) -> Result<Directory, OpenError> {
-    if let Some(succession) = &settings.marks.succession
+    if let Some(succession) = &settings.takeover_state.succession
         && (succession.is_under_way() || storage::cluster_of(disk) == Some(succession.from))
     {
         let last = if succession.stage == Stage::Leaving { end_of_log(disk) } else { LogIndex(0) };
@@ -45,7 +46,7 @@ pub fn inspect(
             bootstrapper.offer_kind(settings.kind);
             return Ok(Directory::Empty(Some(bootstrapper)));
         }
-        bootstrap::void_ticket(disk)?;
+        bootstrap::remove_ticket(disk)?;
     }
     let mut superblock = match (Superblock::read(disk), &settings.origin) {
         (Ok(superblock), _) => superblock,
@@ -63,8 +64,8 @@ pub fn inspect(
         }
         (Err(error), _) => return Err(error),
     };
-    let cluster = settings.origin.pinned().unwrap_or(superblock.identity.cluster);
-    superblock.check(disk, &Expected { cluster, name: settings.name.clone() })?;
+    let cluster = settings.origin.pinned_cluster().unwrap_or(superblock.identity.cluster);
+    superblock.check(disk, &ExpectedOwner { cluster, name: settings.name.clone() })?;
     let kind = superblock.has_started().then_some(superblock.kind);
     if kind.is_none() && superblock.kind != settings.kind.data_directory_kind() {
         superblock.assign(disk, settings.kind)?;
@@ -72,7 +73,7 @@ pub fn inspect(
     let Superblock { identity, first_level, incarnation, began, known_incarnations, .. } =
         superblock;
     let is_suspect = (known_incarnations.is_suspect() || storage::is_disputed(disk)?)
-        && !storage::is_wrong(disk)?;
+        && !storage::has_wrong_data(disk)?;
     let contradicts_list = if settings.is_standalone {
         has_other_voters(disk, &identity)?
     } else {
@@ -83,7 +84,7 @@ pub fn inspect(
     };
     let is_replacement = began != Boot(0);
     let is_newly_restored = kind.is_none() && !snapshot::all(disk)?.is_empty();
-    Ok(Directory::Intact(Found {
+    Ok(Directory::Intact(InspectedNode {
         identity,
         level: first_level.max(known_incarnations.level()),
         incarnation,
@@ -142,7 +143,7 @@ fn may_have_changed_members(disk: &impl Disk) -> Result<bool, OpenError> {
 /// If the disk fails, or the directory holds files of a node.
 pub fn create(
     disk: &mut impl Disk,
-    Creation { identity, level, replaces }: &Creation,
+    CreateParameters { identity, level, replaces }: &CreateParameters,
     options: &Options,
     seed: u64,
 ) -> Result<(), OpenError> {
@@ -161,7 +162,7 @@ pub fn prepare_hashed(
     path: &Path,
     identity: &Identity,
     options: &Options,
-) -> Result<Start, OpenError> {
+) -> Result<StartParameters, OpenError> {
     let Config { heartbeat, election, .. } = Config::default();
     let mut lifecycle = Lifecycle::new(LifecycleSettings {
         name: identity.name().to_owned(),
@@ -173,7 +174,7 @@ pub fn prepare_hashed(
         kind: NodeKind::Data,
         has_secret: false,
         has_peer_tls: false,
-        marks: Marks::default(),
+        takeover_state: TakeoverState::default(),
         replacement_interval: REPLACEMENT_INTERVAL,
         joins: false,
         capacity: u64::MAX,
@@ -193,12 +194,14 @@ pub fn prepare_hashed(
     let mut disk = DirectoryDisk::create(path)?;
     loop {
         let found = inspect(&mut disk, lifecycle.settings(), creation::seed())?;
-        for action in lifecycle.step((clock::now(), clock::wall()), Fact::Directory(found)) {
+        for action in
+            lifecycle.step((clock::now(), clock::wall()), LifecycleEvent::Directory(found))
+        {
             match action {
                 Action::Create(new) => create(&mut disk, &new, options, creation::seed())?,
                 Action::Start(start) => return Ok(start),
-                Action::Exit(Exit::Storage(error)) => return Err(error),
-                Action::Exit(Exit::Refused(why)) => {
+                Action::Exit(ExitReason::Storage(error)) => return Err(error),
+                Action::Exit(ExitReason::Refused(why)) => {
                     return Err(WalError::new(
                         path.display().to_string(),
                         "use",

@@ -6,9 +6,12 @@ use messages::{Boot, Level, NodeId, NodeKind};
 use states::Micros;
 
 use super::probe_round::ProbeRound;
-use super::{Action, Context, Creation, Exit, HostAnswer, Origin, Phase, Report, members, roles};
+use super::{
+    Action, Context, CreateParameters, ExitReason, HostAnswer, Origin, Phase, Report, members,
+    roles,
+};
 use crate::lifecycle::bootstrap::{self, Bootstrapper, Offer, Step};
-use crate::lifecycle::takeover::Marks;
+use crate::lifecycle::takeover::TakeoverState;
 use crate::os::log::Level::{Info, Warn};
 use crate::storage::{Identity, OpenError};
 
@@ -20,27 +23,27 @@ const INCARNATION_HEAD_START: u64 = 1024 << 32;
 #[expect(clippy::large_enum_variant, reason = "a round has one verdict")]
 enum Verdict {
     /// Create the directory, and perform this log action.
-    Create(Creation, Action),
+    Create(CreateParameters, Action),
     Wait(String),
     Refuse(String),
 }
 
 pub(super) fn enter(context: &mut Context, mut bootstrapper: Option<Bootstrapper>) -> Phase {
-    bootstrapper.iter_mut().for_each(|it| it.recall(context.settings.marks.agreed));
+    bootstrapper
+        .iter_mut()
+        .for_each(|it| it.set_agreed_cluster(context.settings.takeover_state.agreed));
     context.emptied_at = context.wall_time;
     match (&context.settings.origin, &bootstrapper) {
         (Origin::Hashed(identity), _) => {
             let (identity, level) = (identity.clone(), Level::NEWEST);
             // No peer is asked for this node's earlier incarnations, so the clock must exceed them.
             let replaces = Some(Boot::at(context.wall_time.0).max(Boot(INCARNATION_HEAD_START)));
-            return context.request_directory_change_and_reinspect(Action::Create(Creation {
-                identity,
-                level,
-                replaces,
-            }));
+            return context.request_directory_change_and_reinspect(Action::Create(
+                CreateParameters { identity, level, replaces },
+            ));
         }
         (_, None) if !context.settings.readmits => {
-            return context.exit(Exit::Storage(empty_directory_error(context)));
+            return context.exit(ExitReason::Storage(empty_directory_error(context)));
         }
         _ => offer(context, bootstrapper.as_ref(), "this node has no cluster yet".to_owned()),
     }
@@ -65,7 +68,7 @@ pub(super) fn decide(
             context.record_admission(false);
             Some(context.request_directory_change_and_reinspect(Action::Create(creation)))
         }
-        Verdict::Refuse(why) => Some(context.exit(Exit::Refused(why))),
+        Verdict::Refuse(why) => Some(context.exit(ExitReason::Refused(why))),
         Verdict::Wait(why) => {
             let why =
                 format!("{} is empty, and this node waits: {why}", context.settings.directory);
@@ -80,8 +83,11 @@ pub(super) fn decide(
 /// init` never bootstraps a cluster, but also makes an offer, so that it can take part in a
 /// recovery.
 fn offer(context: &mut Context, bootstrapper: Option<&Bootstrapper>, why: String) {
-    if let Some(agreed) = bootstrapper.and_then(Bootstrapper::agreed) {
-        context.set_marks(Marks { agreed: Some(agreed), ..context.settings.marks.clone() });
+    if let Some(agreed) = bootstrapper.and_then(Bootstrapper::agreed_cluster) {
+        context.set_takeover_state(TakeoverState {
+            agreed: Some(agreed),
+            ..context.settings.takeover_state.clone()
+        });
     }
     let settings = &context.settings;
     let offer = bootstrapper.map(|it| it.offer().clone()).unwrap_or_else(|| Offer {
@@ -122,7 +128,7 @@ fn bootstrap(
         };
         Some((host.name.clone(), answer))
     });
-    let step = match &context.settings.marks.succession {
+    let step = match &context.settings.takeover_state.succession {
         Some(succession) => Step::Join(succession.to),
         None => bootstrapper.decide(&answers.collect()),
     };
@@ -150,7 +156,7 @@ fn bootstrap(
             let text = format!(
                 "all members were empty, and have bootstrapped a cluster: this is {identity}"
             );
-            let creation = Creation { identity, level: Level::NEWEST, replaces: None };
+            let creation = CreateParameters { identity, level: Level::NEWEST, replaces: None };
             return Verdict::Create(creation, Action::Log(Info, text));
         }
     };
@@ -227,7 +233,7 @@ fn join(context: &Context, round: &ProbeRound, leader: &Report, node: NodeId) ->
     let identity = Identity { cluster: leader.cluster, node, members, joined: true };
     let text =
         format!("this node is new, and is requesting to join cluster {:016x}", leader.cluster.0);
-    let creation = Creation { identity, level: leader.level, replaces: None };
+    let creation = CreateParameters { identity, level: leader.level, replaces: None };
     Verdict::Create(creation, Action::Log(Info, text))
 }
 
@@ -274,7 +280,7 @@ fn replace(context: &mut Context, round: &ProbeRound, leader: &Report, node: Nod
         "{} was empty: the cluster is readmitting this node. It will vote once it has caught up",
         context.settings.directory
     );
-    let creation = Creation { identity, level: leader.level, replaces: Some(above) };
+    let creation = CreateParameters { identity, level: leader.level, replaces: Some(above) };
     Verdict::Create(creation, Action::Log(Warn, text))
 }
 

@@ -2,9 +2,9 @@
 //! node starts, and when it serves clients and reports ready.
 //!
 //! This is a pure state machine without I/O. A driver (the program, the library or the simulator)
-//! passes in [`Fact`]s and performs the returned [`Action`]s. The lifecycle must never count a node
-//! towards a quorum; only the `states` crate does that. A stale fact can therefore cost
-//! availability, but never an acknowledged write.
+//! passes in [`LifecycleEvent`]s and performs the returned [`Action`]s. The lifecycle must never
+//! count a node towards a quorum; only the `states` crate does that. A stale fact can therefore
+//! cost availability, but never an acknowledged write.
 //!
 //! ```text
 //!         bootstrap, join or readmission           no twin, right cluster
@@ -82,7 +82,8 @@ const STARTUP_GIVE_UP_BASE_TIMEOUT: Micros = Micros(3_000_000);
 
 /// The state machine that decides when a process creates its data directory, starts its node,
 /// quarantines damaged files, or exits. It does no I/O: a driver calls [`Lifecycle::step`] with
-/// each event, and performs the returned actions. The first event must be [`Fact::Directory`].
+/// each event, and performs the returned actions. The first event must be
+/// [`LifecycleEvent::Directory`].
 #[derive(Debug)]
 pub struct Lifecycle {
     phase: Phase,
@@ -130,7 +131,7 @@ struct Context {
     has_bootstrapped: bool,
     /// Whether the data directory disagrees with other nodes but may hold the only correct data. If
     /// such a directory is damaged, the process exits instead of quarantining it. See
-    /// [`Found::is_suspect`].
+    /// [`InspectedNode::is_suspect`].
     has_disputed_data: bool,
     /// When the node was last restarted to rebuild disputed data.
     rebuilt_at: Option<Time>,
@@ -148,8 +149,8 @@ struct Context {
     probe_rounds_started: u64,
     /// The response times seen from each host, so that later rounds wait longer for slow hosts.
     host_response_times: HostResponseTimes,
-    /// When the next [`Fact::Tick`] is due. While a round of status requests is in progress, that
-    /// round's deadline applies instead.
+    /// When the next [`LifecycleEvent::Tick`] is due. While a round of status requests is in
+    /// progress, that round's deadline applies instead.
     next_tick_at: Option<Time>,
     /// When another node last answered a status request, or when the current phase began if that is
     /// later.
@@ -172,7 +173,7 @@ impl Lifecycle {
     /// Creates the lifecycle of a process that has not inspected its data directory yet.
     pub fn new(settings: LifecycleSettings) -> Lifecycle {
         let mut context = Context {
-            cluster: settings.origin.pinned(),
+            cluster: settings.origin.pinned_cluster(),
             settings,
             was_member: false,
             last_found_cluster: None,
@@ -208,7 +209,8 @@ impl Lifecycle {
         self.context.removed_hosts.contains(name)
     }
 
-    /// Returns when the driver must next pass [`Fact::Tick`], or `None` if no timer is set.
+    /// Returns when the driver must next pass [`LifecycleEvent::Tick`], or `None` if no timer is
+    /// set.
     pub fn deadline(&self) -> Option<Time> {
         self.context
             .current_probe_round
@@ -219,21 +221,23 @@ impl Lifecycle {
 
     /// Advances the state machine by one event, and returns the resulting actions. The driver must
     /// perform them in order before it passes the next event.
-    pub fn step(&mut self, (now, wall): (Time, WallTime), fact: Fact) -> Vec<Action> {
+    pub fn step(&mut self, (now, wall): (Time, WallTime), fact: LifecycleEvent) -> Vec<Action> {
         (self.context.now, self.context.wall_time) = (now, wall);
         match fact {
-            Fact::Directory(directory) => self.on_directory_inspected(directory),
-            Fact::Tick(own) if self.context.current_probe_round.is_none() => self.on_tick(own),
-            Fact::Tick(_) => {}
-            Fact::Answer { round, address, answer } => {
+            LifecycleEvent::Directory(directory) => self.on_directory_inspected(directory),
+            LifecycleEvent::Tick(own) if self.context.current_probe_round.is_none() => {
+                self.on_tick(own)
+            }
+            LifecycleEvent::Tick(_) => {}
+            LifecycleEvent::Answer { round, address, answer } => {
                 self.context.on_answer(round, address, answer)
             }
-            Fact::StrayCall(call) => {
+            LifecycleEvent::StrayCall(call) => {
                 if let Phase::Running(running) = &mut self.phase {
                     running.stray_calls.push(call);
                 }
             }
-            Fact::Joined(result) => {
+            LifecycleEvent::Joined(result) => {
                 if let Phase::Running(running) = &mut self.phase {
                     running.on_joined(&mut self.context, result);
                 }
@@ -250,9 +254,9 @@ impl Lifecycle {
         let phase = match directory {
             Directory::Empty(bootstrapper) => empty_directory::enter(context, bootstrapper),
             Directory::Intact(found) => Phase::IntactDirectory(StartupChecks::new(context, found)),
-            Directory::Diverged(error) => context.exit(Exit::Storage(error)),
+            Directory::Diverged(error) => context.exit(ExitReason::Storage(error)),
             Directory::Damaged { error, .. } if context.has_disputed_data => {
-                context.exit(Exit::Storage(error))
+                context.exit(ExitReason::Storage(error))
             }
             Directory::Damaged { cluster, error } => quarantine::enter(context, cluster, error),
             Directory::Succeeded(last) => context.continue_succession(last),
@@ -358,7 +362,7 @@ impl Context {
     }
 
     /// Tells the driver to end the process. Returns the phase to enter.
-    fn exit(&mut self, why: Exit) -> Phase {
+    fn exit(&mut self, why: ExitReason) -> Phase {
         self.actions.push(Action::Exit(why));
         Phase::Exited
     }

@@ -12,18 +12,18 @@ use crate::group::outcomes::Program;
 use crate::group::outcomes::records::Records;
 use crate::group::outcomes::verifier::Verifier;
 use crate::group::server::ServerSettings;
-use crate::group::snapshots::{Replicated, meta_at_applied_index, restore};
+use crate::group::snapshots::{ReplicatedState, meta_at_applied_index, restore};
 use crate::machine::StateMachine;
 use crate::storage::format::snapshot;
 use crate::storage::retention::WithRetained;
-use crate::storage::{self, Damage, Disk, Inspection, OpenError, Reach, Verdict};
+use crate::storage::{self, Damage, Disk, Inspection, OpenError, ReadExtent, Verdict};
 
 /// The state that was rebuilt from a stopped node's directory.
-pub struct Survivor<M> {
+pub struct ReplayedNode<M> {
     /// The log position and the membership that the state corresponds to.
     pub meta: SnapshotMeta,
     /// State machine and sessions after the last entry.
-    pub state: Replicated<M>,
+    pub state: ReplicatedState<M>,
 }
 
 /// Reads the directory of a stopped node. `machine` must be new. Entries after `until` are left
@@ -38,7 +38,7 @@ pub fn read<M: StateMachine>(
     cluster: ClusterId,
     machine: M,
     until: Option<LogIndex>,
-) -> Result<Survivor<M>, OpenError> {
+) -> Result<ReplayedNode<M>, OpenError> {
     read_as(disk, cluster, machine, until, None)
 }
 
@@ -51,7 +51,7 @@ pub fn read_application<M: StateMachine>(
     cluster: ClusterId,
     machine: M,
     program: Program,
-) -> Result<Survivor<M>, OpenError> {
+) -> Result<ReplayedNode<M>, OpenError> {
     read_as(disk, cluster, machine, None, Some(program))
 }
 
@@ -61,12 +61,12 @@ fn read_as<M: StateMachine>(
     machine: M,
     until: Option<LogIndex>,
     program: Option<Program>,
-) -> Result<Survivor<M>, OpenError> {
+) -> Result<ReplayedNode<M>, OpenError> {
     let mut found = storage::inspect(disk)?;
     if let Some(until) = until {
         let is_damaged = matches!(found.verdict, Verdict::Damaged(_));
         if is_damaged || found.snapshot.as_ref().is_some_and(|meta| meta.position.index > until) {
-            found = storage::inspect_from(disk, Reach::Index(until))?;
+            found = storage::inspect_from(disk, ReadExtent::Index(until))?;
         }
         if let Some(meta) = found.snapshot.as_ref().filter(|meta| meta.position.index > until) {
             let file = disk.describe(&snapshot::name(meta.position));
@@ -106,12 +106,12 @@ fn read_as<M: StateMachine>(
     apply_all(applier, &log, read)
 }
 
-impl<M: StateMachine> Survivor<M> {
+impl<M: StateMachine> ReplayedNode<M> {
     /// Applies further entries, such as those of an archive. They must continue the log.
     ///
     /// # Errors
     /// If the state machine fails.
-    pub fn advance(self, entries: Vec<Entry>) -> Result<Survivor<M>, OpenError> {
+    pub fn advance(self, entries: Vec<Entry>) -> Result<ReplayedNode<M>, OpenError> {
         let log = Log::recovered_after_snapshot(&self.meta, entries);
         let applier = Applier::new(self.state, Some(&self.meta));
         apply_all(applier, &log, |_| unreachable!("all entries are in memory"))
@@ -122,9 +122,9 @@ fn apply_all<M: StateMachine>(
     mut applier: Applier<M>,
     log: &Log,
     read: impl FnMut(DiskReadRange) -> Result<Vec<Entry>, storage::WalError>,
-) -> Result<Survivor<M>, OpenError> {
+) -> Result<ReplayedNode<M>, OpenError> {
     // Keep the usual apply budget, since each step is one transaction of an on-disk state machine.
     applier.apply_and_verify(log, ServerSettings::default().apply_budget, read)?;
     let meta = meta_at_applied_index(log, &applier).expect("the log holds what was applied");
-    Ok(Survivor { meta, state: applier.into_state() })
+    Ok(ReplayedNode { meta, state: applier.into_state() })
 }

@@ -7,7 +7,7 @@ use messages::{Boot, ClusterId, Contact, Level, NodeId};
 use states::{Micros, Time};
 
 use super::host_reachability::HostResponseTimes;
-use super::{Action, Context, Exit, HostAnswer, Phase, Report};
+use super::{Action, Context, ExitReason, HostAnswer, Phase, Report};
 use crate::os::log::Level::Warn;
 
 /// The minimum and maximum timeout of a round, unless a host is known to be slower. With TLS and
@@ -152,7 +152,7 @@ impl Context {
     ) -> Option<Phase> {
         let level = round.reports().map(|report| report.level).chain(own).max();
         let advice = round.outdated_host_advice().filter(|_| level < Some(Level::OLDEST_SERVED))?;
-        Some(self.exit(Exit::Refused(advice.to_owned())))
+        Some(self.exit(ExitReason::Refused(advice.to_owned())))
     }
 
     /// Begins a probe round in which no host has been asked yet.
@@ -176,7 +176,9 @@ impl Context {
         for host in self.settings.others.clone() {
             self.ask(host.address);
         }
-        for address in self.settings.marks.succession.clone().into_iter().flat_map(|it| it.hosts) {
+        for address in
+            self.settings.takeover_state.succession.clone().into_iter().flat_map(|it| it.hosts)
+        {
             self.ask(address);
         }
     }

@@ -9,7 +9,7 @@ use messages::{ClusterId, NodeId};
 use states::quorum;
 
 use super::probe_round::ProbeRound;
-use super::{Action, Context, Exit, Phase};
+use super::{Action, Context, ExitReason, Phase};
 use crate::os::log::Level::Error;
 use crate::storage::OpenError;
 
@@ -25,7 +25,7 @@ pub(super) fn enter(context: &mut Context, cluster: Option<ClusterId>, error: Op
     context.cluster = context.cluster.or(cluster);
     let is_ours = context.cluster.is_some_and(|own| cluster.is_none_or(|found| found == own));
     if !is_ours || !context.settings.readmits || context.settings.others.is_empty() {
-        return context.exit(Exit::Storage(error));
+        return context.exit(ExitReason::Storage(error));
     }
     context.actions.push(Action::Log(Error, format!("{error}: this node cannot start")));
     Phase::DamagedDirectory(error)
@@ -47,7 +47,7 @@ pub(super) fn decide(
             log_blocker(context, &blocker);
             None
         }
-        Some(_) => Some(context.exit(Exit::Storage(error.clone()))),
+        Some(_) => Some(context.exit(ExitReason::Storage(error.clone()))),
     }
 }
 
@@ -64,7 +64,7 @@ pub(super) fn find_blocker(context: &Context, round: &ProbeRound) -> Option<Quar
     let Some(leader) = round.leader() else {
         return Some(QuarantineBlocker::Temporary(round.why_no_leader().to_owned()));
     };
-    let Some(own) = leader.named(&context.settings.name) else {
+    let Some(own) = leader.member_named(&context.settings.name) else {
         return Some(QuarantineBlocker::Permanent("it is not a member"));
     };
     // The leader knows who has its log, but only the voter itself knows its current health.
@@ -72,7 +72,7 @@ pub(super) fn find_blocker(context: &Context, round: &ProbeRound) -> Option<Quar
         let report = round.reports().find(|report| report.node == voter);
         voter != own.node
             && leader.healthy.contains(&voter)
-            && report.is_some_and(|report| report.term == leader.term && report.is_sound())
+            && report.is_some_and(|report| report.term == leader.term && report.is_intact())
     };
     let why = if !quorum::is_majority(&leader.voters, is_healthy) {
         let healthy = leader.voters.iter().filter(|voter| is_healthy(**voter)).count();

@@ -10,10 +10,10 @@ use states::{Micros, Time};
 use super::host_reachability::MAX_SLOW_HOST_WAIT;
 use super::probe_round::ProbeRound;
 use super::stray_calls::StrayCalls;
-use super::takeover::Marks;
+use super::takeover::TakeoverState;
 use super::{
-    Action, Context, Found, HostAnswer, ListedHost, Origin, Phase, Report, Service, Standing,
-    Warning, bootstrap, quarantine, rebuild, takeover,
+    Action, Context, HostAnswer, InspectedNode, LifecycleStatus, ListedHost, Origin, Phase, Report,
+    ServiceState, Warning, bootstrap, quarantine, rebuild, takeover,
 };
 use crate::group::health::member_health::Integrity;
 use crate::os::log::Level::Warn;
@@ -58,10 +58,10 @@ pub(super) struct Running {
     /// Whether the cluster began with an empty state, and so is not one of several restored copies.
     began_empty: bool,
     next_successor_check: Time,
-    /// See [`Standing::unmigrated`]. Only nodes that use `Node::builder` answer status requests.
+    /// See [`LifecycleStatus::unmigrated`]. Only `Node::builder` nodes answer status requests.
     unmigrated: BTreeMap<NodeId, String>,
     pub stray_calls: StrayCalls,
-    standing: Standing,
+    lifecycle_status: LifecycleStatus,
 }
 
 #[derive(Debug)]
@@ -86,28 +86,28 @@ enum Joining {
 }
 
 impl Running {
-    pub fn new(context: &mut Context, found: &Found, round: &ProbeRound) -> Running {
+    pub fn new(context: &mut Context, found: &InspectedNode, round: &ProbeRound) -> Running {
         let identity = &found.identity;
-        let is_pinned = context.settings.origin.pinned().is_some();
+        let is_pinned = context.settings.origin.pinned_cluster().is_some();
         let leader = round.leader().cloned();
         let is_member = leader.as_ref().is_none_or(|leader| leader.member(identity.node).is_some());
         // Only the node's log tells whether it has to look for a successor first.
         let may_have_stopped =
-            context.settings.has_credentials() || context.settings.marks.stop.is_some();
+            context.settings.has_credentials() || context.settings.takeover_state.stop.is_some();
         let is_open = is_pinned && is_member && !may_have_stopped;
-        let service = if is_open { Service::Open } else { Service::Pending };
+        let service = if is_open { ServiceState::Open } else { ServiceState::Pending };
         let migrates =
             matches!(context.settings.origin, Origin::Bootstrap(_)) && has_hashed_ids(identity);
         let mut unmigrated = identity.members.clone();
         unmigrated.retain(|node, _| migrates && *node != identity.node);
-        let standing = Standing {
+        let lifecycle_status = LifecycleStatus {
             service,
             warning: None,
             unmigrated: unmigrated.values().cloned().collect(),
-            marks: context.settings.marks.clone(),
+            takeover_state: context.settings.takeover_state.clone(),
             lineage: None,
         };
-        context.actions.push(Action::Publish(standing.clone()));
+        context.actions.push(Action::Publish(lifecycle_status.clone()));
         let has_serving_peer =
             round.reports().any(|it| it.voters.contains(&it.node) && !it.takeover.is_closed);
         Running {
@@ -126,7 +126,7 @@ impl Running {
             next_successor_check: context.now,
             unmigrated,
             stray_calls: StrayCalls::new(&context.settings, found, has_serving_peer),
-            standing,
+            lifecycle_status,
         }
     }
 
@@ -250,7 +250,7 @@ impl Running {
         if own.integrity == Integrity::RebuildDue {
             return Some(rebuild::restart(context));
         }
-        let has_stopped = context.settings.marks.stop_of(own.cluster).is_some();
+        let has_stopped = context.settings.takeover_state.stop_of(own.cluster).is_some();
         if !own.integrity.needs_quarantine() || has_stopped {
             return None;
         }
@@ -268,10 +268,11 @@ impl Running {
             host.member_in(own).is_some()
                 || matches!(self.neighbours.get(&host.name), Some(Neighbour::Harmless))
         };
-        if context.settings.marks.unconfirmed.is_some()
+        if context.settings.takeover_state.unconfirmed.is_some()
             && (has_precedence(context, own) || context.settings.others.iter().all(is_harmless))
         {
-            context.set_marks(Marks { unconfirmed: None, ..context.settings.marks.clone() });
+            let state = context.settings.takeover_state.clone();
+            context.set_takeover_state(TakeoverState { unconfirmed: None, ..state });
         }
     }
 
@@ -287,7 +288,7 @@ impl Running {
             && self.started.is_some_and(|started| context.now < started + MAX_SLOW_HOST_WAIT)
     }
 
-    /// Publishes the standing if it has changed, and logs a new warning.
+    /// Publishes the lifecycle status if it has changed, and logs a new warning.
     pub fn publish(&mut self, context: &mut Context, own: &Report) {
         self.leader.take_if(|_| own.leader.is_some());
         let members = context.settings.others.iter().filter(|host| host.member_in(own).is_some());
@@ -298,50 +299,57 @@ impl Running {
         let (service, problem) = self.stray_calls.restrict(context, own, assessed);
         let problem = problem.or_else(|| rebuild::warning(context, own));
         let warning = problem.map(|(kind, text)| {
-            let known = self.standing.warning.as_ref().filter(|known| known.text == text);
+            let known = self.lifecycle_status.warning.as_ref().filter(|known| known.text == text);
             if known.is_none() {
                 context.actions.push(Action::Log(Warn, text.clone()));
             }
             Warning { kind, since: known.map_or(context.now, |known| known.since), text }
         });
         let unmigrated = self.unmigrated.values().cloned().collect();
-        let (marks, lineage) = (context.settings.marks.clone(), context.lineage(own));
-        let standing = Standing { service, warning, unmigrated, marks, lineage };
-        if standing != self.standing {
-            self.standing = standing.clone();
-            context.actions.push(Action::Publish(standing));
+        let (takeover_state, lineage) =
+            (context.settings.takeover_state.clone(), context.lineage(own));
+        let status = LifecycleStatus { service, warning, unmigrated, takeover_state, lineage };
+        if status != self.lifecycle_status {
+            self.lifecycle_status = status.clone();
+            context.actions.push(Action::Publish(status));
         }
     }
 
     /// Returns whether the node serves, and the kind and text of its most serious problem.
-    fn assess(&self, context: &Context, own: &Report) -> (Service, Option<(&'static str, String)>) {
+    fn assess(
+        &self,
+        context: &Context,
+        own: &Report,
+    ) -> (ServiceState, Option<(&'static str, String)>) {
         if let Some(warning) = context.takeover_warning(own) {
-            let successor = context.settings.marks.successor_of(own.cluster);
-            return (successor.map_or(Service::Open, |_| Service::OtherCluster), Some(warning));
+            let successor = context.settings.takeover_state.successor_of(own.cluster);
+            let service = successor.map_or(ServiceState::Open, |_| ServiceState::OtherCluster);
+            return (service, Some(warning));
         }
         let is_member = own.member(own.node).is_some();
         let has_removed = |leader: &Report| {
             leader.members_version > own.members_version && leader.member(own.node).is_none()
         };
         if is_member && self.leader.as_ref().is_some_and(has_removed) {
-            return (Service::Removed, Some(("no-member", REMOVED_WARNING.to_owned())));
+            return (ServiceState::Removed, Some(("no-member", REMOVED_WARNING.to_owned())));
         }
         let serves = has_precedence(context, own);
         let others = || context.settings.others.iter();
         let conflicts = others().filter_map(|host| self.conflict(context, host, own, serves));
         if let Some(Conflict { stops, kind, text }) = conflicts.min_by_key(|it| !it.stops) {
-            return (if stops { Service::OtherCluster } else { Service::Open }, Some((kind, text)));
+            let service = if stops { ServiceState::OtherCluster } else { ServiceState::Open };
+            return (service, Some((kind, text)));
         }
         if self.awaits_successor {
             let text = "a standby's host may run a successor of this cluster, so this node will not \
                         serve clients until that host has answered, or the attempt has timed out";
-            return (Service::OtherCluster, Some(("other-cluster", text.to_owned())));
+            return (ServiceState::OtherCluster, Some(("other-cluster", text.to_owned())));
         }
         let names = others().map(|host| host.name.as_str());
         let absent = Vec::from_iter(names.filter(|name| !self.seen_members.contains(*name)));
         let is_late = self.started.is_some_and(|started| context.now >= started + JOIN_GRACE);
         let problem = (is_member && is_late && !absent.is_empty()).then(|| {
-            let sites = context.settings.marks.sites(own.cluster, &own.sites);
+            let sites = context.settings.takeover_state.sites(own.cluster, &own.sites);
             let were_left = absent.iter().all(|name| sites.iter().any(|it| it.contains(*name)));
             let advice = match were_left && !own.superseded.is_empty() {
                 true => "They were left behind when this cluster replaced another: start them, and \
@@ -357,9 +365,10 @@ impl Running {
         });
         let problem = problem.or_else(|| self.unlisted_warning(context, own).filter(|_| is_member));
         let is_sure = serves && !self.may_be_superseded && !context.expects_successor(own);
-        let is_sure =
-            is_sure && (self.has_serving_peer || context.settings.marks.old_hosts.is_empty());
-        (if is_sure || self.has_probed { Service::Open } else { Service::Pending }, problem)
+        let is_sure = is_sure
+            && (self.has_serving_peer || context.settings.takeover_state.old_hosts.is_empty());
+        let is_open = is_sure || self.has_probed;
+        (if is_open { ServiceState::Open } else { ServiceState::Pending }, problem)
     }
 
     /// Returns the warning about members that the list omits. A configuration from `raft init` need
@@ -433,7 +442,7 @@ impl Running {
                 if own.superseded.contains(cluster)
                     && !own.has_heard(node, takeover::SUSPICIOUS_SILENCE) =>
             {
-                let (step, command) = match &context.settings.marks.plan {
+                let (step, command) = match &context.settings.takeover_state.plan {
                     Some(plan) if plan.upload.is_some() => {
                         ("", "complete the switch with `raft recover`")
                     }
@@ -476,7 +485,7 @@ struct Conflict {
 
 /// Returns whether listed hosts that are not members may have restored clusters of their own.
 fn is_unconfirmed(context: &Context, own: &Report) -> bool {
-    context.settings.marks.unconfirmed == Some(own.cluster)
+    context.settings.takeover_state.unconfirmed == Some(own.cluster)
 }
 
 /// Returns whether this node may serve even if a listed host is in another cluster: an operator has
@@ -485,7 +494,7 @@ fn has_precedence(context: &Context, own: &Report) -> bool {
     let settings = &context.settings;
     let listed = settings.others.iter().filter_map(|host| host.member_in(own)).chain([own.node]);
     let among = |nodes: &BTreeSet<NodeId>| listed.clone().filter(|it| nodes.contains(it)).count();
-    settings.origin.pinned().is_some()
+    settings.origin.pinned_cluster().is_some()
         || !own.superseded.is_empty()
         || 2 * among(&own.voters) > settings.others.len() + 1 - among(&own.standbys)
 }

@@ -9,8 +9,8 @@ use states::{Micros, Time};
 
 use super::probe_round::ProbeRound;
 use super::runtime_checks::Running;
-use super::takeover::Marks;
-use super::{Action, Context, Exit, Found, Origin, Phase, Start, roles};
+use super::takeover::TakeoverState;
+use super::{Action, Context, ExitReason, InspectedNode, Origin, Phase, StartParameters, roles};
 use crate::os::log::Level::Warn;
 
 /// Number of heartbeat intervals within which a leader hears a running follower.
@@ -22,7 +22,7 @@ const TWIN_CONFIRMATION_TIME: Micros = Micros(20_000_000);
 
 #[derive(Debug)]
 pub(super) struct StartupChecks {
-    found: Found,
+    found: InspectedNode,
     twin: Option<Twin>,
 }
 
@@ -36,7 +36,7 @@ struct Twin {
 }
 
 impl StartupChecks {
-    pub fn new(context: &mut Context, found: Found) -> StartupChecks {
+    pub fn new(context: &mut Context, found: InspectedNode) -> StartupChecks {
         context.cluster = Some(found.identity.cluster);
         context.was_member |= !found.identity.joined || found.is_replacement;
         context.has_disputed_data = found.is_suspect;
@@ -69,7 +69,7 @@ impl StartupChecks {
         };
         let refusal = self.refuse_role(context, round).or(refusal);
         if let Some(why) = refusal.or_else(|| self.refuse_twin(context, round)) {
-            return Some(context.exit(Exit::Refused(why)));
+            return Some(context.exit(ExitReason::Refused(why)));
         }
         if self.twin.is_some() {
             context.schedule_tick_in(pause);
@@ -79,7 +79,7 @@ impl StartupChecks {
     }
 
     fn start(&self, context: &mut Context, round: &ProbeRound) -> Phase {
-        let Found { identity, incarnation, .. } = self.found.clone();
+        let InspectedNode { identity, incarnation, .. } = self.found.clone();
         let is_rolled_back = round.has_counted_after(identity.node, incarnation);
         if is_rolled_back {
             let text = format!(
@@ -97,14 +97,17 @@ impl StartupChecks {
         context.learn_from_peers(identity.cluster, round);
         if self.found.is_newly_restored
             && !context.has_bootstrapped
-            && context.settings.origin.pinned().is_none()
+            && context.settings.origin.pinned_cluster().is_none()
         {
             let unconfirmed = Some(identity.cluster);
-            context.set_marks(Marks { unconfirmed, ..context.settings.marks.clone() });
+            context.set_takeover_state(TakeoverState {
+                unconfirmed,
+                ..context.settings.takeover_state.clone()
+            });
         }
         let running = Running::new(context, &self.found, round);
-        let is_detached = context.settings.marks.detaches(identity.cluster);
-        let start = Start { identity, above, is_rolled_back, is_detached, members };
+        let is_detached = context.settings.takeover_state.detaches(identity.cluster);
+        let start = StartParameters { identity, above, is_rolled_back, is_detached, members };
         context.actions.push(Action::Start(start));
         Phase::Running(running)
     }
@@ -165,10 +168,10 @@ impl StartupChecks {
         let foreign = || others.iter().filter_map(|host| round.foreign_cluster_at(&host.address));
         let theirs = foreign()
             .find(|id| 2 * foreign().filter(|other| other == id).count() > others.len() + 1)?;
-        let (marks, own) = (&context.settings.marks, self.found.identity.cluster);
+        let (takeover_state, own) = (&context.settings.takeover_state, self.found.identity.cluster);
         if (context.settings.has_secret && round.is_superseded(own))
             || round.is_superseded(theirs)
-            || marks.succession.as_ref().is_some_and(|it| it.from == theirs)
+            || takeover_state.succession.as_ref().is_some_and(|it| it.from == theirs)
         {
             return None;
         }

@@ -6,7 +6,7 @@
 use messages::NodeKind;
 use states::{Micros, Time};
 
-use super::{Context, Found, LifecycleSettings, Report, Service, bootstrap};
+use super::{Context, InspectedNode, LifecycleSettings, Report, ServiceState, bootstrap};
 use crate::transport::StrayCall;
 
 /// How long a starting node listens for stray calls before it serves. Nodes call an absent member
@@ -19,7 +19,7 @@ const QUIET_PERIOD: Micros = Micros(3_000_000);
 const STEP_DOWN_ELECTION_TIMEOUTS: u64 = 3;
 
 /// Whether a node serves, and the kind and text of its most serious problem.
-type Assessment = (Service, Option<(&'static str, String)>);
+type Assessment = (ServiceState, Option<(&'static str, String)>);
 
 #[derive(Debug)]
 pub(super) struct StrayCalls {
@@ -46,9 +46,13 @@ pub(super) struct StrayCalls {
 }
 
 impl StrayCalls {
-    pub fn new(settings: &LifecycleSettings, found: &Found, has_serving_peer: bool) -> StrayCalls {
+    pub fn new(
+        settings: &LifecycleSettings,
+        found: &InspectedNode,
+        has_serving_peer: bool,
+    ) -> StrayCalls {
         let may_yield = settings.has_credentials()
-            && settings.origin.pinned().is_none()
+            && settings.origin.pinned_cluster().is_none()
             && settings.kind != NodeKind::Witness
             && !found.identity.joined;
         StrayCalls {
@@ -85,16 +89,18 @@ impl StrayCalls {
         }
         let started = *self.started.get_or_insert(context.now);
         match given {
-            (Service::Open | Service::Pending, _)
+            (ServiceState::Open | ServiceState::Pending, _)
                 if self.is_conflict_permanent || self.last_call.is_some() =>
             {
-                (Service::OtherCluster, Some(("other-cluster", conflict_warning(own))))
+                (ServiceState::OtherCluster, Some(("other-cluster", conflict_warning(own))))
             }
-            (Service::Open, problem) if self.listens && context.now < started + LISTEN_PERIOD => {
-                (Service::Pending, problem)
+            (ServiceState::Open, problem)
+                if self.listens && context.now < started + LISTEN_PERIOD =>
+            {
+                (ServiceState::Pending, problem)
             }
             (service, problem) => {
-                self.is_new_and_empty &= service != Service::Open;
+                self.is_new_and_empty &= service != ServiceState::Open;
                 (service, problem)
             }
         }

@@ -7,25 +7,28 @@
 //! is first sent the state, and all hosts take part.
 //!
 //! All decisions are pure functions, so that they can be model-checked: a node's decisions are
-//! methods of [`Marks`], and those of `raft takeover` are in [`command`]. This file connects a
-//! node's decisions to the lifecycle. Must never act on a step before it is durable in the marks.
+//! methods of [`TakeoverState`], and those of `raft takeover` are in [`command`]. This file
+//! connects a node's decisions to the lifecycle. Must never act on a step before it is durable in
+//! the takeover state.
 
 pub mod command;
-mod marks;
 mod old_hosts;
 mod peer_reports;
 mod plan;
+mod takeover_state;
 
 use std::collections::BTreeSet;
 
 use messages::{ClusterId, Contact, Level, LogIndex, LogPosition, NodeId, NodeKind};
 use states::Micros;
 
-pub use self::marks::{Marks, Move, Receiver, Request, Stage, Stop, Succession};
-pub use self::peer_reports::Neighbour;
+pub use self::peer_reports::RunningNodeFacts;
 pub use self::plan::{Plan, Upload};
+pub use self::takeover_state::{Move, Receiver, Request, Stage, Stop, Succession, TakeoverState};
 use super::probe_round::ProbeRound;
-use super::{Action, Context, Creation, HostAnswer, Lifecycle, Lineage, Origin, Phase, Report};
+use super::{
+    Action, Context, CreateParameters, HostAnswer, Lifecycle, Lineage, Origin, Phase, Report,
+};
 pub use crate::group::health::report::TakeoverSummary as Summary;
 use crate::os::log::Level::Warn;
 
@@ -35,7 +38,7 @@ pub(super) const SUSPICIOUS_SILENCE: Micros = Micros(1_500_000);
 
 /// The node that gets a request, as its driver sees it.
 #[derive(Clone, Copy, Debug)]
-pub enum Addressee<'a> {
+pub enum RequestTarget<'a> {
     /// The node is running, and has this report and last log position.
     Running(&'a Report, LogPosition),
     /// The node is waiting with an empty directory, and offers this ticket.
@@ -51,16 +54,16 @@ impl Lifecycle {
     pub fn request(
         &mut self,
         request: Request,
-        addressee: Addressee,
+        request_target: RequestTarget,
         uploads: BTreeSet<u64>,
     ) -> Result<Vec<Action>, &'static str> {
         let settings = &self.context.settings;
-        let (cluster, own, last) = match (addressee, &self.phase) {
-            (Addressee::Running(own, last), _) => (own.cluster, Some(own), Some(last)),
-            (Addressee::Empty(ticket), Phase::EmptyDirectory(_)) => {
+        let (cluster, own, last) = match (request_target, &self.phase) {
+            (RequestTarget::Running(own, last), _) => (own.cluster, Some(own), Some(last)),
+            (RequestTarget::Empty(ticket), Phase::EmptyDirectory(_)) => {
                 (ClusterId(ticket.0), None, None)
             }
-            (Addressee::Empty(_), _) => return Err("this node is starting"),
+            (RequestTarget::Empty(_), _) => return Err("this node is starting"),
         };
         let receiver = Receiver {
             name: &settings.name,
@@ -71,10 +74,10 @@ impl Lifecycle {
             hosts: own.map(addresses).unwrap_or_default(),
             uploads,
         };
-        let marks = settings.marks.after(request, &receiver)?;
-        self.context.actions.push(Action::Mark(marks.clone()));
-        self.context.settings.marks = marks;
-        if self.context.settings.marks.is_moving(cluster) {
+        let takeover_state = settings.takeover_state.after_request(request, &receiver)?;
+        self.context.actions.push(Action::Mark(takeover_state.clone()));
+        self.context.settings.takeover_state = takeover_state;
+        if self.context.settings.takeover_state.is_moving(cluster) {
             self.context.adopt_succession();
             let phase = self.context.request_directory_change_and_reinspect(Action::Stop);
             self.enter_phase(phase);
@@ -89,23 +92,25 @@ fn addresses(report: &Report) -> Vec<String> {
     report.members.iter().map(|member| member.client.clone()).filter(|it| !it.is_empty()).collect()
 }
 
-fn neighbour(report: &Report, has_leader: bool) -> Neighbour<'_> {
+fn neighbour(report: &Report, has_leader: bool) -> RunningNodeFacts<'_> {
     let Report { cluster, superseded, voters, takeover: summary, .. } = report;
-    Neighbour { cluster: *cluster, superseded, voters: voters.len(), has_leader, summary }
+    RunningNodeFacts { cluster: *cluster, superseded, voters: voters.len(), has_leader, summary }
 }
 
 impl Context {
-    pub(super) fn set_marks(&mut self, marks: Marks) {
-        if marks != self.settings.marks {
-            self.settings.marks = marks.clone();
-            self.actions.push(Action::Mark(marks));
+    pub(super) fn set_takeover_state(&mut self, takeover_state: TakeoverState) {
+        if takeover_state != self.settings.takeover_state {
+            self.settings.takeover_state = takeover_state.clone();
+            self.actions.push(Action::Mark(takeover_state));
         }
     }
 
     /// Lets a recorded move to another cluster override the configuration, and forgets what was
     /// known about the old cluster.
     pub(super) fn adopt_succession(&mut self) {
-        let Some(Succession { to, votes, .. }) = self.settings.marks.succession else { return };
+        let Some(Succession { to, votes, .. }) = self.settings.takeover_state.succession else {
+            return;
+        };
         self.settings.origin = Origin::Bootstrap(Some(to));
         self.settings.kind = match self.settings.kind {
             NodeKind::Witness => NodeKind::Witness,
@@ -118,30 +123,32 @@ impl Context {
 
     /// Continues a move to another cluster for a directory whose log ends at `last`.
     pub(super) fn continue_succession(&mut self, last: LogIndex) -> Phase {
-        let (work, marks) = self.settings.marks.next_move(&self.settings.name, last);
+        let (work, takeover_state) =
+            self.settings.takeover_state.next_move(&self.settings.name, last);
         match work {
             None => {}
             Some(Move::Found(from, identity)) => self.actions.push(Action::Found(from, identity)),
             Some(Move::Enter(identity)) => {
-                let creation = Creation { identity, level: Level::OLDEST_SERVED, replaces: None };
+                let creation =
+                    CreateParameters { identity, level: Level::OLDEST_SERVED, replaces: None };
                 self.actions.extend([Action::Quarantine, Action::Create(creation)]);
             }
             Some(Move::Quarantine) => self.actions.push(Action::Quarantine),
             Some(Move::Return(cluster)) => self.actions.push(Action::Return(cluster)),
         }
-        self.set_marks(marks);
+        self.set_takeover_state(takeover_state);
         self.adopt_succession();
         self.actions.push(Action::Inspect);
         Phase::InspectingDirectory
     }
 
-    /// Updates the marks when an empty node is about to create its directory, or a joining node has
-    /// created it.
+    /// Updates the takeover state when an empty node is about to create its directory, or a joining
+    /// node has created it.
     pub(super) fn record_admission(&mut self, has_directory: bool) {
         let is_joining =
-            self.settings.marks.succession.as_ref().map(|it| it.stage == Stage::Joining);
+            self.settings.takeover_state.succession.as_ref().map(|it| it.stage == Stage::Joining);
         if is_joining == Some(has_directory) {
-            self.set_marks(self.settings.marks.after_admission());
+            self.set_takeover_state(self.settings.takeover_state.after_admission());
         }
     }
 
@@ -152,11 +159,12 @@ impl Context {
             self.successor_leaderless_since = self.now;
         }
         let is_late = self.now >= self.successor_leaderless_since + self.startup_give_up_timeout();
-        let marks = self.settings.marks.after_failed_join().filter(|_| is_late)?;
+        let takeover_state =
+            self.settings.takeover_state.after_failed_join().filter(|_| is_late)?;
         let text = "the cluster that this node was to join has no leader, so the node is switching \
              back to its earlier files";
         self.actions.push(Action::Log(Warn, text.to_owned()));
-        self.set_marks(marks);
+        self.set_takeover_state(takeover_state);
         self.adopt_succession();
         self.actions.push(Action::Inspect);
         Some(Phase::InspectingDirectory)
@@ -164,7 +172,7 @@ impl Context {
 
     /// Returns the initial members of `cluster`, if this node holds the plan that created it.
     pub(super) fn planned_members(&self, cluster: ClusterId) -> Vec<Contact> {
-        let plan = self.settings.marks.plan.as_ref().filter(|plan| plan.to == cluster);
+        let plan = self.settings.takeover_state.plan.as_ref().filter(|plan| plan.to == cluster);
         plan.into_iter().flat_map(Plan::members).cloned().collect()
     }
 
@@ -176,7 +184,7 @@ impl Context {
 
     /// Returns whether a round before the start has found a cluster that may stop this one.
     pub(super) fn may_be_replaced(&self, cluster: ClusterId, round: &ProbeRound) -> bool {
-        let left = self.settings.marks.succession.as_ref().map(|it| it.from);
+        let left = self.settings.takeover_state.succession.as_ref().map(|it| it.from);
         round.answers().any(|answer| {
             let HostAnswer::Report(its) = answer else { return false };
             let may_be_rival = left.is_some_and(|left| its.superseded.contains(&left));
@@ -205,11 +213,11 @@ impl Context {
         }
     }
 
-    /// Updates the marks from what the other nodes of this cluster report about takeovers.
+    /// Updates the takeover state from what the other nodes of this cluster report about takeovers.
     pub(super) fn learn_from_peers(&mut self, cluster: ClusterId, round: &ProbeRound) {
         if self.settings.has_secret {
             let peers = round.reports().map(|report| &report.takeover);
-            self.set_marks(self.settings.marks.after_peers(cluster, peers));
+            self.set_takeover_state(self.settings.takeover_state.after_peers(cluster, peers));
         }
     }
 
@@ -229,14 +237,16 @@ impl Context {
             _ => None,
         }));
         let own = neighbour(own, has_served && own.leader.is_some());
-        self.set_marks(self.settings.marks.after_round(own, &others));
+        self.set_takeover_state(self.settings.takeover_state.after_round(own, &others));
     }
 
     /// Stops this node if a host with other credentials has proved that it runs a successor.
     pub(super) fn yield_to_proof(&mut self, own: &Report, round: &ProbeRound) {
         for answer in round.answers() {
             if let HostAnswer::Successor(successor) = answer {
-                self.set_marks(self.settings.marks.after_proof(own.cluster, *successor));
+                self.set_takeover_state(
+                    self.settings.takeover_state.after_proof(own.cluster, *successor),
+                );
             }
         }
     }
@@ -244,7 +254,7 @@ impl Context {
     /// Returns what this node must be able to prove. It announces its cluster only when its report
     /// would stop the superseded ones, too.
     pub(super) fn lineage(&self, own: &Report) -> Option<Lineage> {
-        let summary = self.settings.marks.summary(own.cluster, own.last);
+        let summary = self.settings.takeover_state.summary(own.cluster, own.last);
         let mut superseded = own.superseded.clone();
         superseded.retain(|_| !summary.is_tentative && !summary.is_superseded);
         (self.expects_successor(own) || !own.superseded.is_empty())
@@ -254,8 +264,8 @@ impl Context {
     /// Returns the kind and text of the warning for a node that is stopped, or whose successor does
     /// not serve yet. The text names the step that the takeover has reached, and the next one.
     pub(super) fn takeover_warning(&self, own: &Report) -> Option<(&'static str, String)> {
-        let marks = &self.settings.marks;
-        let text = match marks.stop_of(own.cluster) {
+        let takeover_state = &self.settings.takeover_state;
+        let text = match takeover_state.stop_of(own.cluster) {
             Some(Stop { successor: Some(successor), .. }) => {
                 let next = match own.witnesses.contains(&own.node) {
                     true => "a start with an empty data directory",
@@ -270,7 +280,7 @@ impl Context {
             }
             Some(_)
                 if let Some(plan) =
-                    marks.accepted(own.cluster).filter(|it| it.upload.is_some()) =>
+                    takeover_state.accepted_plan(own.cluster).filter(|it| it.upload.is_some()) =>
             {
                 let command = if plan.continues_log() { "recover" } else { "restore --cluster" };
                 format!(
@@ -282,7 +292,7 @@ impl Context {
                         finish with `raft takeover --force`, or use `raft takeover --cancel`"
                 .to_owned(),
             None => {
-                let plan = marks.plan.as_ref().filter(|plan| plan.to == own.cluster);
+                let plan = takeover_state.plan.as_ref().filter(|plan| plan.to == own.cluster);
                 let plan = plan.filter(|plan| own.last <= plan.first_index())?;
                 let (step, command) = match plan.upload {
                     Some(_) => ("", "complete the switch with `raft recover`"),

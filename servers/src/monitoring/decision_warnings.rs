@@ -10,12 +10,12 @@ use crate::os::log::{info, warn};
 
 /// Warnings that were given and must not be repeated.
 #[derive(Debug, Default)]
-pub struct Notices {
+pub struct DecisionWarnings {
     /// Followers whose snapshot transfer was aborted, and that have not installed one since.
     given_up: BTreeSet<NodeId>,
 }
 
-impl Notices {
+impl DecisionWarnings {
     /// Returns the warning for a decision, if there is one. `name` returns the name that people use
     /// for a node.
     pub fn warning(
@@ -80,7 +80,7 @@ impl Notices {
 }
 
 /// Logs what happens to the members. `name` returns the name that people use for a node.
-pub fn tell(decision: &Decision, name: impl Fn(NodeId) -> String) {
+pub fn log_decision(decision: &Decision, name: impl Fn(NodeId) -> String) {
     match decision {
         Decision::HandsOver(to) => info!("transferring leadership to {}", name(*to)),
         Decision::LeadsOn(to) => warn!(

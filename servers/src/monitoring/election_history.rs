@@ -16,12 +16,12 @@ pub struct Event {
     /// The node's term after the event.
     pub term: Term,
     /// The kind of event.
-    pub what: Happened,
+    pub what: EventKind,
 }
 
 /// Kinds of events.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Happened {
+pub enum EventKind {
     /// The Raft core has made this decision.
     Decided(Decision),
     /// The node heard of this leader.
@@ -34,9 +34,9 @@ pub struct History(VecDeque<Event>);
 
 impl History {
     /// Adds a decision, unless it does not matter for who leads.
-    pub fn note(&mut self, at: WallTime, term: Term, decision: &Decision) {
+    pub fn record_decision(&mut self, at: WallTime, term: Term, decision: &Decision) {
         if affects_leadership(decision) {
-            self.add(Event { at, term, what: Happened::Decided(decision.clone()) });
+            self.add(Event { at, term, what: EventKind::Decided(decision.clone()) });
         }
     }
 

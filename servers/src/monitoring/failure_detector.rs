@@ -17,11 +17,11 @@ use crate::transport::Change;
 const SILENCE: Micros = Micros(2_500_000);
 
 /// The state of each member as one node sees it, including that node itself.
-pub type Presence = BTreeMap<NodeId, Seen>;
+pub type Presence = BTreeMap<NodeId, MemberState>;
 
 /// What a node sees of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Seen {
+pub struct MemberState {
     /// The member is not reached, is silent, or has wrong data.
     pub is_down: bool,
     /// The member's kind, which decides whose clients are sent to it.
@@ -40,7 +40,7 @@ pub(crate) struct FailureDetector {
 }
 
 impl FailureDetector {
-    pub fn note(&mut self, change: Change) {
+    pub fn record_change(&mut self, change: Change) {
         match change {
             Change::Found(peer) => self.connected.insert(peer),
             Change::Lost(peer) => self.connected.remove(&peer),
@@ -79,7 +79,7 @@ impl FailureDetector {
             return None;
         }
         let owned = all().map(|(id, (is_down, kind), sentinel)| {
-            (id, Seen { is_down, kind, sentinel: sentinel.map(str::to_owned) })
+            (id, MemberState { is_down, kind, sentinel: sentinel.map(str::to_owned) })
         });
         self.published = owned.collect();
         Some(self.published.clone())

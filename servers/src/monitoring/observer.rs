@@ -15,12 +15,12 @@ use states::{Decision, Log, Micros, Role, Time};
 pub use self::entry_trace::EntryTrace;
 pub use self::round_trips::RoundTrips;
 use self::round_trips::Stopwatch;
-pub use self::stages::Stages;
+pub use self::stages::StageDurations;
 use self::stages::Uncommitted;
 pub use self::steps::Step;
 use crate::group::server::Server;
 use crate::machine::StateMachine;
-use crate::monitoring::warnings::Facts;
+use crate::monitoring::warnings::PollInputs;
 use crate::transport::LinkFailure;
 
 /// Maximum number of steps that wait to be taken.
@@ -30,7 +30,7 @@ const MAX_TERMS: usize = 12;
 
 /// A summary of a node's Raft state after a turn.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Stand {
+pub struct RaftSummary {
     /// The name of the node's role.
     pub role: &'static str,
     /// The node's term.
@@ -66,7 +66,7 @@ pub struct Link {
 #[derive(Debug, Default)]
 pub struct Observer {
     /// The node's Raft state after its last turn.
-    pub stand: Stand,
+    pub stand: RaftSummary,
     /// The time of the node's last turn.
     pub turn: Time,
     /// When a node that does not lead will try an election, and its shortest time-out.
@@ -78,7 +78,7 @@ pub struct Observer {
     /// The last write that was traced to its end.
     pub trail: Option<EntryTrace>,
     /// Where the time of requests has gone.
-    pub stages: Stages,
+    pub stages: StageDurations,
     uncommitted: Uncommitted,
     following: Option<EntryTrace>,
     steps: VecDeque<Step>,
@@ -137,7 +137,7 @@ impl Observer {
     }
 
     /// Learns which peers are reached and how long syncs took, and adds the new round trips.
-    pub(crate) fn exchange_facts(&mut self, facts: &mut Facts) {
+    pub(crate) fn exchange_facts(&mut self, facts: &mut PollInputs) {
         self.stages.sync.add(&facts.syncs);
         self.links.retain(|id, _| facts.peers.contains_key(id));
         for (id, peer) in &mut facts.peers {
@@ -184,7 +184,7 @@ impl Observer {
         let snapshot = replica.snapshot().map(|meta| meta.position.index).unwrap_or_default();
         let [.., before] = self.stand.marks;
         let last = log.last().index;
-        self.stand = Stand {
+        self.stand = RaftSummary {
             role: state.role().name(),
             term: hard.term,
             vote: hard.voted_for,

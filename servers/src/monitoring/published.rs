@@ -116,7 +116,7 @@ impl Published {
     }
 
     /// Updates the node's election history.
-    pub(crate) fn remember(&self, change: impl FnOnce(&mut History)) {
+    pub(crate) fn update_history(&self, change: impl FnOnce(&mut History)) {
         change(&mut lock(&self.history));
     }
 

@@ -27,10 +27,10 @@ use states::{Decision, Micros, Time};
 use self::checks::View;
 use self::follower_lag::FollowerLag;
 use self::log_suppression::Episodes;
-pub(crate) use self::log_suppression::plain;
-use self::network_latency::Distances;
+pub(crate) use self::log_suppression::escape_control_characters;
+use self::network_latency::PeerRoundTrips;
 use self::sync_latency::SlowSyncs;
-use self::witness::{Consumption, WitnessFacts};
+use self::witness::{BudgetUsage, WitnessFacts};
 use crate::group::admission::Overload;
 use crate::group::api::{Status, Trouble};
 use crate::group::health::digests::MachineWarnings;
@@ -42,7 +42,7 @@ use crate::histogram::Histogram;
 use crate::machine::StateMachine;
 use crate::monitoring::observer::RoundTrips;
 use crate::peers::gate::{Gate, Refusal};
-use crate::peers::registry::Directory;
+use crate::peers::registry::PeerRegistry;
 use crate::storage::Writer;
 use crate::storage::retention::DiskUsage;
 use crate::transport::{self, Transport};
@@ -59,7 +59,7 @@ const MANY_CHANGES: usize = 12;
 
 /// A line for the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Notice {
+pub enum LogLine {
     /// A problem has lasted for a while.
     Wrong(String),
     /// A problem is over.
@@ -68,7 +68,7 @@ pub enum Notice {
 
 /// The inputs of one poll for problems, in addition to the node's status.
 #[derive(Clone, Debug, Default)]
-pub struct Facts {
+pub struct PollInputs {
     /// Facts about each other member.
     pub peers: BTreeMap<NodeId, Peer>,
     /// Reasons why frames were refused since the last poll.
@@ -123,10 +123,10 @@ pub struct Warnings {
     election: Micros,
     next_poll: Time,
     follower_lag: FollowerLag,
-    distances: Distances,
+    distances: PeerRoundTrips,
     disk: Disk,
     slow_syncs: SlowSyncs,
-    consumption: Consumption,
+    consumption: BudgetUsage,
     /// Peers that were heard at the last poll.
     heard: BTreeSet<NodeId>,
     /// Peers that are not reached, with the number of their frames when that began.
@@ -162,21 +162,21 @@ struct Disk {
     since: Time,
 }
 
-impl Facts {
+impl PollInputs {
     /// Gathers the facts of a running node. Takes the gate's refusals.
     pub fn gather<M: StateMachine>(
         server: &Server<M>,
         transport: &dyn Transport,
         gate: &mut Gate,
         writer: &Writer,
-    ) -> Facts {
+    ) -> PollInputs {
         let (replica, state) = (server.replica(), server.state());
         let peer = |id: NodeId| Peer {
             unreachable: transport.link_failure(id),
             needs_snapshot: state.needs_snapshot(id),
             round_trips: None,
         };
-        Facts {
+        PollInputs {
             peers: replica.membership().followers(replica.id).map(|id| (id, peer(id))).collect(),
             refused: gate.take_refusals(),
             disk_round: writer.loop_iteration_if_busy(),
@@ -184,7 +184,7 @@ impl Facts {
             syncs: writer.take_sync_latencies(),
             conditions: server.conditions(),
             integrity: server.integrity(),
-            differing: server.differing().clone(),
+            differing: server.differing_nodes().clone(),
             dispute: server.dispute(),
             machine: server.machine_warnings(),
             awaited_for_version: server.awaited_for_version(),
@@ -210,10 +210,10 @@ impl Warnings {
             election,
             next_poll: Time(0),
             follower_lag: FollowerLag::default(),
-            distances: Distances::default(),
+            distances: PeerRoundTrips::default(),
             disk: Disk::default(),
             slow_syncs: SlowSyncs::default(),
-            consumption: Consumption::default(),
+            consumption: BudgetUsage::default(),
             heard: BTreeSet::new(),
             unreached: BTreeMap::new(),
             end: LogPosition::ZERO,
@@ -231,7 +231,7 @@ impl Warnings {
     }
 
     /// Records a decision of the Raft core if it points to a problem.
-    pub fn note(&mut self, decision: &Decision) {
+    pub fn record_decision(&mut self, decision: &Decision) {
         match decision {
             Decision::Forgot(who, end) => drop(self.signs.recovering.insert(*who, *end)),
             Decision::SnapshotFailed(to) => drop(self.signs.given_up.insert(*to)),
@@ -250,13 +250,13 @@ impl Warnings {
     }
 
     /// Looks for problems and completes the status. Returns the lines to log.
-    pub fn look(
+    pub fn poll(
         &mut self,
         now: Time,
         status: &mut Status,
-        facts: &Facts,
-        directory: &Directory,
-    ) -> Vec<Notice> {
+        facts: &PollInputs,
+        directory: &PeerRegistry,
+    ) -> Vec<LogLine> {
         self.next_poll = now + POLL_INTERVAL;
         self.note_unreached(status, facts);
         // A node may be able to send but not receive, which an idle log does not reveal.
@@ -268,11 +268,11 @@ impl Warnings {
             let is_full = *id != status.id && facts.evidence.full.contains(id);
             self.signs.recovering.contains_key(id) || is_full || is_deaf(id)
         };
-        self.follower_lag.look(now, status, is_blocked);
-        self.distances.look(now, facts);
+        self.follower_lag.update(now, status, is_blocked);
+        self.distances.update(now, facts);
         self.slow_syncs.record_sample(now, &facts.syncs);
-        self.consumption.look(now, facts.witness.budget);
-        self.complete(status, facts.evidence.clone());
+        self.consumption.update(now, facts.witness.budget);
+        self.complete_status(status, facts.evidence.clone());
         if facts.disk_round != self.disk.round {
             self.disk = Disk { round: facts.disk_round, since: now };
         }
@@ -291,12 +291,12 @@ impl Warnings {
             is_log_unchanged: std::mem::replace(&mut self.end, status.last) == status.last,
             disk_busy_for: self.disk.round.map_or(Micros(0), |_| now - self.disk.since),
             role_changes: self.is_restless().then(|| self.changes.iter().sum()),
-            excessive_round_trip: self.distances.excess(status, self.election),
+            excessive_round_trip: self.distances.excessive_round_trip(status, self.election),
         };
         let findings = checks::all(&view);
         let heard = view.peers(true).map(|peer| peer.id).collect();
-        let notices = self.episodes.look(now, view.led_term(), findings);
-        self.present = self.episodes.present().into();
+        let notices = self.episodes.update(now, view.led_term(), findings);
+        self.present = self.episodes.active().into();
         status.troubles = Arc::clone(&self.present);
         (self.signs, self.heard) = (ProblemSigns::default(), heard);
         self.changes.push_back(0);
@@ -305,7 +305,7 @@ impl Warnings {
     }
 
     /// Adds the known problems, and what follows from them, to a status.
-    pub fn complete(&mut self, status: &mut Status, evidence: Evidence) {
+    pub fn complete_status(&mut self, status: &mut Status, evidence: Evidence) {
         // A full disk or a one-way link shows here before the log does.
         let lags = |node| self.follower_lag.keeps_up(node) == Some(false);
         status.replicates = status.replicates.map(|is_healthy| is_healthy && !lags(status.id));
@@ -328,7 +328,7 @@ impl Warnings {
         self.judged.as_ref().map(|(situation, _)| situation)
     }
 
-    fn note_unreached(&mut self, status: &Status, facts: &Facts) {
+    fn note_unreached(&mut self, status: &Status, facts: &PollInputs) {
         let is_unreached = |id| facts.peers.get(&id).is_some_and(|peer| peer.unreachable.is_some());
         let unreached = status.peers.iter().filter(|peer| is_unreached(peer.id));
         let before = std::mem::take(&mut self.unreached);

@@ -13,10 +13,10 @@ use crate::os::threads::{named, refusal, try_start};
 
 /// Maximum time to wait for a lookup whose result is needed. By default, the system's resolver
 /// waits 5 s for each name server that is down, tries up to three of them, and does all that twice.
-pub const SLOW_LOOKUP: Duration = Duration::from_secs(30);
+pub const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Result of a look-up: at least one address, none twice.
-pub type Found = io::Result<Vec<SocketAddr>>;
+pub type LookupResult = io::Result<Vec<SocketAddr>>;
 
 /// Returns whether this is `host:port`. A host with colons must be in brackets.
 pub fn is_address(address: &str) -> bool {
@@ -27,7 +27,7 @@ pub fn is_address(address: &str) -> bool {
 }
 
 /// Looks up the addresses of `host:port` without blocking.
-pub fn ask(address: &str) -> oneshot::Receiver<Found> {
+pub fn resolve_async(address: &str) -> oneshot::Receiver<LookupResult> {
     let (sender, answer) = oneshot::channel();
     if let Err((on_result, error)) = look_up(address, |found| drop(sender.send(found))) {
         on_result(Err(io::Error::other(refusal(&error))));
@@ -36,13 +36,13 @@ pub fn ask(address: &str) -> oneshot::Receiver<Found> {
 }
 
 /// Looks up the addresses of `host:port`, and blocks for at most `timeout`.
-pub fn resolve_within(address: &str, timeout: Duration) -> Found {
-    Lookup::start(address).wait(timeout).unwrap_or_else(|| Err(silent()))
+pub fn resolve_within(address: &str, timeout: Duration) -> LookupResult {
+    Lookup::start(address).wait(timeout).unwrap_or_else(|| Err(timeout_error()))
 }
 
 /// A lookup that continues when a wait for it has timed out.
 pub struct Lookup {
-    answer: oneshot::Receiver<Found>,
+    answer: oneshot::Receiver<LookupResult>,
     /// Disconnects when the lookup has ended.
     end: mpsc::Receiver<Infallible>,
 }
@@ -61,25 +61,25 @@ impl Lookup {
     }
 
     /// Blocks for at most `timeout`. Returns `None` if the lookup is still in progress.
-    pub fn wait(&mut self, timeout: Duration) -> Option<Found> {
+    pub fn wait(&mut self, timeout: Duration) -> Option<LookupResult> {
         let has_ended = self.end.recv_timeout(timeout) == Err(RecvTimeoutError::Disconnected);
-        has_ended.then(|| self.answer.try_recv().unwrap_or_else(|_| Err(silent())))
+        has_ended.then(|| self.answer.try_recv().unwrap_or_else(|_| Err(timeout_error())))
     }
 
     /// Returns a future for the result, which [`wait`](Lookup::wait) must not have returned yet.
-    pub fn into_answer(self) -> oneshot::Receiver<Found> {
+    pub fn into_answer(self) -> oneshot::Receiver<LookupResult> {
         self.answer
     }
 }
 
 /// Returns the error for a name server that does not answer.
-pub fn silent() -> io::Error {
+pub fn timeout_error() -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, "no name server answers")
 }
 
 /// Looks up an address on a new thread. A numeric address needs neither a thread nor a name server.
 /// Returns `on_result` if the system refuses the thread.
-fn look_up<F: FnOnce(Found) + Send + 'static>(
+fn look_up<F: FnOnce(LookupResult) + Send + 'static>(
     address: &str,
     on_result: F,
 ) -> Result<(), (F, io::Error)> {
@@ -94,7 +94,7 @@ fn look_up<F: FnOnce(Found) + Send + 'static>(
     .map(drop)
 }
 
-fn resolve(address: &str) -> Found {
+fn resolve(address: &str) -> LookupResult {
     let mut found: Vec<SocketAddr> = Vec::new();
     for address in address.to_socket_addrs()? {
         // If /etc/hosts has a host twice, the system returns it twice.

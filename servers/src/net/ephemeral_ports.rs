@@ -6,9 +6,9 @@ use std::ops::RangeInclusive;
 
 /// Returns a hint for the error that a port is in use, or an empty string if the system does not
 /// use the port for outgoing connections.
-pub fn about(address: &str) -> String {
+pub fn port_in_use_hint(address: &str) -> String {
     let port = address.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
-    port.and_then(range_with).map_or(String::new(), |range| {
+    port.and_then(range_containing).map_or(String::new(), |range| {
         let (first, last) = range.into_inner();
         format!(
             " (possibly by an outgoing connection: the ephemeral port range is {first} to {last}; \
@@ -20,7 +20,7 @@ pub fn about(address: &str) -> String {
 
 /// Returns the range of ports for outgoing connections if this port is in that range and not
 /// reserved.
-pub fn range_with(port: u16) -> Option<RangeInclusive<u16>> {
+pub fn range_containing(port: u16) -> Option<RangeInclusive<u16>> {
     let setting = |name| crate::os::kernel_file(format!("/proc/sys/net/ipv4/{name}"));
     let range = setting("ip_local_port_range")?;
     let mut numbers = range.split_whitespace().map_while(|number| number.parse::<u16>().ok());

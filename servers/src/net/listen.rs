@@ -14,7 +14,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
-use crate::net::dns::{self, Found, Lookup};
+use crate::net::dns::{self, Lookup, LookupResult};
 use crate::os::log::{info, warn};
 
 /// Maximum time that startup waits for a name to resolve.
@@ -28,17 +28,17 @@ const LOOKUP_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 const BACKLOG: i32 = 128;
 
 /// A function that sets options on a listening socket; accepted connections inherit them.
-pub type Prepare = fn(&net::TcpListener) -> io::Result<()>;
+pub type ConfigureSocket = fn(&net::TcpListener) -> io::Result<()>;
 
 /// An address at which the process listens before there is a runtime to accept connections.
 #[derive(Debug)]
-pub struct Claimed {
+pub struct BoundAddress {
     address: String,
-    prepare: Prepare,
+    prepare: ConfigureSocket,
     /// Empty while the name cannot be looked up.
     sockets: Vec<net::TcpListener>,
     /// The first lookup, if it is still in progress.
-    lookup: Option<oneshot::Receiver<Found>>,
+    lookup: Option<oneshot::Receiver<LookupResult>>,
 }
 
 /// Accepts connections at every address of a name, once that is known.
@@ -50,7 +50,7 @@ pub struct Listeners {
     opening: Option<Pin<Box<dyn Future<Output = Vec<TcpListener>> + Send>>>,
 }
 
-impl Claimed {
+impl BoundAddress {
     /// Listens at all addresses of `host:port`. If the port is in use, tries again for a moment,
     /// since the system may have given it to an outgoing connection. A name that cannot be looked
     /// up yet is no error.
@@ -58,40 +58,41 @@ impl Claimed {
     /// # Errors
     /// `InvalidInput` if `address` is not `host:port`. Otherwise the system's error if another
     /// program has the port, or if no address can be used.
-    pub fn claim(address: &str, prepare: Prepare) -> io::Result<Claimed> {
-        Claimed::claim_by(address, prepare, bind_with_retries)
+    pub fn bind(address: &str, prepare: ConfigureSocket) -> io::Result<BoundAddress> {
+        BoundAddress::claim_by(address, prepare, bind_with_retries)
     }
 
-    /// Like [`Claimed::claim`], but does not wait for a port in use.
+    /// Like [`BoundAddress::bind`], but does not wait for a port in use.
     ///
     /// # Errors
-    /// As for [`Claimed::claim`].
-    pub fn claim_if_free(address: &str) -> io::Result<Claimed> {
-        Claimed::claim_by(address, |_| Ok(()), bind)
+    /// As for [`BoundAddress::bind`].
+    pub fn bind_if_free(address: &str) -> io::Result<BoundAddress> {
+        BoundAddress::claim_by(address, |_| Ok(()), bind)
     }
 
-    /// Like [`Claimed::claim_if_free`], but waits for the name, so that it listens when it returns.
+    /// Like [`BoundAddress::bind_if_free`], but waits for the name, so that it listens when it
+    /// returns.
     ///
     /// # Errors
-    /// As for [`Claimed::claim`], and if the name cannot be looked up.
-    pub fn claim_at_once(address: &str) -> io::Result<Claimed> {
-        let prepare: Prepare = |_| Ok(());
-        let sockets = bind(&dns::resolve_within(address, dns::SLOW_LOOKUP)?, prepare)?;
-        Ok(Claimed { address: address.to_owned(), prepare, sockets, lookup: None })
+    /// As for [`BoundAddress::bind`], and if the name cannot be looked up.
+    pub fn bind_without_retry(address: &str) -> io::Result<BoundAddress> {
+        let prepare: ConfigureSocket = |_| Ok(());
+        let sockets = bind(&dns::resolve_within(address, dns::LOOKUP_TIMEOUT)?, prepare)?;
+        Ok(BoundAddress { address: address.to_owned(), prepare, sockets, lookup: None })
     }
 
     fn claim_by(
         address: &str,
-        prepare: Prepare,
-        bind: fn(&[SocketAddr], Prepare) -> io::Result<Vec<net::TcpListener>>,
-    ) -> io::Result<Claimed> {
+        prepare: ConfigureSocket,
+        bind: fn(&[SocketAddr], ConfigureSocket) -> io::Result<Vec<net::TcpListener>>,
+    ) -> io::Result<BoundAddress> {
         if !dns::is_address(address) {
             return Err(io::ErrorKind::InvalidInput.into());
         }
         let mut lookup = Lookup::start(address);
         let found = lookup.wait(STARTUP_LOOKUP_TIMEOUT);
         let lookup = found.is_none().then(|| lookup.into_answer());
-        let sockets = match found.unwrap_or_else(|| Err(dns::silent())) {
+        let sockets = match found.unwrap_or_else(|| Err(dns::timeout_error())) {
             Ok(addresses) => bind(&addresses, prepare)?,
             Err(error) => {
                 warn!(
@@ -101,7 +102,7 @@ impl Claimed {
                 Vec::new()
             }
         };
-        Ok(Claimed { address: address.to_owned(), prepare, sockets, lookup })
+        Ok(BoundAddress { address: address.to_owned(), prepare, sockets, lookup })
     }
 
     /// Moves the sockets to a tokio runtime.
@@ -112,7 +113,7 @@ impl Claimed {
     /// # Panics
     /// Outside a tokio runtime with I/O and time enabled.
     pub fn listen(self) -> io::Result<Listeners> {
-        let Claimed { address, prepare, sockets, lookup } = self;
+        let BoundAddress { address, prepare, sockets, lookup } = self;
         let opening = sockets.is_empty().then(|| Box::pin(open(address, prepare, lookup)) as _);
         Ok(Listeners { sockets: adopt(sockets)?, turn: 0, opening })
     }
@@ -162,13 +163,13 @@ impl From<TcpListener> for Listeners {
 /// Tries until the name is known and its addresses can be used.
 async fn open(
     address: String,
-    prepare: Prepare,
-    mut lookup: Option<oneshot::Receiver<Found>>,
+    prepare: ConfigureSocket,
+    mut lookup: Option<oneshot::Receiver<LookupResult>>,
 ) -> Vec<TcpListener> {
     let mut last = String::new();
     loop {
-        let lookup = lookup.take().unwrap_or_else(|| dns::ask(&address));
-        let found = lookup.await.unwrap_or_else(|_| Err(dns::silent()));
+        let lookup = lookup.take().unwrap_or_else(|| dns::resolve_async(&address));
+        let found = lookup.await.unwrap_or_else(|_| Err(dns::timeout_error()));
         match found.and_then(|addresses| adopt(bind(&addresses, prepare)?)) {
             Ok(sockets) => {
                 info!("listening on {address}, which now resolves");
@@ -192,7 +193,7 @@ fn adopt(sockets: Vec<net::TcpListener>) -> io::Result<Vec<TcpListener>> {
 
 fn bind_with_retries(
     addresses: &[SocketAddr],
-    prepare: Prepare,
+    prepare: ConfigureSocket,
 ) -> io::Result<Vec<net::TcpListener>> {
     for _ in 1..BIND_ATTEMPTS {
         match bind(addresses, prepare) {
@@ -229,7 +230,7 @@ fn bind_both_families(address: SocketAddr) -> io::Result<net::TcpListener> {
 
 /// Listens at all addresses except those that this machine does not have. Fails if another program
 /// uses the port at one of them, or if no address is left.
-fn bind(addresses: &[SocketAddr], prepare: Prepare) -> io::Result<Vec<net::TcpListener>> {
+fn bind(addresses: &[SocketAddr], prepare: ConfigureSocket) -> io::Result<Vec<net::TcpListener>> {
     let mut sockets = Vec::new();
     let mut failure = io::Error::from(io::ErrorKind::NotFound);
     for address in addresses {

@@ -10,4 +10,4 @@ use std::time::Duration;
 
 /// Maximum time that a node allows for opening a connection to another node, and again for the
 /// handshake on it.
-pub const SLOW_CONNECTION: Duration = Duration::from_secs(10);
+pub const MAX_CONNECT_TIME: Duration = Duration::from_secs(10);

@@ -8,16 +8,16 @@ use states::{Log, Time};
 use tokio::sync::oneshot::Sender;
 
 use crate::background::diskless_backup;
-use crate::background::pinned_snapshots::{HeldSnapshot, PartRequest};
+use crate::background::pinned_snapshots::{PartRequest, PinnedSnapshot};
 use crate::background::worker::Worker;
-use crate::group::admin::requests::{Done, NotDone, Order};
+use crate::group::admin::requests::{AdminError, AdminSuccess, Order};
 use crate::group::api::{Snapshot, SnapshotError};
 use crate::group::health::backups::CheckResult;
-use crate::group::health::digests::{NotVerified, Verified};
+use crate::group::health::digests::{VerifyError, VerifyOutcome};
 use crate::group::server::Server;
 use crate::machine::StateMachine;
 use crate::machine::defrag::Pass;
-use crate::node::committed::Committed;
+use crate::node::committed::CommittedEntries;
 use crate::os::threads::Threads;
 
 /// A request, with the channel for its answer.
@@ -26,7 +26,7 @@ pub enum AdminRequest {
     /// The positions of this number of the log's last entries.
     Tail(usize, Sender<Vec<LogPosition>>),
     /// The committed entries after an index.
-    Committed(Option<LogIndex>, Sender<Option<Committed>>),
+    Committed(Option<LogIndex>, Sender<Option<CommittedEntries>>),
     /// The number of nodes that hold a committed entry.
     Holders(LogIndex, Sender<usize>),
     /// A snapshot of what is applied now.
@@ -36,15 +36,15 @@ pub enum AdminRequest {
     /// An export at a deep check, so that it can be compared with the other nodes.
     CheckedExport(Sender<Result<Snapshot, SnapshotError>>),
     /// The digests of the deep check at an index, or of the newest.
-    Digests(Option<LogIndex>, Sender<Result<Option<CheckResult>, NotVerified>>),
+    Digests(Option<LogIndex>, Sender<Result<Option<CheckResult>, VerifyError>>),
     /// A snapshot of this cluster that is read from memory.
-    Diskless(ClusterId, Sender<HeldSnapshot>),
+    Diskless(ClusterId, Sender<PinnedSnapshot>),
     /// A request for [`StateMachine::act_locally`].
     Local(Vec<u8>, Sender<()>),
     /// A part of a snapshot's file.
     Part(PartRequest),
     /// An admin request to the leader.
-    Order(Order, Sender<Result<Done, NotDone>>),
+    Order(Order, Sender<Result<AdminSuccess, AdminError>>),
     /// A request for a leadership transfer, which any node accepts.
     Transfer,
     /// See [`Server::detach`].
@@ -54,7 +54,7 @@ pub enum AdminRequest {
     /// See [`Server::clear_removed_damage`].
     ClearRemovedDamage,
     /// A deep check of all nodes.
-    Verify(Sender<Result<Verified, NotVerified>>),
+    Verify(Sender<Result<VerifyOutcome, VerifyError>>),
     /// One defragmentation step with this many visits. The pass is sent back unless it is complete.
     Defragment(Pass, usize, Sender<Option<Pass>>),
 }
@@ -68,10 +68,10 @@ pub struct PendingAdminRequests {
     /// The exports that wait for a deep check.
     checked_exports: Vec<Sender<Result<Snapshot, SnapshotError>>>,
     /// The waiting requests to the leader, each with its number, which several may share.
-    admin_requests: Vec<(u64, Sender<Result<Done, NotDone>>)>,
+    admin_requests: Vec<(u64, Sender<Result<AdminSuccess, AdminError>>)>,
     /// The waiting deep checks, each with the time at which it was requested.
-    checks: Vec<(Time, Sender<Result<Verified, NotVerified>>)>,
-    diskless: Vec<(ClusterId, Sender<HeldSnapshot>)>,
+    checks: Vec<(Time, Sender<Result<VerifyOutcome, VerifyError>>)>,
+    diskless: Vec<(ClusterId, Sender<PinnedSnapshot>)>,
     /// Counts the backups from memory in progress: each holds a weak reference.
     backups: Arc<()>,
     backup_threads: Threads,
@@ -88,23 +88,23 @@ impl PendingAdminRequests {
     ) {
         match request {
             AdminRequest::Tail(count, to) => send(to, tail(server.replica().log(), count)),
-            AdminRequest::Committed(after, to) => send(to, Committed::of(server, after)),
+            AdminRequest::Committed(after, to) => send(to, CommittedEntries::of(server, after)),
             AdminRequest::Holders(index, to) => send(to, server.count_durable_replicas(index)),
-            AdminRequest::Snapshot(to) => match server.want_snapshot() {
+            AdminRequest::Snapshot(to) => match server.request_snapshot() {
                 Some(index) => self.snapshots.push((index, to)),
                 None => send(to, Err(SnapshotError::NothingApplied)),
             },
-            AdminRequest::Export(to) => match server.want_export() {
+            AdminRequest::Export(to) => match server.request_export() {
                 Some(index) => self.exports.push((index, to)),
                 None => send(to, Err(SnapshotError::NothingApplied)),
             },
             AdminRequest::CheckedExport(to) => {
-                server.want_checked_snapshot();
+                server.request_checked_snapshot();
                 self.checked_exports.push(to);
             }
             AdminRequest::Digests(index, to) => match server.compares_data() {
                 true => send(to, Ok(server.check_result(index))),
-                false => send(to, Err(NotVerified::Unsupported)),
+                false => send(to, Err(VerifyError::Unsupported)),
             },
             AdminRequest::Diskless(cluster, to) => self.diskless.push((cluster, to)),
             AdminRequest::Local(request, to) => self.local.push((request, to)),
@@ -190,7 +190,7 @@ impl PendingAdminRequests {
             }
         }
         for (asked, to) in std::mem::take(&mut self.checks) {
-            match server.verified(asked) {
+            match server.verify_outcome(asked) {
                 Some(verified) => send(to, Ok(verified)),
                 None => self.checks.push((asked, to)),
             }

@@ -27,9 +27,9 @@ pub struct Alarm {
 }
 
 impl Alarm {
-    /// Returns when `span` has passed. The future can be dropped before, and `ring` called again
+    /// Returns when `span` has passed. The future can be dropped before, and `sleep` called again
     /// with another span.
-    pub async fn ring(&mut self, span: Duration) {
+    pub async fn sleep(&mut self, span: Duration) {
         let mut now = Instant::now();
         let deadline = now + span;
         let sleep = self.sleep.get_or_insert_with(|| Box::pin(sleep_until(deadline)));

@@ -17,7 +17,7 @@ const MAX_POLL_TIME: Micros = Micros(60);
 const MIN_READ_ONLY_TIME: Micros = Micros(2_000);
 /// Maximum number of waiting or jointly answered requests at which the node still polls. More
 /// clients share the cost of waking, and need the processor themselves.
-pub const FEW: usize = 4;
+pub const MAX_REQUESTS: usize = 4;
 
 /// Decides when to busy-poll, from when the node last had other work and last answered a client.
 #[derive(Debug, Default)]
@@ -28,8 +28,8 @@ pub struct BusyPolling {
 
 impl BusyPolling {
     /// Records what kind of work a turn has produced.
-    pub fn note(&mut self, now: Time, is_other_work: bool, answers: usize) {
-        if is_other_work || answers > FEW {
+    pub fn record_turn(&mut self, now: Time, is_other_work: bool, answers: usize) {
+        if is_other_work || answers > MAX_REQUESTS {
             self.worked = now;
         }
         if answers > 0 {
@@ -42,7 +42,7 @@ impl BusyPolling {
         let reads = waiting > 0 || now - self.answered < MAX_POLL_TIME;
         let polls = role == Role::Leader
             && reads
-            && waiting <= FEW
+            && waiting <= MAX_REQUESTS
             && now - self.worked > MIN_READ_ONLY_TIME;
         polls.then(|| now + MAX_POLL_TIME)
     }

@@ -18,7 +18,7 @@ use crate::group::server::{Event, Server};
 use crate::group::status::Leadership;
 use crate::machine::StateMachine;
 use crate::machine::disposal::dispose;
-use crate::monitoring::decision_warnings::Notices;
+use crate::monitoring::decision_warnings::DecisionWarnings;
 use crate::monitoring::failure_detector::FailureDetector;
 use crate::monitoring::warnings::Warnings;
 use crate::node::admin::PendingAdminRequests;
@@ -104,7 +104,7 @@ pub struct Driver<M> {
     /// node's incarnation at that time. Used to detect when the thread needs an update.
     last_keep_alive_inputs: (Option<Envelope>, Option<NodeId>, Boot),
     /// Produces log warnings about replication to followers, and suppresses repeats.
-    replication_warnings: Notices,
+    replication_warnings: DecisionWarnings,
     /// Detects lasting problems, and logs when each begins and ends.
     lasting_problem_warnings: Warnings,
     /// Decides when the event loop busy-polls instead of sleeping, to reduce read latency.
@@ -135,7 +135,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             admin_requests: PendingAdminRequests::default(),
             last_connected_membership: Arc::default(),
             last_keep_alive_inputs: Default::default(),
-            replication_warnings: Notices::default(),
+            replication_warnings: DecisionWarnings::default(),
             lasting_problem_warnings,
             busy_polling: BusyPolling::default(),
             failure_detector: FailureDetector::default(),
@@ -199,7 +199,7 @@ impl<M: StateMachine + 'static> Driver<M> {
                 self.parts.server.stop_accepting_requests();
                 let is_drained = self.parts.server.is_drained() || now() >= shutdown.deadline();
                 let is_saved = is_drained && self.parts.server.save_state();
-                self.parts.background_worker.demand().note_awaited(now());
+                self.parts.background_worker.demand().note_client_waiting(now());
                 self.dispatch_outbox();
                 if is_saved {
                     return Ok(());
@@ -227,19 +227,20 @@ impl<M: StateMachine + 'static> Driver<M> {
         }
         let timeout = async {
             match span {
-                Some(span) => self.wakeup_timer.ring(span).await,
+                Some(span) => self.wakeup_timer.sleep(span).await,
                 None => pending().await,
             }
         };
         let news = async {
             tokio::select! {
                 biased;
-                () = self.parts.mailbox.news() => {}
+                () = self.parts.mailbox.wait_for_work() => {}
                 () = poll_fn(|cx| self.parts.transport.lock().poll_readable(cx)) => {}
                 () = timeout => {}
             }
         };
-        let waiting = self.parts.server.pending_request_count().max(self.reply_channels.callers());
+        let waiting =
+            self.parts.server.pending_request_count().max(self.reply_channels.caller_count());
         let until = self.busy_polling.until(now, self.last_reported_leadership.role, waiting);
         if busy_polling::wait(news, until).await {
             tokio::task::yield_now().await;
@@ -275,7 +276,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             self.admin_requests.add(request, &mut self.parts.server, &self.parts.background_worker);
         }
         if self.admin_requests.awaits_snapshot() {
-            self.parts.background_worker.demand().note_awaited(self.parts.server.now());
+            self.parts.background_worker.demand().note_client_waiting(self.parts.server.now());
         }
         let applied_at = self.apply_committed_entries()?;
         self.parts.server.check_machine()?;
@@ -304,16 +305,16 @@ impl<M: StateMachine + 'static> Driver<M> {
         if keep_alive_thread.begin_turn()? {
             server.note_busy(now());
         }
-        for report in background_worker.take()? {
+        for report in background_worker.take_results()? {
             match report {
                 WorkerReport::Event(event) => self.events.push(Event::Background(event)),
                 WorkerReport::Restored(meta, restored) => {
                     server.force_bookkeeping();
-                    server.restored(meta, restored);
+                    server.set_restored_state(meta, restored);
                 }
                 WorkerReport::SelfChecked(rebuilt) => {
                     server.force_bookkeeping();
-                    server.self_checked(rebuilt.map(|it| *it));
+                    server.on_self_check_result(rebuilt.map(|it| *it));
                 }
             }
         }
@@ -380,9 +381,9 @@ impl<M: StateMachine + 'static> Driver<M> {
         }
         let ended = now();
         if let Some(begun) = begun {
-            mailbox.published().observer().stages.apply.note(ended - begun);
+            mailbox.published().observer().stages.apply.record(ended - begun);
             if has_entries {
-                server.note_work(ended - begun);
+                server.add_apply_time(ended - begun);
             }
         }
         Ok(ended)
@@ -394,14 +395,12 @@ impl<M: StateMachine + 'static> Driver<M> {
         let DriverParts { server, keep_alive_thread, frame_codec, .. } = &self.parts;
         let sign = (server.keep_alive_envelope(), server.leadership().leader, server.incarnation());
         if sign != self.last_keep_alive_inputs {
-            let sealed = |to| {
-                Some((
-                    to,
-                    frame_codec.seal(server.incarnation(), to, Lane::Control, &[sign.0.clone()?]),
-                ))
+            let encode = |to| {
+                let (incarnation, envelopes) = (server.incarnation(), [sign.0.clone()?]);
+                Some((to, frame_codec.encode_frame(incarnation, to, Lane::Control, &envelopes)))
             };
             keep_alive_thread.set_frames(
-                server.keep_alive_recipients().into_iter().filter_map(sealed).collect(),
+                server.keep_alive_recipients().into_iter().filter_map(encode).collect(),
             );
             self.last_keep_alive_inputs = sign;
         }
@@ -453,7 +452,7 @@ impl<M: StateMachine + 'static> Driver<M> {
             .for_each(|it| mailbox.published().observer().on_decision(it));
         server.outbox().outcome_updates.drain(..).for_each(|update| outcome_file.update(&update));
         for task in std::mem::take(&mut server.outbox().tasks) {
-            background_worker.submit(task, || server.fresh());
+            background_worker.submit(task, || server.empty_state());
         }
         let sends = server.outbox().sends.take();
         let unsent = send_all(
@@ -471,14 +470,18 @@ impl<M: StateMachine + 'static> Driver<M> {
         for job in outbox.jobs.drain(..) {
             writer.submit(job);
         }
-        let callers = self.reply_channels.callers();
+        let callers = self.reply_channels.caller_count();
         for (token, outcome) in outbox.replies.drain(..) {
             self.reply_channels.answer(token, outcome);
         }
         for split in outbox.splits.drain(..) {
             self.reply_channels.split(split, &mut self.events);
         }
-        self.busy_polling.note(now, is_other_work, callers - self.reply_channels.callers());
+        self.busy_polling.record_turn(
+            now,
+            is_other_work,
+            callers - self.reply_channels.caller_count(),
+        );
         self.log_decisions();
     }
 

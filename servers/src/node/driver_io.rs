@@ -18,7 +18,7 @@ use crate::os::clock::{now, wall};
 use crate::os::log::{info, warn};
 use crate::peers::gate::Gate;
 use crate::storage::{WalError, Writer};
-use crate::transport::{Change, Lane, Sent, Transport};
+use crate::transport::{Change, Lane, SendResult, Transport};
 
 /// Maximum number of frames in one turn. More of them wait for the next.
 const MAX_FRAMES_PER_TURN: usize = 256;
@@ -78,13 +78,13 @@ impl TurnInputs for RealTurnInputs<'_> {
     fn change(&mut self) -> Option<Change> {
         let mut transport = self.transport.lock();
         let change = if self.drained { transport.change() } else { None };
-        change.inspect(|change| self.failure_detector.note(*change));
+        change.inspect(|change| self.failure_detector.record_change(*change));
         if let Some(Change::Lost(peer)) = change {
             self.mailbox.published().observer().on_lost(peer);
         }
         if let Some(Change::Found(peer)) = change {
             self.gate.directory.addresses.note_reached(peer);
-            let frame = self.gate.seal(self.incarnation, peer, Lane::Control, &[]);
+            let frame = self.gate.encode_frame(self.incarnation, peer, Lane::Control, &[]);
             // The send fails only if the connection was lost again.
             let _ = transport.send(peer, Lane::Control, frame);
         }
@@ -96,7 +96,7 @@ impl TurnInputs for RealTurnInputs<'_> {
         if !self.arrivals.is_empty() {
             let queue = &mut self.mailbox.published().observer().stages.queue;
             for (arrived, callers) in self.arrivals.drain(..) {
-                (0..callers).for_each(|_| queue.note(now - arrived));
+                (0..callers).for_each(|_| queue.record(now - arrived));
             }
         }
         (now, wall())
@@ -150,8 +150,8 @@ pub fn send_all<'a>(
     for parcel in parcels {
         let (to, lane, envelopes) = parcel;
         mailbox.published().observer().on_frame(true, *to, envelopes);
-        let frame = gate.seal(incarnation, *to, *lane, envelopes);
-        if transport.send(*to, *lane, frame) == Sent::Dropped {
+        let frame = gate.encode_frame(incarnation, *to, *lane, envelopes);
+        if transport.send(*to, *lane, frame) == SendResult::Dropped {
             dropped.push(parcel);
         }
     }
@@ -168,7 +168,7 @@ pub struct OutcomeChannels {
 
 impl OutcomeChannels {
     /// Returns the number of callers that wait. Several may share a batch.
-    pub fn callers(&self) -> usize {
+    pub fn caller_count(&self) -> usize {
         self.callers
     }
 

@@ -13,7 +13,7 @@ use messages::NodeId;
 use states::{Config, Micros};
 use tokio::runtime::Handle;
 
-use crate::group::apply::turn_deadline::Overtime;
+use crate::group::apply::turn_deadline::EndTurnFlag;
 use crate::os::clock::now;
 use crate::os::log::warn;
 use crate::os::panics::{Panic, catch, lock};
@@ -83,7 +83,7 @@ impl KeepAlive {
         activity: EventLoopActivity,
         &Config { heartbeat, election, .. }: &Config,
         (max_busy, client_timeout): (Micros, Micros),
-        overtime: Overtime,
+        end_turn_flag: EndTurnFlag,
     ) -> KeepAlive {
         // Keep-alives prevent elections and extend client timeouts, so they must precede both.
         let (heartbeat, timeout) =
@@ -112,7 +112,7 @@ impl KeepAlive {
                     (seen, since, has_warned) = (count, now(), false);
                     continue;
                 }
-                overtime.raise();
+                end_turn_flag.raise();
                 if now() < since + max_busy {
                     beats.was_busy.store(true, Relaxed);
                     let mut transport = transport.lock();

@@ -9,12 +9,12 @@ use messages::{ClusterId, Level, LogIndex, LogPosition, Operation};
 use states::Time;
 use tokio::sync::{Notify, oneshot, watch};
 
-use crate::background::pinned_snapshots::{HeldSnapshot, PartRequest};
-use crate::group::admin::levels::NotRaised;
-use crate::group::admin::requests::{Done, NotDone, Order};
+use crate::background::pinned_snapshots::{PartRequest, PinnedSnapshot};
+use crate::group::admin::levels::RaiseLevelError;
+use crate::group::admin::requests::{AdminError, AdminSuccess, Order};
 use crate::group::api::{Batch, Outcome, Snapshot, SnapshotError, Status};
 use crate::group::health::backups::CheckResult;
-use crate::group::health::digests::{NotVerified, Verified};
+use crate::group::health::digests::{VerifyError, VerifyOutcome};
 use crate::group::health::member_health::SelfCheck;
 use crate::group::requests::pending::Placement;
 use crate::group::status::Leadership;
@@ -22,7 +22,7 @@ use crate::machine::defrag::Pass;
 use crate::monitoring::published::Published;
 use crate::node::admin::AdminRequest;
 use crate::node::applied_feed::Feed;
-use crate::node::committed::Committed;
+use crate::node::committed::CommittedEntries;
 use crate::node::request_batching::{self, Caller, HangUp, Recipient};
 use crate::node::shutdown;
 use crate::os::clock::now;
@@ -146,13 +146,13 @@ impl Mailbox {
     }
 
     /// Returns the committed entries after an index, or `None` if the server has ended.
-    pub async fn committed(&self, after: Option<LogIndex>) -> Option<Committed> {
+    pub async fn committed(&self, after: Option<LogIndex>) -> Option<CommittedEntries> {
         self.ask(|answer| AdminRequest::Committed(after, answer)).await?
     }
 
     /// Returns the number of nodes that are known to hold a committed entry on their disks. A
     /// follower also asks the leader, so a later call may return a higher count.
-    pub async fn holders(&self, index: LogIndex) -> usize {
+    pub async fn durable_copy_count(&self, index: LogIndex) -> usize {
         self.ask(|answer| AdminRequest::Holders(index, answer)).await.unwrap_or(0)
     }
 
@@ -178,12 +178,15 @@ impl Mailbox {
 
     /// Returns a snapshot for a backup of this cluster. If the disk is full, it is read from
     /// memory.
-    pub async fn backup(&self, cluster: ClusterId) -> Result<HeldSnapshot, SnapshotError> {
+    pub async fn backup(&self, cluster: ClusterId) -> Result<PinnedSnapshot, SnapshotError> {
         self.hold_for_backup(self.snapshot().await, cluster).await
     }
 
     /// Like [`backup`](Mailbox::backup), but at a deep check, whose digests the backup must have.
-    pub async fn checked_backup(&self, cluster: ClusterId) -> Result<HeldSnapshot, SnapshotError> {
+    pub async fn checked_backup(
+        &self,
+        cluster: ClusterId,
+    ) -> Result<PinnedSnapshot, SnapshotError> {
         let taken =
             self.ask(AdminRequest::CheckedExport).await.unwrap_or(Err(SnapshotError::Stopped));
         self.hold_for_backup(taken, cluster).await
@@ -193,20 +196,20 @@ impl Mailbox {
     pub async fn digests(
         &self,
         index: Option<LogIndex>,
-    ) -> Result<Option<CheckResult>, NotVerified> {
-        self.ask(|to| AdminRequest::Digests(index, to)).await.unwrap_or(Err(NotVerified::Stopped))
+    ) -> Result<Option<CheckResult>, VerifyError> {
+        self.ask(|to| AdminRequest::Digests(index, to)).await.unwrap_or(Err(VerifyError::Stopped))
     }
 
     async fn hold_for_backup(
         &self,
         taken: Result<Snapshot, SnapshotError>,
         cluster: ClusterId,
-    ) -> Result<HeldSnapshot, SnapshotError> {
+    ) -> Result<PinnedSnapshot, SnapshotError> {
         match taken {
             Err(full @ SnapshotError::NoSpace) => {
                 self.ask(|to| AdminRequest::Diskless(cluster, to)).await.ok_or(full)
             }
-            taken => taken.map(HeldSnapshot::new),
+            taken => taken.map(PinnedSnapshot::new),
         }
     }
 
@@ -229,7 +232,7 @@ impl Mailbox {
     /// ended.
     pub async fn read_snapshot(
         &self,
-        held: &HeldSnapshot,
+        held: &PinnedSnapshot,
         offset: u64,
         length: usize,
     ) -> Option<Vec<u8>> {
@@ -242,17 +245,19 @@ impl Mailbox {
     ///
     /// # Errors
     /// If this node does not lead, or a member is not heard or runs an older program; see
-    /// [`NotRaised`] for the others.
-    pub async fn raise_level(&self) -> Result<Level, NotRaised> {
-        self.administer(Order::RaiseLevel).await.map(|_| Level::NEWEST).map_err(NotRaised::of)
+    /// [`RaiseLevelError`] for the others.
+    pub async fn raise_level(&self) -> Result<Level, RaiseLevelError> {
+        self.administer(Order::RaiseLevel).await.map(|_| Level::NEWEST).map_err(RaiseLevelError::of)
     }
 
     /// Submits an admin request to the leader, which this node must be, and waits for the result.
     ///
     /// # Errors
     /// If the admin request was not carried out, or it is not known whether it will be.
-    pub async fn administer(&self, order: Order) -> Result<Done, NotDone> {
-        self.ask(|answer| AdminRequest::Order(order, answer)).await.unwrap_or(Err(NotDone::Stopped))
+    pub async fn administer(&self, order: Order) -> Result<AdminSuccess, AdminError> {
+        self.ask(|answer| AdminRequest::Order(order, answer))
+            .await
+            .unwrap_or(Err(AdminError::Stopped))
     }
 
     /// Asks the leader, which may be this node, to transfer leadership. The result shows only in
@@ -284,8 +289,8 @@ impl Mailbox {
     ///
     /// # Errors
     /// If this node does not lead, cannot compare, or stops.
-    pub async fn verify(&self) -> Result<Verified, NotVerified> {
-        self.ask(AdminRequest::Verify).await.unwrap_or(Err(NotVerified::Stopped))
+    pub async fn verify(&self) -> Result<VerifyOutcome, VerifyError> {
+        self.ask(AdminRequest::Verify).await.unwrap_or(Err(VerifyError::Stopped))
     }
 
     /// Asks the server to stop. Clients' connections answer what they have read, and end. Then the
@@ -323,13 +328,13 @@ impl Mailbox {
     }
 
     /// Publishes that the node has exited. This is the last thing that its thread does.
-    pub(super) fn end(&self, result: Result<(), WalError>) {
+    pub(super) fn publish_exit(&self, result: Result<(), WalError>) {
         self.close(&result);
         self.shared.ended.send_replace(Some(result));
     }
 
     /// Tells the server that all clients' connections have ended.
-    pub fn leave(&self) {
+    pub fn note_clients_left(&self) {
         lock(&self.shared.queue).have_clients_left = true;
         self.wake();
     }
@@ -345,7 +350,7 @@ impl Mailbox {
     }
 
     /// Waits until there is something new. Only for the server.
-    pub async fn news(&self) {
+    pub async fn wait_for_work(&self) {
         self.shared.news.notified().await;
     }
 

@@ -8,15 +8,17 @@ use states::{Config, HardState, Log, Replica};
 use crate::group::apply::disk_machine::{self, OnDisk};
 use crate::group::apply::sessions::Sessions;
 use crate::group::server::{Server, ServerSettings};
-use crate::group::snapshots::{Replicated, restore};
+use crate::group::snapshots::{ReplicatedState, restore};
 use crate::machine::StateMachine;
 use crate::node::turn::Moment;
-use crate::peers::addresses::{Addresses, Configured};
+use crate::peers::addresses::{Addresses, ConfiguredAddresses};
 use crate::peers::gate::Gate;
-use crate::peers::registry::Directory;
+use crate::peers::registry::PeerRegistry;
 use crate::storage::format::snapshot::{self, Reader};
 use crate::storage::identity::has_hashed_ids;
-use crate::storage::{Disk, Fetcher, Identity, OUTCOMES, OpenError, Opened, Wal, WalError};
+use crate::storage::{
+    Disk, Fetcher, Identity, OUTCOMES, OpenError, OpenedDirectory, Wal, WalError,
+};
 
 /// A node before its first turn.
 pub struct LoadedServer<M, D: Disk> {
@@ -45,7 +47,7 @@ impl Preloaded {
     pub fn restore<M: StateMachine>(
         disk: &impl Disk,
         (cluster, position): (ClusterId, LogPosition),
-        mut replicated: Replicated<M>,
+        mut replicated: ReplicatedState<M>,
     ) -> (M, Preloaded) {
         let size = Reader::open(disk, &snapshot::name(position), cluster)
             .and_then(|mut reader| restore(&mut reader, &mut replicated).map(|()| reader.size()));
@@ -55,7 +57,7 @@ impl Preloaded {
 
 /// Restores the snapshot, or opens the database. Returns the size of the snapshot's file.
 fn load_machine<M: StateMachine, D: Disk>(
-    replicated: &mut Replicated<M>,
+    replicated: &mut ReplicatedState<M>,
     wal: &mut Wal<D>,
     log: &Log,
     snapshot: Option<&SnapshotMeta>,
@@ -92,9 +94,9 @@ fn load_machine<M: StateMachine, D: Disk>(
 /// # Errors
 /// If the state machine cannot restore the snapshot in the directory, or its database does not fit.
 pub fn load_server<M: StateMachine, D: Disk>(
-    opened: Opened<D>,
+    opened: OpenedDirectory<D>,
     settings: ServerSettings,
-    configured: BTreeMap<String, Configured>,
+    configured: BTreeMap<String, ConfiguredAddresses>,
     config: Config,
     seed: u64,
     machine: M,
@@ -105,15 +107,15 @@ pub fn load_server<M: StateMachine, D: Disk>(
 
 /// Like [`load_server`], for a machine that may hold a snapshot already.
 pub(super) fn load_preloaded<M: StateMachine, D: Disk>(
-    opened: Opened<D>,
+    opened: OpenedDirectory<D>,
     settings: ServerSettings,
-    configured: BTreeMap<String, Configured>,
+    configured: BTreeMap<String, ConfiguredAddresses>,
     config: Config,
     seed: u64,
     (machine, preloaded): (M, Option<Preloaded>),
     (now, wall): Moment,
 ) -> Result<LoadedServer<M, D>, OpenError> {
-    let Opened {
+    let OpenedDirectory {
         identity,
         first_level,
         incarnation,
@@ -176,7 +178,7 @@ pub(super) fn load_preloaded<M: StateMachine, D: Disk>(
     let is_original = !is_replacement && !has_hashed_ids(&identity);
     let initial_voters = is_original.then(|| identity.membership().voters);
     let addresses = Addresses::of(configured, &identity.members);
-    let address = addresses.called(identity.node).unwrap_or_default().to_owned();
+    let address = addresses.dialed_address(identity.node).unwrap_or_default().to_owned();
     let settings = ServerSettings {
         incarnation,
         known_incarnations,
@@ -198,7 +200,7 @@ pub(super) fn load_preloaded<M: StateMachine, D: Disk>(
     }
     server.has_unreported_tail_truncation = recovered.truncated_tail.is_some();
     let mut gate = Gate::new(identity.cluster, identity.node);
-    gate.directory = Directory::of(identity.members.clone());
+    gate.directory = PeerRegistry::of(identity.members.clone());
     gate.directory.addresses = addresses;
     Ok(LoadedServer { server, gate, incarnation, wal, identity })
 }

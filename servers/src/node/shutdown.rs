@@ -5,9 +5,9 @@ use std::time::Duration;
 use states::{Role, Time};
 
 use crate::group::api::{Status, Trouble};
-use crate::group::health::member_health::{SelfCheck, Unhealthy};
+use crate::group::health::member_health::{SelfCheck, UnhealthyReason};
 use crate::group::status::Leadership;
-use crate::monitoring::warnings::plain;
+use crate::monitoring::warnings::escape_control_characters;
 use crate::node::mailbox::Mailbox;
 use crate::storage::WalError;
 
@@ -61,7 +61,7 @@ pub(super) fn mark_stopped(
 ) -> Leadership {
     let text = match result {
         Ok(()) => "this node has stopped".to_owned(),
-        Err(error) => plain(&format!("this node has stopped: {error}")),
+        Err(error) => escape_control_characters(&format!("this node has stopped: {error}")),
     };
     status.troubles = [Trouble { kind: "stopped", about: None, lasts: 0, text }].into();
     (status.role, status.leader) = (Role::Follower, None);
@@ -70,6 +70,6 @@ pub(super) fn mark_stopped(
         (peer.matched, peer.level, peer.replicates) = (None, None, None);
         (peer.clock_ahead, peer.snapshot) = (None, None);
     }
-    check.readiness = Err(Unhealthy::Leaderless);
+    check.readiness = Err(UnhealthyReason::Leaderless);
     Leadership { role: status.role, term: status.term, leader: None }
 }

@@ -32,11 +32,12 @@ use crate::os::panics::{catch, catch_async};
 use crate::os::threads::{
     Interrupt, poll_outside, spawn_scoped_when_possible, spawn_when_possible,
 };
-use crate::peers::addresses::Configured;
+use crate::peers::addresses::ConfiguredAddresses;
 use crate::storage::format::snapshot;
 use crate::storage::retention::Policy;
 use crate::storage::{
-    self, DirectoryDisk, Disk, Expected, Identity, Opened, OutcomeFile, WalError, Writer,
+    self, DirectoryDisk, Disk, ExpectedOwner, Identity, OpenedDirectory, OutcomeFile, WalError,
+    Writer,
 };
 use crate::transport::{self, Network};
 
@@ -58,7 +59,7 @@ pub struct NodeSettings {
     /// The data directory, which must have been created before.
     pub directory: PathBuf,
     /// The node that the directory must belong to.
-    pub expected: Expected,
+    pub expected: ExpectedOwner,
     /// Whether the directory is an outdated copy, since other members know a later incarnation of
     /// the node. The node then does not vote until it has caught up.
     pub is_older: bool,
@@ -70,7 +71,7 @@ pub struct NodeSettings {
     pub network: Network,
     /// The members that the configuration lists, by name, if they may differ from those that the
     /// directory was created with, or have other addresses than the log records. Otherwise empty.
-    pub configured: BTreeMap<String, Configured>,
+    pub configured: BTreeMap<String, ConfiguredAddresses>,
     /// Configuration of the Raft core.
     pub config: Config,
     /// Settings of the server. Opening the data directory fills in those that it determines.
@@ -170,7 +171,7 @@ impl RunningNode {
                     // The panic may have come from the logger.
                     drop(catch(|| error!("this node has stopped: {error}")));
                 }
-                mailbox.end(result);
+                mailbox.publish_exit(result);
             } else if let Err(panic) = result {
                 drop(started.send(Err(StartError::System(io::Error::other(panic.error)))));
             }
@@ -276,7 +277,7 @@ where
     let mut disk = DirectoryDisk::open(&settings.directory).map_err(StartError::Storage)?;
     disk.interrupt = settings.interrupt.clone();
     let (opened, machine) = open(disk, &settings, machine)?;
-    let opened = Opened { is_older: settings.is_older, ..opened };
+    let opened = OpenedDirectory { is_older: settings.is_older, ..opened };
     run_opened((&runtime, activity), settings, opened, machine, serve, on_started)
 }
 
@@ -286,7 +287,7 @@ fn open<M: StateMachine>(
     disk: DirectoryDisk,
     settings: &NodeSettings,
     mut machine: M,
-) -> Result<(Opened<DirectoryDisk>, Starting<M>), StartError> {
+) -> Result<(OpenedDirectory<DirectoryDisk>, Starting<M>), StartError> {
     let NodeSettings { above, expected, log, .. } = settings;
     let (files, seed) = (disk.another(), rand::rng().next_u64());
     let open = move || storage::open_at(*above, disk, expected, log, seed);
@@ -313,7 +314,7 @@ fn open<M: StateMachine>(
 fn run_opened<M, D, F>(
     (runtime, activity): (&LocalRuntime, EventLoopActivity),
     settings: NodeSettings,
-    opened: Opened<DirectoryDisk>,
+    opened: OpenedDirectory<DirectoryDisk>,
     machine: Starting<M>,
     serve: D,
     on_started: impl FnOnce(Started),
@@ -364,7 +365,7 @@ where
         activity,
         config,
         (max_busy, client_timeout),
-        server.overtime(),
+        server.end_turn_flag(),
     );
     let driver = Driver::new(DriverParts {
         server,
@@ -381,7 +382,7 @@ where
     let serving = serve(mailbox.clone());
     let serve = runtime.spawn_local(async move {
         let served = catch_async(serving).await.inspect_err(|_| mailbox.stop());
-        mailbox.leave();
+        mailbox.note_clients_left();
         served
     });
     let ended = match settings.is_guest {

@@ -24,17 +24,17 @@ pub struct Threads(Arc<Mutex<Vec<JoinHandle<()>>>>);
 impl Threads {
     /// Starts a thread, unless the system refuses one.
     pub fn spawn(&self, name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
-        self.spawn_as(named(name), work)
+        self.spawn_with(named(name), work)
     }
 
     /// Runs work on a new thread, or on the caller's if the system refuses one.
     pub fn spawn_or_run(&self, thread: thread::Builder, work: impl FnOnce() + Send + 'static) {
-        try_start(work, |work| self.spawn_as(thread, move || work.take()()))
+        try_start(work, |work| self.spawn_with(thread, move || work.take()()))
             .unwrap_or_else(|(work, _)| work());
     }
 
     /// Like [`spawn`](Self::spawn), for a thread with further settings.
-    pub fn spawn_as(
+    pub fn spawn_with(
         &self,
         thread: thread::Builder,
         work: impl FnOnce() + Send + 'static,

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use messages::{Contact, Membership, NodeId};
 
-use crate::group::peers::Heard;
+use crate::group::peers::HeardPeer;
 
 /// Number of failures in a row after which even an address that has worked is given up. A node that
 /// restarts is back sooner.
@@ -26,7 +26,7 @@ const MAX_DIALLED_NODES: usize = 256;
 
 /// The addresses of a member in the configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Configured {
+pub struct ConfiguredAddresses {
     /// Where other nodes reach the member, `host:port`.
     pub peer: String,
     /// Where clients reach the member, `host:port`.
@@ -37,7 +37,7 @@ pub struct Configured {
 #[derive(Debug, Default)]
 pub struct Addresses {
     /// The configured addresses, by member name.
-    configured: BTreeMap<String, Configured>,
+    configured: BTreeMap<String, ConfiguredAddresses>,
     nodes: BTreeMap<NodeId, Candidates>,
 }
 
@@ -45,7 +45,7 @@ pub struct Addresses {
 #[derive(Debug, Default)]
 struct Candidates {
     logged: Option<Contact>,
-    configured: Option<Configured>,
+    configured: Option<ConfiguredAddresses>,
     announced: Vec<String>,
     /// The address that is currently dialled.
     called: String,
@@ -83,7 +83,7 @@ impl Candidates {
 impl Addresses {
     /// Begins with the configured addresses, by name, and the names that the data directory knows.
     pub fn of(
-        configured: BTreeMap<String, Configured>,
+        configured: BTreeMap<String, ConfiguredAddresses>,
         names: &BTreeMap<NodeId, String>,
     ) -> Addresses {
         let callee = |(node, name): (&NodeId, &String)| {
@@ -95,7 +95,7 @@ impl Addresses {
     }
 
     /// Returns the address at which a node is currently dialled.
-    pub fn called(&self, node: NodeId) -> Option<&str> {
+    pub fn dialed_address(&self, node: NodeId) -> Option<&str> {
         self.nodes.get(&node).map(|callee| callee.called.as_str())
     }
 
@@ -117,7 +117,10 @@ impl Addresses {
 
     /// Handles a node whose frames arrive. Returns the address at which to reconnect, if the node
     /// had none so far, or has not answered for long.
-    pub fn hear(&mut self, Heard { node, addresses, is_needed, is_deaf }: Heard) -> Option<&str> {
+    pub fn on_peer_heard(
+        &mut self,
+        HeardPeer { node, addresses, is_needed, is_deaf }: HeardPeer,
+    ) -> Option<&str> {
         if !self.nodes.contains_key(&node)
             && (addresses.is_empty() || self.nodes.len() >= MAX_DIALLED_NODES)
         {
@@ -159,7 +162,7 @@ impl Addresses {
     }
 
     /// Returns what the log and the configuration say of a node, if they differ.
-    pub fn difference(&self, node: NodeId) -> Option<(&Contact, &Configured)> {
+    pub fn difference(&self, node: NodeId) -> Option<(&Contact, &ConfiguredAddresses)> {
         let callee = self.nodes.get(&node)?;
         let (logged, configured) = (callee.logged.as_ref()?, callee.configured.as_ref()?);
         let is_same = (&logged.peer, &logged.client) == (&configured.peer, &configured.client);
@@ -179,13 +182,13 @@ impl Addresses {
     /// Gives the members the addresses at which they were found, so that clients are sent there. A
     /// node does not call itself: if its configuration is right about another node, the
     /// configuration is believed about the node itself.
-    pub fn correct(&self, members: &mut Arc<Membership>, own: NodeId) {
+    pub fn correct_members(&self, members: &mut Arc<Membership>, own: NodeId) {
         if !self.overrule(members) {
             return;
         }
         let corrected = |contact: &Contact| match self.difference(contact.node) {
             Some((_, configured)) if contact.node == own || self.is_overruled(contact.node) => {
-                let Configured { peer, client } = configured.clone();
+                let ConfiguredAddresses { peer, client } = configured.clone();
                 Contact { peer, client, ..contact.clone() }
             }
             _ => contact.clone(),

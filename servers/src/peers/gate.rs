@@ -8,7 +8,7 @@ use bytes::Bytes;
 use messages::{Boot, ClusterId, DecodeError, Envelope, NodeId, frame};
 
 use crate::group::server::Event;
-use crate::peers::registry::Directory;
+use crate::peers::registry::PeerRegistry;
 use crate::transport::Lane;
 
 /// Maximum number of different refusals that are kept for warnings.
@@ -20,8 +20,8 @@ pub struct Gate {
     cluster: ClusterId,
     own: NodeId,
     /// What is known of the other nodes.
-    pub directory: Directory,
-    refused: Refused,
+    pub directory: PeerRegistry,
+    refused: RefusalCounts,
     /// Refusals since they were last taken.
     refusals: BTreeSet<Refusal>,
     /// The sender and incarnation of the last frame that was dropped for its incarnation.
@@ -58,7 +58,7 @@ pub enum Refusal {
 /// Numbers of dropped frames by reason. A frame counts for one reason only: the one that was
 /// noticed first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Refused {
+pub struct RefusalCounts {
     /// Bytes that are not a frame, or a damaged one.
     pub garbage: u64,
     /// Frames of a format that this program does not know.
@@ -78,10 +78,10 @@ pub struct Refused {
     pub body: u64,
 }
 
-impl Refused {
+impl RefusalCounts {
     /// Returns the number of dropped frames, whatever the reason.
     pub fn total(&self) -> u64 {
-        let Refused {
+        let RefusalCounts {
             garbage,
             version,
             other_cluster,
@@ -103,7 +103,7 @@ impl Refused {
 }
 
 impl Refusal {
-    fn counter(self, refused: &mut Refused) -> &mut u64 {
+    fn counter(self, refused: &mut RefusalCounts) -> &mut u64 {
         match self {
             Refusal::Garbage => &mut refused.garbage,
             Refusal::Version => &mut refused.version,
@@ -123,8 +123,8 @@ impl Gate {
         Gate {
             cluster,
             own,
-            directory: Directory::default(),
-            refused: Refused::default(),
+            directory: PeerRegistry::default(),
+            refused: RefusalCounts::default(),
             refusals: BTreeSet::new(),
             outdated: None,
         }
@@ -152,7 +152,7 @@ impl Gate {
     }
 
     /// Encodes a frame from this node for the gate of `to`.
-    pub fn seal(
+    pub fn encode_frame(
         &self,
         incarnation: Boot,
         to: NodeId,
@@ -169,7 +169,7 @@ impl Gate {
     }
 
     /// Returns the numbers of frames dropped so far.
-    pub fn refused(&self) -> Refused {
+    pub fn refused(&self) -> RefusalCounts {
         self.refused
     }
 

@@ -27,7 +27,7 @@ pub enum LinkState {
 
 /// The nodes that the data directory or the log has named, or that have sent a frame.
 #[derive(Debug, Default)]
-pub struct Directory {
+pub struct PeerRegistry {
     nodes: BTreeMap<NodeId, Known>,
     /// The addresses at which the nodes are dialled.
     pub addresses: Addresses,
@@ -39,11 +39,11 @@ struct Known {
     incarnation: Boot,
 }
 
-impl Directory {
+impl PeerRegistry {
     /// Creates a directory of nodes with these names.
-    pub fn of(names: BTreeMap<NodeId, String>) -> Directory {
+    pub fn of(names: BTreeMap<NodeId, String>) -> PeerRegistry {
         let known = |(id, name)| (id, Known { name: Some(name), ..Known::default() });
-        Directory { nodes: names.into_iter().map(known).collect(), ..Directory::default() }
+        PeerRegistry { nodes: names.into_iter().map(known).collect(), ..PeerRegistry::default() }
     }
 
     /// Records a node's name and addresses from the log. Returns whether they have changed.
@@ -62,10 +62,12 @@ impl Directory {
         let mut calls = BTreeMap::new();
         let mut wanted = BTreeSet::from_iter(server.replica().membership().all());
         self.addresses.forget_announced();
-        for mut caller in server.callers() {
+        for mut caller in server.heard_peers() {
             caller.is_deaf &= link(caller.node) != LinkState::Trying;
             wanted.insert(caller.node);
-            calls.extend(self.addresses.hear(caller).map(|it| (caller.node, it.to_owned())));
+            calls.extend(
+                self.addresses.on_peer_heard(caller).map(|it| (caller.node, it.to_owned())),
+            );
         }
         wanted.retain(|node| !calls.contains_key(node) && link(*node) == LinkState::Failed);
         for node in wanted {
@@ -86,7 +88,7 @@ impl Directory {
     }
 
     /// Returns a node's name for messages, such as `node 2`.
-    pub fn node(&self, id: NodeId) -> String {
+    pub fn display_name(&self, id: NodeId) -> String {
         format!("node {}", self.name(id))
     }
 

@@ -18,8 +18,8 @@ use crate::storage::files::disk::Source;
 use crate::storage::format::snapshot::{self, Encoder, Reader};
 use crate::storage::{Damage, OpenError, WalError};
 
-pub use crate::storage::files::standalone_file::Growth;
-pub use crate::storage::files::standalone_file::LooseFile;
+pub use crate::storage::files::standalone_file::GrowingSize;
+pub use crate::storage::files::standalone_file::StandaloneFile;
 
 const LABEL: &[u8] = b"RAPP";
 /// Size of a label without the name, in bytes.
@@ -36,7 +36,7 @@ pub fn label(application: &str) -> Vec<u8> {
 ///
 /// # Errors
 /// If the file cannot be read, or its label was changed.
-pub fn take_label(file: &mut LooseFile) -> Result<Option<String>, OpenError> {
+pub fn take_label(file: &mut StandaloneFile) -> Result<Option<String>, OpenError> {
     let head = beginning(file, LABEL_HEAD + usize::from(u8::MAX));
     let head = head.map_err(|error| WalError::new(file.display_path(""), "read", error))?;
     if !head.starts_with(LABEL) {
@@ -57,7 +57,7 @@ pub fn take_label(file: &mut LooseFile) -> Result<Option<String>, OpenError> {
 ///
 /// # Errors
 /// If the file cannot be read, is not a snapshot, or has an unknown version or level.
-pub fn read(file: &LooseFile) -> Result<Reader<'_, LooseFile>, OpenError> {
+pub fn read(file: &StandaloneFile) -> Result<Reader<'_, StandaloneFile>, OpenError> {
     let reader = Reader::open_of(file, "", None)?;
     if reader.is_checkpoint() {
         let why = io::Error::other("it is a checkpoint, which does not contain the database");
@@ -70,7 +70,7 @@ pub fn read(file: &LooseFile) -> Result<Reader<'_, LooseFile>, OpenError> {
 ///
 /// # Errors
 /// If the file cannot be read.
-pub fn beginning(file: &LooseFile, length: usize) -> io::Result<Vec<u8>> {
+pub fn beginning(file: &StandaloneFile, length: usize) -> io::Result<Vec<u8>> {
     file.read_part("", 0, length)
 }
 

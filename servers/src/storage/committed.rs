@@ -8,7 +8,7 @@ use messages::{Entry, LogIndex, LogPosition};
 use states::DiskReadRange;
 
 use crate::storage::recovery::segment_ids;
-use crate::storage::segment_reader::Batches;
+use crate::storage::segment_reader::BatchReader;
 use crate::storage::{Disk, Fetcher};
 
 /// A reader, which remembers enough that consecutive reads scan no file twice.
@@ -50,7 +50,7 @@ impl CommittedLog {
 /// Finds where the terms begin between two entries. Scans only segments in which the term changes.
 fn term_starts(disk: &impl Disk, after: LogIndex, commit: LogPosition) -> Option<Vec<LogPosition>> {
     let ids = segment_ids(disk).ok()?.into_iter();
-    let segments = Vec::from_iter(ids.filter_map(|id| Batches::open(disk, id, || true).ok()));
+    let segments = Vec::from_iter(ids.filter_map(|id| BatchReader::open(disk, id, || true).ok()));
     let first = segments.iter().rposition(|segment| segment.head.last.index <= after)?;
     let (mut segments, mut starts) = (segments.into_iter().skip(first).peekable(), Vec::new());
     // Notes where the log ends, and returns whether that is in the last term. After a jump to another

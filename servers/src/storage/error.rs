@@ -83,7 +83,7 @@ pub struct Damage {
 /// The tail of the log that was truncated at startup. It lies beyond every recorded sync, so it
 /// looks like a torn write.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Cut {
+pub struct TruncatedTail {
     /// The file.
     pub file: String,
     /// Offset in the file at which the log now ends.
@@ -116,7 +116,7 @@ impl From<Panic> for WalError {
 impl OpenError {
     /// Returns the description of an error in a received file. It leaves out advice, since the data
     /// directory itself is intact.
-    pub(crate) fn of_received(&self) -> String {
+    pub(crate) fn describe_for_received_file(&self) -> String {
         match self {
             OpenError::Damaged(damage) => damage.to_string(),
             other => other.to_string(),
@@ -232,7 +232,7 @@ impl fmt::Display for Damage {
     }
 }
 
-impl fmt::Display for Cut {
+impl fmt::Display for TruncatedTail {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,

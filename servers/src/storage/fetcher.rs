@@ -9,7 +9,7 @@ use states::{DiskReadRange, EvictedEntries};
 
 use crate::storage::format::segment::SegmentId;
 use crate::storage::recovery::segment_ids;
-use crate::storage::segment_reader::{BatchStart, Batches};
+use crate::storage::segment_reader::{BatchReader, BatchStart};
 use crate::storage::{Disk, WalError};
 
 /// Number of read positions that are remembered: enough for several followers, each of which may go
@@ -67,7 +67,7 @@ impl Fetcher {
         let DiskReadRange { first: mut next, last, max_bytes } = piece;
         let (mut ids, mut found, mut size) = (segment_ids(disk).unwrap_or_default(), Vec::new(), 0);
         ids.retain(|id| self.last_segment.is_none_or(|last| id.sequence <= last));
-        let open = |id: &SegmentId| Batches::open(disk, *id, || true).ok();
+        let open = |id: &SegmentId| BatchReader::open(disk, *id, || true).ok();
         // Once an entry is written for the last time, the log never ends before it again.
         let is_before = |id| open(id).is_some_and(|it| it.head.last.index < next.index);
         for id in &ids[ids.iter().rposition(is_before).unwrap_or(0)..] {

@@ -28,7 +28,7 @@ pub struct Identity {
 
 /// The owner that a configuration expects a directory to have.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Expected {
+pub struct ExpectedOwner {
     /// The cluster.
     pub cluster: ClusterId,
     /// The node's name.

@@ -3,12 +3,13 @@
 use messages::{ClusterId, Entry, LogPosition, Membership, Payload, SnapshotMeta};
 use states::{EvictedEntries, HardState, WallTime};
 
-use crate::storage::format::segment::{HEAD, Head, SegmentId};
+use crate::storage::format::segment::{HEAD_BYTES, Head, SegmentId};
 use crate::storage::format::snapshot;
-use crate::storage::recovery::{self, Examined, Reach};
+use crate::storage::recovery::{self, ExaminedLog, ReadExtent};
 use crate::storage::retention::{self, WithRetained};
 use crate::storage::{
-    Cut, Damage, Disk, Fetcher, OpenError, Options, Superblock, WalError, is_disputed, is_wrong,
+    Damage, Disk, Fetcher, OpenError, Options, Superblock, TruncatedTail, WalError, has_wrong_data,
+    is_disputed,
 };
 
 /// The content of a data directory.
@@ -116,7 +117,7 @@ pub enum Verdict {
     /// The log is intact.
     Whole,
     /// Recovery truncates this tail of the log. No acknowledgement or vote depends on it.
-    Cut(Cut),
+    Cut(TruncatedTail),
     /// Bytes that were known to be durable are missing. The node does not start.
     Damaged(Damage),
 }
@@ -124,18 +125,18 @@ pub enum Verdict {
 /// Reads a data directory without changing it. Damage is part of the result; an error only means
 /// that the directory could not be read.
 pub fn inspect(disk: &impl Disk) -> Result<Inspection, OpenError> {
-    inspect_from(disk, Reach::Newest)
+    inspect_from(disk, ReadExtent::Newest)
 }
 
 /// Like [`inspect`]; the snapshot and the entries after it reach back as far as stated, into
 /// the retained log if need be.
-pub fn inspect_from(disk: &impl Disk, reach: Reach) -> Result<Inspection, OpenError> {
+pub fn inspect_from(disk: &impl Disk, reach: ReadExtent) -> Result<Inspection, OpenError> {
     let superblock = Superblock::read(disk);
     let recorded = superblock.as_ref().map_or(0, |superblock| superblock.synced);
     let examined =
         recovery::examine(disk, cluster_of(disk), reach, recorded, Options::DEFAULT.resident)?;
-    let is_wrong = is_wrong(disk)?;
-    let verdict = match (&examined.damage, examined.cut(disk)) {
+    let is_wrong = has_wrong_data(disk)?;
+    let verdict = match (&examined.damage, examined.tail_to_truncate(disk)) {
         (Some(damage), _) => Verdict::Damaged(damage.clone()),
         (None, Some(cut)) => Verdict::Cut(cut),
         (None, None) => Verdict::Whole,
@@ -143,7 +144,7 @@ pub fn inspect_from(disk: &impl Disk, reach: Reach) -> Result<Inspection, OpenEr
     let mut lost_history = None;
     let examined = with_history(disk, &examined, reach, &mut lost_history).unwrap_or(examined);
     let segments = segment_reports(&WithRetained::new(disk), &examined);
-    let Examined { hard_state, snapshot, entries, .. } = examined;
+    let ExaminedLog { hard_state, snapshot, entries, .. } = examined;
     let (evicted, entries) = entries.into_parts();
     Ok(Inspection {
         superblock,
@@ -162,11 +163,12 @@ pub fn inspect_from(disk: &impl Disk, reach: Reach) -> Result<Inspection, OpenEr
 /// Reads the log again, with the retained segments that lead up to it without damage.
 fn with_history(
     disk: &impl Disk,
-    live: &Examined,
-    reach: Reach,
+    live: &ExaminedLog,
+    reach: ReadExtent,
     lost: &mut Option<String>,
-) -> Option<Examined> {
-    if reach == Reach::Newest || !disk.list().ok()?.iter().any(|it| retention::is_history(it)) {
+) -> Option<ExaminedLog> {
+    if reach == ReadExtent::Newest || !disk.list().ok()?.iter().any(|it| retention::is_history(it))
+    {
         return None;
     }
     let (mut view, first_live) = (WithRetained::new(disk), live.segments.first()?.id.sequence);
@@ -191,7 +193,9 @@ pub fn cluster_of(disk: &impl Disk) -> Option<ClusterId> {
     }
     let mut clusters = disk.list().ok()?.into_iter().filter_map(|name| {
         if let Some(id) = SegmentId::parse(&name) {
-            return Some(Head::decode(&disk.read_at(&name, 0, HEAD).ok()?, id).ok()?.owner.cluster);
+            return Some(
+                Head::decode(&disk.read_at(&name, 0, HEAD_BYTES).ok()?, id).ok()?.owner.cluster,
+            );
         }
         snapshot::parse(&name)?;
         Some(snapshot::Reader::open_of(disk, &name, None).ok()?.cluster())
@@ -211,7 +215,7 @@ pub fn snapshot<D: Disk>(
     snapshot::Reader::open(disk, &retention::present_name(disk, &snapshot::name(position)), cluster)
 }
 
-fn segment_reports(disk: &impl Disk, examined: &Examined) -> Vec<SegmentReport> {
+fn segment_reports(disk: &impl Disk, examined: &ExaminedLog) -> Vec<SegmentReport> {
     let report = |segment: &recovery::Segment| SegmentReport {
         file: disk.describe(&segment.id.name()),
         sequence: segment.id.sequence,

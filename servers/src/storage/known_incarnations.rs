@@ -75,7 +75,7 @@ impl KnownIncarnations {
 
     /// Records that the promises of all earlier incarnations must be assumed lost. Returns whether
     /// anything has changed.
-    pub fn forget(&mut self) -> bool {
+    pub fn mark_promises_lost(&mut self) -> bool {
         let present = self.present();
         std::mem::replace(&mut self.forgotten, present) != present
     }
@@ -87,7 +87,7 @@ impl KnownIncarnations {
 
     /// Returns an incarnation of another node that the directory of that node has lost; `None` if
     /// it has lost none, as far as is known here.
-    pub fn missing(&self, node: NodeId, introduction: &HandshakeRequest) -> Option<Boot> {
+    pub fn lost_incarnation(&self, node: NodeId, introduction: &HandshakeRequest) -> Option<Boot> {
         let LastIncarnation { incarnation: newest, generation, .. } = *self.others.get(&node)?;
         let is_known = introduction.recent_incarnations.contains(&newest)
             || newest < introduction.incarnations_recovered_before
@@ -133,7 +133,7 @@ impl KnownIncarnations {
 
     /// Records how far the log of another node reaches, if an incarnation of it is known. Returns
     /// whether anything has changed.
-    pub fn note_kept(&mut self, node: NodeId, kept: LogPosition) -> bool {
+    pub fn record_log_end(&mut self, node: NodeId, kept: LogPosition) -> bool {
         let last = self.others.get_mut(&node).filter(|last| last.kept < kept);
         last.map(|last| last.kept = kept).is_some()
     }

@@ -39,10 +39,10 @@ pub mod wal;
 pub mod write_buffer;
 pub mod writer;
 
-pub use error::{Cut, Damage, OpenError, WalError};
+pub use error::{Damage, OpenError, TruncatedTail, WalError};
 pub use fetcher::Fetcher;
 pub use files::directory::sync as sync_directory;
-pub use files::directory::{make as create_directory, private_directory, private_file};
+pub use files::directory::{create_all as create_directory, private_directory, private_file};
 pub use files::directory_disk::DirectoryDisk;
 pub use files::disk::Disk;
 pub use files::in_place::needs_room_to_overwrite;
@@ -51,12 +51,12 @@ pub use files::outcome_file::{FileUpdate, OUTCOMES, OutcomeFile};
 pub use files::quarantine::quarantine_locked;
 pub use files::quarantine::{is_half_quarantined, quarantine};
 pub use files::unquarantine::{finish_unquarantine, unquarantine};
-pub use identity::{Expected, Identity, Owner};
+pub use identity::{ExpectedOwner, Identity, Owner};
 pub use inspect::{
     Inspection, SegmentReport, Verdict, cluster_of, inspect, inspect_from, snapshot,
 };
 pub use known_incarnations::{KnownIncarnations, LastIncarnation};
-pub use recovery::Reach;
+pub use recovery::ReadExtent;
 pub use superblock::Superblock;
 pub use wal::{Options, Recovered, Wal};
 pub use writer::{GroupCommit, Job, Writer, WriterResults};
@@ -75,7 +75,7 @@ pub const DISPUTED_DATA: &str = "disputed-data";
 
 /// A node's data directory after opening. Its content may only change through `wal`.
 #[derive(Debug)]
-pub struct Opened<D: Disk> {
+pub struct OpenedDirectory<D: Disk> {
     /// The node that the directory belongs to.
     pub identity: Identity,
     /// The level at which the cluster was created.
@@ -104,10 +104,10 @@ pub struct Opened<D: Disk> {
 /// Opens a node's data directory without a lower bound for the incarnation; see [`open_at`].
 pub fn open<D: Disk>(
     disk: D,
-    expected: &Expected,
+    expected: &ExpectedOwner,
     options: &Options,
     seed: u64,
-) -> Result<Opened<D>, OpenError> {
+) -> Result<OpenedDirectory<D>, OpenError> {
     open_at(Boot(0), disk, expected, options, seed)
 }
 
@@ -119,13 +119,13 @@ pub fn open<D: Disk>(
 pub fn open_at<D: Disk>(
     present: Boot,
     disk: D,
-    expected: &Expected,
+    expected: &ExpectedOwner,
     options: &Options,
     seed: u64,
-) -> Result<Opened<D>, OpenError> {
+) -> Result<OpenedDirectory<D>, OpenError> {
     let mut superblock = Superblock::read(&disk)?;
     superblock.check(&disk, expected)?;
-    let (is_wrong, is_disputed) = (is_wrong(&disk)?, is_disputed(&disk)?);
+    let (is_wrong, is_disputed) = (has_wrong_data(&disk)?, is_disputed(&disk)?);
     let (mut wal, recovered) = Wal::open(disk, superblock.identity.owner(), options, seed)?;
     let random = format::record::mix(seed) as u32;
     superblock.synced = wal.synced_offset();
@@ -134,7 +134,7 @@ pub fn open_at<D: Disk>(
     let Superblock { identity, first_level, incarnation, began, known_incarnations, kind, .. } =
         superblock;
     let is_replacement = began != Boot(0);
-    Ok(Opened {
+    Ok(OpenedDirectory {
         identity,
         first_level,
         incarnation,
@@ -150,7 +150,7 @@ pub fn open_at<D: Disk>(
 }
 
 /// Returns whether a majority was confirmed to hold other data than this directory.
-pub fn is_wrong(disk: &impl Disk) -> Result<bool, WalError> {
+pub fn has_wrong_data(disk: &impl Disk) -> Result<bool, WalError> {
     has_file(disk, WRONG_DATA)
 }
 
@@ -184,7 +184,7 @@ pub(crate) fn is_unused(disk: &impl Disk, name: &str) -> io::Result<bool> {
         None => Ok(name == superblock::NEW_FILE),
         Some(id) => {
             let bytes = disk.read(name)?;
-            let after_head = bytes.get(format::segment::HEAD..).unwrap_or(&[]);
+            let after_head = bytes.get(format::segment::HEAD_BYTES..).unwrap_or(&[]);
             Ok(id.sequence == 1 && after_head.iter().all(|byte| *byte == 0))
         }
     }

@@ -15,21 +15,21 @@ use std::collections::VecDeque;
 use messages::{Entry, LogIndex, LogPosition, SnapshotMeta, Term};
 use states::HardState;
 
-pub use self::base_snapshot::Reach;
+pub use self::base_snapshot::ReadExtent;
 pub(crate) use self::base_snapshot::examine;
 use self::entries::Entries;
-use crate::storage::files::disk::Blank;
-use crate::storage::format::record::{HEADER, Header, RecordFault, decode_records};
+use crate::storage::files::disk::InitialContent;
+use crate::storage::format::record::{HEADER_BYTES, Header, RecordFault, decode_records};
 use crate::storage::format::segment::{
-    HEAD, Head, HeadFault, SegmentId, VERSION, headers, padded, written,
+    HEAD_BYTES, Head, HeadFault, SegmentId, VERSION, headers, padded_end, written_end,
 };
 use crate::storage::format::snapshot;
 use crate::storage::write_buffer::PAGE;
-use crate::storage::{Cut, Damage, Disk, OpenError, Owner, WalError};
+use crate::storage::{Damage, Disk, OpenError, Owner, TruncatedTail, WalError};
 
 /// The state of a log on disk.
 #[derive(Clone, Debug)]
-pub(crate) struct Examined {
+pub(crate) struct ExaminedLog {
     /// The log's owner according to the first segment.
     pub(crate) owner: Option<Owner>,
     /// The segments that stay, in order.
@@ -68,11 +68,11 @@ pub(crate) struct Examined {
     pub(crate) damage: Option<Damage>,
 }
 
-impl Examined {
+impl ExaminedLog {
     /// Returns what must be cut off before the log can be used, or `None` if the log ends cleanly.
-    pub(crate) fn cut(&self, disk: &impl Disk) -> Option<Cut> {
+    pub(crate) fn tail_to_truncate(&self, disk: &impl Disk) -> Option<TruncatedTail> {
         let last = self.segments.last()?;
-        (self.trailing > 0 || !self.superfluous.is_empty()).then(|| Cut {
+        (self.trailing > 0 || !self.superfluous.is_empty()).then(|| TruncatedTail {
             file: disk.describe(&last.id.name()),
             offset: last.end,
             bytes: self.trailing,
@@ -91,13 +91,13 @@ pub(crate) struct Segment {
     /// Offset in the file at which the last batch ends.
     pub(crate) end: u64,
     /// What the file held when it was created.
-    pub(crate) blank: Blank,
+    pub(crate) blank: InitialContent,
 }
 
 impl Segment {
     /// Returns the offset in the file up to which zeros follow bytes that end at `end`.
-    pub(crate) fn padded(&self, end: u64) -> u64 {
-        padded(end, self.length, self.blank)
+    pub(crate) fn padded_end(&self, end: u64) -> u64 {
+        padded_end(end, self.length, self.blank)
     }
 }
 
@@ -118,7 +118,7 @@ enum Refused {
     Unsupported(OpenError),
 }
 
-fn examine_log(disk: &impl Disk, resident: usize) -> Result<Examined, OpenError> {
+fn examine_log(disk: &impl Disk, resident: usize) -> Result<ExaminedLog, OpenError> {
     let ids = segment_ids(disk)?;
     let mut reader = Reader::new(resident);
     let mut broken: Option<Break> = None;
@@ -192,7 +192,7 @@ pub(super) fn segment_ids(disk: &impl Disk) -> Result<Vec<SegmentId>, OpenError>
 
 /// The state of reading a log.
 struct Reader {
-    log: Examined,
+    log: ExaminedLog,
     /// The end of the last batch, and the reason why no other follows it there.
     stopped: Option<Break>,
 }
@@ -200,7 +200,7 @@ struct Reader {
 impl Reader {
     fn new(resident: usize) -> Reader {
         Reader {
-            log: Examined {
+            log: ExaminedLog {
                 owner: None,
                 segments: Vec::new(),
                 superfluous: Vec::new(),
@@ -238,7 +238,7 @@ impl Reader {
                 let (file, known) = (file.to_owned(), VERSION);
                 return Err(Refused::Unsupported(OpenError::Unsupported { file, version, known }));
             }
-            Err(HeadFault::Changed) if self.log.segments.is_empty() || bytes.len() < HEAD => {
+            Err(HeadFault::Changed) if self.log.segments.is_empty() || bytes.len() < HEAD_BYTES => {
                 // The first head is always durable: the node got its identity, or lost the older
                 // segments, only after that. And a file has its full length before it gets its
                 // name.
@@ -255,11 +255,11 @@ impl Reader {
         self.log.segments_with_max_index.push_back((id, LogIndex(0)));
         self.log.owner.get_or_insert(head.owner);
         self.log.proven = self.log.proven.max(head.synced);
-        self.log.end = head.base + HEAD as u64;
+        self.log.end = head.base + HEAD_BYTES as u64;
         let (end, what) = self
             .read_batches(&head, id, bytes)
             .map_err(|(offset, what)| damage(file, offset, what))?;
-        self.log.trailing = written(bytes, end, id, head.blank).saturating_sub(end) as u64;
+        self.log.trailing = written_end(bytes, end, id, head.blank).saturating_sub(end) as u64;
         self.log.segments.push(Segment {
             id,
             base: head.base,
@@ -300,7 +300,7 @@ impl Reader {
         let follows = id.sequence == sequence
             && head.base == self.log.end
             && head.chain == self.log.chain
-            && head.repeats(self.log.hard_state)
+            && head.repeats_state(self.log.hard_state)
             && head.last == self.log.last;
         if follows {
             Ok(())
@@ -326,7 +326,7 @@ impl Reader {
         id: SegmentId,
         bytes: &[u8],
     ) -> Result<(usize, &'static str), (u64, &'static str)> {
-        let mut at = HEAD;
+        let mut at = HEAD_BYTES;
         loop {
             let rest = &bytes[at..];
             let Some((mut header, chain)) = Header::decode(rest, id.salt) else {
@@ -335,17 +335,17 @@ impl Reader {
             if header.offset != head.base + at as u64 || header.chain != self.log.chain {
                 return Ok((at, "a batch does not follow the one before it"));
             }
-            let (reset, entries, generation) = match decode_records(&rest[HEADER..], header.records)
-            {
-                Ok(records) => records,
-                Err(RecordFault::Changed) => return Ok((at, "a batch is corrupt")),
-                Err(RecordFault::Unknown) => {
-                    return Err((at as u64, "it holds an entry that this version cannot read"));
-                }
-            };
+            let (reset, entries, generation) =
+                match decode_records(&rest[HEADER_BYTES..], header.records) {
+                    Ok(records) => records,
+                    Err(RecordFault::Changed) => return Ok((at, "a batch is corrupt")),
+                    Err(RecordFault::Unknown) => {
+                        return Err((at as u64, "it holds an entry that this version cannot read"));
+                    }
+                };
             header.hard_state.data_directory_generation = generation;
             self.take(&header, reset, entries).map_err(|what| (at as u64, what))?;
-            at += HEADER + header.records.length as usize;
+            at += HEADER_BYTES + header.records.length as usize;
             self.log.chain = chain;
             self.log.end = head.base + at as u64;
         }
@@ -392,7 +392,7 @@ impl Reader {
     }
 
     /// Decides between cutting off and damage ("The log's tail" in `docs/internals/design.md`).
-    fn conclude(mut self, broken: Option<Break>) -> Examined {
+    fn conclude(mut self, broken: Option<Break>) -> ExaminedLog {
         if self.log.proven > self.log.end {
             let at = broken.or(self.stopped).expect("a first segment was read");
             self.log.damage = Some(Damage { file: at.file, offset: at.offset, what: at.what });
@@ -407,7 +407,7 @@ fn damage(file: &str, offset: u64, what: &'static str) -> Refused {
 
 /// Adds entries, which replace everything from the first one's index on (paper, section 5.3). They
 /// may replace entries before the first segment that is left; only the last of those is known.
-fn splice(log: &mut Examined, entries: Vec<Entry>) -> Result<(), &'static str> {
+fn splice(log: &mut ExaminedLog, entries: Vec<Entry>) -> Result<(), &'static str> {
     let Some(first) = entries.first().map(|entry| entry.position) else { return Ok(()) };
     if first.index == LogIndex(0) || first.index > log.last.index.next() {
         return Err("there is a gap in the log");

@@ -22,7 +22,7 @@ use crate::storage::files::disk::{RETAINED, Volume};
 use crate::storage::format::segment::SegmentId;
 use crate::storage::format::snapshot::{self, Reader};
 use crate::storage::manifest::{Manifest, SharedManifest};
-use crate::storage::segment_reader::Batches;
+use crate::storage::segment_reader::BatchReader;
 use crate::storage::{Disk, OpenError, Options};
 
 /// The history takes at most the volume's size divided by this.
@@ -53,7 +53,7 @@ impl Policy {
 
 /// The inputs for retention decisions, which the node provides periodically.
 #[derive(Clone, Copy, Debug)]
-pub struct Outlook {
+pub struct RetentionInputs {
     /// The time by the monotonic clock.
     pub now: Time,
     /// The estimated size of the next snapshot, in bytes.
@@ -103,7 +103,7 @@ pub(super) struct Retention {
     recorded_gap: LogIndex,
     /// The older live snapshot, and since when it has been the fallback.
     fallback: Option<(LogPosition, Time)>,
-    pub outlook: Option<Outlook>,
+    pub outlook: Option<RetentionInputs>,
 }
 
 fn gap_name(index: LogIndex) -> String {
@@ -161,7 +161,7 @@ impl Retention {
     /// Erases what the plan does not keep. `drafted` bytes of the next snapshot are written.
     /// Returns `None` if the directory cannot be examined now.
     pub fn trim(&mut self, disk: &mut impl Disk, drafted: u64) -> Option<DiskUsage> {
-        let (Outlook { now, snapshot }, policy) = (self.outlook?, self.options.retention);
+        let (RetentionInputs { now, snapshot }, policy) = (self.outlook?, self.options.retention);
         let manifest = self.manifest.lock().clone();
         let names = BTreeSet::from_iter(disk.list().ok()?);
         let mut inventory = self.inventory(disk, &names, &manifest, now)?;
@@ -201,7 +201,8 @@ impl Retention {
         });
         self.manifest.lock().pinned = pinned.map(|(position, _)| position);
         // A base beyond the period is not kept, but serves while its log is live.
-        let reach = inventory.live_reach().into_iter().chain(plan.reach).min_by_key(|it| it.index);
+        let reach =
+            inventory.oldest_live_base().into_iter().chain(plan.reach).min_by_key(|it| it.index);
         let reach = reach.filter(|_| self.options.kind.holds_data());
         Some(DiskUsage { volume, needed, retained: plan.cost(), budget, reach })
     }
@@ -268,7 +269,7 @@ impl Retention {
             return Ok(FileInfo { segment: None, base: Some(base), size, since });
         };
         let view = WithRetained::new(disk);
-        let mut batches = Batches::open(&view, id, || true)?;
+        let mut batches = BatchReader::open(&view, id, || true)?;
         batches.probe(None)?;
         let (after, size) = (batches.head.last.index, batches.head.length);
         let mut entries = std::iter::from_fn(|| batches.read().ok()).flatten();

@@ -11,7 +11,7 @@ use crate::storage::format::segment::SegmentId;
 use crate::storage::format::snapshot::{self, Reader};
 use crate::storage::manifest::{Manifest, SharedManifest};
 use crate::storage::recovery::segment_ids;
-use crate::storage::segment_reader::{Batches, READ_BYTES};
+use crate::storage::segment_reader::{BatchReader, READ_BYTES};
 use crate::storage::{Damage, Disk, OpenError, superblock};
 
 /// A length that exceeds that of any file.
@@ -107,7 +107,7 @@ impl<D: Disk, P: FnMut() -> bool> Scrubber<D, P> {
             self.file(superblock::FILE, |this, _| this.superblock())?;
         }
         let Some(&id) = segments.last() else { return Ok(()) };
-        let probe = |disk: &D| Batches::open(disk, id, || true)?.probe(last_batch);
+        let probe = |disk: &D| BatchReader::open(disk, id, || true)?.probe(last_batch);
         if probe(&self.disk).is_err() {
             self.file(&id.name(), |this, _| probe(&this.disk))?;
         }
@@ -177,7 +177,7 @@ impl<D: Disk, P: FnMut() -> bool> Scrubber<D, P> {
 
     /// Reads a segment up to the offset `end` of the log. Returns the offset at which it begins.
     fn segment(&mut self, id: SegmentId, end: u64) -> Result<u64, OpenError> {
-        let mut batches = Batches::open(&self.disk, id, &mut self.pause)?;
+        let mut batches = BatchReader::open(&self.disk, id, &mut self.pause)?;
         batches.probe(None)?;
         while batches.offset() < end {
             batches.read()?;

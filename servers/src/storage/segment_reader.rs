@@ -5,8 +5,8 @@ use std::io;
 use messages::{Entry, LogPosition};
 
 use crate::machine::disposal;
-use crate::storage::format::record::{HEADER, Header, decode_records};
-use crate::storage::format::segment::{HEAD, Head, SegmentId};
+use crate::storage::format::record::{HEADER_BYTES, Header, decode_records};
+use crate::storage::format::segment::{HEAD_BYTES, Head, SegmentId};
 use crate::storage::{Damage, Disk, OpenError, WalError};
 
 /// Number of bytes that are read at once, unless a batch is longer.
@@ -18,7 +18,7 @@ const LONG_BATCH: usize = 4 << 20;
 pub(super) type BatchStart = (u64, u64);
 
 /// A reader of one segment. `P` is called before each read, and returns whether to continue.
-pub(super) struct Batches<'a, D, P> {
+pub(super) struct BatchReader<'a, D, P> {
     disk: &'a D,
     id: SegmentId,
     pause: P,
@@ -28,13 +28,20 @@ pub(super) struct Batches<'a, D, P> {
     ahead: (u64, Vec<u8>),
 }
 
-impl<'a, D: Disk, P: FnMut() -> bool> Batches<'a, D, P> {
-    pub fn open(disk: &'a D, id: SegmentId, pause: P) -> Result<Batches<'a, D, P>, OpenError> {
+impl<'a, D: Disk, P: FnMut() -> bool> BatchReader<'a, D, P> {
+    pub fn open(disk: &'a D, id: SegmentId, pause: P) -> Result<BatchReader<'a, D, P>, OpenError> {
         let bytes =
-            disk.read_at(&id.name(), 0, HEAD).map_err(|error| read_error(disk, id, error))?;
+            disk.read_at(&id.name(), 0, HEAD_BYTES).map_err(|error| read_error(disk, id, error))?;
         let head = Head::decode(&bytes, id)
             .map_err(|_| damage(disk, id, 0, "the segment's header is corrupt"))?;
-        Ok(Batches { disk, id, pause, next: (HEAD as u64, head.chain), head, ahead: (0, bytes) })
+        Ok(BatchReader {
+            disk,
+            id,
+            pause,
+            next: (HEAD_BYTES as u64, head.chain),
+            head,
+            ahead: (0, bytes),
+        })
     }
 
     /// Fails if the file does not have its full length, or lacks the header of a batch at this
@@ -48,7 +55,7 @@ impl<'a, D: Disk, P: FnMut() -> bool> Batches<'a, D, P> {
             return Err(damage(disk, id, 0, "the file's length has changed"));
         }
         match batch {
-            Some(at) if Header::decode(&read(at, HEADER)?, id.salt).is_none() => {
+            Some(at) if Header::decode(&read(at, HEADER_BYTES)?, id.salt).is_none() => {
                 Err(damage(disk, id, at, "a batch is missing"))
             }
             _ => Ok(()),
@@ -68,10 +75,10 @@ impl<'a, D: Disk, P: FnMut() -> bool> Batches<'a, D, P> {
     /// Like [`read`](Self::read), with the position of a snapshot that has replaced the log before.
     pub fn read_with_reset(&mut self) -> Result<(Option<LogPosition>, Vec<Entry>), OpenError> {
         let (disk, id, (at, chain)) = (self.disk, self.id, self.next);
-        let (header, chain) = Header::decode(self.peek(at, HEADER)?, id.salt)
+        let (header, chain) = Header::decode(self.peek(at, HEADER_BYTES)?, id.salt)
             .filter(|(header, _)| (header.offset, header.chain) == (self.offset(), chain))
             .ok_or_else(|| damage(disk, id, at, "a batch is missing"))?;
-        let (records, length) = (at + HEADER as u64, header.records.length);
+        let (records, length) = (at + HEADER_BYTES as u64, header.records.length);
         let (reset, entries, _) =
             decode_records(self.peek(records, length as usize)?, header.records)
                 .map_err(|_| damage(disk, id, at, "a batch is corrupt"))?;

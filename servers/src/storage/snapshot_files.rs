@@ -21,7 +21,7 @@ use crate::storage::fetcher::Fetcher;
 use crate::storage::files::disk::UNFINISHED;
 use crate::storage::format::snapshot::{self, Encoder, Reader};
 use crate::storage::manifest::SharedManifest;
-use crate::storage::retention::{DiskUsage, Outlook, Retention};
+use crate::storage::retention::{DiskUsage, Retention, RetentionInputs};
 use crate::storage::scrub::Scrubber;
 use crate::storage::{Disk, OpenError, Options, WalError};
 
@@ -69,7 +69,7 @@ pub struct Stored {
 
 /// Result of taking a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Taken {
+pub enum SnapshotResult {
     /// The snapshot is complete.
     Whole(Whole),
     /// The disk was full. What was written is removed.
@@ -84,12 +84,12 @@ pub enum Taken {
     },
 }
 
-impl Taken {
+impl SnapshotResult {
     /// Returns the file if the snapshot is complete.
-    pub fn whole(self) -> Option<Whole> {
+    pub fn complete_file(self) -> Option<Whole> {
         match self {
-            Taken::Whole(whole) => Some(whole),
-            Taken::NoSpace { .. } | Taken::Failed { .. } => None,
+            SnapshotResult::Whole(whole) => Some(whole),
+            SnapshotResult::NoSpace { .. } | SnapshotResult::Failed { .. } => None,
         }
     }
 }
@@ -236,11 +236,11 @@ impl<D: Disk> SnapshotFiles<D> {
     ///
     /// # Errors
     /// If the disk fails. A full disk only ends this snapshot.
-    pub fn take(
+    pub fn begin_snapshot(
         &mut self,
         meta: &SnapshotMeta,
         chunks: Box<dyn Chunks>,
-    ) -> Result<Option<Taken>, WalError> {
+    ) -> Result<Option<SnapshotResult>, WalError> {
         self.drop_taken()?;
         self.trim_history();
         let begun = self.begin("taken", meta).and_then(|draft| {
@@ -255,12 +255,12 @@ impl<D: Disk> SnapshotFiles<D> {
     /// Drops the snapshot that is being taken if the disk is full.
     fn or_no_space(
         &mut self,
-        done: Result<Option<Taken>, WalError>,
-    ) -> Result<Option<Taken>, WalError> {
+        done: Result<Option<SnapshotResult>, WalError>,
+    ) -> Result<Option<SnapshotResult>, WalError> {
         match done {
             Err(error) if error.is_full() => {
                 self.drop_taken()?;
-                Ok(Some(Taken::NoSpace { why: error.to_string() }))
+                Ok(Some(SnapshotResult::NoSpace { why: error.to_string() }))
             }
             done => done,
         }
@@ -301,13 +301,13 @@ impl<D: Disk> SnapshotFiles<D> {
     ///
     /// # Errors
     /// If the disk fails. A full disk only ends this snapshot.
-    pub fn go_on(&mut self) -> Result<Option<Taken>, WalError> {
-        let room = self.leave_room(self.bytes_written().unwrap_or(0));
+    pub fn write_next_chunk(&mut self) -> Result<Option<SnapshotResult>, WalError> {
+        let room = self.require_free_space(self.bytes_written().unwrap_or(0));
         let done = room.and_then(|()| self.write_chunk());
         self.or_no_space(done)
     }
 
-    fn write_chunk(&mut self) -> Result<Option<Taken>, WalError> {
+    fn write_chunk(&mut self) -> Result<Option<SnapshotResult>, WalError> {
         let Some(taking) = &mut self.taking else { return Ok(None) };
         let bytes = &mut taking.bytes;
         bytes.clear();
@@ -321,7 +321,8 @@ impl<D: Disk> SnapshotFiles<D> {
             return Ok(None);
         }
         if let Some(error) = taking.chunks.take_read_error() {
-            return self.drop_taken().map(|()| Some(Taken::Failed { why: error.to_string() }));
+            self.drop_taken()?;
+            return Ok(Some(SnapshotResult::Failed { why: error.to_string() }));
         }
         taking.encoder.end(bytes);
         taking.draft.write(&mut self.disk, bytes)?;
@@ -329,7 +330,7 @@ impl<D: Disk> SnapshotFiles<D> {
         self.disk = self.disk.another(); // closes all files, as this one will be renamed
         self.name_export()
             .map_err(|why| WalError::new(self.disk.describe(""), "rename an export in", why))?;
-        Ok(self.taking.take().map(|taking| Taken::Whole(taking.draft.into_whole())))
+        Ok(self.taking.take().map(|taking| SnapshotResult::Whole(taking.draft.into_whole())))
     }
 
     /// Writes a part of a snapshot that is being received. A part of another snapshot drops the one
@@ -337,8 +338,8 @@ impl<D: Disk> SnapshotFiles<D> {
     ///
     /// # Errors
     /// If the disk fails. A full disk only drops what was received.
-    pub fn store(&mut self, from: NodeId, part: &SnapshotPart) -> Result<Stored, WalError> {
-        match self.leave_room(part.offset).and_then(|()| self.try_to_store(from, part)) {
+    pub fn store_part(&mut self, from: NodeId, part: &SnapshotPart) -> Result<Stored, WalError> {
+        match self.require_free_space(part.offset).and_then(|()| self.try_to_store(from, part)) {
             Err(error) if error.is_full() => {
                 self.drop_received()?;
                 Ok(Stored { wanted: 0, whole: None, lost: Some(error.to_string()) })
@@ -378,7 +379,7 @@ impl<D: Disk> SnapshotFiles<D> {
             }
             Ok(_) => "it is not the snapshot that was announced".to_owned(),
             Err(OpenError::Io(error)) => return Err(error),
-            Err(error) => error.of_received(),
+            Err(error) => error.describe_for_received_file(),
         };
         self.receiving = Some((from, draft));
         self.drop_received()?;
@@ -403,7 +404,7 @@ impl<D: Disk> SnapshotFiles<D> {
 
     /// Keeps the installed snapshot at `position` from being removed as long as `holder` exists.
     /// Installing a later snapshot then lists it as obsolete again.
-    pub fn hold(&mut self, position: LogPosition, holder: &Arc<()>) {
+    pub fn pin(&mut self, position: LogPosition, holder: &Arc<()>) {
         let (name, holder) = (snapshot::name(position), Arc::downgrade(holder));
         self.held.retain(|(_, other)| other.strong_count() > 0 && !other.ptr_eq(&holder));
         self.held.push((name, holder));
@@ -414,7 +415,7 @@ impl<D: Disk> SnapshotFiles<D> {
     }
 
     /// Erases the history that is too old or too large by now. To be called regularly.
-    pub fn survey(&mut self, outlook: Outlook) -> Option<DiskUsage> {
+    pub fn apply_retention(&mut self, outlook: RetentionInputs) -> Option<DiskUsage> {
         self.claim_reserve();
         self.retention.outlook = Some(outlook);
         self.trim_history()

@@ -11,7 +11,7 @@ use messages::{Boot, ClusterId, Level, Membership, NodeId, NodeKind};
 
 use crate::storage::format::record::{get_u32, get_u64, put_u32};
 use crate::storage::{
-    Damage, Disk, Expected, Identity, KnownIncarnations, OpenError, Owner, WalError,
+    Damage, Disk, ExpectedOwner, Identity, KnownIncarnations, OpenError, Owner, WalError,
 };
 
 /// The content of a superblock.
@@ -66,8 +66,8 @@ impl Identity {
     }
 
     /// Returns the owner that a configuration of this node expects.
-    pub fn expected(&self) -> Expected {
-        Expected { cluster: self.cluster, name: self.name().to_owned() }
+    pub fn expected(&self) -> ExpectedOwner {
+        ExpectedOwner { cluster: self.cluster, name: self.name().to_owned() }
     }
 
     /// Returns the member with this name.
@@ -175,7 +175,7 @@ impl Superblock {
     }
 
     /// Fails if the directory does not belong to the node that the configuration expects.
-    pub fn check(&self, disk: &impl Disk, expected: &Expected) -> Result<(), OpenError> {
+    pub fn check(&self, disk: &impl Disk, expected: &ExpectedOwner) -> Result<(), OpenError> {
         let identity = &self.identity;
         if identity.cluster == expected.cluster && identity.name() == expected.name {
             return Ok(());

@@ -20,15 +20,15 @@ use messages::{Entry, LogIndex, LogPosition, SnapshotMeta};
 use states::{EvictedEntries, HardState, Write, WriteId};
 
 pub use self::options::Options;
-use crate::storage::files::disk::Blank;
-use crate::storage::format::record::{self, HEADER, Header, mix};
+use crate::storage::files::disk::InitialContent;
+use crate::storage::format::record::{self, HEADER_BYTES, Header, mix};
 use crate::storage::format::segment::{Head, SegmentId, segment_length};
 use crate::storage::format::snapshot;
 use crate::storage::manifest::SharedManifest;
-use crate::storage::recovery::{self, Examined, Reach, Segment};
+use crate::storage::recovery::{self, ExaminedLog, ReadExtent, Segment};
 use crate::storage::snapshot_files::{InstalledSnapshot, SnapshotFiles, Whole};
 use crate::storage::write_buffer::WriteBuffer;
-use crate::storage::{Cut, Disk, OpenError, Owner, Superblock, WalError};
+use crate::storage::{Disk, OpenError, Owner, Superblock, TruncatedTail, WalError};
 
 /// The Raft state that was read from disk when the log was opened. All of it is durable.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ pub struct Recovered {
     /// Descriptions of damaged snapshots. Recovery used an older snapshot and the log instead.
     pub damaged_snapshots: Vec<String>,
     /// The tail that recovery truncated as a torn write, since it lay beyond every recorded sync.
-    pub truncated_tail: Option<Cut>,
+    pub truncated_tail: Option<TruncatedTail>,
 }
 
 /// An open write-ahead log, which stores Raft entries, the term and the vote in segment files.
@@ -122,7 +122,7 @@ impl<D: Disk> Wal<D> {
             length: segment_length(options.first_segment, 0),
             hard_state: HardState { term: snapshot.term, ..HardState::NEW },
             last: snapshot,
-            blank: Blank::Zeros,
+            blank: InitialContent::Zeros,
         };
         let name = id.name();
         let made = disk
@@ -150,7 +150,7 @@ impl<D: Disk> Wal<D> {
         let mut examined = recovery::examine(
             &disk,
             Some(owner.cluster),
-            Reach::Newest,
+            ReadExtent::Newest,
             recorded,
             options.resident,
         )?;
@@ -185,7 +185,7 @@ impl<D: Disk> Wal<D> {
         };
         wal.manifest.lock().gap = examined.gap;
         let truncated_tail = wal.persist_recovered_state(&examined)?;
-        let Examined { hard_state, snapshot, entries, contradicted, lost, .. } = examined;
+        let ExaminedLog { hard_state, snapshot, entries, contradicted, lost, .. } = examined;
         if let Some(meta) = snapshot.as_ref().filter(|_| contradicted) {
             // The log conflicts with the snapshot. Reset it, so that the next entry follows the
             // snapshot.
@@ -365,10 +365,10 @@ impl<D: Disk> Wal<D> {
     ) -> Result<(), WalError> {
         self.check_usable()?;
         let buffer = self.staged.tail(self.active_segment.end);
-        buffer.extend_from_slice(&[0; HEADER]);
+        buffer.extend_from_slice(&[0; HEADER_BYTES]);
         let records =
             record::encode_records(buffer, reset, entries, hard_state.data_directory_generation);
-        let length = HEADER as u64 + u64::from(records.length);
+        let length = HEADER_BYTES as u64 + u64::from(records.length);
         if self.active_segment.end + length > self.active_segment.length {
             let batch = self.staged.take_last(length as usize);
             self.begin_segment(length)?;
@@ -383,7 +383,7 @@ impl<D: Disk> Wal<D> {
             records,
         };
         let (header, chain) = header.encode(self.active_segment.id.salt);
-        self.staged.last(length as usize)[..HEADER].copy_from_slice(&header);
+        self.staged.last(length as usize)[..HEADER_BYTES].copy_from_slice(&header);
         self.chain_hash = chain;
         self.hard_state = hard_state;
         self.last_batch_offset_in_segment = Some(self.active_segment.end);
@@ -407,7 +407,7 @@ impl<D: Disk> Wal<D> {
         }
         let end = self.active_segment.end;
         let begin = end - self.staged.bytes().len() as u64;
-        self.staged.pad_to((self.active_segment.padded(end) - begin) as usize);
+        self.staged.pad_to((self.active_segment.padded_end(end) - begin) as usize);
         if let Err(error) =
             self.disk.write_at(&self.active_segment_name, begin, self.staged.bytes())
         {

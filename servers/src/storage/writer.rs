@@ -339,7 +339,7 @@ impl<W: Fn()> WriterThread<W> {
         }
         let mut queues = self.shared.lock();
         if done.last_durable_write.is_some() {
-            queues.sync_latencies.note(took);
+            queues.sync_latencies.record(took);
         }
         queues.results.merge(done);
         if !mem::replace(&mut queues.is_event_loop_wakeup_pending, true) {

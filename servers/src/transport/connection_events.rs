@@ -12,7 +12,7 @@ pub(super) struct Changes {
     waiting: VecDeque<Change>,
     /// Number of the oldest changes that may be reported: no frame waits that arrived before them.
     reportable: usize,
-    /// Whether a change was added since the last `take_news`.
+    /// Whether a change was added since the last `take_changed`.
     is_news: bool,
 }
 
@@ -41,7 +41,7 @@ impl Changes {
     }
 
     /// Returns whether a change was added since the last call.
-    pub fn take_news(&mut self) -> bool {
+    pub fn take_changed(&mut self) -> bool {
         std::mem::take(&mut self.is_news)
     }
 }

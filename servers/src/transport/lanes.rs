@@ -65,11 +65,11 @@ use self::protocol::Protocol;
 use self::security::Security;
 use self::wake_flag::WakeFlag;
 use super::{
-    Change, Counts, Lane, LinkFailure, MAX_FRAME, Network, OpenError, Record, Sent,
+    Change, DropCounts, Lane, LinkFailure, MAX_FRAME, Network, OpenError, Record, SendResult,
     StrayCallListener, Transport,
 };
 use crate::net::dns;
-use crate::net::listen::{Claimed, Listeners};
+use crate::net::listen::{BoundAddress, Listeners};
 use crate::net::socket::Encryption;
 use crate::os::lazy_timer;
 
@@ -183,9 +183,9 @@ impl<P: Protocol> Lanes<P> {
         while self.beat.as_mut().is_some_and(|beat| beat.as_mut().poll(context).is_ready()) {
             self.beat = P::BEAT.map(timer);
             self.reset_silence_of_busy_peers();
-            self.inbound.beat();
+            self.inbound.on_ping_interval();
             for link in self.links.values_mut() {
-                link.beat(&mut self.record);
+                link.ping(&mut self.record);
                 link.poll(context, &mut self.record);
             }
         }
@@ -205,23 +205,23 @@ impl<P: Protocol> Lanes<P> {
 }
 
 impl<P: Protocol> Transport for Lanes<P> {
-    fn send(&mut self, to: NodeId, lane: Lane, frame: Vec<u8>) -> Sent {
+    fn send(&mut self, to: NodeId, lane: Lane, frame: Vec<u8>) -> SendResult {
         let counts = &mut self.record.counts;
         if frame.len() > MAX_FRAME {
             counts.oversize += 1;
-            return Sent::Dropped;
+            return SendResult::Dropped;
         }
         match self.links.get_mut(&(lane, to)) {
             Some(link) => {
                 let sent = link.send(frame, &mut self.record);
-                if sent == Sent::Dropped || self.has_backlog || link.has_backlog() {
+                if sent == SendResult::Dropped || self.has_backlog || link.has_backlog() {
                     self.wake_flag.set();
                 }
                 sent
             }
             None => {
                 counts.unconnected += 1;
-                Sent::Dropped
+                SendResult::Dropped
             }
         }
     }
@@ -247,12 +247,12 @@ impl<P: Protocol> Transport for Lanes<P> {
         self.wake_flag.register(context);
         self.progress();
         let is_frame = self.inbound.poll_frame(context, &mut self.record);
-        let is_news = self.record.changes.take_news();
+        let is_news = self.record.changes.take_changed();
         if is_frame || is_news { Poll::Ready(()) } else { Poll::Pending }
     }
 
     fn connect(&mut self, peer: NodeId, address: &str) {
-        if !self.addresses.get(&peer).is_some_and(|recent| recent.is_present(address)) {
+        if !self.addresses.get(&peer).is_some_and(|recent| recent.is_current(address)) {
             self.reconnect(peer, address);
         }
     }
@@ -302,10 +302,10 @@ impl<P: Protocol> Transport for Lanes<P> {
     }
 
     fn is_trying(&self, peer: NodeId) -> bool {
-        self.links.get(&(Lane::Control, peer)).is_some_and(Link::is_trying)
+        self.links.get(&(Lane::Control, peer)).is_some_and(Link::is_connecting)
     }
 
-    fn counts(&self) -> Counts {
+    fn counts(&self) -> DropCounts {
         self.record.counts
     }
 }
@@ -317,7 +317,7 @@ fn is_connectable(address: &str) -> bool {
 
 fn open_listeners(listen: &str) -> Result<Listeners, OpenError> {
     let address = listen.to_owned();
-    let claimed = Claimed::claim(listen, |_| Ok(())).map_err(|error| match error.kind() {
+    let claimed = BoundAddress::bind(listen, |_| Ok(())).map_err(|error| match error.kind() {
         io::ErrorKind::InvalidInput => OpenError::Resolve { address, error },
         _ => OpenError::Listen { address, error },
     })?;

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use messages::NodeId;
 
 use super::connection_events::Changes;
-use super::{Change, Counts, Lane, MAX_FRAME, Network, Sent, Transport};
+use super::{Change, DropCounts, Lane, MAX_FRAME, Network, SendResult, Transport};
 
 /// Maximum size of the frames that wait for one node in one lane, in bytes.
 const INBOX_BYTES: usize = 2 * MAX_FRAME;
@@ -44,7 +44,7 @@ pub struct Memory {
     id: NodeId,
     hub: Hub,
     inbox: Arc<Mutex<Inbox>>,
-    counts: Counts,
+    counts: DropCounts,
 }
 
 impl Hub {
@@ -67,7 +67,7 @@ impl Hub {
         drop(own);
         inboxes.insert(id, Arc::clone(&inbox));
         drop(inboxes);
-        Memory { id, hub: self.clone(), inbox, counts: Counts::default() }
+        Memory { id, hub: self.clone(), inbox, counts: DropCounts::default() }
     }
 
     /// Returns a network that connects a node to this hub.
@@ -92,13 +92,13 @@ fn report(inboxes: &BTreeMap<NodeId, Arc<Mutex<Inbox>>>, change: Change) {
 
 impl Queue {
     /// Adds a frame if there is space for it.
-    fn push(&mut self, frame: Vec<u8>) -> Sent {
+    fn push(&mut self, frame: Vec<u8>) -> SendResult {
         if self.bytes + frame.len() > INBOX_BYTES {
-            return Sent::Dropped;
+            return SendResult::Dropped;
         }
         self.bytes += frame.len();
         self.frames.push_back(frame);
-        Sent::Queued
+        SendResult::Queued
     }
 
     fn pop(&mut self) -> Option<Vec<u8>> {
@@ -109,14 +109,14 @@ impl Queue {
 }
 
 impl Transport for Memory {
-    fn send(&mut self, to: NodeId, lane: Lane, frame: Vec<u8>) -> Sent {
+    fn send(&mut self, to: NodeId, lane: Lane, frame: Vec<u8>) -> SendResult {
         if frame.len() > MAX_FRAME {
             self.counts.oversize += 1;
-            return Sent::Dropped;
+            return SendResult::Dropped;
         }
         let Some(inbox) = lock(&self.hub.inboxes).get(&to).cloned() else {
             self.counts.unconnected += 1;
-            return Sent::Dropped;
+            return SendResult::Dropped;
         };
         let mut inbox = lock(&inbox);
         let sent = match lane {
@@ -129,7 +129,7 @@ impl Transport for Memory {
         if let Some(waker) = waker {
             waker.wake();
         }
-        self.counts.full += u64::from(sent == Sent::Dropped);
+        self.counts.full += u64::from(sent == SendResult::Dropped);
         sent
     }
 
@@ -153,7 +153,7 @@ impl Transport for Memory {
 
     fn poll_readable(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let mut inbox = lock(&self.inbox);
-        let is_news = inbox.changes.take_news();
+        let is_news = inbox.changes.take_changed();
         let queues = [&inbox.control, &inbox.log, &inbox.bulk];
         if !is_news && queues.iter().all(|queue| queue.frames.is_empty()) {
             inbox.waker = Some(context.waker().clone());
@@ -162,7 +162,7 @@ impl Transport for Memory {
         Poll::Ready(())
     }
 
-    fn counts(&self) -> Counts {
+    fn counts(&self) -> DropCounts {
         self.counts
     }
 }

@@ -51,7 +51,7 @@ pub enum Lane {
 /// Result of sending a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use = "a dropped frame certainly stays here, which its sender may want to know"]
-pub enum Sent {
+pub enum SendResult {
     /// The frame may arrive, or be lost on the way.
     Queued,
     /// No part of the frame left this node, and none ever will.
@@ -93,7 +93,7 @@ pub trait Transport: Send {
     ///
     /// Drops a frame that is larger than [`MAX_FRAME`], that is for an unknown or unconnected peer,
     /// or for which there is no space.
-    fn send(&mut self, to: NodeId, lane: Lane, frame: Vec<u8>) -> Sent;
+    fn send(&mut self, to: NodeId, lane: Lane, frame: Vec<u8>) -> SendResult;
 
     /// Returns the next frame that has arrived, from any peer.
     fn receive(&mut self) -> Option<Bytes>;
@@ -165,13 +165,13 @@ pub trait Transport: Send {
     }
 
     /// Returns the numbers of frames dropped so far.
-    fn counts(&self) -> Counts;
+    fn counts(&self) -> DropCounts;
 }
 
 /// What a socket transport reports to its node, apart from frames.
 #[derive(Default)]
 struct Record {
-    counts: Counts,
+    counts: DropCounts,
     changes: Changes,
     stray_calls: Option<StrayCallListener>,
 }
@@ -183,7 +183,7 @@ pub async fn readable<T: Transport + ?Sized>(transport: &mut T) {
 
 /// Numbers of frames dropped since the transport was opened, by reason.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counts {
+pub struct DropCounts {
     /// Frames to send that were larger than [`MAX_FRAME`].
     pub oversize: u64,
     /// Frames to send to an unknown or unconnected peer.
@@ -246,7 +246,7 @@ impl fmt::Display for OpenError {
                     f,
                     "cannot listen for peers on {address}: the port is in use{}; stop the process \
                      that is using it, or choose another port",
-                    ephemeral_ports::about(address)
+                    ephemeral_ports::port_in_use_hint(address)
                 )
             }
             OpenError::Listen { address, error } => write!(

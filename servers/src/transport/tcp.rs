@@ -7,8 +7,8 @@ use std::time::Duration;
 use messages::NodeId;
 
 use super::lanes::Lanes;
-use super::lanes::preamble::{ANSWER, LENGTH, Preamble, answer, decode_answer, may_begin};
-use super::lanes::protocol::{Decoded, Hello, Next, Protocol, Short};
+use super::lanes::preamble::{ANSWER_LENGTH, LENGTH, Preamble, answer, decode_answer, may_begin};
+use super::lanes::protocol::{Decoded, Hello, InlineBytes, NextItem, Protocol};
 use super::{MAX_FRAME, Network};
 
 /// The transport of one node over plain TCP.
@@ -51,30 +51,30 @@ impl Protocol for Plain {
         if !may_begin(received) {
             return Decoded::Invalid;
         }
-        match received.first_chunk::<ANSWER>() {
-            None => Decoded::Missing(ANSWER - received.len()),
+        match received.first_chunk::<ANSWER_LENGTH>() {
+            None => Decoded::Missing(ANSWER_LENGTH - received.len()),
             Some(bytes) => {
                 decode_answer(bytes).map_or(Decoded::Invalid, |node| Decoded::Whole(Some(node)))
             }
         }
     }
 
-    fn head(length: usize) -> Short {
+    fn head(length: usize) -> InlineBytes {
         let length = u32::try_from(length).expect("no frame is larger than MAX_FRAME");
-        Short::of(&[&length.to_le_bytes()])
+        InlineBytes::of(&[&length.to_le_bytes()])
     }
 
-    fn ping() -> Short {
-        Short::of(&[]) // never called: `BEAT` is `None`
+    fn ping() -> InlineBytes {
+        InlineBytes::of(&[]) // never called: `BEAT` is `None`
     }
 
-    fn next(bytes: &[u8], _within: bool) -> Next {
+    fn next(bytes: &[u8], _within: bool) -> NextItem {
         match bytes.first_chunk() {
-            None => Next::Missing(4 - bytes.len()),
+            None => NextItem::Missing(4 - bytes.len()),
             Some(prefix) => match u32::from_le_bytes(*prefix) as usize {
-                length if length > MAX_FRAME => Next::Broken,
-                length if bytes.len() < 4 + length => Next::Missing(4 + length - bytes.len()),
-                length => Next::Frame { head: 4, length },
+                length if length > MAX_FRAME => NextItem::Broken,
+                length if bytes.len() < 4 + length => NextItem::Missing(4 + length - bytes.len()),
+                length => NextItem::Frame { head: 4, length },
             },
         }
     }

@@ -13,7 +13,7 @@ use messages::NodeId;
 
 use super::lanes::Lanes;
 use super::lanes::preamble::{Preamble, answer, decode_answer};
-use super::lanes::protocol::{Aside, Decoded, Hello, Next, Protocol, Short};
+use super::lanes::protocol::{ControlItem, Decoded, Hello, InlineBytes, NextItem, Protocol};
 use super::{MAX_FRAME, Network};
 
 /// The transport of one node over ZeroMQ's protocol.
@@ -93,33 +93,33 @@ impl Protocol for Zmtp {
         })
     }
 
-    fn head(length: usize) -> Short {
+    fn head(length: usize) -> InlineBytes {
         match u8::try_from(length) {
-            Ok(length) => Short::of(&[&[0, length]]),
-            Err(_) => Short::of(&[&[LONG], &(length as u64).to_be_bytes()]),
+            Ok(length) => InlineBytes::of(&[&[0, length]]),
+            Err(_) => InlineBytes::of(&[&[LONG], &(length as u64).to_be_bytes()]),
         }
     }
 
-    fn ping() -> Short {
+    fn ping() -> InlineBytes {
         let length = PING.len() as u8 + 2;
-        Short::of(&[&[COMMAND, length], PING, &PING_TTL.to_be_bytes()])
+        InlineBytes::of(&[&[COMMAND, length], PING, &PING_TTL.to_be_bytes()])
     }
 
-    fn next(bytes: &[u8], within: bool) -> Next {
+    fn next(bytes: &[u8], within: bool) -> NextItem {
         let (flags, head, length) = match frame(bytes) {
             Decoded::Whole(frame) => frame,
-            Decoded::Missing(missing) => return Next::Missing(missing),
-            Decoded::Invalid => return Next::Broken,
+            Decoded::Missing(missing) => return NextItem::Missing(missing),
+            Decoded::Invalid => return NextItem::Broken,
         };
         let Some(body) = bytes[head..].get(..length) else {
-            return Next::Missing(head + length - bytes.len());
+            return NextItem::Missing(head + length - bytes.len());
         };
         if flags & COMMAND != 0 {
-            return Next::Aside(head + length, command(body));
+            return NextItem::Aside(head + length, command(body));
         }
         match (flags & MORE != 0, within) {
-            (false, false) => Next::Frame { head, length },
-            (more, _) => Next::Aside(head + length, Aside::Part { is_last: !more }),
+            (false, false) => NextItem::Frame { head, length },
+            (more, _) => NextItem::Aside(head + length, ControlItem::Part { is_last: !more }),
         }
     }
 }
@@ -144,16 +144,16 @@ fn frame(bytes: &[u8]) -> Decoded<(u8, usize, usize)> {
 }
 
 /// Decodes a command between frames. Unknown ones are ignored.
-fn command(body: &[u8]) -> Aside {
+fn command(body: &[u8]) -> ControlItem {
     let Some((silence, context)) =
         body.strip_prefix(PING).and_then(|rest| rest.split_first_chunk())
     else {
-        return Aside::Other;
+        return ControlItem::Other;
     };
     let silence = Duration::from_millis(u64::from(u16::from_be_bytes(*silence)) * 100);
     let context = &context[..context.len().min(MAX_PING_CONTEXT)];
     let length = (PONG.len() + context.len()) as u8;
-    Aside::Ping { silence, pong: Short::of(&[&[COMMAND, length], PONG, context]) }
+    ControlItem::Ping { silence, pong: InlineBytes::of(&[&[COMMAND, length], PONG, context]) }
 }
 
 /// The properties of a READY command that are used here.

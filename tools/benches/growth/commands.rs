@@ -18,7 +18,7 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use benchmark::redis::Redis;
 use benchmark::report::in_micros;
-use benchmark::test_servers::{Hosted, usual};
+use benchmark::test_servers::{TestCluster, default_builder};
 use console::progress::Progress;
 use structopt::StructOpt;
 use testbed::builder::{Settings, Setup};
@@ -85,10 +85,10 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     };
     let catalog = cases::parse(&text)?;
     let directory = options.common.directory()?;
-    let setup = usual(options.nodes, options.common.hosting.transport);
-    let mut hosted = Hosted::start(&directory, Setup { settings: SETTINGS, ..setup }, false)?;
+    let setup = default_builder(options.nodes, options.common.hosting.transport);
+    let mut hosted = TestCluster::start(&directory, Setup { settings: SETTINGS, ..setup }, false)?;
     let redis = Redis::start(&directory)?.context("redis-server is not installed")?;
-    let (leader, _) = hosted.roles()?;
+    let (leader, _) = hosted.leader_and_follower()?;
     let process = hosted.cluster.nodes[leader - 1].pid().context("the leader has exited")?;
     let servers = [(hosted.address(leader)?, process), (redis.address, redis.id())];
     if options.cases.is_none() {
@@ -118,7 +118,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     }
     drop(progress);
     ensure!(!results.is_empty(), "no case matches");
-    hosted.cluster.end()?;
+    hosted.cluster.shut_down()?;
     let json = serde_json::to_value(&results)?;
     options.common.output.print(|| report::text(&results), &json)
 }

@@ -23,7 +23,7 @@ use benchmark::machine;
 use benchmark::options::Load;
 use benchmark::samples::{self, Sample};
 use benchmark::series::{Point, Series};
-use benchmark::test_servers::{Hosted, Server};
+use benchmark::test_servers::{Server, TestCluster};
 
 /// Number of requests in flight on each client, in loads with more than one.
 const DEPTH: usize = 16;
@@ -47,7 +47,7 @@ pub struct Options {
 
 /// The cluster for one value of a cause, and the series that is measured.
 pub struct Bed<'a> {
-    hosted: Hosted,
+    hosted: TestCluster,
     place: &'a BenchDirectory,
     leader: usize,
     follower: usize,
@@ -115,11 +115,11 @@ fn measure(
         for _ in 0..tries {
             series.points.truncate(known);
             let setup = (case.cluster)(cause, options.hosting.transport);
-            let mut hosted = Hosted::start(place, setup, false)?;
-            let (leader, follower) = hosted.roles()?;
+            let mut hosted = TestCluster::start(place, setup, false)?;
+            let (leader, follower) = hosted.leader_and_follower()?;
             let mut bed = Bed { hosted, place, leader, follower, quick: options.quick, series };
             (case.measure)(&mut bed, cause)?;
-            bed.hosted.cluster.end()?;
+            bed.hosted.cluster.shut_down()?;
             if series.ended.is_some() {
                 return Ok(());
             }
@@ -137,7 +137,7 @@ impl Bed<'_> {
         let (time, warm_up) = if self.quick { (500, 200) } else { (2_000, 500) };
         Ok(Load {
             addresses: vec![self.hosted.address(self.leader)?],
-            processes: self.hosted.measured(),
+            processes: self.hosted.measured_processes(),
             time: Duration::from_millis(time),
             warm_up: Some(Duration::from_millis(warm_up)),
             ..Load::default()
@@ -154,7 +154,7 @@ impl Bed<'_> {
     /// Returns the resident memory of the leader in bytes.
     fn memory(&self) -> f64 {
         let id = self.hosted.cluster.nodes[self.leader - 1].pid();
-        id.and_then(machine::resident).unwrap_or_default() as f64
+        id.and_then(machine::resident_memory).unwrap_or_default() as f64
     }
 
     /// Adds a point. `load` is the name of the load during the measurement, with its sample.

@@ -111,7 +111,7 @@ impl Servers {
     fn post(&mut self, place: usize, parcels: &[Parcel]) {
         for (to, lane, envelopes) in parcels {
             let sender = &self.nodes[place];
-            let frame = sender.gate.seal(sender.incarnation, *to, *lane, envelopes);
+            let frame = sender.gate.encode_frame(sender.incarnation, *to, *lane, envelopes);
             let is_receiver = |node: &&mut Node| node.server.replica().id == *to;
             let receiver = self.nodes.iter_mut().find(is_receiver).expect("one of the three");
             let (from, incarnation, envelopes) =

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use servers::storage::files::disk::{Blank, Disk};
+use servers::storage::files::disk::{Disk, InitialContent};
 
 /// A directory of files that are always durable.
 #[derive(Clone, Debug, Default)]
@@ -34,9 +34,9 @@ impl Disk for MemoryDisk {
         self.clone()
     }
 
-    fn create(&mut self, name: &str, length: u64) -> io::Result<Blank> {
+    fn create(&mut self, name: &str, length: u64) -> io::Result<InitialContent> {
         self.files().insert(name.to_owned(), vec![0; length as usize]);
-        Ok(Blank::Zeros)
+        Ok(InitialContent::Zeros)
     }
 
     fn prepare(&mut self, _: u64) -> bool {

@@ -113,7 +113,7 @@ impl Trio {
 
     fn post(&mut self, place: usize, mut parcels: Parcels) {
         for (to, lane, envelopes) in parcels.take() {
-            let frame = self.nodes[place].gate.seal(Boot(1), to, lane, &envelopes);
+            let frame = self.nodes[place].gate.encode_frame(Boot(1), to, lane, &envelopes);
             let receiver = &mut self.nodes[place_of(to)];
             let (from, _, envelopes) = receiver.gate.admit(&frame.into()).expect("a frame of ours");
             for envelope in envelopes {

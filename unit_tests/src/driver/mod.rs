@@ -286,14 +286,15 @@ impl<M: StateMachine + Default> Driver<M> {
     pub fn perform(&mut self, task: BackgroundTask) -> Option<&Event> {
         let result = match task {
             BackgroundTask::Restore(whole) => {
-                let restored = tasks::restored(&mut self.files, &whole, self.server.fresh());
+                let restored =
+                    tasks::restore_snapshot(&mut self.files, &whole, self.server.empty_state());
                 if let Some(restored) = restored.expect("a healthy disk") {
-                    self.server.restored(whole.meta, restored);
+                    self.server.set_restored_state(whole.meta, restored);
                 }
                 BackgroundEvent::Restored
             }
             BackgroundTask::SelfCheck(check) => {
-                self.server.self_checked(check.run(&self.files, self.server.fresh()));
+                self.server.on_self_check_result(check.run(&self.files, self.server.empty_state()));
                 return None;
             }
             task => tasks::perform(&mut self.files, task).expect("a healthy disk")?,
@@ -310,7 +311,7 @@ impl<M: StateMachine + Default> Driver<M> {
     /// Performs the next background task, or else writes a chunk of a snapshot.
     pub fn work(&mut self) {
         if self.tasks.is_empty() {
-            let taken = self.files.go_on().expect("a healthy disk");
+            let taken = self.files.write_next_chunk().expect("a healthy disk");
             self.inbox.extend(taken.map(BackgroundEvent::Taken).map(Event::Background));
         } else {
             let task = self.tasks.remove(0);

@@ -6,8 +6,8 @@
 use std::io::{BufReader, Read, Write};
 
 use messages::{Level, LogIndex, LogTime};
-use migration::files::{self, Drops, Files};
-use redis_server::replies::body;
+use migration::files::{self, AllowedDrops, Files};
+use redis_server::replies::bulk_content;
 use servers::machine::{Applied, StateMachine};
 use store::Store;
 use store::arguments::{self, Arguments};
@@ -55,9 +55,9 @@ fn check(bytes: &[u8]) -> Marks {
     let mut choices = Choices::new(bytes);
     let (kind, rest) = (choices.below(6), choices.rest());
     let all = ["modules", "arrays", "databases", "long-strings", "producers", "torn-end"];
-    let all = Drops { kinds: all.map(|kind| kind.parse().expect("a kind")).into() };
+    let all = AllowedDrops { kinds: all.map(|kind| kind.parse().expect("a kind")).into() };
     match kind {
-        0 => file(rest, &Drops::default()),
+        0 => file(rest, &AllowedDrops::default()),
         1 => file(rest, &all),
         2 => file(&[b"REDIS0015", rest, b"\xff\0\0\0\0\0\0\0\0"].concat(), &all),
         version => payload(&sealed(rest, [10, 15, 80][version - 3])),
@@ -66,7 +66,9 @@ fn check(bytes: &[u8]) -> Marks {
 
 type Requests = Vec<(u8, Vec<u8>)>;
 
-fn gathered(read: impl FnOnce(files::Put) -> anyhow::Result<files::Summary>) -> (Requests, String) {
+fn gathered(
+    read: impl FnOnce(files::RequestSink) -> anyhow::Result<files::Summary>,
+) -> (Requests, String) {
     let mut requests = Vec::new();
     let read = read(&mut |database, words| {
         requests.push((database, arguments::encode(words.iter().copied())));
@@ -80,7 +82,7 @@ fn most_memory(input: &[u8]) -> usize {
     (1 << 20) + 88 * 100 * input.len()
 }
 
-fn file(bytes: &[u8], drops: &Drops) -> Marks {
+fn file(bytes: &[u8], drops: &AllowedDrops) -> Marks {
     let [whole, divided] = [1 << 16, 3].map(|size| {
         let mut input = BufReader::with_capacity(size, bytes);
         let read = || gathered(|put| files::rdb(&mut input, "file", drops, put));
@@ -96,7 +98,7 @@ fn file(bytes: &[u8], drops: &Drops) -> Marks {
     let is_plain = whole.1 == 0 && !["XGROUP", "FUNCTION", "SCRIPT"].into_iter().any(has);
     if told.starts_with("whole") && is_plain {
         let files = Files::open(file.path()).expect("as before");
-        match files.fill(drops, None, (AT.index, AT.time.0), &mut || ()) {
+        match files.build_store(drops, None, (AT.index, AT.time.0), &mut || ()) {
             Ok((filled, _)) => assert!(dump(&filled) == dump(&replayed(&requests))),
             Err(error) => assert!(error.to_string().contains("occurs twice"), "{error}"),
         }
@@ -136,7 +138,7 @@ fn again(payload: &[u8], level: Level) -> Option<Vec<u8>> {
     within(most_memory(payload), || store.apply(AT, &request, &mut reply));
     store.query(&arguments::encode([&b"dump"[..], b"k"]), &mut dumped);
     assert!(reply == b"+OK\r\n" || store.is_empty(), "{}", reply.escape_ascii());
-    body(&dumped).map(<[u8]>::to_vec)
+    bulk_content(&dumped).map(<[u8]>::to_vec)
 }
 
 fn payload(payload: &[u8]) -> Marks {

@@ -168,7 +168,7 @@ impl Node {
 
     fn say(&mut self, from: u64, incarnation: u64, envelopes: &[Envelope]) {
         let peer = Gate::new(CLUSTER, NodeId(from));
-        let frame = peer.seal(Boot(incarnation), OWN, Lane::Control, envelopes);
+        let frame = peer.encode_frame(Boot(incarnation), OWN, Lane::Control, envelopes);
         if !self.arrive(&frame) {
             return;
         }
@@ -246,7 +246,8 @@ impl Node {
         let envelopes = [hostile::envelope(choices, &near)];
         let (cluster, to) = (choices.one_of(&[7, 8]), choices.one_of(&[1, 2]));
         let peer = Gate::new(ClusterId(cluster), NodeId(2));
-        let mut frame = peer.seal(Boot(self.incarnation_of(2)), NodeId(to), Lane::Log, &envelopes);
+        let mut frame =
+            peer.encode_frame(Boot(self.incarnation_of(2)), NodeId(to), Lane::Log, &envelopes);
         let at = choices.below(frame.len());
         frame[at] ^= choices.byte();
         self.arrive(&frame);
@@ -280,7 +281,7 @@ impl Node {
         (turned.replies, turned.decisions) = (output.replies, output.decisions);
         turned.refused = self.gate.refused().total();
         for (to, lane, envelopes) in &output.sends {
-            self.gate.seal(Boot(1), *to, *lane, envelopes);
+            self.gate.encode_frame(Boot(1), *to, *lane, envelopes);
         }
         turned.sends = unpack(output.sends);
         for job in output.jobs {

@@ -98,7 +98,7 @@ fn damaged(choices: &mut Choices, marks: &mut Marks) {
 
 fn note_opened(
     log: &WrittenLog,
-    opened: &storage::Opened<SimulatedDisk>,
+    opened: &storage::OpenedDirectory<SimulatedDisk>,
     is_damaged: bool,
     marks: &mut Marks,
 ) {
@@ -118,7 +118,7 @@ fn note_opened(
 
 /// Opens a directory, then opens the result again, with and without a power failure in between: the
 /// content stays the same. An error changes nothing. `inspect` must predict the outcome.
-fn open_twice(disk: &SimulatedDisk) -> Result<storage::Opened<SimulatedDisk>, OpenError> {
+fn open_twice(disk: &SimulatedDisk) -> Result<storage::OpenedDirectory<SimulatedDisk>, OpenError> {
     let before = disk.contents();
     let most = (1 << 18) + 64 * before.values().map(Vec::len).sum::<usize>();
     let inspection = within(most, || storage::inspect(disk));

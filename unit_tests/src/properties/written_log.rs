@@ -7,7 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use messages::{Boot, ClusterId, Entry, Item, LogPosition, LogTime, NodeId, Payload, Term};
 use servers::lifecycle::creation;
-use servers::storage::{self, Disk, Expected, Identity, OpenError, Opened, Options, Wal};
+use servers::storage::{
+    self, Disk, ExpectedOwner, Identity, OpenError, OpenedDirectory, Options, Wal,
+};
 use simulation::{Fate, SimulatedDisk};
 use states::{HardState, Write, WriteId};
 
@@ -68,7 +70,7 @@ pub fn identity(node: u64) -> Identity {
 }
 
 /// The identity that node 1's configuration expects.
-pub fn expected() -> Expected {
+pub fn expected() -> ExpectedOwner {
     identity(1).expected()
 }
 
@@ -150,7 +152,7 @@ impl WrittenLog {
         }
     }
 
-    fn reopen(&mut self, expected: &Expected) {
+    fn reopen(&mut self, expected: &ExpectedOwner) {
         self.wal = None;
         self.seed += 1;
         let opened = storage::open(self.disk.clone(), expected, &OPTIONS, self.seed)
@@ -161,7 +163,7 @@ impl WrittenLog {
 
     /// Checks that a reopened log holds at least the synced state, and records what was found as
     /// synced.
-    fn accept(&mut self, opened: &Opened<SimulatedDisk>) {
+    fn accept(&mut self, opened: &OpenedDirectory<SimulatedDisk>) {
         let found = content(opened);
         let place = self.line[self.promised..].iter().rposition(|state| *state == found);
         let place = self.promised + place.expect("what was promised, or more");
@@ -264,13 +266,13 @@ impl WrittenLog {
 }
 
 /// The content of an opened log.
-pub fn content(opened: &Opened<SimulatedDisk>) -> Content {
+pub fn content(opened: &OpenedDirectory<SimulatedDisk>) -> Content {
     let recovered = &opened.recovered;
     Content { hard_state: recovered.hard_state, entries: recovered.entries.clone() }
 }
 
 /// Opens a directory of node 1.
-pub fn open(disk: &SimulatedDisk, seed: u64) -> Result<Opened<SimulatedDisk>, OpenError> {
+pub fn open(disk: &SimulatedDisk, seed: u64) -> Result<OpenedDirectory<SimulatedDisk>, OpenError> {
     storage::open(disk.clone(), &expected(), &OPTIONS, seed)
 }
 

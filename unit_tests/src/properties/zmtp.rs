@@ -5,7 +5,7 @@
 use messages::NodeId;
 use servers::transport::Lane;
 use servers::transport::lanes::preamble::Preamble;
-use servers::transport::lanes::protocol::{Aside, Decoded, Hello, Next, Protocol};
+use servers::transport::lanes::protocol::{ControlItem, Decoded, Hello, NextItem, Protocol};
 use servers::transport::zeromq::Zmtp;
 
 use super::{Choices, Marks, Target, within};
@@ -144,30 +144,30 @@ fn read(bytes: &[u8], size: usize) -> Vec<Event> {
         buffer.extend_from_slice(piece);
         loop {
             let next = Zmtp::next(&buffer, parts > 0);
-            if let Next::Missing(more) = next {
+            if let NextItem::Missing(more) = next {
                 assert!(more > 0);
                 missing = buffer.len() + more;
                 break;
             }
             let whole = match next {
-                Next::Frame { head, length } => {
+                NextItem::Frame { head, length } => {
                     events.push(Event::Frame(buffer[head..head + length].to_vec()));
                     head + length
                 }
-                Next::Aside(length, aside) => {
+                NextItem::Aside(length, aside) => {
                     match aside {
-                        Aside::Part { is_last: false } => parts += 1,
-                        Aside::Part { is_last: true } => {
+                        ControlItem::Part { is_last: false } => parts += 1,
+                        ControlItem::Part { is_last: true } => {
                             events.push(Event::Parts(std::mem::take(&mut parts) + 1));
                         }
-                        Aside::Ping { silence, pong } => {
+                        ControlItem::Ping { silence, pong } => {
                             events.push(Event::Ping(silence.as_millis(), pong.to_vec()));
                         }
-                        Aside::Other => events.push(Event::Command),
+                        ControlItem::Other => events.push(Event::Command),
                     }
                     length
                 }
-                Next::Missing(_) | Next::Broken => {
+                NextItem::Missing(_) | NextItem::Broken => {
                     events.push(Event::Broken);
                     return events;
                 }

@@ -8,7 +8,7 @@ use std::fs;
 use std::path::Path;
 
 use messages::LogIndex;
-use migration::files::{Drops, Files};
+use migration::files::{AllowedDrops, Files};
 use servers::machine::StateMachine;
 use store::{Store, arguments};
 use tempfile::TempDir;
@@ -37,8 +37,8 @@ fn directory(files: &[(&str, &[u8])]) -> TempDir {
     directory
 }
 
-fn drops(kinds: &str) -> Drops {
-    Drops { kinds: kinds.split_whitespace().map(|kind| kind.parse().unwrap()).collect() }
+fn drops(kinds: &str) -> AllowedDrops {
+    AllowedDrops { kinds: kinds.split_whitespace().map(|kind| kind.parse().unwrap()).collect() }
 }
 
 /// Returns the requests of a path, each behind its database, and then the summary; or the error.
@@ -58,7 +58,7 @@ fn requests(content: &[u8], dropped: &str) -> Result<String, String> {
 
 fn filled(content: &[u8]) -> Result<Store, String> {
     let files = Files::open(&directory(&[("file", content)]).path().join("file")).unwrap();
-    let filled = files.fill(&Drops::default(), None, (LogIndex(1), NOW), &mut || ());
+    let filled = files.build_store(&AllowedDrops::default(), None, (LogIndex(1), NOW), &mut || ());
     filled.map(|(store, _)| store).map_err(|error| error.to_string())
 }
 

@@ -2,17 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use redis_server::replies::{body, parts};
+use redis_server::replies::{bulk_content, split_array};
 
 use crate::redis::{DESCRIBED_AS_IN_7_4, Redis};
 use crate::resp_server::{open, pipeline};
 
 fn items(array: &[u8]) -> Vec<&[u8]> {
-    parts(array).unwrap_or_else(|| panic!("no array: {}", array.escape_ascii()))
+    split_array(array).unwrap_or_else(|| panic!("no array: {}", array.escape_ascii()))
 }
 
 fn text(reply: &[u8]) -> String {
-    String::from_utf8_lossy(body(reply).unwrap_or(reply)).trim_end().replace("\r\n", " ")
+    String::from_utf8_lossy(bulk_content(reply).unwrap_or(reply)).trim_end().replace("\r\n", " ")
 }
 
 fn words(array: &[u8]) -> BTreeSet<String> {

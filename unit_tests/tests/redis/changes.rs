@@ -2,22 +2,22 @@
 
 use std::net::TcpStream;
 
-use redis_server::replies::{body, parts};
+use redis_server::replies::{bulk_content, split_array};
 
 use crate::resp_server::{Client, Open, open, pipeline};
 use crate::waiting::{await_sleepers, next};
 
 fn text(reply: &[u8]) -> String {
     let content =
-        if reply.starts_with(b":") { &reply[1..] } else { body(reply).unwrap_or_default() };
+        if reply.starts_with(b":") { &reply[1..] } else { bulk_content(reply).unwrap_or_default() };
     String::from_utf8_lossy(content).trim_end().to_owned()
 }
 
 /// Returns the cursor of a reply, and its changes as database, event and key.
 fn read(reply: &[u8]) -> (String, String) {
-    let both = parts(reply).unwrap_or_else(|| panic!("{}", reply.escape_ascii()));
-    let changes = parts(both[1]).unwrap().into_iter().map(|change| {
-        Vec::from_iter(parts(change).unwrap()[2..].iter().map(|part| text(part)))
+    let both = split_array(reply).unwrap_or_else(|| panic!("{}", reply.escape_ascii()));
+    let changes = split_array(both[1]).unwrap().into_iter().map(|change| {
+        Vec::from_iter(split_array(change).unwrap()[2..].iter().map(|part| text(part)))
             .join(" ")
             .trim()
             .to_owned()

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use redis_server::replies::body;
+use redis_server::replies::bulk_content;
 use store::rows;
 
 use crate::masters::{self, Version};
@@ -270,7 +270,7 @@ fn keys_move_here_from_newer_servers_and_back_to_redis() {
         let (mut theirs, mut ours) = (redis.connect(), server.connect());
         data.lines().for_each(|line| assert!(!theirs.text(line.trim()).starts_with('-'), "{line}"));
         let restore = |key: &str, dumped: Vec<u8>| {
-            request(&[b"restore", key.as_bytes(), b"0", body(&dumped).unwrap(), b"replace"])
+            request(&[b"restore", key.as_bytes(), b"0", bulk_content(&dumped).unwrap(), b"replace"])
         };
         for (key, questions) in keys {
             ours.send(&restore(key, theirs.call(&format!("dump {key}"))));

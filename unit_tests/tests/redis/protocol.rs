@@ -256,7 +256,7 @@ fn a_value_that_looks_like_a_reply_is_left_alone_in_resp3() {
 
 #[test]
 fn a_client_that_never_reads_is_closed() {
-    let server = open(|settings| settings.write_stall = Duration::from_millis(200));
+    let server = open(|settings| settings.write_stall_timeout = Duration::from_millis(200));
     let mut client = server.connect();
     client.call(&format!("set a {}", "x".repeat(500_000)));
     client.send(&pipeline("get a").repeat(100));
@@ -270,7 +270,7 @@ fn a_client_that_never_reads_is_closed() {
 
 #[test]
 fn an_idle_client_stays() {
-    let server = open(|settings| settings.write_stall = Duration::from_millis(20));
+    let server = open(|settings| settings.write_stall_timeout = Duration::from_millis(20));
     let mut client = server.connect();
     client.call("ping");
     std::thread::sleep(Duration::from_millis(100));

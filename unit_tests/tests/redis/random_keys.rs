@@ -57,7 +57,7 @@ fn keys_move_from_redis_and_back_by_dump_and_restore() {
     let (mut redis, server) = (Redis::start(), open_at(Level::TWELFTH, |_| {}));
     let (mut theirs, mut ours) = (redis.connect(), server.connect());
     let restore = |dumped: Vec<u8>| {
-        let payload = redis_server::replies::body(&dumped).unwrap();
+        let payload = redis_server::replies::bulk_content(&dumped).unwrap();
         request(&[b"restore", &b"copy"[..], b"0", payload, b"replace"])
     };
     let numbers = |count: u32| (0..count).map(|number| (number * number).to_string()).collect();

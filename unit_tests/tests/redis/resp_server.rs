@@ -15,7 +15,7 @@ use messages::{
     Level, LogIndex, LogPosition, LogTime, Membership, NodeId, Operation, SessionId, Term,
 };
 use redis_server::{Access, Backend, Member, RedisServer, Settings, serve};
-use servers::background::pinned_snapshots::HeldSnapshot;
+use servers::background::pinned_snapshots::PinnedSnapshot;
 use servers::group::api::{
     Batch, Filled, Outcome, PeerStatus, Snapshot, SnapshotError, Status, Trouble, Usage,
 };
@@ -167,7 +167,7 @@ impl Backend for Fake {
     }
 
     /// Reads a file of equal bytes in parts of 3000.
-    async fn read_snapshot(&self, held: &HeldSnapshot, offset: u64) -> Option<Vec<u8>> {
+    async fn read_snapshot(&self, held: &PinnedSnapshot, offset: u64) -> Option<Vec<u8>> {
         let left = held.snapshot.bytes - offset;
         (held.snapshot.position == SNAPSHOT.position).then(|| vec![b's'; left.min(3_000) as usize])
     }
@@ -270,7 +270,7 @@ pub fn open_at(level: Level, adjust: impl FnOnce(&mut Settings)) -> Open {
         port,
         max_request: 1 << 20,
         max_clients: 100,
-        write_stall: Duration::from_secs(30),
+        write_stall_timeout: Duration::from_secs(30),
         access: Access::default(),
         unavailable: Unavailable::ClusterDown,
         silent_after: Duration::from_millis(450),
@@ -322,7 +322,7 @@ fn run(
         let following = Rc::clone(&server);
         tokio::task::spawn_local(async move {
             while let Some((led, known)) = leaders.recv().await {
-                following.set_led(led);
+                following.set_leader_known(led);
                 let _ = known.send(());
             }
         });
@@ -331,7 +331,7 @@ fn run(
             server.stop();
         };
         tokio::join!(serving, stopping);
-        while server.connected() > 0 {
+        while server.connected_clients() > 0 {
             tokio::task::yield_now().await;
         }
     });

@@ -149,7 +149,7 @@ fn libraries_move_from_redis_and_back() {
         request(&[
             b"function",
             &b"restore"[..],
-            redis_server::replies::body(&dumped).unwrap(),
+            redis_server::replies::bulk_content(&dumped).unwrap(),
             b"flush",
         ])
     };

@@ -1,8 +1,8 @@
 //! Which address a node calls if the log, its configuration and the other node differ.
 
 use messages::{Contact, NodeId};
-use servers::group::peers::Heard;
-use servers::peers::addresses::{Addresses, Configured};
+use servers::group::peers::HeardPeer;
+use servers::peers::addresses::{Addresses, ConfiguredAddresses};
 
 const NODE: NodeId = NodeId(2);
 
@@ -11,7 +11,7 @@ fn contact(peer: &str) -> Contact {
 }
 
 fn listed() -> Addresses {
-    let configured = Configured { peer: "file:1".into(), client: "c:1".into() };
+    let configured = ConfiguredAddresses { peer: "file:1".into(), client: "c:1".into() };
     Addresses::of([("2".to_owned(), configured)].into(), &[(NODE, "2".to_owned())].into())
 }
 
@@ -49,7 +49,9 @@ fn only_a_new_statement_takes_the_place_of_what_was_found() {
 /// Looks at a node that has told two addresses.
 fn hear(addresses: &mut Addresses, node: NodeId, is_needed: bool, is_deaf: bool) -> Option<String> {
     let told = ["told:1", "told:2"].map(String::from);
-    addresses.hear(Heard { node, addresses: &told, is_needed, is_deaf }).map(String::from)
+    addresses
+        .on_peer_heard(HeardPeer { node, addresses: &told, is_needed, is_deaf })
+        .map(String::from)
 }
 
 #[test]
@@ -60,7 +62,7 @@ fn an_unknown_node_is_called_where_it_says_until_the_log_knows_it() {
     assert_eq!(addresses.note_failure(NODE), Some("told:2"));
     assert!(addresses.learn(&contact("log:1")));
     assert_eq!(hear(&mut addresses, NODE, false, false), None);
-    assert_eq!(addresses.called(NODE), Some("log:1"));
+    assert_eq!(addresses.dialed_address(NODE), Some("log:1"));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use messages::{Level, LogPosition, Membership, NodeId, SnapshotMeta};
-use servers::group::admin::requests::{Done, NotDone, Order};
+use servers::group::admin::requests::{AdminError, AdminSuccess, Order};
 use servers::group::background::BackgroundEvent;
 use servers::group::server::Event;
 use unit_tests::snapshot_files::receive_snapshot;
@@ -31,7 +31,7 @@ fn install_snapshot_of_next_leader(bench: &mut Bench, level: Level) {
     let stored = BackgroundEvent::Stored { from, term, meta: meta.clone(), stored };
     node.inbox.push(Event::Background(stored));
     node.turn();
-    node.server.restored(meta, node.server.fresh());
+    node.server.set_restored_state(meta, node.server.empty_state());
     node.inbox.push(Event::Background(BackgroundEvent::Restored));
     node.turn();
     assert_eq!(node.server.applied(), position.index);
@@ -46,7 +46,7 @@ fn a_change_is_done_when_its_entry_is_applied() {
     bench.run_for(10);
     assert_eq!(
         bench.server_mut(1).finished_admin_requests(),
-        [(number, Ok(Done::Stated(position)))]
+        [(number, Ok(AdminSuccess::Stated(position)))]
     );
 }
 
@@ -56,7 +56,10 @@ fn a_change_whose_place_an_installed_snapshot_covers_is_uncertain() {
     bench.isolate(1);
     let number = request_change(&mut bench);
     install_snapshot_of_next_leader(&mut bench, Level::NEWEST);
-    assert_eq!(bench.server_mut(1).finished_admin_requests(), [(number, Err(NotDone::Uncertain))]);
+    assert_eq!(
+        bench.server_mut(1).finished_admin_requests(),
+        [(number, Err(AdminError::Uncertain))]
+    );
 }
 
 #[test]
@@ -83,19 +86,24 @@ fn requests_to_raise_the_level_share_one_entry() {
     bench.turn(1);
     assert_eq!(bench.server_mut(1).administer(Order::RaiseLevel), first);
     bench.run_for(100);
-    assert_eq!(bench.server_mut(1).finished_admin_requests(), [(first, Ok(Done::Raised))]);
+    assert_eq!(bench.server_mut(1).finished_admin_requests(), [(first, Ok(AdminSuccess::Raised))]);
     for node in [1, 2] {
         let again = bench.server_mut(node).administer(Order::RaiseLevel);
         bench.turn(node);
-        assert_eq!(bench.server_mut(node).finished_admin_requests(), [(again, Ok(Done::Raised))]);
+        assert_eq!(
+            bench.server_mut(node).finished_admin_requests(),
+            [(again, Ok(AdminSuccess::Raised))]
+        );
     }
     assert_eq!(bench.server(1).replica().log().last().index, before.next());
 }
 
 #[test]
 fn an_installed_snapshot_tells_whether_the_level_was_raised() {
-    let lost = Err(NotDone::NotLeader);
-    for (level, expected) in [(Level::OLDEST_SERVED, lost), (Level::NEWEST, Ok(Done::Raised))] {
+    let lost = Err(AdminError::NotLeader);
+    for (level, expected) in
+        [(Level::OLDEST_SERVED, lost), (Level::NEWEST, Ok(AdminSuccess::Raised))]
+    {
         let mut bench = below_the_newest_level();
         bench.isolate(1);
         let number = bench.server_mut(1).administer(Order::RaiseLevel);

@@ -19,8 +19,8 @@ use crate::bench::{Bench, command, forward_replies, forwards, query};
 use crate::requests::done;
 
 /// Ends a turn as the keep-alive thread does after a slow request.
-fn overtime<M: StateMachine>(server: &Server<M>) {
-    server.overtime().raise();
+fn end_turn_flag<M: StateMachine>(server: &Server<M>) {
+    server.end_turn_flag().raise();
 }
 
 fn operation(line: &str) -> Operation {
@@ -64,7 +64,7 @@ impl Clients {
         for step in 0..1_000 {
             for id in 1..=3 {
                 let meanwhile: &dyn Fn(&Server<Store>) =
-                    if is_slow() { &overtime } else { &|_| {} };
+                    if is_slow() { &end_turn_flag } else { &|_| {} };
                 splits.extend(self.cluster.turn_with(id, meanwhile).splits);
                 if !self.cluster.has_slow_disk(id) {
                     self.cluster.complete_writes(id);
@@ -155,9 +155,9 @@ fn a_request_has_the_same_result_in_a_batch_as_alone() {
 fn a_batch_of_slow_queries_takes_several_turns_and_sees_one_state() {
     let mut bench = Bench::newest(1);
     let read = bench.submit(1, vec![query("a"), query("b"), query("c")]);
-    bench.turn_with(1, &overtime);
+    bench.turn_with(1, &end_turn_flag);
     let write = bench.submit(1, vec![command("w")]);
-    bench.turn_with(1, &overtime);
+    bench.turn_with(1, &end_turn_flag);
     bench.complete_writes(1);
     assert_eq!(bench.outcome(read), None);
     bench.run_for(10);
@@ -169,10 +169,10 @@ fn a_batch_of_slow_queries_takes_several_turns_and_sees_one_state() {
 fn a_write_does_not_wait_for_all_slow_reads_before_it() {
     let mut bench = Bench::newest(1);
     let reads = [(); 20].map(|()| bench.submit(1, vec![query("slow")]));
-    bench.turn_with(1, &overtime);
+    bench.turn_with(1, &end_turn_flag);
     let write = bench.submit(1, vec![command("w")]);
     for _ in 0..4 {
-        bench.turn_with(1, &overtime);
+        bench.turn_with(1, &end_turn_flag);
         bench.complete_writes(1);
     }
     assert_eq!(done(bench.outcome(write)), ["w#1"]);
@@ -184,7 +184,7 @@ fn reads_that_queue_at_a_follower_stay_there() {
     let mut bench = Bench::newest(3);
     let reads = [(); 20].map(|()| bench.submit(2, vec![query("slow")]));
     for _ in 0..25 {
-        bench.turn_with(2, &overtime);
+        bench.turn_with(2, &end_turn_flag);
         bench.pause(&[2]);
         bench.run_for(100);
     }
@@ -202,7 +202,7 @@ fn a_slow_forwarded_read_is_polled_and_runs_once() {
     bench.pause(&[1]);
     for _ in 0..20 {
         bench.run_for(100);
-        bench.turn_with(1, &overtime);
+        bench.turn_with(1, &end_turn_flag);
     }
     assert_eq!(done(bench.outcome(token)).len(), 15);
     let has_queries =

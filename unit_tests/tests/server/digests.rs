@@ -2,7 +2,7 @@
 
 use messages::health::{HealthReport, StateDigest};
 use messages::{LogIndex, Membership, NodeId, Term};
-use servers::group::health::digests::{Digests, TICK, WithoutMajority};
+use servers::group::health::digests::{Digests, QUICK_CHECK_INTERVAL, WithoutMajority};
 use servers::group::health::local_state::OwnHealth;
 use servers::group::health::member_health::Integrity;
 use states::{Micros, Time};
@@ -32,7 +32,7 @@ fn id(place: usize) -> NodeId {
 }
 
 fn started() -> Digests {
-    Digests::new(Micros(INTERVAL * TICK.0))
+    Digests::new(Micros(INTERVAL * QUICK_CHECK_INTERVAL.0))
 }
 
 impl<const N: usize> Nodes<N> {
@@ -64,11 +64,12 @@ impl<const N: usize> Nodes<N> {
         let there = Vec::from_iter((0..N).filter(|place| !self.away.contains(place)));
         for _ in 0..seconds {
             self.second += 1;
-            let (now, last) = (Time(self.second * TICK.0), LogIndex(self.second));
-            self.nodes[0].ask(now, Term(1), Some(last), true);
+            let (now, last) = (Time(self.second * QUICK_CHECK_INTERVAL.0), LogIndex(self.second));
+            self.nodes[0].request_due_checks(now, Term(1), Some(last), true);
             for &place in &there {
                 let (node, (quick, deep)) = (&mut self.nodes[place], self.states[place]);
-                while let Some(check) = node.take(last, self.behind.contains(&place), now) {
+                while let Some(check) = node.take_due_check(last, self.behind.contains(&place), now)
+                {
                     node.on_digest(StateDigest {
                         check,
                         value: if check.is_deep() { deep } else { quick },
@@ -118,7 +119,7 @@ fn three_different_digests_outvote_nobody() {
     let mut three = Three::agreed();
     three.states = [(1, 1), (2, 2), (3, 3)];
     assert!(three.outvoted_after(5).is_empty());
-    assert_eq!(three.nodes[0].differing().len(), 2);
+    assert_eq!(three.nodes[0].differing_nodes().len(), 2);
     assert!(three.with(Integrity::Suspect).is_empty());
 }
 
@@ -173,8 +174,8 @@ fn a_sole_voter_outvotes_nobody() {
     let mut two = Nodes::<2>::agreed();
     two.states[0] = (2, 2);
     two.outvoted_after(5);
-    assert_eq!(two.nodes[1].differing().len(), 1);
-    assert_eq!(two.nodes[1].outvoted(&Membership::of([id(0)])), None);
+    assert_eq!(two.nodes[1].differing_nodes().len(), 1);
+    assert_eq!(two.nodes[1].outvoted_at(&Membership::of([id(0)])), None);
 }
 
 #[test]
@@ -199,7 +200,7 @@ fn a_wrong_node_and_one_that_it_has_filled_do_not_outvote_the_third() {
             three.nodes[1] = started();
         }
         assert!(three.outvoted_after(5).is_empty());
-        assert_eq!(three.nodes[2].differing().len(), 2);
+        assert_eq!(three.nodes[2].differing_nodes().len(), 2);
     }
 }
 
@@ -219,7 +220,7 @@ fn a_wrong_majority_does_not_outvote_a_node_that_once_had_its_data() {
     five.fill(3, 4);
     five.away.clear();
     assert!(five.outvoted_after(5).is_empty());
-    assert_eq!(five.nodes[3].differing().len(), 3);
+    assert_eq!(five.nodes[3].differing_nodes().len(), 3);
 }
 
 #[test]
@@ -243,8 +244,8 @@ fn a_filled_node_counts_again_although_a_member_is_away() {
 #[test]
 fn without_quick_digests_the_cost_of_a_check_limits_its_rate() {
     let checks_in_five_minutes = |took: u64, wants_check: bool, grows: bool| {
-        let (mut leader, mut now, mut checks) = (started(), TICK.0, 0);
-        while now < 300 * TICK.0 {
+        let (mut leader, mut now, mut checks) = (started(), QUICK_CHECK_INTERVAL.0, 0);
+        while now < 300 * QUICK_CHECK_INTERVAL.0 {
             let last = LogIndex(if grows { now } else { 1 });
             leader.on_report(
                 id(1),
@@ -252,16 +253,16 @@ fn without_quick_digests_the_cost_of_a_check_limits_its_rate() {
                 Term(1),
                 Time(now),
             );
-            leader.ask(Time(now), Term(1), Some(last), false);
-            let check = leader.take(last, false, Time(now));
+            leader.request_due_checks(Time(now), Term(1), Some(last), false);
+            let check = leader.take_due_check(last, false, Time(now));
             check.inspect(|&check| leader.on_digest(StateDigest { check, value: 0 }));
             checks += u64::from(check.is_some());
-            now += check.map_or(TICK.0, |_| took);
+            now += check.map_or(QUICK_CHECK_INTERVAL.0, |_| took);
         }
         checks
     };
     assert_eq!(checks_in_five_minutes(1_000, false, false), 1);
     assert_eq!(checks_in_five_minutes(1_000, false, true), 30);
-    assert_eq!(checks_in_five_minutes(5 * TICK.0, false, true), 1);
-    assert_eq!(checks_in_five_minutes(5 * TICK.0, true, true), 3);
+    assert_eq!(checks_in_five_minutes(5 * QUICK_CHECK_INTERVAL.0, false, true), 1);
+    assert_eq!(checks_in_five_minutes(5 * QUICK_CHECK_INTERVAL.0, true, true), 3);
 }

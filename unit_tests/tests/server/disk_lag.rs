@@ -11,7 +11,7 @@ fn should_transfer(disk: &mut SlowDisk, from: u64, millis: u64, lag: u64) -> Vec
     let due = |at: &u64| {
         // A sync ends every `lag` milliseconds.
         let durable = (at - 1) / lag.max(1) * lag.max(1);
-        disk.look(Time(at * 1_000), LogIndex(*at), LogIndex(durable.min(*at)));
+        disk.update(Time(at * 1_000), LogIndex(*at), LogIndex(durable.min(*at)));
         disk.should_transfer(Time(at * 1_000))
     };
     (from..from + millis).step_by(10).filter(due).collect()

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use messages::health::{DataCondition, HealthReport};
 use messages::{AppendEntries, Content, LogIndex, LogPosition, Message, NodeId, Term};
-use servers::group::admin::requests::{Done, NotDone, Order};
+use servers::group::admin::requests::{AdminError, AdminSuccess, Order};
 use servers::group::api::Outcome;
 use servers::group::server::Event;
 use states::{Micros, Role, Space};
@@ -156,15 +156,16 @@ fn leadership_is_not_offered_to_a_node_with_wrong_data() {
     bench.run_for(100);
     assert_eq!(
         bench.server_mut(1).finished_admin_requests(),
-        [(named, Err(NotDone::NoSuccessor)), (any, Ok(Done::LedBy(NodeId(2))))]
+        [(named, Err(AdminError::NoSuccessor)), (any, Ok(AdminSuccess::LedBy(NodeId(2))))]
     );
 }
 
 #[test]
 fn a_transfer_goes_on_with_another_voter_unless_it_names_one() {
-    for (to, result) in
-        [(None, Ok(Done::LedBy(NodeId(2)))), (Some(NodeId(3)), Err(NotDone::LeadsOn(NodeId(3))))]
-    {
+    for (to, result) in [
+        (None, Ok(AdminSuccess::LedBy(NodeId(2)))),
+        (Some(NodeId(3)), Err(AdminError::LeadsOn(NodeId(3)))),
+    ] {
         let mut bench = Bench::newest(3);
         bench.run_for(100);
         bench.lose(|it| matches!(it, Content::Raft { message: Message::TimeoutNow, .. }));
@@ -267,5 +268,5 @@ fn a_transfer_ends_the_leadership_although_the_successor_cannot_catch_up() {
         bench.run_for(200);
     }
     let results = bench.server_mut(1).finished_admin_requests();
-    assert_eq!(results, [(request, Ok(Done::LedBy(NodeId(2))))]);
+    assert_eq!(results, [(request, Ok(AdminSuccess::LedBy(NodeId(2))))]);
 }

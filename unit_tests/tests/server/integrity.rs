@@ -1,16 +1,16 @@
 //! What a node concludes from findings about its own data.
 
 use messages::LogIndex;
-use servers::group::health::local_state::Finding::{
+use servers::group::health::local_state::HealthEvent::{
     Agreed, Contradicted, Disputed, Diverged, FirstSegment, Outvoted, QuarantineCalledOff,
     Unopposed,
 };
-use servers::group::health::local_state::{Dispute, Finding, OwnHealth, Reaction};
+use servers::group::health::local_state::{Dispute, HealthAction, HealthEvent, OwnHealth};
 use servers::group::health::member_health::Integrity;
 use servers::storage::Damage;
 
-fn damaged() -> Finding {
-    Finding::Damaged(Damage { file: "log".into(), offset: 0, what: "garbage" })
+fn damaged() -> HealthEvent {
+    HealthEvent::Damaged(Damage { file: "log".into(), offset: 0, what: "garbage" })
 }
 
 #[test]
@@ -26,7 +26,7 @@ fn only_suspicion_ends_and_a_possibly_true_copy_is_never_given_up() {
     ] {
         let (mut health, name) = (OwnHealth::default(), format!("{findings:?}"));
         let reactions = Vec::from_iter(findings.into_iter().flat_map(|it| health.step(it)));
-        assert_eq!(reactions.contains(&Reaction::MarkWrong), integrity == Integrity::WrongData);
+        assert_eq!(reactions.contains(&HealthAction::MarkWrong), integrity == Integrity::WrongData);
         assert_eq!((health.integrity(), health.withholds_data()), (integrity, withholds), "{name}");
     }
 }
@@ -56,7 +56,7 @@ fn disputed_data_is_withheld_and_rebuilt_only_from_an_intact_log() {
 fn damage_ends_once_its_segments_are_removed_and_no_quarantine_can_follow() {
     let in_segment = |number: u64| {
         let file = format!("/data/{number:010}-00000000000000ab.log");
-        Finding::Damaged(Damage { file, offset: 0, what: "garbage" })
+        HealthEvent::Damaged(Damage { file, offset: 0, what: "garbage" })
     };
     let outvoted = || Outvoted(LogIndex(5));
     for (findings, integrity) in [

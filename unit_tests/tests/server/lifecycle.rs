@@ -68,8 +68,8 @@ fn identity() -> Identity {
     Identity { cluster: CLUSTER, node: C, members, joined: false }
 }
 
-fn found() -> Found {
-    Found {
+fn found() -> InspectedNode {
+    InspectedNode {
         identity: identity(),
         level: Level::NINTH,
         incarnation: INCARNATION,
@@ -108,7 +108,7 @@ impl Scene {
             kind,
             has_secret: false,
             has_peer_tls: false,
-            marks: Default::default(),
+            takeover_state: Default::default(),
         });
         let answers =
             [("a", HostAnswer::Report(report(A))), ("b", HostAnswer::Report(report(B)))].into();
@@ -124,14 +124,14 @@ impl Scene {
         report
     }
 
-    fn tell(&mut self, fact: Fact) {
+    fn tell(&mut self, fact: LifecycleEvent) {
         let mut facts = VecDeque::from([fact]);
         while let Some(fact) = facts.pop_front() {
             for action in self.lifecycle.step((self.now, WallTime(WALL + self.now.0)), fact) {
                 if let Action::Ask { round, address, .. } = &action
                     && let Some(answer) = self.answers.get(&**address).cloned()
                 {
-                    facts.push_back(Fact::Answer {
+                    facts.push_back(LifecycleEvent::Answer {
                         round: *round,
                         address: address.clone(),
                         answer,
@@ -146,7 +146,7 @@ impl Scene {
         let end = self.now + Micros(seconds * 1_000_000);
         while let Some(deadline) = self.lifecycle.deadline().filter(|at| *at <= end) {
             self.now = deadline;
-            self.tell(Fact::Tick(Some(self.own.clone())));
+            self.tell(LifecycleEvent::Tick(Some(self.own.clone())));
         }
         self.now = end;
     }
@@ -157,25 +157,26 @@ impl Scene {
 
     fn finds(&mut self, mut disk: SimulatedDisk) {
         let found = directory::inspect(&mut disk, self.lifecycle.settings(), 9);
-        self.tell(Fact::Directory(found.unwrap()));
+        self.tell(LifecycleEvent::Directory(found.unwrap()));
     }
 
     fn finds_intact(&mut self) {
         self.finds_intact_with(|_| {});
     }
 
-    fn finds_intact_with(&mut self, change: impl FnOnce(&mut Found)) {
-        let mut found = Found { is_suspect: self.own.integrity == Integrity::Suspect, ..found() };
+    fn finds_intact_with(&mut self, change: impl FnOnce(&mut InspectedNode)) {
+        let mut found =
+            InspectedNode { is_suspect: self.own.integrity == Integrity::Suspect, ..found() };
         change(&mut found);
-        self.tell(Fact::Directory(Directory::Intact(found)));
+        self.tell(LifecycleEvent::Directory(Directory::Intact(found)));
     }
 
     fn finds_damaged(&mut self, cluster: ClusterId) {
         let error = Damage { file: "superblock".into(), offset: 0, what: "garbage" }.into();
-        self.tell(Fact::Directory(Directory::Damaged { cluster: Some(cluster), error }));
+        self.tell(LifecycleEvent::Directory(Directory::Damaged { cluster: Some(cluster), error }));
     }
 
-    /// Begins a new process, with the same marks and changed settings.
+    /// Begins a new process, with the same takeover state and changed settings.
     fn restart_with(&mut self, change: impl FnOnce(&mut LifecycleSettings)) {
         let mut settings = self.lifecycle.settings().clone();
         change(&mut settings);
@@ -210,18 +211,19 @@ fn has_quarantined(scene: &Scene) -> bool {
 }
 
 fn has_served(scene: &Scene) -> bool {
-    last!(scene, Action::Publish(Standing { service: Service::Open, .. }) => ()).is_some()
+    last!(scene, Action::Publish(LifecycleStatus { service: ServiceState::Open, .. }) => ())
+        .is_some()
 }
 
 fn has_exited(scene: &Scene) -> bool {
     last!(scene, Action::Exit(_) => ()).is_some()
 }
 
-fn creation(scene: &Scene) -> Option<&Creation> {
+fn creation(scene: &Scene) -> Option<&CreateParameters> {
     last!(scene, Action::Create(creation) => creation)
 }
 
-fn standing(scene: &Scene) -> (Service, Option<&str>) {
+fn lifecycle_status(scene: &Scene) -> (ServiceState, Option<&str>) {
     last!(scene, Action::Publish(it) => (it.service, it.warning.as_ref().map(|it| it.kind)))
         .unwrap()
 }
@@ -282,7 +284,7 @@ fn a_suspect_directory_is_kept_even_if_its_log_is_damaged() {
 fn a_diverged_directory_is_kept_even_without_its_superblock() {
     for halted in [false, true] {
         let (mut disk, options) = (SimulatedDisk::new(), Options::default());
-        let new = Creation { identity: identity(), level: Level::NEWEST, replaces: None };
+        let new = CreateParameters { identity: identity(), level: Level::NEWEST, replaces: None };
         directory::create(&mut disk, &new, &options, 1).unwrap();
         let mut wal = storage::open(disk.clone(), &identity().expected(), &options, 2).unwrap().wal;
         let hard_state =
@@ -372,7 +374,7 @@ fn slow_answers_count_within_their_round_and_not_after_it() {
         scene.finds_damaged(CLUSTER);
         scene.pass(seconds);
         for (address, answer) in answers {
-            scene.tell(Fact::Answer { round: 1, address: address.into(), answer });
+            scene.tell(LifecycleEvent::Answer { round: 1, address: address.into(), answer });
         }
         assert_eq!(has_quarantined(&scene), counts);
     }
@@ -456,6 +458,6 @@ fn a_healthy_member_asks_nobody() {
     scene.finds_intact();
     scene.actions.clear();
     scene.pass(60);
-    assert_eq!(standing(&scene), (Service::Open, None));
+    assert_eq!(lifecycle_status(&scene), (ServiceState::Open, None));
     assert_eq!(last!(scene, Action::Ask { .. } => ()), None);
 }

@@ -23,9 +23,9 @@ use servers::node::mailbox::Mailbox;
 use servers::node::start::{NodeSettings, RunningNode, StartError};
 use servers::os::clock::{now, wall};
 use servers::peers::gate::Gate;
-use servers::storage::{self, Expected, Identity, OutcomeFile, Writer};
+use servers::storage::{self, ExpectedOwner, Identity, OutcomeFile, Writer};
 use servers::transport::memory::Hub;
-use servers::transport::{Change, Counts, Lane, Network, Sent, Transport, tcp, zeromq};
+use servers::transport::{Change, DropCounts, Lane, Network, SendResult, Transport, tcp, zeromq};
 use simulation::SimulatedDisk;
 use states::{Config, Log, Micros, Replica, Role, WallTime};
 use tempfile::TempDir;
@@ -62,7 +62,7 @@ impl Cluster {
             is_older: false,
             above: Boot(0),
             configured: Default::default(),
-            expected: Expected { cluster, name: number.to_string() },
+            expected: ExpectedOwner { cluster, name: number.to_string() },
             log: storage::Options::default(),
             network,
             config: Config::default(),
@@ -435,7 +435,7 @@ struct Asking {
 }
 
 impl Transport for Asking {
-    fn send(&mut self, _to: NodeId, _lane: Lane, frame: Vec<u8>) -> Sent {
+    fn send(&mut self, _to: NodeId, _lane: Lane, frame: Vec<u8>) -> SendResult {
         frame::verify_and_split(&frame).unwrap();
         for envelope in frame::decode_envelopes(&frame.into()).unwrap() {
             if let Content::Raft { message: Message::RequestVoteReply(reply), .. } =
@@ -445,7 +445,7 @@ impl Transport for Asking {
                 self.mailbox.stop();
             }
         }
-        Sent::Queued
+        SendResult::Queued
     }
 
     fn receive(&mut self) -> Option<Bytes> {
@@ -468,8 +468,8 @@ impl Transport for Asking {
         if self.frame.is_some() { Poll::Ready(()) } else { Poll::Pending }
     }
 
-    fn counts(&self) -> Counts {
-        Counts::default()
+    fn counts(&self) -> DropCounts {
+        DropCounts::default()
     }
 }
 
@@ -508,7 +508,7 @@ fn the_clock_is_read_after_what_waits_was_gathered() {
         message: Message::RequestVote(RequestVote { last: LogPosition::ZERO, is_transfer: false }),
     };
     let envelopes = [Envelope { group: GroupId(0), content }];
-    let frame = Gate::new(cluster, peer).seal(Boot(1), own, Lane::Control, &envelopes);
+    let frame = Gate::new(cluster, peer).encode_frame(Boot(1), own, Lane::Control, &envelopes);
     let answered = Arc::new(Mutex::new(None));
     let (waker, keeping_waker) = (mailbox.clone(), mailbox.clone());
     let worker = Worker::start(opened.wal.snapshot_files(), move || keeping_waker.wake());
@@ -519,13 +519,13 @@ fn the_clock_is_read_after_what_waits_was_gathered() {
         answered: Arc::clone(&answered),
     }));
     block_on(async {
-        let (config, overtime) = (&server.replica().config, server.overtime());
+        let (config, end_turn_flag) = (&server.replica().config, server.end_turn_flag());
         let keep_alive = KeepAlive::start(
             transport.clone(),
             EventLoopActivity::default(),
             config,
             (Micros(0), Micros(2_500_000)),
-            overtime,
+            end_turn_flag,
         );
         let driver = Driver::new(DriverParts {
             server,

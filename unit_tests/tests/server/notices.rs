@@ -1,14 +1,14 @@
 //! Which decisions of the rules are logged as warnings.
 
 use messages::{LogPosition, NodeId, Term};
-use servers::monitoring::decision_warnings::Notices;
+use servers::monitoring::decision_warnings::DecisionWarnings;
 use states::{Decision, Role};
 
 /// The operator is warned once that a follower fails to take its snapshot, and again after it
 /// took one or in another term.
 #[test]
 fn what_a_follower_gets_no_more_is_said_once() {
-    let mut notices = Notices::default();
+    let mut notices = DecisionWarnings::default();
     let mut said = |decision| notices.warning(&decision, |id| format!("node {id}")).is_some();
     let failed = Decision::SnapshotFailed(NodeId(2));
     assert_eq!([said(failed.clone()), said(failed.clone())], [true, false]);

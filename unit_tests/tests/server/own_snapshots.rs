@@ -31,7 +31,7 @@ fn one_that_is_wanted_covers_what_was_applied_then() {
     let mut node = Alone::with_snapshot_bytes(1 << 30);
     node.apply(3);
     assert_eq!(node.taken(), None, "nobody wants one");
-    let covered = node.server().want_snapshot().expect("something is applied");
+    let covered = node.server().request_snapshot().expect("something is applied");
     assert_eq!(covered, node.server().applied());
     node.turn();
     assert_eq!(node.taken().map(|position| position.index), Some(covered));
@@ -49,11 +49,11 @@ fn one_that_is_wanted_covers_what_was_applied_then() {
 fn one_that_is_wanted_while_another_is_taken_comes_after_it() {
     let mut node = Alone::with_snapshot_bytes(1 << 30);
     node.apply(1);
-    node.server().want_snapshot();
+    node.server().request_snapshot();
     node.turn();
     node.taken().expect("somebody wants one");
     node.apply(1);
-    let covered = node.server().want_snapshot().expect("something is applied");
+    let covered = node.server().request_snapshot().expect("something is applied");
     node.turn();
     assert_eq!(node.taken(), None, "one is under writing");
     let whole = node.write_out();
@@ -67,13 +67,13 @@ fn one_that_is_wanted_while_another_is_taken_comes_after_it() {
 fn one_that_is_there_is_not_taken_again() {
     let mut node = Alone::with_snapshot_bytes(1 << 30);
     node.apply(1);
-    let covered = node.server().want_snapshot();
+    let covered = node.server().request_snapshot();
     node.turn();
     node.taken().expect("somebody wants one");
-    assert_eq!(node.server().want_snapshot(), covered, "the same again");
+    assert_eq!(node.server().request_snapshot(), covered, "the same again");
     node.write_out();
     node.turn();
-    assert_eq!(node.server().want_snapshot(), covered, "and now that it is in place");
+    assert_eq!(node.server().request_snapshot(), covered, "and now that it is in place");
     node.turn();
     assert_eq!(node.taken(), None);
 }
@@ -82,7 +82,7 @@ fn one_that_is_there_is_not_taken_again() {
 #[test]
 fn there_is_none_of_nothing() {
     let mut node = Alone::started(servers::group::server::ServerSettings::default());
-    assert_eq!(node.server().want_snapshot(), None);
+    assert_eq!(node.server().request_snapshot(), None);
     node.turn();
     assert_eq!(node.taken(), None);
 }
@@ -138,17 +138,17 @@ fn in_a_lull_one_is_taken_before_the_log_is_as_large_as_the_last() {
 fn work_makes_a_snapshot_due_as_bytes_do() {
     let mut node = Alone::with_snapshot_bytes(16 << 20);
     node.apply(1);
-    node.server().note_work(Micros(1_900_000));
+    node.server().add_apply_time(Micros(1_900_000));
     node.turn();
     assert_eq!(node.taken(), None);
-    node.server().note_work(Micros(300_000));
+    node.server().add_apply_time(Micros(300_000));
     node.turn();
     assert!(node.taken().is_some());
-    node.server().note_work(Micros(5_000_000)); // the snapshot itself
+    node.server().add_apply_time(Micros(5_000_000)); // the snapshot itself
     node.write_out();
     node.turn();
     node.apply(1);
-    node.server().note_work(Micros(600_000));
+    node.server().add_apply_time(Micros(600_000));
     node.turn();
     assert_eq!(node.taken(), None, "the count begins anew");
     node.pass(2_500);

@@ -1,18 +1,18 @@
 //! How background work and clients throttle each other.
 
-use servers::background::snapshot_pacing::{Demand, Pace};
+use servers::background::snapshot_pacing::{ForegroundLoad, Pacer};
 use states::{Micros, Time};
 
 /// Returns how long a second of work takes if somebody waits for so many percent of the time.
 fn millis(percent: u64, is_awaited: bool) -> u64 {
-    let (mut pace, demand, mut now) = (Pace::default(), Demand::default(), Time(0));
+    let (mut pace, demand, mut now) = (Pacer::default(), ForegroundLoad::default(), Time(0));
     for _ in 0..2_000 {
         demand.note_wait(Micros(5 * percent));
         if is_awaited {
-            demand.note_awaited(now);
+            demand.note_client_waiting(now);
         }
         let ended = now + Micros(500);
-        now = pace.after(Micros(500), ended, &demand);
+        now = pace.next_step_after(Micros(500), ended, &demand);
         demand.note_wait(Micros((now - ended).0 * percent / 100));
     }
     now.0 / 1_000
@@ -20,10 +20,10 @@ fn millis(percent: u64, is_awaited: bool) -> u64 {
 
 #[test]
 fn a_log_that_outruns_a_snapshot_is_slowed_down_but_never_stopped_for_long() {
-    let (demand, mut due) = (Demand::default(), 0);
+    let (demand, mut due) = (ForegroundLoad::default(), 0);
     for written in 1..=1_000 {
         demand.note_written(Some(written << 20));
-        let steps = (0..10).take_while(|step| !demand.is_outrun((due + step) << 20)).count();
+        let steps = (0..10).take_while(|step| !demand.must_log_wait((due + step) << 20)).count();
         assert!(steps > 0);
         due += steps as u64;
     }

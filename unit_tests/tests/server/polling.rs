@@ -1,6 +1,6 @@
 //! When the event loop polls instead of sleeping.
 
-use servers::node::busy_polling::{BusyPolling, FEW};
+use servers::node::busy_polling::{BusyPolling, MAX_REQUESTS};
 use states::{Role, Time};
 
 #[test]
@@ -11,12 +11,12 @@ fn only_a_leader_with_few_reads_and_no_other_work_polls() {
     assert!(!polls(&polling, Role::Leader, 0), "nothing to do");
     assert!(polls(&polling, Role::Leader, 1));
     assert!(!polls(&polling, Role::Follower, 1));
-    assert!(!polls(&polling, Role::Leader, FEW + 1));
-    polling.note(now, false, FEW);
+    assert!(!polls(&polling, Role::Leader, MAX_REQUESTS + 1));
+    polling.record_turn(now, false, MAX_REQUESTS);
     assert!(polls(&polling, Role::Leader, 0), "the next request comes soon");
-    for (is_other_work, answers) in [(true, 0), (false, FEW + 1)] {
+    for (is_other_work, answers) in [(true, 0), (false, MAX_REQUESTS + 1)] {
         let mut polling = BusyPolling::default();
-        polling.note(now, is_other_work, answers);
+        polling.record_turn(now, is_other_work, answers);
         assert!(!polls(&polling, Role::Leader, 1), "after {answers} answers");
     }
 }

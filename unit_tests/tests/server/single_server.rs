@@ -5,7 +5,7 @@ use messages::{LogIndex, LogPosition, NodeId};
 use servers::group::api::{Outcome, Token};
 use servers::group::background::{BackgroundEvent, BackgroundTask};
 use servers::group::server::{Event, Server, ServerSettings};
-use servers::storage::snapshot_files::{InstalledSnapshot, Taken, Whole};
+use servers::storage::snapshot_files::{InstalledSnapshot, SnapshotResult, Whole};
 use states::{Micros, Role};
 use unit_tests::counter::Counter;
 use unit_tests::driver::{Driver, Setup};
@@ -93,9 +93,9 @@ impl Alone {
     /// Writes the snapshot to its end. The next turn finds it in place.
     pub fn write_out(&mut self) -> Whole {
         loop {
-            let taken = self.driver.files.go_on().expect("a healthy disk");
-            if let Some(whole) = taken.and_then(Taken::whole) {
-                self.tell(BackgroundEvent::Taken(Taken::Whole(whole.clone())));
+            let taken = self.driver.files.write_next_chunk().expect("a healthy disk");
+            if let Some(whole) = taken.and_then(SnapshotResult::complete_file) {
+                self.tell(BackgroundEvent::Taken(SnapshotResult::Whole(whole.clone())));
                 return whole;
             }
         }

@@ -5,7 +5,7 @@
 use messages::{NodeId, SnapshotPartReply, Term};
 use servers::group::background::BackgroundTask;
 use servers::group::server::ServerSettings;
-use servers::group::snapshots::sending::Sending;
+use servers::group::snapshots::sending::SnapshotSender;
 use states::{Config, Decision};
 use unit_tests::snapshot_files::meta;
 
@@ -144,14 +144,14 @@ const LEARNERS: [NodeId; 2] = [NodeId(4), NodeId(5)];
 
 /// Transfers of 10,000 bytes at ten parts a second, without a server around them.
 struct Transfers {
-    sending: Sending,
+    sending: SnapshotSender,
     leader: Leading,
 }
 
 impl Transfers {
     fn new() -> Transfers {
         let settings = ServerSettings { snapshot_rate: 1_000, ..quickly() };
-        let mut sending = Sending::new(&settings, &Config::default());
+        let mut sending = SnapshotSender::new(&settings, &Config::default());
         sending.repairs.extend(LEARNERS); // the rules of this leader do not know them
         Transfers { sending, leader: Leading::with_snapshot_of(10_000, settings) }
     }
@@ -176,7 +176,7 @@ impl Transfers {
             self.leader.pass(100);
             self.leader.has_taken(10_000); // keeps its own transfer, and so its rules, as they are
             let (now, state) = (self.leader.now(), self.leader.state());
-            self.sending.give_up(now, state);
+            self.sending.drop_stale_transfers(now, state);
             let read = self.sending.next_read(now, false, &members);
             let Some(BackgroundTask::Read { to, position, offset, length }) = read else {
                 continue;

@@ -17,8 +17,8 @@ use servers::group::api::Outcome;
 use servers::group::background::BackgroundEvent;
 use servers::group::health::verdict::{Evidence, Situation, Verdict};
 use servers::group::server::Event;
-use servers::monitoring::warnings::{Facts, Warnings};
-use servers::peers::registry::Directory;
+use servers::monitoring::warnings::{PollInputs, Warnings};
+use servers::peers::registry::PeerRegistry;
 use servers::storage::Damage;
 use servers::storage::scrub::Found;
 use states::random::SplitMix64;
@@ -178,11 +178,11 @@ impl Case {
             bench.run_for(LOOK_INTERVAL);
             for node in bench.running() {
                 let server = bench.server(node);
-                let facts = Facts { evidence: server.evidence(), ..Facts::default() };
+                let facts = PollInputs { evidence: server.evidence(), ..PollInputs::default() };
                 let warnings = monitors
                     .entry(node)
                     .or_insert_with(|| Warnings::new(server.replica().config.election));
-                warnings.look(bench.now(), &mut server.status(), &facts, &Directory::default());
+                warnings.poll(bench.now(), &mut server.status(), &facts, &PeerRegistry::default());
             }
         }
         let situation = match leader(&bench) {

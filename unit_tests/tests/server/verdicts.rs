@@ -2,7 +2,7 @@
 //! reality for generated ones.
 
 use messages::{Content, Membership, NodeId};
-use servers::group::admin::requests::{Done, NotDone, Order};
+use servers::group::admin::requests::{AdminError, AdminSuccess, Order};
 use servers::group::health::verdict::{Evidence, Obstacle, Situation, Verdict};
 use servers::group::server::Event;
 use states::{Micros, Space};
@@ -31,7 +31,7 @@ fn situation(voters: u64, broken_links: &[(u64, u64)]) -> Situation {
     }
 }
 
-fn change_voters(bench: &mut Bench, voters: &[u64]) -> Result<Done, NotDone> {
+fn change_voters(bench: &mut Bench, voters: &[u64]) -> Result<AdminSuccess, AdminError> {
     let version = bench.server(1).status().membership.version;
     let wanted = Membership { version, ..Membership::of(voters.iter().copied().map(NodeId)) };
     bench.server_mut(1).administer(Order::Change(wanted.into()));
@@ -76,7 +76,7 @@ fn a_cut_between_the_followers_makes_the_leader_essential() {
     let Verdict { survives, dispensable, broken_links, .. } = verdict(&bench);
     assert_eq!((survives, dispensable), (0, ids([2, 3])));
     assert_eq!(broken_links, [(NodeId(2), NodeId(3))]);
-    assert_eq!(change_voters(&mut bench, &[2, 3]), Err(NotDone::Lags(NodeId(3))));
+    assert_eq!(change_voters(&mut bench, &[2, 3]), Err(AdminError::Lags(NodeId(3))));
     assert!(change_voters(&mut bench, &[1, 2]).is_ok());
 }
 

@@ -1,11 +1,11 @@
 //! Which members count as healthy, and when a node is ready.
 
 use messages::{Learner, Membership, NodeId};
-use servers::group::admin::requests::{NotDone, Order};
+use servers::group::admin::requests::{AdminError, Order};
 use servers::group::background::BackgroundEvent;
-use servers::group::health::member_health::Unhealthy;
+use servers::group::health::member_health::UnhealthyReason;
 use servers::group::server::Event;
-use servers::lifecycle::{Service, Standing};
+use servers::lifecycle::{LifecycleStatus, ServiceState};
 use servers::storage::Damage;
 use servers::storage::scrub::Found;
 
@@ -84,9 +84,10 @@ fn a_learner_is_promoted_only_when_it_is_healthy() {
 #[test]
 fn a_node_whose_requests_wait_for_the_listed_hosts_is_not_ready() {
     let check = Bench::newest(3).server(1).self_check();
-    let is_ready =
-        |service| Standing { service, ..Standing::default() }.why_not_ready(&check).is_none();
-    assert_eq!([Service::Open, Service::Pending].map(is_ready), [true, false]);
+    let is_ready = |service| {
+        LifecycleStatus { service, ..LifecycleStatus::default() }.why_not_ready(&check).is_none()
+    };
+    assert_eq!([ServiceState::Open, ServiceState::Pending].map(is_ready), [true, false]);
 }
 
 #[test]
@@ -97,7 +98,7 @@ fn a_membership_change_must_leave_a_healthy_majority() {
     bench.run_for(1);
     assert_eq!(
         bench.server_mut(1).finished_admin_requests(),
-        [(number, Err(NotDone::Lags(NodeId(3))))]
+        [(number, Err(AdminError::Lags(NodeId(3))))]
     );
 }
 
@@ -107,14 +108,14 @@ fn a_node_is_ready_when_it_counts_and_has_applied_its_leaders_commit_index() {
     let readiness = |bench: &Bench| bench.server(3).self_check().readiness;
     bench.erase(3);
     bench.restart(3);
-    assert_eq!(readiness(&bench), Err(Unhealthy::Leaderless));
+    assert_eq!(readiness(&bench), Err(UnhealthyReason::Leaderless));
     bench.slow_disks(&[2]);
     bench.submit(1, vec![command("a")]);
     bench.run_for(500);
-    assert_eq!(readiness(&bench), Err(Unhealthy::Uncounted));
+    assert_eq!(readiness(&bench), Err(UnhealthyReason::Uncounted));
     bench.slow_disks(&[]);
     bench.run_for(500);
-    assert_eq!(readiness(&bench), Err(Unhealthy::Behind));
+    assert_eq!(readiness(&bench), Err(UnhealthyReason::Behind));
     bench.submit(3, vec![query("a")]);
     bench.run_for(1);
     assert_eq!(readiness(&bench), Ok(()));

@@ -7,9 +7,9 @@ use messages::{ClusterId, Level, LogIndex, LogPosition, Membership, NodeId, Term
 use servers::group::admission::Overload;
 use servers::group::api::{PeerStatus, Status, Usage, WrongClock};
 use servers::monitoring::observer::RoundTrips;
-use servers::monitoring::warnings::{Facts, Notice, Peer, Warnings};
+use servers::monitoring::warnings::{LogLine, Peer, PollInputs, Warnings};
 use servers::peers::gate::Refusal;
-use servers::peers::registry::Directory;
+use servers::peers::registry::PeerRegistry;
 use servers::transport;
 use states::{Decision, Micros, Role, Space, Time};
 
@@ -21,11 +21,11 @@ const STEP: u64 = 500_000;
 
 /// A node in a cluster of three, and the state that it observes.
 struct Scene {
-    directory: Directory,
+    directory: PeerRegistry,
     warnings: Warnings,
     now: Time,
     status: Status,
-    facts: Facts,
+    facts: PollInputs,
     /// The decisions in each turn.
     decisions: Vec<Decision>,
     /// The time since which a node is silent, for each silent node.
@@ -75,11 +75,11 @@ impl Scene {
         };
         let peers = [(SECOND, Peer::default()), (THIRD, Peer::default())].into();
         Scene {
-            directory: Directory::of(names),
+            directory: PeerRegistry::of(names),
             warnings: Warnings::new(Micros(300_000)),
             now: Time(1_000_000_000),
             status,
-            facts: Facts { peers, ..Facts::default() },
+            facts: PollInputs { peers, ..PollInputs::default() },
             decisions: Vec::new(),
             silent_since: BTreeMap::new(),
         }
@@ -113,7 +113,7 @@ impl Scene {
     }
 
     /// Lets one step of time pass, and checks for warnings once.
-    fn look(&mut self) -> Vec<Notice> {
+    fn look(&mut self) -> Vec<LogLine> {
         self.now = Time(self.now.0 + STEP);
         for peer in &mut self.status.peers {
             let since = self.silent_since.get(&peer.id);
@@ -121,18 +121,18 @@ impl Scene {
             peer.replicates = peer.matched.map(|_| since.is_none());
         }
         self.status.replicates = (self.status.role == Role::Leader).then_some(true);
-        self.decisions.iter().for_each(|decision| self.warnings.note(decision));
-        self.warnings.look(self.now, &mut self.status, &self.facts, &self.directory)
+        self.decisions.iter().for_each(|decision| self.warnings.record_decision(decision));
+        self.warnings.poll(self.now, &mut self.status, &self.facts, &self.directory)
     }
 
     /// Lets this time pass; returns all notices, with `! ` before a trouble and `. ` before its
     /// end.
     fn pass(&mut self, seconds: u64) -> Vec<String> {
         let looks = seconds * 1_000_000 / STEP;
-        let notices: Vec<Notice> = (0..looks).flat_map(|_| self.look()).collect();
+        let notices: Vec<LogLine> = (0..looks).flat_map(|_| self.look()).collect();
         let line = |notice| match notice {
-            Notice::Wrong(text) => format!("! {text}"),
-            Notice::Over(text) => format!(". {text}"),
+            LogLine::Wrong(text) => format!("! {text}"),
+            LogLine::Over(text) => format!(". {text}"),
         };
         notices.into_iter().map(line).collect()
     }
@@ -165,7 +165,7 @@ fn slow_syncs_are_reported_only_if_they_last() {
     let mut scene = Scene::follower();
     let mut pass = |seconds, millis: Option<u64>| {
         scene.facts.syncs = Default::default();
-        millis.inspect(|millis| scene.facts.syncs.note(Micros(millis * 1_000)));
+        millis.inspect(|millis| scene.facts.syncs.record(Micros(millis * 1_000)));
         scene.pass(seconds).concat()
     };
     for (seconds, millis) in [(3, Some(900)), (1, Some(2)), (3, Some(900)), (60, None)] {
@@ -606,7 +606,7 @@ fn a_restless_node_is_told_of_once_instead_of_each_change() {
         told.extend(scene.look());
     }
     assert!(single <= 12, "{single}");
-    let [Notice::Wrong(text)] = &told[..] else { panic!("{told:?}") };
+    let [LogLine::Wrong(text)] = &told[..] else { panic!("{told:?}") };
     assert!(text.starts_with("this node has been in an election storm"), "{text}");
     assert!(scene.tells(60).starts_with(". this node's role is stable again"));
     assert!(scene.warnings.changes_role());
@@ -616,7 +616,7 @@ fn a_restless_node_is_told_of_once_instead_of_each_change() {
 fn what_comes_from_outside_stays_on_its_line() {
     let names = BTreeMap::from([(SECOND, "2\n\u{1b}[31m".to_owned())]);
     let mut scene = Scene::leader();
-    scene.directory = Directory::of(names);
+    scene.directory = PeerRegistry::of(names);
     scene.falls_silent(SECOND);
     let told = scene.tells(10);
     assert!(told.starts_with("! node 2\\n\\u{1b}[31m has been silent"), "{told}");

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use messages::{ClusterId, FenceRecord, Level, LogIndex, LogTime, NodeId, SnapshotMeta};
 use servers::lifecycle::creation::{NewNode, Origin, create_cluster_from};
 use servers::machine::{Chunks, one_chunk};
-use servers::storage::backup::{self, LooseFile};
+use servers::storage::backup::{self, StandaloneFile};
 use servers::storage::{self, DirectoryDisk, OpenError, Options, Recovered};
 use states::HardState;
 use unit_tests::snapshot_files::{Directory, at, meta, name, take};
@@ -18,7 +18,7 @@ fn a_snapshot_that_is_read_stays_until_its_reader_has_gone() {
     directory.append(1, 1, 20);
     let mut files = directory.wal.snapshot_files();
     let holder = Arc::new(());
-    files.hold(at(2, 1), &holder);
+    files.pin(at(2, 1), &holder);
     for index in [2, 4, 6, 8] {
         let whole = take(&mut files, &meta(at(index, 1)), vec![vec![1]]);
         let obsolete = directory.wal.install_snapshot(whole).expect("a healthy disk").obsolete;
@@ -40,7 +40,7 @@ fn read(bytes: &[u8]) -> Result<(SnapshotMeta, Vec<Vec<u8>>), OpenError> {
     let directory = tempfile::tempdir().expect("a folder");
     let path = directory.path().join("backup");
     fs::write(&path, bytes).expect("room");
-    let file = LooseFile::new(File::open(&path).expect("a file"), "backup".to_owned());
+    let file = StandaloneFile::new(File::open(&path).expect("a file"), "backup".to_owned());
     let mut reader = backup::read(&file)?;
     let mut chunks = Vec::new();
     while let Some(chunk) = reader.next_chunk()? {

@@ -5,7 +5,7 @@
 use messages::{
     AppendEntriesReply, AppendOutcome, Content, Envelope, GroupId, LogIndex, Message, NodeId, Term,
 };
-use servers::storage::snapshot_files::Taken;
+use servers::storage::snapshot_files::SnapshotResult;
 use servers::storage::{Disk, GroupCommit, Job, Wal, WriterResults};
 use servers::transport::Lane;
 use simulation::{Fate, Room, SimulatedDisk};
@@ -150,12 +150,13 @@ fn a_snapshot_that_finds_no_room_is_given_up() {
         let before = disk.contents();
         disk.fill(Room::Bytes(room));
         let mut snapshot_files = wal.snapshot_files();
-        let begun = snapshot_files.take(&meta(at(8, 1)), Box::new(Given(chunks().into())));
+        let begun =
+            snapshot_files.begin_snapshot(&meta(at(8, 1)), Box::new(Given(chunks().into())));
         let mut taken = begun.expect("no room is no failure");
         while taken.is_none() {
-            taken = snapshot_files.go_on().expect("no room is no failure");
+            taken = snapshot_files.write_next_chunk().expect("no room is no failure");
         }
-        if let Some(Taken::NoSpace { .. }) = taken {
+        if let Some(SnapshotResult::NoSpace { .. }) = taken {
             given_up += 1;
             assert!(!snapshot_files.is_taking());
             assert_eq!(disk.contents(), before);

@@ -17,11 +17,11 @@ use messages::{
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
-use servers::lifecycle::creation::{create, demonstration};
-use servers::storage::files::disk::Blank;
+use servers::lifecycle::creation::{create, demo_identity};
+use servers::storage::files::disk::InitialContent;
 use servers::storage::{
-    self, DirectoryDisk, Disk, Expected, GroupCommit, Job, OpenError, Options, Owner, Verdict, Wal,
-    Writer, WriterResults,
+    self, DirectoryDisk, Disk, ExpectedOwner, GroupCommit, Job, OpenError, Options, Owner, Verdict,
+    Wal, Writer, WriterResults,
 };
 use servers::transport::Lane;
 use simulation::{Fate, SimulatedDisk};
@@ -498,7 +498,7 @@ fn a_file_of_the_length_that_is_wanted_next_is_used_again() {
     let mut disk = DirectoryDisk::open(directory.path()).unwrap();
     for name in ["first", "second"] {
         assert!(disk.prepare(LENGTH as u64));
-        assert_eq!(disk.create(name, LENGTH as u64).unwrap(), Blank::Zeros);
+        assert_eq!(disk.create(name, LENGTH as u64).unwrap(), InitialContent::Zeros);
         disk.write_at(name, 0, &[7; LENGTH]).unwrap();
         disk.sync(name).unwrap();
         disk.close(name);
@@ -506,10 +506,10 @@ fn a_file_of_the_length_that_is_wanted_next_is_used_again() {
     let mut other = disk.another();
     other.remove("first").unwrap();
     other.remove("second").unwrap();
-    assert_eq!(disk.create("third", LENGTH as u64).unwrap(), Blank::Leftovers);
+    assert_eq!(disk.create("third", LENGTH as u64).unwrap(), InitialContent::Leftovers);
     assert!(disk.read("third").unwrap() == [7; LENGTH]);
     disk.write_at("third", 4096, &[8; 4096]).unwrap();
-    assert_eq!(disk.create("fourth", LENGTH as u64).unwrap(), Blank::Zeros);
+    assert_eq!(disk.create("fourth", LENGTH as u64).unwrap(), InitialContent::Zeros);
     assert!(disk.read("fourth").unwrap() == [0; LENGTH]);
     assert!(disk.read("third").unwrap()[4096..8192] == [8; 4096]);
     other.remove("fourth").unwrap(); // no later segment needs it
@@ -550,7 +550,7 @@ fn several_may_look_at_a_directory_and_none_while_it_is_written() {
     drop(DirectoryDisk::open(directory.path()).unwrap());
     let looks =
         [0; 2].map(|_| DirectoryDisk::open_read_only(directory.path()).expect("nobody writes"));
-    assert!(looks.iter().all(|disk| disk.unlockable().is_none()));
+    assert!(looks.iter().all(|disk| disk.why_unlockable().is_none()));
     assert!(matches!(DirectoryDisk::open(directory.path()), Err(OpenError::Locked { .. })));
 }
 
@@ -572,8 +572,8 @@ fn inspecting_changes_nothing_and_tells_what_is_there() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("n2");
     let mut disk = DirectoryDisk::create(&path).unwrap();
-    let identity = demonstration(&[1, 2], 2);
-    let expected = Expected { cluster: identity.cluster, name: "2".to_owned() };
+    let identity = demo_identity(&[1, 2], 2);
+    let expected = ExpectedOwner { cluster: identity.cluster, name: "2".to_owned() };
     create(&mut disk, &identity, &SMALL, 1).unwrap();
     let mut wal = storage::open(disk, &expected, &SMALL, 2).unwrap().wal;
     for index in 1..=30 {

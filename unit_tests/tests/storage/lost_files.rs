@@ -9,8 +9,8 @@ use servers::group::background::{BackgroundEvent, BackgroundTask};
 use servers::lifecycle::creation::create;
 use servers::storage::scrub::Found;
 use servers::storage::{
-    self, Damage, DirectoryDisk, Disk, GroupCommit, Identity, Job, OpenError, Opened, Options,
-    Verdict, Wal, Writer,
+    self, Damage, DirectoryDisk, Disk, GroupCommit, Identity, Job, OpenError, OpenedDirectory,
+    Options, Verdict, Wal, Writer,
 };
 use simulation::{Fate, SimulatedDisk};
 use unit_tests::snapshot_files::{OWNER, TINY, at, entries, keep, meta, name, take};
@@ -20,12 +20,12 @@ fn identity() -> Identity {
     Identity { cluster: OWNER.cluster, node: OWNER.node, members, joined: false }
 }
 
-fn open<D: Disk>(disk: D) -> Result<Opened<D>, OpenError> {
+fn open<D: Disk>(disk: D) -> Result<OpenedDirectory<D>, OpenError> {
     storage::open(disk, &identity().expected(), &TINY, 2)
 }
 
 /// A directory with ten entries in several segments.
-fn filled<D: Disk>(mut disk: D) -> Opened<D> {
+fn filled<D: Disk>(mut disk: D) -> OpenedDirectory<D> {
     create(&mut disk, &identity(), &TINY, 1).unwrap();
     let mut opened = open(disk).unwrap();
     (1..=10).for_each(|index| opened.wal.stage(&entries(index, 1, 1)).unwrap());
@@ -118,7 +118,7 @@ fn a_start_records_the_end() {
 #[test]
 fn known_incarnations_record_the_end_without_another_sync() {
     let disk = SimulatedDisk::new();
-    let Opened { wal, known_incarnations, .. } = filled(disk.clone());
+    let OpenedDirectory { wal, known_incarnations, .. } = filled(disk.clone());
     let (mut writer, before) = (GroupCommit::new(wal), disk.syncs());
     writer
         .stage_or_return_if_disk_full(Job {
@@ -138,7 +138,7 @@ fn neither_a_power_cut_nor_replaced_entries_are_damage() {
         (0..16).flat_map(|n| [Fate::Lost, Fate::Torn(20)].map(|fate| (n, fate)))
     {
         let disk = SimulatedDisk::new();
-        let Opened { wal, known_incarnations, .. } = filled(disk.clone());
+        let OpenedDirectory { wal, known_incarnations, .. } = filled(disk.clone());
         let mut writer = GroupCommit::new(wal);
         disk.fail_after(operations, io::ErrorKind::Other);
         let jobs = [(entries(11, 1, 1), Some(known_incarnations)), (entries(3, 2, 1), None)];
@@ -160,7 +160,7 @@ fn neither_a_power_cut_nor_replaced_entries_are_damage() {
 /// Harms a file under a running writer, which writes on. Returns what a probe and a scrub find.
 fn found_after(prefix: &str, harm: fn(&Path)) -> [Found; 2] {
     let directory = tempfile::tempdir().unwrap();
-    let Opened { mut wal, known_incarnations, .. } =
+    let OpenedDirectory { mut wal, known_incarnations, .. } =
         filled(DirectoryDisk::open(directory.path()).unwrap());
     wal.stage(&entries(11, 1, 1)).unwrap(); // begins a segment, which has room for the mark
     snapshot(&mut wal, 1);

@@ -1,9 +1,9 @@
 //! Retained history: how far it reaches, what it takes, and that no start depends on it.
 
 use messages::LogIndex;
-use servers::storage::retention::{DiskUsage, Outlook, Policy};
+use servers::storage::retention::{DiskUsage, Policy, RetentionInputs};
 use servers::storage::snapshot_files::{SnapshotFiles, Whole};
-use servers::storage::{self, Disk, OpenError, Options, Reach, Verdict, Wal};
+use servers::storage::{self, Disk, OpenError, Options, ReadExtent, Verdict, Wal};
 use simulation::SimulatedDisk;
 use states::{Micros, Time};
 use unit_tests::snapshot_files::{Directory, OWNER, TINY, at, meta, take};
@@ -30,7 +30,9 @@ impl Node {
     }
 
     fn survey(&mut self, idle: u64) -> DiskUsage {
-        self.files.survey(Outlook { now: Time((self.last + idle) * 1000), snapshot: 0 }).unwrap()
+        self.files
+            .apply_retention(RetentionInputs { now: Time((self.last + idle) * 1000), snapshot: 0 })
+            .unwrap()
     }
 
     fn keep(&mut self, whole: Whole) {
@@ -50,7 +52,7 @@ impl Node {
 
     /// Returns the index after which a tool can read every entry.
     fn readable(&self) -> u64 {
-        let found = storage::inspect_from(&self.directory.disk, Reach::Oldest).unwrap();
+        let found = storage::inspect_from(&self.directory.disk, ReadExtent::Oldest).unwrap();
         let base = found.snapshot.as_ref().map_or(0, |meta| meta.position.index.0);
         let mut indexes = Vec::new();
         let visited = found.visit::<OpenError>(&self.directory.disk, |entry, _| {
@@ -88,7 +90,8 @@ fn history_covers_the_period_and_little_more_and_expires_on_an_idle_node() {
         assert!((PERIOD.min(node.last)..=PERIOD * 5 / 4 + 5).contains(&covered), "{covered}");
     }
     let until = node.last - 70;
-    let near = storage::inspect_from(&node.directory.disk, Reach::Index(LogIndex(until))).unwrap();
+    let near =
+        storage::inspect_from(&node.directory.disk, ReadExtent::Index(LogIndex(until))).unwrap();
     assert!((until - PERIOD / 4..=until).contains(&near.snapshot.unwrap().position.index.0));
     node.survey(PERIOD);
     assert_eq!(node.retained(), []);

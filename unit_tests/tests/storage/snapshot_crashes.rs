@@ -6,7 +6,7 @@
 use std::io;
 
 use messages::{LogPosition, NodeId, Term};
-use servers::storage::snapshot_files::{Taken, Whole};
+use servers::storage::snapshot_files::{SnapshotResult, Whole};
 use servers::storage::{OpenError, Recovered, Wal, WalError};
 use simulation::{Fate, SimulatedDisk};
 use states::HardState;
@@ -147,10 +147,13 @@ impl Witness {
                 }
                 Step::Take(position) => {
                     let chunks = vec![vec![1; 700], vec![2; 10]];
-                    snapshot_files.take(&meta(*position), Box::new(Given(chunks.into())))?;
+                    snapshot_files
+                        .begin_snapshot(&meta(*position), Box::new(Given(chunks.into())))?;
                     let mut whole = None;
                     while whole.is_none() {
-                        whole = snapshot_files.go_on()?.and_then(Taken::whole);
+                        whole = snapshot_files
+                            .write_next_chunk()?
+                            .and_then(SnapshotResult::complete_file);
                     }
                     self.own.push(*position);
                     self.keep(&mut wal, whole)?;
@@ -161,7 +164,7 @@ impl Witness {
                     for offset in (0..file.len()).step_by(400) {
                         let length = (file.len() - offset).min(400);
                         let part = part(&file, *position, offset, length);
-                        whole = snapshot_files.store(NodeId(2), &part)?.whole;
+                        whole = snapshot_files.store_part(NodeId(2), &part)?.whole;
                     }
                     self.others.push(*position);
                     self.keep(&mut wal, whole)?;

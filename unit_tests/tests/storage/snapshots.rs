@@ -6,7 +6,7 @@ use std::io;
 
 use crc32c::crc32c;
 use messages::{ClusterId, LogIndex, LogPosition, NodeId, SnapshotPart, Term};
-use servers::storage::snapshot_files::{SnapshotFiles, Stored, Taken};
+use servers::storage::snapshot_files::{SnapshotFiles, SnapshotResult, Stored};
 use servers::storage::{DirectoryDisk, OpenError, Recovered, Wal};
 use simulation::{Room, SimulatedDisk};
 use states::{HardState, Write};
@@ -411,7 +411,7 @@ impl Arriving {
 
     fn store(&mut self, offset: usize, length: usize) -> Stored {
         let part = self.part(offset, length);
-        self.snapshot_files.store(OTHER, &part).expect("a healthy disk")
+        self.snapshot_files.store_part(OTHER, &part).expect("a healthy disk")
     }
 
     /// Receives everything from `offset` on; the snapshot must then be complete.
@@ -463,7 +463,8 @@ fn parts_of_another_sender_or_snapshot_begin_anew() {
     let mut arriving = Arriving::new();
     assert_eq!(arriving.store(0, 300), stored(300));
     let theirs = arriving.part(300, 300);
-    let from_another = arriving.snapshot_files.store(NodeId(3), &theirs).expect("a healthy disk");
+    let from_another =
+        arriving.snapshot_files.store_part(NodeId(3), &theirs).expect("a healthy disk");
     assert_eq!(from_another, stored(0), "nothing of that sender's is here");
     assert_eq!(arriving.store(300, 300), stored(0), "nor any more of the first one's");
     assert_eq!(arriving.files(), 1);
@@ -471,7 +472,7 @@ fn parts_of_another_sender_or_snapshot_begin_anew() {
     assert_eq!(arriving.store(0, 300), stored(300));
     let newer = snapshot_of(OWNER.cluster, at(25, 3), vec![vec![9; 500]]);
     let newer_part = part(&newer, at(25, 3), 0, 200);
-    let begun = arriving.snapshot_files.store(OTHER, &newer_part).expect("a healthy disk");
+    let begun = arriving.snapshot_files.store_part(OTHER, &newer_part).expect("a healthy disk");
     assert_eq!((begun, arriving.files()), (stored(200), 1));
     assert_eq!(arriving.store(0, 400), stored(400));
     arriving.finish(400);
@@ -496,7 +497,7 @@ fn what_is_not_what_it_says_is_thrown_away() {
         (SnapshotPart { file_size: 0, ..whole(b"", at(20, 3)) }, "header is corrupt"),
     ] {
         let mut arriving = Arriving::new();
-        let done = arriving.snapshot_files.store(OTHER, &part).expect("a healthy disk");
+        let done = arriving.snapshot_files.store_part(OTHER, &part).expect("a healthy disk");
         assert_eq!((done.wanted, done.whole), (0, None), "{why}");
         assert!(
             done.lost.as_ref().is_some_and(|lost| lost.contains(why)),
@@ -520,7 +521,7 @@ fn a_length_that_is_a_lie_is_no_harm() {
         let mut lying = arriving.file.clone();
         lying[head..head + 4].copy_from_slice(&length.to_le_bytes());
         let part = part(&lying, at(20, 3), 0, lying.len());
-        let done = arriving.snapshot_files.store(OTHER, &part).expect("a healthy disk");
+        let done = arriving.snapshot_files.store_part(OTHER, &part).expect("a healthy disk");
         assert!(done.lost.as_ref().is_some_and(|lost| lost.contains("truncated")), "{done:?}");
     }
 }
@@ -546,7 +547,7 @@ fn a_disk_that_fails_otherwise_is_an_error() {
     let mut arriving = Arriving::new();
     arriving.disk.fail_after(1, io::ErrorKind::Other);
     let part = arriving.part(0, 300);
-    let error = arriving.snapshot_files.store(OTHER, &part).expect_err("a broken disk");
+    let error = arriving.snapshot_files.store_part(OTHER, &part).expect_err("a broken disk");
     assert_eq!(error.error.kind(), io::ErrorKind::Other);
 }
 
@@ -573,14 +574,18 @@ fn taking_and_receiving_go_on_side_by_side() {
     let mut arriving = Arriving::new();
     let chunks = vec![vec![1; 10], vec![2; 10]];
     let given = Box::new(Given(chunks.clone().into()));
-    arriving.snapshot_files.take(&meta(at(20, 3)), given).expect("a healthy disk");
+    arriving.snapshot_files.begin_snapshot(&meta(at(20, 3)), given).expect("a healthy disk");
     assert_eq!(arriving.store(0, 300), stored(300));
-    assert_eq!(arriving.snapshot_files.go_on().expect("a healthy disk"), None);
+    assert_eq!(arriving.snapshot_files.write_next_chunk().expect("a healthy disk"), None);
     assert_eq!(arriving.store(300, 300), stored(600));
     let mut taken = None;
     while taken.is_none() {
         assert!(arriving.snapshot_files.is_taking());
-        taken = arriving.snapshot_files.go_on().expect("a healthy disk").and_then(Taken::whole);
+        taken = arriving
+            .snapshot_files
+            .write_next_chunk()
+            .expect("a healthy disk")
+            .and_then(SnapshotResult::complete_file);
     }
     assert!(!arriving.snapshot_files.is_taking());
     let taken = taken.expect("it is whole");

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::io;
 
 use messages::{Boot, ClusterId, LogIndex, LogPosition, NodeId, Term};
-use servers::lifecycle::creation::{NewNode, create, create_cluster, demonstration};
+use servers::lifecycle::creation::{NewNode, create, create_cluster, demo_identity};
 use servers::storage::{
-    self, DirectoryDisk, Disk, Expected, GroupCommit, Identity, Job, KnownIncarnations,
-    LastIncarnation, OpenError, Opened, Options, Owner, Wal,
+    self, DirectoryDisk, Disk, ExpectedOwner, GroupCommit, Identity, Job, KnownIncarnations,
+    LastIncarnation, OpenError, OpenedDirectory, Options, Owner, Wal,
 };
 use simulation::{Fate, SimulatedDisk};
 use states::{HardState, Write, WriteId};
@@ -25,8 +25,8 @@ fn identity() -> Identity {
     }
 }
 
-fn expected() -> Expected {
-    Expected { cluster: ClusterId(5), name: "n2".to_owned() }
+fn expected() -> ExpectedOwner {
+    ExpectedOwner { cluster: ClusterId(5), name: "n2".to_owned() }
 }
 
 fn counter(incarnation: Boot) -> u64 {
@@ -72,7 +72,7 @@ fn the_counter_rises_above_its_own_value_and_the_lower_bound() {
 #[test]
 fn an_incarnation_counted_while_running_and_a_suspicion_survive_the_loss_of_either_slot() {
     let disk = created();
-    let Opened { wal, mut known_incarnations, .. } =
+    let OpenedDirectory { wal, mut known_incarnations, .. } =
         storage::open(disk.clone(), &expected(), &SMALL, 2).unwrap();
     let mut writer = GroupCommit::new(wal);
     known_incarnations.add(Boot(50 << 32));
@@ -123,9 +123,9 @@ fn an_older_copy_lacks_a_start_that_others_remember() {
         storage::open_at(at, disk.clone(), &expected(), &SMALL, seconds).unwrap()
     };
     let mut other = KnownIncarnations::default();
-    let mut meet = |opened: &Opened<SimulatedDisk>| {
+    let mut meet = |opened: &OpenedDirectory<SimulatedDisk>| {
         let told = opened.known_incarnations.introduction().unwrap();
-        let missing = other.missing(NodeId(20), &told);
+        let missing = other.lost_incarnation(NodeId(20), &told);
         if missing.is_none() {
             other.remember(NodeId(20), opened.incarnation, LogIndex(0));
         }
@@ -138,7 +138,7 @@ fn an_older_copy_lacks_a_start_that_others_remember() {
     let mut copy = start(&older, 200);
     assert_eq!(meet(&copy), Some(newest.incarnation));
     assert_eq!(meet(&copy), Some(newest.incarnation)); // until the node has drawn its conclusion
-    assert!(copy.known_incarnations.forget());
+    assert!(copy.known_incarnations.mark_promises_lost());
     assert_eq!(meet(&copy), None);
 }
 
@@ -156,7 +156,7 @@ fn no_length_of_names_makes_a_start_look_like_one_of_an_older_copy() {
         for seed in 2..42 {
             let opened = storage::open(disk.clone(), &expected(), &SMALL, seed).unwrap();
             let Some(told) = opened.known_incarnations.introduction() else { continue };
-            assert_eq!(other.missing(NodeId(20), &told), None, "names of {length} bytes");
+            assert_eq!(other.lost_incarnation(NodeId(20), &told), None, "names of {length} bytes");
             other.remember(NodeId(20), opened.incarnation, LogIndex(0));
             introduced += 1;
         }
@@ -169,13 +169,13 @@ fn no_length_of_names_makes_a_start_look_like_one_of_an_older_copy() {
 fn the_starts_of_other_nodes_are_remembered() {
     let mut disk = SimulatedDisk::new();
     create(&mut disk, &identity(), &SMALL, 1).unwrap();
-    let Opened { wal, mut known_incarnations, .. } =
+    let OpenedDirectory { wal, mut known_incarnations, .. } =
         storage::open(disk.clone(), &expected(), &SMALL, 2).unwrap();
     for node in 0..100 {
         known_incarnations.remember(NodeId(node), Boot(1_000 + node), LogIndex(node));
     }
     let kept = LogPosition { term: Term(3), index: LogIndex(7) };
-    known_incarnations.note_kept(NodeId(99), kept);
+    known_incarnations.record_log_end(NodeId(99), kept);
     let mut writer = GroupCommit::new(wal);
     assert!(matches!(
         writer.stage_or_return_if_disk_full(Job {
@@ -307,7 +307,7 @@ fn a_directory_of_another_node_or_cluster_is_refused_and_not_changed() {
     create(&mut disk, &identity(), &SMALL, 1).unwrap();
     let before = disk.contents();
     for (cluster, name) in [(5, "n1"), (6, "n2")] {
-        let other = Expected { cluster: ClusterId(cluster), name: name.to_owned() };
+        let other = ExpectedOwner { cluster: ClusterId(cluster), name: name.to_owned() };
         let error = storage::open(disk.clone(), &other, &SMALL, 2).expect_err("another's");
         let OpenError::Foreign { found, .. } = &error else { panic!("{error}") };
         assert_eq!(**found, identity());
@@ -386,7 +386,7 @@ fn creating_a_cluster_gives_each_node_its_directory() {
         assert_eq!(identity.members, identities[0].members);
         assert_eq!(identity.membership().voters.len(), 3);
         let expected =
-            Expected { cluster: identities[0].cluster, name: initial_member.name.clone() };
+            ExpectedOwner { cluster: identities[0].cluster, name: initial_member.name.clone() };
         let disk = DirectoryDisk::open(&initial_member.directory).unwrap();
         let opened = storage::open(disk, &expected, &SMALL, 5).unwrap();
         assert_eq!(opened.identity, *identity);
@@ -398,14 +398,14 @@ fn creating_a_cluster_gives_each_node_its_directory() {
 
 #[test]
 fn nodes_of_a_demonstration_find_each_other_by_their_ports() {
-    let first = demonstration(&[4000, 3000, 2000], 4000);
-    let second = demonstration(&[2000, 3000, 4000], 3000);
+    let first = demo_identity(&[4000, 3000, 2000], 4000);
+    let second = demo_identity(&[2000, 3000, 4000], 3000);
     assert_eq!(first.cluster, second.cluster);
     assert_eq!(first.members, second.members);
     assert_eq!(first.name(), "4000");
     assert_eq!(second.member("4000"), Some(first.node));
-    assert_ne!(demonstration(&[4000], 4000).cluster, first.cluster);
-    assert_ne!(demonstration(&[4000], 4000).node, first.node);
+    assert_ne!(demo_identity(&[4000], 4000).cluster, first.cluster);
+    assert_ne!(demo_identity(&[4000], 4000).node, first.node);
     // The FNV-1a hash of "2000", "3000" and "4000", each followed by a zero byte, computed
     // independently of the code.
     assert_eq!(first.cluster, ClusterId(0x4268_CC2A_6D43_9FF2));
@@ -422,6 +422,6 @@ fn only_a_start_of_the_same_or_a_later_generation_can_be_missing() {
             directory_generation: generation,
             ..Default::default()
         };
-        assert_eq!(witness.missing(NodeId(2), &told), missing);
+        assert_eq!(witness.lost_incarnation(NodeId(2), &told), missing);
     }
 }

@@ -2,7 +2,7 @@
 //! limits. `redis/newer.rs` compares their commands with running servers.
 
 use messages::{Level, LogTime};
-use redis_server::replies::{body, parts};
+use redis_server::replies::{bulk_content, split_array};
 use servers::machine::StateMachine;
 use store::{Store, arguments, transactions};
 
@@ -30,7 +30,7 @@ impl Node {
     }
 
     fn dumped(&self, key: &str) -> Vec<u8> {
-        body(&self.query(&request(&format!("dump|{key}")))).unwrap().to_vec()
+        bulk_content(&self.query(&request(&format!("dump|{key}")))).unwrap().to_vec()
     }
 
     fn restore(&mut self, key: &str, payload: &[u8]) -> String {
@@ -134,7 +134,7 @@ fn a_read_waits_for_an_entry_if_a_field_of_its_hash_has_expired_since_the_last()
 fn watch_notices_an_expiry_once_and_no_command_that_changes_nothing() {
     let watch = |node: &Node| {
         let reply = node.query(&transactions::ask_versions(&[b"s"]));
-        let version = body(parts(&reply).unwrap()[0]).unwrap();
+        let version = bulk_content(split_array(&reply).unwrap()[0]).unwrap();
         transactions::encode(vec![b"s", version], std::iter::empty())
     };
     let mut node = Node::after(&["hset|s|a|1|b|2", "hpexpire|s|100|fields|1|a"]);

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use hub::{Errand, Hub, Inbox, Interest, Lead, Wish};
+use hub::{Hub, HubRequest, Inbox, LeaderView, SubscriptionChange, TrackingOptions};
 use messages::{Level, LogIndex, LogTime, NodeId, Operation, Term};
 use servers::group::api::{NodeRefusal, Outcome};
 use servers::machine::{Applied, StateMachine};
@@ -75,32 +75,33 @@ impl Pair {
         text(&self.catch_up(node))
     }
 
-    /// Returns the errands that need the cluster. Peeks get what the node has applied so far.
-    fn errands(&mut self, node: usize) -> Vec<Errand> {
-        self.nodes[node]
-            .hub
-            .step(self.now, || (node == A).then(|| Lead { term: Term(1), peers: Vec::new() }));
+    /// Returns the hub requests that need the cluster. Peeks get what the node has applied so far.
+    fn hub_requests(&mut self, node: usize) -> Vec<HubRequest> {
+        self.nodes[node].hub.step(self.now, || {
+            (node == A).then(|| LeaderView { term: Term(1), peers: Vec::new() })
+        });
         let Node { store, hub, .. } = &mut self.nodes[node];
-        let mut errands = hub.take_errands();
-        let peek = errands.extract_if(.., |errand| errand.batch.stale.is_some()).next();
-        if let Some(Errand { batch, purpose }) = peek {
+        let mut hub_requests = hub.take_requests();
+        let peek =
+            hub_requests.extract_if(.., |hub_request| hub_request.batch.stale.is_some()).next();
+        if let Some(HubRequest { batch, token }) = peek {
             let [Operation::Query(query)] = &batch.operations[..] else { panic!("{batch:?}") };
             let mut reply = Vec::new();
             store.query(query, &mut reply);
             let outcome = Outcome::Done { replies: vec![reply.into()], position: None };
-            hub.on_outcome(purpose, &outcome, self.now);
-            errands.extend(self.errands(node));
+            hub.on_outcome(token, &outcome, self.now);
+            hub_requests.extend(self.hub_requests(node));
         }
-        errands
+        hub_requests
     }
 
-    fn errand(&mut self, node: usize) -> Errand {
-        let [errand] = self.errands(node).try_into().expect("one errand");
-        errand
+    fn hub_request(&mut self, node: usize) -> HubRequest {
+        let [hub_request] = self.hub_requests(node).try_into().expect("one hub request");
+        hub_request
     }
 
-    /// Executes a node's errand at the node `at`.
-    fn run(&mut self, node: usize, at: usize, errand: Errand) {
+    /// Executes a node's hub request at the node `at`.
+    fn run(&mut self, node: usize, at: usize, hub_request: HubRequest) {
         let execute = |operation: &Operation| {
             self.log.extend(operation.command().map(|command| command.to_vec()));
             let mut reply = self.catch_up(at);
@@ -110,9 +111,9 @@ impl Pair {
             }
             reply.into()
         };
-        let replies = errand.batch.operations.iter().map(execute).collect();
+        let replies = hub_request.batch.operations.iter().map(execute).collect();
         self.nodes[node].hub.on_outcome(
-            errand.purpose,
+            hub_request.token,
             &Outcome::Done { replies, position: None },
             self.now,
         );
@@ -121,17 +122,17 @@ impl Pair {
     /// Lets a node do all that it wants to.
     fn settle(&mut self, node: usize) {
         self.catch_up(node);
-        while let errands = self.errands(node)
-            && !errands.is_empty()
+        while let hub_requests = self.hub_requests(node)
+            && !hub_requests.is_empty()
         {
-            errands.into_iter().for_each(|errand| self.run(node, node, errand));
+            hub_requests.into_iter().for_each(|hub_request| self.run(node, node, hub_request));
         }
     }
 
     /// Lets a node apply the log. Returns the attempt that it then makes, without a look.
-    fn attempt(&mut self, node: usize) -> Errand {
+    fn attempt(&mut self, node: usize) -> HubRequest {
         self.catch_up(node);
-        let attempt = self.errand(node);
+        let attempt = self.hub_request(node);
         assert!(attempt.batch.operations[0].is_command());
         attempt
     }
@@ -144,7 +145,7 @@ impl Pair {
     fn wait(&mut self, node: usize, line: &str) -> Rc<Inbox> {
         let (inbox, wait) =
             (self.inbox(), Wait::of(Scope::default(), Arguments::again(&request(line))));
-        self.nodes[node].hub.wait(Rc::clone(&inbox), wait.expect("it waits"), self.now);
+        self.nodes[node].hub.block_client(Rc::clone(&inbox), wait.expect("it waits"), self.now);
         inbox
     }
 
@@ -155,9 +156,10 @@ impl Pair {
     }
 
     fn subscribe(&mut self, node: usize) -> Rc<Inbox> {
-        let wish = Wish { audience: Audience::Channel, adds: true, names: vec![b"c"] };
+        let change =
+            SubscriptionChange { audience: Audience::Channel, adds: true, names: vec![b"c"] };
         let inbox = self.inbox();
-        self.nodes[node].hub.listen(&inbox, wish, self.now);
+        self.nodes[node].hub.change_subscriptions(&inbox, change, self.now);
         inbox
     }
 
@@ -171,7 +173,7 @@ impl Pair {
     fn tracker(&mut self, node: usize) -> Rc<Inbox> {
         let inbox = self.inbox();
         inbox.set_resp3(true);
-        self.nodes[node].hub.track(&inbox, Interest::default(), self.now);
+        self.nodes[node].hub.track(&inbox, TrackingOptions::default(), self.now);
         inbox
     }
 
@@ -195,7 +197,7 @@ fn a_node_that_lags_answers_no_nil_beside_an_element() {
     pair.write(A, "rpush|q|job");
     let waiter = pair.wait(B, "blpop|q|0.001");
     pair.now = Time(5_000);
-    let look = pair.errand(B);
+    let look = pair.hub_request(B);
     assert!(mail(&waiter).is_empty());
     pair.run(B, B, look);
     pair.settle(B);
@@ -225,10 +227,10 @@ fn an_element_that_only_a_lagging_node_has_causes_one_attempt() {
     pair.write(B, "rpush|q|job");
     pair.write(A, "lpop|q");
     let _first = pair.wait(B, "blpop|q|0");
-    let attempt = pair.errand(B);
+    let attempt = pair.hub_request(B);
     pair.run(B, A, attempt);
     let _second = pair.wait(B, "blpop|q|0");
-    let look = pair.errand(B);
+    let look = pair.hub_request(B);
     assert!(!look.batch.operations[0].is_command());
 }
 
@@ -237,7 +239,7 @@ fn a_node_that_lags_takes_no_old_entry_for_a_new_one() {
     let mut pair = Pair::new();
     pair.write(A, "xadd|s|1|f|old");
     let reader = pair.wait(B, "xread|block|0|streams|s|$");
-    let look = pair.errand(B);
+    let look = pair.hub_request(B);
     pair.run(B, B, look);
     pair.settle(B);
     assert!(mail(&reader).is_empty());
@@ -250,9 +252,9 @@ fn a_distant_node_gets_a_round_trip_for_its_turn() {
     let far = pair.sleeper(B, "blpop|q|0");
     for _ in 0..2 {
         pair.write(A, "rpush|q|early");
-        let errands = pair.errands(A);
+        let hub_requests = pair.hub_requests(A);
         pair.now = pair.now + round_trip;
-        errands.into_iter().for_each(|errand| pair.run(A, A, errand));
+        hub_requests.into_iter().for_each(|hub_request| pair.run(A, A, hub_request));
         pair.settle(A);
     }
     pair.settle(B);
@@ -270,7 +272,7 @@ fn a_time_out_waits_for_the_pop_that_is_under_way() {
     pair.write(A, "rpush|q|job");
     let attempt = pair.attempt(B);
     pair.now = Time(5_000);
-    assert!(pair.errands(B).is_empty() && mail(&waiter).is_empty());
+    assert!(pair.hub_requests(B).is_empty() && mail(&waiter).is_empty());
     pair.run(B, B, attempt);
     assert_eq!(mail(&waiter), ["*2 $1 q $3 job"]);
 }
@@ -281,7 +283,7 @@ fn a_pop_whose_outcome_is_unknown_closes_its_client() {
     let waiter = pair.sleeper(B, "blpop|q|0");
     pair.write(A, "rpush|q|one|two");
     let attempt = pair.attempt(B);
-    pair.nodes[B].hub.on_outcome(attempt.purpose, &Outcome::Uncertain { position: None }, pair.now);
+    pair.nodes[B].hub.on_outcome(attempt.token, &Outcome::Uncertain { position: None }, pair.now);
     pair.settle(B);
     assert_eq!((pair.closed(B), waiter.take_outcome(), pair.log.len()), (1, None, 1));
 }
@@ -327,7 +329,7 @@ fn a_subscriber_at_a_node_that_lags_gets_exactly_the_messages_that_count_it() {
     let mut pair = Pair::new();
     let _other = pair.subscriber(B);
     assert_eq!(pair.write(A, "publish|c|before"), ":1");
-    let (inbox, change) = (pair.subscribe(B), pair.errand(B));
+    let (inbox, change) = (pair.subscribe(B), pair.hub_request(B));
     pair.run(B, A, change);
     assert_eq!(pair.write(A, "publish|c|after"), ":2");
     pair.settle(B);
@@ -337,8 +339,8 @@ fn a_subscriber_at_a_node_that_lags_gets_exactly_the_messages_that_count_it() {
 #[test]
 fn a_client_that_goes_while_it_subscribes_is_not_counted() {
     let mut pair = Pair::new();
-    let (_inbox, change) = (pair.subscribe(B), pair.errand(B));
-    pair.nodes[B].hub.leave(pair.clients);
+    let (_inbox, change) = (pair.subscribe(B), pair.hub_request(B));
+    pair.nodes[B].hub.remove_client(pair.clients);
     pair.run(B, B, change);
     pair.settle(B);
     assert_eq!(pair.write(A, "publish|c|1"), ":0");
@@ -355,8 +357,8 @@ fn a_subscription_that_fails_for_a_temporary_reason_closes_its_client() {
         [no_leader, wrong_data, Outcome::Busy, Outcome::Full, Outcome::Stopped, witness.clone()]
     {
         let mut pair = Pair::new();
-        let (inbox, change) = (pair.subscribe(B), pair.errand(B));
-        pair.nodes[B].hub.on_outcome(change.purpose, &failure, pair.now);
+        let (inbox, change) = (pair.subscribe(B), pair.hub_request(B));
+        pair.nodes[B].hub.on_outcome(change.token, &failure, pair.now);
         let expected = if failure == witness { (0, Some(failure)) } else { (1, None) };
         assert_eq!((pair.closed(B), inbox.take_outcome()), expected);
     }
@@ -398,7 +400,7 @@ fn a_node_that_cannot_apply_its_log_closes_its_subscribers() {
     pair.write(A, "publish|c|1");
     let closed = [1, 2, 3].map(|seconds| {
         pair.now = Time(seconds * 700_000);
-        let look = pair.errand(B);
+        let look = pair.hub_request(B);
         pair.run(B, A, look);
         pair.closed(B)
     });
@@ -468,7 +470,7 @@ fn a_node_that_hears_the_leader_and_applies_nothing_closes_its_trackers_in_time(
         assert_eq!(pair.closed(B), 0, "after {quarter} quarters of a second");
         pair.now = Time(quarter * 250_000);
         pair.wait(B, "blpop|q|0"); // its peek is no news from the leader
-        pair.errands(B).into_iter().for_each(|look| pair.run(B, A, look));
+        pair.hub_requests(B).into_iter().for_each(|look| pair.run(B, A, look));
         if quarter == 8 {
             pair.write(A, "set|k|1");
         }
@@ -500,7 +502,7 @@ fn a_node_that_lags_gives_a_reader_no_entry_that_was_gone_before_it_asked() {
     pair.write(A, "xadd|s|1|f|old");
     pair.write(A, "del|s");
     let reader = pair.wait(B, "xread|block|0|streams|s|0");
-    let look = pair.errand(B);
+    let look = pair.hub_request(B);
     pair.run(B, A, look);
     pair.settle(B);
     assert!(mail(&reader).is_empty());
@@ -513,7 +515,7 @@ fn a_consumer_that_polls_an_empty_stream_is_seen_once_a_second() {
     let (inbox, poll) = (pair.inbox(), request("xreadgroup|group|g|worker|block|100|streams|s|>"));
     for _ in 0..25 {
         let wait = Wait::of(Scope::default(), Arguments::again(&poll)).expect("it waits");
-        pair.nodes[B].hub.wait(Rc::clone(&inbox), wait, pair.now);
+        pair.nodes[B].hub.block_client(Rc::clone(&inbox), wait, pair.now);
         pair.settle(B);
         pair.now = pair.now + Micros(100_000);
         pair.settle(B);

@@ -6,7 +6,7 @@ use std::cell::{Cell, RefCell};
 use bytes::Bytes;
 use messages::{Entry, Item, LogIndex, LogPosition, LogTime, Operation, Payload};
 use servers::group::api::Token;
-use servers::group::apply::applier::{Applier, AsOf};
+use servers::group::apply::applier::{Applier, ReadTime};
 use servers::group::apply::sessions::Sessions;
 use servers::group::requests::pending::{Request, Requester, Requests};
 use servers::machine::{Applied, Chunks, MAX_PREFETCH, StateMachine, Unreadable, one_chunk};
@@ -95,7 +95,7 @@ fn the_queries_of_a_read_are_told() {
     let mut requests = Requests::new(usize::MAX);
     let queries = (0..2 * MAX_PREFETCH).map(|number| Operation::Query(command(number))).collect();
     let request = Request::new(Requester::Client(Token(1)), queries, Time(0), Time(1));
-    applier.read_at(LogIndex(0), requests.add(request).expect("there is room"), AsOf::Applied);
+    applier.read_at(LogIndex(0), requests.add(request).expect("there is room"), ReadTime::Applied);
     applier.apply(&Log::default(), &requests, LogIndex(0), 100, LogTime(0));
     assert_eq!(applier.machine().prefetched.get(), 2 * MAX_PREFETCH);
 }
@@ -107,7 +107,7 @@ fn the_single_queries_of_several_clients_are_told_together() {
     for number in 0..2 * MAX_PREFETCH {
         let (client, query) = (Requester::Client(Token(1)), Operation::Query(command(number)));
         let id = requests.add(Request::new(client, vec![query], Time(0), Time(1)));
-        applier.read_at(LogIndex(0), id.expect("there is room"), AsOf::Applied);
+        applier.read_at(LogIndex(0), id.expect("there is room"), ReadTime::Applied);
     }
     applier.apply(&Log::default(), &requests, LogIndex(0), 100, LogTime(0));
     assert_eq!(applier.machine().prefetched.get(), 2 * MAX_PREFETCH);

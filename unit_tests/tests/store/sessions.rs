@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use messages::{BatchOrigin, Boot, CommandNumber, LogPosition, LogTime, NodeId, SessionId};
 use proptest::prelude::*;
-use servers::group::apply::sessions::{LONGEST_ANSWER, Limits, SessionAnswer, Sessions, WINDOW};
+use servers::group::apply::sessions::{Limits, MAX_REPLY_BYTES, SessionAnswer, Sessions, WINDOW};
 use states::Micros;
 
 /// An answer as text.
@@ -145,7 +145,7 @@ fn a_number_far_above_the_highest_is_refused_without_effect() {
 fn a_long_answer_is_given_once_and_its_outcome_kept() {
     let mut table = Table::new(Limits::default());
     let id = table.open();
-    let (kept, long) = ("x".repeat(LONGEST_ANSWER), "y".repeat(LONGEST_ANSWER + 1));
+    let (kept, long) = ("x".repeat(MAX_REPLY_BYTES), "y".repeat(MAX_REPLY_BYTES + 1));
     assert_eq!(table.answer(id, 1, &kept), format!("reply {kept}"));
     assert_eq!(table.answer(id, 2, &long), format!("reply {long}"));
     assert_eq!(table.answer(id, 1, ""), format!("reply {kept}"));
@@ -344,7 +344,7 @@ fn a_hundred_thousand_sessions_are_ten_thousand() {
 fn answers_are_bounded_in_bytes() {
     let limits = Limits { bytes: 1 << 20, ..Limits::default() };
     let mut table = Table::new(limits);
-    let long = "x".repeat(LONGEST_ANSWER);
+    let long = "x".repeat(MAX_REPLY_BYTES);
     let ids: Vec<u64> = (0..20)
         .map(|_| {
             table.entry(1);
@@ -413,7 +413,7 @@ fn a_snapshot_holds_all_and_shows_nothing_later() {
     let mut fresh = table.sessions.fresh();
     let mut count = 0;
     while let Some(chunk) = chunks.next() {
-        assert!(chunk.len() < (64 << 10) + 64 * (LONGEST_ANSWER + 3) + 100, "{}", chunk.len());
+        assert!(chunk.len() < (64 << 10) + 64 * (MAX_REPLY_BYTES + 3) + 100, "{}", chunk.len());
         fresh.restore(&chunk).expect("our own chunk");
         count += 1;
     }

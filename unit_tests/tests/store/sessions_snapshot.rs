@@ -8,12 +8,12 @@ use messages::{
 };
 use servers::background::tasks;
 use servers::group::api::Token;
-use servers::group::apply::applier::{Applier, Finished};
+use servers::group::apply::applier::{Applier, FinishedRequest};
 use servers::group::apply::sessions::{Limits, SessionAnswer, Sessions};
 use servers::group::requests::pending::{Request, Requester, Requests};
-use servers::group::snapshots::Replicated;
+use servers::group::snapshots::ReplicatedState;
 use servers::machine::StateMachine;
-use servers::storage::snapshot_files::{SnapshotFiles, Taken, Whole};
+use servers::storage::snapshot_files::{SnapshotFiles, SnapshotResult, Whole};
 use simulation::SimulatedDisk;
 use states::{Log, Micros, Time};
 use store::{Store, arguments};
@@ -23,7 +23,7 @@ const LIMITS: Limits = Limits { idle: Micros(1_000_000), sessions: 3, bytes: 1 <
 /// The session opened by the first item of entry 1.
 const SESSION: SessionId = SessionId(1024);
 
-fn empty() -> Replicated<Store> {
+fn empty() -> ReplicatedState<Store> {
     (Store::new(), Sessions::new(LIMITS))
 }
 
@@ -84,7 +84,9 @@ impl Replica {
         let mut requests = Requests::new(usize::MAX);
         self.applier.wait_for(position, requests.add(request).expect("there is room"));
         let finished = self.applier.apply(&self.log, &requests, position.index, 100, LogTime(0));
-        let [Finished::Applied { replies, .. }] = &finished[..] else { panic!("{finished:?}") };
+        let [FinishedRequest::Applied { replies, .. }] = &finished[..] else {
+            panic!("{finished:?}")
+        };
         replies.iter().map(|reply| shown(reply)).collect()
     }
 
@@ -104,10 +106,10 @@ impl Replica {
         };
         let mut snapshot_files = SnapshotFiles::new(SimulatedDisk::new(), ClusterId(7));
         let chunks = self.applier.snapshot().expect("no entry is half applied");
-        snapshot_files.take(&meta, chunks).expect("a healthy disk");
+        snapshot_files.begin_snapshot(&meta, chunks).expect("a healthy disk");
         let whole = written(&mut snapshot_files);
         let restored =
-            tasks::restored(&mut snapshot_files, &whole, empty()).expect("a healthy disk");
+            tasks::restore_snapshot(&mut snapshot_files, &whole, empty()).expect("a healthy disk");
         let mut applier = Applier::new(empty(), None);
         let waited = applier.install(restored.expect("its own snapshot"), &meta);
         assert_eq!(waited, []);
@@ -116,10 +118,11 @@ impl Replica {
 }
 
 fn written(snapshot_files: &mut SnapshotFiles<SimulatedDisk>) -> Whole {
-    let taken = std::iter::from_fn(|| Some(snapshot_files.go_on().expect("a healthy disk")))
-        .flatten()
-        .next();
-    taken.and_then(Taken::whole).expect("there is room")
+    let taken =
+        std::iter::from_fn(|| Some(snapshot_files.write_next_chunk().expect("a healthy disk")))
+            .flatten()
+            .next();
+    taken.and_then(SnapshotResult::complete_file).expect("there is room")
 }
 
 fn assert_alike(one: &Replica, other: &Replica) {

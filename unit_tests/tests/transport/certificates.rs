@@ -3,7 +3,7 @@
 use config::tls::{Mode, Tls};
 use messages::NodeId;
 use servers::transport::zeromq::ZeroMq;
-use servers::transport::{Lane, Sent, Transport};
+use servers::transport::{Lane, SendResult, Transport};
 use tls::testing::CertificateAuthority;
 
 use crate::{A, B, PACE, Place, meet, next_within, run};
@@ -37,8 +37,8 @@ async fn stays_out(authority: &CertificateAuthority, own: &str, settings: &Tls, 
     while a.counts().unnamed < 6
         || !a.link_failure(B).is_some_and(|it| it.to_string().contains(why))
     {
-        assert_eq!(a.send(B, Lane::Control, b"secret".to_vec()), Sent::Dropped);
-        assert_eq!(b.send(A, Lane::Control, b"forged".to_vec()), Sent::Dropped);
+        assert_eq!(a.send(B, Lane::Control, b"secret".to_vec()), SendResult::Dropped);
+        assert_eq!(b.send(A, Lane::Control, b"forged".to_vec()), SendResult::Dropped);
         assert_eq!(next_within(&mut *a, PACE).await, None);
         assert_eq!(next_within(&mut *b, PACE).await, None);
     }

@@ -61,7 +61,7 @@ ask!(who_goes_is_lost_and_who_comes_is_found of memory);
 
 pub async fn a_removed_peer_is_called_only_for_a_frame_or_as_a_member_again(place: Place) {
     let reasons: [fn(&mut dyn Transport); 2] = [
-        |a| assert_eq!(a.send(B, Lane::Control, numbered(0)), Sent::Dropped),
+        |a| assert_eq!(a.send(B, Lane::Control, numbered(0)), SendResult::Dropped),
         |a| a.learn_members(&[A, B]),
     ];
     let (mut a, mut b) = place.open_both().await;
@@ -91,7 +91,7 @@ pub async fn what_was_said_comes_before_the_loss(place: Place) {
     assert_eq!(next_change(&mut *a).await.1, Change::Found(B));
     for lane in LANES {
         for number in 0..20 {
-            assert_eq!(b.send(A, lane, numbered(number)), Sent::Queued);
+            assert_eq!(b.send(A, lane, numbered(number)), SendResult::Queued);
         }
     }
     b.flush();
@@ -109,7 +109,7 @@ ask!(what_was_said_comes_before_the_loss of memory, zeromq, tcp);
 pub async fn frames_are_to_be_taken_first(place: Place) {
     let (mut a, mut b) = place.open_both().await;
     assert_eq!(next_change(&mut *a).await.1, Change::Found(B));
-    assert_eq!(b.send(A, Lane::Control, b"farewell".to_vec()), Sent::Queued);
+    assert_eq!(b.send(A, Lane::Control, b"farewell".to_vec()), SendResult::Queued);
     readable(&mut *a).await;
     drop(b);
     for _ in 0..20 {
@@ -169,7 +169,7 @@ pub async fn changes_that_nobody_asks_for_do_no_harm(place: Place) {
         meet(&mut *a, B, &mut *b, Lane::Control).await;
         drop(b);
         let lost = async {
-            while a.send(B, Lane::Control, Vec::new()) == Sent::Queued {
+            while a.send(B, Lane::Control, Vec::new()) == SendResult::Queued {
                 let _ = timeout(PACE, readable(&mut *a)).await;
             }
         };

@@ -32,7 +32,7 @@ use servers::transport::libzmq::LibZmq;
 use servers::transport::memory::Hub;
 use servers::transport::tcp::Tcp;
 use servers::transport::zeromq::ZeroMq;
-use servers::transport::{Lane, MAX_FRAME, OpenError, Sent, Transport, readable};
+use servers::transport::{Lane, MAX_FRAME, OpenError, SendResult, Transport, readable};
 use tls::testing::CertificateAuthority;
 use tokio::time::timeout;
 use unit_tests::ports::Ports;
@@ -257,7 +257,7 @@ async fn meet(from: &mut dyn Transport, to: NodeId, at: &mut dyn Transport, lane
     let mut under_way = 0;
     let greet = async {
         loop {
-            under_way += u32::from(from.send(to, lane, b"greeting".to_vec()) == Sent::Queued);
+            under_way += u32::from(from.send(to, lane, b"greeting".to_vec()) == SendResult::Queued);
             from.flush();
             if next_within(at, PACE).await.is_some() {
                 return;
@@ -278,7 +278,7 @@ async fn meet(from: &mut dyn Transport, to: NodeId, at: &mut dyn Transport, lane
 async fn stream(a: &mut dyn Transport, b: &mut dyn Transport, lane: Lane, total: u64) {
     let (mut sent, mut received) = (0, 0);
     while received < total {
-        while sent < total && a.send(B, lane, numbered(sent)) == Sent::Queued {
+        while sent < total && a.send(B, lane, numbered(sent)) == SendResult::Queued {
             sent += 1;
         }
         a.flush();
@@ -300,7 +300,7 @@ fn fill(a: &mut dyn Transport, lane: Lane) -> u64 {
     for number in 0.. {
         let mut frame = vec![0; 64 << 10];
         frame[..8].copy_from_slice(&numbered(number));
-        if a.send(B, lane, frame) == Sent::Dropped {
+        if a.send(B, lane, frame) == SendResult::Dropped {
             return number;
         }
         assert!(number < 4_000, "256 MiB and no end");
@@ -333,7 +333,7 @@ async fn passes_a_full_lane(
     urgent: Lane,
 ) {
     let filled = fill(a, full);
-    assert_eq!(a.send(B, urgent, b"urgent".to_vec()), Sent::Queued);
+    assert_eq!(a.send(B, urgent, b"urgent".to_vec()), SendResult::Queued);
     let mut before = 0;
     while next_from(a, b).await.expect("urgent arrives") != b"urgent" {
         before += 1;
@@ -365,8 +365,8 @@ async fn never_read(place: &Place, lane: Lane) {
     while dropped < 500 && a.counts().unconnected == before.unconnected {
         a.flush();
         match a.send(B, lane, vec![0xff; 64 << 10]) {
-            Sent::Queued => taken += 1,
-            Sent::Dropped => dropped += 1,
+            SendResult::Queued => taken += 1,
+            SendResult::Dropped => dropped += 1,
         }
         let _ = timeout(PACE / 4, readable(&mut *a)).await;
     }
@@ -409,8 +409,8 @@ async fn goes_and_returns(place: &Place, lane: Lane) {
     let mut dropped_in_a_row = 0;
     for number in 10_000.. {
         match a.send(B, lane, numbered(number)) {
-            Sent::Dropped => dropped_in_a_row += 1,
-            Sent::Queued => dropped_in_a_row = 0,
+            SendResult::Dropped => dropped_in_a_row += 1,
+            SendResult::Queued => dropped_in_a_row = 0,
         }
         let left = a.flush();
         if dropped_in_a_row >= 500 && !left {
@@ -443,8 +443,8 @@ ask!(nothing_stale_reaches_a_peer_that_returns of memory, zeromq, tcp, tls, secr
 async fn who_is_not_there_is_sent_nothing(place: Place) {
     let mut a = place.open(A);
     for number in 0..100 {
-        assert_eq!(a.send(B, Lane::Control, numbered(number)), Sent::Dropped, "not there");
-        assert_eq!(a.send(NodeId(99), Lane::Log, numbered(number)), Sent::Dropped, "unknown");
+        assert_eq!(a.send(B, Lane::Control, numbered(number)), SendResult::Dropped, "not there");
+        assert_eq!(a.send(NodeId(99), Lane::Log, numbered(number)), SendResult::Dropped, "unknown");
     }
     assert!(!a.flush(), "nothing waits");
     assert_eq!(a.counts().unconnected, 200);
@@ -457,12 +457,12 @@ async fn the_largest_frame_passes_and_none_larger(place: Place) {
     let largest: Vec<u8> = (0..MAX_FRAME).map(|place| (place % 251) as u8).collect();
     let (mut a, mut b) = place.open_both().await;
     for (lane, refused) in LANES.into_iter().zip(1..) {
-        assert_eq!(a.send(B, lane, vec![7; MAX_FRAME + 1]), Sent::Dropped);
+        assert_eq!(a.send(B, lane, vec![7; MAX_FRAME + 1]), SendResult::Dropped);
         assert_eq!(a.counts().oversize, refused);
-        assert_eq!(a.send(B, lane, largest.clone()), Sent::Queued);
+        assert_eq!(a.send(B, lane, largest.clone()), SendResult::Queued);
         let arrived = next_from(&mut *a, &mut *b).await;
         assert!(arrived.is_some_and(|frame| frame == largest), "it arrives as it was sent");
-        assert_eq!(a.send(B, lane, Vec::new()), Sent::Queued);
+        assert_eq!(a.send(B, lane, Vec::new()), SendResult::Queued);
         assert_eq!(next(&mut *b).await, b"", "the smallest, too");
     }
 }
@@ -505,7 +505,7 @@ async fn waiting_costs_nothing(place: Place) {
         // The first poll finds nothing, so the test really waits for each frame.
         let early = poll_fn(|context| Poll::Ready(b.poll_readable(context))).await;
         assert!(early.is_pending(), "ready before frame {number} was sent");
-        assert_eq!(a.send(B, Lane::Control, numbered(number)), Sent::Queued);
+        assert_eq!(a.send(B, Lane::Control, numbered(number)), SendResult::Queued);
         let (more, more_in_vain) = next_counting(&mut *b).await;
         polls += more;
         in_vain += more_in_vain;
@@ -546,7 +546,7 @@ async fn what_is_left_is_announced_again(place: Place) {
     let (mut a, mut b) = place.open_both().await;
     settle(&mut *b).await;
     for number in 0..20 {
-        assert_eq!(a.send(B, Lane::Log, numbered(number)), Sent::Queued);
+        assert_eq!(a.send(B, Lane::Log, numbered(number)), SendResult::Queued);
     }
     for number in 0..20 {
         timeout(TIMEOUT, readable(&mut *b)).await.expect("readable again");
@@ -579,7 +579,7 @@ async fn cut_off_and_connected_anew(place: &Place, lane: Lane) {
     assert!(newer > 64, "the old connection leaves frames unread");
     let mut taken = 0;
     while taken < 50 {
-        taken += u32::from(a.send(B, lane, numbered(number)) == Sent::Queued);
+        taken += u32::from(a.send(B, lane, numbered(number)) == SendResult::Queued);
         number += 1;
         let _ = timeout(PACE, readable(&mut *b)).await; // looks, but takes nothing
         let _ = timeout(PACE, readable(&mut *a)).await;
@@ -602,13 +602,13 @@ fn memory_connects_threads() {
         run(async {
             for _ in 0..1_000 {
                 let frame = next(&mut b).await;
-                assert_eq!(b.send(A, Lane::Log, frame), Sent::Queued);
+                assert_eq!(b.send(A, Lane::Log, frame), SendResult::Queued);
             }
         });
     });
     run(async {
         for number in 0..1_000 {
-            assert_eq!(a.send(B, Lane::Log, numbered(number)), Sent::Queued);
+            assert_eq!(a.send(B, Lane::Log, numbered(number)), SendResult::Queued);
             assert_eq!(number_of(&next(&mut a).await), number);
         }
     });
@@ -621,12 +621,12 @@ fn memory_knows_the_latest_of_one_name() {
         let hub = Hub::new();
         let (mut a, mut old) = (hub.join(A), hub.join(B));
         let mut new = hub.join(B);
-        assert_eq!(a.send(B, Lane::Log, b"news".to_vec()), Sent::Queued);
+        assert_eq!(a.send(B, Lane::Log, b"news".to_vec()), SendResult::Queued);
         assert!(old.receive().is_none());
         assert_eq!(next(&mut new).await, b"news");
         drop(old);
-        assert_eq!(a.send(B, Lane::Log, b"more".to_vec()), Sent::Queued, "the new one stays");
+        assert_eq!(a.send(B, Lane::Log, b"more".to_vec()), SendResult::Queued, "the new one stays");
         drop(new);
-        assert_eq!(a.send(B, Lane::Log, b"late".to_vec()), Sent::Dropped);
+        assert_eq!(a.send(B, Lane::Log, b"late".to_vec()), SendResult::Dropped);
     });
 }

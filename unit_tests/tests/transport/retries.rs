@@ -34,7 +34,7 @@ async fn a_slow_connection_is_used_although_the_node_keeps_redialling(place: Pla
         a.reconnect(B, &proxy);
         look(&mut *a).await;
         look(&mut *b).await;
-        if a.send(B, Lane::Control, b"late".to_vec()) == Sent::Queued {
+        if a.send(B, Lane::Control, b"late".to_vec()) == SendResult::Queued {
             break;
         }
     }
@@ -49,7 +49,7 @@ async fn a_slow_connection_is_used_although_the_node_also_tries_a_dead_address(p
     let addresses = [slow_proxy(place.address(B)).await, dead.address(0).to_string()];
     let mut turns = addresses.iter().cycle();
     a.reconnect(B, turns.next().expect("a cycle"));
-    while a.send(B, Lane::Control, b"late".to_vec()) == Sent::Dropped {
+    while a.send(B, Lane::Control, b"late".to_vec()) == SendResult::Dropped {
         if a.link_failure(B).is_some() && !a.is_trying(B) {
             a.reconnect(B, turns.next().expect("a cycle"));
         }

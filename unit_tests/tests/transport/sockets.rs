@@ -119,8 +119,8 @@ pub async fn a_peer_with_another_transport_is_nobody(place: Place) {
     let mut b = place.open_as(B, other);
     for number in 0..200 {
         for lane in LANES {
-            assert_eq!(a.send(B, lane, numbered(number)), Sent::Dropped);
-            assert_eq!(b.send(A, lane, numbered(number)), Sent::Dropped);
+            assert_eq!(a.send(B, lane, numbered(number)), SendResult::Dropped);
+            assert_eq!(b.send(A, lane, numbered(number)), SendResult::Dropped);
         }
         a.flush();
         b.flush();

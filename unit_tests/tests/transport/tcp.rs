@@ -318,7 +318,7 @@ fn a_connection_whose_frames_nobody_takes_is_not_read() {
         // The full connection does not hold up others: a frame of another peer follows after a
         // limited number of its frames.
         assert_eq!(next(&mut *b).await, [1; 1_000]);
-        assert_eq!(a.send(B, Lane::Log, b"patient".to_vec()), Sent::Queued);
+        assert_eq!(a.send(B, Lane::Log, b"patient".to_vec()), SendResult::Queued);
         loopback_is_drained().await;
         let before = std::iter::from_fn(|| b.receive()).position(|frame| *frame == *b"patient");
         assert!(before.is_some_and(|before| before <= 3 * 64), "{before:?} frames before it");
@@ -374,7 +374,7 @@ fn nothing_is_sent_to_a_peer_that_has_not_answered() {
             stream.write_all(answer).expect("written");
             for number in 0..20 {
                 look(&mut *a).await;
-                assert_eq!(a.send(B, Lane::Control, numbered(number)), Sent::Dropped);
+                assert_eq!(a.send(B, Lane::Control, numbered(number)), SendResult::Dropped);
             }
             let ends = async {
                 while !has_ended(&stream) {
@@ -387,7 +387,7 @@ fn nothing_is_sent_to_a_peer_that_has_not_answered() {
         let mut stream = listening_peer(&mut *a, &listener).await;
         stream.write_all(&answer()).expect("written");
         assert_eq!(next_unflushed(&mut *a).await, Change::Found(B));
-        assert_eq!(a.send(B, Lane::Control, b"in time".to_vec()), Sent::Queued);
+        assert_eq!(a.send(B, Lane::Control, b"in time".to_vec()), SendResult::Queued);
         let mut frame = [0; 11];
         stream.read_exact(&mut frame).expect("a frame");
         assert_eq!(frame[..], framed(b"in time"));

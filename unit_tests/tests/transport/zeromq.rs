@@ -223,7 +223,7 @@ fn connections_are_named_after_node_and_lane() {
         stream.write_all(b"\x00\x09restarted").expect("written");
         assert_eq!(next(&mut *b).await, b"restarted");
         assert_eq!(b.counts().unnamed, lost);
-        while a.send(B, Lane::Log, Vec::new()) == Sent::Queued {
+        while a.send(B, Lane::Log, Vec::new()) == SendResult::Queued {
             look(&mut *a).await;
         }
         meet(&mut *a, B, &mut *b, Lane::Log).await;
@@ -263,12 +263,16 @@ fn frames_travel_as_messages_of_one_part() {
         let mut stream = router(&mut *a, &listener).await;
         for number in 0..20 {
             look(&mut *a).await;
-            assert_eq!(a.send(B, Lane::Control, numbered(number)), Sent::Dropped, "not taken yet");
+            assert_eq!(
+                a.send(B, Lane::Control, numbered(number)),
+                SendResult::Dropped,
+                "not taken yet"
+            );
         }
         stream.write_all(&ready_as(b"ROUTER", b"")).expect("written");
         assert_eq!(next_unflushed(&mut *a).await, Change::Found(B));
-        assert_eq!(a.send(B, Lane::Control, vec![1; 255]), Sent::Queued);
-        assert_eq!(a.send(B, Lane::Control, vec![2; 256]), Sent::Queued);
+        assert_eq!(a.send(B, Lane::Control, vec![1; 255]), SendResult::Queued);
+        assert_eq!(a.send(B, Lane::Control, vec![2; 256]), SendResult::Queued);
         let mut bytes = [0; 2 + 255 + 9 + 256];
         stream.read_exact(&mut bytes).expect("two frames");
         let expected = [&[0, 255][..], &[1; 255], &[2, 0, 0, 0, 0, 0, 0, 1, 0], &[2; 256]].concat();

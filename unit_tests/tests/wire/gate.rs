@@ -6,7 +6,7 @@ use messages::{
     Boot, ClusterId, Content, Envelope, GroupId, Heartbeat, LogIndex, LogTime, Message, NodeId,
     Round, Term, WrongClock,
 };
-use servers::peers::gate::{Gate, Refusal, Refused};
+use servers::peers::gate::{Gate, Refusal, RefusalCounts};
 use servers::transport::Lane;
 
 const CLUSTER: ClusterId = ClusterId(0x1122_3344_5566_7788);
@@ -34,7 +34,7 @@ fn envelopes() -> Vec<Envelope> {
 
 /// A frame from the sender, with this incarnation, to the receiver.
 fn sealed(incarnation: u64) -> Vec<u8> {
-    sender().seal(Boot(incarnation), RECEIVER, Lane::Control, &envelopes())
+    sender().encode_frame(Boot(incarnation), RECEIVER, Lane::Control, &envelopes())
 }
 
 #[track_caller]
@@ -49,7 +49,7 @@ fn admits(gate: &mut Gate, incarnation: u64) {
 
 /// Checks that the frame is dropped and counted once, under `reason`.
 #[track_caller]
-fn drops(gate: &mut Gate, frame: &[u8], reason: fn(&mut Refused) -> &mut u64) {
+fn drops(gate: &mut Gate, frame: &[u8], reason: fn(&mut RefusalCounts) -> &mut u64) {
     let mut expected = gate.refused();
     *reason(&mut expected) += 1;
     assert_eq!(gate.admit(&Bytes::copy_from_slice(frame)), None);
@@ -61,7 +61,7 @@ fn seals_as_frozen_on_both_lanes() {
     let frozen = crate::frozen::read(include_str!("../frozen/frames.txt"));
     let incarnation = 5 << 32 | 0xdead_beef;
     assert_eq!(sealed(incarnation), frozen["frame/control"]);
-    let log = sender().seal(Boot(incarnation), RECEIVER, Lane::Log, &envelopes());
+    let log = sender().encode_frame(Boot(incarnation), RECEIVER, Lane::Log, &envelopes());
     assert_eq!(frame::decode_header(&log).map(|header| header.lane), Ok(1));
 }
 
@@ -70,9 +70,9 @@ fn what_is_meant_for_this_node_enters() {
     let mut gate = receiver();
     admits(&mut gate, 1);
     admits(&mut gate, 1); // frames may arrive twice; the rules allow for it
-    assert_eq!(gate.refused(), Refused::default());
+    assert_eq!(gate.refused(), RefusalCounts::default());
     assert_eq!(gate.refused().total(), 0);
-    let empty = sender().seal(Boot(1), RECEIVER, Lane::Log, &[]);
+    let empty = sender().encode_frame(Boot(1), RECEIVER, Lane::Log, &[]);
     assert_eq!(gate.admit(&empty.into()), Some((SENDER, Boot(1), vec![])));
 }
 
@@ -90,11 +90,11 @@ fn what_is_not_is_dropped_and_counted_by_reason() {
     drops(&mut gate, &version, |refused| &mut refused.version);
 
     let stranger = Gate::new(ClusterId(1), SENDER);
-    let frame = stranger.seal(Boot(1), RECEIVER, Lane::Log, &envelopes());
+    let frame = stranger.encode_frame(Boot(1), RECEIVER, Lane::Log, &envelopes());
     drops(&mut gate, &frame, |refused| &mut refused.other_cluster);
-    let frame = sender().seal(Boot(1), NodeId(3), Lane::Log, &envelopes());
+    let frame = sender().encode_frame(Boot(1), NodeId(3), Lane::Log, &envelopes());
     drops(&mut gate, &frame, |refused| &mut refused.other_receiver);
-    let frame = receiver().seal(Boot(1), RECEIVER, Lane::Log, &envelopes());
+    let frame = receiver().encode_frame(Boot(1), RECEIVER, Lane::Log, &envelopes());
     drops(&mut gate, &frame, |refused| &mut refused.from_myself);
     assert_eq!(gate.refused().total(), 10);
 }
@@ -107,7 +107,7 @@ fn why_frames_are_refused_is_told_once_each() {
     admits(&mut gate, 2);
     for _ in 0..3 {
         assert_eq!(gate.admit(&sealed(1).into()), None);
-        let may_still_apply = sender().seal(Boot(2), NodeId(3), Lane::Log, &envelopes());
+        let may_still_apply = sender().encode_frame(Boot(2), NodeId(3), Lane::Log, &envelopes());
         assert_eq!(gate.admit(&may_still_apply.into()), None);
     }
     let expected =
@@ -116,7 +116,7 @@ fn why_frames_are_refused_is_told_once_each() {
     assert_eq!(gate.take_refusals(), [].into());
     for cluster in 0..10_000 {
         let stranger = Gate::new(ClusterId(cluster), SENDER);
-        let frame = stranger.seal(Boot(1), RECEIVER, Lane::Log, &[]);
+        let frame = stranger.encode_frame(Boot(1), RECEIVER, Lane::Log, &[]);
         assert_eq!(gate.admit(&frame.into()), None);
     }
     assert!(gate.take_refusals().len() < 100);
@@ -125,10 +125,11 @@ fn why_frames_are_refused_is_told_once_each() {
 #[test]
 fn the_header_decides_before_the_checksum_and_that_before_the_body() {
     let mut gate = receiver();
-    let mut damaged = sender().seal(Boot(1), NodeId(3), Lane::Log, &envelopes());
+    let mut damaged = sender().encode_frame(Boot(1), NodeId(3), Lane::Log, &envelopes());
     *damaged.last_mut().unwrap() ^= 1;
     drops(&mut gate, &damaged, |refused| &mut refused.other_receiver);
-    let mut damaged = Gate::new(ClusterId(1), SENDER).seal(Boot(1), NodeId(3), Lane::Log, &[]);
+    let mut damaged =
+        Gate::new(ClusterId(1), SENDER).encode_frame(Boot(1), NodeId(3), Lane::Log, &[]);
     *damaged.last_mut().unwrap() ^= 1;
     drops(&mut gate, &damaged, |refused| &mut refused.other_cluster);
     // If this byte were decoded, it would be the start of an incomplete list.
@@ -159,7 +160,8 @@ fn older_incarnations_are_dropped_sender_by_sender() {
     admits(&mut gate, 6);
     drops(&mut gate, &sealed(5), |refused| &mut refused.older_incarnation);
 
-    let other = Gate::new(CLUSTER, NodeId(9)).seal(Boot(1), RECEIVER, Lane::Log, &envelopes());
+    let other =
+        Gate::new(CLUSTER, NodeId(9)).encode_frame(Boot(1), RECEIVER, Lane::Log, &envelopes());
     assert_eq!(gate.admit(&other.into()), Some((NodeId(9), Boot(1), envelopes())));
     admits(&mut gate, 6);
 }
@@ -192,7 +194,8 @@ fn an_undamaged_frame_teaches_its_incarnation_even_if_its_body_cannot_be_read() 
 #[test]
 fn made_up_senders_do_not_fill_the_memory() {
     let mut gate = receiver();
-    let from = |id| Gate::new(CLUSTER, NodeId(id)).seal(Boot(7), RECEIVER, Lane::Control, &[]);
+    let from =
+        |id| Gate::new(CLUSTER, NodeId(id)).encode_frame(Boot(7), RECEIVER, Lane::Control, &[]);
     for id in 10..10 + 4096 {
         assert!(gate.admit(&from(id).into()).is_some());
     }
@@ -203,7 +206,7 @@ fn made_up_senders_do_not_fill_the_memory() {
 
 #[test]
 fn the_total_counts_each_reason() {
-    let refused = Refused {
+    let refused = RefusalCounts {
         garbage: 1,
         version: 10,
         other_cluster: 100,

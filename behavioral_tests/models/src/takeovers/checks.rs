@@ -2,7 +2,7 @@
 //! checks them.
 
 use servers::lifecycle::takeover::command::{Goal, Role, Step};
-use servers::lifecycle::takeover::{Marks, Request};
+use servers::lifecycle::takeover::{Request, TakeoverState};
 
 use super::node::{Bits, HOSTS, NAMES, bits, has, place};
 use super::operator::Operator;
@@ -41,8 +41,10 @@ impl World {
 
     pub fn check_always(&mut self) {
         let keeps_its_writes = self.nodes.iter().all(|node| {
-            let files =
-                node.files.iter().filter(|it| node.marks.has_entries(it.cluster, it.last.index));
+            let files = node
+                .files
+                .iter()
+                .filter(|it| node.takeover_state.has_entries(it.cluster, it.last.index));
             files.into_iter().all(|files| node.promised & !files.writes == 0)
         });
         self.require(keeps_its_writes, "no node gives up a confirmed write unless it is told to");
@@ -50,7 +52,8 @@ impl World {
         self.require(is_apart, "--cancel gives up no successor that can serve");
         let servers = HOSTS.filter(|host| self.serves(*host));
         let replaces = |new: usize, old: usize| {
-            let plan = self.nodes[new].marks.plan.as_ref().filter(|plan| plan.upload.is_some());
+            let plan =
+                self.nodes[new].takeover_state.plan.as_ref().filter(|plan| plan.upload.is_some());
             plan.is_some_and(|plan| {
                 plan.to == self.files(new).cluster && plan.names().contains(NAMES[old])
             }) && self.files(new).superseded.contains(&self.files(old).cluster)
@@ -70,7 +73,9 @@ impl World {
         let has_state = |name: &String| {
             let node = &self.nodes[place(name)];
             // A crash, or another command, may have taken it away since the command has looked.
-            node.uploads.contains(&upload.state) || node.lost_disks > 0 || node.marks.plan.is_some()
+            node.uploads.contains(&upload.state)
+                || node.lost_disks > 0
+                || node.takeover_state.plan.is_some()
         };
         let is_verified = plan.names().iter().all(has_state);
         self.require(is_verified, "no node stops before all have the state");
@@ -78,7 +83,8 @@ impl World {
 
     pub fn check_first_commit(&mut self, leader: usize, holders: Bits) {
         let cluster = self.files(leader).cluster;
-        let plan = self.nodes[leader].marks.plan.as_ref().filter(|plan| plan.to == cluster);
+        let plan =
+            self.nodes[leader].takeover_state.plan.as_ref().filter(|plan| plan.to == cluster);
         let holds = |name: &str| HOSTS.into_iter().any(|it| NAMES[it] == name && has(holders, it));
         let has_joined = plan.is_some_and(|plan| plan.has_majority(holds));
         self.require(has_joined, "a successor serves only once most participants have joined it");
@@ -90,8 +96,8 @@ impl World {
         self.require(!self.files(leader).is_majority(ahead), "one wrong clock expires no keys");
     }
 
-    pub fn check_round(&mut self, host: usize, after: &Marks) {
-        let (cluster, before) = (self.files(host).cluster, &self.nodes[host].marks);
+    pub fn check_round(&mut self, host: usize, after: &TakeoverState) {
+        let (cluster, before) = (self.files(host).cluster, &self.nodes[host].takeover_state);
         let was_told = |other| before.abandoned.contains(&(cluster, other));
         let (holds, rule) = match (before.successor_of(cluster), after.stop_of(cluster)) {
             (Some(successor), stop) if stop.and_then(|it| it.successor) != Some(successor) => {
@@ -111,8 +117,9 @@ impl World {
         let are_apart = servers.iter().all(is_alone);
         self.require(are_apart, "of clusters that reach each other, at most one goes on serving");
         let ignores_stop = |(server, peer): (usize, usize)| {
-            let (cluster, marks) = (self.files(server).cluster, &self.nodes[peer].marks);
-            let successor = marks.stop_of(cluster).filter(|it| !it.is_for_rival);
+            let (cluster, takeover_state) =
+                (self.files(server).cluster, &self.nodes[peer].takeover_state);
+            let successor = takeover_state.stop_of(cluster).filter(|it| !it.is_for_rival);
             self.nodes[peer].running().is_some_and(|files| files.cluster == cluster)
                 && self.reaches(server, peer)
                 && successor

@@ -7,7 +7,7 @@ use messages::{
     ClusterId, Contact, Learner, LogPosition, MemberRoles, Membership, NodeId, NodeKind, Sites,
 };
 use servers::lifecycle::takeover::command::{Host, Role, Source};
-use servers::lifecycle::takeover::{Marks, Move, Plan, Receiver};
+use servers::lifecycle::takeover::{Move, Plan, Receiver, TakeoverState};
 
 pub(super) const NAMES: [&str; 4] = ["a", "d", "e", "f"];
 pub(super) const HOSTS: std::ops::Range<usize> = 0..NAMES.len();
@@ -86,7 +86,7 @@ impl Files {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Node {
     pub is_up: bool,
-    pub marks: Marks,
+    pub takeover_state: TakeoverState,
     pub files: Option<Files>,
     /// The quarantined files that are not empty, at most one for each cluster.
     pub aside: Vec<Files>,
@@ -110,8 +110,8 @@ impl Node {
     /// Returns whether its files are to move before it runs again.
     pub fn is_moving(&self) -> bool {
         match &self.files {
-            Some(files) => self.marks.is_moving(files.cluster),
-            None => self.marks.succession.as_ref().is_some_and(|it| it.is_under_way()),
+            Some(files) => self.takeover_state.is_moving(files.cluster),
+            None => self.takeover_state.succession.as_ref().is_some_and(|it| it.is_under_way()),
         }
     }
 
@@ -133,7 +133,8 @@ impl Node {
 
     /// Returns whether it exchanges messages in this cluster.
     pub fn takes_part_in(&self, cluster: ClusterId) -> bool {
-        self.running().is_some_and(|it| it.cluster == cluster) && !self.marks.detaches(cluster)
+        self.running().is_some_and(|it| it.cluster == cluster)
+            && !self.takeover_state.detaches(cluster)
     }
 
     pub fn stop(&mut self) {
@@ -147,11 +148,12 @@ impl Node {
         *self = Node { clock_ahead, lost_disks: lost_disks + 1, forgotten, ..Node::default() };
     }
 
-    /// Moves its files as the driver would, and returns the marks that it is to store then.
-    pub fn move_files(&mut self, name: &str) -> Marks {
+    /// Moves its files as the driver would, and returns the takeover state that it is to store
+    /// then.
+    pub fn move_files(&mut self, name: &str) -> TakeoverState {
         let last = self.files.as_ref().map(|files| files.last.index).unwrap_or_default();
-        let (work, marks) = self.marks.next_move(name, last);
-        let Some(work) = work else { return marks };
+        let (work, takeover_state) = self.takeover_state.next_move(name, last);
+        let Some(work) = work else { return takeover_state };
         if let Some(files) = self.files.take().filter(|it| it.last != LogPosition::ZERO) {
             self.aside.retain(|earlier| earlier.cluster != files.cluster);
             self.aside.push(files);
@@ -162,7 +164,7 @@ impl Node {
             Move::Enter(identity) => Some(Files { cluster: identity.cluster, ..Files::default() }),
             Move::Return(cluster) => kept(cluster).map(|place| self.aside.remove(place)),
             Move::Found(from, _) => {
-                let plan = self.marks.plan.as_ref().expect("a plan");
+                let plan = self.takeover_state.plan.as_ref().expect("a plan");
                 Some(match &plan.upload {
                     Some(upload) => {
                         assert!(self.uploads.contains(&upload.state), "it was sent the state");
@@ -174,12 +176,12 @@ impl Node {
                 })
             }
         };
-        marks
+        takeover_state
     }
 
-    /// Moves its files, stores its marks, and deletes the uploads that it has used.
+    /// Moves its files, stores its takeover state, and deletes the uploads that it has used.
     pub fn finish_move(&mut self, name: &str) {
-        self.marks = self.move_files(name);
+        self.takeover_state = self.move_files(name);
         self.uploads.clear();
     }
 
@@ -204,7 +206,7 @@ impl Node {
             is_empty: self.files.is_none(),
             cluster: self.cluster(name),
             uploads: Some(self.uploads.clone()),
-            marks: self.marks.clone(),
+            takeover_state: self.takeover_state.clone(),
             listed: NAMES.map(str::to_owned).into(),
             is_intact: true,
             is_settled: true,
@@ -223,7 +225,7 @@ impl Node {
             groups: Vec::from_iter(Some(standbys).filter(|it| !it.is_empty())),
             leader: leader.map(|leader| NAMES[leader].to_owned()),
             serves,
-            is_settled: self.marks.detaches(files.cluster),
+            is_settled: self.takeover_state.detaches(files.cluster),
             ..host
         })
     }

@@ -43,7 +43,7 @@ impl World {
         let names = HOSTS.filter(|host| has(without, *host)).map(|host| NAMES[host].to_owned());
         let mut command = Command::new(goal, BTreeSet::from_iter(names), &self.reports(at, found))?;
         if goal == Goal::Restore {
-            command.provide(self.backup.as_ref().expect("the scenario takes one").as_source());
+            command.set_source(self.backup.as_ref().expect("the scenario takes one").as_source());
         }
         let files = HOSTS.filter(|it| has(found, *it)).filter_map(|it| self.nodes[it].running());
         let named = files.map(|files| files.with_role(Role::Standby));
@@ -75,7 +75,7 @@ impl World {
                 Step::Read(names) => {
                     let files = self.files(place(&names[0]));
                     let read_at = Some((files.cluster, files.last));
-                    operator.command.provide(Source { read_at, ..files.as_source() });
+                    operator.command.set_source(Source { read_at, ..files.as_source() });
                     true
                 }
                 Step::Upload(plan, names) => {
@@ -100,11 +100,13 @@ impl World {
     fn deliver(&mut self, operator: &Operator, name: &str, request: Request) -> Option<()> {
         let host = Some(place(name)).filter(|host| self.reaches(operator.at, *host))?;
         let receiver = self.nodes[host].receiver(name, self.leader_of(host).is_some())?;
-        let marks = self.nodes[host].marks.after(request.clone(), &receiver).ok()?;
+        let takeover_state =
+            self.nodes[host].takeover_state.after_request(request.clone(), &receiver).ok()?;
         self.check_request(host, &request);
         let node = &mut self.nodes[host];
-        node.marks = marks;
-        let is_restore = node.marks.plan.as_ref().is_some_and(|plan| !plan.continues_log());
+        node.takeover_state = takeover_state;
+        let is_restore =
+            node.takeover_state.plan.as_ref().is_some_and(|plan| !plan.continues_log());
         if node.is_moving() {
             node.stop();
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use messages::{ClusterId, LogIndex, LogPosition, Term, site_votes};
 use servers::lifecycle::takeover::command::Role;
-use servers::lifecycle::takeover::{Marks, Neighbour, Stage, Summary};
+use servers::lifecycle::takeover::{RunningNodeFacts, Stage, Summary, TakeoverState};
 
 use super::node::{Bits, Files, HOSTS, NAMES, Node, bits, has, place};
 use super::operator::Operator;
@@ -15,7 +15,7 @@ const DAY: i64 = 86_400_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Action {
-    /// A node moves its files, and stores its marks.
+    /// A node moves its files, and stores its takeover state.
     Move(usize),
     /// An empty node joins the leader that it reaches, or gives that up.
     Join(usize),
@@ -28,7 +28,7 @@ pub(super) enum Action {
     Command(usize),
     /// The scenario's next event, and the host that it strikes if it leaves a choice.
     Event(Event, usize),
-    /// The same for a node that has just moved its files, but not stored its marks.
+    /// The same for a node that has just moved its files, but not stored its takeover state.
     EventDuringMove(Event, usize),
 }
 
@@ -167,7 +167,9 @@ impl World {
     fn skip_idle_first_rounds(&mut self) {
         for host in HOSTS {
             let node = &self.nodes[host];
-            if !node.has_asked && self.marks_after_round(host).as_ref() == Some(&node.marks) {
+            if !node.has_asked
+                && self.marks_after_round(host).as_ref() == Some(&node.takeover_state)
+            {
                 self.nodes[host].has_asked = true;
             }
         }
@@ -220,8 +222,8 @@ impl World {
     }
 
     fn join(&mut self, host: usize) -> Option<()> {
-        let marks = self.nodes[host].marks.clone();
-        let pinned = marks.succession.as_ref().map(|it| it.to);
+        let takeover_state = self.nodes[host].takeover_state.clone();
+        let pinned = takeover_state.succession.as_ref().map(|it| it.to);
         let pinned = pinned.or(self.is_pinned.then_some(FIRST_CLUSTER));
         let is_wanted = |leader: &usize| {
             self.serves(*leader)
@@ -229,41 +231,41 @@ impl World {
                 && pinned.is_none_or(|pinned| pinned == self.files(*leader).cluster)
         };
         let Some(leader) = HOSTS.into_iter().find(is_wanted) else {
-            self.nodes[host].marks = marks.after_failed_join()?;
+            self.nodes[host].takeover_state = takeover_state.after_failed_join()?;
             return Some(());
         };
         if self.files(leader).members[host].is_none() {
             let voters = self.files(leader).with_role(Role::Voter);
             let sites = &self.files(leader).sites;
             let by_site = site_votes(sites, NAMES[host], |name| has(voters, place(name)));
-            let told = marks.succession.as_ref().filter(|it| it.stage == Stage::Joining);
+            let told = takeover_state.succession.as_ref().filter(|it| it.stage == Stage::Joining);
             let votes = by_site.or(told.map(|it| it.votes)).unwrap_or(host == 0);
             let role = if votes { Role::Voter } else { Role::Standby };
             self.append(leader, |files| files.members[host] = Some(role));
             let told = self.peers(leader) & voters;
             HOSTS.filter(|voter| has(told, *voter)).for_each(|voter| self.copy(leader, voter));
         }
-        self.nodes[host].marks = marks.after_admission();
+        self.nodes[host].takeover_state = takeover_state.after_admission();
         self.nodes[host].uploads.clear();
         self.copy(leader, host);
         Some(())
     }
 
     fn ask(&mut self, host: usize) -> Option<()> {
-        let marks = self.marks_after_round(host)?;
-        self.check_round(host, &marks);
-        (self.nodes[host].marks, self.nodes[host].has_asked) = (marks, true);
+        let takeover_state = self.marks_after_round(host)?;
+        self.check_round(host, &takeover_state);
+        (self.nodes[host].takeover_state, self.nodes[host].has_asked) = (takeover_state, true);
         Some(())
     }
 
-    fn marks_after_round(&self, host: usize) -> Option<Marks> {
+    fn marks_after_round(&self, host: usize) -> Option<TakeoverState> {
         let summary = |node: &Node| {
-            node.running().map(|files| node.marks.summary(files.cluster, files.last.index))
+            node.running().map(|files| node.takeover_state.summary(files.cluster, files.last.index))
         };
         let summaries: [Option<Summary>; 4] = self.nodes.each_ref().map(summary);
         let neighbour = |other: usize| {
             let (summary, files) = (summaries[other].as_ref()?, self.nodes[other].running()?);
-            Some(Neighbour {
+            Some(RunningNodeFacts {
                 cluster: files.cluster,
                 superseded: &files.superseded,
                 voters: files.with_role(Role::Voter).count_ones() as usize,
@@ -274,7 +276,7 @@ impl World {
         };
         let reached = HOSTS.filter(|other| *other != host && self.reaches(host, *other));
         let others = Vec::from_iter(reached.filter_map(neighbour));
-        Some(self.nodes[host].marks.after_round(neighbour(host)?, &others))
+        Some(self.nodes[host].takeover_state.after_round(neighbour(host)?, &others))
     }
 
     fn suffer(&mut self, event: Event, chosen: usize) -> Option<()> {

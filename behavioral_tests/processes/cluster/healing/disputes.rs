@@ -25,7 +25,7 @@ fn beside_witness(settings: &[(&'static str, &'static str)]) -> (Cluster, usize,
 }
 
 fn is_marked(cluster: &Cluster, node: usize) -> bool {
-    cluster.data(node).join("disputed-data").exists()
+    cluster.data_directory(node).join("disputed-data").exists()
 }
 
 /// Returns a cluster with a witness in which a rebuild has not helped, with the node whose snapshot is
@@ -118,7 +118,7 @@ fn a_wrong_snapshot_stops_both_nodes_until_an_operator_empties_one() {
 
     cluster.kill_at_once(&[wrong, right]);
     let recover = |nodes: &[usize]| {
-        let from = nodes.iter().flat_map(|node| ["--from".into(), cluster.data(*node)]);
+        let from = nodes.iter().flat_map(|node| ["--from".into(), cluster.data_directory(*node)]);
         raft().args(["recover", "--plan"]).args(from).output().expect("it runs")
     };
     failed(&recover(&[wrong, right]), 65, "is disputed");
@@ -129,7 +129,7 @@ fn a_wrong_snapshot_stops_both_nodes_until_an_operator_empties_one() {
     assert_serves_nobody(&cluster, wrong);
 
     cluster.kill(wrong);
-    fs::remove_dir_all(cluster.data(wrong)).expect("its directory");
+    fs::remove_dir_all(cluster.data_directory(wrong)).expect("its directory");
     cluster.start(right);
     cluster.start_node(wrong).expect("it starts");
     await_agreement(&cluster);
@@ -145,7 +145,8 @@ fn a_disputed_node_with_a_damaged_log_keeps_its_memory_and_its_files() {
     cluster.caught_up();
     flip_on_disk(&cluster, right, ".log", IN_THE_LOG);
     // Unlike `raft verify`, a backup has the data compared before any files are scrubbed.
-    let backup = run(&cluster, wrong, &["backup", &cluster.folder().join("b").to_string_lossy()]);
+    let backup =
+        run(&cluster, wrong, &["backup", &cluster.directory().join("b").to_string_lossy()]);
     assert!(!backup.status.success(), "{backup:?}");
     cluster.log_where(right, |line| line.contains("keeps its files for now: its data differs"));
     cluster.log_where(right, |line| line.contains("no majority to determine which"));
@@ -164,7 +165,7 @@ fn a_disputed_node_installs_no_snapshot_and_can_take_over() {
     let (mut cluster, wrong, right) = with_wrong_snapshot();
     // The operator lets the wrong node serve alone.
     cluster.kill_at_once(&[wrong, right]);
-    fs::remove_file(cluster.data(wrong).join("disputed-data")).expect("its mark");
+    fs::remove_file(cluster.data_directory(wrong).join("disputed-data")).expect("its mark");
     cluster.start(wrong);
     for _ in 0..40 {
         assert_eq!(cluster.ask(wrong, &["SET", "filler", &"x".repeat(100_000)]), ok());
@@ -187,7 +188,7 @@ fn a_disputed_node_installs_no_snapshot_and_can_take_over() {
     assert_eq!(backup_has_value(&cluster, right, &["--allow-stale"]), Some(true));
 
     cluster.kill(wrong);
-    fs::remove_dir_all(cluster.data(wrong)).expect("its directory");
+    fs::remove_dir_all(cluster.data_directory(wrong)).expect("its directory");
     cluster.start_node(wrong).expect("it starts");
     await_agreement(&cluster);
     assert_eq!(cluster.ask(wrong, &["GET", "newest"]), bulk("write"));
@@ -219,8 +220,8 @@ fn a_disputed_leader_gives_no_snapshot_to_a_third_node() {
     }
 
     cluster.kill_at_once(&[1, 2]);
-    fs::remove_dir_all(cluster.data(1)).expect("its directory");
-    fs::remove_file(cluster.data(2).join("disputed-data")).expect("its mark");
+    fs::remove_dir_all(cluster.data_directory(1)).expect("its directory");
+    fs::remove_file(cluster.data_directory(2).join("disputed-data")).expect("its mark");
     cluster.start(2);
     cluster.start_node(1).expect("it starts");
     await_agreement(&cluster);

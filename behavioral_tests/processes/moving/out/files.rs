@@ -14,18 +14,19 @@ use crate::program::output::{done, failed};
 /// Runs `raft backup` in the cluster's directory.
 fn backup(cluster: &Cluster, line: &str) -> Output {
     let mut command = raft();
-    command.current_dir(cluster.folder()).args(["backup", "--at", &cluster.address(1)]);
+    command.current_dir(cluster.directory()).args(["backup", "--at", &cluster.address(1)]);
     command.args(line.split(' ')).output().expect("it runs")
 }
 
 fn read(cluster: &Cluster, name: &str) -> Vec<u8> {
-    fs::read(cluster.folder().join(name)).expect("a file")
+    fs::read(cluster.directory().join(name)).expect("a file")
 }
 
 #[track_caller]
 fn assert_loaded_equal(cluster: &Cluster, server: &str, name: &str) {
     let redis = Redis::loading(server, &read(cluster, name), &[]);
-    let outcome = migration::compare::servers(&mut redis.client(), &mut cluster.client(1)).unwrap();
+    let outcome =
+        migration::compare::compare_servers(&mut redis.client(), &mut cluster.client(1)).unwrap();
     assert_eq!(outcome.differences, [], "{server}");
     assert!(outcome.keys > 60, "{}", outcome.keys);
 }
@@ -50,7 +51,7 @@ fn redis_cli_gets_a_file_from_a_follower() {
     load::fill(&mut cluster.client(cluster.leader()), Default::default());
     let mut cli = raft_at("redis-cli");
     let url = format!("redis://{}", cluster.address(cluster.others(cluster.leader())[0]));
-    cli.current_dir(cluster.folder()).args(["-u", &url, "--rdb", "dump.rdb"]);
+    cli.current_dir(cluster.directory()).args(["-u", &url, "--rdb", "dump.rdb"]);
     let output = cli.output().expect("it runs");
     assert!(output.status.success(), "{output:?}");
     assert_loaded_equal(&cluster, "", "dump.rdb");
@@ -79,7 +80,7 @@ fn what_the_target_cannot_hold_is_refused_by_its_name() {
     let output = backup(&cluster, line);
     assert_eq!(output.status.code(), Some(65));
     assert!(String::from_utf8_lossy(&output.stderr).contains(r#"the user "anna""#), "{output:?}");
-    assert!(["dump.rdb", "users.acl"].iter().all(|name| !cluster.folder().join(name).exists()));
+    assert!(["dump.rdb", "users.acl"].iter().all(|name| !cluster.directory().join(name).exists()));
 }
 
 #[test]
@@ -89,7 +90,7 @@ fn the_exported_default_user_is_open_only_if_the_cluster_is() {
         let mut cluster = Cluster::bootstrap(1, setting.as_slice());
         cluster.start_all();
         let mut command = raft();
-        command.current_dir(cluster.folder()).envs(password.map(|it| ("RAFT_PASSWORD", it)));
+        command.current_dir(cluster.directory()).envs(password.map(|it| ("RAFT_PASSWORD", it)));
         command.args(["backup", "dump.rdb", "--format", "rdb", "--users", "users.acl", "--at"]);
         let output = command.arg(cluster.address(1)).output().expect("it runs");
         assert!(output.status.success(), "{output:?}");
@@ -112,7 +113,7 @@ fn users_go_along_and_a_flag_drops_the_times_of_fields() {
         said.contains("dropped the times to live") && said.contains("has no password"),
         "{said}"
     );
-    let users = cluster.folder().join("users.acl");
+    let users = cluster.directory().join("users.acl");
     let redis =
         Redis::loading("", &read(&cluster, "dump.rdb"), &["--aclfile", users.to_str().unwrap()]);
     let mut client = redis.client();

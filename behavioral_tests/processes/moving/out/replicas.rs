@@ -49,7 +49,8 @@ fn assert_equal(redis: &Redis, cluster: &Cluster, node: usize, after: &str) -> S
     let start = Instant::now();
     loop {
         let id = caught_up(redis, cluster, node);
-        let outcome = migration::compare::servers(&mut redis.client(), &mut cluster.client(node));
+        let outcome =
+            migration::compare::compare_servers(&mut redis.client(), &mut cluster.client(node));
         if outcome.as_ref().is_ok_and(|outcome| outcome.differences.is_empty()) {
             assert_eq!(redis.info().number("unexpected_error_replies"), 0, "after {after}");
             return id;

@@ -94,8 +94,12 @@ fn a_deleted_key_is_found_and_brought_back_with_its_ttl() {
     });
 
     cluster.kill(1);
-    assert_eq!(changes(&cluster.data(1), "--keys|kunde:*|--keys|code")[..found.len()], found);
-    let later = changes(&cluster.data(1), &format!("--keys|c[ao]*|--since|{before_import}"));
+    assert_eq!(
+        changes(&cluster.data_directory(1), "--keys|kunde:*|--keys|code")[..found.len()],
+        found
+    );
+    let later =
+        changes(&cluster.data_directory(1), &format!("--keys|c[ao]*|--since|{before_import}"));
     for event in ["restore code", "expired code", "hexpire cart", "hexpired cart"] {
         assert!(later.iter().any(|(_, line)| line.starts_with(event)), "{event}: {later:#?}");
     }
@@ -125,8 +129,8 @@ fn a_typed_time_is_shown_with_its_entry_and_half_an_import_is_refused() {
             && listed.contains("\nexcept after "),
         "{listed}"
     );
-    for (number, source) in [archive.0.path(), &cluster.data(1)].into_iter().enumerate() {
-        let file = cluster.folder().join(format!("saved-{number}"));
+    for (number, source) in [archive.0.path(), &cluster.data_directory(1)].into_iter().enumerate() {
+        let file = cluster.directory().join(format!("saved-{number}"));
         let save =
             |until: &str| on("restore", source, &format!("--save|{}{until}", file.display()));
         failed(&save(""), 65, "tuesday.raft were only half loaded");
@@ -148,7 +152,7 @@ fn a_typed_time_is_shown_with_its_entry_and_half_an_import_is_refused() {
 #[ignore = "slow"]
 fn the_longest_element_is_imported() {
     let cluster = Cluster::start_new(1, &[("RAFT_CLIENT_TIMEOUT", "60s")]);
-    let (file, at) = (cluster.folder().join("backup"), cluster.address(1));
+    let (file, at) = (cluster.directory().join("backup"), cluster.address(1));
     call(&cluster, &format!("rpush|list|{}", "x".repeat((64 << 20) - 100)));
     call(&cluster, "rpush|list|last");
     done(&on("backup", &file, &format!("--at|{at}")));
@@ -224,8 +228,8 @@ fn a_partial_copy_has_no_users_and_replaces_data_only_if_confirmed() {
     let restore = |data: &Path, more: &str| {
         on("restore", &all, &format!("--data|{}|--db|4{more}", data.display()))
     };
-    failed(&restore(&cluster.data(1), ""), 2, "discards all other keys, and all users");
-    assert!(!cluster.data(1).join("restore-pending").exists());
+    failed(&restore(&cluster.data_directory(1), ""), 2, "discards all other keys, and all users");
+    assert!(!cluster.data_directory(1).join("restore-pending").exists());
     done(&restore(&directory.path().join("empty"), ""));
-    done(&restore(&cluster.data(1), "|--yes"));
+    done(&restore(&cluster.data_directory(1), "|--yes"));
 }

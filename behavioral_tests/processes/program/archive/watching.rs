@@ -75,7 +75,7 @@ fn lost_files_are_replaced() {
 fn a_node_that_was_rolled_back_gets_a_new_archive() {
     let (mut cluster, archive) = (Cluster::start_new(1, &[]), Archive::new());
     let mut archiver = archive.start(&cluster, &[]);
-    let (data, copy) = (cluster.data(1), cluster.folder().join("copy"));
+    let (data, copy) = (cluster.data_directory(1), cluster.directory().join("copy"));
     cluster.kill(1);
     done(&Command::new("cp").arg("-a").args([&data, &copy]).output().unwrap());
     cluster.start(1);
@@ -104,7 +104,7 @@ fn a_node_that_was_rolled_back_gets_a_new_archive() {
 #[ignore = "slow"]
 fn a_rotated_password_is_read_again_and_a_refused_one_ends_the_archiver() {
     let (cluster, archive) = (Cluster::start_new(1, &[]), Archive::new());
-    let file = cluster.folder().join("password");
+    let file = cluster.directory().join("password");
     let rotate = |password: &str| {
         let rules =
             ["acl", "setuser", "keeper", "on", "resetpass", &format!(">{password}"), "+@all"];

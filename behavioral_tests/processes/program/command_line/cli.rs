@@ -3,14 +3,14 @@
 use std::io::Write;
 use std::process::Stdio;
 
-use testbed::fake::Fake;
+use testbed::fake::FakeServer;
 
 use super::{NOBODY, code, failed, raft, run, stderr, stdout, succeeded};
 
 /// `--no-raw` prints types and quotes for people; the default for a pipe is the plain values.
 #[test]
 fn cli_prints_replies_as_redis_cli_does() {
-    let node = Fake::start(|words| {
+    let node = FakeServer::start(|words| {
         Some(match words[0].as_str() {
             "status" => b"+OK\r\n".to_vec(),
             "integer" => b":-7\r\n".to_vec(),
@@ -50,19 +50,19 @@ fn cli_prints_replies_as_redis_cli_does() {
 
 #[test]
 fn cli_passes_arguments_on_as_they_are() {
-    let node = Fake::start(|words| Some(opens(words).unwrap_or(b"+OK\r\n".to_vec())));
+    let node = FakeServer::start(|words| Some(opens(words).unwrap_or(b"+OK\r\n".to_vec())));
     succeeded(&run(&["cli", "--at", &node.address, "set", "a b", "-1", "--at", ""]), "OK\n");
     let write = "RAFT.DO 1024 1 set a b -1 --at ";
     let asked = ["RAFT.SESSION OPEN", write, "RAFT.SESSION CLOSE 1024"];
-    assert_eq!(node.asked(), asked, "a write is a session's");
-    let node = Fake::start(|_| Some(b"+OK\r\n".to_vec()));
+    assert_eq!(node.received_commands(), asked, "a write is a session's");
+    let node = FakeServer::start(|_| Some(b"+OK\r\n".to_vec()));
     succeeded(&run(&["cli", "--at", &node.address, "config", "a b", "-1", "--at", ""]), "OK\n");
-    assert_eq!(node.asked(), ["config a b -1 --at "]);
+    assert_eq!(node.received_commands(), ["config a b -1 --at "]);
 }
 
 #[test]
 fn cli_tells_a_refusal_by_its_exit_code() {
-    let node = Fake::start(|words| {
+    let node = FakeServer::start(|words| {
         Some(match words[0].as_str() {
             "down" => b"-CLUSTERDOWN no leader for 2.0 s\r\n".to_vec(),
             _ => b"-ERR unknown\x1b command\r\n".to_vec(),
@@ -78,7 +78,7 @@ fn cli_tells_a_refusal_by_its_exit_code() {
 
 #[test]
 fn cli_runs_the_lines_of_its_input() {
-    let node = Fake::start(|words| {
+    let node = FakeServer::start(|words| {
         Some(match words[0].as_str() {
             "bad" => b"-ERR bad\r\n".to_vec(),
             _ => format!("${}\r\n{}\r\n", words[1].len(), words[1]).into_bytes(),
@@ -97,12 +97,12 @@ fn cli_runs_the_lines_of_its_input() {
     assert_eq!(stdout(&output), "a b\nERR bad\n\nxA\n");
     assert_eq!(stderr(&output), "raft: a closing quote is missing\n");
     assert_eq!(code(&output), 1, "a line failed");
-    assert_eq!(node.asked(), ["echo a b", "bad", "echo xA"]);
+    assert_eq!(node.received_commands(), ["echo a b", "bad", "echo xA"]);
 }
 
 #[test]
 fn cli_tries_the_next_address_and_exits_69_when_none_answers() {
-    let node = Fake::start(|_| Some(b":1\r\n".to_vec()));
+    let node = FakeServer::start(|_| Some(b":1\r\n".to_vec()));
     let at = format!("{NOBODY},{}", node.address);
     succeeded(&run(&["cli", "--at", &at, "incr", "hits"]), "1\n");
 
@@ -129,13 +129,16 @@ fn opens(words: &[String]) -> Option<Vec<u8>> {
 
 #[test]
 fn cli_sends_a_write_again_with_its_number() {
-    let dying = Fake::start(opens);
-    let other = Fake::start(|_| Some(b":1\r\n".to_vec()));
+    let dying = FakeServer::start(opens);
+    let other = FakeServer::start(|_| Some(b":1\r\n".to_vec()));
     let at = format!("{},{}", dying.address, other.address);
     succeeded(&run(&["cli", "--at", &at, "incr", "hits"]), "1\n");
-    assert_eq!(dying.asked(), ["RAFT.STATUS", "RAFT.SESSION OPEN", "RAFT.DO 1024 1 incr hits"]);
     assert_eq!(
-        other.asked(),
+        dying.received_commands(),
+        ["RAFT.STATUS", "RAFT.SESSION OPEN", "RAFT.DO 1024 1 incr hits"]
+    );
+    assert_eq!(
+        other.received_commands(),
         ["RAFT.STATUS", "RAFT.DO 1024 1 incr hits", "RAFT.SESSION CLOSE 1024"]
     );
 }
@@ -153,8 +156,8 @@ fn cli_asks_for_the_outcome_of_a_write_that_was_lost() {
             "UNCERTAIN number 1 of session 1024 may or may not be applied; ask RAFT.OUTCOME 1024 1\n\n",
         ),
     ] {
-        let dying = Fake::start(opens);
-        let other = Fake::start(move |words| {
+        let dying = FakeServer::start(opens);
+        let other = FakeServer::start(move |words| {
             Some(match words[0].as_str() {
                 "RAFT.DO" => b"-CLUSTERDOWN no leader for 2.5 s; not applied\r\n".to_vec(),
                 _ => outcome.as_bytes().to_vec(),
@@ -163,7 +166,7 @@ fn cli_asks_for_the_outcome_of_a_write_that_was_lost() {
         let at = format!("{},{}", dying.address, other.address);
         let output = run(&["cli", "--at", &at, "incr", "hits"]);
         assert_eq!((stdout(&output), stderr(&output)), (printed, ""));
-        let mut asked = other.asked();
+        let mut asked = other.received_commands();
         if !printed.contains("UNCERTAIN") {
             let last = asked.pop().expect("asked");
             assert_eq!(last, "RAFT.SESSION CLOSE 1024", "the session is closed");
@@ -174,28 +177,28 @@ fn cli_asks_for_the_outcome_of_a_write_that_was_lost() {
 
 #[test]
 fn cli_writes_without_a_session_where_there_are_none() {
-    let redis = Fake::start(|words| {
+    let redis = FakeServer::start(|words| {
         Some(match words[0].as_str() {
             "RAFT.SESSION" => b"-ERR unknown command 'RAFT.SESSION'\r\n".to_vec(),
             _ => b":1\r\n".to_vec(),
         })
     });
     succeeded(&run(&["cli", "--at", &redis.address, "incr", "hits"]), "1\n");
-    assert_eq!(redis.asked(), ["RAFT.SESSION OPEN", "incr hits"]);
+    assert_eq!(redis.received_commands(), ["RAFT.SESSION OPEN", "incr hits"]);
 }
 
 #[test]
 fn cli_never_sends_a_command_again_whose_outcome_is_unknown() {
-    let dying = Fake::start(opens);
-    let other = Fake::start(|_| Some(b":1\r\n".to_vec()));
+    let dying = FakeServer::start(opens);
+    let other = FakeServer::start(|_| Some(b":1\r\n".to_vec()));
     let at = format!("{},{}", dying.address, other.address);
     let line = format!(
         "{}: the server closed the connection; it may or may not have been applied",
         dying.address
     );
     failed(&run(&["cli", "--at", &at, "raft.do", "1024", "1", "incr", "hits"]), 1, &line);
-    assert_eq!(dying.asked(), ["RAFT.STATUS", "raft.do 1024 1 incr hits"]);
-    assert_eq!(other.asked(), [""; 0]);
+    assert_eq!(dying.received_commands(), ["RAFT.STATUS", "raft.do 1024 1 incr hits"]);
+    assert_eq!(other.received_commands(), [""; 0]);
 }
 
 #[test]
@@ -203,11 +206,11 @@ fn cli_survives_what_is_no_redis_server() {
     for garbage in
         [&b"HTTP/1.1 400 Bad Request\r\n\r\n"[..], b"$9999999999\r\n", b"*-5\r\n", b"\r\n"]
     {
-        let node = Fake::start(move |_| Some(garbage.to_vec()));
+        let node = FakeServer::start(move |_| Some(garbage.to_vec()));
         let output = run(&["cli", "--at", &node.address, "ping"]);
         assert_eq!((code(&output), stdout(&output)), (1, ""), "{garbage:?}");
         assert!(stderr(&output).contains("the server sent "), "{}", stderr(&output));
     }
-    let deep = Fake::start(|_| Some(b"*1\r\n".repeat(100_000)));
+    let deep = FakeServer::start(|_| Some(b"*1\r\n".repeat(100_000)));
     assert_eq!(code(&run(&["cli", "--at", &deep.address, "ping"])), 1);
 }

@@ -7,7 +7,7 @@ use std::process::Child;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use testbed::faults::Victims;
+use testbed::faults::FaultTarget;
 use testbed::ports::Ports;
 use toml::Table;
 
@@ -52,7 +52,7 @@ impl FaultyCluster {
     /// Takes the directory from a node that does not run, and keeps it for its old host.
     pub(super) fn set_disk_aside(&mut self, node: usize) -> Result<()> {
         let aside = self.directory.join(format!("n{node}.lost-{}", self.ends.refilled));
-        fs::rename(self.cluster.data(node), &aside)?;
+        fs::rename(self.cluster.data_directory(node), &aside)?;
         let unused = self.mess.lost.replace((node, aside));
         Ok(unused.map_or(Ok(()), |(_, data)| fs::remove_dir_all(data))?)
     }

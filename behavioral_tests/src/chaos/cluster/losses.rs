@@ -10,7 +10,7 @@ use anyhow::{Result, ensure};
 use client::info::Info;
 use client::status::ClusterStatus;
 use client::{Client, Reply, login};
-use testbed::faults::Victims;
+use testbed::faults::FaultTarget;
 
 use super::{Condition, FaultyCluster};
 use crate::chaos::damage;
@@ -75,7 +75,8 @@ impl FaultyCluster {
             is_whole && self.cluster.nodes[node - 1].is_awake()
         };
         let healthy = Vec::from_iter((1..=self.nodes()).filter(is_healthy));
-        let reached = |one| healthy.iter().filter(move |other| self.links().connects(one, **other));
+        let reached =
+            |one| healthy.iter().filter(move |other| self.links().are_connected(one, **other));
         healthy.iter().any(|one| 2 * reached(*one).count() > self.nodes())
     }
 
@@ -101,7 +102,7 @@ impl FaultyCluster {
             DAMAGE => {
                 self.stop(node)?;
                 self.losses.turn += 1;
-                damage::inflict(&self.cluster.data(node), self.losses.turn)?;
+                damage::inflict(&self.cluster.data_directory(node), self.losses.turn)?;
             }
             _ => {}
         }
@@ -168,7 +169,8 @@ impl FaultyCluster {
 
     /// Starts a new node in the place of one that was removed.
     fn recreate(&mut self, node: usize, leader: usize) -> Result<Stage> {
-        let (directory, data) = (tempfile::tempdir_in(&self.directory)?, self.cluster.data(node));
+        let (directory, data) =
+            (tempfile::tempdir_in(&self.directory)?, self.cluster.data_directory(node));
         let (own, leader) = (&self.cluster.nodes[node - 1], &self.cluster.nodes[leader - 1]);
         let mut init = Command::new(&own.program);
         init.arg("init").arg(directory.path()).args(["--join", &leader.address]);

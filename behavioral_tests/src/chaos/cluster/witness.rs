@@ -22,7 +22,7 @@ pub fn place(cluster: &mut Cluster) {
         node.settings.extend(SETTINGS.map(|(name, value)| (name, value.into())));
         let own = cluster.links.all().filter(|(from, to)| [*from, *to].contains(&node.number));
         for (from, to) in Vec::from_iter(own) {
-            cluster.links.set_distance(from, to, DISTANCE);
+            cluster.links.set_base_delay(from, to, DISTANCE);
         }
     }
 }

@@ -43,7 +43,8 @@ pub fn start(workloads: &mut Workloads, operator: &Operator, directory: &Path) {
 pub fn check(operator: &Operator, source: &Path, counters: &Counters, least: Values) -> Result<()> {
     let password = [("RAFT_CLIENT_PASSWORD", PASSWORD)]; // the backup says that one is required
     let mut cluster = Builder::new(1).program(&operator.program).settings(&password).create()?;
-    let (directory, address) = (cluster.folder().join("restored"), cluster.node(1).address.clone());
+    let (directory, address) =
+        (cluster.directory().join("restored"), cluster.node(1).address.clone());
     run_to_end(operator.raft("restore").args([source, &directory]).args(["--members", &address]))?;
     cluster.node(1).config = directory.join("n1.toml");
     cluster.start_node(1)?;

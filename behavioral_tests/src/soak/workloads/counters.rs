@@ -103,14 +103,14 @@ fn run_session(worker: &Worker, addresses: &[String], count: &Mutex<Count>) -> R
 mod tests {
     use std::sync::Arc;
 
-    use testbed::fake::Fake;
+    use testbed::fake::FakeServer;
 
     use super::*;
 
     #[test]
     fn one_lost_or_doubled_increment_fails() {
         for (error, expected) in [(-1, "1 counts are lost"), (1, "1 counts are too many")] {
-            let server = Fake::start(move |words| {
+            let server = FakeServer::start(move |words| {
                 let number = words.get(2).map_or(1, |number| number.parse().unwrap());
                 Some(format!(":{}\r\n", if number < 3 { number } else { number + error }))
             });

@@ -5,14 +5,14 @@ use messages::Operation;
 use servers::group::api::Outcome;
 
 use super::*;
-use simulation::clients::{Asked, check_outcome};
+use simulation::clients::{PendingBatch, check_outcome};
 
 fn done(replies: &[Bytes]) -> Outcome {
     Outcome::Done { replies: replies.to_vec(), position: None }
 }
 
-fn asked(operations: Vec<Operation>, floor: u64) -> Asked {
-    Asked { operations, stale: false, floor, moment: 0 }
+fn asked(operations: Vec<Operation>, floor: u64) -> PendingBatch {
+    PendingBatch { operations, stale: false, floor, moment: 0 }
 }
 
 fn write(number: u64) -> Operation {
@@ -47,7 +47,7 @@ fn an_answer_shows_what_was_there_before_it_was_asked() {
     assert_eq!(check_outcome(&asked(vec![write(20)], 1), &done(&seen[1..]), &mut checks), Ok(()));
     refuses(check_outcome(&asked(vec![read()], 2), &done(&seen[..1]), &mut checks), "stale");
     // A stale read must show what its node had applied.
-    let content = |floor| Asked { stale: true, ..asked(vec![read()], floor) };
+    let content = |floor| PendingBatch { stale: true, ..asked(vec![read()], floor) };
     assert_eq!(check_outcome(&content(1), &done(&seen[..1]), &mut checks), Ok(()));
     refuses(check_outcome(&content(2), &done(&seen[..1]), &mut checks), "stale");
 }

@@ -2,31 +2,31 @@
 
 use messages::{Boot, ClusterId};
 use servers::lifecycle::creation;
-use servers::storage::{self, Expected, Identity, Opened, Options};
+use servers::storage::{self, ExpectedOwner, Identity, OpenedDirectory, Options};
 use states::random::SplitMix64;
 use states::{HardState, Write, WriteId};
 
 use super::*;
 use simulation::disk::{Extent, Room, SimulatedDisk};
-use simulation::offline_damage::{Trial, Verdict};
+use simulation::offline_damage::{DamageTrial, Verdict};
 use simulation::settings::{DAMAGES, Kind};
-use simulation::write_history::Ledger;
+use simulation::write_history::WriteHistory;
 
 const OPTIONS: Options = Options { first_segment: 4 << 10, segment: 8 << 10, ..Options::DEFAULT };
 
 /// A node's log of large entries, each written and synced as a batch of its own.
 struct Grown {
     disk: SimulatedDisk,
-    ledger: Ledger,
+    ledger: WriteHistory,
     incarnation: Boot,
     places: Vec<Vec<Extent>>,
 }
 
-fn expected() -> Expected {
-    Expected { cluster: ClusterId(5), name: "1".to_owned() }
+fn expected() -> ExpectedOwner {
+    ExpectedOwner { cluster: ClusterId(5), name: "1".to_owned() }
 }
 
-fn open(disk: &SimulatedDisk, seed: u64) -> Opened<SimulatedDisk> {
+fn open(disk: &SimulatedDisk, seed: u64) -> OpenedDirectory<SimulatedDisk> {
     storage::open(disk.clone(), &expected(), &OPTIONS, seed).expect("a healthy disk")
 }
 
@@ -36,9 +36,9 @@ fn grow(entries: u64) -> Grown {
     let identity = Identity { cluster: ClusterId(5), node: A, members, joined: false };
     creation::create(&mut disk, &identity, &OPTIONS, 1).expect("a healthy disk");
     disk.watch();
-    let Opened { mut wal, incarnation, .. } = open(&disk, 2);
+    let OpenedDirectory { mut wal, incarnation, .. } = open(&disk, 2);
     disk.take_writes();
-    let (mut ledger, mut places) = (Ledger::default(), Vec::new());
+    let (mut ledger, mut places) = (WriteHistory::default(), Vec::new());
     for index in 1..=entries {
         let write = Write {
             id: WriteId(index),
@@ -68,7 +68,7 @@ fn long(index: u64) -> Entry {
 impl Grown {
     fn trial(&self, kind: Kind, seed: u64) -> Result<Verdict, Violation> {
         let (disk, ledger, newest) = (&self.disk, &self.ledger, self.incarnation);
-        let trial = Trial { disk, ledger, newest, expected: &expected(), options: &OPTIONS };
+        let trial = DamageTrial { disk, ledger, newest, expected: &expected(), options: &OPTIONS };
         let verdict = trial.run(kind, &mut SplitMix64::new(seed))?;
         Ok(verdict.expect("a superblock with two whole slots stands every single fault"))
     }
@@ -78,11 +78,11 @@ impl Grown {
 fn a_batch_is_proven_by_a_later_one_that_is_whole() {
     let grown = grow(5);
     let place = |batch: usize| grown.places[batch - 1].clone();
-    assert_eq!(grown.ledger.proven(&[]), 4, "nothing proves the last");
-    assert_eq!(grown.ledger.proven(&place(2)), 4);
+    assert_eq!(grown.ledger.proven_batches(&[]), 4, "nothing proves the last");
+    assert_eq!(grown.ledger.proven_batches(&place(2)), 4);
     // The zeros after a batch may belong to it, so damage to one batch also touches the one before.
-    assert_eq!(grown.ledger.proven(&place(5)), 2);
-    assert_eq!(grown.ledger.proven(&[place(3), place(5)].concat()), 1);
+    assert_eq!(grown.ledger.proven_batches(&place(5)), 2);
+    assert_eq!(grown.ledger.proven_batches(&[place(3), place(5)].concat()), 1);
 }
 
 #[test]
@@ -91,11 +91,11 @@ fn what_no_sync_covers_proves_nothing() {
     let write =
         Write { id: WriteId(9), hard_state: STATE, reset_log_to: None, entries: vec![long(4)] };
     grown.ledger.on_written(&[write], &[]);
-    assert_eq!(grown.ledger.proven(&[]), 2);
+    assert_eq!(grown.ledger.proven_batches(&[]), 2);
     grown.ledger.on_synced();
-    assert_eq!(grown.ledger.proven(&[]), 3);
-    grown.ledger.on_marked(Vec::new());
-    assert_eq!(grown.ledger.proven(&[]), 4);
+    assert_eq!(grown.ledger.proven_batches(&[]), 3);
+    grown.ledger.on_sync_marker(Vec::new());
+    assert_eq!(grown.ledger.proven_batches(&[]), 4);
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn a_start_forgets_what_it_did_not_find() {
     grown.ledger.on_recovered(STATE, &entries[..3]);
     assert_eq!(grown.ledger.batches_of(STATE, &entries), None);
     assert_eq!(
-        (grown.ledger.batches_of(STATE, &entries[..3]), grown.ledger.synced()),
+        (grown.ledger.batches_of(STATE, &entries[..3]), grown.ledger.synced_batches()),
         (Some(3), 3)
     );
 }
@@ -160,7 +160,7 @@ fn a_start_with_less_than_is_proven_is_found() {
 #[test]
 fn a_start_with_a_log_that_never_was_is_found() {
     let mut grown = grow(6);
-    grown.ledger = Ledger::default();
+    grown.ledger = WriteHistory::default();
     is_found(&grown, "never was");
 }
 

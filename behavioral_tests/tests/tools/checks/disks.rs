@@ -7,7 +7,7 @@ use servers::storage::Recovered;
 use states::{HardState, Write, WriteId};
 
 use super::*;
-use simulation::durable_state::{Change, Promises};
+use simulation::durable_state::{Change, DurableState};
 
 fn batch(term: u64, vote: Option<NodeId>, entries: &[Entry]) -> Write {
     let hard_state = HardState { term: Term(term), voted_for: vote, ..HardState::NEW };
@@ -46,7 +46,7 @@ fn acknowledgement(term: u64, index: u64) -> Content {
 
 #[test]
 fn a_vote_leaves_when_it_is_durable() {
-    let mut promises = Promises::default();
+    let mut promises = DurableState::default();
     promises.on_staged(&batch(3, Some(B), &[]));
     refuses(promises.on_sent(A, B, &vote(3)), "promise");
     promises.on_synced();
@@ -61,7 +61,7 @@ fn a_vote_leaves_when_it_is_durable() {
 
 #[test]
 fn an_acknowledgement_leaves_when_it_is_durable() {
-    let mut promises = Promises::default();
+    let mut promises = DurableState::default();
     promises.on_staged(&batch(1, None, &[entry(1, 1, 10)]));
     promises.on_synced();
     promises.on_staged(&batch(1, None, &[entry(2, 1, 20)]));
@@ -79,7 +79,7 @@ fn a_restart_finds_what_was_durable_and_no_batch_in_part() {
     let all = [&first[..], &second[..]].concat();
     let state = HardState { term: Term(1), ..HardState::NEW };
     let written = || {
-        let mut promises = Promises::default();
+        let mut promises = DurableState::default();
         promises.on_staged(&batch(1, None, &first));
         promises.on_synced();
         promises.on_staged(&batch(1, None, &second));
@@ -100,7 +100,7 @@ fn a_restart_finds_what_was_durable_and_no_batch_in_part() {
 fn a_disk_at_rest_holds_what_it_owes() {
     let entries = [entry(1, 1, 10), entry(2, 1, 20)];
     let state = HardState { term: Term(1), ..HardState::NEW };
-    let mut promises = Promises::default();
+    let mut promises = DurableState::default();
     promises.on_staged(&batch(1, None, &entries));
     assert!(!promises.is_kept_by(&found(state, &entries)), "no sync has returned");
     promises.on_synced();
@@ -113,7 +113,7 @@ fn a_disk_at_rest_holds_what_it_owes() {
 #[test]
 fn a_disk_says_what_is_on_it() {
     let position = |index, term| LogPosition { term: Term(term), index: LogIndex(index) };
-    let mut promises = Promises::default();
+    let mut promises = DurableState::default();
     promises.on_staged(&batch(1, None, &[entry(1, 1, 10), entry(2, 1, 20)]));
     let change = promises.on_synced();
     assert_eq!(change, Change { replaced: vec![], added: vec![position(1, 1), position(2, 1)] });
@@ -123,6 +123,8 @@ fn a_disk_says_what_is_on_it() {
     assert_eq!(change, Change { replaced: vec![position(2, 1)], added: vec![position(2, 2)] });
     let terms = [0, 1, 2, 3].map(|index| promises.term_at(LogIndex(index)));
     assert_eq!(terms, [Some(Term(0)), Some(Term(1)), Some(Term(2)), None]);
-    assert!(promises.elects(Term(2), A) && promises.elects(Term(1), B));
-    assert!(!promises.elects(Term(2), B) && !promises.elects(Term(3), A));
+    assert!(promises.has_durable_vote_for(Term(2), A) && promises.has_durable_vote_for(Term(1), B));
+    assert!(
+        !promises.has_durable_vote_for(Term(2), B) && !promises.has_durable_vote_for(Term(3), A)
+    );
 }

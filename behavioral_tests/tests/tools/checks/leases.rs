@@ -31,7 +31,7 @@ impl Workload for Counting {
 fn pass(world: &mut World<Counting>, micros: u64) -> Result<(), Violation> {
     let end = world.now + micros;
     while world.now < end {
-        world.happen()?;
+        world.process_next_event()?;
     }
     Ok(())
 }
@@ -50,7 +50,7 @@ fn cut_off(drift: u32) -> Result<(), Violation> {
         delay: 100,
         jitter: 100,
         sync: 200,
-        ..world.conditions.calm()
+        ..world.conditions.without_faults()
     };
     for (node, drift) in world.nodes.iter_mut().zip([0, drift, drift]) {
         *node = Node::bootstrap(&world.cluster, &world.conditions, node.id, drift);

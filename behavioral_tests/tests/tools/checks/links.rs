@@ -3,7 +3,7 @@
 use servers::transport::Lane;
 use states::random::SplitMix64;
 
-use simulation::network::{Handed, Network, Room, corrupt};
+use simulation::network::{Network, SendResult, StuckBehavior, corrupt};
 
 const LINK: (usize, usize) = (0, 1);
 
@@ -42,28 +42,28 @@ fn a_partition_that_flaps_ends_whole() {
 #[test]
 fn a_link_that_is_stuck_delivers_all_in_order_and_later() {
     let mut network = network();
-    network.stick(LINK, 100, Room::Endless);
-    network.stick(LINK, 10, Room::RefusesNewest(0)); // ignored: it is stuck already
+    network.hold_frames_until(LINK, 100, StuckBehavior::Endless);
+    network.hold_frames_until(LINK, 10, StuckBehavior::RefusesNewest(0)); // ignored: it is stuck already
     for frame in 1..4 {
-        assert_eq!(network.hand(LINK, Lane::Log, vec![frame]), Handed::Held);
+        assert_eq!(network.send(LINK, Lane::Log, vec![frame]), SendResult::Held);
     }
     assert_eq!(held(&mut network, 99), [0_u8; 0]);
     assert_eq!(held(&mut network, 100), [1, 2, 3]);
-    assert_eq!(network.hand(LINK, Lane::Log, vec![4]), Handed::Free(vec![4]));
+    assert_eq!(network.send(LINK, Lane::Log, vec![4]), SendResult::Free(vec![4]));
 }
 
 #[test]
 fn a_full_queue_refuses_the_newest_or_drops_the_oldest() {
     let mut network = network();
     for (room, outcome, kept) in [
-        (Room::RefusesNewest(2), Handed::Refused, [1, 2]),
-        (Room::DropsOldest(2), Handed::Held, [2, 3]),
+        (StuckBehavior::RefusesNewest(2), SendResult::Refused, [1, 2]),
+        (StuckBehavior::DropsOldest(2), SendResult::Held, [2, 3]),
     ] {
-        network.stick(LINK, 100, room);
+        network.hold_frames_until(LINK, 100, room);
         for frame in 1..3 {
-            assert_eq!(network.hand(LINK, Lane::Log, vec![frame]), Handed::Held);
+            assert_eq!(network.send(LINK, Lane::Log, vec![frame]), SendResult::Held);
         }
-        assert_eq!(network.hand(LINK, Lane::Log, vec![3]), outcome);
+        assert_eq!(network.send(LINK, Lane::Log, vec![3]), outcome);
         assert_eq!(held(&mut network, 100), kept);
     }
 }
@@ -71,9 +71,9 @@ fn a_full_queue_refuses_the_newest_or_drops_the_oldest() {
 #[test]
 fn a_process_takes_its_queues_with_it_and_not_what_is_on_the_way() {
     let mut network = network();
-    for (room, left) in [(Room::Endless, &[1][..]), (Room::DropsOldest(9), &[])] {
-        network.stick(LINK, 100, room);
-        network.hand(LINK, Lane::Log, vec![1]);
+    for (room, left) in [(StuckBehavior::Endless, &[1][..]), (StuckBehavior::DropsOldest(9), &[])] {
+        network.hold_frames_until(LINK, 100, room);
+        network.send(LINK, Lane::Log, vec![1]);
         network.forget_queues(0);
         assert_eq!(held(&mut network, 100), left);
     }
@@ -82,11 +82,11 @@ fn a_process_takes_its_queues_with_it_and_not_what_is_on_the_way() {
 #[test]
 fn frames_of_a_node_are_recalled_once() {
     let mut network = network();
-    network.remember(LINK, vec![1]);
-    network.remember((1, 2), vec![2]);
-    assert_eq!(network.recall(0), [(1, vec![1])]);
-    assert_eq!(network.recall(0), []);
-    assert_eq!(network.recall(2), [(2, vec![2])]);
+    network.save_for_replay(LINK, vec![1]);
+    network.save_for_replay((1, 2), vec![2]);
+    assert_eq!(network.take_saved_frames(0), [(1, vec![1])]);
+    assert_eq!(network.take_saved_frames(0), []);
+    assert_eq!(network.take_saved_frames(2), [(2, vec![2])]);
 }
 
 #[test]

@@ -116,7 +116,7 @@ fn a_leader_commits_what_a_majority_of_disks_holds() {
     let entries = [entry(1, 1, 10), entry(2, 2, 20)];
     let commit = |disks, nodes, to| {
         let mut checks = durable(&entries, disks);
-        let decide = |disks| Voters::all(nodes).decide(disks);
+        let decide = |disks| Voters::all(nodes).is_quorum(disks);
         checks.on_leader_commit((A, Term(2)), &log(&entries), LogIndex(to), decide)
     };
     assert_eq!(commit(2, 3, 2), Ok(()));

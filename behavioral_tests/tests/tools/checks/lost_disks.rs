@@ -13,24 +13,24 @@ const LONG_APPEND: usize = 1 << 20;
 /// Runs a new cluster for two seconds. Returns it with the places of its leader and its followers.
 fn serving(append_bytes: usize) -> (World<impl Workload>, [usize; 3]) {
     let mut world = calm_world(move |conditions| {
-        conditions.begin_at(Level::NEWEST);
+        conditions.set_initial_level(Level::NEWEST);
         conditions.snapshot_bytes = u64::MAX;
         (conditions.window, conditions.append_bytes, conditions.apply_budget) =
             (1, append_bytes, 1);
         (conditions.scenario.asks_peers, conditions.scenario.replacement_interval) = (true, 0);
     });
-    world.happen_until(2 * SECOND, |_| false).expect("a healthy start");
-    let leader = world.nodes.iter().position(Node::leads).expect("a leader");
+    world.run_until(2 * SECOND, |_| false).expect("a healthy start");
+    let leader = world.nodes.iter().position(Node::is_leader).expect("a leader");
     (world, [0, 1, 2].map(|step| (leader + step) % 3))
 }
 
 fn pass(world: &mut World<impl Workload>, time: u64) {
-    world.happen_until(time, |_| false).expect("no violation");
+    world.run_until(time, |_| false).expect("no violation");
 }
 
 #[track_caller]
 fn reach<W: Workload>(world: &mut World<W>, state: impl Fn(&World<W>) -> bool) {
-    assert_eq!(world.happen_until(60 * SECOND, state), Ok(true));
+    assert_eq!(world.run_until(60 * SECOND, state), Ok(true));
 }
 
 fn is_recovering(node: &Node<impl StateMachine>) -> bool {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use messages::{Level, MemberRoles, Membership, SnapshotMeta};
 
 use super::*;
-use simulation::logged_membership::{Stated, Voters};
+use simulation::logged_membership::{LoggedMemberships, Voters};
 
 fn states(index: u64, term: u64, members: &Membership) -> Entry {
     Entry { payload: Payload::Members(Arc::new(members.clone())), ..entry(index, term, 0) }
@@ -14,9 +14,9 @@ fn states(index: u64, term: u64, members: &Membership) -> Entry {
 #[test]
 fn a_change_needs_both_majorities() {
     let voters = Voters { present: 0b00111, next: 0b11100 };
-    assert!(voters.decide(0b01110));
-    assert!(!voters.decide(0b00111), "only one of the next voters");
-    assert!(!voters.decide(0b11100), "only one of the present voters");
+    assert!(voters.is_quorum(0b01110));
+    assert!(!voters.is_quorum(0b00111), "only one of the next voters");
+    assert!(!voters.is_quorum(0b11100), "only one of the present voters");
 }
 
 #[test]
@@ -26,9 +26,9 @@ fn voters_change_in_two_steps() {
     let step = |members: &[&Membership]| {
         let entries: Vec<Entry> =
             members.iter().zip(1..).map(|(members, index)| states(index, 1, members)).collect();
-        let mut stated = Stated::new(vec![A, B]);
+        let mut stated = LoggedMemberships::new(vec![A, B]);
         stated.on_written(&entries);
-        stated.on_statement(&log(&entries), |_| None)
+        stated.on_membership_entry(&log(&entries), |_| None)
     };
     assert_eq!(step(&[&both]), Ok(()), "perhaps other learners");
     assert_eq!(step(&[&joint]), Ok(()));
@@ -43,7 +43,7 @@ fn voters_change_in_two_steps() {
 fn a_snapshot_has_the_members_at_its_position() {
     let initial_members = Membership::of([A, B]);
     let alone = Membership::of([A]);
-    let mut stated = Stated::new(vec![A, B]);
+    let mut stated = LoggedMemberships::new(vec![A, B]);
     stated.on_written(&[states(2, 1, &Membership::of([B])), states(2, 2, &alone)]);
     let snapshot = |index, members: &Membership| {
         let meta = SnapshotMeta {
@@ -75,7 +75,7 @@ fn a_witness_drops_only_what_a_majority_holds_or_is_excused_from() {
         ..MemberRoles::default()
     };
     let abandons = Entry { payload: Payload::Roles(Arc::new(roles)), ..entry(2, 1, 0) };
-    let mut stated = Stated::new(vec![A, B, witness]);
+    let mut stated = LoggedMemberships::new(vec![A, B, witness]);
     stated.on_written(&[states(1, 1, &joint), abandons]);
     let dropped = |holders: &[NodeId], commit| {
         let committed = |index: LogIndex| (index.0 <= commit).then_some(Term(1));

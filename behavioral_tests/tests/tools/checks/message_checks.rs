@@ -5,24 +5,24 @@ use messages::{
 };
 
 use super::*;
-use simulation::message_checks::{Lines, Said, Taken, check_turn};
+use simulation::message_checks::{MessageChecker, ReceivedCounts, SentCounts, check_turn};
 
 /// Heartbeat interval, microseconds.
 const HEARTBEAT: u64 = 100;
 
 /// Node 0 of three, which leads term 1 since its clock showed 0.
-fn in_office() -> Lines {
-    let mut lines = Lines::default();
+fn in_office() -> MessageChecker {
+    let mut lines = MessageChecker::default();
     lines.begin(1, 3);
-    lines.on_office(Some(Term(1)), 3, 0, || 0);
+    lines.on_leader_term(Some(Term(1)), 3, 0, || 0);
     lines
 }
 
-fn echo(lines: &mut Lines, from: usize, term: u64, round: u64, now: u64) {
+fn echo(lines: &mut MessageChecker, from: usize, term: u64, round: u64, now: u64) {
     lines.begin(1, 3);
     let reply = HeartbeatReply::new(Round(round), false);
-    lines.on_taken(from, Term(term), &Message::HeartbeatReply(reply));
-    lines.settle(0, now, u32::MAX);
+    lines.on_received(from, Term(term), &Message::HeartbeatReply(reply));
+    lines.on_all_received(0, now, u32::MAX);
 }
 
 #[test]
@@ -42,7 +42,7 @@ fn a_read_is_confirmed_by_a_quorum_that_was_asked_after_it() {
     refuses(lines.on_read_answered(1_001, 0), "read"); // the echo is of an older round
     echo(&mut lines, 2, 1, 2, 8_000);
     assert_eq!(lines.on_read_answered(6_000, 0), Ok(()));
-    lines.on_office(None, 3, 9_000, || 0);
+    lines.on_leader_term(None, 3, 9_000, || 0);
     assert_eq!(
         lines.on_read_answered(6_000, 0),
         Ok(()),
@@ -52,9 +52,9 @@ fn a_read_is_confirmed_by_a_quorum_that_was_asked_after_it() {
 
 #[test]
 fn of_five_two_must_echo() {
-    let mut lines = Lines::default();
+    let mut lines = MessageChecker::default();
     lines.begin(1, 5);
-    lines.on_office(Some(Term(1)), 5, 0, || 0);
+    lines.on_leader_term(Some(Term(1)), 5, 0, || 0);
     lines.on_round(Round(1), 1_000, 0, HEARTBEAT).expect("the first");
     echo(&mut lines, 1, 1, 1, 2_000);
     refuses(lines.on_read_answered(1_000, 0), "read");
@@ -64,18 +64,19 @@ fn of_five_two_must_echo() {
 
 #[test]
 fn a_sole_node_needs_nobody() {
-    let mut lines = Lines::default();
+    let mut lines = MessageChecker::default();
     lines.begin(1, 1);
-    lines.on_office(Some(Term(1)), 1, 0, || 0);
+    lines.on_leader_term(Some(Term(1)), 1, 0, || 0);
     lines.begin(1, 1);
-    lines.settle(0, 700, u32::MAX);
+    lines.on_all_received(0, 700, u32::MAX);
     assert_eq!(lines.on_read_answered(700, 0), Ok(()));
 }
 
 #[test]
 fn rounds_are_due_or_for_reads() {
-    let round =
-        |lines: &mut Lines, number, clock| lines.on_round(Round(number), clock, clock, HEARTBEAT);
+    let round = |lines: &mut MessageChecker, number, clock| {
+        lines.on_round(Round(number), clock, clock, HEARTBEAT)
+    };
     let mut lines = in_office();
     assert_eq!(round(&mut lines, 1, 0), Ok(()));
     assert_eq!(round(&mut lines, 1, 0), Ok(()), "the same, to another follower");
@@ -83,7 +84,7 @@ fn rounds_are_due_or_for_reads() {
     assert_eq!(round(&mut lines, 3, HEARTBEAT), Ok(()));
     refuses(round(&mut lines, 4, HEARTBEAT), "storm");
     lines.taken.reads = 1;
-    lines.settle(0, HEARTBEAT, u32::MAX);
+    lines.on_all_received(0, HEARTBEAT, u32::MAX);
     assert_eq!(round(&mut lines, 4, HEARTBEAT), Ok(()));
     refuses(round(&mut lines, 5, HEARTBEAT), "storm");
 }
@@ -93,9 +94,9 @@ fn append(previous: u64, entries: &[Entry]) -> AppendEntries {
     AppendEntries { previous, entries: entries.to_vec(), commit: LogIndex(0) }
 }
 
-fn reply(lines: &mut Lines, outcome: AppendOutcome) {
+fn reply(lines: &mut MessageChecker, outcome: AppendOutcome) {
     lines.begin(1, 3);
-    lines.on_taken(1, Term(1), &Message::AppendEntriesReply(AppendEntriesReply { outcome }));
+    lines.on_received(1, Term(1), &Message::AppendEntriesReply(AppendEntriesReply { outcome }));
 }
 
 fn mismatched(at: u64) -> AppendOutcome {
@@ -118,8 +119,9 @@ fn silence_is_repaired_once_a_heartbeat() {
 #[test]
 fn only_news_sends_more() {
     let mut lines = in_office();
-    let say =
-        |lines: &mut Lines, previous| lines.on_append(1, &append(previous, &[]), 0, HEARTBEAT);
+    let say = |lines: &mut MessageChecker, previous| {
+        lines.on_append(1, &append(previous, &[]), 0, HEARTBEAT)
+    };
     assert_eq!(say(&mut lines, 9), Ok(()));
     reply(&mut lines, mismatched(9));
     assert_eq!(say(&mut lines, 4), Ok(()), "refused, so probed further back");
@@ -137,7 +139,7 @@ fn only_news_sends_more() {
 #[test]
 fn a_late_reply_in_the_turn_that_adds_a_member_again_hides_no_news() {
     let mut lines = in_office();
-    let say = |lines: &mut Lines| lines.on_append(1, &append(4, &[]), 0, HEARTBEAT);
+    let say = |lines: &mut MessageChecker| lines.on_append(1, &append(4, &[]), 0, HEARTBEAT);
     lines.on_follower(1, false);
     reply(&mut lines, AppendOutcome::Matched(LogIndex(4)));
     lines.on_follower(1, true);
@@ -153,9 +155,9 @@ fn a_late_reply_in_the_turn_that_adds_a_member_again_hides_no_news() {
 #[test]
 fn a_follower_commits_what_it_was_shown() {
     let told = |message: Message, to| {
-        let mut lines = Lines::default();
+        let mut lines = MessageChecker::default();
         lines.begin(1, 3);
-        lines.on_taken(1, Term(1), &message);
+        lines.on_received(1, Term(1), &message);
         lines.on_follower_commit(LogIndex(0), LogIndex(to))
     };
     let entries = [entry(4, 1, 40), entry(5, 1, 50)];
@@ -174,11 +176,11 @@ fn a_turn_says_no_more_than_it_was_asked() {
     let heartbeat = Message::Heartbeat(Heartbeat::new(Round(1), LogIndex(0)));
     let reply = HeartbeatReply::new(Round(1), false);
     let echo = Message::HeartbeatReply(reply);
-    let taken = Taken { requests: vec![0, 1], ..Taken::default() };
+    let taken = ReceivedCounts { requests: vec![0, 1], ..ReceivedCounts::default() };
     let says = |messages: &[&Message], frames| {
-        let mut said = Said::default();
+        let mut said = SentCounts::default();
         messages.iter().for_each(|message| said.add(message));
-        check_turn(&[Said::default(), said], &taken, (frames, 1))
+        check_turn(&[SentCounts::default(), said], &taken, (frames, 1))
     };
     assert_eq!(says(&[&heartbeat, &echo], 2), Ok(()));
     refuses(says(&[&heartbeat, &heartbeat], 1), "storm");

@@ -4,7 +4,7 @@ use servers::group::status::QueueLengths;
 use states::{Config, Role};
 
 use super::*;
-use simulation::node_checks::{Seat, View, check_in_flight, check_load};
+use simulation::node_checks::{NodeChecker, View, check_in_flight, check_load};
 
 fn view(log: &Log, (term, commit, applied): (u64, u64, u64)) -> View<'_> {
     let (commit, applied) = (LogIndex(commit), LogIndex(applied));
@@ -15,7 +15,7 @@ fn view(log: &Log, (term, commit, applied): (u64, u64, u64)) -> View<'_> {
 fn what_may_only_rise_never_falls() {
     let log = log(&[]);
     let turn = |facts| {
-        let mut seat = Seat::default();
+        let mut seat = NodeChecker::default();
         seat.on_turn(&view(&log, (2, 5, 3))).expect("a good beginning");
         seat.on_turn(&view(&log, facts))
     };
@@ -25,7 +25,7 @@ fn what_may_only_rise_never_falls() {
     refuses(turn((2, 4, 3)), "never falls");
     refuses(turn((2, 5, 2)), "never falls");
     refuses(turn((2, 5, 6)), "never falls");
-    let mut seat = Seat::default();
+    let mut seat = NodeChecker::default();
     seat.on_turn(&view(&log, (2, 5, 3))).expect("a good beginning");
     let again = View { run: 2, ..view(&log, (2, 0, 0)) };
     assert_eq!(seat.on_turn(&again), Ok(()), "what is committed is learnt again after a start");
@@ -40,7 +40,7 @@ fn leads(
     limit: usize,
 ) -> Result<(), Violation> {
     let config = Config { uncommitted_bytes: limit, ..Config::default() };
-    let mut seat = Seat::default();
+    let mut seat = NodeChecker::default();
     seat.on_turn(&view(&log(before), (2, 0, 0)))?;
     seat.on_leader(&view(&log(before), (2, 0, 0)), before.iter(), &config)?;
     seat.on_leader(&view(&log(after), (2, 0, 0)), written.iter(), &config)

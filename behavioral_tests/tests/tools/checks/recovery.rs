@@ -14,7 +14,7 @@ enum CatchesUp {
 fn await_answers_with_a_follower_that(catches_up: CatchesUp) -> (bool, u64) {
     let plan = Plan { nodes: Some(3), ..Plan::new(1, 0) };
     let mut world = World::new(Simulation::of(Count::default), &plan, false);
-    world.conditions = world.conditions.calm();
+    world.conditions = world.conditions.without_faults();
     (world.conditions.window, world.conditions.append_bytes) = (1, 1);
     (world.conditions.snapshot_bytes, world.conditions.election) = (u64::MAX, 300_000);
     if catches_up == CatchesUp::BySlowSnapshot {
@@ -24,14 +24,14 @@ fn await_answers_with_a_follower_that(catches_up: CatchesUp) -> (bool, u64) {
         (conditions.snapshot_rate, conditions.snapshot_part) = (10, 2);
     }
     world.await_leader().expect("a healthy start");
-    world.happen_until(SECOND, |_| false).expect("no violation");
-    let leader = world.nodes.iter().position(|node| node.leads()).expect("a leader");
+    world.run_until(SECOND, |_| false).expect("no violation");
+    let leader = world.nodes.iter().position(|node| node.is_leader()).expect("a leader");
     let last = |world: &World<_>| world.nodes[leader].replica().unwrap().log().last().index.0;
 
     world.asked = vec![leader];
     isolate(&mut world, (leader + 1) % 3);
     let far = last(&world) + 500;
-    assert_eq!(world.happen_until(100 * SECOND, |world| last(world) > far), Ok(true));
+    assert_eq!(world.run_until(100 * SECOND, |world| last(world) > far), Ok(true));
     if catches_up != CatchesUp::Never {
         world.repair_links();
     }

@@ -3,14 +3,14 @@
 use messages::{AppendEntries, Boot, Heartbeat, Message, Round};
 
 use super::*;
-use simulation::leader_stickiness::{Hearing, shows_leader};
+use simulation::leader_stickiness::{LeaderContact, is_leader_contact};
 
 /// Election timeout, microseconds.
 const ELECTION: u64 = 300;
 
 /// A node that heard A lead term two when its clock showed 1,000.
-fn heard() -> Hearing {
-    let mut hearing = Hearing::default();
+fn heard() -> LeaderContact {
+    let mut hearing = LeaderContact::default();
     hearing.begin(Term(2), 1_000, ELECTION);
     hearing.on_leader(A, Boot(1), Term(2), 1_000);
     hearing
@@ -60,7 +60,7 @@ fn a_node_that_drops_appends_hears_only_heartbeats() {
     let (previous, commit) = (LogPosition::ZERO, LogIndex(0));
     let append = Message::AppendEntries(AppendEntries { previous, entries: Vec::new(), commit });
     let heartbeat = Message::Heartbeat(Heartbeat::new(Round(1), commit));
-    let heard = |message| [false, true].map(|is_flooded| shows_leader(message, is_flooded));
+    let heard = |message| [false, true].map(|is_flooded| is_leader_contact(message, is_flooded));
     assert_eq!(heard(&append), [true, false]);
     assert_eq!(heard(&heartbeat), [true, true]);
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use console::exit::{self, Failure};
 use console::text;
-use servers::net::SLOW_CONNECTION;
+use servers::net::MAX_CONNECT_TIME;
 use servers::os::threads::Threads;
 
 pub use self::connecting::connect;
@@ -132,7 +132,7 @@ impl Dialer {
     /// succeed.
     #[must_use]
     pub fn patient(&self) -> Dialer {
-        Dialer { set_up: SLOW_CONNECTION, ..self.clone() }
+        Dialer { set_up: MAX_CONNECT_TIME, ..self.clone() }
     }
 
     /// Makes the calls of an [`encrypted`](Self::encrypted) dialer and its clones fail from now on,

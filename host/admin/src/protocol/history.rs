@@ -3,7 +3,7 @@
 use messages::NodeId;
 use serde::{Deserialize, Serialize};
 use servers::group::api::Status;
-use servers::monitoring::election_history::{Event, Happened, History};
+use servers::monitoring::election_history::{Event, EventKind, History};
 use states::{Decision, Refusal, Role};
 
 use crate::protocol::status::Names;
@@ -80,8 +80,8 @@ pub fn history_json(history: &History, status: &Status, names: &Names) -> String
 fn past(event: &Event, name: impl Fn(NodeId) -> Option<String>) -> Option<Past> {
     let at_ms = event.at.0 / 1_000;
     let decision = match &event.what {
-        Happened::Decided(decision) => decision,
-        Happened::Follows(leader) => {
+        EventKind::Decided(decision) => decision,
+        EventKind::Follows(leader) => {
             let about = name(*leader);
             return Some(Past { at_ms, term: event.term.0, what: What::Follows, about });
         }

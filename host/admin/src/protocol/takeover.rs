@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use messages::{ClusterId, Contact, NodeId, NodeKind, Sites};
 use serde::{Deserialize, Serialize};
-use servers::lifecycle::takeover::Marks;
+use servers::lifecycle::takeover::TakeoverState;
 use servers::lifecycle::takeover::command::{Host, Role};
 use states::WallTime;
 
@@ -43,7 +43,8 @@ pub struct State {
     /// It has stopped, and all of its log is durable.
     pub(crate) settled: bool,
     /// What its directory records.
-    pub(crate) marks: Recorded,
+    #[serde(rename = "marks")]
+    pub(crate) takeover_state: Recorded,
     pub(crate) details: Details,
 }
 
@@ -82,7 +83,7 @@ impl State {
 
     /// Returns the addresses at which further nodes may answer.
     pub fn addresses(&self) -> Vec<String> {
-        let Marks { succession, plan, .. } = self.marks.clone().into();
+        let TakeoverState { succession, plan, .. } = self.takeover_state.clone().into();
         let planned = plan.into_iter().flat_map(|plan| plan.voters).map(|voter| voter.client);
         let recorded = succession.into_iter().flat_map(|it| it.hosts).chain(planned);
         self.neighbours().chain(recorded.filter(|address| !address.is_empty())).collect()
@@ -109,8 +110,10 @@ impl State {
         let client = own.map(|own| &*own.address).filter(|it| !it.is_empty()).unwrap_or(address);
         let leads = status.role == "leader" && status.survives >= Some(0) && !status.changing;
         let listed = details.listed.keys().chain([&status.node]);
-        let (cluster, marks) =
-            (ClusterId(report::id(&status.cluster)?), Marks::from(self.marks.clone()));
+        let (cluster, takeover_state) = (
+            ClusterId(report::id(&status.cluster)?),
+            TakeoverState::from(self.takeover_state.clone()),
+        );
         Some(Host {
             contact: Contact {
                 node: NodeId::default(),
@@ -121,11 +124,11 @@ impl State {
             kind: NodeKind::of_reported_role(&details.kind),
             is_empty: false,
             cluster,
-            sites: marks.sites(cluster, &details.sites).clone(),
+            sites: takeover_state.sites(cluster, &details.sites).clone(),
             uploads: details.uploads.as_ref().map(|uploads| uploads.states.clone()),
             superseded: ids(&self.superseded),
             last: position(self.last),
-            marks,
+            takeover_state,
             members: members.iter().map(|row| (row.name.clone(), role(row))).collect(),
             addresses: members.iter().map(|row| row.address.clone()).collect(),
             groups: details.groups.clone(),

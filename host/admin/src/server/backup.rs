@@ -9,12 +9,12 @@ use std::path::Path;
 
 use console::exit::{self, Failure};
 use messages::{Operation, SessionId};
-use servers::background::pinned_snapshots::HeldSnapshot;
+use servers::background::pinned_snapshots::PinnedSnapshot;
 use servers::group::api::{Batch, Outcome, Snapshot};
 use servers::group::health::member_health::Integrity;
 use servers::group::requests::pending::Placement;
 use servers::os::clock;
-use servers::storage::backup::{self, LooseFile};
+use servers::storage::backup::{self, StandaloneFile};
 use tokio::runtime;
 
 use super::commands::AdministeredNode;
@@ -31,7 +31,7 @@ const GONE: &str = "the snapshot is gone; restart the backup";
 #[derive(Debug)]
 pub struct Backup {
     /// Its snapshot.
-    pub held: HeldSnapshot,
+    pub held: PinnedSnapshot,
     /// Offset of the next part.
     pub next: u64,
 }
@@ -98,7 +98,7 @@ impl Admin {
         let batch = Batch { arrived: clock::now(), operations, stale: None };
         // A full disk refuses the entry, but must not prevent the backup.
         if let Outcome::Done { .. } =
-            self.mailbox.submit_if_serving(&self.standing, batch, Placement::Anywhere).await
+            self.mailbox.submit_if_serving(&self.lifecycle_status, batch, Placement::Anywhere).await
         {
             self.catch_up().await;
         }
@@ -142,7 +142,7 @@ impl Admin {
             backup.next += part.len() as u64;
         }
         let file = target.file().try_clone().map_err(|error| target.failed(&error))?;
-        let mut file = LooseFile::new(file, path.display().to_string());
+        let mut file = StandaloneFile::new(file, path.display().to_string());
         backup::take_label(&mut file)?;
         backup::read(&file)?.verify(|_| {})?;
         target.finish().map(drop)

@@ -9,7 +9,7 @@ mod verify;
 
 use config::Unavailable;
 use messages::{Level, LogPosition, NodeId};
-use servers::group::admin::levels::NotRaised;
+use servers::group::admin::levels::RaiseLevelError;
 use servers::group::api::{Snapshot, SnapshotError, Status};
 
 pub use self::dispatch::{AdministeredNode, MembershipRestrictions, dispatch, dispatch_or_forward};
@@ -102,27 +102,33 @@ impl View {
     }
 
     /// Replies to `RAFT.UPGRADE` with the level that the log has reached.
-    fn upgraded(&self, level: Result<Level, NotRaised>) -> Reply {
+    fn upgraded(&self, level: Result<Level, RaiseLevelError>) -> Reply {
         let unavailable = self.unavailable.word();
         let refusal = match level {
             Ok(level) => return Reply::unsigned(level.0),
-            Err(NotRaised::NotLeader) => self.not_leader("the level is unchanged"),
-            Err(NotRaised::Unheard(peer)) => format!(
+            Err(RaiseLevelError::NotLeader) => self.not_leader("the level is unchanged"),
+            Err(RaiseLevelError::Unheard(peer)) => format!(
                 "TRYAGAIN node {} is not responding: all nodes must run this version, and the \
                  upgrade cannot be rolled back; the level is unchanged",
                 self.name(peer)
             ),
-            Err(NotRaised::Outdated(peer, known)) => format!(
+            Err(RaiseLevelError::Outdated(peer, known)) => format!(
                 "ERR node {} runs an older version, which knows level {known} at most: start this \
                  one there first, since the upgrade cannot be rolled back; the level is unchanged",
                 self.name(peer)
             ),
-            Err(NotRaised::Busy) => "TRYAGAIN too many writes wait; the level is unchanged".into(),
-            Err(NotRaised::Full) => "OOM no space left on the disk; the level is unchanged".into(),
-            Err(NotRaised::Uncertain) => {
+            Err(RaiseLevelError::Busy) => {
+                "TRYAGAIN too many writes wait; the level is unchanged".into()
+            }
+            Err(RaiseLevelError::Full) => {
+                "OOM no space left on the disk; the level is unchanged".into()
+            }
+            Err(RaiseLevelError::Uncertain) => {
                 "UNCERTAIN no majority has the new level yet; ask `raft status`".into()
             }
-            Err(NotRaised::Stopped) => format!("{unavailable} the node is stopping; ask another"),
+            Err(RaiseLevelError::Stopped) => {
+                format!("{unavailable} the node is stopping; ask another")
+            }
         };
         Reply::Error(refusal)
     }

@@ -2,7 +2,7 @@
 
 use messages::NodeId;
 use servers::group::health::verdict::Obstacle;
-use servers::lifecycle::Service;
+use servers::lifecycle::ServiceState;
 use states::Role;
 
 use super::node::Admin;
@@ -16,7 +16,7 @@ impl Admin {
         let status = self.mailbox.published().status();
         let mut situation =
             self.mailbox.published().situation().filter(|_| status.role == Role::Leader)?;
-        let of_lifecycle = (self.standing.borrow().service == Service::OtherCluster)
+        let of_lifecycle = (self.lifecycle_status.borrow().service == ServiceState::OtherCluster)
             .then_some(Obstacle::OtherCluster);
         situation.evidence.obstacle = of_lifecycle.or(situation.evidence.obstacle).or(of_machine);
         let name = |node: NodeId| match self.settings.names.find(&status, node) {

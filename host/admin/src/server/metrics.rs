@@ -8,7 +8,7 @@ use config::limits::Files;
 use servers::group::api::{Filled, PeerStatus, Status};
 use servers::group::status::Leadership;
 use servers::histogram::Histogram;
-use servers::monitoring::observer::Stages;
+use servers::monitoring::observer::StageDurations;
 use states::{Role, Space, WallTime};
 use tokio::sync::watch;
 
@@ -108,7 +108,7 @@ pub fn limits(page: &mut Page, Status { usage, .. }: &Status, more: &[(&str, Fil
 }
 
 /// Adds the histograms of where the time of requests goes.
-pub fn stages(page: &mut Page, stages: &Stages) {
+pub fn stages(page: &mut Page, stages: &StageDurations) {
     page.begin("histogram", "raft_stage_duration_seconds", "Time in one stage of requests.");
     for (name, times) in stages.named() {
         histogram(page, &[("stage", name)], times);

@@ -10,14 +10,14 @@ use std::time::Duration;
 use config::Unavailable;
 use config::limits::{self, Files, Limit};
 use messages::{Level, NodeKind};
-use servers::background::pinned_snapshots::HeldSnapshot;
-use servers::group::admin::levels::NotRaised;
-use servers::group::admin::requests::{Done, NotDone, Order};
+use servers::background::pinned_snapshots::PinnedSnapshot;
+use servers::group::admin::levels::RaiseLevelError;
+use servers::group::admin::requests::{AdminError, AdminSuccess, Order};
 use servers::group::api::{Batch, Outcome, Snapshot, SnapshotError, Status, Trouble};
-use servers::group::health::digests::{NotVerified, Verified};
+use servers::group::health::digests::{VerifyError, VerifyOutcome};
 use servers::group::requests::pending::Placement;
-use servers::lifecycle::{Service, Standing, Warning};
-use servers::monitoring::observer::Stages;
+use servers::lifecycle::{LifecycleStatus, ServiceState, Warning};
+use servers::monitoring::observer::StageDurations;
 use servers::node::mailbox::Mailbox;
 use servers::os::pool::Pool;
 use servers::os::{clock, lazy_timer};
@@ -101,7 +101,7 @@ pub struct Admin {
     /// The node.
     pub mailbox: Mailbox,
     /// What its lifecycle has found.
-    pub standing: watch::Receiver<Standing>,
+    pub lifecycle_status: watch::Receiver<LifecycleStatus>,
     pub(crate) committed: Arc<Mutex<CommittedLog>>,
     pub(crate) archives: Mutex<Archives>,
     started_at: WallTime,
@@ -123,7 +123,7 @@ impl Admin {
     pub fn new(
         settings: AdminSettings,
         mailbox: Mailbox,
-        standing: watch::Receiver<Standing>,
+        lifecycle_status: watch::Receiver<LifecycleStatus>,
     ) -> Arc<Admin> {
         let (started_at, (committed, recorder, counters)) = (clock::wall(), Default::default());
         let cluster = format!("{:016x}", settings.names.cluster.0);
@@ -131,7 +131,7 @@ impl Admin {
         Arc::new(Admin {
             settings,
             mailbox,
-            standing,
+            lifecycle_status,
             committed,
             archives,
             started_at,
@@ -144,8 +144,8 @@ impl Admin {
     /// archives.
     pub fn status(&self, more: impl IntoIterator<Item = Option<Trouble>>) -> Status {
         let mut status = self.mailbox.published().status();
-        let Standing { service, warning, .. } = self.standing.borrow().clone();
-        if service == Service::Removed {
+        let LifecycleStatus { service, warning, .. } = self.lifecycle_status.borrow().clone();
+        if service == ServiceState::Removed {
             status.troubles = [].into(); // it has no leader to miss
         }
         let warning = warning.map(|Warning { kind, since, text }| Trouble {
@@ -156,7 +156,7 @@ impl Admin {
         });
         let of_backups = self.archives().warnings(clock::now());
         let [of_archiver, of_drills] =
-            of_backups.map(|it| it.filter(|_| service != Service::Removed));
+            of_backups.map(|it| it.filter(|_| service != ServiceState::Removed));
         let own = [(self.settings.certificates)().warning, warning, of_archiver, of_drills];
         for problem in more.into_iter().chain(own).flatten() {
             status.troubles = status.troubles.iter().cloned().chain([problem]).collect();
@@ -279,7 +279,7 @@ impl Admin {
 
     /// Returns why the cluster cannot rely on this node, for `/readyz`.
     pub fn why_not_ready(&self) -> Option<String> {
-        self.standing.borrow().why_not_ready(&self.mailbox.published().checked_status().1)
+        self.lifecycle_status.borrow().why_not_ready(&self.mailbox.published().checked_status().1)
     }
 
     /// Runs work that calls other nodes. The receiver fails if the node stops first.
@@ -299,7 +299,7 @@ impl Admin {
     }
 
     /// Reads a part of a snapshot's file, at the configured rate.
-    pub async fn read_snapshot(&self, held: &HeldSnapshot, offset: u64) -> Option<Vec<u8>> {
+    pub async fn read_snapshot(&self, held: &PinnedSnapshot, offset: u64) -> Option<Vec<u8>> {
         let bytes = self.mailbox.read_snapshot(held, offset, PART).await?;
         if let Some(micros) =
             (bytes.len() as u64 * 1_000_000).checked_div(self.settings.snapshot_rate)
@@ -319,7 +319,7 @@ impl Admin {
     }
 
     /// Returns where the time of requests has gone.
-    pub fn stages(&self) -> Stages {
+    pub fn stages(&self) -> StageDurations {
         self.mailbox.published().observer().stages.clone()
     }
 
@@ -373,7 +373,7 @@ impl Admin {
     pub async fn catch_up(&self) -> bool {
         let barrier = Batch { arrived: clock::now(), operations: Vec::new(), stale: None };
         let outcome =
-            self.mailbox.submit_if_serving(&self.standing, barrier, Placement::Here).await;
+            self.mailbox.submit_if_serving(&self.lifecycle_status, barrier, Placement::Here).await;
         matches!(outcome, Outcome::Done { .. })
     }
 }
@@ -387,7 +387,9 @@ impl AdministeredNode for Admin {
 
     fn membership_restrictions(&self) -> MembershipRestrictions {
         let (how, frozen) = match self.settings.application {
-            Some(_) => ("with Builder::members", self.standing.borrow().why_members_are_fixed()),
+            Some(_) => {
+                ("with Builder::members", self.lifecycle_status.borrow().why_members_are_fixed())
+            }
             // Only applications migrate from `Node::start`.
             None => ("with cluster.members instead of --standalone", None),
         };
@@ -403,15 +405,15 @@ impl AdministeredNode for Admin {
         self.mailbox.checkpoint().await
     }
 
-    async fn verify(&self) -> Result<Verified, NotVerified> {
+    async fn verify(&self) -> Result<VerifyOutcome, VerifyError> {
         self.mailbox.verify().await
     }
 
-    async fn raise_level(&self) -> Result<Level, NotRaised> {
+    async fn raise_level(&self) -> Result<Level, RaiseLevelError> {
         self.mailbox.raise_level().await
     }
 
-    async fn administer(&self, order: Order) -> Result<Done, NotDone> {
+    async fn administer(&self, order: Order) -> Result<AdminSuccess, AdminError> {
         self.mailbox.administer(order).await
     }
 }

@@ -8,7 +8,7 @@ mod ring;
 use messages::{MemberRoles, NodeId, NodeKind};
 use serde_json::{Map, Value, json};
 use servers::group::api::Status;
-use servers::monitoring::observer::{Observer, Stages, Stand, Step};
+use servers::monitoring::observer::{Observer, RaftSummary, StageDurations, Step};
 use servers::os::clock;
 use states::{Micros, Space, Time, WallTime};
 
@@ -64,7 +64,7 @@ pub(crate) struct Recorder {
     ring: Ring,
     /// The time of the last frame, and the totals until then.
     framed: Time,
-    stages: Stages,
+    stages: StageDurations,
     meter: Meter,
 }
 
@@ -74,7 +74,7 @@ impl Default for Recorder {
             run: rand::random(),
             ring: Ring::new(MOST_BYTES),
             framed: clock::now(),
-            stages: Stages::default(),
+            stages: StageDurations::default(),
             meter: Meter::default(),
         }
     }
@@ -147,7 +147,7 @@ impl Sight<'_> {
         self.named.members.iter().find(|it| it.id == id).map_or(id, |member| member.name.clone())
     }
 
-    fn stand(&self, stand: &Stand) -> Value {
+    fn stand(&self, stand: &RaftSummary) -> Value {
         json!({
             "role": stand.role,
             "term": stand.term.0,

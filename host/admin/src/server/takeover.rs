@@ -8,7 +8,7 @@ use messages::{Level, NodeId, NodeKind, Sites};
 use servers::group::api::Status;
 use servers::group::health::member_health::{Integrity, SelfCheck};
 use servers::lifecycle::takeover::{Request, Summary};
-use servers::lifecycle::{LifecycleSettings, Service};
+use servers::lifecycle::{LifecycleSettings, ServiceState};
 use servers::os::clock;
 use servers::storage::Options;
 use tokio::sync::{mpsc, oneshot};
@@ -41,7 +41,7 @@ pub enum Call {
 
 /// What a driver answers.
 pub enum Answer {
-    /// The node runs with these settings, which include its marks, and has these uploads.
+    /// The node runs with these settings, which include its takeover state, and has these uploads.
     Running(Box<LifecycleSettings>, Option<Uploads>),
     /// This is the whole reply.
     Bytes(Vec<u8>),
@@ -94,17 +94,18 @@ impl Admin {
 
     /// Returns what this node tells others of takeovers, and the hosts at both sites.
     pub(crate) fn takeover_summary(&self, status: &Status, check: &SelfCheck) -> (Summary, Sites) {
-        let (standing, cluster) = (self.standing.borrow(), self.settings.names.cluster);
+        let (lifecycle_status, cluster) =
+            (self.lifecycle_status.borrow(), self.settings.names.cluster);
         let summary = Summary {
-            is_closed: standing.service != Service::Open,
+            is_closed: lifecycle_status.service != ServiceState::Open,
             is_configured_standby: self.settings.kind == NodeKind::Standby,
-            ..standing.marks.summary(cluster, status.last.index)
+            ..lifecycle_status.takeover_state.summary(cluster, status.last.index)
         };
-        (summary, standing.marks.sites(cluster, &check.roles.sites).clone())
+        (summary, lifecycle_status.takeover_state.sites(cluster, &check.roles.sites).clone())
     }
 
     fn state(&self, settings: LifecycleSettings, uploads: Option<Uploads>) -> State {
-        let LifecycleSettings { marks, others, kind, .. } = settings;
+        let LifecycleSettings { takeover_state, others, kind, .. } = settings;
         let (named, (status, check)) = (self.cluster(), self.mailbox.published().checked_status());
         let names = |nodes: &BTreeSet<NodeId>| {
             BTreeSet::from_iter(standby::rows(&named, nodes).map(|(_, row)| row.name.clone()))
@@ -117,8 +118,8 @@ impl Admin {
             standbys: names(&check.roles.standbys_among(members)),
             witnesses: names(&check.roles.witnesses),
             listed: others.into_iter().map(|host| (host.name, host.address)).collect(),
-            serves: marks.has_entries(self.settings.names.cluster, status.commit_index)
-                && self.standing.borrow().service == Service::Open,
+            serves: takeover_state.has_entries(self.settings.names.cluster, status.commit_index)
+                && self.lifecycle_status.borrow().service == ServiceState::Open,
             supported_level: Level::NEWEST.0,
             clock_us: clock::wall().0,
             // The retained history goes into quarantine, too, and then is never freed.
@@ -137,7 +138,7 @@ impl Admin {
             written_us: check.last_written.0,
             intact: matches!(check.integrity, Integrity::Intact),
             settled: check.is_detached && status.durable == status.last.index,
-            marks: marks.into(),
+            takeover_state: takeover_state.into(),
             details,
             status: named,
         }

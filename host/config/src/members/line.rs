@@ -67,7 +67,7 @@ pub(super) fn resolve_all<'a>(
 ) -> impl Iterator<Item = Vec<SocketAddr>> {
     let (lookups, began) = (Vec::from_iter(addresses.map(Lookup::start)), Instant::now());
     lookups.into_iter().map(move |mut lookup| {
-        let found = lookup.wait(dns::SLOW_LOOKUP.saturating_sub(began.elapsed()));
+        let found = lookup.wait(dns::LOOKUP_TIMEOUT.saturating_sub(began.elapsed()));
         found.and_then(Result::ok).unwrap_or_default()
     })
 }

@@ -9,7 +9,7 @@ use admin::protocol::takeover::{COMMAND, EmptyState, arguments};
 use admin::server::takeover::{Answer, Answering, Asked, Call};
 use console::exit::Failure;
 use messages::ClusterId;
-use servers::lifecycle::takeover::{Addressee, Request};
+use servers::lifecycle::takeover::{Request, RequestTarget};
 use servers::os::{clock, log};
 use servers::storage::{self, Disk, Identity};
 
@@ -23,17 +23,17 @@ impl<S: Service> Driver<S> {
     /// Executes a call, and answers as soon as its effect is durable.
     pub(super) async fn answer(&mut self, (call, to): Asked) -> Result<(), Failure> {
         let own = self.report();
-        let addressee = match (&own, &self.node, &self.bootstrap_port) {
+        let request_target = match (&own, &self.node, &self.bootstrap_port) {
             (Some(own), Some(node), _) => {
-                Addressee::Running(own, node.mailbox().published().status().last)
+                RequestTarget::Running(own, node.mailbox().published().status().last)
             }
-            (_, _, Some(port)) => Addressee::Empty(port.offer().ticket),
+            (_, _, Some(port)) => RequestTarget::Empty(port.offer().ticket),
             _ => return Ok(()),
         };
         let stored = uploads::verified(&self.settings.config.data);
         let actions = match call {
             Call::Look => Ok(Vec::new()),
-            Call::Step(request) => self.lifecycle.request(*request, addressee, stored),
+            Call::Step(request) => self.lifecycle.request(*request, request_target, stored),
             Call::Transfer(transfer) => {
                 self.transfer(transfer, to);
                 return Ok(());
@@ -50,7 +50,7 @@ impl<S: Service> Driver<S> {
             self.create_directory()?;
             self.perform(mark).await?;
         }
-        drop(to.send(Ok(self.state(addressee))));
+        drop(to.send(Ok(self.state(request_target))));
         for action in actions {
             self.perform(action).await?;
         }
@@ -62,13 +62,13 @@ impl<S: Service> Driver<S> {
         Ok(storage::create_directory(&self.settings.config.data)?)
     }
 
-    fn state(&self, addressee: Addressee) -> Answer {
+    fn state(&self, request_target: RequestTarget) -> Answer {
         let (config, settings) = (&self.settings.config, self.lifecycle.settings());
         let uploads = self.service.check_upload().map(|_| Uploads {
             states: uploads::verified(&config.data),
             max_request: config.max_request,
         });
-        let Addressee::Empty(ticket) = addressee else {
+        let RequestTarget::Empty(ticket) = request_target else {
             let mut settings = Box::new(settings.clone());
             settings.others.retain(|host| !self.lifecycle.was_removed(&host.name));
             return Answer::Running(settings, uploads);
@@ -76,11 +76,11 @@ impl<S: Service> Driver<S> {
         let state = EmptyState {
             name: settings.name.clone(),
             ticket: ticket.0,
-            pinned: settings.origin.pinned().map(|cluster| cluster.0),
+            pinned: settings.origin.pinned_cluster().map(|cluster| cluster.0),
             kind: settings.kind.name().to_owned(),
             peer: config.me().map(|own| own.peer.clone()).unwrap_or_default(),
             listed: config.members.iter().map(|it| (it.name.clone(), it.client.clone())).collect(),
-            marks: settings.marks.clone().into(),
+            takeover_state: settings.takeover_state.clone().into(),
             uploads,
             clock_us: clock::wall().0,
             free_bytes: self.disk.as_ref().and_then(Disk::volume).map(|volume| volume.available),
@@ -95,7 +95,8 @@ impl<S: Service> Driver<S> {
         let Some(check) = self.service.check_upload() else {
             return reply(to, Err(io::Error::other("an embedded node transfers no files")));
         };
-        let (data, marks) = (self.settings.config.data.clone(), &self.lifecycle.settings().marks);
+        let (data, takeover_state) =
+            (self.settings.config.data.clone(), &self.lifecycle.settings().takeover_state);
         let result = match transfer {
             Transfer::Upload { state, offset, bytes } => {
                 uploads::write(&data, state, offset, &bytes).map(|()| Vec::new())
@@ -104,7 +105,7 @@ impl<S: Service> Driver<S> {
                 let verify = move || uploads::verify(&data, state, check).map(|()| Vec::new());
                 return drop(self.settings.security.pool.run(move || reply(to, verify())));
             }
-            Transfer::Discard => uploads::discard(&data, marks).map(|()| Vec::new()),
+            Transfer::Discard => uploads::discard(&data, takeover_state).map(|()| Vec::new()),
             Transfer::Files => serde_json::to_vec(&uploads::node_files(&data)).map_err(Into::into),
             Transfer::Read { name, offset } => uploads::read(&data, &name, offset),
         };
@@ -114,7 +115,7 @@ impl<S: Service> Driver<S> {
     /// Deletes the uploads that have been used, or that an interrupted command has left behind.
     pub(super) fn discard_uploads(&self) {
         let data = &self.settings.config.data;
-        if let Err(error) = uploads::discard(data, &self.lifecycle.settings().marks) {
+        if let Err(error) = uploads::discard(data, &self.lifecycle.settings().takeover_state) {
             log::warn!("cannot delete an uploaded backup in {}: {error}", data.display());
         }
     }
@@ -123,8 +124,13 @@ impl<S: Service> Driver<S> {
     pub(super) fn found(&mut self, old: ClusterId, identity: &Identity) -> Result<(), Failure> {
         self.disk = None;
         let data = self.settings.config.data.clone();
-        let plan =
-            self.lifecycle.settings().marks.plan.clone().filter(|it| it.to == identity.cluster);
+        let plan = self
+            .lifecycle
+            .settings()
+            .takeover_state
+            .plan
+            .clone()
+            .filter(|it| it.to == identity.cluster);
         let source = match plan.as_ref().and_then(|plan| plan.upload.as_ref()) {
             Some(upload) => Ok(uploads::path(&data, upload.state)),
             None => takeover::source(&data, old),

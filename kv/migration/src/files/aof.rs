@@ -10,7 +10,7 @@ use store::scope::DATABASES;
 
 use super::parsing::{Item, ReadContext, describe_key};
 use super::trailing_zeros::WithoutTrailingZeros;
-use super::unsupported::Loss;
+use super::unsupported::UnsupportedData;
 use crate::quoting::quote_word;
 
 /// Maximum size of a command, in bytes. This is Redis's limit on a client's query buffer.
@@ -103,7 +103,7 @@ pub fn read(
         return Err(context
             .data_error(format_args!("{what}: the file is truncated, but is not the last file")));
     }
-    context.skip_or_fail(Loss::TornEnd, || what)
+    context.skip_or_fail(UnsupportedData::TornEnd, || what)
 }
 
 fn emit_command(command: &Command, context: &mut ReadContext) -> anyhow::Result<()> {
@@ -112,7 +112,7 @@ fn emit_command(command: &Command, context: &mut ReadContext) -> anyhow::Result<
     let mut words = request.clone();
     let (name, key) = (words.shift(), words.shift());
     let what = || format!("the command {} for {}", quote_word(name), describe_key(key, database));
-    if let Some(loss) = Loss::of_request(database, name) {
+    if let Some(loss) = UnsupportedData::of_request(database, name) {
         return context.skip_or_fail(loss, what);
     }
     // Any remaining command in a nonexistent database applies to all databases, so any valid number
@@ -122,7 +122,9 @@ fn emit_command(command: &Command, context: &mut ReadContext) -> anyhow::Result<
     else {
         return context.put(database, Item::Request(request));
     };
-    context.skip_or_fail(Loss::Producers, || format!("the IDMP producer ID in {}", what()))?;
+    context.skip_or_fail(UnsupportedData::Producers, || {
+        format!("the IDMP producer ID in {}", what())
+    })?;
     let mut words = Vec::from_iter(request);
     words.drain(option);
     context.put(database, Item::Request(Arguments::again(&arguments::encode(words))))

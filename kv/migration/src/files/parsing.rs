@@ -8,7 +8,7 @@ use store::arguments::Arguments;
 use store::rdb_loading::Loaded;
 
 use super::source;
-use super::unsupported::{Drops, Loss};
+use super::unsupported::{AllowedDrops, UnsupportedData};
 use crate::quoting::quote_word;
 
 /// A key or a command that was read from a file.
@@ -41,7 +41,7 @@ pub struct Summary {
     /// The database that is selected where a master's stream follows the snapshot.
     pub stream_database: u64,
     /// For each kind of data that was skipped: how often, and a description of the first case.
-    pub(super) dropped: BTreeMap<Loss, (u64, String)>,
+    pub(super) dropped: BTreeMap<UnsupportedData, (u64, String)>,
     /// The name of the first auxiliary field of a snapshot whose meaning is not known.
     pub(super) unknown_aux_field: Option<String>,
     /// Whether a snapshot says that append-only files belong to it, and no command has followed.
@@ -75,12 +75,12 @@ pub struct ReadContext<'a> {
     /// The offset of the current item in the file's decompressed content.
     pub offset: u64,
     pub summary: Summary,
-    drops: &'a Drops,
+    drops: &'a AllowedDrops,
     sink: Sink<'a>,
 }
 
 impl<'a> ReadContext<'a> {
-    pub fn new(name: &str, drops: &'a Drops, sink: Sink<'a>) -> ReadContext<'a> {
+    pub fn new(name: &str, drops: &'a AllowedDrops, sink: Sink<'a>) -> ReadContext<'a> {
         ReadContext { name: name.to_owned(), offset: 0, summary: Summary::default(), drops, sink }
     }
 
@@ -103,7 +103,7 @@ impl<'a> ReadContext<'a> {
     /// Records that something is skipped, or fails if `--drop` does not allow it.
     pub fn skip_or_fail(
         &mut self,
-        loss: Loss,
+        loss: UnsupportedData,
         what: impl FnOnce() -> String,
     ) -> anyhow::Result<()> {
         if !self.drops.allow(loss) {

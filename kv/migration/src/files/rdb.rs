@@ -8,7 +8,7 @@ use store::rdb_loading::{Decoder, Flaw, Loaded, NEWEST_OF_REDIS, OF_VALKEY};
 use store::scope::DATABASES;
 
 use super::parsing::{Item, ReadContext, describe_key};
-use super::unsupported::Loss;
+use super::unsupported::UnsupportedData;
 use crate::quoting::quote_word;
 
 // Opcodes.
@@ -209,8 +209,9 @@ impl RdbReader<'_, '_, '_> {
             )?,
             MODULE_AUX => {
                 let module = self.skip_module()?;
-                self.context
-                    .skip_or_fail(Loss::Modules, || format!("data of the module {module}"))?;
+                self.context.skip_or_fail(UnsupportedData::Modules, || {
+                    format!("data of the module {module}")
+                })?;
             }
             _ if self.decoder.is_of_valkey() => self.refuse(
                 "it was saved while slots were being migrated to the server, and has only some of \
@@ -255,7 +256,7 @@ impl RdbReader<'_, '_, '_> {
             let words: [&[u8]; 6] = [b"HPEXPIREAT", &key, expires_at, b"FIELDS", b"1", &member];
             return self.request(database as u8, &words);
         }
-        self.context.skip_or_fail(Loss::MemberTtls, || {
+        self.context.skip_or_fail(UnsupportedData::MemberTtls, || {
             format!(
                 "KeyDB's EXPIREMEMBER of {} in {}",
                 quote_word(&member),
@@ -287,16 +288,16 @@ impl RdbReader<'_, '_, '_> {
             self.context.skip_or_fail(loss, || format!("{}{what}", describe_key(key, database)))
         };
         match (value, &lack) {
-            _ if database >= DATABASES.into() => skip_or_fail(Loss::Databases, "")?,
+            _ if database >= DATABASES.into() => skip_or_fail(UnsupportedData::Databases, "")?,
             (Err(Some((loss, what))), _) => skip_or_fail(loss, &what)?,
-            (_, Some(Flaw::TooLong)) => skip_or_fail(Loss::LongStrings, "")?,
+            (_, Some(Flaw::TooLong)) => skip_or_fail(UnsupportedData::LongStrings, "")?,
             (Err(None), _) => {}
             (Ok(value), _) => {
                 if lack.is_some() {
-                    skip_or_fail(Loss::Producers, ", which has IDMP producer IDs")?;
+                    skip_or_fail(UnsupportedData::Producers, ", which has IDMP producer IDs")?;
                 }
                 if has_data_of_modules {
-                    skip_or_fail(Loss::Modules, ", to which modules have added data")?;
+                    skip_or_fail(UnsupportedData::Modules, ", to which modules have added data")?;
                 }
                 self.context.put(database as u8, Item::Key(value))?;
                 self.context.summary.keys += 1;
@@ -308,12 +309,17 @@ impl RdbReader<'_, '_, '_> {
 
     /// Skips a value of a type that the store does not support. Returns the kind of loss, and text
     /// to append to the key's description.
-    fn skip_unsupported_value(&mut self, value_type: u8) -> Result<(Loss, String), ReadError> {
+    fn skip_unsupported_value(
+        &mut self,
+        value_type: u8,
+    ) -> Result<(UnsupportedData, String), ReadError> {
         match value_type {
-            TYPE_MODULE => Ok((Loss::Modules, format!(", of the module {}", self.skip_module()?))),
+            TYPE_MODULE => {
+                Ok((UnsupportedData::Modules, format!(", of the module {}", self.skip_module()?)))
+            }
             TYPE_ARRAY if !self.decoder.is_of_valkey() => {
                 self.skip_array()?;
-                Ok((Loss::Arrays, String::new()))
+                Ok((UnsupportedData::Arrays, String::new()))
             }
             TYPE_PRERELEASE_MODULE => {
                 let cause = "only the module that wrote it can determine its length";

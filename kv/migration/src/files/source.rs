@@ -49,13 +49,13 @@ pub fn unreadable(name: &str, error: &io::Error) -> Failure {
 
 /// Shows how much of the files has been read.
 #[derive(Clone, Debug, Default)]
-pub struct Gauge {
+pub struct ReadProgress {
     read: Arc<AtomicU64>,
     /// Total size of the files, in bytes; 0 for a pipe.
     size: u64,
 }
 
-impl fmt::Display for Gauge {
+impl fmt::Display for ReadProgress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&rounded_size(self.read.load(Relaxed)))?;
         if self.size > 0 { write!(f, " of {}", rounded_size(self.size)) } else { Ok(()) }
@@ -81,7 +81,7 @@ pub struct Source {
 }
 
 impl Source {
-    pub fn open(path: &Path, gauge: &mut Gauge) -> Result<Source, Failure> {
+    pub fn open(path: &Path, gauge: &mut ReadProgress) -> Result<Source, Failure> {
         let (file, name) = open(path)?;
         gauge.size += file.metadata().map_or(0, |it| if it.is_file() { it.len() } else { 0 });
         let failed = |error| unreadable(&name, &error);

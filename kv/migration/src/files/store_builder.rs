@@ -8,7 +8,7 @@ use store::rdb_loading::Loaded;
 
 use super::Files;
 use super::parsing::{Item, RejectedItem, Summary, describe_key};
-use super::unsupported::Drops;
+use super::unsupported::AllowedDrops;
 use super::users::Users;
 
 impl Files {
@@ -18,9 +18,9 @@ impl Files {
     ///
     /// # Errors
     /// A [`Failure`] that names the cause and the key.
-    pub fn fill(
+    pub fn build_store(
         self,
-        drops: &Drops,
+        drops: &AllowedDrops,
         users: Option<&Users>,
         (index, now): (LogIndex, u64),
         progress: &mut dyn FnMut(),

@@ -12,7 +12,7 @@ use store::Store;
 
 use super::source::lines;
 use crate::acl_translation::{self, AclUser};
-use crate::dry_run_store::Rehearsal;
+use crate::dry_run_store::DryRunStore;
 use crate::inventory::may_ask_password;
 use crate::quoting::quote_word;
 
@@ -43,7 +43,8 @@ impl Users {
         let (name, lines) = (path.display().to_string(), lines(path)?);
         let (mut requests, mut seen) = (Vec::new(), BTreeSet::new());
         let (mut notes, mut without_channels) = (Vec::new(), Vec::new());
-        let (mut rehearsal, mut has_open_default) = (Rehearsal::at(Level::NEWEST), false);
+        let (mut dry_run_store, mut has_open_default) =
+            (DryRunStore::at_level(Level::NEWEST), false);
         for (number, line) in &lines {
             let wrong = |cause: String| {
                 let advice = "correct it, or skip the file with --drop users";
@@ -62,7 +63,7 @@ impl Users {
             notes.extend(account.translate(is_known_unsupported));
             let refused =
                 |error: String| wrong(format!("user {user}: {}", redact_error(&error, &given)));
-            let request = rehearsal.user(&account.request()).map_err(refused)?;
+            let request = dry_run_store.apply_setuser(&account.request()).map_err(refused)?;
             has_open_default |= account.is_default() && account.needs_no_password();
             requests.push((account.is_default(), request));
             without_channels

@@ -28,7 +28,7 @@ struct Sample {
 impl Lag {
     /// Records a sample: the master's offset, the committed offset, and the number of writes so
     /// far.
-    pub fn note(&mut self, at: Instant, sent: u64, committed: Option<u64>, writes: u64) {
+    pub fn record(&mut self, at: Instant, sent: u64, committed: Option<u64>, writes: u64) {
         // The spacing of the samples grows with the lag, so that an outage of days takes little
         // memory.
         let step = self.waiting.front().map_or(Duration::ZERO, |(since, _)| (at - *since) / 1000);
@@ -88,7 +88,7 @@ mod tests {
         let (mut lag, start) = (Lag::default(), Instant::now());
         for (second, (sent, committed)) in (0..).zip(samples) {
             let writes = committed.unwrap_or(0) / 10;
-            lag.note(start + Duration::from_secs(second), *sent, *committed, writes);
+            lag.record(start + Duration::from_secs(second), *sent, *committed, writes);
         }
         lag.text().map(|(text, _)| text)
     }

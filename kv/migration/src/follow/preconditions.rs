@@ -9,7 +9,7 @@ use crate::link::{Phase, Status};
 use crate::source_server::Info;
 
 /// How replication starts.
-pub enum Start {
+pub enum StartMode {
     /// Take over the link and continue from its position, or else with a full copy.
     Resume,
     /// Open a new link for a full copy, which may replace the cluster's data.
@@ -30,16 +30,16 @@ pub fn decide_start(
     address: &str,
     master: &Info,
     replace: bool,
-) -> Result<Start, Failure> {
+) -> Result<StartMode, Failure> {
     let position = Position::read(&status.position);
     // After a failover of the source, the same data set is at another address.
     let ids = ["master_replid", "master_replid2"].map(|field| master.text(field));
     let is_same =
         status.source == address || position.as_ref().is_some_and(|it| ids.contains(&Some(&it.id)));
     let refusal = match status.phase {
-        Phase::Following | Phase::Loading if is_same => return Ok(Start::Resume),
-        Phase::None if !has_keys => return Ok(Start::Begin { replaces: replace }),
-        Phase::Ended if !has_keys => return Ok(Start::Begin { replaces: false }),
+        Phase::Following | Phase::Loading if is_same => return Ok(StartMode::Resume),
+        Phase::None if !has_keys => return Ok(StartMode::Begin { replaces: replace }),
+        Phase::Ended if !has_keys => return Ok(StartMode::Begin { replaces: false }),
         Phase::Ended => {
             "the cluster has keys, and has accepted writes since its last link was ended, so \
              --replace will not remove them. To discard them, send it FLUSHALL first"
@@ -48,7 +48,7 @@ pub fn decide_start(
         Phase::Fenced => {
             "the cluster is fenced; open it first with: raft cli raft.link end".to_owned()
         }
-        _ if replace => return Ok(Start::Begin { replaces: true }),
+        _ if replace => return Ok(StartMode::Begin { replaces: true }),
         Phase::None => {
             "the cluster is not empty; --replace removes all its keys and functions".to_owned()
         }

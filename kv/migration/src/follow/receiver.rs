@@ -64,12 +64,12 @@ impl Receiver {
             (PsyncReply::Stream(id), Some(spool)) => {
                 id.into_iter().for_each(|id| spool.set_replication_id(id));
                 self.report
-                    .say(format!("{server} resumes at offset {}", spool.progress().received));
+                    .print(format!("{server} resumes at offset {}", spool.progress().received));
                 master.stream(spool, &self.report)
             }
             (PsyncReply::Stream(_), None) => unreachable!("`ask` takes that only with a position"),
             (PsyncReply::FullCopy { id, offset }, _) => {
-                self.report.say(match known {
+                self.report.print(match known {
                     None => format!("{server} is sending a full copy"),
                     Some(known) => format!(
                         "{server} no longer has offset {} in its replication backlog, and is \

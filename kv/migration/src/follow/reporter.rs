@@ -79,7 +79,7 @@ impl Reporter {
         self.0.lock().expect("a panic ends the process")
     }
 
-    pub fn say(&self, line: impl AsRef<str>) {
+    pub fn print(&self, line: impl AsRef<str>) {
         self.state().say(line.as_ref());
     }
 
@@ -144,7 +144,7 @@ impl Reporter {
             let info = server.info(&mut client, "default")?;
             self.state().must_withhold_ack = failover::must_withhold_ack(&info);
             if let Some(warning) = failover::abort_if_chosen(server, &mut client, &info)? {
-                self.say(warning);
+                self.print(warning);
             }
             let id = info.text("master_replid").map(str::to_owned);
             let mut state = self.state();
@@ -199,7 +199,7 @@ impl State {
         if let Some(progress) = &progress {
             let told = self.master.as_ref().filter(|(id, _)| *id == progress.id);
             let sent = told.map_or(0, |(_, offset)| *offset).max(progress.received);
-            self.lag.note(now, sent, progress.committed, self.writes);
+            self.lag.record(now, sent, progress.committed, self.writes);
         }
         if let Some(work) = self.work.upgrade() {
             return Some((work.text(work.began.elapsed()), false));

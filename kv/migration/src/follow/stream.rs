@@ -8,7 +8,7 @@ use store::arguments::Arguments;
 use store::scope::DATABASES;
 
 use super::position::Position;
-use crate::files::{self, Drops, Loss};
+use crate::files::{self, AllowedDrops, UnsupportedData};
 use crate::link::Feeder;
 use crate::quoting::quote_word;
 
@@ -25,7 +25,7 @@ pub struct StreamParser<'a> {
     parser: Parser,
     /// The command that is being read.
     request: Vec<u8>,
-    drops: &'a Drops,
+    drops: &'a AllowedDrops,
     /// Whether `XCLAIM` keeps a deleted entry pending, as before Redis 7. Later versions drop the
     /// entry.
     pub keeps_deleted: bool,
@@ -36,7 +36,7 @@ pub struct StreamParser<'a> {
 }
 
 impl StreamParser<'_> {
-    pub fn new(position: Position, drops: &Drops) -> StreamParser<'_> {
+    pub fn new(position: Position, drops: &AllowedDrops) -> StreamParser<'_> {
         let (parser, request) = (Parser::new(MAX_COMMAND), Vec::new());
         StreamParser {
             position,
@@ -90,13 +90,14 @@ impl StreamParser<'_> {
             self.is_in_transaction = is("multi");
         } else if !is("ping") && !is("replconf") {
             let database = self.position.database;
-            let mut loss = Loss::of_request(database, name);
+            let mut loss = UnsupportedData::of_request(database, name);
             let mut options = Arguments::again(&self.request);
             if is("xadd")
                 && let Some(places) = options.nth(1).and_then(|_| files::producer_words(options))
             {
                 words.drain(places);
-                loss = loss.or(Some(Loss::Producers).filter(|it| !self.drops.allow(*it)));
+                loss =
+                    loss.or(Some(UnsupportedData::Producers).filter(|it| !self.drops.allow(*it)));
             }
             match loss {
                 None => {

@@ -10,7 +10,7 @@ use client::{Client, Reply};
 use store::link::{MAX_COMMAND, MOVED_ON};
 
 use super::backlog::{Backlog, BacklogPosition};
-use super::{Error, Link, Phase, REPLY_TIMEOUT, RETRY_DELAY, Status, is_passing, refusal};
+use super::{Error, Link, Phase, REPLY_TIMEOUT, RETRY_DELAY, Status, is_transient, refusal};
 use crate::quoting::quote_word;
 
 /// Size of an item, in bytes, unless a command or a transaction is larger. Readers wait while one
@@ -107,7 +107,7 @@ impl Feeder {
                 return Ok(());
             }
             (Ok(ref reply @ Reply::Error(ref text)), _) => {
-                if !is_passing(reply) && text != MOVED_ON {
+                if !is_transient(reply) && text != MOVED_ON {
                     self.client = None;
                     return self.shrink().ok_or_else(|| refusal(text));
                 }
@@ -129,7 +129,7 @@ impl Feeder {
         let since = self.problem.take().map_or_else(Instant::now, |(since, _)| since);
         let text = format!("{}: {}", self.link.cluster.address(), console::text::plain(reason));
         (self.client, self.problem) = (None, Some((since, text)));
-        self.link.cluster.leave_node();
+        self.link.cluster.switch_to_next_node();
         sleep(RETRY_DELAY);
     }
 

@@ -8,8 +8,8 @@ use super::Plan;
 use crate::access_comparison::{AccessComparison, Protection, protection_gaps};
 use crate::acl_translation;
 use crate::compare::{DataOrigin, ServerPair};
-use crate::dry_run_store::Rehearsal;
-use crate::files::Loss;
+use crate::dry_run_store::DryRunStore;
+use crate::files::UnsupportedData;
 use crate::follow::dry_run;
 use crate::inventory::{self, RaftCluster};
 use crate::requests::{self, bytes, request};
@@ -29,7 +29,7 @@ fn may_send(client: &mut Client, [name, first, second]: [&str; 3]) -> Option<boo
 
 impl Plan<'_> {
     pub(super) fn check_functions(&mut self) {
-        match Rehearsal::at(self.level).libraries(&mut self.old) {
+        match DryRunStore::at_level(self.level).load_libraries(&mut self.old) {
             Ok(loaded) if loaded.is_empty() => {}
             Ok(loaded) => {
                 self.facts.push(format!("Function libraries: {}.", loaded.len()));
@@ -64,7 +64,7 @@ impl Plan<'_> {
         for outcome in access.validate_users(&mut missing) {
             match outcome {
                 Ok(omitted) => self.warnings.extend(omitted),
-                Err(error) => self.report_loss(Loss::Users, format!("{error:#}.")),
+                Err(error) => self.report_loss(UnsupportedData::Users, format!("{error:#}.")),
             }
         }
         self.warnings.extend(access.differences());
@@ -103,7 +103,9 @@ impl Plan<'_> {
 
     /// Checks a full copy if nothing else can tell whether it loads. That costs the server a fork.
     pub(super) fn check_copy(&mut self) -> anyhow::Result<()> {
-        self.obstacles.extend(dry_run::spool(self.request).err().map(|why| format!("It {why}.")));
+        self.obstacles.extend(
+            dry_run::check_spool_directory(self.request).err().map(|why| format!("It {why}.")),
+        );
         // `Info` keeps only one of the lines, which all have the same name.
         let lines = self.request.server.call(&mut self.old, &["INFO", "modules"])?;
         let lines = String::from_utf8_lossy(bytes(&lines));
@@ -126,7 +128,7 @@ impl Plan<'_> {
         };
         let mut progress = Progress::default();
         progress.begin("checking a full copy");
-        match dry_run::copy(self.request, self.level) {
+        match dry_run::check_full_copy(self.request, self.level) {
             Ok(summary) => {
                 self.facts.push(format!("A full copy was checked, because {full_copy_reason}."));
                 let summary = summary.to_string();

@@ -82,7 +82,7 @@ fn check_following(status: &Status, server: &Server, replication: &Info) -> anyh
 }
 
 /// Connects to the old server as the master, and to the cluster as its replica.
-pub fn sides(server: &Server, ours: &RaftCluster) -> anyhow::Result<SwitchSides> {
+pub fn connect_sides(server: &Server, ours: &RaftCluster) -> anyhow::Result<SwitchSides> {
     let (clients, server) = ([server.connect()?, ours.connect()?], server.clone());
     let (mut link, mut run) = (Link::new(ours.cluster()?), None);
     let catch_up = move |[old, _]: &mut [&mut Client; 2]| {
@@ -169,7 +169,7 @@ impl Direction for Cutover {
     }
 
     fn sides(&self) -> anyhow::Result<SwitchSides> {
-        sides(&self.server, &self.ours)
+        connect_sides(&self.server, &self.ours)
     }
 
     fn announce(&self) -> String {

@@ -57,12 +57,12 @@ impl LiveComparison<'_> {
     /// Compares everything that is known to need it, including large keys in full.
     pub fn prepare(&mut self) -> anyhow::Result<()> {
         self.progress.begin(CATCHING_UP_MESSAGE);
-        let compared = self.keep_up().and_then(|()| {
+        let compared = self.compare_changed_keys().and_then(|()| {
             self.progress
                 .begin(&format!("comparing {} large keys again", self.stats.unfinished.len()));
             self.finish_large(None)?;
             self.progress.begin(CATCHING_UP_MESSAGE);
-            self.keep_up()
+            self.compare_changed_keys()
         });
         // Clear the progress line, since a prompt or an error comes next.
         self.progress = Progress::default();
@@ -70,7 +70,7 @@ impl LiveComparison<'_> {
     }
 
     /// Compares the keys that have changed, but only the first chunk of large keys.
-    pub fn keep_up(&mut self) -> anyhow::Result<()> {
+    pub fn compare_changed_keys(&mut self) -> anyhow::Result<()> {
         self.run_rounds_until_short(Self::scan_and_round)
     }
 

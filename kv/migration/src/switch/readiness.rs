@@ -6,7 +6,7 @@ use console::units::rounded_size;
 use messages::Level;
 
 use crate::access_comparison::Protection;
-use crate::dry_run_store::Rehearsal;
+use crate::dry_run_store::DryRunStore;
 use crate::source_server::Server;
 use crate::{inventory, requests};
 
@@ -36,7 +36,7 @@ pub fn check(server: &Server, node: &mut Client, protection: &Protection) -> any
     }
     if kind == "Redis" {
         // Like Redis, level 10 lacks Valkey's Lua variable `server`.
-        let loaded = Rehearsal::at(Level::TENTH).libraries(node)?;
+        let loaded = DryRunStore::at_level(Level::TENTH).load_libraries(node)?;
         let mut errors = loaded.into_iter().filter_map(Result::err);
         if let Some(error) = errors.find(|error| error.to_string().contains("variable 'server'")) {
             bail!("in Redis, {error}; use redis instead");

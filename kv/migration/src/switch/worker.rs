@@ -87,7 +87,7 @@ fn run_comparison(
             Ok(Job::Finish(until)) => {
                 return comparison.finish(until).map(|()| tell(comparison.stats));
             }
-            Err(RecvTimeoutError::Timeout) => comparison.keep_up()?,
+            Err(RecvTimeoutError::Timeout) => comparison.compare_changed_keys()?,
             Err(RecvTimeoutError::Disconnected) => return Ok(()),
         }
         job = jobs.recv_timeout(IDLE_INTERVAL);

@@ -5,7 +5,7 @@ use std::future::{pending, poll_fn};
 use std::rc::Rc;
 use std::time::Duration;
 
-use hub::{Errand, Hub, Lead};
+use hub::{Hub, HubRequest, LeaderView};
 
 use crate::backend::Backend;
 use crate::server::RedisServer;
@@ -21,15 +21,15 @@ pub async fn drive_hub<B: Backend>(server: Rc<RedisServer>, backend: Rc<B>) {
     });
     loop {
         let now = (server.settings.clock)();
-        let (errands, closed, deadline) = {
+        let (hub_requests, closed, deadline) = {
             let mut hub = shared_hub.hub.borrow_mut();
-            hub.step(now, || Lead::of(backend.status()));
-            (hub.take_errands(), hub.take_closed(), hub.deadline())
+            hub.step(now, || LeaderView::of(backend.status()));
+            (hub.take_requests(), hub.take_closed(), hub.deadline())
         };
         shared_hub.stepped.notify_waiters();
-        for errand in errands {
+        for hub_request in hub_requests {
             tokio::task::spawn_local(submit_hub_request(
-                errand,
+                hub_request,
                 Rc::clone(&server),
                 Rc::clone(&backend),
             ));
@@ -63,13 +63,13 @@ pub async fn drive_hub<B: Backend>(server: Rc<RedisServer>, backend: Rc<B>) {
 
 /// Submits one of the hub's requests to the node, and passes the outcome back to the hub.
 async fn submit_hub_request<B: Backend>(
-    Errand { batch, purpose }: Errand,
+    HubRequest { batch, token }: HubRequest,
     server: Rc<RedisServer>,
     backend: Rc<B>,
 ) {
     let outcome = backend.submit(batch).await;
     if let Some(shared_hub) = &server.shared_hub {
-        shared_hub.with_hub(|hub| hub.on_outcome(purpose, &outcome, (server.settings.clock)()));
+        shared_hub.with_hub(|hub| hub.on_outcome(token, &outcome, (server.settings.clock)()));
         shared_hub.progress.notify_waiters();
     }
 }

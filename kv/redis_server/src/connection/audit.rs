@@ -178,7 +178,8 @@ impl ReplyLocation {
         match *self {
             ReplyLocation::Whole => is_success(reply),
             ReplyLocation::InTransaction(at) => {
-                let parts = replies::parts(Trace::split(reply).map_or(reply, |(_, rest)| rest));
+                let parts =
+                    replies::split_array(Trace::split(reply).map_or(reply, |(_, rest)| rest));
                 parts.is_some_and(|parts| parts.get(at).is_some_and(|part| is_success(part)))
             }
             ReplyLocation::InSession(session_request, user) => {

@@ -6,7 +6,7 @@ use std::io;
 use std::rc::Rc;
 use std::task::Poll;
 
-use hub::Wish;
+use hub::SubscriptionChange;
 use messages::Operation;
 use servers::group::api::{Batch, Outcome};
 use store::arguments::Arguments;
@@ -57,15 +57,15 @@ impl<B: Backend> Connection<B> {
                 let all = Vec::from_iter(changes.map(|(_, request)| Arguments::again(request)));
                 self.check_subscription_memory(&all, adds).inspect(|_| {
                     let names = all.into_iter().flat_map(|request| request.skip(1)).collect();
-                    let wish = Wish { audience, adds, names };
-                    shared_hub.with_hub(|hub| hub.listen(&inbox, wish, now));
+                    let change = SubscriptionChange { audience, adds, names };
+                    shared_hub.with_hub(|hub| hub.change_subscriptions(&inbox, change, now));
                 })
             }
             _ => {
                 let parsed =
                     self.parse_and_check_wait(scope, request).filter(|_| !self.input.is_closed());
                 parsed.ok_or(io::ErrorKind::UnexpectedEof)?.map(|(wait, bytes)| {
-                    shared_hub.with_hub(|hub| hub.wait(Rc::clone(&inbox), wait, now));
+                    shared_hub.with_hub(|hub| hub.block_client(Rc::clone(&inbox), wait, now));
                     bytes
                 })
             }

@@ -29,7 +29,7 @@ impl<B: Backend> Connection<B> {
     /// Fetches what the batch's commands need. Fails if the client disconnects during a `WAIT`.
     async fn fetch(&mut self) -> io::Result<Fetched> {
         let needs = self.requests.required_fetches();
-        let holders = match needs.contains(&Fetch::ReplicationCount) {
+        let durable_copy_count = match needs.contains(&Fetch::ReplicationCount) {
             true => Some(self.wait_for_replication().await?),
             false => None,
         };
@@ -45,7 +45,7 @@ impl<B: Backend> Connection<B> {
         }
         let backup = self.client_session.backup.as_ref();
         let mut fetched =
-            Fetched { holders, ..Fetched::new(&needs, backend, server, backup).await };
+            Fetched { durable_copy_count, ..Fetched::new(&needs, backend, server, backup).await };
         let (node, login) = (AdminAdapter { server, backend }, &self.client_session.login);
         if needs.contains(&Fetch::Upgrade) {
             fetched.level = Some(node.execute_at_leader("raft.upgrade", [], login).await);

@@ -79,7 +79,7 @@ impl<B: Backend> Connection<B> {
         {
             return Ok(UsersFetch::Skipped(policy));
         }
-        if self.requests.is_subscription_parked() && hub::is_temporary(&outcome) {
+        if self.requests.is_subscription_parked() && hub::is_temporary_failure(&outcome) {
             return Err(io::ErrorKind::ConnectionAborted.into());
         }
         let mut error = Vec::new();

@@ -24,7 +24,12 @@ pub fn any_connected(server: &RedisServer) -> bool {
 
 /// Sends a batch's requests to the monitors. As in Redis, a transaction's commands appear with its
 /// `EXEC`, and admin commands are omitted.
-pub fn show(server: &RedisServer, client: &Client, requests: &Pipeline, traces: &Traces) {
+pub fn send_to_monitors(
+    server: &RedisServer,
+    client: &Client,
+    requests: &Pipeline,
+    traces: &Traces,
+) {
     if let Some(shared_hub) = server.shared_hub.as_ref().filter(|_| any_connected(server)) {
         let lines = format_lines((server.settings.wall)().0, client, requests, traces);
         let now = (server.settings.clock)();

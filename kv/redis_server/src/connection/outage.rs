@@ -23,7 +23,7 @@ pub struct Outage {
 impl Outage {
     /// Records the time if a batch's outcome indicates an outage.
     #[inline]
-    pub fn note(&mut self, outcome: &Outcome, server: &RedisServer) {
+    pub fn record(&mut self, outcome: &Outcome, server: &RedisServer) {
         if let Outcome::NoLeader { .. } | Outcome::Refused(_) | Outcome::Uncertain { .. } = outcome
         {
             self.last_failure = Some((server.settings.clock)());

@@ -76,7 +76,7 @@ impl<B: Backend> Connection<B> {
     /// Sends the output to the client, and reads ahead meanwhile. Returns whether it had to wait.
     pub(super) async fn write(&mut self) -> io::Result<bool> {
         let server = Rc::clone(&self.permit.server);
-        let stall = server.settings.write_stall;
+        let stall = server.settings.write_stall_timeout;
         let _counted = CounterGuard::new(&server.unsent_reply_bytes, self.output.buffer.len());
         let mut has_waited = false;
         loop {

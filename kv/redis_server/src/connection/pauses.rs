@@ -81,9 +81,12 @@ impl<B: Backend> Connection<B> {
         let (server, backend) = (Rc::clone(&self.permit.server), Rc::clone(&self.backend));
         let (client, clock) = (Rc::clone(&self.client_session.client), server.settings.clock);
         let begin = clock();
-        let wanted =
-            self.requests.iter_batch().filter_map(parse_wait_request).max_by_key(|it| it.holders);
-        let wanted = wanted.unwrap_or(WaitRequest { holders: 0, timeout: Micros(0) });
+        let wanted = self
+            .requests
+            .iter_batch()
+            .filter_map(parse_wait_request)
+            .max_by_key(|it| it.durable_copy_count);
+        let wanted = wanted.unwrap_or(WaitRequest { durable_copy_count: 0, timeout: Micros(0) });
         // A follower is not told the index of its client's write, so it uses the index of the
         // latest acknowledged write as an upper bound.
         let index = match self.client_session.last_write_index {
@@ -97,11 +100,15 @@ impl<B: Backend> Connection<B> {
         let (mut interval, end) =
             (INITIAL_POLL_INTERVAL, (wanted.timeout > Micros(0)).then(|| begin + wanted.timeout));
         loop {
-            let (holders, now) = (backend.holders(index).await.max(guaranteed), clock());
+            let (durable_copy_count, now) =
+                (backend.durable_copy_count(index).await.max(guaranteed), clock());
             let is_ended = matches!(client.suspension.get(), Suspension::Unblocked { .. })
                 || server.stopping.get();
-            if holders >= wanted.holders || is_ended || end.is_some_and(|end| now >= end) {
-                return Ok(Ok(holders));
+            if durable_copy_count >= wanted.durable_copy_count
+                || is_ended
+                || end.is_some_and(|end| now >= end)
+            {
+                return Ok(Ok(durable_copy_count));
             }
             client.suspension.set(Suspension::ByWait);
             counted.get_or_insert_with(|| CounterGuard::new(&server.suspended_clients, 1));

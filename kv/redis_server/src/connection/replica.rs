@@ -236,7 +236,7 @@ async fn send_chunks(
     server: &RedisServer,
     client: &Client,
 ) -> io::Result<()> {
-    let stall = server.settings.write_stall;
+    let stall = server.settings.write_stall_timeout;
     let mut next = loop {
         match timeout(KEEP_ALIVE_INTERVAL, parts.recv()).await {
             Ok(first) => break first,

@@ -38,7 +38,7 @@ impl<B: Backend> Connection<B> {
     pub(super) fn plan_submission(&mut self) -> Submission {
         let (server, is_traced) = (&self.permit.server, self.needs_traces());
         if !is_traced && monitors::any_connected(server) {
-            monitors::show(
+            monitors::send_to_monitors(
                 server,
                 &self.client_session.client,
                 &self.requests,
@@ -139,7 +139,7 @@ impl<B: Backend> Connection<B> {
             _ if writes => server.statistics.borrow_mut().failed_proposals += 1,
             _ => server.statistics.borrow_mut().failed_reads += 1,
         }
-        self.outage.note(&outcome, &server);
+        self.outage.record(&outcome, &server);
         Ok(outcome)
     }
 

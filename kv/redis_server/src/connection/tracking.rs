@@ -123,7 +123,7 @@ impl<B: Backend> Connection<B> {
         }
         if is_traced {
             let traces = self.take_traces(&mut outcome);
-            monitors::show(
+            monitors::send_to_monitors(
                 &self.permit.server,
                 &self.client_session.client,
                 &self.requests,

@@ -209,11 +209,11 @@ impl Transactions {
     /// Records the versions of the keys that `request` watches. `versions` is the store's reply, or
     /// `None` if there was none.
     pub fn on_versions(&mut self, request: &[u8], versions: Option<&[u8]>) {
-        let versions = versions.and_then(replies::parts);
+        let versions = versions.and_then(replies::split_array);
         let keys = Arguments::decode(request).into_iter().flat_map(|words| words.skip(1));
         let mut versions = versions.into_iter().flatten();
         for key in keys {
-            match versions.next().and_then(replies::body) {
+            match versions.next().and_then(replies::bulk_content) {
                 Some(version) => self.watched.add(self.scope.database, key, version),
                 None => self.watched.is_invalidated = true,
             }
@@ -382,7 +382,9 @@ impl Transaction {
             transactions::CHANGED => state.protocol.put_null_array(out),
             [b'-', ..] => replies::put(reply, state.protocol, out),
             reply => {
-                match replies::parts(reply).filter(|parts| parts.len() == self.commands().count()) {
+                match replies::split_array(reply)
+                    .filter(|parts| parts.len() == self.commands().count())
+                {
                     Some(parts) => self.put_replies(&parts, state, node, out),
                     None => replies.put_malformed_reply_error(info, out),
                 }

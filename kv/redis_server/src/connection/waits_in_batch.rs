@@ -16,8 +16,9 @@ impl<B: Backend> Connection<B> {
         let is_alone = requests.iter_batch().nth(1).is_none();
         let first = if is_alone { Some(0) } else { self.first_untried_command() };
         let guaranteed = self.guaranteed_copies();
-        let waits_longer =
-            |request| pauses::parse_wait_request(request).is_some_and(|it| it.holders > guaranteed);
+        let waits_longer = |request| {
+            pauses::parse_wait_request(request).is_some_and(|it| it.durable_copy_count > guaranteed)
+        };
         let first = first.into_iter().chain(requests.iter_batch().position(waits_longer)).min();
         self.requests.limit_waits(first);
     }

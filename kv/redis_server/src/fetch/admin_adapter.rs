@@ -3,10 +3,10 @@
 
 use admin::server::commands::{AdministeredNode, MembershipRestrictions, View};
 use messages::Level;
-use servers::group::admin::levels::NotRaised;
-use servers::group::admin::requests::{Done, NotDone, Order};
+use servers::group::admin::levels::RaiseLevelError;
+use servers::group::admin::requests::{AdminError, AdminSuccess, Order};
 use servers::group::api::{Snapshot, SnapshotError};
-use servers::group::health::digests::{NotVerified, Verified};
+use servers::group::health::digests::{VerifyError, VerifyOutcome};
 
 use crate::backend::Backend;
 use crate::server::RedisServer;
@@ -30,15 +30,15 @@ impl<B: Backend> AdministeredNode for AdminAdapter<'_, B> {
         self.backend.snapshot().await
     }
 
-    async fn verify(&self) -> Result<Verified, NotVerified> {
+    async fn verify(&self) -> Result<VerifyOutcome, VerifyError> {
         self.backend.verify().await
     }
 
-    async fn raise_level(&self) -> Result<Level, NotRaised> {
+    async fn raise_level(&self) -> Result<Level, RaiseLevelError> {
         self.backend.raise_level().await
     }
 
-    async fn administer(&self, order: Order) -> Result<Done, NotDone> {
-        self.backend.order(order).await
+    async fn administer(&self, order: Order) -> Result<AdminSuccess, AdminError> {
+        self.backend.administer(order).await
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use admin::Reply;
 use admin::server::backup::{Backup, Part};
 use messages::{LogIndex, Operation};
-use servers::background::pinned_snapshots::HeldSnapshot;
+use servers::background::pinned_snapshots::PinnedSnapshot;
 use servers::group::api::{Batch, NodeRefusal, Outcome, SnapshotError};
 use servers::machine::Applied;
 use states::{Micros, Time};
@@ -25,7 +25,7 @@ const CATCH_UP_TIMEOUT: Micros = Micros(10_000_000);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Result of beginning a backup.
-pub type BeginResult = Result<HeldSnapshot, BeginError>;
+pub type BeginResult = Result<PinnedSnapshot, BeginError>;
 
 /// Reason why no backup was begun.
 #[derive(Clone, Debug)]
@@ -130,8 +130,8 @@ pub async fn last_acknowledged_index<B: Backend>(
     let outcome =
         backend.submit(Batch { arrived: now, operations: vec![query], stale: None }).await;
     let Outcome::Done { replies, .. } = &outcome else { return Err(outcome) };
-    let versions = replies.first().and_then(|reply| replies::parts(reply));
-    let version = versions.and_then(|versions| replies::body(versions.first()?));
+    let versions = replies.first().and_then(|reply| replies::split_array(reply));
+    let version = versions.and_then(|versions| replies::bulk_content(versions.first()?));
     let revision = version.and_then(revision_of_absent);
     revision.map(Applied::index_of).ok_or(Outcome::Uncertain { position: None })
 }

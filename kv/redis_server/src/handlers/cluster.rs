@@ -262,7 +262,7 @@ pub fn follower_pubsub_reply(
         "numpat" => reply::integer(&mut out, 0),
         "channels" | "shardchannels" => reply::array(&mut out, 0),
         "numsub" | "shardnumsub" => {
-            let parts = replies::parts(whole)?;
+            let parts = replies::split_array(whole)?;
             reply::array(&mut out, parts.len());
             for name in parts.into_iter().step_by(2) {
                 out.extend_from_slice(name);

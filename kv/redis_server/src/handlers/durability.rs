@@ -13,7 +13,7 @@ use crate::server::client_list::Suspension;
 /// What a `WAIT` or `WAITAOF` asks for.
 pub struct WaitRequest {
     /// The required number of nodes, including the one that plays the role of Redis's master.
-    pub holders: usize,
+    pub durable_copy_count: usize,
     /// How long to wait, or zero for no limit.
     pub timeout: Micros,
 }
@@ -30,8 +30,8 @@ impl WaitRequest {
         } else {
             parse_decimal(arguments.shift()).ok_or(NOT_AN_INTEGER)?
         };
-        let holders = usize::try_from(followers).unwrap_or(0) + 1;
-        Ok(WaitRequest { holders, timeout: parse_timeout(arguments.shift())? })
+        let durable_copy_count = usize::try_from(followers).unwrap_or(0) + 1;
+        Ok(WaitRequest { durable_copy_count, timeout: parse_timeout(arguments.shift())? })
     }
 }
 
@@ -45,13 +45,19 @@ pub fn wait(state: &mut ConnectionState, call: Call) {
     if state.client.suspension.take() == (Suspension::Unblocked { with_error: true }) {
         return reply::error(call.out, "UNBLOCKED client unblocked via CLIENT UNBLOCK");
     }
-    match call.node.fetched.holders.as_ref().expect("a batch that waits counts the holders") {
-        Ok(holders) if is_waitaof => {
+    match call
+        .node
+        .fetched
+        .durable_copy_count
+        .as_ref()
+        .expect("a batch that waits counts the holders")
+    {
+        Ok(durable_copy_count) if is_waitaof => {
             reply::array(call.out, 2);
-            reply::boolean(call.out, *holders > 0);
-            reply::count(call.out, holders.saturating_sub(1));
+            reply::boolean(call.out, *durable_copy_count > 0);
+            reply::count(call.out, durable_copy_count.saturating_sub(1));
         }
-        Ok(holders) => reply::count(call.out, holders.saturating_sub(1)),
+        Ok(durable_copy_count) => reply::count(call.out, durable_copy_count.saturating_sub(1)),
         Err(outcome) => {
             let mut replies = Replies::of(Some(outcome), call.node.server);
             replies.next(OperationInfo { name: "wait", writes: false }, call.out);

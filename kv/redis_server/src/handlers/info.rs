@@ -79,8 +79,8 @@ fn server(node: &NodeAccess, _: &Status, text: &mut String) -> std::fmt::Result 
 }
 
 fn clients(node: &NodeAccess, _: &Status, text: &mut String) -> std::fmt::Result {
-    write!(text, "connected_clients:{}\r\n", node.server.connected())?;
-    write!(text, "blocked_clients:{}\r\n", node.server.blocked())?;
+    write!(text, "connected_clients:{}\r\n", node.server.connected_clients())?;
+    write!(text, "blocked_clients:{}\r\n", node.server.blocked_clients())?;
     let shared_hub = node.server.shared_hub.as_ref();
     write!(
         text,
@@ -311,7 +311,7 @@ fn raft(node: &NodeAccess, status: &Status, text: &mut String) -> std::fmt::Resu
     write!(text, "link_phase:{}\r\n", link.phase)?;
     write!(text, "link_source:{}\r\n", link.source)?;
     write!(text, "link_position:{}\r\n", link.position)?;
-    if let Some(seconds) = node.server.link.silence() {
+    if let Some(seconds) = node.server.link.seconds_since_last_feed() {
         write!(text, "link_silence_seconds:{seconds}\r\n")?;
     }
     write!(text, "raft_disk_full:{}\r\n", u8::from(full))?;
@@ -323,11 +323,11 @@ fn raft(node: &NodeAccess, status: &Status, text: &mut String) -> std::fmt::Resu
     write!(text, "raft_waiting_bytes:{}\r\n", usage.waiting.used)?;
     write!(text, "raft_uncommitted_bytes:{}\r\n", usage.uncommitted.used)?;
     write!(text, "raft_in_flight_bytes:{}\r\n", usage.in_flight.used)?;
-    write!(text, "raft_reply_bytes:{}\r\n", node.server.unsent())?;
+    write!(text, "raft_reply_bytes:{}\r\n", node.server.unsent_bytes())?;
     write!(text, "raft_members:{}\r\n", status.peers.len() + 1)?;
-    write!(text, "raft_waiting_clients:{}\r\n", node.server.waiting())?;
+    write!(text, "raft_waiting_clients:{}\r\n", node.server.waiting_clients())?;
     write!(text, "raft_refused_frames:{}\r\n", status.refused_frames)?;
-    write!(text, "raft_refused_requests:{}\r\n", node.server.refused())?;
+    write!(text, "raft_refused_requests:{}\r\n", node.server.refused_connections())?;
     // Empty unless this node leads; negative if writes wait for a majority.
     let survives = status.survives.map_or_else(String::new, |number| number.to_string());
     write!(text, "raft_survives:{survives}\r\n")?;

@@ -4,7 +4,7 @@
 use std::ops::Bound::{Included, Unbounded};
 use std::rc::Rc;
 
-use hub::Interest;
+use hub::TrackingOptions;
 use store::arguments::Arguments;
 use store::categories::{ADMIN, CONNECTION};
 use store::reply::{self, NOT_AN_INTEGER, SYNTAX_ERROR, parse_decimal};
@@ -24,7 +24,7 @@ const PREFIX_OVERHEAD_BYTES: usize = 32;
 /// The options of `CLIENT TRACKING`.
 #[derive(Default)]
 struct Options<'a> {
-    interest: Interest,
+    interest: TrackingOptions,
     prefixes: Vec<&'a [u8]>,
     is_broadcast: bool,
     opts_in: bool,
@@ -90,7 +90,7 @@ impl<'a> Options<'a> {
         Ok(Tracking { interest: self.interest, mode, prefix_bytes, ..Tracking::default() })
     }
 
-    fn add_prefixes(&mut self, before: Option<&Interest>) -> Result<(), String> {
+    fn add_prefixes(&mut self, before: Option<&TrackingOptions>) -> Result<(), String> {
         let overlap = |one: &[u8], which: &str, other: &[u8]| {
             Err(format!(
                 "ERR Prefix {} overlaps with {which} prefix {}. Prefixes for a single client must \
@@ -123,7 +123,7 @@ impl<'a> Options<'a> {
 }
 
 /// Returns a registered prefix that overlaps with `prefix`, meaning that one begins with the other.
-fn find_overlapping_prefix<'a>(interest: &'a Interest, prefix: &[u8]) -> Option<&'a [u8]> {
+fn find_overlapping_prefix<'a>(interest: &'a TrackingOptions, prefix: &[u8]) -> Option<&'a [u8]> {
     let next = interest.prefixes.range::<[u8], _>((Included(prefix), Unbounded)).next();
     interest
         .prefix_of(prefix)

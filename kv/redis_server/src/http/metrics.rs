@@ -46,7 +46,7 @@ fn add_data_metrics(page: &mut Page, server: &RedisServer, fetched: &Fetched) {
     let phase = server.memory.gauge().link.phase;
     page.gauge("raft_link", "1 for the phase of the link to another server.")
         .by("phase", Phase::NAMES.map(|(name, each)| (name, u8::from(each == phase))));
-    if let Some(silence) = server.link.silence() {
+    if let Some(silence) = server.link.seconds_since_last_feed() {
         page.gauge("raft_link_silence_seconds", "Time since the link was last fed.").is(silence);
     }
 }
@@ -64,7 +64,7 @@ fn add_limit_metrics(page: &mut Page, server: &RedisServer, status: &Status) {
 
 fn add_client_metrics(page: &mut Page, server: &RedisServer) {
     let statistics = server.statistics.borrow();
-    page.gauge("raft_clients", "Open connections of clients.").is(server.connected());
+    page.gauge("raft_clients", "Open connections of clients.").is(server.connected_clients());
     page.gauge("raft_clients_limit", "The limit of raft_clients.").is(server.max_clients());
     let all = server.clients.all();
     let count = |tls: Tls| (tls.name(), all.iter().filter(|it| it.tls.get() == tls).count());
@@ -72,8 +72,10 @@ fn add_client_metrics(page: &mut Page, server: &RedisServer) {
         .by("tls", Tls::ALL.map(count));
     page.counter("raft_plaintext_connections_total", "Connections that were accepted without TLS.")
         .is(statistics.plaintext_connections);
-    page.gauge("raft_clients_waiting", "Clients that wait for the cluster.").is(server.waiting());
-    page.gauge("raft_clients_blocked", "Clients that wait for an element.").is(server.blocked());
+    page.gauge("raft_clients_waiting", "Clients that wait for the cluster.")
+        .is(server.waiting_clients());
+    page.gauge("raft_clients_blocked", "Clients that wait for an element.")
+        .is(server.blocked_clients());
     page.counter("raft_client_received_bytes_total", "Bytes from clients.")
         .is(statistics.received_bytes);
     page.counter("raft_client_sent_bytes_total", "Bytes to clients.").is(statistics.sent_bytes);

@@ -18,7 +18,7 @@ impl AddressCache {
         let endpoints = hosts.iter().flat_map(|host| host.sentinel.iter().chain([&host.address]));
         let mut asked = BTreeMap::new();
         for (name, _) in endpoints.filter(|(name, _)| name.parse::<IpAddr>().is_err()) {
-            asked.entry(name).or_insert_with(|| dns::ask(&format!("{name}:0")));
+            asked.entry(name).or_insert_with(|| dns::resolve_async(&format!("{name}:0")));
         }
         self.0.borrow_mut().retain(|name, _| asked.contains_key(name));
         for (name, answer) in asked {

@@ -44,7 +44,7 @@ impl LinkMonitor {
     }
 
     /// Seconds since a link with a source was last fed.
-    pub fn silence(&self) -> Option<u64> {
+    pub fn seconds_since_last_feed(&self) -> Option<u64> {
         self.silence.get()
     }
 
@@ -56,7 +56,7 @@ impl LinkMonitor {
 
     fn text(&self, link: &Status) -> Option<String> {
         let state = describe(link)?;
-        Some(match self.silence() {
+        Some(match self.seconds_since_last_feed() {
             None => state,
             Some(..STALL_SECONDS) => {
                 format!("{state}. The link was last updated less than {STALL_SECONDS} s ago")

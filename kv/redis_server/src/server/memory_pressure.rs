@@ -20,14 +20,14 @@ const EXTRA_CLIENTS_UNDER_PRESSURE: usize = 64;
 
 /// A sample of the process's memory usage.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Measured {
+pub struct MemorySample {
     /// The resident memory, in bytes.
     pub resident: u64,
     /// The memory limit of the process, in bytes.
     pub allowed: u64,
 }
 
-impl Measured {
+impl MemorySample {
     /// Returns whether the measured memory use is high enough for memory pressure to begin.
     pub fn is_critical(self) -> bool {
         self.exceeds(PRESSURE_START_PERCENT)
@@ -41,7 +41,7 @@ impl Measured {
 /// Tracks whether this node, or any voter, is short of memory.
 #[derive(Default)]
 pub struct MemoryPressure {
-    last: Cell<Measured>,
+    last: Cell<MemorySample>,
     /// While under pressure: when it began, and how many clients may be connected.
     onset: Cell<Option<(Time, usize)>>,
     /// The log says that some voter is under pressure.
@@ -51,7 +51,7 @@ pub struct MemoryPressure {
 }
 
 impl MemoryPressure {
-    pub fn record_sample(&self, measured: Measured, connected: usize, now: Time) {
+    pub fn record_sample(&self, measured: MemorySample, connected: usize, now: Time) {
         self.last.set(measured);
         if measured.exceeds(if self.is_active() {
             PRESSURE_END_PERCENT
@@ -85,7 +85,7 @@ impl MemoryPressure {
     }
 
     pub fn warning(&self, now: Time) -> Option<Trouble> {
-        let ((since, _), Measured { resident, allowed }) = (self.onset.get()?, self.last.get());
+        let ((since, _), MemorySample { resident, allowed }) = (self.onset.get()?, self.last.get());
         let [resident, allowed] = [resident, allowed].map(rounded_size);
         let text = format!(
             "this node uses {resident} of its {allowed} memory limit, so writes that add data are \

@@ -20,7 +20,7 @@ pub struct ProtocolWarnings {
 
 impl ProtocolWarnings {
     /// Logs a connection that is about to be closed, or only counts it if there were too many.
-    pub fn note(&self, now: Time, from: Option<SocketAddr>, protocol: &str, request: &[u8]) {
+    pub fn record(&self, now: Time, from: Option<SocketAddr>, protocol: &str, request: &[u8]) {
         if self.window_start.get().is_none_or(|window_start| now - window_start >= WINDOW) {
             let unlogged = self.count_in_window.replace(0).saturating_sub(MAX_LOGGED_PER_WINDOW);
             if unlogged > 0 {

@@ -35,7 +35,7 @@ pub struct Settings {
     pub max_clients: usize,
     /// Time after which a client is disconnected if it reads none of its replies while the kernel's
     /// buffers are full.
-    pub write_stall: Duration,
+    pub write_stall_timeout: Duration,
     /// The rules for letting clients in.
     pub access: Access,
     /// First word of an error while no node leads.

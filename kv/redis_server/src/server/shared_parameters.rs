@@ -11,7 +11,7 @@ use super::runtime_config::{LOG_LEVEL, LOG_LEVELS, MAX_CLIENTS, Parameter};
 
 /// The parts of a process that parameters change.
 #[derive(Clone, Copy)]
-pub struct Process {
+pub struct ProcessHooks {
     /// The value of `log.level`.
     pub log_level: LevelFilter,
     /// Changes the level of the process's logger.
@@ -22,7 +22,7 @@ pub struct Process {
 }
 
 pub struct SharedParameters {
-    process: Process,
+    process: ProcessHooks,
     /// The cluster's parameters, as they were last put into effect.
     adopted: RefCell<Parameters>,
     /// `maxclients`, as far as the file descriptors allow.
@@ -32,7 +32,7 @@ pub struct SharedParameters {
 impl SharedParameters {
     pub fn new(max_clients: usize) -> SharedParameters {
         SharedParameters {
-            process: Process {
+            process: ProcessHooks {
                 log_level: LevelFilter::Info,
                 set_log_level: drop,
                 fit_clients: std::convert::identity,
@@ -46,7 +46,7 @@ impl SharedParameters {
 impl RedisServer {
     /// Sets the hooks through which parameters change the log level and the descriptor limit.
     #[must_use]
-    pub fn in_process(mut self, process: Process) -> RedisServer {
+    pub fn with_process_hooks(mut self, process: ProcessHooks) -> RedisServer {
         self.shared.process = process;
         for parameter in [LOG_LEVEL, MAX_CLIENTS] {
             self.put_into_effect(parameter, self.configured_value(parameter));

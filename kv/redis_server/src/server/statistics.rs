@@ -75,7 +75,7 @@ impl Statistics {
             let calls = self.calls(name);
             calls.count += 1;
             calls.failed += u64::from(error.is_some());
-            calls.times.note(took);
+            calls.times.record(took);
         }
         if let Some(error) = error {
             self.count_error(error);

@@ -86,7 +86,7 @@ impl RedisServer {
     /// Tells the server whether it is a standalone node that listens at all addresses. Its member's
     /// address is then a loopback address, which only clients on this host can use.
     #[must_use]
-    pub fn lacking_address(self, lacks_address: bool) -> RedisServer {
+    pub fn with_wildcard_address(self, lacks_address: bool) -> RedisServer {
         RedisServer { lacks_address, ..self }
     }
 

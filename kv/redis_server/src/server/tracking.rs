@@ -1,6 +1,6 @@
 //! A connection's `CLIENT TRACKING` and `CLIENT CACHING` settings.
 
-use hub::Interest;
+use hub::TrackingOptions;
 
 /// Which of a client's reads are tracked.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -26,7 +26,7 @@ impl TrackingMode {
 
 #[derive(Clone, Default)]
 pub struct Tracking {
-    pub interest: Interest,
+    pub interest: TrackingOptions,
     pub mode: TrackingMode,
     /// The size of the prefixes, as it counts towards their limit.
     pub prefix_bytes: usize,

@@ -92,7 +92,7 @@ impl ClusterEnvironment {
     /// Learns the cluster and its members from a listed member, if this host's node has never answered.
     fn find_members(&mut self) {
         if self.members.is_empty()
-            && let Ok(status) = status::ask(&mut self.finder.another())
+            && let Ok(status) = status::ask(&mut self.finder.new_client())
         {
             self.cluster = self.cluster.or(report::of(&status).map(|it| it.cluster));
             self.members = addresses_of(status);
@@ -107,7 +107,11 @@ impl ClusterEnvironment {
         (is_only_source && self.given.iter().any(|given| given == client.address()))
             || status_of(client).is_some_and(|status| {
                 let shared = status.members.iter().filter(|it| self.members.contains(&it.address));
-                shared.count() > 1 || fallback::continues(&status, &format!("{:016x}", archived.0))
+                shared.count() > 1
+                    || fallback::is_same_cluster_or_successor(
+                        &status,
+                        &format!("{:016x}", archived.0),
+                    )
             })
     }
 
@@ -136,7 +140,7 @@ impl ClusterEnvironment {
         let reply = client
             .call(&words)
             .map_err(|error| connection_error(client.address(), &error.to_string()))?;
-        let named = |why: &str| format!("{}: {}", client.address(), login::explained(why));
+        let named = |why: &str| format!("{}: {}", client.address(), login::with_advice(why));
         let (excerpt, now) = match reply {
             Reply::Error(text) if text == TRIMMED => return Err(ReadError::Trimmed),
             Reply::Error(text) if text == SHORT => return Err(ReadError::Short),

@@ -84,7 +84,7 @@ impl LogFollower {
     /// entries.
     pub fn on_read(&mut self, read: LogRead, entries: &[Entry], now: Duration) -> ReadOutcome {
         let Some(track) = &mut self.track else { return ReadOutcome::NoProgress };
-        let anchor = track.mark();
+        let anchor = track.entry_id();
         match (self.verified.take(), entries.first()) {
             (Some(verified), _) if verified != read.connection => return ReadOutcome::Behind,
             (Some(_), _) if read.excerpt.after != anchor.position => {
@@ -143,12 +143,12 @@ impl LogFollower {
             None => self.track = Some(LogTracker::at(full.mark, Some(full.wall_ahead), None)),
             Some(track) if track.index() > full.position().index => return ReadOutcome::NoProgress,
             Some(track) if track.index() < full.position().index => {
-                let (anchor, kind) = (track.mark(), PieceKind::Gap(track.index().next()));
+                let (anchor, kind) = (track.entry_id(), PieceKind::Gap(track.index().next()));
                 let piece = Piece { cluster: self.cluster, last: full.position(), kind };
                 self.unstored.push(UnstoredPiece { piece, anchor, excerpts: Vec::new() });
                 track.skip_to(full);
             }
-            Some(track) if track.mark() != full.mark => return ReadOutcome::OtherHistory,
+            Some(track) if track.entry_id() != full.mark => return ReadOutcome::OtherHistory,
             Some(track) => track.learn_from(full),
         }
         (self.verified, self.is_in_gap, self.short_since) = (Some(connection), false, None);

@@ -234,14 +234,14 @@ impl Maintenance {
         self.update_backup_times(&catalog, follower);
         self.fulls.retain(&catalog);
         let markers = self.note_damage(listing, &catalog);
-        let listed = catalog.fulls().map(|(full, _)| full);
+        let listed = catalog.full_backups().map(|(full, _)| full);
         self.unchecked = listed.filter(|full| self.fulls.quality(*full).is_none()).collect();
         let PruningPlan { fulls, rest, kept } =
             self.plan_pruning(&catalog, follower, environment.wall());
         let range = kept.newest_range(end).filter(|it| it.last >= end && end >= self.resumed);
         let from = range.map(|range| range.from);
         let was_restorable = mem::replace(&mut self.restorable_from, from);
-        self.newest = kept.fulls().next_back().map(|(full, _)| full);
+        self.newest = kept.full_backups().next_back().map(|(full, _)| full);
         self.hole = kept.last_hole(end).filter(|[_, last]| self.tried_hole != Some(*last));
         if self.restorable_from.is_some() {
             self.is_broken = false;

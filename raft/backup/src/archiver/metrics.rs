@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use admin::protocol::exposition::{Page, seconds};
 use admin::server::http::{self, Monitored};
-use servers::net::listen::Claimed;
+use servers::net::listen::BoundAddress;
 
 use super::maintenance::Counters;
 
@@ -21,7 +21,7 @@ impl Metrics {
     }
 
     /// Answers requests in a local task.
-    pub fn serve(self: Arc<Self>, port: Claimed) -> std::io::Result<()> {
+    pub fn serve(self: Arc<Self>, port: BoundAddress) -> std::io::Result<()> {
         tokio::task::spawn_local(http::serve(port.listen()?, self));
         Ok(())
     }

@@ -114,7 +114,7 @@ fn tell_members(cluster: &Cluster, status: &ClusterStatus, words: &[&str]) -> Ve
     let tell = |address: &str| {
         let mut node = Cluster::new(Some(address)).map_err(|failure| failure.to_string())?;
         match node.call(words).map_err(|error| error.to_string())? {
-            Reply::Error(text) => Err(login::explained(&text)),
+            Reply::Error(text) => Err(login::with_advice(&text)),
             _ => Ok(()),
         }
     };

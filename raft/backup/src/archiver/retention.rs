@@ -52,10 +52,12 @@ impl PruningPlan {
         // Keep the newest good backup, but not its log, which would grow for as long as a node is
         // missing.
         let newest_good =
-            complete.fulls().rfind(|(it, _)| known.quality(*it) == Some(Quality::Good));
+            complete.full_backups().rfind(|(it, _)| known.quality(*it) == Some(Quality::Good));
         let is_spared = |full: &Piece| newest_good.is_some_and(|((good, _), _)| good == *full);
-        let fulls =
-            listed.fulls().map(|(full, _)| full).filter(|(it, _)| is_gone(it) && !is_spared(it));
+        let fulls = listed
+            .full_backups()
+            .map(|(full, _)| full)
+            .filter(|(it, _)| is_gone(it) && !is_spared(it));
         PruningPlan {
             fulls: fulls.collect(),
             rest,

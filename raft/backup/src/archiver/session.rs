@@ -89,7 +89,7 @@ fn find_last_entry(
     }
     let entries = Entries::read(place, stored)?;
     let last = entries.last();
-    Ok(Some(match (known.as_ref().and_then(|it| entries.following(it.mark())), known) {
+    Ok(Some(match (known.as_ref().and_then(|it| entries.following(it.entry_id())), known) {
         (Some(entries), Some(mut track)) => {
             entries.iter().for_each(|entry| track.advance(entry));
             track
@@ -140,7 +140,8 @@ impl Session {
                 .and_then(|()| head.write(&place))
                 .map_err(|_| failure)?;
         }
-        let after = head.log.as_ref().map(|it| format!(", resuming after {}", it.mark().position));
+        let after =
+            head.log.as_ref().map(|it| format!(", resuming after {}", it.entry_id().position));
         log::info!("archiving to {place}{}", after.unwrap_or_default());
         log::info!("{}", retention::describe(settings.keep, environment.wall()));
         Ok(Session {

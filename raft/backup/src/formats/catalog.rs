@@ -179,7 +179,7 @@ impl Catalog {
     }
 
     /// Returns the full backups with their times.
-    pub fn fulls(&self) -> impl DoubleEndedIterator<Item = (ListedPiece, WallTime)> {
+    pub fn full_backups(&self) -> impl DoubleEndedIterator<Item = (ListedPiece, WallTime)> {
         self.fulls.iter().filter_map(|stored| match stored.0.kind {
             PieceKind::Full(time) => Some((*stored, time)),
             PieceKind::Log(_) | PieceKind::Gap(_) => None,
@@ -247,7 +247,7 @@ impl Catalog {
             last = log.last.index.min(end);
         }
         let start = self.unbroken_after(last.min(end));
-        let (_, from) = self.fulls().find(|((full, _), _)| full.last.index >= start)?;
+        let (_, from) = self.full_backups().find(|((full, _), _)| full.last.index >= start)?;
         Some(RestorableRange { from, last })
     }
 

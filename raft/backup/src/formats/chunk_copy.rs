@@ -6,19 +6,23 @@ use std::io;
 use messages::SnapshotMeta;
 use servers::group::snapshots::of_machine;
 use servers::machine::Chunks;
-use servers::storage::backup::{self, LooseFile};
+use servers::storage::backup::{self, StandaloneFile};
 use servers::storage::format::snapshot::Reader;
-use store::snapshot_scan::is_of_keys;
+use store::snapshot_scan::is_key_chunk;
 
 /// The chunks of a state without keys, and then those of the keys in its file.
 pub struct ChunkCopy {
     first: Box<dyn Chunks>,
-    reader: Result<Reader<'static, LooseFile>, String>,
+    reader: Result<Reader<'static, StandaloneFile>, String>,
 }
 
 impl ChunkCopy {
     /// Opens `file` for copying. `meta` is its metadata at the time when it was verified.
-    pub fn new(first: Box<dyn Chunks>, file: &'static LooseFile, meta: &SnapshotMeta) -> ChunkCopy {
+    pub fn new(
+        first: Box<dyn Chunks>,
+        file: &'static StandaloneFile,
+        meta: &SnapshotMeta,
+    ) -> ChunkCopy {
         let reader = match backup::read(file) {
             Ok(reader) if reader.meta() != meta => Err("it has changed meanwhile".to_owned()),
             opened => opened.map_err(|error| error.to_string()),
@@ -34,7 +38,7 @@ impl Chunks for ChunkCopy {
         }
         loop {
             match self.reader.as_mut().ok()?.next_chunk() {
-                Ok(Some(chunk)) if !of_machine(&chunk).is_some_and(is_of_keys) => {}
+                Ok(Some(chunk)) if !of_machine(&chunk).is_some_and(is_key_chunk) => {}
                 Ok(chunk) => return chunk,
                 Err(error) => self.reader = Err(error.to_string()),
             }

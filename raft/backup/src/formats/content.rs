@@ -10,16 +10,16 @@ use console::units::rounded_size;
 use messages::{ClusterId, LogPosition, SnapshotMeta};
 use migration::files;
 use servers::group::apply::sessions::Sessions;
-use servers::group::snapshots::{Replicated, all_chunks, restore_by};
+use servers::group::snapshots::{ReplicatedState, all_chunks, restore_with};
 use servers::machine::{Chunks, StateMachine};
 use servers::storage::OpenError;
 use servers::storage::application::Application;
-use servers::storage::backup::{self, LooseFile};
+use servers::storage::backup::{self, StandaloneFile};
 use store::Store;
 use store::snapshot_scan::Passed;
 
 use super::chunk_copy::ChunkCopy;
-use crate::output::unchanged;
+use crate::output::with_unchanged_note;
 use crate::ownership;
 use crate::selection::keys::Selection;
 use crate::storage::place::Place;
@@ -41,14 +41,14 @@ pub struct Content {
     /// What the backup covers.
     pub meta: SnapshotMeta,
     /// The store and the clients' sessions.
-    pub replicated: Replicated<Store>,
+    pub replicated: ReplicatedState<Store>,
     /// The place to which that cluster was archived, if that is known.
     pub archive: Option<String>,
     /// A summary of the keys that were left in `file` instead of being loaded into the store.
     passed: Passed,
-    file: Option<LooseFile>,
+    file: Option<StandaloneFile>,
     /// Replaces `file` once chunks are copied from it. It then stays open until the process exits.
-    copied: Option<&'static LooseFile>,
+    copied: Option<&'static StandaloneFile>,
 }
 
 /// A backup, every byte of which has been verified.
@@ -64,10 +64,11 @@ impl CheckedBackup {
     /// name.
     pub fn open(path: &Path, keys: KeyLocation) -> Result<(CheckedBackup, String), Failure> {
         if let Some(remote) = Place::from_remote_backup_path(path) {
-            let (file, name) = (remote.find_and_open().map_err(unchanged)?, remote.to_string());
+            let (file, name) =
+                (remote.find_and_open().map_err(with_unchanged_note)?, remote.to_string());
             return Ok((CheckedBackup::read(file, &name, keys)?, name));
         }
-        let (file, name) = files::open(path).map_err(unchanged)?;
+        let (file, name) = files::open(path).map_err(with_unchanged_note)?;
         let file = if files::is_piped(path) { spool(file, &name)? } else { file };
         Ok((CheckedBackup::read(file, &name, keys)?, name))
     }
@@ -77,19 +78,21 @@ impl CheckedBackup {
         let mut progress = Progress::default();
         progress.begin(&format!("checking {name}"));
         let show = |size| progress.show(|| format!("checking {name}: {}", rounded_size(size)));
-        CheckedBackup::check(LooseFile::new(file, name.to_owned()), name, keys, show)
+        CheckedBackup::check(StandaloneFile::new(file, name.to_owned()), name, keys, show)
     }
 
     /// Like [`read`](CheckedBackup::read), but reports the number of bytes verified so far to
     /// `show`.
     pub fn check(
-        mut file: LooseFile,
+        mut file: StandaloneFile,
         name: &str,
         keys: KeyLocation,
         show: impl FnMut(u64),
     ) -> Result<CheckedBackup, Failure> {
         let failed = |error| match error {
-            OpenError::Damaged(damage) => unchanged(Failure::new(exit::DATA, damage.to_string())),
+            OpenError::Damaged(damage) => {
+                with_unchanged_note(Failure::new(exit::DATA, damage.to_string()))
+            }
             other => other.into(),
         };
         let Some(application) = backup::take_label(&mut file).map_err(failed)? else {
@@ -148,7 +151,7 @@ impl Content {
     pub fn complete(
         cluster: ClusterId,
         meta: SnapshotMeta,
-        replicated: Replicated<Store>,
+        replicated: ReplicatedState<Store>,
         name: &str,
         complete: Option<LogPosition>,
     ) -> Result<Content, Failure> {
@@ -168,14 +171,14 @@ impl Content {
     pub fn unchecked(
         cluster: ClusterId,
         meta: SnapshotMeta,
-        replicated: Replicated<Store>,
+        replicated: ReplicatedState<Store>,
     ) -> Content {
         let (archive, passed, file, copied) = Default::default();
         Content { cluster, meta, replicated, archive, passed, file, copied }
     }
 
     fn check(
-        file: LooseFile,
+        file: StandaloneFile,
         name: &str,
         keys: KeyLocation,
         mut show: impl FnMut(u64),
@@ -183,7 +186,7 @@ impl Content {
         let (mut passed, mut size) = (Passed::default(), 0);
         let mut replicated = (Store::new(), Sessions::default());
         let read = backup::read(&file).and_then(|mut reader| {
-            restore_by(&mut reader, &mut replicated, |store, chunk| {
+            restore_with(&mut reader, &mut replicated, |store, chunk| {
                 size += chunk.len() as u64;
                 show(size);
                 if keys == KeyLocation::InFile {
@@ -208,7 +211,10 @@ impl Content {
             Err(OpenError::Damaged(damage)) => {
                 let text = match &backup::beginning(&file, 512).unwrap_or_default()[..] {
                     [b'R', b'S', b'N', b'P', ..] => damage.to_string(),
-                    head => format!("{name} is not a backup: {}", files::other_kind(head)),
+                    head => format!(
+                        "{name} is not a backup: {}",
+                        files::describe_unsupported_file(head)
+                    ),
                 };
                 Err(Failure::new(exit::DATA, format!("{text}. Nothing was changed")))
             }
@@ -263,7 +269,7 @@ impl Content {
 }
 
 /// Returns the deep digest of a state, including the keys that were not loaded into its store.
-pub fn deep_digest((store, sessions): &mut Replicated<Store>, passed: &Passed) -> u64 {
+pub fn deep_digest((store, sessions): &mut ReplicatedState<Store>, passed: &Passed) -> u64 {
     sessions.digest_steps(false).fold(passed.deep_digest(store), u64::wrapping_add)
 }
 

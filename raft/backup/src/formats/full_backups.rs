@@ -49,7 +49,7 @@ impl FullBackups {
     /// Forgets the files that no longer exist. Ignores an empty listing, which may be a failed
     /// request.
     pub fn retain(&mut self, listed: &Catalog) {
-        let names = Vec::from_iter(listed.fulls().map(|((full, _), _)| full.name()));
+        let names = Vec::from_iter(listed.full_backups().map(|((full, _), _)| full.name()));
         self.0.retain(|name, _| names.is_empty() || names.contains(name));
     }
 }

@@ -128,7 +128,7 @@ impl LogTracker {
         track
     }
 
-    pub fn mark(&self) -> EntryId {
+    pub fn entry_id(&self) -> EntryId {
         EntryId { position: LogPosition::new(self.index, self.term), time: LogTime(self.time) }
     }
 
@@ -139,7 +139,7 @@ impl LogTracker {
     /// Returns the cursor at the last entry, or `None` until a full backup or an entry has supplied
     /// the wall-clock time.
     pub fn cursor(&self) -> Option<Cursor> {
-        Some(Cursor { mark: self.mark(), wall_ahead: self.wall_ahead? })
+        Some(Cursor { mark: self.entry_id(), wall_ahead: self.wall_ahead? })
     }
 
     /// Advances to the next entry.

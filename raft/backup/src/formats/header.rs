@@ -2,7 +2,7 @@
 
 use console::exit::Failure;
 use messages::ClusterId;
-use servers::storage::backup::{self, LooseFile};
+use servers::storage::backup::{self, StandaloneFile};
 
 use super::timeline::Cursor;
 use crate::storage::place::Place;
@@ -25,7 +25,7 @@ impl Header {
     pub fn read(file: &Place, size: u64) -> Result<Header, Failure> {
         let name = file.to_string();
         let bytes = file.read_start(size.min(MAX_HEADER_BYTES))?;
-        let mut start = LooseFile::new(spool(&bytes[..], &name)?, name);
+        let mut start = StandaloneFile::new(spool(&bytes[..], &name)?, name);
         backup::take_label(&mut start)?;
         let reader = backup::read(&start)?;
         Ok(Header { cluster: reader.cluster(), last: Cursor::after(reader.meta()) })

@@ -18,7 +18,7 @@ use console::{logging, text, units};
 use jiff::SignedDuration;
 use messages::Contact;
 use servers::os::clock;
-use servers::storage::backup::{self, Growth, LooseFile};
+use servers::storage::backup::{self, GrowingSize, StandaloneFile};
 
 use super::comparison::{self, Comparison};
 use crate::formats::content::{CheckedBackup, KeyLocation};
@@ -208,9 +208,9 @@ fn download(
             format!("{} % of {}", checked.min(size) * 100 / size, units::rounded_size(size))
         });
     };
-    let growth = Arc::new(Growth::default());
+    let growth = Arc::new(GrowingSize::default());
     let reader = file.try_clone().map_err(|error| target.failed(&error))?;
-    let reader = LooseFile::growing(reader, name.to_owned(), Arc::clone(&growth));
+    let reader = StandaloneFile::growing(reader, name.to_owned(), Arc::clone(&growth));
     thread::scope(|scope| {
         let (parts, received) = mpsc::sync_channel(MAX_QUEUED_PARTS);
         let receiving = scope.spawn(|| receive(cluster, size, parts));
@@ -228,7 +228,7 @@ fn write(
     mut file: &File,
     parts: Receiver<Vec<u8>>,
     members: &[Contact],
-    growth: &Growth,
+    growth: &GrowingSize,
 ) -> io::Result<()> {
     let mut size = 0;
     let written = parts.into_iter().try_for_each(|mut part| {
@@ -236,15 +236,15 @@ fn write(
             backup::add_contacts(&mut part, members);
         }
         size += part.len() as u64;
-        file.write_all(&part).map(|()| growth.tell(size))
+        file.write_all(&part).map(|()| growth.publish(size))
     });
-    growth.tell(Growth::ENDED);
+    growth.publish(GrowingSize::ENDED);
     written
 }
 
-fn keep_synced(target: &Target, growth: &Growth) -> Result<(), Failure> {
+fn keep_synced(target: &Target, growth: &GrowingSize) -> Result<(), Failure> {
     let mut synced = 0;
-    while synced != Growth::ENDED {
+    while synced != GrowingSize::ENDED {
         synced = growth.wait_for(synced + SYNC_INTERVAL_BYTES);
         target.sync()?;
     }

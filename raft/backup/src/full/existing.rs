@@ -7,7 +7,7 @@ use console::exit::{self, Failure};
 use super::scheduled::ScheduledBackup;
 use crate::formats::catalog::History;
 use crate::formats::head::Head;
-use crate::output::{unchanged, with_sentence};
+use crate::output::{with_sentence, with_unchanged_note};
 use crate::storage::place::{Listing, Place};
 
 /// Maximum number of backups that are tried, since each failure is retried for some seconds.
@@ -83,5 +83,5 @@ fn unreadable_backups_error(place: &Place, cause: Failure) -> Failure {
         true => "If they are encrypted, check the password. If they are damaged, move them away",
         false => "If they are damaged, move them away",
     };
-    unchanged(with_sentence(Failure::new(cause.code(), text), advice))
+    with_unchanged_note(with_sentence(Failure::new(cause.code(), text), advice))
 }

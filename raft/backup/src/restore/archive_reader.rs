@@ -64,7 +64,7 @@ impl Archive {
         let end = catalog.end().max(LogIndex(head.as_ref().map_or(0, |head| head.index)));
         if listing.is_empty() && place.is_remote {
             return Err(place.empty_listing_error());
-        } else if catalog.fulls().next().is_none() {
+        } else if catalog.full_backups().next().is_none() {
             return Err(data_error(match head.and_then(|head| head.fulls.newest()) {
                 Some(lost) => format!("{place} has no full backup: {} is missing", lost.name()),
                 None => format!("{place} has no full backup: it is missing, or not done yet"),
@@ -161,7 +161,7 @@ impl Archive {
                 .name();
         let track = self.head.as_ref().and_then(|head| head.log.as_ref());
         let later = self.catalog.log_after(last).map(|(next, _)| next.last);
-        if later.or(track.map(|it| it.mark().position)).is_none_or(|later| later.term != term) {
+        if later.or(track.map(|it| it.entry_id().position)).is_none_or(|later| later.term != term) {
             name = name.replace(&format!("-{term}-from"), "-*-from");
         }
         data_error(format!(
@@ -175,7 +175,7 @@ impl Archive {
         let (file, position) = (self.place.join(Head::NAME), last.position());
         let lost = || data_error(format!("{file} is missing or damaged, so the end is unknown"));
         let head = self.head.as_ref().ok_or_else(lost)?;
-        let recorded = head.log.as_ref().map(|track| track.mark());
+        let recorded = head.log.as_ref().map(|track| track.entry_id());
         if recorded.is_some_and(|it| it.position.index == position.index && it != last.mark) {
             return Err(data_error(format!("{file} is of another history than entry {position}")));
         }

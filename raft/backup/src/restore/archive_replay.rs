@@ -4,7 +4,7 @@
 use console::exit::{self, Failure};
 use console::progress::Progress;
 use messages::{Entry, LogIndex, LogPosition};
-use servers::lifecycle::offline_replay::Survivor;
+use servers::lifecycle::offline_replay::ReplayedNode;
 use states::WallTime;
 use store::Store;
 use store::snapshot_scan::Passed;
@@ -37,8 +37,8 @@ struct LogStretch {
 /// Returns the stretches in which the log may cross the time `at`. Unless the clocks were set back
 /// across it, a stretch crosses it once if it lies between the two backups, and otherwise never.
 fn stretches(catalog: &Catalog, setbacks: &[ClockSetback], at: WallTime) -> Vec<LogStretch> {
-    let starts = catalog.fulls().map(|((full, _), time)| (full.last.index, time));
-    let pairs = catalog.fulls().zip(starts.skip(1).chain([(END_OF_LOG, END_OF_TIME)]));
+    let starts = catalog.full_backups().map(|((full, _), time)| (full.last.index, time));
+    let pairs = catalog.full_backups().zip(starts.skip(1).chain([(END_OF_LOG, END_OF_TIME)]));
     let searched = pairs.filter_map(|((full, begins), (last, ends))| {
         let is_doubtful = setbacks.iter().any(|it| it.may_cross(at, full.0.last.index, last));
         let is_between = begins <= at && at < ends;
@@ -49,7 +49,7 @@ fn stretches(catalog: &Catalog, setbacks: &[ClockSetback], at: WallTime) -> Vec<
 
 /// Applies entries to the state of a full backup.
 struct Replay {
-    survivor: Option<Survivor<Store>>,
+    survivor: Option<ReplayedNode<Store>>,
     /// The last entry of the full backup.
     first: LogPosition,
     /// The last entry at which no import was under way.
@@ -64,7 +64,7 @@ impl Replay {
         let (cursor, mut progress) = (Cursor::after(&full.meta), Progress::default());
         progress.begin("replaying the log");
         let (complete, simultaneous) = (cursor.position(), cursor.position().index);
-        let survivor = Some(Survivor { meta: full.meta, state: full.replicated });
+        let survivor = Some(ReplayedNode { meta: full.meta, state: full.replicated });
         (Replay { survivor, first: complete, complete, simultaneous, progress }, cursor)
     }
 }
@@ -182,7 +182,12 @@ impl Archive {
             self.is_unverified(*full)
                 && self.catalog.substitutes_for(full.0).any(|earlier| !self.is_unverified(earlier))
         };
-        self.catalog.fulls().map(|(full, _)| full).filter(is_replaceable).map(|it| it.0).collect()
+        self.catalog
+            .full_backups()
+            .map(|(full, _)| full)
+            .filter(is_replaceable)
+            .map(|it| it.0)
+            .collect()
     }
 
     fn replay_once(&mut self, until: Option<Until>) -> Result<State, Failure> {
@@ -202,7 +207,7 @@ impl Archive {
         let cluster =
             self.catalog.furthest_piece().map(|(piece, _)| piece.cluster).unwrap_or_default();
         let Replay { survivor, first, complete, simultaneous, .. } = replay;
-        let Survivor { meta, state } = survivor.expect("no step has failed");
+        let ReplayedNode { meta, state } = survivor.expect("no step has failed");
         let (last, name) = (Cursor::after(&meta), format!("{} as of {}", self.place, time(moment)));
         let mut content = Content::complete(cluster, meta, state, &name, Some(complete))?;
         content.archive = Some(self.place.to_string());
@@ -250,7 +255,7 @@ impl Archive {
         };
         let (mut crossings, stretches) =
             (TimeCrossings::of(at), stretches(&self.catalog, &setbacks, at));
-        let begins = self.catalog.fulls().next().map_or(END_OF_TIME, |(_, time)| time);
+        let begins = self.catalog.full_backups().next().map_or(END_OF_TIME, |(_, time)| time);
         crossings.record_lost(WallTime(0), begins, &self.too_early_error(Some(Until::Time(at))));
         let is_certain =
             crossings.is_empty() && matches!(&stretches[..], [only] if !only.is_doubtful);
@@ -307,7 +312,7 @@ impl Archive {
 
     fn too_early_error(&self, until: Option<Until>) -> Failure {
         let (place, until) = (&self.place, describe_until(until));
-        data_error(match self.catalog.fulls().next() {
+        data_error(match self.catalog.full_backups().next() {
             Some(((first, _), at)) => {
                 format!("{until} is too early: {place} begins with {} at {}", first.last, time(at))
             }

@@ -64,8 +64,12 @@ impl Archive {
         let is_earlier = |((full, _), at): &(ListedPiece, _)| {
             since.is_some_and(|since| !since.is_before((full.last, *at)))
         };
-        let first =
-            self.catalog.fulls().take_while(is_earlier).last().or(self.catalog.fulls().next());
+        let first = self
+            .catalog
+            .full_backups()
+            .take_while(is_earlier)
+            .last()
+            .or(self.catalog.full_backups().next());
         let (mut next, mut range, mut damage) = (first.map(|it| it.0), None::<VerifiedRange>, None);
         while let Some(full @ (piece, _)) = next {
             match self
@@ -154,14 +158,14 @@ impl Archive {
 
     /// Returns whether pruning would have left a full backup in place, but not its log.
     fn is_spared(&self, full: ListedPiece) -> bool {
-        let mut all = self.catalog.fulls().map(|(it, _)| it);
+        let mut all = self.catalog.full_backups().map(|(it, _)| it);
         all.next() == Some(full)
             && !self.is_unverified(full)
             && all.next().is_some_and(|next| self.is_unverified(next))
     }
 
     fn full_after(&self, index: LogIndex) -> Option<ListedPiece> {
-        self.catalog.fulls().map(|(full, _)| full).find(|(full, _)| full.last.index > index)
+        self.catalog.full_backups().map(|(full, _)| full).find(|(full, _)| full.last.index > index)
     }
 }
 

@@ -120,12 +120,13 @@ impl Contents {
     }
 
     fn reaches(&self, backup: &Backup, index: LogIndex) -> bool {
-        let archived = self.head.as_ref().and_then(|head| head.log.as_ref()).map(LogTracker::mark);
+        let archived =
+            self.head.as_ref().and_then(|head| head.log.as_ref()).map(LogTracker::entry_id);
         reaches(backup.last.mark, index, archived)
     }
 
     /// Returns the last entry that was archived, whether or not it can be restored.
-    pub(super) fn archived(&self) -> LogIndex {
+    pub(super) fn last_archived(&self) -> LogIndex {
         match &self.archive {
             Some(Ok(archive)) => archive.end,
             _ => LogIndex(self.head.as_ref().map_or(0, |head| head.index)),
@@ -135,7 +136,7 @@ impl Contents {
     /// Returns the backup that has the newest state, if that includes all that was archived.
     fn backup_to_restore(&self) -> Option<Backup> {
         let NewestState::Backup(backup) = self.newest()? else { return None };
-        self.reaches(&backup, self.archived()).then_some(backup)
+        self.reaches(&backup, self.last_archived()).then_some(backup)
     }
 
     /// Returns the error of an unreadable backup whose name is later than `time`, if there is one.
@@ -243,8 +244,8 @@ impl Contents {
 }
 
 /// Returns whether a backup includes the archive's entry at `index`, or the entry that replaced it.
-/// `archived` is the archive's last entry. Index and log time rise together, unless the cluster was
-/// rolled back between the two, in which case the time decides.
+/// `last_archived` is the archive's last entry. Index and log time rise together, unless the
+/// cluster was rolled back between the two, in which case the time decides.
 fn reaches(backup: EntryId, index: LogIndex, archived: Option<EntryId>) -> bool {
     match archived {
         Some(last) if backup.position.index > last.position.index && backup.time < last.time => {

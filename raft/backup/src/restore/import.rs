@@ -12,15 +12,15 @@ use console::exit::{self, Failure};
 use console::progress::Progress;
 use console::text;
 use messages::Level;
-use migration::dry_run_store::Rehearsal;
-use migration::files::{self, Drops, Files, Put, Summary, Users};
+use migration::dry_run_store::DryRunStore;
+use migration::files::{self, AllowedDrops, Files, RequestSink, Summary, Users};
 use migration::link::{Error, Link, Status};
 use store::arguments::Arguments;
 use store::dump;
 
 use super::source::{self, Source};
 use crate::formats::content::KeyLocation;
-use crate::output::{unchanged, with_sentence};
+use crate::output::{with_sentence, with_unchanged_note};
 use crate::ownership;
 use crate::selection::keys::Selection;
 use crate::selection::until::Until;
@@ -37,7 +37,7 @@ pub struct Settings<'a> {
     /// The ACL file with the users of Redis.
     pub users: Option<&'a Path>,
     /// The unsupported kinds of data that may be left out.
-    pub drops: &'a Drops,
+    pub drops: &'a AllowedDrops,
     /// For [`load_all`]: removes the data that the cluster holds, instead of failing.
     pub replace: bool,
     /// For [`merge_keys`]: replaces keys that exist.
@@ -118,13 +118,13 @@ pub fn merge_keys(
     let source = source::open(settings.file, settings.until, KeyLocation::InStore)?;
     if settings.keep_ttl && matches!(source, Source::Redis(_)) {
         let text = "--keep-ttl needs a backup, an archive or a data directory";
-        return Err(unchanged(Failure::new(exit::USAGE, text)).into());
+        return Err(with_unchanged_note(Failure::new(exit::USAGE, text)).into());
     }
     let (state, _) = source::select(source, None, settings.drops, Some(selection))?;
     let (store, name) = (&state.content.replicated.0, text::plain(&state.name));
     if dump::keys(store).next().is_none() {
         let text = format!("no key in {name} {selection}");
-        return Err(unchanged(Failure::new(exit::FAILED, text)).into());
+        return Err(with_unchanged_note(Failure::new(exit::FAILED, text)).into());
     }
     let moment = settings.keep_ttl.then_some((state.moment.0 / 1_000).cast_signed());
     let summary = merging::merge(store, cluster, settings, moment)?;
@@ -141,17 +141,24 @@ fn open(settings: &Settings) -> Result<(Source, Option<Users>), Failure> {
         Source::Redis(files)
             if settings.replace && is_lasting && !files::is_piped(settings.file) =>
         {
-            let mut rehearsal = Rehearsal::at(Level::NEWEST);
-            read(files, "checking", settings.drops, &mut |_, words| rehearsal.code(words))
-                .map_err(|error| unchanged(failure(error)))?;
+            let mut dry_run_store = DryRunStore::at_level(Level::NEWEST);
+            read(files, "checking", settings.drops, &mut |_, words| {
+                dry_run_store.apply_script_request(words)
+            })
+            .map_err(|error| with_unchanged_note(failure(error)))?;
             Ok((open()?, users))
         }
         source => Ok((source, users)),
     }
 }
 
-fn read(files: Files, doing: &str, drops: &Drops, put: Put) -> anyhow::Result<Summary> {
-    let (doing, gauge) = (format!("{doing} {}", text::plain(files.name())), files.gauge());
+fn read(
+    files: Files,
+    doing: &str,
+    drops: &AllowedDrops,
+    put: RequestSink,
+) -> anyhow::Result<Summary> {
+    let (doing, gauge) = (format!("{doing} {}", text::plain(files.name())), files.progress());
     let (mut progress, mut count) = (Progress::default(), 0);
     progress.begin(&doing);
     files.requests(drops, &mut |database, words| {
@@ -168,7 +175,7 @@ fn read(files: Files, doing: &str, drops: &Drops, put: Put) -> anyhow::Result<Su
 fn begin(link: &mut Link, before: &Status, name: &str, replaces: bool) -> Result<Status, Failure> {
     let source = &name[name.ceil_char_boundary(name.len().saturating_sub(512))..];
     let begun = match before.is_partial && before.source == source {
-        true => link.again(before.run),
+        true => link.restart_full_copy(before.run),
         false => link.begin(source, replaces),
     };
     begun.map_err(|error| match error {
@@ -182,7 +189,12 @@ fn begin(link: &mut Link, before: &Status, name: &str, replaces: bool) -> Result
 }
 
 /// Sends all data of the source through the link, and returns a summary.
-fn load(link: &mut Link, begun: &Status, source: Source, drops: &Drops) -> anyhow::Result<String> {
+fn load(
+    link: &mut Link,
+    begun: &Status,
+    source: Source,
+    drops: &AllowedDrops,
+) -> anyhow::Result<String> {
     let mut feeder = link.feeder(begun)?;
     let mut put = |database, words: &[&[u8]]| Ok(feeder.push(database, words)?);
     let summary = match source {
@@ -238,7 +250,7 @@ pub fn add_users(cluster: &mut Cluster, users: &Users) -> Result<(), String> {
         };
         for reply in replies {
             if let Reply::Error(error) = reply {
-                return Err(login::explained(&error));
+                return Err(login::with_advice(&error));
             }
         }
     }

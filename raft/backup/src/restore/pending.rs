@@ -21,8 +21,8 @@ use messages::{ClusterId, Level, NodeKind};
 use runtime::{Restore, takeover};
 use servers::group::api::Trouble;
 use servers::lifecycle::bootstrap::{self, Bootstrapper};
-use servers::lifecycle::takeover::{Marks, Plan};
-use servers::lifecycle::{Creation, creation, directory, offline_replay};
+use servers::lifecycle::takeover::{Plan, TakeoverState};
+use servers::lifecycle::{CreateParameters, creation, directory, offline_replay};
 use servers::storage::{self, DirectoryDisk, Disk, Identity, Options, Superblock, WalError};
 use store::Store;
 
@@ -38,7 +38,7 @@ const UNDER_WAY: &str = "restore-under-way";
 const SUCCESSOR_PREFIX: &str = "restored-";
 
 /// A restore that waits for the other members.
-pub struct Pending {
+pub struct PendingRestore {
     /// The state; `None` at a witness.
     content: Option<Content>,
     file: File,
@@ -46,12 +46,12 @@ pub struct Pending {
     pinned: Option<ClusterId>,
 }
 
-impl Pending {
+impl PendingRestore {
     /// Continues the restore in a node's directory, if there is one, and adjusts `config` to match.
-    pub fn resume(config: &mut Config) -> anyhow::Result<Option<Pending>> {
+    pub fn resume(config: &mut Config) -> anyhow::Result<Option<PendingRestore>> {
         let data = &config.data;
         let found = match [PENDING, UNDER_WAY].into_iter().find(|name| data.join(name).exists()) {
-            Some(name) => Pending::open(data, name, config.kind(), config.pinned())?,
+            Some(name) => PendingRestore::open(data, name, config.kind(), config.pinned())?,
             None => None,
         };
         if found.is_some() {
@@ -67,13 +67,13 @@ impl Pending {
         name: &str,
         kind: NodeKind,
         pinned: Option<ClusterId>,
-    ) -> anyhow::Result<Option<Pending>> {
+    ) -> anyhow::Result<Option<PendingRestore>> {
         let (mut disk, path) = (DirectoryDisk::open(data)?, data.join(name));
         let shown = path.display().to_string();
         let failed = || format!("cannot restore {shown}");
         let names = disk.list().with_context(failed)?;
         if name == UNDER_WAY && names.iter().any(|name| name == storage::superblock::FILE) {
-            bootstrap::void_ticket(&mut disk)?;
+            bootstrap::remove_ticket(&mut disk)?;
             remove_staged(data).with_context(failed)?;
             return Ok(None);
         }
@@ -99,7 +99,7 @@ impl Pending {
         if name == PENDING {
             if storage::is_half_quarantined(data) || names.iter().any(|name| storage::is_ours(name))
             {
-                bootstrap::void_ticket(&mut disk)?;
+                bootstrap::remove_ticket(&mut disk)?;
                 let quarantined = storage::quarantine_locked(data)?;
                 log::warn!(
                     "the data from before the restore is in {}; delete it when you no longer need it",
@@ -109,17 +109,17 @@ impl Pending {
             let superseding = content.iter().filter(|content| supersedes_source(content));
             let old = superseding.flat_map(|content| &content.meta.membership.contacts);
             let old_hosts = old.map(|it| it.client.clone()).filter(|it| !it.is_empty()).collect();
-            takeover::write_marks(data, Marks { old_hosts, ..Marks::default() })?;
+            takeover::write_marks(data, TakeoverState { old_hosts, ..TakeoverState::default() })?;
             let renamed = fs::rename(&path, &under_way);
             renamed.and_then(|()| storage::sync_directory(data)).with_context(failed)?;
         }
-        Ok(Some(Pending { content, file, path: under_way.display().to_string(), pinned }))
+        Ok(Some(PendingRestore { content, file, path: under_way.display().to_string(), pinned }))
     }
 
     /// Adds the state to the node's bootstrap offer. Returns the function that fills the directory
     /// once all members agree.
     pub fn offer(self, bootstrapper: &mut Bootstrapper, data: &Path) -> Restore {
-        let (Pending { mut content, file, path, pinned }, data) = (self, data.to_owned());
+        let (PendingRestore { mut content, file, path, pinned }, data) = (self, data.to_owned());
         let state = content.as_ref().map_or_else(|| "as a witness".to_owned(), describe);
         let advice = format!(
             "Every member needs the same `raft restore`. To join a running cluster instead, delete \
@@ -142,7 +142,7 @@ impl Pending {
                     admin::server::audit::restored(meta.position.index);
                 }
                 None => {
-                    let new = Creation {
+                    let new = CreateParameters {
                         identity: identity.clone(),
                         level: Level::NEWEST,
                         replaces: None,

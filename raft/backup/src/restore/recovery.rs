@@ -9,9 +9,9 @@ use admin::protocol::archives::ArchiveStatus;
 use console::exit::{self, Failure};
 use console::progress::Progress;
 use messages::{ClusterId, LogPosition, NodeKind};
-use servers::lifecycle::offline_replay::{self, Survivor};
+use servers::lifecycle::offline_replay::{self, ReplayedNode};
 use servers::storage::application::Application;
-use servers::storage::{self, Damage, DirectoryDisk, OpenError, Reach, Verdict};
+use servers::storage::{self, Damage, DirectoryDisk, OpenError, ReadExtent, Verdict};
 use states::WallTime;
 use store::Store;
 
@@ -22,7 +22,7 @@ use super::state::State;
 use crate::formats::content::Content;
 use crate::formats::partial_imports::PartialImports;
 use crate::formats::timeline::{Cursor, TimeCrossings};
-use crate::output::unchanged;
+use crate::output::with_unchanged_note;
 use crate::ownership;
 use crate::selection::until::{Until, time};
 
@@ -114,7 +114,7 @@ impl SurvivingNode<'_> {
         ArchiveStatus::stored_in(self.directory).map(|report| report.place)
     }
 
-    fn replay(&self) -> Result<Survivor<Store>, Failure> {
+    fn replay(&self) -> Result<ReplayedNode<Store>, Failure> {
         let (until, mut progress) = (self.until.map(|until| until.index), Progress::default());
         progress.begin("replaying the log");
         let read = |directory, until| {
@@ -139,10 +139,10 @@ impl SurvivingNode<'_> {
 
     /// Replays the log, and fails if it ends within an import.
     pub fn complete_content(&self) -> Result<Content, Failure> {
-        let (Survivor { meta, state }, name) =
+        let (ReplayedNode { meta, state }, name) =
             (self.replay()?, self.directory.display().to_string());
         let before = self.imports.iter().copied().rfind(|before| *before < meta.position);
-        Content::complete(self.cluster, meta, state, &name, before).map_err(unchanged)
+        Content::complete(self.cluster, meta, state, &name, before).map_err(with_unchanged_note)
     }
 }
 
@@ -153,7 +153,7 @@ fn inspect_directory(
     let disk = DirectoryDisk::open_read_only(directory)?;
     let mut progress = Progress::default();
     progress.begin(&format!("checking {}", directory.display()));
-    let mut found = storage::inspect_from(&disk, Reach::Oldest)?;
+    let mut found = storage::inspect_from(&disk, ReadExtent::Oldest)?;
     let owner = ownership::of(&disk, &found);
     found.drop_detached_entries();
     let mut last = found.snapshot.as_ref().map(Cursor::after);
@@ -336,7 +336,7 @@ fn most_complete<'a>(
 ) -> Result<&'a SurvivingNode<'a>, Failure> {
     let (directory, last) = (survivors[0].directory.display(), survivors[0].last);
     if let Some(ambiguity) = survivors.iter().find_map(|node| node.ambiguity.clone()) {
-        return Err(unchanged(ambiguity));
+        return Err(with_unchanged_note(ambiguity));
     }
     let Some(until) = until else {
         require_intact(survivors[0])?;

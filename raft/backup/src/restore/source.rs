@@ -5,14 +5,14 @@ use std::path::Path;
 use console::exit::{self, Failure};
 use console::progress::Progress;
 use messages::{ClusterId, Level, LogIndex, LogPosition, LogTime, SnapshotMeta, Term};
-use migration::files::{Drops, Files, Users};
+use migration::files::{AllowedDrops, Files, Users};
 use servers::group::apply::sessions::Sessions;
 
 use super::state::{State, now};
 use super::survey::Survey;
 use super::{data_directory, recovery};
 use crate::formats::content::{CheckedBackup, Content, KeyLocation};
-use crate::output::{count_with_noun, unchanged};
+use crate::output::{count_with_noun, with_unchanged_note};
 use crate::selection::keys::Selection;
 use crate::selection::until::Until;
 use crate::storage::place::Place;
@@ -29,8 +29,10 @@ pub enum Source {
 /// Opens the source at `path`. If a log is replayed, the keys are always loaded into the store,
 /// regardless of `keys`.
 pub fn open(path: &Path, until: Option<Until>, keys: KeyLocation) -> Result<Source, Failure> {
-    if let Some(survey) = Survey::find(path).map_err(unchanged)? {
-        return Ok(Source::Raft(state_from_place(&survey, until, keys).map_err(unchanged)?.into()));
+    if let Some(survey) = Survey::find(path).map_err(with_unchanged_note)? {
+        return Ok(Source::Raft(
+            state_from_place(&survey, until, keys).map_err(with_unchanged_note)?.into(),
+        ));
     }
     if data_directory::is_data_directory(path) {
         return Ok(Source::Raft(recovery::read(path, until)?.into()));
@@ -40,7 +42,7 @@ pub fn open(path: &Path, until: Option<Until>, keys: KeyLocation) -> Result<Sour
             "--until needs an archive or a data directory, and {} is neither",
             path.display()
         );
-        return Err(unchanged(Failure::new(exit::USAGE, text)));
+        return Err(with_unchanged_note(Failure::new(exit::USAGE, text)));
     }
     if Place::from_remote_backup_path(path).is_some() {
         let (checked, name) = CheckedBackup::open(path, keys)?;
@@ -48,7 +50,7 @@ pub fn open(path: &Path, until: Option<Until>, keys: KeyLocation) -> Result<Sour
             State::new(checked.into_store_content(&name)?, name, Vec::new()).into(),
         ));
     }
-    let files = Files::open(path).map_err(unchanged)?;
+    let files = Files::open(path).map_err(with_unchanged_note)?;
     if files.is_of_redis() {
         return Ok(Source::Redis(files));
     }
@@ -80,15 +82,15 @@ fn state_from_place(
 pub fn users_of(
     source: &Source,
     file: Option<&Path>,
-    drops: &Drops,
+    drops: &AllowedDrops,
 ) -> Result<Option<Users>, Failure> {
     match source {
-        Source::Redis(files) => files.users(file, drops).map_err(unchanged),
+        Source::Redis(files) => files.users(file, drops).map_err(with_unchanged_note),
         Source::Raft(..) if file.is_none() && drops.kinds.is_empty() => Ok(None),
         Source::Raft(state) => {
             let name = &state.name;
             let text = format!("--users and --drop apply only to Redis files; {name} is a backup");
-            Err(unchanged(Failure::new(exit::USAGE, text)))
+            Err(with_unchanged_note(Failure::new(exit::USAGE, text)))
         }
     }
 }
@@ -97,12 +99,13 @@ pub fn users_of(
 pub fn select(
     source: Source,
     users: Option<Users>,
-    drops: &Drops,
+    drops: &AllowedDrops,
     keys: Option<Selection>,
 ) -> anyhow::Result<(State, String)> {
     match source {
-        Source::Redis(files) => state_from_redis(files, users, drops, keys)
-            .map_err(|error| error.downcast().map_or_else(|it| it, |it| unchanged(it).into())),
+        Source::Redis(files) => state_from_redis(files, users, drops, keys).map_err(|error| {
+            error.downcast().map_or_else(|it| it, |it| with_unchanged_note(it).into())
+        }),
         Source::Raft(mut state) => {
             if let Some(selection) = keys {
                 state.content.keep_only(selection);
@@ -117,18 +120,19 @@ pub fn select(
 fn state_from_redis(
     files: Files,
     users: Option<Users>,
-    drops: &Drops,
+    drops: &AllowedDrops,
     keys: Option<Selection>,
 ) -> anyhow::Result<(State, String)> {
     let (position, now) =
         (LogPosition { term: Term(1), index: LogIndex(1) }, now().as_micros() as u64);
-    let (name, gauge, mut progress) = (files.name().to_owned(), files.gauge(), Progress::default());
+    let (name, gauge, mut progress) =
+        (files.name().to_owned(), files.progress(), Progress::default());
     progress.begin(&format!("reading {name}"));
     let mut show = || progress.show(|| format!("reading {name}: {gauge}"));
     let omitted = keys.and_then(Selection::note).filter(|_| users.is_some());
     let users = users.filter(|_| omitted.is_none());
     let (mut store, summary) =
-        files.fill(drops, users.as_ref(), (position.index, now), &mut show)?;
+        files.build_store(drops, users.as_ref(), (position.index, now), &mut show)?;
     let all = store.len();
     store.remove_expired();
     let expired = all - store.len();

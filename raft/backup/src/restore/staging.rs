@@ -21,7 +21,7 @@ use servers::storage::{self, DirectoryDisk, OpenError, Superblock};
 use super::destination;
 use super::pending::PENDING;
 use crate::formats::content::Content;
-use crate::output::unchanged;
+use crate::output::with_unchanged_note;
 use crate::ownership;
 
 /// The temporary name of the file while it is written. Opening a data directory removes files with
@@ -116,7 +116,7 @@ impl RestoreTarget {
         };
         if let Err(error) = write() {
             let _ = fs::remove_file(&unfinished); // otherwise the next start removes it
-            return Err(unchanged(failed(error)));
+            return Err(with_unchanged_note(failed(error)));
         }
         storage::sync_directory(data).map_err(failed)?;
         destination::expect_archiver(archive.as_deref(), data, owner);
@@ -158,7 +158,7 @@ fn require_room(file: &File, size: u64) -> io::Result<()> {
 }
 
 fn refusal(error: OpenError) -> Failure {
-    unchanged(match error {
+    with_unchanged_note(match error {
         OpenError::Locked { folder: directory } => Failure::new(
             exit::CANNOT_CREATE,
             format!("{directory} is in use by a running node or another command; stop that first"),

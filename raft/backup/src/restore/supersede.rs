@@ -14,7 +14,7 @@ use messages::{ClusterId, Contact};
 use servers::os::clock;
 
 use crate::formats::content::Content;
-use crate::output::unchanged;
+use crate::output::with_unchanged_note;
 
 /// Maximum time to wait for an old node.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -62,7 +62,7 @@ pub fn find(content: &Content, restoring: &RestoreContext) -> Result<OldCluster,
             "--supersede cannot stop the old cluster: {why}. If you have shut it down for good, \
              restore without --supersede"
         );
-        unchanged(Failure::new(exit::FAILED, text::plain(&text)))
+        with_unchanged_note(Failure::new(exit::FAILED, text::plain(&text)))
     };
     let recorded = content.meta.membership.contacts.iter().map(|member| &member.client);
     let known = recorded.chain(restoring.given).filter(|address| !address.is_empty());
@@ -88,7 +88,7 @@ pub fn find(content: &Content, restoring: &RestoreContext) -> Result<OldCluster,
         let host = state.and_then(|state| state.host(address, clock::wall(), None));
         let obstacle = match (host, reply) {
             (Some(host), _) if !clusters.contains(&host.cluster) => continue,
-            (Some(host), _) if host.marks.successor_of(host.cluster).is_some() => continue,
+            (Some(host), _) if host.takeover_state.successor_of(host.cluster).is_some() => continue,
             (Some(host), _) => host.uploads.is_none().then(|| "runs an older version".to_owned()),
             (None, Ok(_) | Err(Unanswered::Empty(_))) => continue,
             (None, Err(why @ Unanswered::Denied { .. })) => {

@@ -10,7 +10,7 @@ use servers::storage::identity::hash;
 
 use super::destination;
 use crate::formats::content::{CheckedBackup, Content, KeyLocation};
-use crate::output::unchanged;
+use crate::output::with_unchanged_note;
 use crate::storage::temporary::temporary;
 
 /// Writes the content to a temporary file. Returns the file, and the metadata that the takeover
@@ -19,7 +19,7 @@ pub fn prepare(mut content: Content) -> Result<(File, Source), Failure> {
     let file = temporary()?;
     let size = destination::write(&mut content, &file, false).map_err(|error| {
         let text = format!("cannot write the data to a file in $TMPDIR: {error}");
-        unchanged(Failure::new(exit::STORAGE, text))
+        with_unchanged_note(Failure::new(exit::STORAGE, text))
     })?;
     let source = Source {
         state: state_hash(&content),

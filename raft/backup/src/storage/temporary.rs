@@ -6,13 +6,13 @@ use std::io::{self, Read};
 use console::exit::{self, Failure};
 use migration::files;
 
-use crate::output::unchanged;
+use crate::output::with_unchanged_note;
 
 /// Copies a pipe to a temporary file, which can be read at any offset.
 pub fn spool(mut pipe: impl Read, name: &str) -> Result<File, Failure> {
     let mut file = temporary()?;
     io::copy(&mut pipe, &mut file).map_err(|error| {
-        unchanged(match error.kind() {
+        with_unchanged_note(match error.kind() {
             io::ErrorKind::InvalidData => files::unreadable(name, &error),
             _ => {
                 let text = format!("cannot copy {name} to a file in $TMPDIR: {error}");

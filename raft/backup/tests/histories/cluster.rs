@@ -12,7 +12,7 @@ use messages::{
 };
 use servers::group::apply::sessions::Sessions;
 use servers::group::snapshots::all_chunks;
-use servers::lifecycle::offline_replay::Survivor;
+use servers::lifecycle::offline_replay::ReplayedNode;
 use servers::machine::StateMachine;
 use servers::storage;
 use servers::storage::format::excerpt::Excerpt;
@@ -162,9 +162,9 @@ impl Cluster {
             fences: Vec::new(),
             roles: Default::default(),
         };
-        let first = Survivor { meta, state: (store, Sessions::default()) };
+        let first = ReplayedNode { meta, state: (store, Sessions::default()) };
         let entries = self.log()[1..].iter().map(|moment| moment.entry.clone());
-        let Survivor { meta, mut state } = first.advance(entries.collect()).unwrap();
+        let ReplayedNode { meta, mut state } = first.advance(entries.collect()).unwrap();
         let mut bytes = Vec::new();
         storage::backup::write(&mut bytes, ID, &meta, all_chunks(&mut state)).unwrap();
         staged.file().write_all(&bytes).unwrap();

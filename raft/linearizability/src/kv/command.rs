@@ -113,7 +113,7 @@ impl Command {
     }
 }
 
-/// As a person would type it.
+/// Formats the command as a user would type it.
 impl fmt::Debug for Command {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())?;

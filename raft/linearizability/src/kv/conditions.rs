@@ -1,13 +1,13 @@
 //! The values of a key before and after an operation, as far as the operation's own replies show
 //! them.
 
-use super::per_key::{Part, Step};
-use super::semantics::{Single, Value, execute};
+use super::per_key::{KeyPart, Step};
+use super::semantics::{SingleKey, Value, execute};
 use super::{Command, Reply};
 
 /// The value that a key must have held for an operation to get its replies.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Needs {
+pub enum Precondition {
     /// Any value, or a condition that is not expressed here.
     Unclear,
     /// One of these values.
@@ -16,7 +16,7 @@ pub enum Needs {
 
 /// The value of a key after an operation.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Leaves {
+pub enum Postcondition {
     /// The value that it had before.
     Same,
     /// This value, whatever the key held before.
@@ -27,76 +27,80 @@ pub enum Leaves {
     Unclear,
 }
 
-impl Leaves {
+impl Postcondition {
     /// Whether the value may be what the operation left.
     pub fn may_be(&self, value: &Value) -> bool {
         match self {
-            Leaves::Same => false,
-            Leaves::Value(left) => left == value,
-            Leaves::Tail(end, length) => {
+            Postcondition::Same => false,
+            Postcondition::Value(left) => left == value,
+            Postcondition::Tail(end, length) => {
                 value.as_ref().is_some_and(|value| value.len() == *length && value.ends_with(end))
             }
-            Leaves::Unclear => true,
+            Postcondition::Unclear => true,
         }
     }
 }
 
 /// The value that the key must have held before the operation.
-pub fn needs(part: &Part) -> Needs {
+pub fn precondition(part: &KeyPart) -> Precondition {
     let Some(Step { command, reply: Some(reply) }) = part.steps().first() else {
-        return Needs::Unclear;
+        return Precondition::Unclear;
     };
     match (command, reply) {
         (Command::Get(_) | Command::GetSet(..) | Command::GetDel(_), Reply::Nil) => {
-            Needs::OneOf(vec![None])
+            Precondition::OneOf(vec![None])
         }
         (Command::Get(_) | Command::GetSet(..) | Command::GetDel(_), Reply::Value(value)) => {
-            Needs::OneOf(vec![Some(value.as_slice().into())])
+            Precondition::OneOf(vec![Some(value.as_slice().into())])
         }
         (Command::SetNx(..), Reply::Integer(1))
-        | (Command::Exists(_) | Command::Del(_), Reply::Integer(0)) => Needs::OneOf(vec![None]),
+        | (Command::Exists(_) | Command::Del(_), Reply::Integer(0)) => {
+            Precondition::OneOf(vec![None])
+        }
         (Command::Incr(_), Reply::Integer(sum)) => before_sum(*sum, 1),
         (Command::IncrBy(_, amount), Reply::Integer(sum)) => before_sum(*sum, *amount),
-        _ => Needs::Unclear,
+        _ => Precondition::Unclear,
     }
 }
 
-fn before_sum(sum: i64, amount: i64) -> Needs {
-    let Some(old) = sum.checked_sub(amount) else { return Needs::Unclear };
+fn before_sum(sum: i64, amount: i64) -> Precondition {
+    let Some(old) = sum.checked_sub(amount) else { return Precondition::Unclear };
     let text = Some(old.to_string().into_bytes().into());
-    Needs::OneOf(if old == 0 { vec![None, text] } else { vec![text] })
+    Precondition::OneOf(if old == 0 { vec![None, text] } else { vec![text] })
 }
 
 /// The value that the key holds after the operation.
-pub fn leaves(part: &Part) -> Leaves {
-    part.steps().iter().fold(Leaves::Same, after)
+pub fn postcondition(part: &KeyPart) -> Postcondition {
+    part.steps().iter().fold(Postcondition::Same, after)
 }
 
-fn after(before: Leaves, step: &Step) -> Leaves {
-    if let Leaves::Value(value) = before {
-        let mut value = Single(value);
+fn after(before: Postcondition, step: &Step) -> Postcondition {
+    if let Postcondition::Value(value) = before {
+        let mut value = SingleKey(value);
         execute(&step.command, &mut value);
-        return Leaves::Value(value.0);
+        return Postcondition::Value(value.0);
     }
-    if step.only_reads() {
+    if step.is_read_only() {
         return before;
     }
     match (&step.command, &step.reply) {
         (Command::Set(_, value) | Command::GetSet(_, value), _)
         | (Command::SetNx(_, value), Some(Reply::Integer(1))) => {
-            Leaves::Value(Some(value.as_slice().into()))
+            Postcondition::Value(Some(value.as_slice().into()))
         }
-        (Command::Del(_) | Command::GetDel(_), _) => Leaves::Value(None),
+        (Command::Del(_) | Command::GetDel(_), _) => Postcondition::Value(None),
         (Command::Incr(_) | Command::IncrBy(..), Some(Reply::Integer(sum))) => {
-            Leaves::Value(Some(sum.to_string().into_bytes().into()))
+            Postcondition::Value(Some(sum.to_string().into_bytes().into()))
         }
         (Command::Append(_, tail), Some(Reply::Integer(length))) => {
             match usize::try_from(*length) {
-                Ok(length) if length == tail.len() => Leaves::Value(Some(tail.as_slice().into())),
-                Ok(length) => Leaves::Tail(tail.clone(), length),
-                Err(_) => Leaves::Unclear,
+                Ok(length) if length == tail.len() => {
+                    Postcondition::Value(Some(tail.as_slice().into()))
+                }
+                Ok(length) => Postcondition::Tail(tail.clone(), length),
+                Err(_) => Postcondition::Unclear,
             }
         }
-        _ => Leaves::Unclear,
+        _ => Postcondition::Unclear,
     }
 }

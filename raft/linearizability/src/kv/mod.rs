@@ -20,9 +20,9 @@ pub use reply::Reply;
 
 use std::fmt;
 
-use crate::single_object_search::{Budget, Exhausted};
+use crate::single_object_search::{Budget, BudgetExhausted};
 use crate::{Event, Verdict, report};
-use multi_key_search::{Found, Joined};
+use multi_key_search::{MultiKeySearch, SearchResult};
 use partition::{Component, components};
 
 /// Commands that take effect together, in order, with their replies. An operation whose answer
@@ -101,11 +101,11 @@ fn check_component(component: &Component, history: &[Event<Operation>], budget: 
     if is_easy(component, budget) {
         return Verdict::Linearizable;
     }
-    let mut joined = Joined::new(component);
+    let mut joined = MultiKeySearch::new(component);
     match joined.search(&mut Budget(budget)) {
-        Ok(Found::Order) => Verdict::Linearizable,
+        Ok(SearchResult::Order) => Verdict::Linearizable,
         Ok(found) => Verdict::NotLinearizable(explain(component, &joined, &found, history)),
-        Err(Exhausted) => Verdict::Unknown,
+        Err(BudgetExhausted) => Verdict::Unknown,
     }
 }
 
@@ -113,18 +113,18 @@ fn check_component(component: &Component, history: &[Event<Operation>], budget: 
 fn is_easy(component: &Component, budget: u64) -> bool {
     let mut whole = Vec::new();
     for _ in 0..ROUNDS {
-        let likely = component.without_unseen(&whole);
+        let likely = component.without_unobserved_writes(&whole);
         if likely.entries.len() == component.entries.len() {
             return false;
         }
-        let mut joined = Joined::new(&likely);
+        let mut joined = MultiKeySearch::new(&likely);
         let mut budget = Budget(budget.min(EASY * likely.entries.len() as u64));
         match joined.bad_keys(&mut budget) {
             Ok(bad) if bad.is_empty() => {
-                return matches!(joined.search(&mut budget), Ok(Found::Order));
+                return matches!(joined.search(&mut budget), Ok(SearchResult::Order));
             }
             Ok(bad) => whole.extend(bad),
-            Err(Exhausted) => return false,
+            Err(BudgetExhausted) => return false,
         }
     }
     false
@@ -132,28 +132,28 @@ fn is_easy(component: &Component, budget: u64) -> bool {
 
 fn explain(
     component: &Component,
-    joined: &Joined<'_>,
-    found: &Found,
+    joined: &MultiKeySearch<'_>,
+    found: &SearchResult,
     history: &[Event<Operation>],
 ) -> String {
     let event = |index: usize| component.entries[index].event;
     match found {
-        Found::Order => String::new(),
-        Found::BadKey(key) => {
-            let why = report::of_object(
+        SearchResult::Order => String::new(),
+        SearchResult::BadKey(key) => {
+            let why = report::describe_object(
                 &joined.objects[*key],
                 |index| line(history, event(index)),
                 value,
             );
             format!("key {}: {why}", component.keys[*key].escape_ascii())
         }
-        Found::NoOrder(stuck) => {
+        SearchResult::NoOrder(stuck) => {
             let mut lines = vec![format!(
                 "{} keys that operations join: {} of {} operations that returned can be put in \
                  order. Then these keys hold:",
                 component.keys.len(),
                 stuck.placed,
-                joined.returned()
+                joined.returned_count()
             )];
             let held = stuck.values.iter();
             let held = held.map(|(key, held)| {

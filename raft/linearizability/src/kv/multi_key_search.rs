@@ -26,14 +26,14 @@ use std::collections::HashSet;
 
 use super::order::{Order, infer};
 use super::partition::Component;
-use super::per_key::{Key, Whole};
+use super::per_key::{Execution, KeyModel};
 use super::semantics::Value;
-use crate::bits::Bits;
-use crate::single_object_search::{Budget, Exhausted, Id, Object, Slot};
+use crate::bits::BitSet;
+use crate::single_object_search::{Budget, BudgetExhausted, ConfigurationId, ObjectSearch, Slot};
 
 /// The dead end with the most operations before it.
 #[derive(Default)]
-pub struct Stuck {
+pub struct DeadEnd {
     /// Number of operations that were ordered before it.
     pub placed: usize,
     /// The keys of its reason, and their values there.
@@ -43,18 +43,18 @@ pub struct Stuck {
 }
 
 /// The result of a search.
-pub enum Found {
+pub enum SearchResult {
     Order,
     /// A key whose own operations have no order.
     BadKey(usize),
-    NoOrder(Stuck),
+    NoOrder(DeadEnd),
 }
 
 /// The keys and connections that caused a dead end.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 struct Reason {
-    keys: Bits,
-    connections: Bits,
+    keys: BitSet,
+    connections: BitSet,
 }
 
 impl Reason {
@@ -72,7 +72,7 @@ impl Reason {
 /// keys after it.
 struct Choice {
     entry: usize,
-    next: Vec<Id>,
+    next: Vec<ConfigurationId>,
 }
 
 #[derive(Default)]
@@ -81,11 +81,12 @@ struct Frame {
     /// The choice that was taken last; those after it are still to be tried.
     taken: usize,
     /// The configurations of that choice's keys before it.
-    before: Vec<Id>,
+    before: Vec<ConfigurationId>,
     reason: Reason,
 }
 
-/// How the search goes on: it is complete, must go back, or tries these choices in this order.
+/// The next step of the search: it is complete, must backtrack, or tries these choices in this
+/// order.
 enum Turn {
     Complete,
     DeadEnd(Reason),
@@ -102,23 +103,23 @@ enum Held {
 /// Maximum number of reasons remembered; every step compares its position with each of them.
 const REASONS: usize = 64;
 
-pub struct Joined<'a> {
+pub struct MultiKeySearch<'a> {
     component: &'a Component,
-    pub objects: Vec<Object<Key>>,
+    pub objects: Vec<ObjectSearch<KeyModel>>,
     /// The order that holds in every completion.
     order: Order,
     /// For each connection and position, the operation from there on with the earliest deadline.
     earliest: Vec<Vec<usize>>,
     /// The current point of the search: configurations of the keys, and positions of the
     /// connections.
-    at: Vec<Id>,
+    at: Vec<ConfigurationId>,
     positions: Vec<usize>,
     dead: Vec<(Reason, HashSet<Vec<u32>>)>,
-    stuck: Stuck,
+    stuck: DeadEnd,
 }
 
-impl<'a> Joined<'a> {
-    pub fn new(component: &'a Component) -> Joined<'a> {
+impl<'a> MultiKeySearch<'a> {
+    pub fn new(component: &'a Component) -> MultiKeySearch<'a> {
         let entries = &component.entries;
         let order = infer(component);
         let earliest =
@@ -126,26 +127,26 @@ impl<'a> Joined<'a> {
         let earliest = earliest.collect();
         let objects: Vec<_> =
             (0..component.keys.len()).map(|key| object(component, &order, key)).collect();
-        Joined {
+        MultiKeySearch {
             component,
-            at: objects.iter().map(Object::root).collect(),
+            at: objects.iter().map(ObjectSearch::root).collect(),
             positions: vec![0; order.chains.len()],
             earliest,
             objects,
             order,
             dead: Vec::new(),
-            stuck: Stuck::default(),
+            stuck: DeadEnd::default(),
         }
     }
 
     /// Number of operations that returned.
-    pub fn returned(&self) -> usize {
+    pub fn returned_count(&self) -> usize {
         self.order.chains.iter().map(Vec::len).sum()
     }
 
-    pub fn search(&mut self, budget: &mut Budget) -> Result<Found, Exhausted> {
+    pub fn search(&mut self, budget: &mut Budget) -> Result<SearchResult, BudgetExhausted> {
         if let Some(key) = self.bad_keys(budget)?.first() {
-            return Ok(Found::BadKey(*key));
+            return Ok(SearchResult::BadKey(*key));
         }
         for object in &mut self.objects {
             object.moves(object.root(), budget)?;
@@ -154,7 +155,7 @@ impl<'a> Joined<'a> {
         loop {
             budget.spend()?;
             match self.turn(budget)? {
-                Turn::Complete => return Ok(Found::Order),
+                Turn::Complete => return Ok(SearchResult::Order),
                 Turn::Try(choices, reason) => {
                     frames.push(Frame { choices, reason, ..Frame::default() });
                     self.take(&mut frames, budget)?;
@@ -162,7 +163,7 @@ impl<'a> Joined<'a> {
                 Turn::DeadEnd(reason) => {
                     self.note(&reason);
                     if !self.back(&mut frames, reason, budget)? {
-                        return Ok(Found::NoOrder(std::mem::take(&mut self.stuck)));
+                        return Ok(SearchResult::NoOrder(std::mem::take(&mut self.stuck)));
                     }
                 }
             }
@@ -170,7 +171,7 @@ impl<'a> Joined<'a> {
     }
 
     /// The keys whose own operations have no order.
-    pub fn bad_keys(&mut self, budget: &mut Budget) -> Result<Vec<usize>, Exhausted> {
+    pub fn bad_keys(&mut self, budget: &mut Budget) -> Result<Vec<usize>, BudgetExhausted> {
         let mut bad = Vec::new();
         for (key, object) in self.objects.iter_mut().enumerate() {
             if !object.is_completable(object.root(), budget)? {
@@ -181,7 +182,7 @@ impl<'a> Joined<'a> {
     }
 
     /// Lets an operation take effect.
-    fn advance(&mut self, choice: &Choice, budget: &mut Budget) -> Result<(), Exhausted> {
+    fn advance(&mut self, choice: &Choice, budget: &mut Budget) -> Result<(), BudgetExhausted> {
         let keys = &self.component.entries[choice.entry].keys;
         for (key, next) in keys.iter().zip(&choice.next) {
             self.at[*key] = *next;
@@ -194,7 +195,7 @@ impl<'a> Joined<'a> {
     }
 
     /// Takes the last frame's next choice.
-    fn take(&mut self, frames: &mut [Frame], budget: &mut Budget) -> Result<(), Exhausted> {
+    fn take(&mut self, frames: &mut [Frame], budget: &mut Budget) -> Result<(), BudgetExhausted> {
         let frame = frames.last_mut().expect("a frame was pushed");
         let choice = &frame.choices[frame.taken];
         let keys = &self.component.entries[choice.entry].keys;
@@ -209,7 +210,7 @@ impl<'a> Joined<'a> {
         frames: &mut Vec<Frame>,
         mut reason: Reason,
         budget: &mut Budget,
-    ) -> Result<bool, Exhausted> {
+    ) -> Result<bool, BudgetExhausted> {
         while let Some(frame) = frames.last_mut() {
             let choice = &frame.choices[frame.taken];
             let keys = &self.component.entries[choice.entry].keys;
@@ -259,7 +260,7 @@ impl<'a> Joined<'a> {
             let values = reason.keys.members();
             let values = values.map(|key| (key, self.objects[key].state(self.at[key]).clone()));
             let heads = reason.connections.members().filter_map(|one| self.head(one));
-            self.stuck = Stuck { placed, values: values.collect(), waiting: heads.collect() };
+            self.stuck = DeadEnd { placed, values: values.collect(), waiting: heads.collect() };
         }
     }
 
@@ -274,7 +275,7 @@ impl<'a> Joined<'a> {
         left.copied().min_by_key(|entry| self.component.entries[*entry].span.deadline)
     }
 
-    fn turn(&mut self, budget: &mut Budget) -> Result<Turn, Exhausted> {
+    fn turn(&mut self, budget: &mut Budget) -> Result<Turn, BudgetExhausted> {
         let Some(first) = self.first() else { return Ok(Turn::Complete) };
         let known = self.dead.iter().find(|(reason, views)| views.contains(&self.view(reason)));
         if let Some((reason, _)) = known {
@@ -284,7 +285,7 @@ impl<'a> Joined<'a> {
             (0..self.order.chains.len()).filter_map(|one| self.head(one)).collect();
         for &head in &heads {
             let entry = &self.component.entries[head];
-            if self.held_by(head, first).is_none() && entry.ways[0].only_reads() {
+            if self.held_by(head, first).is_none() && entry.ways[0].is_read_only() {
                 // It is possible now and changes nothing, so any completion can begin with it.
                 if let Held::Nothing(choices) = self.held(head) {
                     return Ok(Turn::Try(choices, Reason::default()));
@@ -319,7 +320,7 @@ impl<'a> Joined<'a> {
     fn stubborn(&self, seed: usize, first: usize) -> (Vec<Choice>, Reason) {
         let entries = &self.component.entries;
         let mut set = vec![seed];
-        let mut is_member = Bits::default();
+        let mut is_member = BitSet::default();
         is_member.insert(seed);
         let mut reason = Reason::default();
         let mut free = Vec::new();
@@ -375,13 +376,14 @@ impl<'a> Joined<'a> {
         };
         let mut choices = Vec::new();
         for (way, whole) in entry.ways.iter().enumerate() {
-            let next: Option<Vec<Id>> = entry.keys.iter().map(|key| next(*key, way)).collect();
+            let next: Option<Vec<ConfigurationId>> =
+                entry.keys.iter().map(|key| next(*key, way)).collect();
             let values = entry.keys.iter().map(|key| {
                 let value = self.objects[*key].state(self.at[*key]);
                 (self.component.keys[*key].clone(), value.clone())
             });
             if let Some(next) = next
-                && whole.holds(values)
+                && whole.replies_match(values)
             {
                 choices.push(Choice { entry: index, next });
             }
@@ -406,7 +408,7 @@ fn suffix_minima<K: Ord>(line: &[usize], key: impl Fn(usize) -> K) -> Vec<usize>
 }
 
 /// The search of one key, over its part of the component.
-fn object(component: &Component, order: &Order, key: usize) -> Object<Key> {
+fn object(component: &Component, order: &Order, key: usize) -> ObjectSearch<KeyModel> {
     let name = &component.keys[key];
     let entries = &component.entries;
     let touching: Vec<usize> =
@@ -432,8 +434,8 @@ fn object(component: &Component, order: &Order, key: usize) -> Object<Key> {
             after: before.collect(),
             variants: entry.ways.iter().map(|way| way.part(name)).collect(),
             is_shared: entry.keys.len() > 1,
-            is_joint: entry.ways.iter().any(Whole::is_joint),
+            is_joint: entry.ways.iter().any(Execution::needs_joint_check),
         }
     });
-    Object::new(Key, slots.collect())
+    ObjectSearch::new(KeyModel, slots.collect())
 }

@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 
 use super::partition::{Component, Entry};
-use super::read_source::{Flow, Origin};
+use super::read_source::{KeyAccesses, Origin};
 
 /// The order of a component's operations that returned. These are split into *chains*, each totally
 /// ordered: one connection, or several that began one after the other had ended. So one position on
@@ -153,14 +153,15 @@ pub fn infer(component: &Component) -> Order {
     // For a single key, the search over that key finds this out itself.
     if component.keys.len() > 1 {
         let keys = 0..component.keys.len();
-        let mut flows: Vec<Flow> = keys.map(|key| Flow::new(component, key)).collect();
+        let mut flows: Vec<KeyAccesses> =
+            keys.map(|key| KeyAccesses::new(component, key)).collect();
         inference.infer(&mut flows);
     }
     inference.order
 }
 
 impl Inference<'_> {
-    fn infer(&mut self, flows: &mut [Flow]) {
+    fn infer(&mut self, flows: &mut [KeyAccesses]) {
         for (key, flow) in flows.iter().enumerate() {
             let writes: Vec<usize> = flow.writes().collect();
             writes.into_iter().for_each(|write| self.role(write, key).is_write = true);
@@ -171,10 +172,11 @@ impl Inference<'_> {
             for (key, flow) in flows.iter_mut().enumerate() {
                 for read in flow.take_reads() {
                     match flow.origin(&read, &self.component.entries, &self.order) {
-                        Origin::Open => flow.leave(read),
+                        Origin::Open => flow.put_back(read),
                         origin => {
                             is_growing = true;
-                            let others: Vec<usize> = flow.around(&read, &origin, self.component);
+                            let others: Vec<usize> =
+                                flow.unordered_writes(&read, &origin, self.component);
                             // The search will find the contradiction, too.
                             if self.settle(read.entry, key, origin, &others).is_err() {
                                 return;

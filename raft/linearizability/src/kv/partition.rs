@@ -3,10 +3,10 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::conditions::{Leaves, Needs, leaves, needs};
+use super::conditions::{Postcondition, Precondition, postcondition, precondition};
 use super::order::Order;
-use super::per_key::{Whole, ways};
-use super::read_source::{Flow, Origin};
+use super::per_key::{Execution, possible_executions};
+use super::read_source::{KeyAccesses, Origin};
 use super::semantics::Value;
 use super::{Event, Operation};
 use crate::timing::{Span, spans};
@@ -21,7 +21,7 @@ pub struct Entry {
     pub process: Option<u64>,
     pub span: Span,
     /// Its possible courses.
-    pub ways: Vec<Whole>,
+    pub ways: Vec<Execution>,
     /// Its keys, sorted and without duplicates: positions in the list of all keys, then in that of
     /// the component.
     pub keys: Vec<usize>,
@@ -38,11 +38,13 @@ impl Component {
     /// which no reply contains. On the keys in `whole` all are kept. If the copy has an order, so
     /// has the component, as the others may never have taken effect; if the copy has none, nothing
     /// follows.
-    pub fn without_unseen(&self, whole: &[usize]) -> Component {
+    pub fn without_unobserved_writes(&self, whole: &[usize]) -> Component {
         let mut seen: HashSet<(usize, Value)> = HashSet::new();
         for entry in self.entries.iter().filter(|entry| entry.span.deadline.is_some()) {
             for &key in &entry.keys {
-                if let Needs::OneOf(values) = needs(&entry.ways[0].part(&self.keys[key])) {
+                if let Precondition::OneOf(values) =
+                    precondition(&entry.ways[0].part(&self.keys[key]))
+                {
                     seen.extend(values.into_iter().map(|value| (key, value)));
                 }
             }
@@ -50,10 +52,10 @@ impl Component {
         let is_seen = |entry: &Entry, key: usize| {
             let mut ways = entry.ways.iter();
             whole.contains(&key)
-                || ways.any(|way| match leaves(&way.part(&self.keys[key])) {
-                    Leaves::Value(value) => seen.contains(&(key, value)),
-                    Leaves::Same => false,
-                    Leaves::Tail(..) | Leaves::Unclear => true,
+                || ways.any(|way| match postcondition(&way.part(&self.keys[key])) {
+                    Postcondition::Value(value) => seen.contains(&(key, value)),
+                    Postcondition::Same => false,
+                    Postcondition::Tail(..) | Postcondition::Unclear => true,
                 })
         };
         let kept = self.entries.iter().filter(|entry| {
@@ -81,7 +83,7 @@ pub fn components(history: &[Event<Operation>]) -> Option<Vec<Component>> {
         }
         keys.sort_unstable();
         keys.dedup();
-        let ways = ways(&one.operation, is_known)?;
+        let ways = possible_executions(&one.operation, is_known)?;
         if !keys.is_empty() && !ways.is_empty() {
             entries.push(Entry {
                 event,
@@ -133,7 +135,7 @@ fn promote(component: &mut Component) {
     let order = Order::by_time(&component.entries);
     let mut seen: Vec<(usize, Option<u64>)> = Vec::new();
     for key in 0..component.keys.len() {
-        let mut flow = Flow::new(component, key);
+        let mut flow = KeyAccesses::new(component, key);
         for read in flow.take_reads() {
             if let Origin::Write(write) = flow.origin(&read, &component.entries, &order) {
                 seen.push((write, component.entries[read.entry].span.deadline));

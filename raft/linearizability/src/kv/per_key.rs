@@ -1,9 +1,9 @@
 //! Splits an operation into parts, one for each of its keys.
 //!
 //! The parts may say less than the whole: if `DEL a b` answered 1, neither key alone shows which
-//! one was removed. [`Whole::holds`] checks what depends on several keys together.
+//! one was removed. [`Execution::replies_match`] checks what depends on several keys together.
 
-use super::semantics::{Single, Value, Values, execute};
+use super::semantics::{SingleKey, Value, Values, execute};
 use super::{Command, Operation, Reply};
 use crate::Model;
 
@@ -16,9 +16,9 @@ pub struct Step {
 
 /// The part of an operation on one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Part(Vec<Step>);
+pub struct KeyPart(Vec<Step>);
 
-impl Part {
+impl KeyPart {
     /// The steps, in the order in which they take effect.
     pub fn steps(&self) -> &[Step] {
         &self.0
@@ -27,9 +27,10 @@ impl Part {
 
 /// One possible course of an operation: each command with its reply, if that is known or assumed.
 #[derive(Clone, Debug)]
-pub struct Whole {
+pub struct Execution {
     steps: Vec<Step>,
-    /// Whether the parts together say less than the whole.
+    /// Whether the replies depend on several keys together, so that checking each key's part is not
+    /// enough.
     is_joint: bool,
 }
 
@@ -39,10 +40,10 @@ const MOST_WAYS: usize = 64;
 /// The possible courses of an operation: one if it was answered. If not, `MSETNX` may have set all
 /// its keys or none, as what it does to one key depends on the others. Empty if the operation
 /// cannot have changed anything; `None` if there are too many courses.
-pub fn ways(operation: &Operation, is_known: bool) -> Option<Vec<Whole>> {
+pub fn possible_executions(operation: &Operation, is_known: bool) -> Option<Vec<Execution>> {
     if let Some(replies) = operation.replies.as_ref().filter(|_| is_known) {
         let steps = operation.commands.iter().cloned().zip(replies.iter().cloned().map(Some));
-        return Some(vec![Whole::new(steps)]);
+        return Some(vec![Execution::new(steps)]);
     }
     let writes: Vec<&Command> =
         operation.commands.iter().filter(|command| command.is_write()).collect();
@@ -66,11 +67,11 @@ pub fn ways(operation: &Operation, is_known: bool) -> Option<Vec<Whole>> {
         }
     }
     ways.retain(|way| !way.is_empty());
-    Some(ways.into_iter().map(|way| Whole::new(way.into_iter())).collect())
+    Some(ways.into_iter().map(|way| Execution::new(way.into_iter())).collect())
 }
 
-impl Whole {
-    fn new(steps: impl Iterator<Item = (Command, Option<Reply>)>) -> Whole {
+impl Execution {
+    fn new(steps: impl Iterator<Item = (Command, Option<Reply>)>) -> Execution {
         let steps: Vec<Step> = steps.map(|(command, reply)| Step { command, reply }).collect();
         let is_joint = steps.iter().any(|step| {
             let distinct = distinct(&step.command);
@@ -83,21 +84,22 @@ impl Whole {
                 _ => false,
             }
         });
-        Whole { steps, is_joint }
+        Execution { steps, is_joint }
     }
 
-    /// Whether the parts together say less than the whole.
-    pub fn is_joint(&self) -> bool {
+    /// Whether the replies depend on several keys together, so that checking each key's part is not
+    /// enough.
+    pub fn needs_joint_check(&self) -> bool {
         self.is_joint
     }
 
     /// The part on one key.
-    pub fn part(&self, key: &[u8]) -> Part {
-        Part(self.steps.iter().flat_map(|step| step.part(key)).collect())
+    pub fn part(&self, key: &[u8]) -> KeyPart {
+        KeyPart(self.steps.iter().flat_map(|step| step.part(key)).collect())
     }
 
     /// Whether the replies fit these values of all its keys. To be called only if every part fits.
-    pub fn holds(&self, values: impl Iterator<Item = (Vec<u8>, Value)>) -> bool {
+    pub fn replies_match(&self, values: impl Iterator<Item = (Vec<u8>, Value)>) -> bool {
         if !self.is_joint {
             return true;
         }
@@ -109,8 +111,8 @@ impl Whole {
     }
 
     /// Whether it changes no state in which it is possible.
-    pub fn only_reads(&self) -> bool {
-        self.steps.iter().all(Step::only_reads)
+    pub fn is_read_only(&self) -> bool {
+        self.steps.iter().all(Step::is_read_only)
     }
 }
 
@@ -123,7 +125,7 @@ fn distinct(command: &Command) -> i64 {
 
 impl Step {
     /// Whether it changes no state in which it is possible.
-    pub fn only_reads(&self) -> bool {
+    pub fn is_read_only(&self) -> bool {
         match (&self.command, &self.reply) {
             (Command::SetNx(..) | Command::MSetNx(_) | Command::Del(_), Some(reply)) => {
                 *reply == Reply::Integer(0)
@@ -204,18 +206,18 @@ impl Values for Several {
 }
 
 /// The model of one key.
-pub struct Key;
+pub struct KeyModel;
 
-impl Model for Key {
+impl Model for KeyModel {
     type State = Value;
-    type Operation = Part;
+    type Operation = KeyPart;
 
     fn initial(&self) -> Value {
         None
     }
 
-    fn step(&self, state: &Value, operation: &Part) -> Option<Value> {
-        let mut value = Single(state.clone());
+    fn step(&self, state: &Value, operation: &KeyPart) -> Option<Value> {
+        let mut value = SingleKey(state.clone());
         let holds = operation.0.iter().all(|step| {
             let reply = execute(&step.command, &mut value);
             step.reply.as_ref().is_none_or(|expected| *expected == reply)
@@ -223,11 +225,11 @@ impl Model for Key {
         holds.then_some(value.0)
     }
 
-    fn only_reads(&self, operation: &Part) -> bool {
-        operation.0.iter().all(Step::only_reads)
+    fn only_reads(&self, operation: &KeyPart) -> bool {
+        operation.0.iter().all(Step::is_read_only)
     }
 
-    fn same_effect(&self, one: &Part, other: &Part) -> bool {
+    fn same_effect(&self, one: &KeyPart, other: &KeyPart) -> bool {
         one == other
     }
 }

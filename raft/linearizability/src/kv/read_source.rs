@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 
-use super::conditions::{Leaves, Needs, leaves, needs};
+use super::conditions::{Postcondition, Precondition, postcondition, precondition};
 use super::order::Order;
 use super::partition::{Component, Entry};
 use super::semantics::Value;
@@ -16,11 +16,11 @@ pub struct Read {
 
 struct Write {
     entry: usize,
-    leaves: Leaves,
+    leaves: Postcondition,
 }
 
 /// The reads and writes of one key.
-pub struct Flow {
+pub struct KeyAccesses {
     reads: Vec<Read>,
     /// Sorted by `invoked`.
     writes: Vec<Write>,
@@ -38,8 +38,8 @@ pub enum Origin {
     Open,
 }
 
-impl Flow {
-    pub fn new(component: &Component, key: usize) -> Flow {
+impl KeyAccesses {
+    pub fn new(component: &Component, key: usize) -> KeyAccesses {
         let name = &component.keys[key];
         let (mut reads, mut writes) = (Vec::new(), Vec::new());
         for (index, entry) in component.entries.iter().enumerate() {
@@ -47,13 +47,14 @@ impl Flow {
                 continue;
             }
             let part = entry.ways[0].part(name);
-            if let Needs::OneOf(values) = needs(&part)
+            if let Precondition::OneOf(values) = precondition(&part)
                 && entry.span.deadline.is_some()
             {
                 reads.push(Read { entry: index, values });
             }
-            let leaves = if entry.ways.len() == 1 { leaves(&part) } else { Leaves::Unclear };
-            if leaves != Leaves::Same {
+            let leaves =
+                if entry.ways.len() == 1 { postcondition(&part) } else { Postcondition::Unclear };
+            if leaves != Postcondition::Same {
                 writes.push(Write { entry: index, leaves });
             }
         }
@@ -68,11 +69,13 @@ impl Flow {
         let mut others = Vec::new();
         for (place, write) in writes.iter().enumerate() {
             match &write.leaves {
-                Leaves::Value(value) => by_value.entry(value.clone()).or_default().push(place),
+                Postcondition::Value(value) => {
+                    by_value.entry(value.clone()).or_default().push(place)
+                }
                 _ => others.push(place),
             }
         }
-        Flow { reads, writes, ended, by_value, others }
+        KeyAccesses { reads, writes, ended, by_value, others }
     }
 
     /// Operations that may have written the key.
@@ -86,13 +89,18 @@ impl Flow {
     }
 
     /// Puts back a read whose origin is still open.
-    pub fn leave(&mut self, read: Read) {
+    pub fn put_back(&mut self, read: Read) {
         self.reads.push(read);
     }
 
     /// The other writes whose order relative to the read and its origin does not follow from times
     /// alone.
-    pub fn around(&self, read: &Read, origin: &Origin, component: &Component) -> Vec<usize> {
+    pub fn unordered_writes(
+        &self,
+        read: &Read,
+        origin: &Origin,
+        component: &Component,
+    ) -> Vec<usize> {
         let write = match origin {
             Origin::Write(write) => Some(*write),
             Origin::Beginning | Origin::Open => None,

@@ -14,9 +14,9 @@ pub trait Values {
 }
 
 /// A single key.
-pub struct Single(pub Value);
+pub struct SingleKey(pub Value);
 
-impl Values for Single {
+impl Values for SingleKey {
     fn of(&mut self, _key: &[u8]) -> &mut Value {
         &mut self.0
     }

@@ -6,7 +6,7 @@ use std::io::{self, BufRead, IsTerminal, Write};
 use std::path::PathBuf;
 
 use client::cluster::ClusterError;
-use client::numbered::Numbered;
+use client::session_client::SessionClient;
 use client::{Reply, render};
 use console::exit::{self, Failure};
 use console::print;
@@ -22,7 +22,7 @@ const HELP: &str = "Any Redis command, such as: set a 1 · get a · incr hits ·
 
 /// Runs the subcommand.
 pub fn cli(mut options: options::Cli) -> anyhow::Result<()> {
-    let mut cluster = Numbered::new(target::cluster(&mut options)?);
+    let mut cluster = SessionClient::new(target::cluster(&mut options)?);
     let format = ReplyFormat::of(&options);
     let ended = if !options.command.is_empty() {
         run_one_command(&mut cluster, &options.command, format)
@@ -60,7 +60,7 @@ impl ReplyFormat {
 }
 
 fn run_one_command(
-    cluster: &mut Numbered,
+    cluster: &mut SessionClient,
     words: &[String],
     format: ReplyFormat,
 ) -> anyhow::Result<()> {
@@ -77,12 +77,12 @@ fn run_one_command(
 /// If the command started a subscription, prints messages until the connection closes or the
 /// program exits.
 fn print_messages(
-    cluster: &mut Numbered,
+    cluster: &mut SessionClient,
     words: &[impl AsRef<[u8]>],
     reply: &Reply,
     format: ReplyFormat,
 ) -> Result<(), Failure> {
-    if !client::subscribes(words) || !matches!(reply, Reply::Array(_)) {
+    if !client::is_subscribe_command(words) || !matches!(reply, Reply::Array(_)) {
         return Ok(());
     }
     loop {
@@ -91,7 +91,7 @@ fn print_messages(
 }
 
 /// Runs every line of stdin. If one fails, the others still run, and the exit code is 1.
-fn run_stdin_lines(cluster: &mut Numbered, format: ReplyFormat) -> anyhow::Result<()> {
+fn run_stdin_lines(cluster: &mut SessionClient, format: ReplyFormat) -> anyhow::Result<()> {
     let mut failed = false;
     for line in io::stdin().lock().lines() {
         match run_line(cluster, &line?, format)? {
@@ -113,11 +113,11 @@ enum LineOutcome {
 /// Runs a line and prints its reply. Returns an error only if the following lines cannot run
 /// either.
 fn run_line(
-    cluster: &mut Numbered,
+    cluster: &mut SessionClient,
     line: &str,
     format: ReplyFormat,
 ) -> anyhow::Result<LineOutcome> {
-    let words = match render::words(line) {
+    let words = match render::split_words(line) {
         Ok(words) => words,
         Err(wrong) => {
             print_error(&wrong);
@@ -150,7 +150,7 @@ fn print_error(line: &str) {
     let _ = writeln!(io::stderr(), "raft: {line}");
 }
 
-fn prompt(cluster: &mut Numbered, format: ReplyFormat) -> anyhow::Result<()> {
+fn prompt(cluster: &mut SessionClient, format: ReplyFormat) -> anyhow::Result<()> {
     let mut editor: Editor<PromptHelper, FileHistory> =
         Editor::with_config(line_editor::settings())?;
     editor.set_helper(Some(PromptHelper::new(completions)));
@@ -169,7 +169,7 @@ fn prompt(cluster: &mut Numbered, format: ReplyFormat) -> anyhow::Result<()> {
 
 fn read_lines(
     editor: &mut Editor<PromptHelper, FileHistory>,
-    cluster: &mut Numbered,
+    cluster: &mut SessionClient,
     format: ReplyFormat,
 ) -> anyhow::Result<()> {
     loop {

@@ -94,7 +94,7 @@ fn require_all_answered<T>(first: &ClusterStatus, survey: &Survey<T>) -> Result<
 
 fn call(client: &mut Client, words: &[&str]) -> Result<Reply, NoAnswer> {
     match client.call(words).or(Err(None))? {
-        Reply::Error(error) => Err(Some((survey::ERROR, login::explained(&error)))),
+        Reply::Error(error) => Err(Some((survey::ERROR, login::with_advice(&error)))),
         reply => Ok(reply),
     }
 }

@@ -20,7 +20,7 @@ use anyhow::Context;
 use console::exit::{self, Failure};
 use console::{print, signals};
 use testbed::Builder;
-use testbed::builder::Pace;
+use testbed::builder::Timing;
 
 use self::prompt::Prompt;
 use self::session::{LineResult, Session};
@@ -48,13 +48,13 @@ pub fn demo(options: options::Demo) -> anyhow::Result<()> {
         return Err(Failure::new(exit::USAGE, "--witness needs at least 3 nodes").into());
     }
     let lines = lines(&options)?;
-    let pace = if options.slow { Pace::Slow } else { Pace::Usual };
+    let pace = if options.slow { Timing::Slow } else { Timing::Usual };
     let interrupt = signals::end_at_first().context("cannot install signal handlers")?;
     let transport = options.transport.unwrap_or_default();
     let cluster =
-        Builder::new(nodes).pace(pace).transport(transport).links().witness(options.witness);
+        Builder::new(nodes).timing(pace).transport(transport).links().witness(options.witness);
     let cluster = match &options.keep {
-        Some(directory) => cluster.folder(directory),
+        Some(directory) => cluster.directory(directory),
         None => cluster,
     };
     let mut cluster = cluster.start()?;
@@ -72,7 +72,7 @@ pub fn demo(options: options::Demo) -> anyhow::Result<()> {
         }
         drop(lock(&session)); // waits for a button's command to finish
     };
-    last.into_inner().unwrap_or_else(PoisonError::into_inner).cluster.end()?;
+    last.into_inner().unwrap_or_else(PoisonError::into_inner).cluster.shut_down()?;
     match result? {
         0 => Ok(()),
         _ => Err(Failure::quiet(exit::FAILED).into()),

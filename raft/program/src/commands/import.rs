@@ -1,6 +1,6 @@
 //! `raft import`: loads a backup, an archive or the files of a Redis into a running cluster.
 
-use backup::output::unchanged;
+use backup::output::with_unchanged_note;
 use backup::restore::import::{self, Imported, Merged, Settings};
 use backup::selection::keys::Selection;
 use backup::selection::until::Until;
@@ -71,7 +71,7 @@ fn import_keys(settings: &Settings, selection: Selection, cluster: Cluster) -> a
     if settings.replace {
         let text =
             "--replace would remove all keys of the cluster; with --keys or --db, use --overwrite";
-        return Err(unchanged(Failure::new(exit::USAGE, text)).into());
+        return Err(with_unchanged_note(Failure::new(exit::USAGE, text)).into());
     }
     let Merged { name, summary, notes } = import::merge_keys(settings, selection, cluster)?;
     let done = if settings.dry_run { "would import" } else { "imported" };

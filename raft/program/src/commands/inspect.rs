@@ -21,9 +21,11 @@ use console::{logging, print};
 use jiff::Timestamp;
 use messages::{Entry, Term};
 use servers::group::apply::disk_machine;
-use servers::lifecycle::offline_replay::{self, Survivor};
+use servers::lifecycle::offline_replay::{self, ReplayedNode};
 use servers::storage::application::Application;
-use servers::storage::{self, DirectoryDisk, Inspection, OpenError, Reach, Superblock, Verdict};
+use servers::storage::{
+    self, DirectoryDisk, Inspection, OpenError, ReadExtent, Superblock, Verdict,
+};
 use states::WallTime;
 use store::Store;
 
@@ -92,7 +94,7 @@ impl Inspector for EntryPrinter<'_> {
     }
 
     fn begin(&mut self, full: Content) {
-        let survivor = Survivor { meta: full.meta, state: full.replicated };
+        let survivor = ReplayedNode { meta: full.meta, state: full.replicated };
         self.changes = self.selection().map(|it| KeyChanges::after(survivor, it));
     }
 
@@ -131,14 +133,14 @@ pub fn inspect(options: options::Inspect) -> anyhow::Result<()> {
         return Ok(print::line(INTACT_MESSAGE)?);
     }
     let disk = DirectoryDisk::open_read_only(&options.folder)?;
-    if let Some(error) = disk.unlockable() {
+    if let Some(error) = disk.why_unlockable() {
         logging::say(&format!(
             "raft: cannot tell whether a node is using {}, because it cannot be locked ({error}); \
              if one is, the output may show incomplete writes",
             options.folder.display()
         ));
     }
-    let mut inspection = storage::inspect_from(&disk, Reach::Oldest)?;
+    let mut inspection = storage::inspect_from(&disk, ReadExtent::Oldest)?;
     if let Err(error @ OpenError::Empty { .. }) = &inspection.superblock
         && inspection.segments.is_empty()
     {

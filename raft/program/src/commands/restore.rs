@@ -8,7 +8,7 @@ mod partial;
 use std::path::Path;
 
 use backup::formats::content::{Content, KeyLocation};
-use backup::output::unchanged;
+use backup::output::with_unchanged_note;
 use backup::restore::data_directory::is_data_directory;
 use backup::restore::source::{self, Source, select, users_of};
 use backup::restore::state::State;
@@ -85,7 +85,7 @@ pub fn restore(options: options::Restore) -> anyhow::Result<()> {
     if matches!(source, Source::Redis(_)) && node.members.len() > 1 {
         let text = "each member would read a Redis file at a different time, and end up with \
              different data: convert it once with --save FILE and restore that, or use raft import";
-        return Err(unchanged(Failure::new(exit::USAGE, text)).into());
+        return Err(with_unchanged_note(Failure::new(exit::USAGE, text)).into());
     }
     let (mut content, done) = read(source, &options)?;
     let (voters, listed) = (node.describe_voters(&content.meta), node.members.iter());
@@ -128,7 +128,7 @@ fn read(source: Source, options: &options::Restore) -> anyhow::Result<(Content, 
     let (users, drops) = (options.users.as_deref(), &options.drops);
     if options.supersede && matches!(source, Source::Redis(_)) {
         let text = "--supersede needs a backup, an archive or a data directory";
-        return Err(unchanged(Failure::new(exit::USAGE, text)).into());
+        return Err(with_unchanged_note(Failure::new(exit::USAGE, text)).into());
     }
     let users = users_of(&source, users, drops)?;
     let (State { content, name, notes, .. }, described) =
@@ -169,8 +169,9 @@ pub fn create_cluster(
 
 /// Reads the settings of the node on this host.
 fn settings(options: &options::Restore) -> Result<NodeDirectory, Failure> {
-    let found = LocalNode::directory(options.config.as_deref(), options.data.as_deref())
-        .map_err(|error| unchanged(Failure::new(exit::CONFIGURATION, error.to_string())))?;
+    let found = LocalNode::directory(options.config.as_deref(), options.data.as_deref()).map_err(
+        |error| with_unchanged_note(Failure::new(exit::CONFIGURATION, error.to_string())),
+    )?;
     if found.data.as_os_str().is_empty() {
         let text = "no node configuration was found: pass --config FILE or --data DIR, or create a \
              cluster with DIR and --members; see raft restore --help";

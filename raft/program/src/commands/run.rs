@@ -26,7 +26,7 @@ use console::units;
 use runtime::{Security, node_settings};
 use servers::group::api::Status;
 use servers::lifecycle::directory::prepare_hashed;
-use servers::lifecycle::{Standing, creation};
+use servers::lifecycle::{LifecycleStatus, creation};
 use servers::node::mailbox::Mailbox;
 use servers::node::start::RunningNode;
 use servers::storage::Identity;
@@ -49,7 +49,7 @@ pub fn run(options: options::Run) -> anyhow::Result<()> {
         Some(Protocol::Grpc) => return grpc_node::run(&options),
     };
     let ports = ports(&options)?;
-    let identity = creation::demonstration(&ports, options.port);
+    let identity = creation::demo_identity(&ports, options.port);
     let config = config(&options, transport, &identity);
     let log = node_settings::log_options(&config);
     directory::claim(&config.data, &identity, options.fresh)?;
@@ -58,11 +58,11 @@ pub fn run(options: options::Run) -> anyhow::Result<()> {
     let stop = signals::take_over(Hangup::Stop).context("cannot install signal handlers")?;
     let (sender, changes) = unbounded_channel();
     let machine = |store| ObservedMachine::new(store, counter::query(), sender);
-    let standing = watch::channel(Standing::default()).1;
+    let lifecycle_status = watch::channel(LifecycleStatus::default()).1;
     let node = hosting::start_store(
         config.clone(),
         &start,
-        standing,
+        lifecycle_status,
         &Security::plain(),
         None,
         None,

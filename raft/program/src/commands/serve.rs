@@ -12,7 +12,7 @@ use std::time::Duration;
 use admin::server::takeover::Requests;
 use anyhow::Context;
 use backup::ownership;
-use backup::restore::pending::{self, Pending};
+use backup::restore::pending::{self, PendingRestore};
 use backup::restore::upload;
 use config::{Address, Config, Loaded};
 use console::exit::{self, Failure};
@@ -23,7 +23,7 @@ use runtime::{
     CheckUpload, Driver, DriverSettings, DriverStage, NotStarted, Restore, Security, Service,
 };
 use servers::lifecycle::takeover::Plan;
-use servers::lifecycle::{Directory, Standing, Start};
+use servers::lifecycle::{Directory, LifecycleStatus, StartParameters};
 use servers::node::start::RunningNode;
 use servers::storage::application::Application;
 use testbed::guard;
@@ -64,7 +64,7 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
         return Ok(());
     }
     let pinned = config.pinned();
-    let pending = Pending::resume(&mut config)?;
+    let pending = PendingRestore::resume(&mut config)?;
     if let Some(cluster) = &options.join {
         let more = member_list::unlisted_members(&config, cluster);
         config.members.extend(more);
@@ -96,7 +96,7 @@ pub fn serve(options: options::Serve) -> anyhow::Result<()> {
 
 /// The [`Service`] that runs the key-value store and its client servers.
 struct StoreService {
-    pending: Option<Pending>,
+    pending: Option<PendingRestore>,
     /// The cluster id given in the settings. A restore may have replaced that cluster.
     pinned: Option<ClusterId>,
     #[cfg(feature = "grpc")]
@@ -107,8 +107,8 @@ impl Service for StoreService {
     fn start_node(
         &mut self,
         DriverSettings { config, security, .. }: &DriverSettings,
-        start: &Start,
-        standing: watch::Receiver<Standing>,
+        start: &StartParameters,
+        lifecycle_status: watch::Receiver<LifecycleStatus>,
         takeover: Requests,
     ) -> Result<RunningNode, NotStarted> {
         self.pending = None;
@@ -118,7 +118,7 @@ impl Service for StoreService {
         let node = hosting::start_store(
             config.clone(),
             start,
-            standing.clone(),
+            lifecycle_status.clone(),
             security,
             warning,
             Some(takeover),
@@ -126,7 +126,7 @@ impl Service for StoreService {
         )?;
         #[cfg(feature = "grpc")]
         if let Some(address) = &self.grpc {
-            grpc::store_clients::start(address, node.mailbox().clone(), standing)
+            grpc::store_clients::start(address, node.mailbox().clone(), lifecycle_status)
                 .map_err(|error| Failure::new(exit::FAILED, format!("{error:#}")))?;
         }
         announce_ready(config);

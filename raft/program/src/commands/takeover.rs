@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use admin::Unanswered;
 use admin::client::members;
-use backup::output::unchanged;
+use backup::output::with_unchanged_note;
 use backup::selection::until::Until;
 use client::login;
 use console::exit::{self, Failure};
@@ -89,7 +89,7 @@ fn planned_takeover(options: &Takeover) -> anyhow::Result<()> {
 
 /// Returns the error of a command that has changed nothing.
 fn refusal(why: &str, hosts: &Hosts) -> anyhow::Error {
-    unchanged(Failure::new(exit::FAILED, text::plain(&with_denials(why, hosts)))).into()
+    with_unchanged_note(Failure::new(exit::FAILED, text::plain(&with_denials(why, hosts)))).into()
 }
 
 /// Appends to `why` the nodes that refuse this process's secret or password, or have no free
@@ -146,7 +146,7 @@ impl<'a> TakeoverRun<'a> {
 
     fn set_replacement(&mut self, replacement: Replacement) {
         self.timeout += Duration::from_secs(replacement.source.size / MIN_COPY_RATE);
-        self.command.provide(replacement.source.clone());
+        self.command.set_source(replacement.source.clone());
         self.replacement = Some(replacement);
     }
 
@@ -156,7 +156,9 @@ impl<'a> TakeoverRun<'a> {
         match result {
             Err(error) if has_uploaded && self.command.planned().is_none() => {
                 transfer::discard(&Hosts::at(&self.addresses));
-                Err(error.downcast().map_or_else(|error| error, |it| unchanged(it).into()))
+                Err(error
+                    .downcast()
+                    .map_or_else(|error| error, |it| with_unchanged_note(it).into()))
             }
             result => result,
         }
@@ -308,7 +310,8 @@ fn send(orders: Vec<(String, Request)>, hosts: &Hosts) -> Result<(), String> {
 /// Returns a description of the nodes that changes when a takeover advances, but not when clients
 /// write or elections fail.
 fn progress_fingerprint(hosts: &Hosts) -> String {
-    let states = hosts.facts().into_iter().map(|it| (it.cluster, it.members, it.marks, it.serves));
+    let states =
+        hosts.facts().into_iter().map(|it| (it.cluster, it.members, it.takeover_state, it.serves));
     let rows = hosts.states().flat_map(|state| &state.status.members);
     let sent = rows.filter_map(|row| Some(row.snapshot.as_ref()?.bytes));
     format!("{:?} {:?}", Vec::from_iter(states), Vec::from_iter(sent))

@@ -83,7 +83,7 @@ fn ask(cluster: &mut Cluster, words: &[&[u8]]) -> Result<(Vec<u8>, Vec<Reply>), 
             _ => Err(FeedError::Permanent(unsupported_error(&address))),
         },
         Reply::Error(error) if is_unavailable || error.starts_with("TRYAGAIN") => {
-            cluster.leave_node();
+            cluster.switch_to_next_node();
             Err(FeedError::Transient(said(exit::UNAVAILABLE, &error)))
         }
         Reply::Error(error) => Err(FeedError::Permanent(said(exit::FAILED, &error))),

@@ -38,7 +38,7 @@ pub fn web(options: options::Web) -> anyhow::Result<()> {
     // members know.
     let mut nodes = BTreeMap::from([(first.node, cluster.address().to_owned())]);
     for _ in 1..cluster.addresses().len() {
-        cluster.leave_node();
+        cluster.switch_to_next_node();
         let other = status::ask(&mut cluster).ok().filter(|it| it.cluster == first.cluster);
         nodes.extend(other.map(|other| (other.node, cluster.address().to_owned())));
     }

@@ -163,7 +163,7 @@ fn bulk(client: &mut Client, command: &str) -> Result<Vec<u8>, NoAnswer> {
     let _ = client.send(&Vec::from_iter(command.split(' ')));
     match client.receive() {
         Ok(Reply::Bulk(bytes)) => Ok(bytes),
-        Ok(Reply::Error(error)) => Err(Some((ERROR, login::explained(&error)))),
+        Ok(Reply::Error(error)) => Err(Some((ERROR, login::with_advice(&error)))),
         _ => Err(None),
     }
 }

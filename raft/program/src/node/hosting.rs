@@ -24,9 +24,9 @@ use runtime::{NotStarted, Security, ports};
 use rustix::net::sockopt;
 use servers::group::api::Trouble;
 use servers::group::health::local_state::Dispute;
-use servers::lifecycle::{Standing, Start};
+use servers::lifecycle::{LifecycleStatus, StartParameters};
 use servers::machine::StateMachine;
-use servers::net::listen::Claimed;
+use servers::net::listen::BoundAddress;
 use servers::node::mailbox::Mailbox;
 use servers::node::start::RunningNode;
 use servers::os::clock;
@@ -58,8 +58,8 @@ const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// for as long as the node runs. `machine` may wrap the store.
 pub fn start_store<M: StateMachine + 'static>(
     config: Config,
-    start: &Start,
-    standing: watch::Receiver<Standing>,
+    start: &StartParameters,
+    lifecycle_status: watch::Receiver<LifecycleStatus>,
     security: &Security,
     warning: Option<Trouble>,
     takeover: Option<Requests>,
@@ -87,7 +87,7 @@ pub fn start_store<M: StateMachine + 'static>(
     let http = listen::for_http(&config.http_listen)?;
     let (host, timeout, mode) = (voter_report(config), config.client_timeout, config.mode);
     let listed = config.members.len();
-    let process = redis_server::Process {
+    let process = redis_server::ProcessHooks {
         log_level: config.log_level,
         set_log_level: logging::set_level,
         fit_clients: listen::reserve_descriptors,
@@ -105,13 +105,17 @@ pub fn start_store<M: StateMachine + 'static>(
     let admin =
         node_settings::admin_settings(config, identity, security, &Application::Store, takeover);
     let serve = move |mailbox: Mailbox| {
-        let server = RedisServer::new(server).on_host(host).with_events(events, timeout);
-        let server = server.created_at(first_level).in_process(process);
-        let server = server.with_listed(listed).lacking_address(lacks_address).with_unique_ids();
-        let server = server.appearing(mode, mailbox.published().presence());
-        let admin = admin::Admin::new(admin, mailbox, standing);
+        let server = RedisServer::new(server).with_host_memory(host).with_events(events, timeout);
+        let server = server.with_initial_level(first_level).with_process_hooks(process);
+        let server = server
+            .with_listed_host_count(listed)
+            .with_wildcard_address(lacks_address)
+            .with_unique_ids();
+        let server = server.with_presentation(mode, mailbox.published().presence());
+        let admin = admin::Admin::new(admin, mailbox, lifecycle_status);
         let explaining = Arc::clone(&admin);
-        let server = Rc::new(server.explained_by(move |outcome| explaining.explain(outcome)));
+        let server =
+            Rc::new(server.with_refusal_explainer(move |outcome| explaining.explain(outcome)));
         let warning = warning.map(|warning| (warning, clock::now()));
         let backend = NodeBackend { admin, server, stored_users, warning };
         serve_clients(listener, sentinel, http, backend, allowance)
@@ -160,7 +164,7 @@ fn server_settings(
         port: ports::port(&config.client_listen),
         max_request: usize::try_from(config.max_request).unwrap_or(usize::MAX),
         max_clients: usize::try_from(config.max_clients).unwrap_or(usize::MAX),
-        write_stall: config.stall,
+        write_stall_timeout: config.stall,
         access: Access {
             password: config.password.clone(),
             protected: config.protected && !config.tls.client_certificates,
@@ -187,9 +191,9 @@ fn enable_keepalive(listener: &TcpListener) -> io::Result<()> {
 
 /// Accepts clients until the node stops, then waits until the last ones have their replies.
 async fn serve_clients(
-    claimed: Claimed,
-    sentinel: Option<(Claimed, String)>,
-    http: Option<Claimed>,
+    claimed: BoundAddress,
+    sentinel: Option<(BoundAddress, String)>,
+    http: Option<BoundAddress>,
     backend: NodeBackend,
     allowance: Allowance,
 ) {
@@ -225,7 +229,7 @@ async fn serve_clients(
             Rc::clone(&backend),
         ));
     }
-    match http.map(Claimed::listen) {
+    match http.map(BoundAddress::listen) {
         Some(Ok(listeners)) => {
             let http = Http::new(Rc::clone(&server), Rc::clone(&backend));
             tokio::task::spawn_local(http.serve(listeners, mailbox.published().leadership()));
@@ -235,7 +239,7 @@ async fn serve_clients(
     }
     let serving = redis_server::serve(listeners, Rc::clone(&server), backend);
     tokio::join!(serving, stopping, forward_leadership_changes(&mailbox, &server));
-    while server.connected() > 0 {
+    while server.connected_clients() > 0 {
         tokio::time::sleep(DRAIN_POLL_INTERVAL).await;
     }
 }
@@ -246,7 +250,7 @@ async fn forward_leadership_changes(mailbox: &Mailbox, server: &RedisServer) {
     let following = async {
         loop {
             let now = *leadership.borrow_and_update();
-            server.set_led(now.leader.is_some());
+            server.set_leader_known(now.leader.is_some());
             if now.leader.is_some() {
                 server.set_replica(now.role != Role::Leader);
             }

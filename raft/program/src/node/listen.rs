@@ -12,7 +12,7 @@ use config::{Config, Loaded, OFF, Origin, Setting};
 use console::exit::Failure;
 use runtime::ports::{claim, port};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use servers::net::listen::Claimed;
+use servers::net::listen::BoundAddress;
 use servers::net::{dns, ephemeral_ports};
 
 /// Number of file descriptors for everything but clients: log, peers, listeners and libraries.
@@ -21,17 +21,17 @@ const RESERVED_DESCRIPTORS: u64 = 128;
 const DNS_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Listens for Prometheus and probes, if that is configured.
-pub fn for_http(address: &str) -> Result<Option<Claimed>, Failure> {
+pub fn for_http(address: &str) -> Result<Option<BoundAddress>, Failure> {
     (address != OFF).then(|| claim(address, |_| Ok(()), "HTTP", "http.listen")).transpose()
 }
 
 /// Listens for Redis Sentinel clients. If the port is unavailable, logs a warning, and the node
 /// runs without it.
-pub fn for_sentinel(config: &Config) -> Option<Claimed> {
+pub fn for_sentinel(config: &Config) -> Option<BoundAddress> {
     if config.sentinel == OFF {
         return None;
     }
-    let claimed = Claimed::claim_if_free(&config.sentinel);
+    let claimed = BoundAddress::bind_if_free(&config.sentinel);
     let told = |error: &io::Error| {
         log::warn!(
             "cannot listen for Redis Sentinel clients at {}: {error}; change client.sentinel",
@@ -154,7 +154,7 @@ fn is_loopback(address: &str) -> bool {
 pub fn warn_of_outgoing_ports(nodes: &[CreatedNode]) {
     let clients = nodes.iter().map(|node| port(&node.client));
     let ports: Vec<u16> = clients.flat_map(|port| [port, port + PEER_PORT_OFFSET]).collect();
-    let Some(range) = ports.iter().find_map(|port| ephemeral_ports::range_with(*port)) else {
+    let Some(range) = ports.iter().find_map(|port| ephemeral_ports::range_containing(*port)) else {
         return;
     };
     let within = ports.iter().filter(|port| range.contains(port));

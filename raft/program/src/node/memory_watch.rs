@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use redis_server::{Measured, RedisServer};
+use redis_server::{MemorySample, RedisServer};
 use runtime::memory_limit::{Allowance, enforced};
 use servers::machine::headroom;
 use servers::os::lazy_timer;
@@ -28,12 +28,13 @@ pub async fn watch(allowance: Allowance, server: Rc<RedisServer>) {
                 server.set_host_memory(memory);
                 headroom::watch(allowed, resident_bytes);
             }
-            if (Measured { resident: used, allowed }).is_critical() && !server.is_short_of_memory()
+            if (MemorySample { resident: used, allowed }).is_critical()
+                && !server.is_short_of_memory()
             {
                 allocator::collect(true);
                 used = resident_bytes();
             }
-            redis_server::on_memory_sample(&server, Measured { resident: used, allowed });
+            redis_server::on_memory_sample(&server, MemorySample { resident: used, allowed });
         }
         lazy_timer::sleep(POLL_INTERVAL).await;
     }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use console::units;
-use migration::files::Drops;
+use migration::files::AllowedDrops;
 use migration::source_server;
 use structopt::StructOpt;
 
@@ -39,5 +39,5 @@ pub struct Follow {
     #[structopt(long, value_name = "SIZE", default_value = "4GiB", parse(try_from_str = units::size))]
     pub spool_limit: u64,
     #[structopt(flatten)]
-    pub drops: Drops,
+    pub drops: AllowedDrops,
 }

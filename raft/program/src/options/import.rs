@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use backup::selection::until::Until;
-use migration::files::Drops;
+use migration::files::AllowedDrops;
 use structopt::StructOpt;
 use structopt::clap::ArgGroup;
 
@@ -64,7 +64,7 @@ pub struct Import {
     #[structopt(long, value_name = "FILE", conflicts_with_all = &["keys", "db"], parse(from_os_str))]
     pub users: Option<PathBuf>,
     #[structopt(flatten)]
-    pub drops: Drops,
+    pub drops: AllowedDrops,
     /// Addresses of the cluster, tried in this order [default: $RAFT_AT, else the local node]
     #[structopt(long, value_name = "HOST:PORT,...")]
     pub at: Option<String>,

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use backup::selection::until::Until;
 use config::Transport;
 use messages::ClusterId;
-use migration::files::Drops;
+use migration::files::AllowedDrops;
 use structopt::StructOpt;
 use structopt::clap::ArgGroup;
 
@@ -105,7 +105,7 @@ pub struct Restore {
     #[structopt(long, value_name = "FILE", parse(from_os_str))]
     pub users: Option<PathBuf>,
     #[structopt(flatten)]
-    pub drops: Drops,
+    pub drops: AllowedDrops,
     /// Transport between the nodes: zeromq or tcp [default: zeromq]
     #[structopt(long, value_name = "TRANSPORT", requires = "members")]
     pub transport: Option<Transport>,

@@ -127,7 +127,7 @@ struct Sharing {
 
 impl Sharing {
     /// Records a container that is about to be written, and returns whether it was written before.
-    fn is_copy(&mut self, container: &Bound<'_, PyAny>) -> Result<bool, Refusal> {
+    fn record_visit(&mut self, container: &Bound<'_, PyAny>) -> Result<bool, Refusal> {
         self.containers += 1;
         let is_copy = self.containers > UNWATCHED_CONTAINERS
             && !self.addresses.insert(container.as_ptr().addr());
@@ -285,7 +285,7 @@ impl Writer {
         depth: usize,
         write: impl FnOnce(&mut Writer, usize) -> Written,
     ) -> Written {
-        let is_copy = self.sharing.is_copy(value)?;
+        let is_copy = self.sharing.record_visit(value)?;
         let was_in_copy = mem::replace(&mut self.sharing.is_in_copy, is_copy);
         write(self, one_deeper(depth)?)?;
         self.sharing.is_in_copy = was_in_copy;

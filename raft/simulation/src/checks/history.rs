@@ -7,7 +7,9 @@ use servers::machine::{Applied, StateMachine};
 
 use super::{AppliedState, SafetyChecker, Violation};
 use crate::coverage::Mark;
-use crate::recording_machine::{OF_TIMER, Seen, Shown, number_of, own_part};
+use crate::recording_machine::{
+    CommandHistory, RecordedReply, TIMER_COMMAND_NUMBER, number_of, user_command,
+};
 
 impl<M: StateMachine> SafetyChecker<M> {
     /// Checks that a node's command history, state machine and sessions are those expected at its
@@ -80,13 +82,13 @@ impl<M: StateMachine> SafetyChecker<M> {
             let number = number_of(command);
             self.reference.apply(at, command, &mut Vec::new());
             self.reference_changed_without_command = false;
-            self.newly_committed_commands.push(own_part(command));
+            self.newly_committed_commands.push(user_command(command));
             self.history_hash_after_each_command.push(self.reference.seen());
             if self
                 .history_position_by_command_id
                 .insert(number, self.history_hash_after_each_command.len() as u64)
                 .is_some()
-                && number != OF_TIMER
+                && number != TIMER_COMMAND_NUMBER
             {
                 return Err(format!("exactly once: command {number} takes effect twice"));
             }
@@ -146,7 +148,7 @@ impl<M: StateMachine> SafetyChecker<M> {
     pub fn on_client_reply(
         &self,
         operation: &Operation,
-        shown: &Shown,
+        shown: &RecordedReply,
         floor: u64,
     ) -> Result<(), Violation> {
         let (seen, own) = (shown.seen, &shown.own[..]);
@@ -187,9 +189,9 @@ impl<M: StateMachine> SafetyChecker<M> {
 
     /// Returns the length and hash of the first `length` commands of the history, or `None` if
     /// fewer are committed.
-    fn history_prefix_digest(&self, length: u64) -> Option<Seen> {
+    fn history_prefix_digest(&self, length: u64) -> Option<CommandHistory> {
         match length {
-            0 => Some(Seen::EMPTY),
+            0 => Some(CommandHistory::EMPTY),
             length => self.history_hash_after_each_command.get(length as usize - 1).copied(),
         }
     }

@@ -43,7 +43,7 @@ impl SimulatedDisk {
     }
 
     /// All files by name, each with its length without the zeros at its end.
-    pub fn used(&self) -> Vec<(String, usize)> {
+    pub fn used_lengths(&self) -> Vec<(String, usize)> {
         let platter = self.lock();
         let used = |file: &SimulatedFile| {
             file.cached.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
@@ -75,7 +75,7 @@ impl SimulatedDisk {
     ///
     /// # Panics
     /// If there are no such files.
-    pub fn swap(&self, one: (&str, usize), other: (&str, usize)) -> [Extent; 2] {
+    pub fn swap_sectors(&self, one: (&str, usize), other: (&str, usize)) -> [Extent; 2] {
         let content = |(name, sector)| {
             let mut bytes = Vec::new();
             self.corrupt_sector(name, sector, |content| bytes = content.to_vec());
@@ -96,7 +96,7 @@ impl SimulatedDisk {
     ///
     /// # Panics
     /// If there is no such file.
-    pub fn age(&self, name: &str, choice: u64) -> Option<Extent> {
+    pub fn revert_sector(&self, name: &str, choice: u64) -> Option<Extent> {
         let mut platter = self.lock();
         let file = platter.id(name).expect("a file to age");
         let content = platter.files.get_mut(&file).expect("a name's file");
@@ -123,7 +123,7 @@ impl SimulatedDisk {
     ///
     /// # Panics
     /// If there is no such file.
-    pub fn lose(&self, name: &str) -> Extent {
+    pub fn remove_durably(&self, name: &str) -> Extent {
         let mut platter = self.lock();
         let file = platter.names.remove(name).expect("a file to lose");
         platter.durable_names.remove(name);

@@ -64,7 +64,7 @@ impl Images {
 }
 
 /// What an operator does to a database by mistake.
-pub(crate) enum Mistake {
+pub(crate) enum OperatorMistake {
     Delete,
     RestoreOlderCopy,
     ReplaceBy(Image),
@@ -132,13 +132,13 @@ impl SimulatedDisk {
         }
     }
 
-    pub(crate) fn mishandle_databases(&self, mistake: &Mistake) {
+    pub(crate) fn apply_operator_mistake(&self, mistake: &OperatorMistake) {
         for images in self.lock().databases.values_mut() {
             images.unsynced.clear();
             images.durable = match mistake {
-                Mistake::Delete => Image::default(),
-                Mistake::RestoreOlderCopy => images.first.clone().unwrap_or_default(),
-                Mistake::ReplaceBy(image) => image.clone(),
+                OperatorMistake::Delete => Image::default(),
+                OperatorMistake::RestoreOlderCopy => images.first.clone().unwrap_or_default(),
+                OperatorMistake::ReplaceBy(image) => image.clone(),
             };
         }
     }

@@ -4,14 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use messages::{NodeId, Term};
-use servers::lifecycle::{HostAnswer, LifecycleSettings, Report, Service};
+use servers::lifecycle::{HostAnswer, LifecycleSettings, Report, ServiceState};
 use states::Micros;
 
 /// What a process has been told, and what it has published.
 #[derive(Default)]
 pub(super) struct Evidence {
     pub round: Round,
-    pub service: Service,
+    pub service: ServiceState,
     /// Its node has followed a leader as a member.
     pub was_member: bool,
     /// A leader has not listed its node.
@@ -81,11 +81,13 @@ impl Evidence {
         }
     }
 
-    pub fn on_publish(&mut self, service: Service) -> Result<(), &'static str> {
+    pub fn on_publish(&mut self, service: ServiceState) -> Result<(), &'static str> {
         self.service = service;
         match service {
-            Service::Removed if !self.is_unlisted => Err("calls itself removed, as no leader did"),
-            Service::OtherCluster if !self.has_met_foreign => Err("imagines another cluster"),
+            ServiceState::Removed if !self.is_unlisted => {
+                Err("calls itself removed, as no leader did")
+            }
+            ServiceState::OtherCluster if !self.has_met_foreign => Err("imagines another cluster"),
             _ => Ok(()),
         }
     }
@@ -97,17 +99,17 @@ impl Evidence {
         settings: &LifecycleSettings,
     ) -> Result<(), &'static str> {
         self.was_member |= lists(own, own.node) && own.leader.is_some();
-        let has_precedence =
-            settings.origin.pinned().is_some() || 2 * own.voters.len() > settings.others.len() + 1;
+        let has_precedence = settings.origin.pinned_cluster().is_some()
+            || 2 * own.voters.len() > settings.others.len() + 1;
         let has_asked = std::mem::replace(&mut self.has_asked, true);
         match (self.service, has_precedence) {
-            (Service::Open, false) if !has_asked => Err("serves before it has asked its list"),
-            (Service::Open, false)
+            (ServiceState::Open, false) if !has_asked => Err("serves before it has asked its list"),
+            (ServiceState::Open, false)
                 if !own.voters.is_empty() && self.rivals.values().any(|it| *it) =>
             {
                 Err("serves beside another cluster")
             }
-            (Service::OtherCluster, true) => Err("yields to a cluster without precedence"),
+            (ServiceState::OtherCluster, true) => Err("yields to a cluster without precedence"),
             _ => Ok(()),
         }
     }

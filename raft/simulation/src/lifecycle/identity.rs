@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use messages::{Learner, NodeId};
 use servers::group::admin::requests::Order;
-use servers::lifecycle::{Creation, Fact};
+use servers::lifecycle::{CreateParameters, LifecycleEvent};
 use states::Micros;
 
 use super::action_checks::{Evidence, Round};
@@ -18,15 +18,15 @@ use crate::world::World;
 
 impl<W: Workload> World<W> {
     /// Checks the identity of a directory that is about to be created, and gives it to the host.
-    pub(super) fn identify(
+    pub(super) fn assign_identity(
         &mut self,
         node: usize,
-        Creation { identity, replaces, .. }: &Creation,
+        CreateParameters { identity, replaces, .. }: &CreateParameters,
         evidence: &Evidence,
     ) -> Result<(), Violation> {
         let id = identity.node;
         let fail = |what| Err(format!("lifecycle: {identity} {what}"));
-        if self.is_unformed() {
+        if self.is_bootstrap_pending() {
             self.cluster.id = identity.cluster;
             self.report.coverage.add_extra(BOOTSTRAPPED);
         }
@@ -52,7 +52,7 @@ impl<W: Workload> World<W> {
             }
         } else if evidence.was_member {
             return fail("undoes its removal");
-        } else if self.cluster.host(id).is_some() && self.nodes[node].run() > 0 {
+        } else if self.cluster.host(id).is_some() && self.nodes[node].start_count() > 0 {
             return fail("begins again, and forgets its promises");
         } else {
             self.nodes[node].begin_as_new();
@@ -65,7 +65,7 @@ impl<W: Workload> World<W> {
     }
 
     /// Whether the hosts have yet to bootstrap their cluster.
-    pub(crate) fn is_unformed(&self) -> bool {
+    pub(crate) fn is_bootstrap_pending(&self) -> bool {
         self.conditions.scenario.bootstraps
             && !self.report.coverage.extra().contains_key(BOOTSTRAPPED)
     }
@@ -92,12 +92,12 @@ impl<W: Workload> World<W> {
     pub(crate) fn on_join(&mut self, process: u64) -> Result<(), Violation> {
         let Some(node) = self.host_of(process) else { return Ok(()) };
         let result = self.add_member(node).map_err(str::to_owned);
-        self.pass(node, Fact::Joined(result))
+        self.pass(node, LifecycleEvent::Joined(result))
     }
 
     /// Does what `raft member add` does, but leaves it to the next attempt to see the result.
     fn add_member(&mut self, node: usize) -> Result<(), &'static str> {
-        let leader = self.nodes.iter().position(Node::leads).ok_or("there is no leader")?;
+        let leader = self.nodes.iter().position(Node::is_leader).ok_or("there is no leader")?;
         self.crossing((node, leader)).ok_or("the leader does not answer")?;
         let (id, mut members) = (self.nodes[node].id, self.members().expect("there is a leader"));
         if members.is_member(id) {

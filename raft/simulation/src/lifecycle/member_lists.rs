@@ -10,7 +10,7 @@ use messages::{Contact, Membership};
 use rand::RngExt;
 use servers::group::health::verdict::Situation;
 use servers::lifecycle::{LifecycleSettings, Report};
-use servers::peers::addresses::Configured;
+use servers::peers::addresses::ConfiguredAddresses;
 use servers::storage::Identity;
 
 use crate::checks::Violation;
@@ -49,10 +49,11 @@ impl<W: Workload> World<W> {
     }
 
     /// Returns the addresses in a host's file, by name.
-    pub(crate) fn listed_addresses(&self, node: usize) -> BTreeMap<String, Configured> {
+    pub(crate) fn listed_addresses(&self, node: usize) -> BTreeMap<String, ConfiguredAddresses> {
         let omitted = self.omissions[self.member(node)];
         let listed = (0..self.conditions.nodes).filter(|host| omitted >> host & 1 == 0);
-        let entry = |name: String| (name.clone(), Configured { peer: name.clone(), client: name });
+        let entry =
+            |name: String| (name.clone(), ConfiguredAddresses { peer: name.clone(), client: name });
         listed.map(|host| entry(self.cluster.address(host))).collect()
     }
 
@@ -66,7 +67,7 @@ impl<W: Workload> World<W> {
         if !self.risks_second_cluster(omitted) {
             self.omissions[node] = omitted;
         }
-        self.end_until(Kind::Kill, node, restart)
+        self.take_down_until(Kind::Kill, node, restart)
     }
 
     /// Completes all files. Processes keep the lists with which they started, unless two omit each

@@ -22,7 +22,7 @@ impl<M: StateMachine> Node<M> {
         Some(format!("sector {sector} of {name}"))
     }
 
-    /// Has its next start find a torn write.
+    /// Arranges for the node's next start to find a torn write.
     pub(crate) fn plan_torn_write(&mut self) {
         self.flips.is_torn = true;
     }

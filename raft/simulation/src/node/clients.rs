@@ -8,7 +8,7 @@ use super::Node;
 
 impl<M: StateMachine> Node<M> {
     /// Submits a batch from `client`. Does nothing if the node is down.
-    pub fn take_batch(&mut self, client: usize, batch: Batch) {
+    pub fn submit_batch(&mut self, client: usize, batch: Batch) {
         let Some(up) = &mut self.up else { return };
         up.newest = batch.arrived.0;
         let token = Token(up.next_token);
@@ -24,7 +24,7 @@ impl<M: StateMachine> Node<M> {
     }
 
     /// Number of clients whose batches it has.
-    pub fn waiting(&self) -> usize {
+    pub fn waiting_clients(&self) -> usize {
         self.up.as_ref().map_or(0, |up| up.waiting.len())
     }
 }

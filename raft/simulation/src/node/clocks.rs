@@ -13,26 +13,27 @@ use super::driver_io::moment;
 pub(super) struct Pause {
     /// The node's clock when the pause began.
     began: u64,
-    /// The world's time at which the node's clock stopped, if it did.
+    /// The simulated time at which the node's clock stopped, if it did.
     frozen: Option<u64>,
     /// Whether frames that arrive are lost.
     pub(super) deaf: bool,
 }
 
 impl<M: StateMachine> Node<M> {
-    /// Its clock at this moment of the world's time.
+    /// Returns the node's clock at this simulated time.
     pub fn clock(&self, now: u64) -> u64 {
         let frozen = self.paused.as_ref().and_then(|pause| pause.frozen);
         let passed = frozen.unwrap_or(now) - self.behind;
         passed + passed * u64::from(self.drift) / 10_000
     }
 
-    /// The world's time at which its clock shows `time`.
+    /// Returns the simulated time at which the node's clock shows `time`.
     pub fn world_time(&self, time: Time) -> u64 {
         self.behind + time.0.saturating_mul(10_000) / (10_000 + u64::from(self.drift))
     }
 
-    /// A time of the world that is surely past by this span on its clock, even if that stood still.
+    /// Returns a simulated time that lies at least this span in the past by the node's clock, even
+    /// if that clock was frozen meanwhile.
     pub fn time_before(&self, now: u64, span: Micros) -> u64 {
         let then = self.clock(now).saturating_sub(span.0);
         self.world_time(Time(then)).saturating_sub(self.behind)
@@ -52,7 +53,7 @@ impl<M: StateMachine> Node<M> {
         }
     }
 
-    /// Notes that a sign of life was sent for the paused node.
+    /// Records that a keep-alive message was sent for the paused node.
     pub(crate) fn note_sign_of_life(&mut self) {
         self.up.iter_mut().for_each(|up| up.was_busy = true);
     }
@@ -66,12 +67,12 @@ impl<M: StateMachine> Node<M> {
     }
 
     /// Sets its wall clock wrong by up to an hour.
-    pub fn set_wall(&mut self, random: &mut SplitMix64) {
+    pub fn skew_wall_clock(&mut self, random: &mut SplitMix64) {
         self.wall = random.random_range(-3_600_000_000..3_600_000_000);
     }
 
     /// Corrects its wall clock, or sets it wrong by up to a day.
-    pub fn toggle_wall(&mut self, random: &mut SplitMix64) {
+    pub fn toggle_wall_clock_skew(&mut self, random: &mut SplitMix64) {
         const DAY: i64 = 86_400_000_000;
         self.wall = if self.wall == 0 { random.random_range(-DAY..DAY) } else { 0 };
     }

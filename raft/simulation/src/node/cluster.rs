@@ -26,8 +26,8 @@ impl Cluster {
         Cluster { id, initial_members, hosts: ids.iter().copied().zip(0..).collect(), ids }
     }
 
-    /// Draws the ids of the cluster and of its nodes.
-    pub fn draw(random: &mut SplitMix64, nodes: usize) -> Cluster {
+    /// Generates the ids of the cluster and of its nodes.
+    pub fn generate(random: &mut SplitMix64, nodes: usize) -> Cluster {
         let mut names = BTreeMap::new();
         while names.len() < nodes {
             let id = NodeId(random.random_range(1..1_000));
@@ -68,7 +68,7 @@ impl Cluster {
     }
 
     /// The host that has this id now.
-    pub fn place(&self, id: NodeId) -> Option<usize> {
+    pub fn current_host_of(&self, id: NodeId) -> Option<usize> {
         self.ids().position(|other| other == id)
     }
 

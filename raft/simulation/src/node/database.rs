@@ -4,7 +4,7 @@ use servers::machine::StateMachine;
 use servers::storage::Disk;
 
 use super::Node;
-use crate::disk::databases::{Image, Mistake};
+use crate::disk::databases::{Image, OperatorMistake};
 
 impl<M: StateMachine> Node<M> {
     pub(crate) fn database(&self) -> Option<Image> {
@@ -12,10 +12,10 @@ impl<M: StateMachine> Node<M> {
     }
 
     /// Does this in place of the planned damage. Returns false if none is planned.
-    pub(crate) fn mishandle_database(&mut self, mistake: &Mistake) -> bool {
+    pub(crate) fn damage_database(&mut self, mistake: &OperatorMistake) -> bool {
         let is_planned = std::mem::take(&mut self.flips.is_planned);
         if is_planned {
-            self.disk.mishandle_databases(mistake);
+            self.disk.apply_operator_mistake(mistake);
             self.flips.is_unreadable = true;
         }
         is_planned

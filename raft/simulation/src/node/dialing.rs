@@ -9,7 +9,7 @@ use servers::transport::lanes::preamble;
 
 use super::Node;
 
-/// Interval at which the real driver looks for nodes to call anew, in microseconds.
+/// Interval at which the real driver checks for peers to reconnect to, in microseconds.
 const REDIAL_EVERY: u64 = 500_000;
 
 /// A process, by its node and its run.
@@ -23,7 +23,8 @@ pub(super) struct Connection {
 }
 
 impl<M: StateMachine> Node<M> {
-    /// Learns addresses as the real driver does after a turn. Returns the nodes that it calls anew.
+    /// Updates peer addresses as the real driver does after a turn. Returns the peers to reconnect
+    /// to.
     pub(crate) fn redial(&mut self, now: u64) -> Vec<NodeId> {
         let Some(up) = &mut self.up else { return Vec::new() };
         for contact in &up.server.replica().membership().contacts {
@@ -38,7 +39,7 @@ impl<M: StateMachine> Node<M> {
 
     /// The address at which it calls a node, if it has one.
     pub(crate) fn address_of(&self, node: NodeId) -> Option<&str> {
-        self.up.as_ref()?.gate.directory.addresses.called(node)
+        self.up.as_ref()?.gate.directory.addresses.dialed_address(node)
     }
 
     /// Accepts a connection, unless it has that one. Returns the process whose connection it has

@@ -12,7 +12,7 @@ use super::startup::{OPTIONS, initial_disk};
 use super::{Cluster, Node};
 use crate::checks::Violation;
 use crate::disk::SimulatedDisk;
-use crate::durable_state::{Change, Kept, Promises};
+use crate::durable_state::{Change, DurableState, PersistedState};
 use crate::offline_damage::{self, Verdict};
 use crate::settings::{Conditions, DAMAGES};
 
@@ -22,7 +22,7 @@ const RUNS_APART: u32 = 1_000;
 /// An older copy of a node's disk.
 pub(super) struct OlderDisk {
     disk: SimulatedDisk,
-    held: Kept,
+    held: PersistedState,
     /// The newest incarnation that it knows.
     incarnation: Boot,
     /// The end of its log.
@@ -32,7 +32,7 @@ pub(super) struct OlderDisk {
 impl<M: StateMachine> Node<M> {
     /// Gives the node, which must not run, an empty disk instead of its own.
     pub fn lose_disk(&mut self) {
-        self.swap_disk(SimulatedDisk::new(), Kept::default(), Boot(0));
+        self.swap_disk(SimulatedDisk::new(), PersistedState::default(), Boot(0));
     }
 
     /// Gives the node, which must not run, the copy of its disk.
@@ -42,19 +42,21 @@ impl<M: StateMachine> Node<M> {
         self.informants = Some(informants);
     }
 
-    fn swap_disk(&mut self, disk: SimulatedDisk, held: Kept, incarnation: Boot) {
+    fn swap_disk(&mut self, disk: SimulatedDisk, held: PersistedState, incarnation: Boot) {
         (self.disk, self.incarnation, self.older, self.informants) =
             (disk, incarnation, None, None);
         (self.flips, self.change) = (Flips::default(), Change::default());
         self.promises.on_lost(held);
     }
 
-    /// The node takes an id under which nothing was promised.
+    /// Records that the node takes a new id, under which it has never voted or acknowledged an
+    /// entry.
     pub fn begin_as_new(&mut self) {
         self.promises.on_new_id();
     }
 
-    /// Checks that the directory knows the start of a peer who is told so.
+    /// Checks that the data directory has recorded a peer's incarnation before the node confirms
+    /// that to the peer.
     pub fn check_recognition(&self, to: NodeId, content: &Content) -> Result<(), Violation> {
         if let Content::HandshakeReply(told) = content
             && told.incarnation_unknown_to_receiver == Boot(0)
@@ -70,16 +72,16 @@ impl<M: StateMachine> Node<M> {
         Ok(())
     }
 
-    /// An empty host under this node's name.
+    /// Returns a replacement host with this node's name and an empty disk.
     pub fn replacement(&self) -> Node<M> {
-        let mut new = Node::on(SimulatedDisk::new(), self.id, self.drift);
+        let mut new = Node::with_disk(SimulatedDisk::new(), self.id, self.drift);
         new.run = self.run + RUNS_APART;
         new.lose_disk();
         new
     }
 
-    /// The host that this one has replaced is out of reach for good.
-    pub fn outlive(&mut self, old: Promises, fenced: LogIndex) {
+    /// Records that the host which this one has replaced is permanently unreachable.
+    pub fn forget_replaced_host(&mut self, old: DurableState, fenced: LogIndex) {
         self.promises.on_twin_lost(old, fenced);
     }
 
@@ -88,7 +90,8 @@ impl<M: StateMachine> Node<M> {
         self.older.is_some()
     }
 
-    /// Whether there is a copy of its disk, and the disk of another node can tell that it is older.
+    /// Returns whether there is a copy of the node's disk that another node could recognize as
+    /// outdated.
     pub fn has_older_disk_for(&self, other: &Node<M>) -> bool {
         let Some(older) = &self.older else { return false };
         let durable = other.disk.fork();
@@ -100,14 +103,16 @@ impl<M: StateMachine> Node<M> {
         })
     }
 
-    /// Whether it has an older copy without knowing that, and this host cannot tell.
-    pub fn deceives(&self, host: usize) -> bool {
+    /// Returns whether the node unknowingly runs on an older copy of its disk, and the given host
+    /// cannot detect that.
+    pub fn has_rollback_hidden_from(&self, host: usize) -> bool {
         self.informants().is_some_and(|informants| informants >> host & 1 == 0)
     }
 
-    /// If it has an older copy without knowing that: the hosts that can tell.
+    /// Returns the hosts that can detect the rollback, if the node unknowingly runs on an older
+    /// copy of its disk.
     pub fn informants(&self) -> Option<u32> {
-        self.informants.filter(|_| self.promises.is_unaware())
+        self.informants.filter(|_| self.promises.has_undetected_loss())
     }
 
     /// Removes `host` from the node's informants.
@@ -132,24 +137,25 @@ impl<M: StateMachine> Node<M> {
         }
     }
 
-    /// Makes the directory with which the node was created its copy.
+    /// Uses the node's initial data directory as the older copy of its disk.
     pub fn copy_initial_disk(&mut self, cluster: &Cluster, conditions: &Conditions) {
         let disk = initial_disk(cluster, conditions, self.id);
         self.older = Some(OlderDisk {
             disk,
-            held: Kept::default(),
+            held: PersistedState::default(),
             incarnation: Boot(0),
             last: LogIndex(0),
         });
     }
 
-    /// Has its files damaged before its next start.
+    /// Arranges for the node's files to be damaged before its next start.
     pub fn plan_damage(&mut self) {
-        self.flips.is_planned = self.is_up() && !self.is_rotten();
+        self.flips.is_planned = self.is_up() && !self.has_corrupt_file();
     }
 
-    /// Does the planned damage. Damage that only takes the last writes before a crash is left out:
-    /// it looks like a torn write, and is outside the promise.
+    /// Applies the planned damage. Damage that affects only the last writes before a crash is
+    /// skipped, because it cannot be distinguished from a torn write, and so the guarantees do not
+    /// cover it.
     pub fn damage(
         &mut self,
         cluster: &Cluster,

@@ -4,7 +4,7 @@
 use std::io;
 
 use rand::RngExt;
-use servers::background::tasks::{perform, restored};
+use servers::background::tasks::{perform, restore_snapshot};
 use servers::group::background::{BackgroundEvent, BackgroundTask};
 use servers::group::outbox::{Job, Parcel};
 use servers::group::server::Event;
@@ -27,8 +27,9 @@ impl<M: StateMachine> Node<M> {
         });
     }
 
-    /// Whether the simulator makes its disk fail: then a disk error is no bug of the node.
-    pub fn disk_fails(&self) -> bool {
+    /// Returns whether the simulator is injecting disk failures, in which case a disk error is not
+    /// a bug in the node.
+    pub fn has_disk_fault(&self) -> bool {
         self.disk_fails || self.disk.is_full()
     }
 
@@ -84,12 +85,12 @@ impl<M: StateMachine> Node<M> {
     }
 
     /// Makes its syncs slow until then.
-    pub fn gray_until(&mut self, until: u64) {
+    pub fn slow_syncs_until(&mut self, until: u64) {
         self.gray_until = until;
     }
 
     /// Whether its syncs are slow.
-    pub fn is_gray(&self, now: u64) -> bool {
+    pub fn has_slow_syncs(&self, now: u64) -> bool {
         now < self.gray_until
     }
 
@@ -102,7 +103,7 @@ impl<M: StateMachine> Node<M> {
     }
 
     /// Gives a task to its background worker.
-    pub fn keep(&mut self, task: BackgroundTask) {
+    pub fn queue_background_task(&mut self, task: BackgroundTask) {
         if let Some(up) = &mut self.up {
             up.tasks.push_back(task);
         }
@@ -122,7 +123,7 @@ impl<M: StateMachine> Node<M> {
     }
 
     /// Whether its background worker has work.
-    pub fn keeps_something(&self) -> bool {
+    pub fn has_background_work(&self) -> bool {
         self.up.as_ref().is_some_and(|up| up.snapshot_files.is_taking() || !up.tasks.is_empty())
     }
 
@@ -138,7 +139,7 @@ impl<M: StateMachine> Node<M> {
 
     /// Schedules a step of its background worker. Returns the run that it belongs to, or `None` if
     /// there is no work or a step is scheduled already.
-    pub fn wants_keeping(&mut self) -> Option<u32> {
+    pub fn request_background_step(&mut self) -> Option<u32> {
         let up = self.up.as_mut().filter(|_| self.paused.is_none())?;
         if up.keeping || (up.tasks.is_empty() && !up.snapshot_files.is_taking()) {
             return None;
@@ -162,12 +163,14 @@ impl<M: StateMachine> Node<M> {
             up.history.snapshots.insert(meta.position.index, up.history.now);
         }
         let told = match up.tasks.pop_front() {
-            None => up.snapshot_files.go_on().map(|whole| whole.map(BackgroundEvent::Taken)),
+            None => {
+                up.snapshot_files.write_next_chunk().map(|whole| whole.map(BackgroundEvent::Taken))
+            }
             Some(BackgroundTask::Restore(whole)) => {
-                let fresh = up.server.fresh();
-                restored(&mut up.snapshot_files, &whole, fresh).map(|restored| {
+                let fresh = up.server.empty_state();
+                restore_snapshot(&mut up.snapshot_files, &whole, fresh).map(|restored| {
                     if let Some(restored) = restored {
-                        up.server.restored(whole.meta, restored);
+                        up.server.set_restored_state(whole.meta, restored);
                     }
                     Some(BackgroundEvent::Restored)
                 })
@@ -181,14 +184,14 @@ impl<M: StateMachine> Node<M> {
     }
 
     /// Gives a job to its writer.
-    pub fn queue(&mut self, job: Job) {
+    pub fn queue_write(&mut self, job: Job) {
         if let Some(up) = &mut self.up {
             up.queued.push_back(job);
         }
     }
 
     /// Jobs that the writer has not taken yet.
-    pub fn queued(&self) -> usize {
+    pub fn queued_writes(&self) -> usize {
         self.up.as_ref().map_or(0, |up| up.queued.len())
     }
 
@@ -211,8 +214,8 @@ impl<M: StateMachine> Node<M> {
         self.up.as_ref().is_some_and(|up| up.stalled)
     }
 
-    /// The writer takes this many jobs and writes them, or checks for the disk space that it waits
-    /// for. Returns the run in which the sync must end, or `None` if there is nothing to sync.
+    /// Lets the log writer write this many jobs, or check for the disk space that it is waiting
+    /// for. Returns the run in which the sync must complete, or `None` if there is nothing to sync.
     pub fn stage(&mut self, jobs: usize) -> Result<Option<u32>, Violation> {
         let Some(up) = self.up.as_mut().filter(|_| self.paused.is_none()) else { return Ok(None) };
         let looks = up.rounds.is_waiting_for_disk_space() && !self.disk.is_full();
@@ -244,14 +247,15 @@ impl<M: StateMachine> Node<M> {
             }
         }
         let written = written.and_then(|()| up.rounds.write().map_err(|error| error.to_string()));
-        if let Some(ledger) = &mut self.ledger {
-            ledger.on_written(&writes, &self.disk.take_writes());
+        if let Some(write_history) = &mut self.write_history {
+            write_history.on_written(&writes, &self.disk.take_writes());
         }
         written?;
         Ok(Some(self.run))
     }
 
-    /// Ends the sync. Returns the promises that may leave now that it has returned.
+    /// Completes the sync. Returns the votes and acknowledgements that were waiting for it and may
+    /// now be sent.
     pub fn sync(&mut self, run: u32) -> Result<Option<Vec<Parcel>>, Violation> {
         let Some(up) = self.up.as_mut().filter(|_| run == self.run) else { return Ok(None) };
         up.sync_waits = self.paused.is_some();
@@ -260,8 +264,8 @@ impl<M: StateMachine> Node<M> {
         }
         let done = up.rounds.sync().map_err(|error| error.to_string())?;
         self.change = self.promises.on_synced();
-        if let Some(ledger) = &mut self.ledger {
-            ledger.on_synced();
+        if let Some(write_history) = &mut self.write_history {
+            write_history.on_synced();
         }
         up.syncing = false;
         up.mailbox.extend(done.last_durable_write.map(Event::Written));
@@ -279,20 +283,20 @@ impl<M: StateMachine> Node<M> {
         std::mem::take(&mut self.waited_for_room)
     }
 
-    /// The run, if one of its syncs returned while the node was paused.
-    pub fn sync_waits(&self) -> Option<u32> {
+    /// Returns the node's current run if a sync completed while the node was paused.
+    pub fn deferred_sync(&self) -> Option<u32> {
         self.up.as_ref().filter(|up| up.sync_waits).map(|_| self.run)
     }
 
     /// Lets the writer, idle for a while, mark the end of the log: from then on a damaged last
     /// batch counts as damage, not as a torn tail.
-    pub fn mark(&mut self) -> Result<(), Violation> {
+    pub fn write_sync_marker(&mut self) -> Result<(), Violation> {
         let up = self.up.as_mut().filter(|up| !up.syncing && self.paused.is_none());
         let Some(up) = up else { return Ok(()) };
         up.rounds.write_sync_marker().map_err(|error| error.to_string())?;
         let places = self.disk.take_writes();
-        if let Some(ledger) = self.ledger.as_mut().filter(|_| !places.is_empty()) {
-            ledger.on_marked(places);
+        if let Some(write_history) = self.write_history.as_mut().filter(|_| !places.is_empty()) {
+            write_history.on_sync_marker(places);
         }
         Ok(())
     }

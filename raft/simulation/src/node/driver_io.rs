@@ -21,7 +21,7 @@ pub(super) fn moment(clock: u64, wall: i64) -> Moment {
 
 /// Events and clock as one turn sees them. A pause may fall between gathering events and reading
 /// the clock: the server does whichever comes first as of the pause's beginning.
-pub(super) struct SimulatedEdges<'a> {
+pub(super) struct SimulatedTurnInputs<'a> {
     /// Events that had arrived when such a pause began.
     pub(super) early: Option<Vec<Event>>,
     /// All other events that have arrived; they are later than `early`.
@@ -40,7 +40,7 @@ pub(super) struct SimulatedEdges<'a> {
     pub(super) read: Option<u64>,
 }
 
-impl TurnInputs for SimulatedEdges<'_> {
+impl TurnInputs for SimulatedTurnInputs<'_> {
     type Error = Violation;
 
     fn gather(&mut self, events: &mut Vec<Event>) -> Result<(), Violation> {

@@ -5,7 +5,7 @@ use rand::RngExt;
 use servers::group::background::BackgroundTask;
 use servers::group::health::member_health::Integrity;
 use servers::machine::StateMachine;
-use servers::storage::{self, Disk, Expected, Superblock};
+use servers::storage::{self, Disk, ExpectedOwner, Superblock};
 use states::Role;
 use states::random::SplitMix64;
 
@@ -17,19 +17,19 @@ use crate::disk::SimulatedDisk;
 /// The bits that have flipped at a node since it got its disk.
 #[derive(Default)]
 pub(super) struct Flips {
-    /// Its state machine has differed at some time.
+    /// Whether the node's state machine has ever been corrupted.
     in_memory: bool,
-    /// Its log has been damaged at some time.
+    /// Whether the node's log has ever been damaged.
     pub(super) in_log: bool,
-    /// Any of its files has.
+    /// Whether any of the node's files has ever been damaged.
     pub(super) in_files: bool,
-    /// Its files are to be damaged before its next start.
+    /// Whether the node's files are to be damaged before its next start.
     pub(super) is_planned: bool,
-    /// That damage keeps it from starting.
+    /// Whether the planned damage prevents the node from starting.
     pub(super) is_unreadable: bool,
     /// One of its files has a sector that cannot be read.
     pub(super) has_bad_sector: bool,
-    /// Its next start is to find a torn write.
+    /// Whether the node's next start is to find a torn write.
     pub(super) is_torn: bool,
     /// A process has exited on damaged files.
     has_exited: bool,
@@ -37,12 +37,13 @@ pub(super) struct Flips {
     rotten: Option<(String, u64, u8, u8)>,
     /// Its term when it first knew, in this run, that its data is wrong.
     wrong_in: Option<(u32, Term)>,
-    /// The note of that on its disk has been checked, or a full disk may have prevented it.
+    /// Whether the on-disk marker for wrong data has been checked, or a full disk may have
+    /// prevented writing it.
     pub(super) skips_note: bool,
 }
 
 impl<M: StateMachine> Node<M> {
-    /// Makes its state machine differ, if it runs. Returns the place, for people.
+    /// Corrupts the state machine, if the node is running. Returns a description of the location.
     pub fn flip(&mut self, number: u64) -> Option<String> {
         self.server()?.machine().flip(number);
         self.flips.in_memory = true;
@@ -54,8 +55,8 @@ impl<M: StateMachine> Node<M> {
         if !self.is_up()
             || self.flips.is_planned
             || self.disk.unsynced() > 0
-            || self.disk_fails()
-            || self.is_rotten()
+            || self.has_disk_fault()
+            || self.has_corrupt_file()
         {
             return None;
         }
@@ -69,7 +70,7 @@ impl<M: StateMachine> Node<M> {
     }
 
     /// Flips a bit of its log or of a snapshot, if all is synced. Returns the place.
-    pub fn rot(&mut self, random: &mut SplitMix64) -> Option<String> {
+    pub fn corrupt_file(&mut self, random: &mut SplitMix64) -> Option<String> {
         let mut files = self.files_to_rot(random)?;
         let (name, length) = files.swap_remove(random.random_range(0..files.len()));
         let offset = random.random_range(0..length);
@@ -81,9 +82,9 @@ impl<M: StateMachine> Node<M> {
         Some(format!("byte {offset} of {name}"))
     }
 
-    /// Flips the bit back if it only takes the last writes before a crash. That looks like a torn
-    /// write, and is outside the promise.
-    pub(super) fn spare_last_writes(&mut self, expected: &Expected) {
+    /// Undoes the bit flip if it affects only the last writes before a crash. That cannot be
+    /// distinguished from a torn write, and so the guarantees do not cover it.
+    pub(super) fn spare_last_writes(&mut self, expected: &ExpectedOwner) {
         let Some((name, offset, _, bit)) = &self.flips.rotten else { return };
         if let Ok(opened) = storage::open(self.disk.fork(), expected, &OPTIONS, 1)
             && self.promises.clone().on_recovered(self.id, &opened.recovered).is_err()
@@ -101,23 +102,28 @@ impl<M: StateMachine> Node<M> {
         self.flips.rotten.take_if(|(name, ..)| !names.contains(name));
     }
 
-    /// Whether a file of it is damaged, or may be so again after a crash.
-    pub fn is_rotten(&self) -> bool {
+    /// Returns whether one of the node's files is damaged, or may be damaged again after a crash.
+    pub fn has_corrupt_file(&self) -> bool {
         self.flips.rotten.is_some() || self.flips.is_unreadable || self.flips.has_bad_sector
     }
 
-    /// Whether no fault has taken its files, damaged them or stopped its service, or it has recovered from that.
+    /// Returns whether no fault has removed or damaged the node's files or stopped its service, or
+    /// the node has recovered from such a fault.
     pub fn is_intact(&self) -> bool {
-        let is_stopped = self.flips.in_memory && self.is_unwell();
-        !(self.promises.forgets() || self.is_rotten() || self.flips.is_planned || is_stopped)
+        let is_stopped = self.flips.in_memory && self.knows_of_damage();
+        !(self.promises.may_have_lost_data()
+            || self.has_corrupt_file()
+            || self.flips.is_planned
+            || is_stopped)
     }
 
-    /// Whether it knows something against its data or its files.
-    pub fn is_unwell(&self) -> bool {
-        self.server().map_or(self.is_rotten(), |server| server.integrity() != Integrity::Intact)
+    /// Returns whether the node has found a problem with its data or its files.
+    pub fn knows_of_damage(&self) -> bool {
+        self.server()
+            .map_or(self.has_corrupt_file(), |server| server.integrity() != Integrity::Intact)
     }
 
-    /// Whether it has told its operator that it needs new files, or has exited for that reason.
+    /// Returns whether the node has warned that it needs new files, or has exited for that reason.
     pub fn needs_repair(&self) -> bool {
         let is_lost = |it| matches!(it, Integrity::DamagedLog | Integrity::WrongData);
         self.server().map_or(self.flips.has_exited, |server| is_lost(server.integrity()))
@@ -125,35 +131,40 @@ impl<M: StateMachine> Node<M> {
 
     /// Records that the node has exited, and whether its files were damaged at that time.
     pub fn note_exit(&mut self) {
-        self.flips.has_exited = self.is_rotten();
+        self.flips.has_exited = self.has_corrupt_file();
     }
 
-    /// Whether it runs, has whole files, and votes.
+    /// Returns whether the node is running, has intact files, and votes.
     pub fn has_recovered(&self) -> bool {
-        self.is_up() && !self.is_unwell() && !self.is_rotten() && !self.promises.forgets()
+        self.is_up()
+            && !self.knows_of_damage()
+            && !self.has_corrupt_file()
+            && !self.promises.may_have_lost_data()
     }
 
-    /// Whether it runs, and nothing has flipped in its memory.
+    /// Returns whether the node is running and no bit has flipped in its memory.
     pub fn has_right_data(&self) -> bool {
         self.server().is_some_and(|it| it.machine().flipped() == 0)
     }
 
-    /// Whether it differs from a majority that cannot prove it wrong, and runs or cannot start.
+    /// Returns whether the node's data differs from that of a majority which cannot prove it wrong,
+    /// and the node is running or cannot start.
     pub fn is_suspect(&self) -> bool {
         let by_disk =
             || Superblock::read(&self.disk).is_ok_and(|it| it.known_incarnations.is_suspect());
         self.server().map_or_else(
-            || self.is_rotten() && by_disk(),
+            || self.has_corrupt_file() && by_disk(),
             |it| it.integrity() == Integrity::Suspect,
         )
     }
 
-    /// Whether it has recovered, and nothing has flipped in its memory.
-    pub fn is_right(&self) -> bool {
+    /// Returns whether the node has recovered and no bit has flipped in its memory.
+    pub fn is_correct(&self) -> bool {
         self.has_recovered() && self.has_right_data()
     }
 
-    /// Checks, at the end of a turn, what the node holds of itself, and that it acts on that.
+    /// Checks, at the end of a turn, that the node assesses its own health correctly and acts
+    /// accordingly.
     pub(super) fn check_health(&mut self, tasks: &[BackgroundTask]) -> Result<(), Violation> {
         let (Some(up), flips) = (&mut self.up, &mut self.flips) else { return Ok(()) };
         flips.in_memory |= up.server.machine().flipped() > 0;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use messages::LogIndex;
 use servers::machine::StateMachine;
-use servers::storage::retention::{Outlook, Policy};
-use servers::storage::{self, Disk, OpenError, Reach};
+use servers::storage::retention::{Policy, RetentionInputs};
+use servers::storage::{self, Disk, OpenError, ReadExtent};
 use states::Time;
 
 use super::Node;
@@ -25,11 +25,12 @@ pub(super) struct History {
 }
 
 impl<M: StateMachine> Node<M> {
-    /// Has the history trimmed, and checks what is left.
+    /// Lets the node trim its retained history, and checks what is left.
     pub fn trim_history(&mut self, policy: Policy, now: u64) -> Result<(), Violation> {
-        let (id, disk, is_failing) = (self.id, &self.disk, self.disk_fails());
+        let (id, disk, is_failing) = (self.id, &self.disk, self.has_disk_fault());
         let Some(up) = self.up.as_mut().filter(|_| self.paused.is_none()) else { return Ok(()) };
-        let usage = up.snapshot_files.survey(Outlook { now: Time(now), snapshot: 0 });
+        let usage =
+            up.snapshot_files.apply_retention(RetentionInputs { now: Time(now), snapshot: 0 });
         let (history, mut names) = (&mut up.history, disk.list().unwrap_or_default());
         names.retain(|name| name.ends_with(".retained"));
         history.now = now;
@@ -50,7 +51,7 @@ impl<M: StateMachine> Node<M> {
         {
             return Err(format!("retention: {id} has erased the log before {reach} too early"));
         }
-        let found = storage::inspect_from(disk, Reach::Oldest).and_then(|found| {
+        let found = storage::inspect_from(disk, ReadExtent::Oldest).and_then(|found| {
             found.visit::<OpenError>(disk, |_, _| Ok(()))?;
             Ok(found.snapshot.map_or(LogIndex(0), |meta| meta.position.index))
         });

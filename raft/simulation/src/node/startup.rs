@@ -4,16 +4,16 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use messages::{Boot, Entry, Level, LogPosition, NodeId, NodeKind};
-use servers::group::peers::Heard;
+use servers::group::peers::HeardPeer;
 use servers::group::server::{ServerSettings, WITNESS_LOG};
 use servers::lifecycle::{
-    self, Creation, Directory, ListedHost, Origin, Start, creation, directory,
+    self, CreateParameters, Directory, ListedHost, Origin, StartParameters, creation, directory,
 };
 use servers::machine::StateMachine;
 use servers::node::server_setup::{LoadedServer, load_server};
-use servers::peers::addresses::Configured;
+use servers::peers::addresses::ConfiguredAddresses;
 use servers::storage::{
-    self, Disk, Expected, Fetcher, Identity, OpenError, Opened, Options, Recovered,
+    self, Disk, ExpectedOwner, Fetcher, Identity, OpenError, OpenedDirectory, Options, Recovered,
 };
 use states::random::SplitMix64;
 use states::{Config, EvictedEntries, Micros};
@@ -22,14 +22,14 @@ use super::health::Flips;
 use super::{Cluster, Node, Up};
 use crate::checks::Violation;
 use crate::disk::SimulatedDisk;
-use crate::durable_state::{Change, Promises};
-use crate::offline_damage::{Trial, Verdict};
+use crate::durable_state::{Change, DurableState};
+use crate::offline_damage::{DamageTrial, Verdict};
 use crate::profiles::Fault;
 use crate::recording_machine::Recorder;
 use crate::recording_machine::work_clock;
 use crate::settings::{Conditions, Kind};
 use crate::small_mtu::LARGE_FRAME;
-use crate::write_history::Ledger;
+use crate::write_history::WriteHistory;
 
 /// Small segments, so that runs cross many of them.
 pub(super) const OPTIONS: Options =
@@ -37,7 +37,7 @@ pub(super) const OPTIONS: Options =
 
 /// Result of a start.
 #[derive(Debug)]
-pub enum Beginning {
+pub enum StartResult {
     /// The node runs.
     Started {
         /// Whether a torn tail of its log was cut off.
@@ -101,25 +101,25 @@ impl<M: StateMachine> Node<M> {
         if conditions.damage > 0 || conditions.scenario.faults.contains(&Fault::Corrupt) {
             disk.watch();
         }
-        let mut node = Node::on(disk, id, drift);
-        node.ledger = (conditions.damage > 0).then(Ledger::default);
+        let mut node = Node::with_disk(disk, id, drift);
+        node.write_history = (conditions.damage > 0).then(WriteHistory::default);
         if conditions.scenario.starts_empty() {
             node.lose_disk(); // it cannot tell its first start from that
         }
         node
     }
 
-    pub(super) fn on(disk: SimulatedDisk, id: NodeId, drift: u32) -> Node<M> {
+    pub(super) fn with_disk(disk: SimulatedDisk, id: NodeId, drift: u32) -> Node<M> {
         Node {
             id,
             process: None,
             disk,
             run: 0,
-            promises: Promises::default(),
+            promises: DurableState::default(),
             change: Change::default(),
             older: None,
             informants: None,
-            ledger: None,
+            write_history: None,
             flips: Flips::default(),
             incarnation: Boot(0),
             highest_incarnation: Boot(0),
@@ -155,7 +155,7 @@ impl<M: StateMachine> Node<M> {
             },
             has_secret: false,
             has_peer_tls: false,
-            marks: Default::default(),
+            takeover_state: Default::default(),
             others: listed.filter(|host| asks && host.name != name).collect(),
             name,
             origin: match asks {
@@ -182,7 +182,7 @@ impl<M: StateMachine> Node<M> {
         ticket: u64,
     ) -> Result<Directory, Violation> {
         match directory::inspect(&mut self.disk, settings, ticket) {
-            Ok(found @ Directory::Damaged { .. }) if self.is_rotten() => Ok(found),
+            Ok(found @ Directory::Damaged { .. }) if self.has_corrupt_file() => Ok(found),
             Ok(Directory::Damaged { error, .. }) | Err(error) => {
                 Err(format!("node {} cannot start: {error}", self.id))
             }
@@ -191,12 +191,16 @@ impl<M: StateMachine> Node<M> {
     }
 
     /// Fills its empty directory. The inner error is a failure that the simulator had planned.
-    pub fn create(&mut self, new: &Creation, seed: u64) -> Result<Result<(), String>, Violation> {
-        if self.is_rotten() {
+    pub fn create(
+        &mut self,
+        new: &CreateParameters,
+        seed: u64,
+    ) -> Result<Result<(), String>, Violation> {
+        if self.has_corrupt_file() {
             if let Err(error) = directory::create(&mut self.disk.fork(), new, &OPTIONS, seed) {
                 return Ok(Err(error.to_string()));
             }
-            if !self.promises.is_blank() {
+            if !self.promises.has_no_entries() {
                 return Err(format!(
                     "damage: {} takes its damaged directory for an empty one",
                     self.id
@@ -205,7 +209,7 @@ impl<M: StateMachine> Node<M> {
             self.lose_disk(); // the damage has left nothing of it
         }
         match directory::create(&mut self.disk, new, &OPTIONS, seed) {
-            Err(error) if !self.disk_fails() => {
+            Err(error) if !self.has_disk_fault() => {
                 Err(format!("node {} cannot start: {error}", self.id))
             }
             created => Ok(created.map_err(|error| error.to_string())),
@@ -215,13 +219,13 @@ impl<M: StateMachine> Node<M> {
     /// Starts the node, and checks that it finds on its disk what must be there.
     pub fn start(
         &mut self,
-        start: &Start,
-        listed: BTreeMap<String, Configured>,
+        start: &StartParameters,
+        listed: BTreeMap<String, ConfiguredAddresses>,
         conditions: &Conditions,
         machine: M,
         seed: u64,
         now: u64,
-    ) -> Result<Beginning, Violation> {
+    ) -> Result<StartResult, Violation> {
         self.run += 1;
         let expected = start.identity.expected();
         self.spare_last_writes(&expected);
@@ -234,13 +238,13 @@ impl<M: StateMachine> Node<M> {
         }
         let opened = storage::open_at(start.above, self.disk.clone(), &expected, &options, seed);
         let opened = match opened {
-            Ok(opened) => Opened { is_older: start.is_rolled_back, ..opened },
+            Ok(opened) => OpenedDirectory { is_older: start.is_rolled_back, ..opened },
             Err(error) => return self.fail_to_start(error, &expected),
         };
         let recovered = &self.with_all_entries(&opened.recovered)?;
         self.change = self.promises.on_recovered(self.id, recovered)?;
-        if let Some(ledger) = &mut self.ledger {
-            ledger.on_recovered(recovered.hard_state, &recovered.entries);
+        if let Some(write_history) = &mut self.write_history {
+            write_history.on_recovered(recovered.hard_state, &recovered.entries);
             self.disk.take_writes();
         }
         if opened.incarnation <= self.incarnation {
@@ -278,7 +282,7 @@ impl<M: StateMachine> Node<M> {
             priority: if conditions.scenario.has_priorities { self.id.0 % 3 } else { 0 },
             ..ServerSettings::default()
         };
-        let machine = Recorder::on(&self.disk, machine);
+        let machine = Recorder::on_disk(&self.disk, machine);
         let moment = self.moment(now);
         let started =
             load_server(opened, settings, listed, config(conditions), seed, machine, moment);
@@ -288,7 +292,7 @@ impl<M: StateMachine> Node<M> {
         };
         for named in start.members.iter().filter(|it| !it.peer.is_empty()) {
             let (node, addresses) = (named.node, std::slice::from_ref(&named.peer));
-            gate.directory.addresses.hear(Heard {
+            gate.directory.addresses.on_peer_heard(HeardPeer {
                 node,
                 addresses,
                 is_needed: false,
@@ -330,7 +334,7 @@ impl<M: StateMachine> Node<M> {
         if conditions.older_disks {
             self.copy_disk();
         }
-        Ok(Beginning::Started { cut, snapshot })
+        Ok(StartResult::Started { cut, snapshot })
     }
 
     /// Adds the entries that a start has left on disk, so that they are checked, too.
@@ -350,18 +354,18 @@ impl<M: StateMachine> Node<M> {
     fn fail_to_start(
         &mut self,
         error: OpenError,
-        expected: &Expected,
-    ) -> Result<Beginning, Violation> {
-        let may_fail = self.disk_fails();
+        expected: &ExpectedOwner,
+    ) -> Result<StartResult, Violation> {
+        let may_fail = self.has_disk_fault();
         self.disk.heal();
         self.disk_fails = false;
         match error {
             OpenError::Io(error) if may_fail && !error.is_unreadable() => {
-                Ok(Beginning::Failed(error.to_string()))
+                Ok(StartResult::Failed(error.to_string()))
             }
-            OpenError::Damaged(_) if self.is_rotten() => {
+            OpenError::Damaged(_) if self.has_corrupt_file() => {
                 let cluster = Some(expected.cluster);
-                Ok(Beginning::Damaged(Box::new(Directory::Damaged { cluster, error })))
+                Ok(StartResult::Damaged(Box::new(Directory::Damaged { cluster, error })))
             }
             error => Err(format!("node {} cannot start: {error}", self.id)),
         }
@@ -380,22 +384,22 @@ impl<M: StateMachine> Node<M> {
         Ok((base, recovered.entries))
     }
 
-    pub(super) fn expected(&self, cluster: &Cluster) -> Expected {
-        Expected { cluster: cluster.id, name: cluster.name(self.id) }
+    pub(super) fn expected(&self, cluster: &Cluster) -> ExpectedOwner {
+        ExpectedOwner { cluster: cluster.id, name: cluster.name(self.id) }
     }
 
-    /// Damages a copy of the disk and starts on that. Returns `None` if the node has no ledger, or
-    /// there was one fault too many.
+    /// Damages a copy of the disk and starts on that. Returns `None` if the node has no write
+    /// history, or there was one fault too many.
     pub fn try_damage(
         &self,
         cluster: &Cluster,
         kind: Kind,
         random: &mut SplitMix64,
     ) -> Result<Option<Verdict>, Violation> {
-        let Some(ledger) = &self.ledger else { return Ok(None) };
+        let Some(write_history) = &self.write_history else { return Ok(None) };
         let expected = &self.expected(cluster);
         let (disk, newest) = (&self.disk, self.incarnation);
-        let trial = Trial { disk, ledger, newest, expected, options: &OPTIONS };
+        let trial = DamageTrial { disk, write_history, newest, expected, options: &OPTIONS };
         trial.run(kind, random).map_err(|what| format!("{what}, on {}", self.id))
     }
 }

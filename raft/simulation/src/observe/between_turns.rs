@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use messages::{AppendOutcome, Content, Message};
 use servers::group::api::Outcome;
 use servers::group::background::BackgroundTask;
-use servers::peers::gate::Refused;
+use servers::peers::gate::RefusalCounts;
 use servers::storage::snapshot_files::Checkpoint;
 
 use super::{OLD_TWINS, Seen};
@@ -19,13 +19,13 @@ use crate::world::World;
 impl<W: Workload> World<W> {
     /// Checks an acknowledgement that leaves: the sender's disk must hold the same entry as the
     /// leader that it is for. An older copy must be recognized before it promises anything.
-    pub(crate) fn check_promise(
+    pub(crate) fn check_acknowledgement(
         &mut self,
         (from, to): (usize, usize),
         content: &Content,
     ) -> Result<(), Violation> {
         // The start of a recovering or replaced directory need not be remembered.
-        if to < self.conditions.nodes && self.nodes[to].promises().has_first_disk() {
+        if to < self.conditions.nodes && self.nodes[to].durable_state().has_first_disk() {
             self.nodes[from].check_recognition(self.nodes[to].id, content)?;
         }
         let Content::Raft { term, message } = content else { return Ok(()) };
@@ -51,10 +51,10 @@ impl<W: Workload> World<W> {
             seen.mismatched = None;
             self.report.coverage.add(Mark::ProbedBack);
         }
-        let Some(leader) = self.nodes[to].replica().filter(|_| self.nodes[to].leads()) else {
+        let Some(leader) = self.nodes[to].replica().filter(|_| self.nodes[to].is_leader()) else {
             return Ok(());
         };
-        let promises = self.nodes[from].promises();
+        let promises = self.nodes[from].durable_state();
         let held = promises.term_at(index);
         if promises.covers(index) || index <= leader.log().base().index {
             return Ok(()); // committed, and checked elsewhere
@@ -86,8 +86,8 @@ impl<W: Workload> World<W> {
     }
 
     /// The node's gate has refused a frame; `before` are its counts before that.
-    pub(crate) fn note_refusal(&mut self, node: usize, before: &Refused) {
-        let now = self.nodes[node].refused();
+    pub(crate) fn note_refusal(&mut self, node: usize, before: &RefusalCounts) {
+        let now = self.nodes[node].refused_frames();
         if now.older_incarnation > before.older_incarnation {
             self.report.coverage.add(Mark::OlderBoot);
         }
@@ -102,7 +102,7 @@ impl<W: Workload> World<W> {
         let nodes = self.conditions.nodes;
         let node = if node < nodes { node } else { self.member(node) + OLD_TWINS };
         for replaced in self.checks.on_durable_entries_overwritten(node, nodes, &change.replaced) {
-            self.note(|| format!("{replaced} was durable on a majority, and is replaced"));
+            self.trace(|| format!("{replaced} was durable on a majority, and is replaced"));
             self.report.coverage.add(Mark::Figure8);
         }
         self.checks.on_durable(node, &change.added);
@@ -110,7 +110,7 @@ impl<W: Workload> World<W> {
 
     /// To be called before a node crashes.
     pub(crate) fn note_crash(&mut self, node: usize) {
-        let (id, promises) = (self.nodes[node].id, self.nodes[node].promises());
+        let (id, promises) = (self.nodes[node].id, self.nodes[node].durable_state());
         if promises.has_staged() {
             self.report.coverage.add(Mark::CrashBeforeSync);
         }
@@ -122,7 +122,7 @@ impl<W: Workload> World<W> {
     }
 
     /// A node crashes before it sends these messages, though what they promise is durable.
-    pub(crate) fn note_unsaid(&mut self, undone: &VecDeque<Effect>) {
+    pub(crate) fn note_unsent(&mut self, undone: &VecDeque<Effect>) {
         for effect in undone {
             let Effect::Send((_, _, envelopes)) = effect else { continue };
             for envelope in envelopes {
@@ -152,13 +152,13 @@ impl<W: Workload> World<W> {
         if alone && self.checks.leader_of(last.term) == Some(self.nodes[node].id) {
             self.report.coverage.add(Mark::CameBackAlone);
         }
-        if self.nodes[node].segments() > 1 {
+        if self.nodes[node].segment_count() > 1 {
             self.report.coverage.add(Mark::SegmentCrossed);
         }
     }
 
     pub(crate) fn note_resume(&mut self, node: usize) {
-        self.observed.nodes[node].paused = self.nodes[node].leads().then_some(self.now);
+        self.observed.nodes[node].paused = self.nodes[node].is_leader().then_some(self.now);
     }
 
     /// To be called before a client gets the outcome of its batch.
@@ -169,7 +169,7 @@ impl<W: Workload> World<W> {
             Outcome::Full => coverage.add(Mark::FullRefused),
             Outcome::Uncertain { position: None } => coverage.add(Mark::ForwardUncertain),
             Outcome::Done { .. } => {
-                let Some(asked) = self.clients.asked(client) else { return };
+                let Some(asked) = self.clients.pending_batch(client) else { return };
                 let commands = asked.operations.iter().filter(|each| each.is_command()).count();
                 self.observed.nodes[node].has_written |= commands > 0;
                 if commands > 1 && commands < asked.operations.len() {
@@ -187,7 +187,7 @@ impl<W: Workload> World<W> {
                 {
                     coverage.add(Mark::StaleRead);
                     let newest = self.checks.latest_leader_term();
-                    let led = self.nodes[node].leads() || self.observed.nodes[node].led_before;
+                    let led = self.nodes[node].is_leader() || self.observed.nodes[node].led_before;
                     if led && self.observed.nodes[node].led_in < newest {
                         coverage.add(Mark::StaleLeaderRead);
                     }

@@ -7,12 +7,16 @@ use states::{Decision, Role};
 use super::FAR;
 use crate::checks::Violation;
 use crate::coverage::Mark;
-use crate::node::TurnEnd;
+use crate::node::TurnResult;
 use crate::workload::Workload;
 use crate::world::World;
 
 impl<W: Workload> World<W> {
-    pub(super) fn note_election(&mut self, node: usize, turn: &TurnEnd) -> Result<(), Violation> {
+    pub(super) fn note_election(
+        &mut self,
+        node: usize,
+        turn: &TurnResult,
+    ) -> Result<(), Violation> {
         let Some(replica) = self.nodes[node].replica() else { return Ok(()) };
         let (id, term, log) = (replica.id, replica.term(), replica.log());
         let coverage = &mut self.report.coverage;
@@ -43,14 +47,17 @@ impl<W: Workload> World<W> {
                     self.observed.nodes[node].learnt = true;
                 }
                 Decision::Became(Role::Leader, elected) if *elected == term => {
-                    let votes = self.nodes.iter().filter(|each| each.promises().elects(term, id));
-                    let votes = votes.filter_map(|each| self.cluster.place(each.id));
+                    let votes = self
+                        .nodes
+                        .iter()
+                        .filter(|each| each.durable_state().has_durable_vote_for(term, id));
+                    let votes = votes.filter_map(|each| self.cluster.current_host_of(each.id));
                     let votes = votes.fold(0, |votes, place| votes | 1 << place);
                     let committed = |index| self.checks.committed_term(index);
-                    if !self.stated.voters(log, committed).0.decide(votes) {
+                    if !self.stated.voters(log, committed).0.is_quorum(votes) {
                         return Err(format!("election safety: {id} leads {term} without votes"));
                     }
-                    if self.nodes.iter().any(|other| other.leads() && other.id != id) {
+                    if self.nodes.iter().any(|other| other.is_leader() && other.id != id) {
                         coverage.add(Mark::TwoLeaders);
                     }
                     if replica.membership().is_joint() {

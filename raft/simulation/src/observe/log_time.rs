@@ -15,10 +15,10 @@ const TOLERATED: i64 = 2_000_000;
 
 /// For each entry, the least lead of log time over true time at any command up to that entry.
 #[derive(Default)]
-pub(super) struct Leads(BTreeMap<LogPosition, i64>);
+pub(super) struct LogTimeOffsets(BTreeMap<LogPosition, i64>);
 
-impl Leads {
-    /// Checks an entry that a leader has appended to its log at the world's time `now`.
+impl LogTimeOffsets {
+    /// Checks an entry that a leader has appended to its log at the simulated time `now`.
     pub fn on_appended(&mut self, log: &Log, entry: &Entry, now: u64) -> Result<(), Violation> {
         let position = entry.position;
         let lead = entry.time.0.cast_signed() - (EPOCH + now).cast_signed();

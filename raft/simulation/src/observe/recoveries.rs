@@ -8,7 +8,7 @@ use servers::group::server::Event;
 use states::{Decision, Log, Replica, Role};
 
 use crate::checks::Violation;
-use crate::node::TurnEnd;
+use crate::node::TurnResult;
 use crate::workload::Workload;
 use crate::world::World;
 
@@ -59,7 +59,7 @@ impl<W: Workload> World<W> {
         let log = server.replica().log();
         let mut seen = std::mem::take(&mut self.observed.nodes[node].received);
         (seen.was_recovering, seen.trusted_in) = (server.replica().is_recovering(), None);
-        for event in own.coming() {
+        for event in own.next_turn_events() {
             let Event::Envelopes { from, envelopes, .. } = event else { continue };
             seen.heard.insert(*from, own.clock(self.now));
             for envelope in envelopes {
@@ -98,7 +98,11 @@ impl<W: Workload> World<W> {
         self.observed.nodes[node].received = seen;
     }
 
-    pub(super) fn check_recovery(&mut self, node: usize, turn: &TurnEnd) -> Result<(), Violation> {
+    pub(super) fn check_recovery(
+        &mut self,
+        node: usize,
+        turn: &TurnResult,
+    ) -> Result<(), Violation> {
         let Some(replica) = self.nodes[node].replica() else { return Ok(()) };
         for entry in turn.jobs.iter().flat_map(|job| &job.write).flat_map(|it| &it.entries) {
             if let Payload::Fence { node, directory_was_empty: emptied } = entry.payload {
@@ -116,7 +120,7 @@ impl<W: Workload> World<W> {
         Ok(())
     }
 
-    fn check_fences(&self, replica: &Replica, turn: &TurnEnd) -> Result<(), &'static str> {
+    fn check_fences(&self, replica: &Replica, turn: &TurnResult) -> Result<(), &'static str> {
         let log = replica.log();
         if self.cluster.ids().any(|id| log.latest_fence_index(id) != self.fence_in(log, id)) {
             return Err("uses other fences than its log has");
@@ -147,7 +151,7 @@ impl<W: Workload> World<W> {
     fn check_votes(
         &self,
         replica: &Replica,
-        turn: &TurnEnd,
+        turn: &TurnResult,
         seen: &Received,
         clock: u64,
     ) -> Result<(), &'static str> {
@@ -174,7 +178,7 @@ impl<W: Workload> World<W> {
                     if !self
                         .voters_of(replica.log())
                         .0
-                        .decide(hosts.fold(0, |all, it| all | 1 << it))
+                        .is_quorum(hosts.fold(0, |all, it| all | 1 << it))
                     {
                         return Err("counts the vote of a fenced directory, or one for its twin");
                     }
@@ -190,7 +194,7 @@ impl Received {
     fn check_answers(
         &mut self,
         replica: &Replica,
-        turn: &TurnEnd,
+        turn: &TurnResult,
         clock: u64,
     ) -> Result<(), &'static str> {
         let sends = |is_it: fn(&Message) -> bool| messages(turn).any(|(_, it)| is_it(it));
@@ -229,13 +233,13 @@ impl Received {
 }
 
 /// All that a turn sends, at once or after its sync.
-fn contents(turn: &TurnEnd) -> impl Iterator<Item = (NodeId, &Content)> {
+fn contents(turn: &TurnResult) -> impl Iterator<Item = (NodeId, &Content)> {
     let parcels =
         turn.sends.iter().chain(turn.jobs.iter().flat_map(|job| &job.messages_after_sync));
     parcels.flat_map(|(to, _, envelopes)| envelopes.iter().map(|it| (*to, &it.content)))
 }
 
-fn messages(turn: &TurnEnd) -> impl Iterator<Item = (NodeId, &Message)> {
+fn messages(turn: &TurnResult) -> impl Iterator<Item = (NodeId, &Message)> {
     contents(turn).filter_map(|(to, content)| match content {
         Content::Raft { message, .. } => Some((to, message.without_generation())),
         _ => None,

@@ -7,9 +7,9 @@ use states::Role;
 use crate::checks::Violation;
 use crate::client_sessions::is_of_session;
 use crate::coverage::Mark;
-use crate::durable_state::Promises;
-use crate::message_checks::{Said, check_turn};
-use crate::node::{Node, TurnEnd};
+use crate::durable_state::DurableState;
+use crate::message_checks::{SentCounts, check_turn};
+use crate::node::{Node, TurnResult};
 use crate::node_checks::check_in_flight;
 use crate::recording_machine::number_of;
 use crate::workload::Workload;
@@ -17,7 +17,11 @@ use crate::world::World;
 
 impl<W: Workload> World<W> {
     /// Checks the messages that a turn sends.
-    pub(super) fn check_traffic(&mut self, node: usize, turn: &TurnEnd) -> Result<(), Violation> {
+    pub(super) fn check_traffic(
+        &mut self,
+        node: usize,
+        turn: &TurnResult,
+    ) -> Result<(), Violation> {
         let Some(server) = self.nodes[node].server() else { return Ok(()) };
         let replica = server.replica();
         let (id, term, nodes) = (replica.id, replica.term(), self.conditions.nodes);
@@ -27,11 +31,11 @@ impl<W: Workload> World<W> {
         let leads = turn.role == Role::Leader;
         let seen = &mut self.observed.nodes[node];
         let waiting = || server.queue_lengths().requests as u64;
-        seen.lines.on_office(leads.then_some(term), nodes, clock, waiting);
+        seen.lines.on_leader_term(leads.then_some(term), nodes, clock, waiting);
         if leads && seen.led_in != term {
             // A sole voter confirms itself, and may answer reads in the turn of its election.
             let committed = |index| self.checks.committed_term(index);
-            seen.lines.settle(
+            seen.lines.on_all_received(
                 member,
                 self.now,
                 self.stated.voters(replica.log(), committed).0.present,
@@ -43,9 +47,9 @@ impl<W: Workload> World<W> {
             }
         }
         seen.said.clear();
-        seen.said.resize(nodes, Said::default());
+        seen.said.resize(nodes, SentCounts::default());
         for (to, _, envelopes) in &turn.sends {
-            let Some(place) = self.cluster.place(*to) else { continue };
+            let Some(place) = self.cluster.current_host_of(*to) else { continue };
             for envelope in envelopes {
                 match &envelope.content {
                     Content::Raft { term: sent, message } => {
@@ -58,14 +62,14 @@ impl<W: Workload> World<W> {
                                 let commit = beat.commit;
                                 let held = self.checks.committed_term(commit);
                                 // A leader may not have heard yet that a disk was lost.
-                                let holds = |it: &Promises| {
+                                let holds = |it: &DurableState| {
                                     it.term_at(commit) == held
                                         || it.covers(commit)
-                                        || it.forgets()
+                                        || it.may_have_lost_data()
                                         || commit <= it.twin_held
                                 };
                                 let hosts = self.nodes.iter().filter(|host| host.id == *to);
-                                if held.is_none() || !hosts.map(Node::promises).any(holds) {
+                                if held.is_none() || !hosts.map(Node::durable_state).any(holds) {
                                     return Err(format!(
                                         "commit: {id} tells {to} to commit {commit}, which it lacks"
                                     ));
@@ -97,7 +101,7 @@ impl<W: Workload> World<W> {
                         }
                         // The poll for a write names that as its first copy.
                         if reads && forward.first_attempt_request_id == forward.request_id {
-                            seen.lines.on_copy(forward.request_id, self.now);
+                            seen.lines.on_read_forwarded(forward.request_id, self.now);
                         } else if again && is_of_session(&forward.operations) {
                             self.report.coverage.add(Mark::SessionPlacedAgain);
                         } else if again {
@@ -127,7 +131,7 @@ impl<W: Workload> World<W> {
         }
         for job in &turn.jobs {
             for (to, _, envelopes) in &job.messages_after_sync {
-                let Some(place) = self.cluster.place(*to) else { continue };
+                let Some(place) = self.cluster.current_host_of(*to) else { continue };
                 for envelope in envelopes {
                     if let Content::Raft { message, .. } = &envelope.content {
                         seen.said[place].add(message);
@@ -147,12 +151,12 @@ impl<W: Workload> World<W> {
     }
 
     /// Checks the reads that a turn answers.
-    fn check_reads(&mut self, node: usize, turn: &TurnEnd) -> Result<(), Violation> {
+    fn check_reads(&mut self, node: usize, turn: &TurnResult) -> Result<(), Violation> {
         let longest_lease = if self.conditions.leases { MAX_LEASE_MICROS } else { 0 };
         for (to, _, envelopes) in &turn.sends {
             for envelope in envelopes {
                 let Content::ForwardReply(reply) = &envelope.content else { continue };
-                let Some(origin) = self.cluster.place(*to) else { continue };
+                let Some(origin) = self.cluster.current_host_of(*to) else { continue };
                 if matches!(reply.outcome, ForwardOutcome::NotAppended(_)) {
                     continue;
                 }

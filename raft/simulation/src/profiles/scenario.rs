@@ -44,7 +44,7 @@ pub struct Scenario {
     pub restore_time: u64,
     /// Whether the nodes with odd ids take no snapshots.
     pub has_long_logs: bool,
-    /// Whether the run consists of episodes in which a minority has lasting faults.
+    /// Whether the run consists of episodes in which a minority has persistent faults.
     pub has_sick_minority: bool,
     /// Whether the run consists of bursts of load.
     pub has_overload: bool,

@@ -6,7 +6,7 @@ use rand::RngExt;
 use super::OUTAGE;
 use crate::checks::Violation;
 use crate::coverage::{LENT_SLOWLY, STUCK_IN_SNAPSHOT};
-use crate::final_recovery::SETTLE;
+use crate::final_recovery::SETTLE_TIMEOUT;
 use crate::hanging_disks::DiskThread;
 use crate::node::Node;
 use crate::settings::Kind;
@@ -20,7 +20,7 @@ const A_MOMENT: u64 = 300_000;
 
 impl<W: Workload> World<W> {
     /// Keeps these data nodes from storing entries: they crash, or stay connected with a hanging disk.
-    pub(super) fn take_out(&mut self, nodes: &[usize]) -> Result<(), Violation> {
+    pub(super) fn disable_data_nodes(&mut self, nodes: &[usize]) -> Result<(), Violation> {
         match self.thief.random_range(0..4) {
             0 => self.crash_for_long(nodes)?,
             1 => nodes.iter().for_each(|node| self.hang_disk(*node, u64::MAX)),
@@ -31,7 +31,7 @@ impl<W: Workload> World<W> {
 
     pub(super) fn crash_for_long(&mut self, nodes: &[usize]) -> Result<(), Violation> {
         let back = self.now + 3 * OUTAGE;
-        nodes.iter().try_for_each(|node| self.end_until(Kind::Crash, *node, back))
+        nodes.iter().try_for_each(|node| self.take_down_until(Kind::Crash, *node, back))
     }
 
     /// Lets these nodes miss a few entries, which the others then cover by a snapshot. When they
@@ -39,13 +39,13 @@ impl<W: Workload> World<W> {
     fn get_stuck_in_snapshot(&mut self, nodes: &[usize]) -> Result<(), Violation> {
         self.crash_for_long(nodes)?;
         let missed = self.longest_log() + 2;
-        self.happen_until(SETTLE, |world| world.checks.committed() >= missed)?;
+        self.run_until(SETTLE_TIMEOUT, |world| world.checks.committed() >= missed)?;
         self.asking = false;
         for node in self.asked.clone() {
-            self.nodes[node].server_mut().map(|server| server.want_snapshot());
+            self.nodes[node].server_mut().map(|server| server.request_snapshot());
             self.wake(node);
         }
-        self.happen_until(A_MOMENT, |_| false)?;
+        self.run_until(A_MOMENT, |_| false)?;
         for node in nodes {
             self.hang_thread(*node, DiskThread::Worker, u64::MAX);
             self.restart(*node)?;
@@ -54,11 +54,11 @@ impl<W: Workload> World<W> {
             let mut states = world.nodes.iter().filter_map(Node::server).map(|it| it.state());
             states.any(|state| nodes.iter().all(|node| state.needs_snapshot(world.nodes[*node].id)))
         };
-        if self.happen_until(3 * A_MOMENT, is_stuck)? {
+        if self.run_until(3 * A_MOMENT, is_stuck)? {
             self.report.coverage.add_extra(STUCK_IN_SNAPSHOT);
         }
         nodes.iter().for_each(|node| self.hang_thread(*node, DiskThread::Writer, u64::MAX));
-        self.ask_again();
+        self.resume_requests();
         Ok(())
     }
 
@@ -75,11 +75,11 @@ impl<W: Workload> World<W> {
         let bytes = self.witness().map_or(0, |witness| witness.log().total_bytes() as u64);
         self.conditions.scenario.bandwidth = Some(bytes.div_ceil(LENDING_SECONDS).max(1));
         absent.iter().try_for_each(|node| self.restart(*node))?;
-        if !self.happen_until(SETTLE, |world| world.nodes.iter().any(Node::leads))? {
+        if !self.run_until(SETTLE_TIMEOUT, |world| world.nodes.iter().any(Node::is_leader))? {
             return Err("liveness: no leader by the entries of the witness".to_owned());
         }
         self.conditions.scenario.bandwidth = None;
         self.report.coverage.add_extra(LENT_SLOWLY);
-        self.happen_until(self.under_way_for(), |_| false).map(drop)
+        self.run_until(self.under_way_for(), |_| false).map(drop)
     }
 }

@@ -11,7 +11,7 @@ use servers::group::admin::requests::Order;
 use super::dropped_by;
 use crate::checks::Violation;
 use crate::coverage::LOST_IN_PROMOTION;
-use crate::final_recovery::SETTLE;
+use crate::final_recovery::SETTLE_TIMEOUT;
 use crate::node::Node;
 use crate::profiles::Profile;
 use crate::workload::Workload;
@@ -34,13 +34,13 @@ impl<W: Workload> World<W> {
         if !self.change_voters_to(old)? {
             return Err("liveness: 4+1 cannot become 2+1".to_owned());
         }
-        self.happen_until(self.conditions.election, |_| false)?;
+        self.run_until(self.conditions.election, |_| false)?;
 
         self.hang_disk(lost, u64::MAX);
         self.request_voters(new);
         let is_joint =
             |world: &World<W>| world.committed_members().is_some_and(Membership::is_joint);
-        let has_begun = self.happen_until(self.conditions.election, is_joint)?;
+        let has_begun = self.run_until(self.conditions.election, is_joint)?;
         self.crash_for_long(&[lost])?;
         self.hanging_disks.clear();
         if !self.change_voters_to(&survivors)? {
@@ -50,7 +50,7 @@ impl<W: Workload> World<W> {
         }
         let last = self.longest_log();
         let releases = |world: &World<W>| world.witness().is_some_and(|it| dropped_by(it).0 > last);
-        if !self.happen_until(SETTLE, releases)? {
+        if !self.run_until(SETTLE_TIMEOUT, releases)? {
             return Err("liveness: nothing is released after a failed promotion".to_owned());
         }
         if has_begun {
@@ -67,9 +67,9 @@ impl<W: Workload> World<W> {
         let is_done = |world: &World<W>| {
             world.committed_members().is_some_and(|it| it.voters == voters && !it.is_joint())
         };
-        for _ in 0..SETTLE / self.conditions.election {
+        for _ in 0..SETTLE_TIMEOUT / self.conditions.election {
             self.request_voters(data_hosts);
-            if self.happen_until(self.conditions.election, is_done)? {
+            if self.run_until(self.conditions.election, is_done)? {
                 return Ok(true);
             }
         }
@@ -90,9 +90,9 @@ impl<W: Workload> World<W> {
         (0..self.nodes.len()).filter(votes).map(|host| self.nodes[host].id).collect()
     }
 
-    /// Returns the members as a leader states them, if it has committed them.
+    /// Returns the members according to a leader's log, if the leader has committed them.
     fn committed_members(&self) -> Option<&Membership> {
-        let leader = self.nodes.iter().find(|node| node.leads()).and_then(Node::replica)?;
+        let leader = self.nodes.iter().find(|node| node.is_leader()).and_then(Node::replica)?;
         (leader.log().membership_index() <= leader.commit_index()).then(|| &**leader.membership())
     }
 }

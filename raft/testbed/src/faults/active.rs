@@ -4,13 +4,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use super::Victims;
-use super::generator::{Deed, Fault};
+use super::FaultTarget;
+use super::generator::{Fault, FaultAction};
 use crate::links::Links;
 
 /// A fault, with the state that is needed to continue and to undo it.
 #[derive(Debug)]
-pub struct Begun {
+pub struct ActiveFault {
     /// The fault.
     pub fault: Fault,
     /// Time when the fault is to be healed.
@@ -21,42 +21,44 @@ pub struct Begun {
     next_node: usize,
 }
 
-impl Begun {
+impl ActiveFault {
     /// Prepares a fault, without any effect yet.
-    pub fn new(fault: Fault, lasts: Duration) -> Begun {
+    pub fn new(fault: Fault, lasts: Duration) -> ActiveFault {
         let now = Instant::now();
-        Begun { fault, until: now + lasts, flipped: now, next_node: 0 }
+        ActiveFault { fault, until: now + lasts, flipped: now, next_node: 0 }
     }
 
     /// Applies the fault.
-    pub fn begin(&mut self, victims: &mut impl Victims) -> Result<()> {
+    pub fn begin(&mut self, victims: &mut impl FaultTarget) -> Result<()> {
         match &self.fault.deed {
-            Deed::Cut(links, cut) | Deed::Flap(links, cut, _) => {
+            FaultAction::Cut(links, cut) | FaultAction::Flap(links, cut, _) => {
                 let proxies = victims.links();
                 links.iter().for_each(|(from, to)| proxies.cut(*from, *to, *cut));
                 Ok(())
             }
-            Deed::Delay(links, delay) => {
+            FaultAction::Delay(links, delay) => {
                 let proxies = victims.links();
                 links.iter().for_each(|(from, to)| proxies.delay(*from, *to, *delay));
                 Ok(())
             }
-            Deed::Throttle(links, rate) => {
+            FaultAction::Throttle(links, rate) => {
                 let proxies = victims.links();
                 links.iter().for_each(|(from, to)| proxies.throttle(*from, *to, Some(*rate)));
                 Ok(())
             }
-            Deed::Kill(nodes) => victims.kill(nodes),
-            Deed::Pause(node) => victims.pause(*node),
-            Deed::RestartGently(_) => Ok(()), // `go_on` restarts the nodes
-            Deed::Further(name, node) => victims.begin(name, *node),
+            FaultAction::Kill(nodes) => victims.kill(nodes),
+            FaultAction::Pause(node) => victims.pause(*node),
+            FaultAction::RestartGently(_) => Ok(()), // `go_on` restarts the nodes
+            FaultAction::Further(name, node) => victims.begin(name, *node),
         }
     }
 
     /// Continues a fault that consists of several steps.
-    pub fn go_on(&mut self, victims: &mut impl Victims) -> Result<()> {
+    pub fn advance(&mut self, victims: &mut impl FaultTarget) -> Result<()> {
         match &self.fault.deed {
-            Deed::Flap(links, cut, half_period) if self.flipped.elapsed() >= *half_period => {
+            FaultAction::Flap(links, cut, half_period)
+                if self.flipped.elapsed() >= *half_period =>
+            {
                 self.flipped = Instant::now();
                 let proxies = victims.links();
                 for (from, to) in links {
@@ -67,7 +69,7 @@ impl Begun {
                 }
                 Ok(())
             }
-            Deed::RestartGently(nodes) if self.next_node < nodes.len() => {
+            FaultAction::RestartGently(nodes) if self.next_node < nodes.len() => {
                 self.next_node += 1;
                 victims.restart_gently(nodes[self.next_node - 1])
             }
@@ -76,19 +78,19 @@ impl Begun {
     }
 
     /// Undoes the fault.
-    pub fn end(self, victims: &mut impl Victims) -> Result<()> {
+    pub fn end(self, victims: &mut impl FaultTarget) -> Result<()> {
         match &self.fault.deed {
-            Deed::Cut(links, _)
-            | Deed::Flap(links, ..)
-            | Deed::Delay(links, _)
-            | Deed::Throttle(links, _) => {
+            FaultAction::Cut(links, _)
+            | FaultAction::Flap(links, ..)
+            | FaultAction::Delay(links, _)
+            | FaultAction::Throttle(links, _) => {
                 heal(victims.links(), links);
                 Ok(())
             }
-            Deed::Kill(nodes) => nodes.iter().try_for_each(|node| victims.restart(*node)),
-            Deed::Pause(node) => victims.resume(*node),
-            Deed::RestartGently(_) => Ok(()),
-            Deed::Further(name, node) => victims.end(name, *node),
+            FaultAction::Kill(nodes) => nodes.iter().try_for_each(|node| victims.restart(*node)),
+            FaultAction::Pause(node) => victims.resume(*node),
+            FaultAction::RestartGently(_) => Ok(()),
+            FaultAction::Further(name, node) => victims.end(name, *node),
         }
     }
 }

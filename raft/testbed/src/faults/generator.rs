@@ -1,4 +1,4 @@
-//! Draws the next fault. Must never apply it.
+//! Generates the next fault. Must never apply it.
 
 use std::fmt;
 use std::time::Duration;
@@ -11,17 +11,18 @@ use crate::links::Cut;
 
 /// The part of a cluster that a fault affects. At most one fault of each sort is active at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sort {
+pub enum FaultCategory {
     /// The links between nodes.
     Network,
     /// The nodes' processes.
     Process,
-    /// Whatever the further faults of [`Victims`](super::Victims) affect.
+    /// Whatever the further faults of [`FaultTarget`](super::FaultTarget) affect.
     Further,
 }
 
-impl Sort {
-    pub const ALL: [Sort; 3] = [Sort::Network, Sort::Process, Sort::Further];
+impl FaultCategory {
+    pub const ALL: [FaultCategory; 3] =
+        [FaultCategory::Network, FaultCategory::Process, FaultCategory::Further];
 }
 
 /// The kinds of fault that every cluster supports.
@@ -45,7 +46,7 @@ pub const KINDS: [&str; 15] = [
 
 /// The facts about a cluster on which the choice of a fault depends.
 #[derive(Clone, Debug)]
-pub struct Facts {
+pub struct ClusterFacts {
     /// Number of nodes.
     pub nodes: usize,
     /// The leader, if known.
@@ -54,20 +55,20 @@ pub struct Facts {
     pub further: Vec<&'static str>,
 }
 
-/// A fault that was drawn.
+/// A fault that was generated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
     /// The part of the cluster that it affects.
-    pub sort: Sort,
+    pub sort: FaultCategory,
     /// Name of the kind of fault.
     pub kind: &'static str,
     /// The action, with its targets.
-    pub deed: Deed,
+    pub deed: FaultAction,
 }
 
 /// The action of a fault. Links are pairs of nodes (from, to).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Deed {
+pub enum FaultAction {
     /// Cuts links.
     Cut(Vec<(usize, usize)>, Cut),
     /// Cuts and heals links in turn; each state lasts for the given time.
@@ -86,76 +87,76 @@ pub enum Deed {
     Further(&'static str, usize),
 }
 
-/// Draws a fault of the given sort; `None` if the cluster has no such faults.
-pub fn draw(random: &mut StdRng, sort: Sort, facts: &Facts) -> Option<Fault> {
+/// Generates a fault of the given sort; `None` if the cluster has no such faults.
+pub fn generate(random: &mut StdRng, sort: FaultCategory, facts: &ClusterFacts) -> Option<Fault> {
     match sort {
-        Sort::Network => network(random, facts),
-        Sort::Process => Some(process(random, facts)),
-        Sort::Further => {
+        FaultCategory::Network => network(random, facts),
+        FaultCategory::Process => Some(process(random, facts)),
+        FaultCategory::Further => {
             let kind = *facts.further.choose(random)?;
-            Some(Fault { sort, kind, deed: Deed::Further(kind, any(random, facts)) })
+            Some(Fault { sort, kind, deed: FaultAction::Further(kind, any(random, facts)) })
         }
     }
 }
 
-fn network(random: &mut StdRng, facts: &Facts) -> Option<Fault> {
+fn network(random: &mut StdRng, facts: &ClusterFacts) -> Option<Fault> {
     if facts.nodes < 2 {
         return None;
     }
     let cut = if random.random_range(0..4) == 0 { Cut::Refused } else { Cut::Silent };
     let (kind, deed) = match random.random_range(0..9) {
-        0 => ("halves", Deed::Cut(between(&halves(random, facts)), cut)),
-        1 => ("isolate one", Deed::Cut(around(any(random, facts), facts), cut)),
-        2 => ("isolate leader", Deed::Cut(around(leader(random, facts), facts), cut)),
-        3 if facts.nodes > 2 => ("bridge", Deed::Cut(bridge(random, facts), cut)),
-        3 | 4 => ("one way", Deed::Cut(one_way(random, facts), cut)),
+        0 => ("halves", FaultAction::Cut(between(&halves(random, facts)), cut)),
+        1 => ("isolate one", FaultAction::Cut(around(any(random, facts), facts), cut)),
+        2 => ("isolate leader", FaultAction::Cut(around(leader(random, facts), facts), cut)),
+        3 if facts.nodes > 2 => ("bridge", FaultAction::Cut(bridge(random, facts), cut)),
+        3 | 4 => ("one way", FaultAction::Cut(one_way(random, facts), cut)),
         5 | 6 => {
             let links = some_links(random, facts);
             let half_period = Duration::from_millis(random.random_range(50..300));
-            ("flapping", Deed::Flap(links, cut, half_period))
+            ("flapping", FaultAction::Flap(links, cut, half_period))
         }
         7 => {
             let delay = Duration::from_millis(random.random_range(20..150));
-            ("delay", Deed::Delay(some_links(random, facts), delay))
+            ("delay", FaultAction::Delay(some_links(random, facts), delay))
         }
         _ => {
             let rate = 10_u64.pow(random.random_range(3..6)) * random.random_range(1..10);
-            ("throttle", Deed::Throttle(some_links(random, facts), rate))
+            ("throttle", FaultAction::Throttle(some_links(random, facts), rate))
         }
     };
-    Some(Fault { sort: Sort::Network, kind, deed })
+    Some(Fault { sort: FaultCategory::Network, kind, deed })
 }
 
-fn process(random: &mut StdRng, facts: &Facts) -> Fault {
+fn process(random: &mut StdRng, facts: &ClusterFacts) -> Fault {
     let mut nodes: Vec<usize> = all(facts).collect();
     nodes.shuffle(random);
     let majority = facts.nodes / 2 + 1;
     let (kind, deed) = match random.random_range(0..8) {
-        0 => ("kill one", Deed::Kill(vec![any(random, facts)])),
-        1 | 2 => ("kill leader", Deed::Kill(vec![leader(random, facts)])),
-        3 => ("kill majority", Deed::Kill(nodes[..majority].to_vec())),
-        4 => ("kill all", Deed::Kill(nodes)),
-        5 => ("pause one", Deed::Pause(any(random, facts))),
-        6 => ("pause leader", Deed::Pause(leader(random, facts))),
-        _ => ("rolling restart", Deed::RestartGently(nodes)),
+        0 => ("kill one", FaultAction::Kill(vec![any(random, facts)])),
+        1 | 2 => ("kill leader", FaultAction::Kill(vec![leader(random, facts)])),
+        3 => ("kill majority", FaultAction::Kill(nodes[..majority].to_vec())),
+        4 => ("kill all", FaultAction::Kill(nodes)),
+        5 => ("pause one", FaultAction::Pause(any(random, facts))),
+        6 => ("pause leader", FaultAction::Pause(leader(random, facts))),
+        _ => ("rolling restart", FaultAction::RestartGently(nodes)),
     };
-    Fault { sort: Sort::Process, kind, deed }
+    Fault { sort: FaultCategory::Process, kind, deed }
 }
 
-fn all(facts: &Facts) -> std::ops::RangeInclusive<usize> {
+fn all(facts: &ClusterFacts) -> std::ops::RangeInclusive<usize> {
     1..=facts.nodes
 }
 
-fn any(random: &mut StdRng, facts: &Facts) -> usize {
+fn any(random: &mut StdRng, facts: &ClusterFacts) -> usize {
     random.random_range(all(facts))
 }
 
-fn leader(random: &mut StdRng, facts: &Facts) -> usize {
+fn leader(random: &mut StdRng, facts: &ClusterFacts) -> usize {
     facts.leader.unwrap_or_else(|| any(random, facts))
 }
 
 /// Divides the nodes at random into two groups, neither of them empty.
-fn halves(random: &mut StdRng, facts: &Facts) -> [Vec<usize>; 2] {
+fn halves(random: &mut StdRng, facts: &ClusterFacts) -> [Vec<usize>; 2] {
     let mut nodes: Vec<usize> = all(facts).collect();
     nodes.shuffle(random);
     let rest = nodes.split_off(random.random_range(1..facts.nodes));
@@ -174,13 +175,13 @@ pub fn between(groups: &[Vec<usize>]) -> Vec<(usize, usize)> {
 }
 
 /// Returns the links, in both directions, between a node and all others.
-fn around(node: usize, facts: &Facts) -> Vec<(usize, usize)> {
+fn around(node: usize, facts: &ClusterFacts) -> Vec<(usize, usize)> {
     let others = all(facts).filter(|other| *other != node).collect();
     between(&[vec![node], others])
 }
 
 /// Returns the links between two random groups that stay connected only through one further node.
-fn bridge(random: &mut StdRng, facts: &Facts) -> Vec<(usize, usize)> {
+fn bridge(random: &mut StdRng, facts: &ClusterFacts) -> Vec<(usize, usize)> {
     let bridge = any(random, facts);
     let mut others: Vec<usize> = all(facts).filter(|node| *node != bridge).collect();
     others.shuffle(random);
@@ -189,7 +190,7 @@ fn bridge(random: &mut StdRng, facts: &Facts) -> Vec<(usize, usize)> {
 }
 
 /// Returns all links from a node, all links to a node, or a single link.
-fn one_way(random: &mut StdRng, facts: &Facts) -> Vec<(usize, usize)> {
+fn one_way(random: &mut StdRng, facts: &ClusterFacts) -> Vec<(usize, usize)> {
     let node =
         if random.random_range(0..2) == 0 { leader(random, facts) } else { any(random, facts) };
     let around = around(node, facts);
@@ -201,7 +202,7 @@ fn one_way(random: &mut StdRng, facts: &Facts) -> Vec<(usize, usize)> {
 }
 
 /// Returns all links, the links of one node in both directions, or a single link.
-fn some_links(random: &mut StdRng, facts: &Facts) -> Vec<(usize, usize)> {
+fn some_links(random: &mut StdRng, facts: &ClusterFacts) -> Vec<(usize, usize)> {
     let around = around(any(random, facts), facts);
     match random.random_range(0..3) {
         0 => between(&all(facts).map(|node| vec![node]).collect::<Vec<_>>()),
@@ -214,17 +215,19 @@ impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: ", self.kind)?;
         match &self.deed {
-            Deed::Cut(links, cut) => write!(f, "{} {}", list(links), how(*cut)),
-            Deed::Flap(links, cut, half) => {
+            FaultAction::Cut(links, cut) => write!(f, "{} {}", list(links), how(*cut)),
+            FaultAction::Flap(links, cut, half) => {
                 write!(f, "{} {}, each {} ms", list(links), how(*cut), half.as_millis())
             }
-            Deed::Delay(links, delay) => write!(f, "{} {} ms", list(links), delay.as_millis()),
-            Deed::Throttle(links, rate) => write!(f, "{} {rate} B/s", list(links)),
-            Deed::Kill(nodes) | Deed::RestartGently(nodes) => {
+            FaultAction::Delay(links, delay) => {
+                write!(f, "{} {} ms", list(links), delay.as_millis())
+            }
+            FaultAction::Throttle(links, rate) => write!(f, "{} {rate} B/s", list(links)),
+            FaultAction::Kill(nodes) | FaultAction::RestartGently(nodes) => {
                 let nodes: Vec<String> = nodes.iter().map(usize::to_string).collect();
                 write!(f, "node {}", nodes.join(" "))
             }
-            Deed::Pause(node) | Deed::Further(_, node) => write!(f, "node {node}"),
+            FaultAction::Pause(node) | FaultAction::Further(_, node) => write!(f, "node {node}"),
         }
     }
 }
@@ -249,19 +252,21 @@ mod tests {
 
     use super::*;
 
-    fn facts(nodes: usize) -> Facts {
-        Facts { nodes, leader: Some(1), further: vec!["full disk"] }
+    fn facts(nodes: usize) -> ClusterFacts {
+        ClusterFacts { nodes, leader: Some(1), further: vec!["full disk"] }
     }
 
     fn drawn(nodes: usize) -> Vec<Fault> {
         let mut random = StdRng::seed_from_u64(1);
-        let sorts = Sort::ALL.into_iter().cycle().take(3_000);
-        sorts.filter_map(|sort| draw(&mut random, sort, &facts(nodes))).collect()
+        let sorts = FaultCategory::ALL.into_iter().cycle().take(3_000);
+        sorts.filter_map(|sort| generate(&mut random, sort, &facts(nodes))).collect()
     }
 
     fn cuts(fault: &Fault) -> BTreeSet<(usize, usize)> {
         match &fault.deed {
-            Deed::Cut(links, _) | Deed::Flap(links, ..) => links.iter().copied().collect(),
+            FaultAction::Cut(links, _) | FaultAction::Flap(links, ..) => {
+                links.iter().copied().collect()
+            }
             _ => BTreeSet::new(),
         }
     }
@@ -284,7 +289,7 @@ mod tests {
 
     #[test]
     fn one_node_has_no_links_to_lose() {
-        assert!(drawn(1).iter().all(|fault| fault.sort != Sort::Network));
+        assert!(drawn(1).iter().all(|fault| fault.sort != FaultCategory::Network));
     }
 
     #[test]
@@ -325,9 +330,9 @@ mod tests {
         for fault in drawn(5) {
             match (fault.kind, &fault.deed) {
                 ("isolate leader", _) => assert_eq!(cuts(&fault).len(), 8, "{fault}"),
-                ("kill leader", Deed::Kill(nodes)) => assert_eq!(nodes[..], [1]),
-                ("pause leader", Deed::Pause(node)) => assert_eq!(*node, 1),
-                ("kill majority", Deed::Kill(nodes)) => assert_eq!(nodes.len(), 3),
+                ("kill leader", FaultAction::Kill(nodes)) => assert_eq!(nodes[..], [1]),
+                ("pause leader", FaultAction::Pause(node)) => assert_eq!(*node, 1),
+                ("kill majority", FaultAction::Kill(nodes)) => assert_eq!(nodes.len(), 3),
                 _ => {}
             }
         }

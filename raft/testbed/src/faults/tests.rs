@@ -38,7 +38,7 @@ impl FakeCluster {
     }
 }
 
-impl Victims for FakeCluster {
+impl FaultTarget for FakeCluster {
     fn nodes(&self) -> usize {
         3
     }
@@ -80,9 +80,9 @@ impl Victims for FakeCluster {
     }
 }
 
-fn hectic() -> Pace {
+fn hectic() -> FaultTiming {
     let millis = Duration::from_millis;
-    Pace { lasts: millis(0)..millis(10), quiet: millis(0)..millis(2) }
+    FaultTiming { lasts: millis(0)..millis(10), quiet: millis(0)..millis(2) }
 }
 
 #[test]

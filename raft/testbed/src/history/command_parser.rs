@@ -6,7 +6,7 @@ use store::rows;
 
 /// The meaning of a command for the checker.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Meaning {
+pub enum ParsedCommand {
     /// The checker knows the command.
     Known(Command),
     /// The command changes nothing, and its reply is not checked.
@@ -22,23 +22,23 @@ pub enum Meaning {
 }
 
 /// Returns the meaning of a command, given as its name and arguments.
-pub fn meaning(words: &[Bytes]) -> Meaning {
-    let [name, arguments @ ..] = words else { return Meaning::Nothing };
+pub fn parse_command(words: &[Bytes]) -> ParsedCommand {
+    let [name, arguments @ ..] = words else { return ParsedCommand::Nothing };
     let name = String::from_utf8_lossy(name).to_ascii_uppercase();
     match (name.as_str(), arguments) {
-        ("READONLY", []) => Meaning::Staleness(true),
-        ("READWRITE", []) => Meaning::Staleness(false),
+        ("READONLY", []) => ParsedCommand::Staleness(true),
+        ("READWRITE", []) => ParsedCommand::Staleness(false),
         ("SELECT", [database]) if number(database).is_some_and(|number| number > 0) => {
-            Meaning::Anything
+            ParsedCommand::Anything
         }
         (name, arguments) => match command(name, arguments) {
-            Some(command) => Meaning::Known(command),
+            Some(command) => ParsedCommand::Known(command),
             // `EXEC` does change keys, but only after `MULTI`, which `Connection` handles itself.
-            None if redis_server::changes_no_key(name.as_bytes()) => Meaning::Nothing,
-            None if matches!(name, "FLUSHALL" | "FLUSHDB") => Meaning::RemovesAll,
+            None if redis_server::changes_no_key(name.as_bytes()) => ParsedCommand::Nothing,
+            None if matches!(name, "FLUSHALL" | "FLUSHDB") => ParsedCommand::RemovesAll,
             None => match rows::find(name.as_bytes()).map(|row| row.keys.places) {
-                Some(Keys::Unnamed | Keys::Declared) => Meaning::Anything,
-                _ => Meaning::Unknown,
+                Some(Keys::Unnamed | Keys::Declared) => ParsedCommand::Anything,
+                _ => ParsedCommand::Unknown,
             },
         },
     }
@@ -82,20 +82,20 @@ fn pairs(arguments: &[Bytes]) -> Option<Vec<(Bytes, Bytes)>> {
 mod tests {
     use super::*;
 
-    fn of(line: &str) -> Meaning {
+    fn of(line: &str) -> ParsedCommand {
         let words: Vec<Bytes> = line.split(' ').map(|word| word.as_bytes().to_vec()).collect();
-        meaning(&words)
+        parse_command(&words)
     }
 
     #[test]
     fn what_the_checker_knows_is_sent_as_it_was_typed() {
         for line in ["GET a", "SET a 1", "INCRBY a -5", "MSET a 1 b 2", "DEL a b", "MGET a a"] {
-            let Meaning::Known(command) = of(line) else { panic!("{line}") };
+            let ParsedCommand::Known(command) = of(line) else { panic!("{line}") };
             assert_eq!(command.arguments().join(&b' '), line.as_bytes());
-            assert_eq!(of(&line.to_lowercase()), Meaning::Known(command));
+            assert_eq!(of(&line.to_lowercase()), ParsedCommand::Known(command));
         }
-        assert_eq!(of("decr a"), Meaning::Known(Command::IncrBy(b"a".to_vec(), -1)));
-        assert_eq!(of("decrby a 3"), Meaning::Known(Command::IncrBy(b"a".to_vec(), -3)));
+        assert_eq!(of("decr a"), ParsedCommand::Known(Command::IncrBy(b"a".to_vec(), -1)));
+        assert_eq!(of("decrby a 3"), ParsedCommand::Known(Command::IncrBy(b"a".to_vec(), -3)));
     }
 
     #[test]
@@ -104,17 +104,20 @@ mod tests {
         for line in
             ["set a 1 nx", "expire a 1", "incrby a 007", "mset a 1 b", "rename a b", &smallest]
         {
-            assert_eq!(of(line), Meaning::Unknown, "{line}");
+            assert_eq!(of(line), ParsedCommand::Unknown, "{line}");
         }
-        assert_eq!(of("flushall async"), Meaning::RemovesAll);
-        assert_eq!([of("select 1"), of("swapdb 0 1")], [Meaning::Anything, Meaning::Anything]);
-        assert_eq!(of("evalsha a 0"), Meaning::Anything);
-        assert_eq!(of("readonly"), Meaning::Staleness(true));
-        assert_eq!(of("info raft"), Meaning::Nothing);
+        assert_eq!(of("flushall async"), ParsedCommand::RemovesAll);
+        assert_eq!(
+            [of("select 1"), of("swapdb 0 1")],
+            [ParsedCommand::Anything, ParsedCommand::Anything]
+        );
+        assert_eq!(of("evalsha a 0"), ParsedCommand::Anything);
+        assert_eq!(of("readonly"), ParsedCommand::Staleness(true));
+        assert_eq!(of("info raft"), ParsedCommand::Nothing);
         for name in redis_server::commands() {
             let writes = rows::find(name.as_bytes()).is_some_and(|command| command.is_write());
             if !writes && name != "raft.do" {
-                assert_ne!(of(&format!("{name} a")), Meaning::Unknown, "{name}");
+                assert_ne!(of(&format!("{name} a")), ParsedCommand::Unknown, "{name}");
             }
         }
     }

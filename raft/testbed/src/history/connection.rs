@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use client::{CallError, Client, Holds, Reply};
+use client::{CallError, Client, Reply, TransactionState};
 use linearizability::kv::{self, Bytes, Command};
 
 use super::History;
-use super::command_parser::{self, Meaning};
+use super::command_parser::{self, ParsedCommand};
 
 /// The outcome of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,7 +41,7 @@ pub struct Connection {
     stale: bool,
     /// The commands that are queued after `MULTI`.
     queued: Vec<Vec<Bytes>>,
-    /// See [`Connection::padded`].
+    /// See [`Connection::with_padding`].
     padding: usize,
 }
 
@@ -65,7 +65,7 @@ impl Connection {
     /// Pads the values of pipelined `SET` commands with spaces to this number of bytes. The history
     /// holds them without padding, so no value may end with white space, and commands whose replies
     /// show the padding in another way, such as `STRLEN` or `MGET`, must not be used.
-    pub fn padded(self, padding: usize) -> Connection {
+    pub fn with_padding(self, padding: usize) -> Connection {
         Connection { padding, ..self }
     }
 
@@ -109,12 +109,14 @@ impl Connection {
     /// # Errors
     /// As [`Client::call`].
     pub fn call(&mut self, words: &[Bytes]) -> Result<Reply, CallError> {
-        if self.holds() == Holds::Queue {
+        if self.transaction_state() == TransactionState::Queue {
             return self.call_queued(words);
         }
-        match command_parser::meaning(words) {
-            Meaning::Known(command) if self.stale && !command.is_write() => self.client.call(words),
-            Meaning::Known(command) => {
+        match command_parser::parse_command(words) {
+            ParsedCommand::Known(command) if self.stale && !command.is_write() => {
+                self.client.call(words)
+            }
+            ParsedCommand::Known(command) => {
                 let number = self.history.ask(self.process, &[command]).start;
                 let called = self.client.call(words);
                 match &called {
@@ -124,24 +126,24 @@ impl Connection {
                 }
                 called
             }
-            Meaning::Nothing => self.client.call(words),
-            Meaning::Staleness(stale) => {
+            ParsedCommand::Nothing => self.client.call(words),
+            ParsedCommand::Staleness(stale) => {
                 let called = self.client.call(words);
                 self.stale = if called.is_ok() { stale } else { self.stale };
                 called
             }
-            Meaning::Unknown => {
+            ParsedCommand::Unknown => {
                 let called = self.client.call(words);
                 if !has_no_effect(&called) {
                     self.history.leave_out(words[1..].iter().cloned());
                 }
                 called
             }
-            Meaning::Anything => {
+            ParsedCommand::Anything => {
                 self.history.leave_out_all(false);
                 self.client.call(words)
             }
-            Meaning::RemovesAll => {
+            ParsedCommand::RemovesAll => {
                 let called = self.client.call(words);
                 if !has_no_effect(&called) {
                     self.history.leave_out_all(called.as_ref().is_ok_and(is_answer));
@@ -152,8 +154,8 @@ impl Connection {
     }
 
     /// Returns the state that the node keeps for this connection and that would be lost with it.
-    pub fn holds(&self) -> Holds {
-        self.client.holds()
+    pub fn transaction_state(&self) -> TransactionState {
+        self.client.transaction_state()
     }
 
     /// Sends a command after `MULTI`. The checker does not know transactions, so the keys that one
@@ -162,7 +164,7 @@ impl Connection {
         let called = self.client.call(words);
         if matches!(&called, Ok(Reply::Status(status)) if status == "QUEUED") {
             self.queued.push(words.to_vec());
-        } else if self.holds() != Holds::Queue || called.is_err() {
+        } else if self.transaction_state() != TransactionState::Queue || called.is_err() {
             let executes = words[0].eq_ignore_ascii_case(b"exec");
             let queued = std::mem::take(&mut self.queued);
             let done = matches!(called, Ok(Reply::Array(_)));
@@ -176,12 +178,12 @@ impl Connection {
 
     /// Excludes the keys of a queued command. `done` says whether it has certainly been executed.
     fn leave_out(&mut self, words: &[Bytes], done: bool) {
-        match command_parser::meaning(words) {
-            Meaning::Nothing => {}
-            Meaning::Staleness(stale) => self.stale |= stale,
-            Meaning::Anything => self.history.leave_out_all(false),
-            Meaning::RemovesAll => self.history.leave_out_all(done),
-            Meaning::Known(_) | Meaning::Unknown => {
+        match command_parser::parse_command(words) {
+            ParsedCommand::Nothing => {}
+            ParsedCommand::Staleness(stale) => self.stale |= stale,
+            ParsedCommand::Anything => self.history.leave_out_all(false),
+            ParsedCommand::RemovesAll => self.history.leave_out_all(done),
+            ParsedCommand::Known(_) | ParsedCommand::Unknown => {
                 self.history.leave_out(words[1..].iter().cloned());
             }
         }

@@ -6,14 +6,14 @@ use std::time::Duration;
 use client::{CallError, Reply};
 
 use super::*;
-use crate::fake::Fake;
+use crate::fake::FakeServer;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Starts a store that has a single copy of its data and answers correctly.
 fn honest() -> String {
     let data = Mutex::new(HashMap::<String, String>::new());
-    Fake::start(move |words| {
+    FakeServer::start(move |words| {
         let mut data = data.lock().expect("no panic");
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
         Some(match words[..] {
@@ -42,7 +42,7 @@ fn honest() -> String {
 
 /// Starts a server that gives the same reply to every command.
 fn stubborn(reply: &'static str) -> String {
-    Fake::start(move |_| Some(reply.to_owned())).address
+    FakeServer::start(move |_| Some(reply.to_owned())).address
 }
 
 fn open(history: &Arc<History>, address: impl AsRef<str>) -> Connection {
@@ -142,7 +142,7 @@ fn what_was_refused_did_not_happen_and_what_is_uncertain_may_have() {
 fn of_a_lost_connection_what_was_not_answered_is_uncertain() {
     let history = History::new();
     let one_word = |words: &[String]| (words[0] == "SET").then(|| "+OK\r\n".to_owned());
-    let mut connection = open(&history, Fake::start(one_word).address);
+    let mut connection = open(&history, FakeServer::start(one_word).address);
     let commands = [set("a", "1"), get("a"), set("a", "2")];
     let (outcomes, result) = connection.pipeline(&commands);
     assert!(matches!(result, Err(CallError::Unknown(_))));
@@ -156,7 +156,7 @@ fn of_a_lost_connection_what_was_not_answered_is_uncertain() {
 #[test]
 fn what_was_not_sent_is_not_noted() {
     let history = History::new();
-    let mut connection = open(&history, Fake::start(|_| None::<String>).address);
+    let mut connection = open(&history, FakeServer::start(|_| None::<String>).address);
     let (_, first) = connection.pipeline(&[set("a", "1")]);
     assert!(matches!(first, Err(CallError::Unknown(_))));
     let (outcomes, second) = connection.pipeline(&[set("a", "2"), set("a", "3")]);
@@ -169,7 +169,7 @@ fn what_was_not_sent_is_not_noted() {
 fn what_is_under_way_may_have_an_effect_already() {
     let history = History::new();
     let seen = Arc::clone(&history);
-    let server = Fake::start(move |_| Some(format!(":{}\r\n", seen.len()))).address;
+    let server = FakeServer::start(move |_| Some(format!(":{}\r\n", seen.len()))).address;
     assert_eq!(call(&mut open(&history, server), "INCR a"), Reply::Integer(1));
     assert!(history.verify().is_linearizable());
 }
@@ -207,7 +207,7 @@ fn an_unknown_command_that_is_refused_leaves_nothing_out() {
 /// `GET`.
 fn queueing(exec: &'static str, get: &'static str) -> String {
     let open = Mutex::new(false);
-    Fake::start(move |words| {
+    FakeServer::start(move |words| {
         let mut open = open.lock().expect("no panic");
         let reply = match words[0].as_str() {
             "MULTI" => "+OK\r\n",
@@ -271,7 +271,7 @@ fn what_is_settled_is_counted_and_forgotten() {
     for line in ["SET old:a 1", "GET old:a", "SET new:a 1"] {
         call(&mut connection, line);
     }
-    history.settle(b"old:");
+    history.check_and_prune(b"old:");
     assert_eq!(history.len(), 1);
     let findings = history.verify();
     assert!(findings.is_linearizable(), "{findings:?}");
@@ -289,7 +289,7 @@ fn a_stale_read_that_is_settled_stays_found() {
     let history = History::new();
     call(&mut open(&history, honest()), "SET old:a 1");
     call(&mut open(&history, honest()), "GET old:a");
-    history.settle(b"old:");
+    history.check_and_prune(b"old:");
     assert!(history.is_empty());
     assert!(is_refuted(&history));
 }
@@ -298,7 +298,7 @@ fn a_stale_read_that_is_settled_stays_found() {
 fn keys_that_stand_beside_others_are_not_settled_without_them() {
     let (history, store) = (History::new(), stubborn("+OK\r\n"));
     call(&mut open(&history, store), "MSET old:a 1 new:a 1");
-    history.settle(b"old:");
+    history.check_and_prune(b"old:");
     assert_eq!(history.len(), 1);
     assert!(history.verify().is_linearizable());
 }

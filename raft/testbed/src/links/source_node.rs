@@ -13,18 +13,18 @@ use crate::os;
 const TLS: [u8; 2] = [22, 3];
 
 #[derive(Clone, Debug, Default)]
-pub struct Callers(Arc<Mutex<Known>>);
+pub struct Callers(Arc<Mutex<KnownNodes>>);
 
 /// What is known about the nodes, with their numbers.
 #[derive(Debug, Default)]
-pub struct Known {
+pub struct KnownNodes {
     pub ids: BTreeMap<NodeId, usize>,
     pub processes: BTreeMap<usize, u32>,
     /// By inode. One scan serves all connections that wait, or a busy machine would never catch up.
     sockets: BTreeMap<u32, usize>,
 }
 
-impl Known {
+impl KnownNodes {
     fn owner(&mut self, socket: u32) -> Option<usize> {
         if !self.sockets.contains_key(&socket) {
             let of_node = |(&node, &pid)| os::sockets(pid).map(move |socket| (socket, node));
@@ -35,7 +35,7 @@ impl Known {
 }
 
 impl Callers {
-    pub fn known(&self) -> MutexGuard<'_, Known> {
+    pub fn known(&self) -> MutexGuard<'_, KnownNodes> {
         self.0.lock().expect("no holder panics")
     }
 
@@ -48,7 +48,8 @@ impl Callers {
         let mut hello = [0; 256];
         let length = accepted.peek(&mut hello).await.ok()?;
         if hello.starts_with(&TLS) {
-            let socket = os::other_end(accepted.local_addr().ok()?, accepted.peer_addr().ok()?)?;
+            let socket =
+                os::peer_socket_inode(accepted.local_addr().ok()?, accepted.peer_addr().ok()?)?;
             return self.known().owner(socket);
         }
         let ids = &self.known().ids;

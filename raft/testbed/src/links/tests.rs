@@ -169,7 +169,7 @@ fn a_refused_link_closes_connections_old_and_new() {
     pair.links.cut(1, 2, Cut::Refused);
     assert!(ends(&mut near) && ends(&mut far));
     assert!(ends(&mut pair.open()));
-    assert!(!pair.links.connects(1, 2));
+    assert!(!pair.links.are_connected(1, 2));
 }
 
 #[test]

@@ -1,14 +1,15 @@
-//! Draws the next command. Must never draw one whose reply cannot be checked.
+//! Generates the next command. Must never generate one whose reply cannot be checked.
 //!
 //! Keys come in groups of three: a counter, and two strings that commands on several keys use
-//! together. No value is drawn twice, so that a read shows which write it saw. After a number of
-//! operations, clients go on to other keys, because the time to check a key grows with its history.
+//! together. No value is generated twice, so that a read shows which write it saw. After a number
+//! of operations, clients go on to other keys, because the time to check a key grows with its
+//! history.
 
 use linearizability::kv::{Bytes, Command};
 use rand::RngExt;
 use rand::rngs::StdRng;
 
-/// The commands to draw from.
+/// The commands to choose from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mix {
     /// `INCR`, and on average one `GET` in four commands.
@@ -50,21 +51,27 @@ impl Keys {
     }
 }
 
-/// Draws the commands of one client.
+/// Generates the commands of one client.
 #[derive(Debug)]
-pub struct Drawer {
+pub struct CommandGenerator {
     client: usize,
     values: u64,
 }
 
-impl Drawer {
+impl CommandGenerator {
     /// Creates the source of commands for the client with this number.
-    pub fn new(client: usize) -> Drawer {
-        Drawer { client, values: 0 }
+    pub fn new(client: usize) -> CommandGenerator {
+        CommandGenerator { client, values: 0 }
     }
 
-    /// Draws the next command, on keys of this generation.
-    pub fn draw(&mut self, random: &mut StdRng, mix: Mix, keys: &Keys, generation: u64) -> Command {
+    /// Generates the next command, on keys of this generation.
+    pub fn next_command(
+        &mut self,
+        random: &mut StdRng,
+        mix: Mix,
+        keys: &Keys,
+        generation: u64,
+    ) -> Command {
         let group = random.random_range(0..keys.groups);
         let key = |kind| keys.key(generation, group, kind);
         let counter = key("count");

@@ -7,7 +7,7 @@ use std::sync::atomic::AtomicUsize;
 use linearizability::Verdict;
 
 use super::*;
-use crate::fake::Fake;
+use crate::fake::FakeServer;
 
 fn plan(mix: Mix) -> Plan {
     let plan = Plan::new(mix, "load", 2);
@@ -36,7 +36,7 @@ fn server(reads: bool) -> String {
         }
         _ => Some("-CLUSTERDOWN only counts\r\n".to_owned()),
     };
-    Fake::start(answers).address
+    FakeServer::start(answers).address
 }
 
 fn wait_for(load: &Load, what: impl Fn(&Report) -> bool) {
@@ -66,13 +66,13 @@ fn outcomes_are_counted_by_their_words_and_only_acknowledged_writes_are_acknowle
 fn a_client_that_is_refused_goes_to_the_next_node_and_nothing_is_sent_twice() {
     let seen = Arc::new(Mutex::new(Vec::new()));
     let values = Arc::clone(&seen);
-    let refuses = Fake::start(move |words| {
+    let refuses = FakeServer::start(move |words| {
         values.lock().expect("no panic").extend(words.get(2).cloned());
         Some("-CLUSTERDOWN no leader\r\n".to_owned())
     })
     .address;
     let values = Arc::clone(&seen);
-    let dies = Fake::start(move |words| {
+    let dies = FakeServer::start(move |words| {
         values.lock().expect("no panic").extend(words.get(2).cloned());
         None::<String>
     })
@@ -96,7 +96,7 @@ fn a_client_that_is_refused_goes_to_the_next_node_and_nothing_is_sent_twice() {
 fn the_longest_gap_counts_from_the_first_moment_to_the_last() {
     let gate = Arc::new(AtomicUsize::new(0));
     let opened = Arc::clone(&gate);
-    let server = Fake::start(move |_| match opened.load(Ordering::SeqCst) {
+    let server = FakeServer::start(move |_| match opened.load(Ordering::SeqCst) {
         0 => Some("-CLUSTERDOWN no leader\r\n".to_owned()),
         _ => Some(":1\r\n".to_owned()),
     })
@@ -172,7 +172,7 @@ fn keys_that_clients_are_done_with_are_checked_and_forgotten() {
 
 #[test]
 fn a_write_that_was_lost_is_missed_before_its_key_is_forgotten() {
-    let recovering = Fake::start(|words| match &*words[0] {
+    let recovering = FakeServer::start(|words| match &*words[0] {
         "INCR" => Some(":1\r\n".to_owned()),
         _ => Some("$-1\r\n".to_owned()),
     })
@@ -181,7 +181,7 @@ fn a_write_that_was_lost_is_missed_before_its_key_is_forgotten() {
     let keys = Keys { fresh_after: 1, ..plan(Mix::Counts).keys };
     let plan = Plan { clients: 1, pipeline: 1, keys, ..plan(Mix::Counts) };
     let load = Load::start(&history, vec![recovering], plan);
-    wait_for(&load, |_| history.is_unexplained());
+    wait_for(&load, |_| history.has_violation());
     load.stop();
     let kept = history.events();
     assert!(kept.iter().any(|event| matches!(event.operation.commands[0], Command::Incr(_))));

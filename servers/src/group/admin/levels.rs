@@ -4,11 +4,11 @@ use std::fmt;
 
 use messages::{Level, NodeId};
 
-use crate::group::admin::requests::NotDone;
+use crate::group::admin::requests::AdminError;
 
 /// Reason why the level was not raised.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NotRaised {
+pub enum RaiseLevelError {
     /// This node does not lead.
     NotLeader,
     /// The leader has not heard from this member recently.
@@ -25,44 +25,44 @@ pub enum NotRaised {
     Stopped,
 }
 
-impl fmt::Display for NotRaised {
+impl fmt::Display for RaiseLevelError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            NotRaised::NotLeader => f.write_str("this node is not the leader"),
-            NotRaised::Unheard(_) => f.write_str("a member is not responding"),
-            NotRaised::Outdated(_, known) => {
+            RaiseLevelError::NotLeader => f.write_str("this node is not the leader"),
+            RaiseLevelError::Unheard(_) => f.write_str("a member is not responding"),
+            RaiseLevelError::Outdated(_, known) => {
                 write!(f, "a member runs an older program, which knows level {known} at most")
             }
-            NotRaised::Busy => f.write_str("too many writes wait"),
-            NotRaised::Full => f.write_str("no space left on the disk"),
-            NotRaised::Uncertain => {
+            RaiseLevelError::Busy => f.write_str("too many writes wait"),
+            RaiseLevelError::Full => f.write_str("no space left on the disk"),
+            RaiseLevelError::Uncertain => {
                 f.write_str("it is not committed yet, but may still take effect")
             }
-            NotRaised::Stopped => f.write_str("the node is stopping"),
+            RaiseLevelError::Stopped => f.write_str("the node is stopping"),
         }
     }
 }
 
-impl std::error::Error for NotRaised {}
+impl std::error::Error for RaiseLevelError {}
 
-impl NotRaised {
+impl RaiseLevelError {
     /// Returns the reason why an admin request to raise the level was not carried out.
-    pub(crate) fn of(reason: NotDone) -> NotRaised {
+    pub(crate) fn of(reason: AdminError) -> RaiseLevelError {
         match reason {
-            NotDone::Unheard(peer) => NotRaised::Unheard(peer),
-            NotDone::Outdated(peer, known) => NotRaised::Outdated(peer, known),
-            NotDone::Busy => NotRaised::Busy,
-            NotDone::Full => NotRaised::Full,
-            NotDone::Uncertain => NotRaised::Uncertain,
-            NotDone::Stopped => NotRaised::Stopped,
+            AdminError::Unheard(peer) => RaiseLevelError::Unheard(peer),
+            AdminError::Outdated(peer, known) => RaiseLevelError::Outdated(peer, known),
+            AdminError::Busy => RaiseLevelError::Busy,
+            AdminError::Full => RaiseLevelError::Full,
+            AdminError::Uncertain => RaiseLevelError::Uncertain,
+            AdminError::Stopped => RaiseLevelError::Stopped,
             // Except for `NotLeader`, only other kinds of admin request fail for these reasons.
-            NotDone::NotLeader
-            | NotDone::NoSuccessor
-            | NotDone::LeadsOn(_)
-            | NotDone::Changing
-            | NotDone::OtherVersion(_)
-            | NotDone::Lags(_)
-            | NotDone::InvalidMembers => NotRaised::NotLeader,
+            AdminError::NotLeader
+            | AdminError::NoSuccessor
+            | AdminError::LeadsOn(_)
+            | AdminError::Changing
+            | AdminError::OtherVersion(_)
+            | AdminError::Lags(_)
+            | AdminError::InvalidMembers => RaiseLevelError::NotLeader,
         }
     }
 }

@@ -31,7 +31,7 @@ const THROUGHPUT_MARGIN: u64 = 4;
 
 /// The state of the probes that one voter sends in one trial.
 #[derive(Debug)]
-pub struct Probing {
+pub struct ProbeState {
     pub trial: u64,
     first_size: u64,
     time_limit: Micros,
@@ -40,17 +40,17 @@ pub struct Probing {
     returned: BTreeMap<NodeId, u64>,
 }
 
-impl Probing {
+impl ProbeState {
     /// Begins with a probe of `first_size` bytes for each peer, which the caller sends.
     pub fn new(
         trial: u64,
         peers: &[NodeId],
         (first_size, client_timeout): (u64, Micros),
         now: Time,
-    ) -> Probing {
+    ) -> ProbeState {
         let time_limit = Micros(client_timeout.0 / PROBES_PER_TIMEOUT);
         let awaited = peers.iter().map(|peer| (*peer, (first_size, now + time_limit))).collect();
-        Probing { trial, first_size, time_limit, awaited, returned: BTreeMap::new() }
+        ProbeState { trial, first_size, time_limit, awaited, returned: BTreeMap::new() }
     }
 
     /// Notes a returned probe. Returns the size of the next one for that peer, if there is one.
@@ -90,7 +90,7 @@ pub struct TrialSeries {
 
 /// The conclusion from a trial.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Finding {
+pub enum TrialConclusion {
     /// No other voter would do much better.
     Stay,
     /// The result is inconclusive, so another trial is needed.
@@ -118,12 +118,12 @@ impl TrialSeries {
     }
 
     /// Ends the present trial. `followers` is the number of nodes that get each entry.
-    pub fn judge(
+    pub fn end_trial(
         &mut self,
         (own_reach, followers): (u64, usize),
         now: Time,
         client_timeout: Micros,
-    ) -> Finding {
+    ) -> TrialConclusion {
         let probe_times = ((now - self.began).0 * PROBES_PER_TIMEOUT / client_timeout.0).max(1);
         let better_than = |replicated: u64| {
             let sent_per_probe_time = replicated * followers as u64 / probe_times;
@@ -135,13 +135,13 @@ impl TrialSeries {
             Vec::from_iter(self.reaches.iter().filter(|it| is_better(*it.1)).map(|it| *it.0))
         };
         if better_than(self.committed_bytes).is_empty() {
-            return Finding::Stay;
+            return TrialConclusion::Stay;
         }
         let certainly_better = better_than(self.committed_bytes + self.largest_frame);
         self.lost_trials += 1;
         match self.lost_trials >= TRIALS_TO_LOSE && !certainly_better.is_empty() {
-            true => Finding::GiveWay(certainly_better),
-            false => Finding::Repeat,
+            true => TrialConclusion::GiveWay(certainly_better),
+            false => TrialConclusion::Repeat,
         }
     }
 }
@@ -149,7 +149,7 @@ impl TrialSeries {
 /// What a node remembers about link trials.
 #[derive(Debug, Default)]
 pub struct LinkTrials {
-    pub probing: Option<Probing>,
+    pub probing: Option<ProbeState>,
     /// The leader's trials, while it holds any.
     pub series: Option<TrialSeries>,
     /// Until when timeouts cause no trial.
@@ -160,7 +160,7 @@ pub struct LinkTrials {
 
 impl LinkTrials {
     /// Ends the leader's trials and suspends new ones for a while, since probes add to the load.
-    pub fn rest(&mut self, now: Time, client_timeout: Micros) {
+    pub fn suspend(&mut self, now: Time, client_timeout: Micros) {
         (self.series, self.probing) = (None, None);
         self.cooldown_until = now + Micros(COOLDOWN_TIMEOUTS * client_timeout.0);
     }

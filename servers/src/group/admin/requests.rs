@@ -26,7 +26,7 @@ pub enum Order {
 
 /// Result of an admin request that was carried out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Done {
+pub enum AdminSuccess {
     /// The given node is now the leader.
     LedBy(NodeId),
     /// The membership entry is at this position. If it changes the voters, the leader completes the
@@ -38,7 +38,7 @@ pub enum Done {
 
 /// Reason why an admin request was not carried out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NotDone {
+pub enum AdminError {
     /// This node does not lead.
     NotLeader,
     /// The leader has not heard from this member recently.
@@ -69,27 +69,31 @@ pub enum NotDone {
     Stopped,
 }
 
-impl fmt::Display for NotDone {
+impl fmt::Display for AdminError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            NotDone::NotLeader => "this node is not the leader",
-            NotDone::Unheard(_) => "a member is not responding",
-            NotDone::Outdated(..) => "not all nodes run this version, or the log was not upgraded",
-            NotDone::NoSuccessor => "no such voter could lead now",
-            NotDone::LeadsOn(_) => "the other node did not take over in time",
-            NotDone::Changing => "another membership change is in progress, or the leader is new",
-            NotDone::OtherVersion(_) => "the members have changed meanwhile",
-            NotDone::Lags(_) => "most of the new voters must have the log and answer",
-            NotDone::InvalidMembers => "a cluster needs a voter",
-            NotDone::Busy => "too many writes wait",
-            NotDone::Full => "no space left on the disk",
-            NotDone::Uncertain => "it is not committed yet, but may still take effect",
-            NotDone::Stopped => "the node is stopping",
+            AdminError::NotLeader => "this node is not the leader",
+            AdminError::Unheard(_) => "a member is not responding",
+            AdminError::Outdated(..) => {
+                "not all nodes run this version, or the log was not upgraded"
+            }
+            AdminError::NoSuccessor => "no such voter could lead now",
+            AdminError::LeadsOn(_) => "the other node did not take over in time",
+            AdminError::Changing => {
+                "another membership change is in progress, or the leader is new"
+            }
+            AdminError::OtherVersion(_) => "the members have changed meanwhile",
+            AdminError::Lags(_) => "most of the new voters must have the log and answer",
+            AdminError::InvalidMembers => "a cluster needs a voter",
+            AdminError::Busy => "too many writes wait",
+            AdminError::Full => "no space left on the disk",
+            AdminError::Uncertain => "it is not committed yet, but may still take effect",
+            AdminError::Stopped => "the node is stopping",
         })
     }
 }
 
-impl std::error::Error for NotDone {}
+impl std::error::Error for AdminError {}
 
 /// The admin requests of one server.
 #[derive(Debug)]
@@ -99,7 +103,7 @@ pub(crate) struct AdminRequests {
     /// Number of the next admin request.
     next: u64,
     open: VecDeque<PendingAdminRequest>,
-    done: Vec<(u64, Result<Done, NotDone>)>,
+    done: Vec<(u64, Result<AdminSuccess, AdminError>)>,
 }
 
 #[derive(Debug)]
@@ -178,14 +182,14 @@ impl AdminRequests {
     }
 
     /// Refuses an admin request without passing it to the Raft core. Returns its number.
-    pub fn refuse(&mut self, why: NotDone) -> u64 {
+    pub fn refuse(&mut self, why: AdminError) -> u64 {
         self.done.push((self.next, Err(why)));
         self.next += 1;
         self.next - 1
     }
 
     /// Returns the results since the last call, each with the number of its admin request.
-    pub fn take_results(&mut self) -> Vec<(u64, Result<Done, NotDone>)> {
+    pub fn take_results(&mut self) -> Vec<(u64, Result<AdminSuccess, AdminError>)> {
         std::mem::take(&mut self.done)
     }
 
@@ -220,16 +224,16 @@ impl AdminRequests {
         let refusal = match answer {
             Answer::Appended(position) => return open.stage = AdminStage::Appended(position),
             Answer::TransferringLeadership(to) => return open.stage = AdminStage::Transferring(to),
-            Answer::NotLeader | Answer::ReadAt(_) => NotDone::NotLeader,
-            Answer::Busy => NotDone::Busy,
-            Answer::DiskFull => NotDone::Full,
-            Answer::MemberUnresponsive(peer) => NotDone::Unheard(peer),
-            Answer::LevelTooLow(peer, known) => NotDone::Outdated(peer, known),
-            Answer::NoTransferTarget => NotDone::NoSuccessor,
-            Answer::MembershipChangeInProgress => NotDone::Changing,
-            Answer::MembershipVersionMismatch(version) => NotDone::OtherVersion(version),
-            Answer::NewVoterLagging(voter) => NotDone::Lags(voter),
-            Answer::InvalidMembership => NotDone::InvalidMembers,
+            Answer::NotLeader | Answer::ReadAt(_) => AdminError::NotLeader,
+            Answer::Busy => AdminError::Busy,
+            Answer::DiskFull => AdminError::Full,
+            Answer::MemberUnresponsive(peer) => AdminError::Unheard(peer),
+            Answer::LevelTooLow(peer, known) => AdminError::Outdated(peer, known),
+            Answer::NoTransferTarget => AdminError::NoSuccessor,
+            Answer::MembershipChangeInProgress => AdminError::Changing,
+            Answer::MembershipVersionMismatch(version) => AdminError::OtherVersion(version),
+            Answer::NewVoterLagging(voter) => AdminError::Lags(voter),
+            Answer::InvalidMembership => AdminError::InvalidMembers,
         };
         let number = open.number;
         self.open.retain(|open| open.number != number);
@@ -250,7 +254,7 @@ impl AdminRequests {
                 let latest = open.began + open.timeout + self.max_busy;
                 open.retry_transfer_if_backlogged(now, raft, busy_until.min(latest));
             }
-            let late = (open.until <= now).then_some(Err(NotDone::Uncertain));
+            let late = (open.until <= now).then_some(Err(AdminError::Uncertain));
             let result = open.result(applied, level, raft).or(late);
             self.done.extend(result.map(|result| (open.number, result)));
             result.is_none()
@@ -310,22 +314,22 @@ impl PendingAdminRequest {
         applied: LogIndex,
         level: Level,
         raft: &Raft,
-    ) -> Option<Result<Done, NotDone>> {
+    ) -> Option<Result<AdminSuccess, AdminError>> {
         let (state, replica) = (raft.state(), &raft.replica);
         match self.stage {
-            _ if self.is_met_by(level) => Some(Ok(Done::Raised)),
+            _ if self.is_met_by(level) => Some(Ok(AdminSuccess::Raised)),
             AdminStage::Appended(position) if applied >= position.index => {
                 Some(match replica.log().term_at(position.index) {
-                    Some(term) if term == position.term => Ok(Done::Stated(position)),
+                    Some(term) if term == position.term => Ok(AdminSuccess::Stated(position)),
                     // An installed snapshot tells its level, but not which entries it covers.
-                    None if self.order != Order::RaiseLevel => Err(NotDone::Uncertain),
-                    _ => Err(NotDone::NotLeader), // another entry took its place
+                    None if self.order != Order::RaiseLevel => Err(AdminError::Uncertain),
+                    _ => Err(AdminError::NotLeader), // another entry took its place
                 })
             }
             AdminStage::Transferring(to) | AdminStage::Resigned(to) => {
                 match state.leader(replica)? {
-                    leader if leader != replica.id => Some(Ok(Done::LedBy(leader))),
-                    _ => state.transfer_target().is_none().then_some(Err(NotDone::LeadsOn(to))),
+                    leader if leader != replica.id => Some(Ok(AdminSuccess::LedBy(leader))),
+                    _ => state.transfer_target().is_none().then_some(Err(AdminError::LeadsOn(to))),
                 }
             }
             AdminStage::Wanted

@@ -36,12 +36,12 @@ pub struct SlowDisk {
 impl SlowDisk {
     /// Returns the input for the Raft core if this node's disk has started or stopped lagging.
     pub fn input(&mut self, now: Time, replica: &Replica) -> Option<Input> {
-        self.look(now, replica.commit_index(), replica.log().durable_index());
+        self.update(now, replica.commit_index(), replica.log().durable_index());
         (self.lags() != replica.has_slow_disk()).then(|| Input::SlowDisk(self.lags()))
     }
 
     /// Updates the detector with the current commit index and durable index.
-    pub fn look(&mut self, now: Time, commit: LogIndex, durable: LogIndex) {
+    pub fn update(&mut self, now: Time, commit: LogIndex, durable: LogIndex) {
         match self.awaited {
             Some((index, since)) if durable < index => {
                 if now - since >= SLOW_THRESHOLD {

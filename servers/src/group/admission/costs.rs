@@ -43,16 +43,16 @@ impl Lane {
 
 /// The estimated cost of one write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Work {
+pub struct WriteCost {
     /// The lane in which the write competes for admission.
     pub lane: Lane,
     /// The estimated time to apply the write, in nanoseconds.
     pub nanos: u64,
 }
 
-impl Work {
+impl WriteCost {
     /// The estimate on a server that does not measure costs.
-    pub const NONE: Work = Work { lane: Lane::Light, nanos: 0 };
+    pub const NONE: WriteCost = WriteCost { lane: Lane::Light, nanos: 0 };
 }
 
 /// The measured cost of each kind of command. Times are in nanoseconds.
@@ -91,19 +91,26 @@ impl Costs {
 
     /// Estimates a write with commands of these kinds. If they are `of_several_clients`, the
     /// heaviest one decides the lane, and otherwise their sum.
-    pub fn estimate(&self, kinds: impl Iterator<Item = u64>, of_several_clients: bool) -> Work {
+    pub fn estimate(
+        &self,
+        kinds: impl Iterator<Item = u64>,
+        of_several_clients: bool,
+    ) -> WriteCost {
         let (mut sum, mut heaviest, mut last) = (0, 0, None);
         for kind in kinds {
             let known = last.filter(|(before, _)| *before == kind).map(|(_, cost)| cost);
             let Some(cost) = known.or_else(|| self.by_kind.get(&kind).copied()) else {
-                return Work {
+                return WriteCost {
                     lane: Lane::Unknown,
                     nanos: self.budget.div_ceil(self.unknown_window),
                 };
             };
             (sum, heaviest, last) = (sum + cost, heaviest.max(cost), Some((kind, cost)));
         }
-        Work { lane: self.lane_of(if of_several_clients { heaviest } else { sum }), nanos: sum }
+        WriteCost {
+            lane: self.lane_of(if of_several_clients { heaviest } else { sum }),
+            nanos: sum,
+        }
     }
 
     fn lane_of(&self, nanos: u64) -> Lane {

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use states::{Micros, RequestId};
 
-use super::costs::{Lane, Work};
+use super::costs::{Lane, WriteCost};
 
 /// An admission gate. Each lane has its own budget and queue, so that light writes do not wait
 /// behind heavy ones.
@@ -46,11 +46,11 @@ impl Gate {
         self.admitted.iter().sum::<u64>() >= self.budget / 10
     }
 
-    pub fn charge(&mut self, work: Work) {
+    pub fn charge(&mut self, work: WriteCost) {
         self.admitted[work.lane as usize] += work.nanos;
     }
 
-    pub fn release(&mut self, work: Work) {
+    pub fn release(&mut self, work: WriteCost) {
         self.admitted[work.lane as usize] -= work.nanos;
     }
 

@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 use messages::LogIndex;
 use states::{Micros, Time};
 
-use self::costs::Work;
+use self::costs::WriteCost;
 use self::gate::Gate;
 
 /// The work that one lane of a gate admits is this fraction of the client timeout.
@@ -41,7 +41,7 @@ pub(super) struct Admission {
     /// Limits the entries that this leader has appended and not applied.
     pub of_log: Gate,
     /// The entries that `of_log` counts, each with the time at which it was appended.
-    unapplied: VecDeque<(LogIndex, Work, Time)>,
+    unapplied: VecDeque<(LogIndex, WriteCost, Time)>,
     /// Until when the newest waiting writes go first, because clients have given up on older ones.
     pub prefers_newest_until: Time,
     /// When to look for waiting writes whose clients have left.
@@ -63,7 +63,7 @@ impl Admission {
     }
 
     /// Counts an entry until it is applied.
-    pub fn on_appended(&mut self, index: LogIndex, work: Work, now: Time) {
+    pub fn on_appended(&mut self, index: LogIndex, work: WriteCost, now: Time) {
         self.of_log.charge(work);
         self.unapplied.push_back((index, work, now));
     }

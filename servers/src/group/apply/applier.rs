@@ -24,20 +24,20 @@ use messages::{
 };
 use states::{Log, Micros, RequestId};
 
-pub use self::finished::Finished;
+pub use self::finished::FinishedRequest;
 pub use self::items::Change;
 use self::items::{apply_item, command_of, items_of, origin_of, prefetch};
 use self::outcomes::Deployment;
 pub use self::outcomes::hash_state;
-pub use self::reads::AsOf;
 use self::reads::InterruptedRead;
+pub use self::reads::ReadTime;
 use self::replies::Replies;
 use crate::group::admission::costs::Costs;
 use crate::group::apply::sessions::Sessions;
-use crate::group::apply::turn_deadline::Overtime;
+use crate::group::apply::turn_deadline::EndTurnFlag;
 use crate::group::outcomes::verifier::{EntryOutcome, Verifier};
 use crate::group::requests::pending::{Request, Requests};
-use crate::group::snapshots::{Replicated, TaggedChunks};
+use crate::group::snapshots::{ReplicatedState, TaggedChunks};
 use crate::machine::{Applied, Chunks, DigestSteps, StateMachine};
 
 /// A turn ends once its replies exceed this many bytes, so that they are sent before more are
@@ -76,14 +76,14 @@ pub struct Applier<M> {
     has_taken_snapshot: bool,
     /// The measured cost of each kind of command; `None` if entries are not timed.
     pub(in crate::group) costs: Option<Costs>,
-    overtime: Overtime,
+    end_turn_flag: EndTurnFlag,
     progress: Option<Progress>,
     /// Waiting proposals, keyed by index and then term, so that those at one index are found
     /// together. An index can have two: one whose entry this node has lost, and one that it
     /// appended there in a later term.
     proposals: BTreeMap<(LogIndex, Term), RequestId>,
     /// Reads, each of which runs when its index is applied.
-    reads: BTreeMap<(LogIndex, RequestId), AsOf>,
+    reads: BTreeMap<(LogIndex, RequestId), ReadTime>,
     interrupted_read: Option<InterruptedRead>,
     /// Reads have used up the last turn, so entries go first in the next one.
     entries_go_first: bool,
@@ -117,7 +117,10 @@ struct Progress {
 impl<M: StateMachine> Applier<M> {
     /// Creates an applier without waiting requests. The state machine and sessions must match
     /// `snapshot`, or be empty if it is `None`.
-    pub fn new((machine, sessions): Replicated<M>, snapshot: Option<&SnapshotMeta>) -> Applier<M> {
+    pub fn new(
+        (machine, sessions): ReplicatedState<M>,
+        snapshot: Option<&SnapshotMeta>,
+    ) -> Applier<M> {
         Applier {
             own: None,
             machine,
@@ -133,7 +136,7 @@ impl<M: StateMachine> Applier<M> {
             worked: Micros(0),
             has_taken_snapshot: false,
             costs: None,
-            overtime: Overtime::default(),
+            end_turn_flag: EndTurnFlag::default(),
             progress: None,
             proposals: BTreeMap::new(),
             reads: BTreeMap::new(),
@@ -155,7 +158,7 @@ impl<M: StateMachine> Applier<M> {
     }
 
     /// Returns state machine and sessions.
-    pub fn into_state(self) -> Replicated<M> {
+    pub fn into_state(self) -> ReplicatedState<M> {
         (self.machine, self.sessions)
     }
 
@@ -193,41 +196,41 @@ impl<M: StateMachine> Applier<M> {
     }
 
     /// Returns the size of the entries applied since a snapshot was taken, in bytes.
-    pub fn logged(&self) -> u64 {
+    pub fn bytes_since_snapshot(&self) -> u64 {
         self.logged
     }
 
-    /// Returns [`logged`](Self::logged), and resets it to zero.
-    pub(crate) fn take_logged(&mut self) -> u64 {
+    /// Returns [`bytes_since_snapshot`](Self::bytes_since_snapshot), and resets it to zero.
+    pub(crate) fn take_bytes_since_snapshot(&mut self) -> u64 {
         std::mem::take(&mut self.logged)
     }
 
     /// Returns the time that the entries applied since the last snapshot have taken.
-    pub fn worked(&self) -> Micros {
+    pub fn apply_time_since_snapshot(&self) -> Micros {
         self.worked
     }
 
     /// Adds to the time that the entries applied since the last snapshot have taken.
-    pub fn note_work(&mut self, took: Micros) {
+    pub fn add_apply_time(&mut self, took: Micros) {
         if !self.has_taken_snapshot {
             self.worked.0 += took.0;
         }
     }
 
     /// Returns the flag that ends a turn.
-    pub fn overtime(&self) -> &Overtime {
-        &self.overtime
+    pub fn end_turn_flag(&self) -> &EndTurnFlag {
+        &self.end_turn_flag
     }
 
     /// Resets the turn's budgets of time and of replies.
     pub fn begin_turn(&mut self) {
-        self.overtime.lower();
+        self.end_turn_flag.lower();
         (self.replies.taken, self.has_taken_snapshot) = (0, false);
     }
 
     /// Returns whether this turn has used up its time budget or its reply budget.
     pub fn is_turn_budget_spent(&self) -> bool {
-        self.overtime.is_raised() || self.replies.taken > MAX_REPLY_BYTES_PER_TURN
+        self.end_turn_flag.is_raised() || self.replies.taken > MAX_REPLY_BYTES_PER_TURN
     }
 
     /// Returns a copy of state machine and sessions as they are after `applied`, or `None` in the
@@ -249,7 +252,7 @@ impl<M: StateMachine> Applier<M> {
 
     /// Replaces state machine and sessions by a restored snapshot. Returns the requests that wait
     /// for an entry covered by the snapshot: this node cannot learn their results any more.
-    pub fn install(&mut self, restored: Replicated<M>, meta: &SnapshotMeta) -> Vec<RequestId> {
+    pub fn install(&mut self, restored: ReplicatedState<M>, meta: &SnapshotMeta) -> Vec<RequestId> {
         let applied = meta.position.index;
         assert!(applied > self.applied, "installing never moves applied back");
         self.replace_state(restored, applied, meta.level, meta.time);
@@ -259,7 +262,7 @@ impl<M: StateMachine> Applier<M> {
 
     fn replace_state(
         &mut self,
-        new: Replicated<M>,
+        new: ReplicatedState<M>,
         applied: LogIndex,
         level: Level,
         time: LogTime,
@@ -318,7 +321,7 @@ impl<M: StateMachine> Applier<M> {
         commit: LogIndex,
         budget: usize,
         now: LogTime,
-    ) -> Vec<Finished> {
+    ) -> Vec<FinishedRequest> {
         let mut finished = Vec::new();
         let mut left = budget;
         let mut loaded = std::mem::take(&mut self.loaded);
@@ -332,7 +335,7 @@ impl<M: StateMachine> Applier<M> {
             {
                 finished.extend(self.run_read(read, log, requests, &mut left, now));
                 self.entries_go_first =
-                    self.overtime.is_raised() && self.interrupted_read.is_none();
+                    self.end_turn_flag.is_raised() && self.interrupted_read.is_none();
                 continue;
             }
             if !has_entry {
@@ -453,7 +456,7 @@ impl<M: StateMachine> Applier<M> {
                 (Some(_), None) => {} // an item without a command: likewise
                 (None, _) => self.replies.clear(),
             }
-            if self.overtime.is_raised() {
+            if self.end_turn_flag.is_raised() {
                 *left = 0;
             }
         }
@@ -466,7 +469,7 @@ impl<M: StateMachine> Applier<M> {
         position: LogPosition,
         mut own: Option<RequestId>,
         is_repeated: bool,
-        finished: &mut Vec<Finished>,
+        finished: &mut Vec<FinishedRequest>,
     ) {
         self.applied = position.index;
         while let Some(first) = self.proposals.first_entry() {
@@ -476,16 +479,16 @@ impl<M: StateMachine> Applier<M> {
             }
             let id = first.remove();
             finished.push(match term == position.term {
-                true if is_repeated => Finished::Repeated { id, position },
+                true if is_repeated => FinishedRequest::Repeated { id, position },
                 true => {
                     own.take_if(|own| *own == id);
-                    Finished::Applied { id, position, replies: self.replies.take() }
+                    FinishedRequest::Applied { id, position, replies: self.replies.take() }
                 }
-                false => Finished::Replaced { id },
+                false => FinishedRequest::Replaced { id },
             });
         }
         if let Some(id) = own {
-            finished.push(Finished::Applied { id, position, replies: self.replies.take() });
+            finished.push(FinishedRequest::Applied { id, position, replies: self.replies.take() });
         }
         self.replies.clear();
     }

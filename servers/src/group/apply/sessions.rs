@@ -42,7 +42,7 @@ use self::slots::{Slot, Slots};
 pub const WINDOW: u64 = 64;
 
 /// Maximum size of a remembered reply, in bytes.
-pub const LONGEST_ANSWER: usize = 4096;
+pub const MAX_REPLY_BYTES: usize = 4096;
 
 /// Maximum size of a batch's replies, in bytes. Above it, further session commands are answered
 /// `NotKept`; the limit is needed because reads, too, may be session commands. It does not affect

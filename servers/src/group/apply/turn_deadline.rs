@@ -7,9 +7,9 @@ use std::sync::atomic::Ordering::Relaxed;
 /// A flag that another thread can raise. The server then runs nothing more in this turn than it
 /// must. Clones share the flag.
 #[derive(Clone, Debug, Default)]
-pub struct Overtime(Arc<AtomicBool>);
+pub struct EndTurnFlag(Arc<AtomicBool>);
 
-impl Overtime {
+impl EndTurnFlag {
     /// Asks the server to end the current turn.
     pub fn raise(&self) {
         self.0.store(true, Relaxed);

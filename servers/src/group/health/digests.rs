@@ -16,10 +16,10 @@ use messages::{LogIndex, Membership, NodeId, Term};
 use states::{Micros, Time, quorum};
 
 pub use self::ties::WithoutMajority;
-use crate::group::health::local_state::Finding;
+use crate::group::health::local_state::HealthEvent;
 
 /// Interval of quick checks, and at which reports are repeated.
-pub const TICK: Micros = Micros(1_000_000);
+pub const QUICK_CHECK_INTERVAL: Micros = Micros(1_000_000);
 /// Number of recent quick checks that are kept, and so how far nodes may be apart and still be
 /// compared.
 const MAX_REMEMBERED_CHECKS: usize = 64;
@@ -62,7 +62,7 @@ pub struct MachineWarnings {
 
 /// The outcome of a deep check that an operator has requested.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Verified {
+pub struct VerifyOutcome {
     /// The index after which the digests were taken.
     pub index: LogIndex,
     /// The digest and the condition of each member that has answered.
@@ -71,7 +71,7 @@ pub struct Verified {
 
 /// Reason why the nodes were not compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NotVerified {
+pub enum VerifyError {
     /// This node does not lead.
     NotLeader,
     /// The log's level is too low, or checks are turned off.
@@ -156,7 +156,7 @@ impl Digests {
     }
 
     /// Returns the nodes whose digests differed, each with the index of that check.
-    pub fn differing(&self) -> &BTreeMap<NodeId, LogIndex> {
+    pub fn differing_nodes(&self) -> &BTreeMap<NodeId, LogIndex> {
         &self.differing
     }
 
@@ -215,7 +215,13 @@ impl Digests {
 
     /// Requests the checks that are due. `last` is the end of the log if this node leads: no node
     /// has applied more.
-    pub fn ask(&mut self, now: Time, term: Term, last: Option<LogIndex>, is_quick: bool) {
+    pub fn request_due_checks(
+        &mut self,
+        now: Time,
+        term: Term,
+        last: Option<LogIndex>,
+        is_quick: bool,
+    ) {
         self.follow(term);
         if self.computing.is_none() && self.deep().is_some() {
             self.took.get_or_insert(now - self.last_deep);
@@ -225,7 +231,10 @@ impl Digests {
         let mut depth =
             self.wanted.take_if(|depth| is_tick || *depth == CheckDepth::DeepAndScrubFiles);
         if is_tick && depth.is_none() {
-            let mut heard = self.peers.values().filter(|peer| now < peer.heard + TICK + TICK);
+            let mut heard = self
+                .peers
+                .values()
+                .filter(|peer| now < peer.heard + QUICK_CHECK_INTERVAL + QUICK_CHECK_INTERVAL);
             let is_wanted = !self.is_up_to_date || heard.any(|peer| peer.report.wants_deep_check);
             let is_early =
                 if is_quick { is_wanted } else { self.is_worth_cost(is_wanted, index, now) };
@@ -253,12 +262,12 @@ impl Digests {
     }
 
     /// Returns how far the log may be applied before a check is taken.
-    pub fn stop_before(&self, commit: LogIndex) -> LogIndex {
+    pub fn apply_limit(&self, commit: LogIndex) -> LogIndex {
         self.awaited.iter().map(|check| check.index).fold(commit, LogIndex::min)
     }
 
     /// Returns a check whose digest is due now, and skips the checks whose index was missed.
-    pub fn take(
+    pub fn take_due_check(
         &mut self,
         applied: LogIndex,
         is_within_entry: bool,
@@ -345,25 +354,27 @@ impl Digests {
     }
 
     /// Returns what the last deep check says of this node, once a majority has one digest.
-    pub fn finding(&self, id: NodeId, members: &Membership) -> Option<Finding> {
+    pub fn finding(&self, id: NodeId, members: &Membership) -> Option<HealthEvent> {
         if self.contradicted(members, |_| true).is_some() {
-            return Some(self.outvoted(members).map_or(Finding::Contradicted, Finding::Outvoted));
+            return Some(
+                self.outvoted_at(members).map_or(HealthEvent::Contradicted, HealthEvent::Outvoted),
+            );
         }
         let own = self.deep()?;
         let value = |node| reported_digest(&self.peers.get(&node)?.report, own.check);
         quorum::is_quorum(members, |node| node == id || value(node) == Some(own.value))
-            .then_some(Finding::Agreed)
+            .then_some(HealthEvent::Agreed)
     }
 
     /// Returns the entry of the last deep check, if a majority had this node's digest in it.
     pub fn agreed_at(&self, id: NodeId, members: &Membership) -> Option<LogIndex> {
-        let has_agreed = self.finding(id, members) == Some(Finding::Agreed);
+        let has_agreed = self.finding(id, members) == Some(HealthEvent::Agreed);
         Some(self.deep().filter(|_| has_agreed)?.check.index)
     }
 
     /// Returns the index at which a majority has shown this node to be wrong, if it has. A sole
     /// voter is no more likely to be right than its learner.
-    pub fn outvoted(&self, members: &Membership) -> Option<LogIndex> {
+    pub fn outvoted_at(&self, members: &Membership) -> Option<LogIndex> {
         let index = self.contradicted(members, |report| report.is_data_verified_by_peers);
         index.filter(|_| members.voters.len() > 1)
     }
@@ -405,7 +416,7 @@ impl Digests {
         self.own.wants_deep_check = !self.is_up_to_date && self.interval > Micros(0);
         self.own.is_deep_check_running = scrubs || self.computing.is_some();
         if now >= self.next_tick {
-            self.next_tick = now + TICK;
+            self.next_tick = now + QUICK_CHECK_INTERVAL;
             self.peers.retain(|node, _| members.is_member(*node));
             self.differing.retain(|node, _| members.is_member(*node));
             self.suspects.retain(|node| members.is_member(*node));
@@ -418,15 +429,15 @@ impl Digests {
 
     /// Returns the outcome of the check that was requested at `asked`, once no more digests are
     /// expected. The outcome has no answers if this node has taken no digest since.
-    pub fn verified(
+    pub fn verify_outcome(
         &self,
         id: NodeId,
         members: &Membership,
         asked: Time,
         now: Time,
-    ) -> Option<Verified> {
+    ) -> Option<VerifyOutcome> {
         let own = self.deep().filter(|_| self.last_deep >= asked && self.computing.is_none());
-        let mut verified = Verified { index: LogIndex(0), answers: BTreeMap::new() };
+        let mut verified = VerifyOutcome { index: LogIndex(0), answers: BTreeMap::new() };
         for node in members.all() {
             let (report, heard) = match self.peers.get(&node) {
                 _ if node == id => (Some(&self.own), now),

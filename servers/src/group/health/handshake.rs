@@ -67,7 +67,7 @@ impl Handshake {
     ) -> Handshake {
         let is_strict =
             known_incarnations.introduction().is_some() && !replica.config.is_plain_protocol();
-        let is_changed = replica.is_recovering() && known_incarnations.forget();
+        let is_changed = replica.is_recovering() && known_incarnations.mark_promises_lost();
         Handshake {
             incarnation,
             address,
@@ -101,7 +101,7 @@ impl Handshake {
     }
 
     /// Returns the newest incarnation of another node that the directory knows.
-    pub fn remembered(&self, node: NodeId) -> Option<Boot> {
+    pub fn known_incarnation(&self, node: NodeId) -> Option<Boot> {
         Some(self.known_incarnations.of(node).incarnation)
             .filter(|incarnation| *incarnation != Boot(0))
     }
@@ -139,7 +139,8 @@ impl Handshake {
             .introduced
             .get(&node)
             .is_none_or(|incarnation| *incarnation == self.known_incarnations.of(node).incarnation);
-        self.has_unpersisted_positions |= counts && self.known_incarnations.note_kept(node, kept);
+        self.has_unpersisted_positions |=
+            counts && self.known_incarnations.record_log_end(node, kept);
     }
 
     /// Notes that this node's log has grown. The writer records its end when it next writes the
@@ -168,7 +169,7 @@ impl Handshake {
     /// Returns the known incarnations if they must be persisted. They must be written after this
     /// turn's other writes.
     pub fn take_changed(&mut self, replica: &Replica) -> Option<KnownIncarnations> {
-        self.is_changed |= replica.is_recovering() && self.known_incarnations.forget();
+        self.is_changed |= replica.is_recovering() && self.known_incarnations.mark_promises_lost();
         std::mem::take(&mut self.is_changed).then(|| self.known_incarnations.clone())
     }
 
@@ -197,7 +198,13 @@ impl Handshake {
     /// Introduces this incarnation to silent members, at intervals. Such a member may hear this
     /// node and have no address for it, since it has missed the entry by which this node joined or
     /// moved. `first` stands for the members while the log names none.
-    pub fn call_silent(&mut self, now: Time, replica: &Replica, peers: &Peers, first: &[NodeId]) {
+    pub fn introduce_to_silent_members(
+        &mut self,
+        now: Time,
+        replica: &Replica,
+        peers: &Peers,
+        first: &[NodeId],
+    ) {
         if self.next_call.is_some_and(|at| now < at) {
             return;
         }
@@ -206,7 +213,7 @@ impl Handshake {
         let unlogged = first.iter().copied().filter(|_| members.voters.is_empty());
         let is_silent = |at: Time| now >= at + SILENT_MEMBER_INTERVAL + replica.config.election;
         for node in members.all().chain(unlogged).filter(|node| *node != replica.id) {
-            if peers.heard(node).is_none_or(is_silent)
+            if peers.last_heard_at(node).is_none_or(is_silent)
                 && let Some(own) = self.introduction(replica)
             {
                 let call = HandshakeRequest { has_not_heard_from_receiver: true, ..own };
@@ -241,11 +248,11 @@ impl Handshake {
     /// Repeats introductions to nodes that were heard lately. The first introduction often comes
     /// before the connection, and without a leader no other frame follows until the election, which
     /// must find the logs compared.
-    pub fn repeat(&mut self, now: Time, replica: &Replica, peers: &Peers) {
+    pub fn repeat_introductions(&mut self, now: Time, replica: &Replica, peers: &Peers) {
         let Config { heartbeat, election, .. } = replica.config;
         let due = self.asked.extract_if(.., |_, at| *at + heartbeat <= now);
         for (node, _) in due.collect::<Vec<_>>() {
-            let is_heard = peers.heard(node).is_some_and(|at| now < at + election);
+            let is_heard = peers.last_heard_at(node).is_some_and(|at| now < at + election);
             if let Some(incarnation) = peers.incarnation(node).filter(|_| is_heard) {
                 self.introduce(node, incarnation, now, replica);
             }
@@ -265,7 +272,7 @@ impl Handshake {
             // Another introduction shows whether this node's frames still reach that process.
             self.known_to.entry(from).and_modify(|known| *known = Boot(0));
         }
-        let incarnation_unknown_to_receiver = self.known_incarnations.missing(from, told);
+        let incarnation_unknown_to_receiver = self.known_incarnations.lost_incarnation(from, told);
         self.introduced.insert(from, receiver_incarnation);
         if incarnation_unknown_to_receiver.is_none()
             && self.known_incarnations.may_count(from, receiver_incarnation, told)

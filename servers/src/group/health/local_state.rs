@@ -20,12 +20,12 @@
 use messages::LogIndex;
 use messages::health::DataCondition;
 
-use super::member_health::{Integrity, Unhealthy, Vitals};
+use super::member_health::{Integrity, UnhealthyReason, Vitals};
 use crate::storage::Damage;
 
 /// An observation that changes the health state of a running node.
 #[derive(Debug, PartialEq)]
-pub enum Finding {
+pub enum HealthEvent {
     /// A majority has this node's digest.
     Agreed,
     /// A majority has another digest.
@@ -82,7 +82,7 @@ impl Dispute {
 
 /// Something that the server has to do.
 #[derive(Debug, PartialEq)]
-pub enum Reaction {
+pub enum HealthAction {
     /// Store whether the directory is [suspect](crate::lifecycle::Found::is_suspect).
     MarkSuspect(bool),
     /// Store that the directory holds wrong data.
@@ -127,59 +127,59 @@ impl OwnHealth {
     }
 
     /// Updates the state with `finding`, and returns what the node must do about it.
-    pub fn step(&mut self, finding: Finding) -> Vec<Reaction> {
+    pub fn step(&mut self, finding: HealthEvent) -> Vec<HealthAction> {
         let (was_suspect, mut reactions) = (self.is_suspect, Vec::new());
         let dispute = match finding {
-            Finding::Disputed(stage) => self.dispute.max(Some(stage)),
-            Finding::Agreed | Finding::Unopposed | Finding::Outvoted(_) => None,
+            HealthEvent::Disputed(stage) => self.dispute.max(Some(stage)),
+            HealthEvent::Agreed | HealthEvent::Unopposed | HealthEvent::Outvoted(_) => None,
             _ => self.dispute,
         };
         if std::mem::replace(&mut self.dispute, dispute).is_some() != dispute.is_some() {
-            reactions.push(Reaction::MarkDisputed(dispute.is_some()));
+            reactions.push(HealthAction::MarkDisputed(dispute.is_some()));
         }
         match finding {
-            Finding::Agreed => self.is_suspect = self.is_diverged,
-            Finding::Contradicted => self.is_suspect = true,
-            Finding::Outvoted(index)
+            HealthEvent::Agreed => self.is_suspect = self.is_diverged,
+            HealthEvent::Contradicted => self.is_suspect = true,
+            HealthEvent::Outvoted(index)
                 if self.condition != DataCondition::DivergedState && !self.is_diverged =>
             {
                 (self.condition, self.is_suspect) = (DataCondition::DivergedState, true);
-                reactions.push(Reaction::MarkWrong);
-                reactions.push(Reaction::Log(format!(
+                reactions.push(HealthAction::MarkWrong);
+                reactions.push(HealthAction::Log(format!(
                     "a majority holds different data after entry {index}: this node has stopped \
                      serving clients"
                 )));
             }
-            Finding::Damaged(damage) => {
+            HealthEvent::Damaged(damage) => {
                 let part = damage.segment().map_or(DamagedPart::Other, DamagedPart::Segment);
                 self.damage = self.damage.max(Some(part));
                 if self.condition == DataCondition::Healthy {
                     self.condition = DataCondition::DamagedLog;
                     let line = format!("{damage}: this node would fail to restart");
-                    reactions.push(Reaction::Log(line));
+                    reactions.push(HealthAction::Log(line));
                 }
             }
-            Finding::FirstSegment(first) => {
+            HealthEvent::FirstSegment(first) => {
                 if matches!(self.damage, Some(DamagedPart::Segment(number)) if number < first) {
                     self.damage = Some(DamagedPart::Removed);
                 }
             }
-            Finding::QuarantineCalledOff if self.has_removed_damage() => {
+            HealthEvent::QuarantineCalledOff if self.has_removed_damage() => {
                 (self.condition, self.damage) = (DataCondition::Healthy, None);
-                reactions.push(Reaction::ScrubAgain);
+                reactions.push(HealthAction::ScrubAgain);
             }
-            Finding::Outvoted(_)
-            | Finding::Disputed(_)
-            | Finding::Unopposed
-            | Finding::QuarantineCalledOff => {}
+            HealthEvent::Outvoted(_)
+            | HealthEvent::Disputed(_)
+            | HealthEvent::Unopposed
+            | HealthEvent::QuarantineCalledOff => {}
             // The mark keeps the files even if the log, which records the halt, is damaged later.
-            Finding::Diverged => (self.is_diverged, self.is_suspect) = (true, true),
-            Finding::LacksState => self.has_caught_up = false,
-            Finding::CaughtUp => self.has_caught_up = true,
-            Finding::Connected => self.is_connected = true,
+            HealthEvent::Diverged => (self.is_diverged, self.is_suspect) = (true, true),
+            HealthEvent::LacksState => self.has_caught_up = false,
+            HealthEvent::CaughtUp => self.has_caught_up = true,
+            HealthEvent::Connected => self.is_connected = true,
         }
         if self.is_suspect != was_suspect {
-            reactions.push(Reaction::MarkSuspect(self.is_suspect));
+            reactions.push(HealthAction::MarkSuspect(self.is_suspect));
         }
         reactions
     }
@@ -239,7 +239,7 @@ impl OwnHealth {
         self.has_caught_up
     }
 
-    /// Returns whether [`Finding::CaughtUp`] or [`Finding::Connected`] is still missing.
+    /// Returns whether [`HealthEvent::CaughtUp`] or [`HealthEvent::Connected`] is still missing.
     pub fn is_warming_up(&self) -> bool {
         !(self.has_caught_up && self.is_connected)
     }
@@ -251,7 +251,7 @@ impl OwnHealth {
     }
 
     /// Returns whether the cluster can rely on the node while another one restarts.
-    pub(crate) fn readiness(&self, vitals: Vitals) -> Result<(), Unhealthy> {
-        vitals.health().and(self.is_connected.then_some(()).ok_or(Unhealthy::Unconnected))
+    pub(crate) fn readiness(&self, vitals: Vitals) -> Result<(), UnhealthyReason> {
+        vitals.health().and(self.is_connected.then_some(()).ok_or(UnhealthyReason::Unconnected))
     }
 }

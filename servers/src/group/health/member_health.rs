@@ -26,7 +26,7 @@ pub(crate) struct Vitals {
 
 /// Reason why a member is not healthy, or not ready.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unhealthy {
+pub enum UnhealthyReason {
     /// The member's data or files have failed a check.
     NotIntact,
     /// The node is recovering, or is not a member.
@@ -43,26 +43,26 @@ pub enum Unhealthy {
 }
 
 impl Vitals {
-    pub fn health(self) -> Result<(), Unhealthy> {
+    pub fn health(self) -> Result<(), UnhealthyReason> {
         match self {
-            Vitals { is_intact: false, .. } => Err(Unhealthy::NotIntact),
-            Vitals { is_led: false, .. } => Err(Unhealthy::Leaderless),
-            Vitals { counts: false, .. } => Err(Unhealthy::Uncounted),
-            Vitals { is_current: false, .. } => Err(Unhealthy::Behind),
+            Vitals { is_intact: false, .. } => Err(UnhealthyReason::NotIntact),
+            Vitals { is_led: false, .. } => Err(UnhealthyReason::Leaderless),
+            Vitals { counts: false, .. } => Err(UnhealthyReason::Uncounted),
+            Vitals { is_current: false, .. } => Err(UnhealthyReason::Behind),
             Vitals { .. } => Ok(()),
         }
     }
 }
 
-impl fmt::Display for Unhealthy {
+impl fmt::Display for UnhealthyReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Unhealthy::NotIntact => "the node's data or files have failed a check",
-            Unhealthy::Uncounted => "the node is recovering, or is not a member",
-            Unhealthy::Leaderless => "no leader is known",
-            Unhealthy::Behind => "the node has not caught up",
-            Unhealthy::Unconnected => "the node is not yet connected with all running voters",
-            Unhealthy::Unverified => {
+            UnhealthyReason::NotIntact => "the node's data or files have failed a check",
+            UnhealthyReason::Uncounted => "the node is recovering, or is not a member",
+            UnhealthyReason::Leaderless => "no leader is known",
+            UnhealthyReason::Behind => "the node has not caught up",
+            UnhealthyReason::Unconnected => "the node is not yet connected with all running voters",
+            UnhealthyReason::Unverified => {
                 "the node has not confirmed that its state is the recorded one"
             }
         })
@@ -108,7 +108,7 @@ pub struct SelfCheck {
     /// The node's data is [disputed](crate::storage::DISPUTED_DATA).
     pub is_disputed: bool,
     /// Whether the cluster can rely on this node while another node restarts.
-    pub readiness: Result<(), Unhealthy>,
+    pub readiness: Result<(), UnhealthyReason>,
     /// Why the application's program will not become ready by itself.
     pub refusal: Option<String>,
     /// From a leader at level 11, how long ago members have returned with an empty directory, in

@@ -55,7 +55,7 @@ impl Situation {
     }
 
     fn tolerance(&self) -> i64 {
-        if self.can_commit_without(&[]) { self.survives() } else { -1 }
+        if self.can_commit_without(&[]) { self.tolerated_failures() } else { -1 }
     }
 
     /// Returns what keeps a promotion that results in these voters from beginning.

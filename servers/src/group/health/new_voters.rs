@@ -7,10 +7,10 @@ use std::sync::Arc;
 use messages::{Membership, NodeId};
 use states::{Micros, Time};
 
-use super::digests::TICK;
+use super::digests::QUICK_CHECK_INTERVAL;
 
 /// Time in which every member learns of a change, and sends its next report.
-const REPORT_DELAY: Micros = Micros(2 * TICK.0);
+const REPORT_DELAY: Micros = Micros(2 * QUICK_CHECK_INTERVAL.0);
 
 /// The voters that were added lately.
 #[derive(Debug)]

@@ -167,7 +167,7 @@ impl Report {
     }
 
     /// Returns whether the node's data is intact, and the node is not recovering.
-    pub(crate) fn is_sound(&self) -> bool {
+    pub(crate) fn is_intact(&self) -> bool {
         self.integrity == Integrity::Intact && !self.is_recovering
     }
 
@@ -182,7 +182,7 @@ impl Report {
         self.members.iter().find(|member| member.node == node)
     }
 
-    pub(crate) fn named(&self, name: &str) -> Option<&Contact> {
+    pub(crate) fn member_named(&self, name: &str) -> Option<&Contact> {
         self.members.iter().find(|member| member.name == name)
     }
 

@@ -35,7 +35,7 @@ impl ScrubSchedule {
         scrub
     }
 
-    pub fn want(&mut self) {
+    pub fn request(&mut self) {
         self.is_wanted = true;
     }
 

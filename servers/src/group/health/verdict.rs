@@ -92,14 +92,14 @@ pub struct Verdict {
     /// The cluster keeps a leader and a quorum if any nodes fail, up to this number. Negative if it
     /// lacks a quorum now.
     pub survives: i64,
-    /// The members of which any one may fail, even if `survives` is 0.
+    /// The members of which any one may fail, even if `tolerated_failures` is 0.
     pub dispensable: Vec<NodeId>,
     /// The number of members that store a new write. A witness counts only while it keeps writes for a
     /// missing data node.
     pub copies: usize,
     /// The broken links between healthy voters, each as sender and receiver.
     pub broken_links: Vec<(NodeId, NodeId)>,
-    /// The voters whose links `survives` relies on without knowing that they work.
+    /// The voters whose links `tolerated_failures` relies on without knowing that they work.
     pub unverified: Vec<NodeId>,
 }
 
@@ -184,7 +184,7 @@ impl Situation {
     /// Judges the situation.
     pub fn verdict(&self) -> Verdict {
         let members = &*self.membership;
-        let (obstacle, survives) = (self.obstacle(), self.survives());
+        let (obstacle, survives) = (self.obstacle(), self.tolerated_failures());
         let hears_quorum = |leader| quorum::is_quorum(members, |it| self.are_connected(leader, it));
         let is_relied_on = |node: &NodeId| survives > 0 && self.is_reliable_voter(*node);
         Verdict {
@@ -239,7 +239,7 @@ impl Situation {
         (!contributes && others_store()) || self.can_commit_without(&[node])
     }
 
-    pub(super) fn survives(&self) -> i64 {
+    pub(super) fn tolerated_failures(&self) -> i64 {
         let storing =
             quorum::remaining_fault_tolerance(&self.membership, |voter| self.stores(voter));
         let spare =

@@ -9,7 +9,7 @@ use states::{Micros, Time, quorum};
 
 /// The state of this node's requests for outcome records in the current term.
 #[derive(Debug, Default)]
-pub struct Exchange {
+pub struct RecordExchange {
     /// The leader and the term to which the other fields refer.
     led_by: Option<(NodeId, Term)>,
     /// The nodes that have given this node all their records.
@@ -24,12 +24,12 @@ pub struct Exchange {
     pub differed_at: Option<LogIndex>,
 }
 
-impl Exchange {
+impl RecordExchange {
     /// Resets the state if the leader or the term has changed, and returns whether it has.
-    pub fn follow(&mut self, led_by: Option<(NodeId, Term)>) -> bool {
+    pub fn set_leader(&mut self, led_by: Option<(NodeId, Term)>) -> bool {
         let has_changed = self.led_by != led_by;
         if has_changed {
-            *self = Exchange { led_by, ..Exchange::default() };
+            *self = RecordExchange { led_by, ..RecordExchange::default() };
         }
         has_changed
     }

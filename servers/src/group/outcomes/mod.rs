@@ -21,7 +21,7 @@ use messages::LogIndex;
 use messages::outcomes::Fitness;
 use states::{RequestId, Time};
 
-use self::exchange::Exchange;
+use self::exchange::RecordExchange;
 use self::repairs::{RepairRequests, Repairs};
 use crate::group::api::Outcome;
 
@@ -54,7 +54,7 @@ impl Program {
 /// A server's state concerning outcomes, apart from the applier's verifier.
 #[derive(Default)]
 pub(super) struct OutcomeTables {
-    pub exchange: Exchange,
+    pub exchange: RecordExchange,
     /// The followers that this leader repairs.
     pub repairs: Repairs,
     /// This follower's own requests for a repair.
@@ -75,12 +75,12 @@ pub(super) struct OutcomeTables {
     /// This leader has kept requests waiting, because it may not append commands yet.
     pub holds_commands: bool,
     /// The progress of the snapshot for a clean stop.
-    pub stop: Option<Stop>,
+    pub stop: Option<StopStage>,
 }
 
 /// The stages in which a stopping node saves its state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Stop {
+pub(super) enum StopStage {
     /// The node applies the entries that it has acknowledged, up to this index, but only until this
     /// time.
     Applying(LogIndex, Time),

@@ -46,7 +46,7 @@ impl Records {
     }
 
     /// Returns the last entry whose outcome is decided.
-    pub fn decided(&self) -> LogIndex {
+    pub fn last_decided(&self) -> LogIndex {
         self.decided
     }
 

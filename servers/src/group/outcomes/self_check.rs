@@ -9,7 +9,7 @@ use states::Log;
 
 use super::Program;
 use crate::group::apply::applier::{Applier, hash_state};
-use crate::group::snapshots::{Replicated, restore};
+use crate::group::snapshots::{ReplicatedState, restore};
 use crate::machine::StateMachine;
 use crate::os::panics::catch;
 use crate::storage::snapshot_files::SnapshotFiles;
@@ -37,7 +37,7 @@ impl SelfCheckTask {
     pub fn run<M: StateMachine, D: Disk>(
         self,
         files: &SnapshotFiles<D>,
-        mut state: Replicated<M>,
+        mut state: ReplicatedState<M>,
     ) -> Option<Rebuilt<M>> {
         let SelfCheckTask { program, snapshot, log, claim } = self;
         let replay = move || {

@@ -22,7 +22,7 @@ use crate::os::log::warn;
 
 /// This node's role in deciding outcomes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Part {
+pub enum VerifierRole {
     /// This node knows no leader, or leads and is still collecting records.
     Waits,
     /// Another node leads.
@@ -36,7 +36,7 @@ pub enum Part {
 
 /// What differs between this node's results and the recorded ones.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Cause {
+pub enum DifferenceKind {
     /// The replies of the entry.
     Replies,
     /// The state after the entry, which last agreed after this earlier one.
@@ -53,7 +53,7 @@ pub struct Difference {
     /// The commands of that entry, or of the last one before it that had any.
     pub commands: Vec<Bytes>,
     /// What differs.
-    pub cause: Cause,
+    pub cause: DifferenceKind,
     /// The last entry at which the difference appeared. Only a digest from there on can resolve it.
     last: LogIndex,
     /// The digests of a majority decide who is wrong, since all nodes run the same version.
@@ -89,7 +89,7 @@ pub struct Verifier {
     is_on_disk: bool,
     /// Whether the nodes' deep checks can tell which node is wrong, and heal it.
     trusts_majority: bool,
-    part: Part,
+    part: VerifierRole,
     /// The last entry that was decided before this process started.
     replay_end: LogIndex,
     /// The last decided index when a leader first sent this process any outcomes.
@@ -126,12 +126,12 @@ impl Verifier {
     ) -> Self {
         records.skip_to(applied);
         Verifier {
-            replay_end: records.decided(),
+            replay_end: records.last_decided(),
             records,
             program,
             is_on_disk,
             trusts_majority: false,
-            part: Part::Waits,
+            part: VerifierRole::Waits,
             first_decided_by_leader: None,
             unconfirmed: None,
             difference: None,
@@ -147,20 +147,20 @@ impl Verifier {
     }
 
     /// Returns this node's role in deciding outcomes.
-    pub fn part(&self) -> Part {
+    pub fn role(&self) -> VerifierRole {
         self.part
     }
 
     /// Sets this node's role in deciding outcomes.
-    pub fn set_part(&mut self, part: Part) {
+    pub fn set_role(&mut self, part: VerifierRole) {
         self.part = part;
     }
 
     /// Lets a leader decide once it has applied and checked all that was decided before.
     pub fn begin_deciding(&mut self, applied: LogIndex) {
-        let is_through = applied >= self.records.decided() && self.computing.is_none();
-        if self.part == Part::Leads && is_through && !self.has_own_difference() {
-            (self.part, self.unconfirmed, self.difference) = (Part::Decides, None, None);
+        let is_through = applied >= self.records.last_decided() && self.computing.is_none();
+        if self.part == VerifierRole::Leads && is_through && !self.has_own_difference() {
+            (self.part, self.unconfirmed, self.difference) = (VerifierRole::Decides, None, None);
             self.digest_differs = false;
             self.first_decided_by_leader.get_or_insert(applied);
         }
@@ -181,7 +181,7 @@ impl Verifier {
     }
 
     /// Notes that the leader has decided the log this far.
-    pub fn on_told(&mut self, decided: LogIndex) {
+    pub fn on_leader_decided(&mut self, decided: LogIndex) {
         self.first_decided_by_leader.get_or_insert(decided);
     }
 
@@ -208,8 +208,8 @@ impl Verifier {
     }
 
     /// Returns whether this node has a difference that it cannot resolve by its own records.
-    pub fn is_set_aside(&self, applied: LogIndex) -> bool {
-        let is_through = applied >= self.records.decided() && self.computing.is_none();
+    pub fn is_quarantined(&self, applied: LogIndex) -> bool {
+        let is_through = applied >= self.records.last_decided() && self.computing.is_none();
         self.is_halted() || (self.has_own_difference() && is_through)
     }
 
@@ -220,15 +220,16 @@ impl Verifier {
 
     /// Returns whether the entry after `applied` may be applied, once it is committed.
     pub fn may_apply_after(&self, applied: LogIndex) -> bool {
-        !self.is_halted() && (self.part == Part::Decides || applied < self.records.decided())
+        !self.is_halted()
+            && (self.part == VerifierRole::Decides || applied < self.records.last_decided())
     }
 
     /// Returns whether reads must wait. Without a leader, an unconfirmed state is the best there
     /// is. `commit` is how far the log can be applied now.
-    pub fn holds_reads(&self, applied: LogIndex, commit: LogIndex) -> bool {
+    pub fn must_reads_wait(&self, applied: LogIndex, commit: LogIndex) -> bool {
         let next = || self.records.last_digest(applied, commit);
         self.difference.is_some()
-            || (self.unconfirmed.is_some() && self.part != Part::Waits)
+            || (self.unconfirmed.is_some() && self.part != VerifierRole::Waits)
             || (self.has_changed() && next().is_some_and(|it| it.kind == DigestKind::Cheap))
     }
 
@@ -265,11 +266,11 @@ impl Verifier {
             self.last_change.1.extend(commands);
         }
         if let Some(why) = unreadable
-            && self.record_difference(index, Cause::Unreadable(why), 0)
+            && self.record_difference(index, DifferenceKind::Unreadable(why), 0)
         {
             return false;
         }
-        if index > self.records.decided() {
+        if index > self.records.last_decided() {
             self.records.decide(index, replies);
             return true;
         }
@@ -283,7 +284,7 @@ impl Verifier {
         }
         match recorded {
             Some(recorded) if replies.compare(recorded) == Agreement::Different => {
-                !self.record_difference(index, Cause::Replies, recorded.version)
+                !self.record_difference(index, DifferenceKind::Replies, recorded.version)
             }
             Some(_) | None => true,
         }
@@ -291,12 +292,12 @@ impl Verifier {
 
     /// Records a difference from a record that the program `version` made. Returns false if the
     /// difference is accepted.
-    fn record_difference(&mut self, index: LogIndex, cause: Cause, version: u32) -> bool {
-        if self.program.accepts_differences && self.part != Part::Follows {
+    fn record_difference(&mut self, index: LogIndex, cause: DifferenceKind, version: u32) -> bool {
+        if self.program.accepts_differences && self.part != VerifierRole::Follows {
             warn!("accepted another result for entry {index}, as this node was told to");
             return false;
         }
-        let is_unreadable = matches!(cause, Cause::Unreadable(_));
+        let is_unreadable = matches!(cause, DifferenceKind::Unreadable(_));
         let awaits_majority =
             self.trusts_majority && version == self.program.version && index > self.replay_end;
         let commands = self.last_change.1.clone();
@@ -307,8 +308,8 @@ impl Verifier {
         difference.awaits_majority &= awaits_majority;
         // An on-disk machine needs a commit for a digest, which would spoil it for the old program.
         difference.is_final |= is_unreadable || (self.is_on_disk && !awaits_majority);
-        if self.part == Part::Decides {
-            self.part = Part::Leads;
+        if self.part == VerifierRole::Decides {
+            self.part = VerifierRole::Leads;
         }
         true
     }
@@ -321,7 +322,7 @@ impl Verifier {
         commit: LogIndex,
         has_readers: bool,
     ) -> Option<DigestKind> {
-        if self.part == Part::Decides || self.is_halted() {
+        if self.part == VerifierRole::Decides || self.is_halted() {
             return None;
         }
         let is_taken = self.own_digest.as_ref().is_some_and(|own| own.index == applied);
@@ -341,7 +342,7 @@ impl Verifier {
     /// Returns two flags: whether a leader should record a digest if that is cheap, and whether it
     /// should even if that is expensive.
     pub fn digest_to_record(&self) -> (bool, bool) {
-        let may = self.part == Part::Decides && !self.is_on_disk;
+        let may = self.part == VerifierRole::Decides && !self.is_on_disk;
         let is_asked = self.wants_digest && self.computing.is_none();
         (may && (self.has_changed() || is_asked), may && is_asked)
     }
@@ -354,7 +355,8 @@ impl Verifier {
     /// Notes that a digest after `index` is being computed in the background.
     pub fn on_digest_begun(&mut self, index: LogIndex) {
         (self.hashed_at, self.computing) = (index, Some(index));
-        if self.part == Part::Decides && !self.records.get(index).is_some_and(|it| it.has_digest())
+        if self.part == VerifierRole::Decides
+            && !self.records.get(index).is_some_and(|it| it.has_digest())
         {
             self.records.set_digest(index, DigestKind::Pending, FieldHashes::default());
         }
@@ -369,7 +371,7 @@ impl Verifier {
         }
         digest.version = self.program.version;
         let recorded = self.records.get(index).filter(|it| it.kind != DigestKind::Absent);
-        if self.part == Part::Decides {
+        if self.part == VerifierRole::Decides {
             let has_differed =
                 |it: &&OutcomeRecord| digest.compare(&it.digest) == Agreement::Different;
             if let Some(lost) = recorded.filter(has_differed) {
@@ -407,7 +409,8 @@ impl Verifier {
             }
             Agreement::Unknown if !covers => {}
             Agreement::Unknown | Agreement::Different => {
-                let (cause, version) = (Cause::State(self.agreed_at), recorded.digest.version);
+                let (cause, version) =
+                    (DifferenceKind::State(self.agreed_at), recorded.digest.version);
                 self.digest_differs = self.record_difference(index, cause, version);
                 if self.digest_differs {
                     return;
@@ -421,7 +424,7 @@ impl Verifier {
     }
 
     /// Returns the digest by which this node differs, if there is one.
-    pub fn claim(&self) -> Option<&OutcomeRecord> {
+    pub fn differing_digest(&self) -> Option<&OutcomeRecord> {
         self.own_digest.as_ref().filter(|_| self.digest_differs)
     }
 

@@ -23,7 +23,7 @@ pub(crate) struct DurableCopies {
 pub(crate) fn durable_indexes(raft: &Raft, peers: &Peers, now: Time) -> Option<Vec<LogIndex>> {
     let (state, replica) = (raft.state(), &raft.replica);
     let is_heard = |node: &NodeId| {
-        peers.heard(*node).is_some_and(|heard| now < heard + replica.config.election)
+        peers.last_heard_at(*node).is_some_and(|heard| now < heard + replica.config.election)
     };
     let followers = replica.membership().followers(replica.id).filter(is_heard);
     let followers = followers.filter(|node| !state.is_witness(replica, *node));
@@ -52,7 +52,7 @@ impl DurableCopies {
     }
 
     /// Returns the leader if it is to be asked now.
-    pub fn ask(&mut self, raft: &Raft, now: Time) -> Option<NodeId> {
+    pub fn leader_to_ask(&mut self, raft: &Raft, now: Time) -> Option<NodeId> {
         let leader = raft.state().leader(&raft.replica).filter(|node| *node != raft.replica.id)?;
         (!raft.replica.config.is_plain_protocol() && now >= self.next_question).then(|| {
             self.next_question = now + MIN_REQUEST_INTERVAL;

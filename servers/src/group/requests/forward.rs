@@ -24,7 +24,7 @@ use states::{Micros, RequestId, Time};
 
 use crate::group::api::Outcome;
 use crate::group::requests::pending::{
-    Avoid, ForwardedCopy, Request, RequestStage, Requester, Requests,
+    AvoidedLeader, ForwardedCopy, Request, RequestStage, Requester, Requests,
 };
 use crate::group::requests::proposals::refused;
 use crate::group::settings::ServerSettings;
@@ -72,7 +72,7 @@ impl InFlightCopy {
 }
 
 /// What a leader's reply means for a request.
-pub enum Replied {
+pub enum ReplyEffect {
     /// The request ends with this outcome.
     Outcome(Outcome),
     /// The request asked for a read index. Its reads may run at this index, and at this log time of
@@ -121,7 +121,7 @@ impl ForwardedCopies {
             return None;
         }
         if is_plain_protocol {
-            requests.set_plain(id);
+            requests.set_without_origin(id);
         }
         let number = self.add(InFlightCopy::new(id, requests[id].bytes, None));
         requests.count_copy(id);
@@ -134,7 +134,7 @@ impl ForwardedCopies {
                 .set_forwarded(id, ForwardedCopy { number, to, term, incarnation, repeat }),
             accepts_reply_in_parts: true,
             batch_number: id.0,
-            lowest_pending_batch: requests.floor(),
+            lowest_pending_batch: requests.low_water_mark(),
             directory_generation,
         })
     }
@@ -163,7 +163,7 @@ impl ForwardedCopies {
             first_attempt_request_id: if requester == Requester::Reads { number } else { first },
             accepts_reply_in_parts: true,
             batch_number: id.0,
-            lowest_pending_batch: requests.floor(),
+            lowest_pending_batch: requests.low_water_mark(),
             directory_generation,
         };
         Some((copy.to, poll))
@@ -189,7 +189,7 @@ impl ForwardedCopies {
         (from, incarnation): (NodeId, Boot),
         reply: ForwardReply,
         now: Time,
-    ) -> Option<(RequestId, Replied)> {
+    ) -> Option<(RequestId, ReplyEffect)> {
         let (id, copy) = self.awaited(requests, reply.request_id, from)?;
         let request = &requests[id];
         let outcome = match reply.outcome {
@@ -197,13 +197,13 @@ impl ForwardedCopies {
                 Outcome::Done { replies, position: None }
             }
             ForwardOutcome::ReadIndex(index, time) if request.requester == Requester::Reads => {
-                return Some((id, Replied::ReadAt(index, time)));
+                return Some((id, ReplyEffect::ReadAt(index, time)));
             }
             // A refusal may be that of the poll itself, and so says nothing of the batch.
             ForwardOutcome::ReadIndex(..) | ForwardOutcome::NotAppended(_)
                 if reply.request_id != copy.number =>
             {
-                return Some((id, Replied::Missing));
+                return Some((id, ReplyEffect::Missing));
             }
             // No correct peer sends these outcomes for such a request.
             ForwardOutcome::Done(_) | ForwardOutcome::ReadIndex(..) => return None,
@@ -220,7 +220,7 @@ impl ForwardedCopies {
                 return None;
             }
         };
-        Some((id, Replied::Outcome(outcome)))
+        Some((id, ReplyEffect::Outcome(outcome)))
     }
 
     /// Handles a part of a long reply. Returns its acknowledgement, and the reply once it is
@@ -243,7 +243,7 @@ impl ForwardedCopies {
         let ack = ForwardReplyAck { request_id, received_bytes: out.answer.len() as u64 };
         if ack.received_bytes < total_size {
             let silence = Micros(SILENT_HEARTBEATS * self.heartbeat.0);
-            requests.prolong(out.request, now + silence, now + self.client_timeout);
+            requests.extend_deadlines(out.request, now + silence, now + self.client_timeout);
             return (ack, None);
         }
         let outcome = wire::decode_zero_copy(&Bytes::from(std::mem::take(&mut out.answer)), 0);
@@ -275,8 +275,8 @@ impl ForwardedCopies {
             return; // only a poll
         }
         self.forget(number);
-        let avoid = Avoid { leader, term: copy.term, until: now + self.heartbeat };
-        requests.set(id, RequestStage::Unplaced { avoid: Some(avoid) });
+        let avoid = AvoidedLeader { leader, term: copy.term, until: now + self.heartbeat };
+        requests.set_stage(id, RequestStage::Unplaced { avoid: Some(avoid) });
     }
 
     /// Returns the repeatable requests to requeue after the leader has changed: the forwarded ones,

@@ -129,7 +129,7 @@ impl LongReplies {
     }
 
     /// Handles a node's acknowledgement of a part.
-    pub fn on_taken(&mut self, from: NodeId, reply: ForwardReplyAck, now: Time) {
+    pub fn on_part_acknowledged(&mut self, from: NodeId, reply: ForwardReplyAck, now: Time) {
         let Some(node) = self.nodes.get_mut(&from) else { return };
         let is_it = |first: &&u64| {
             node.answers.get(first).is_some_and(|answer| answer.number == reply.request_id)
@@ -152,7 +152,7 @@ impl LongReplies {
     }
 
     /// Returns the parts to send now.
-    pub fn next(&mut self, now: Time) -> Vec<(NodeId, ForwardReplyPart)> {
+    pub fn next_parts(&mut self, now: Time) -> Vec<(NodeId, ForwardReplyPart)> {
         let mut parts = Vec::new();
         for (to, node) in &mut self.nodes {
             node.requeue_timed_out(now);
@@ -173,7 +173,7 @@ impl LongReplies {
         parts
     }
 
-    /// Returns when `next` has something to do again.
+    /// Returns when `next_parts` has something to do again.
     pub fn deadline(&self) -> Option<Time> {
         self.nodes.values().filter_map(PeerReplies::deadline).min()
     }

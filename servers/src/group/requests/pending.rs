@@ -10,9 +10,9 @@ use messages::NodeId;
 use states::{RequestId, Time};
 
 pub use self::request::{
-    Avoid, ForwardedCopy, Grouping, PeerCopy, Placement, Request, RequestStage, Requester,
+    AvoidedLeader, ForwardedCopy, Grouping, PeerCopy, Placement, Request, RequestStage, Requester,
 };
-use crate::group::admission::costs::Work;
+use crate::group::admission::costs::WriteCost;
 
 /// Maximum number of times that the wait before the next copy doubles.
 const MAX_BACKOFF_DOUBLINGS: u32 = 10;
@@ -93,7 +93,7 @@ impl Requests {
     }
 
     /// Moves a request, which must still wait, to another stage.
-    pub fn set(&mut self, id: RequestId, stage: RequestStage) {
+    pub fn set_stage(&mut self, id: RequestId, stage: RequestStage) {
         let unplaced = matches!(stage, RequestStage::Unplaced { .. });
         let request = self.waiting_mut(id);
         let was_unplaced = matches!(request.stage, RequestStage::Unplaced { .. });
@@ -110,13 +110,13 @@ impl Requests {
     }
 
     /// Returns the low-water mark of request ids: all requests below it have completed.
-    pub fn floor(&self) -> u64 {
+    pub fn low_water_mark(&self) -> u64 {
         self.first.0
     }
 
     /// Notes that a copy of the request may enter a log that does not say where the batch comes
     /// from.
-    pub fn set_plain(&mut self, id: RequestId) {
+    pub fn set_without_origin(&mut self, id: RequestId) {
         self.waiting_mut(id).is_plain = true;
     }
 
@@ -133,7 +133,7 @@ impl Requests {
     }
 
     /// Records the work that an admitted write is charged until it completes.
-    pub fn set_admitted(&mut self, id: RequestId, work: Work) {
+    pub fn set_admitted(&mut self, id: RequestId, work: WriteCost) {
         self.waiting_mut(id).admitted = Some(work);
     }
 
@@ -148,7 +148,7 @@ impl Requests {
     /// term. For a read index request, returns the number of this copy, since each copy is
     /// answered.
     pub fn set_forwarded(&mut self, id: RequestId, copy: ForwardedCopy) -> u64 {
-        self.set(id, RequestStage::Forwarded(copy));
+        self.set_stage(id, RequestStage::Forwarded(copy));
         let request = self.waiting_mut(id);
         let is_same = |first: &ForwardedCopy| (first.to, first.term) == (copy.to, copy.term);
         request.first.take_if(|first| !is_same(first));
@@ -163,15 +163,15 @@ impl Requests {
         let request = self.waiting_mut(id);
         request.expires = request.expires.max(expires);
         let stage = request.stage.clone();
-        self.set(id, stage);
+        self.set_stage(id, stage);
     }
 
     /// Extends the deadlines of a request when a part of its reply has arrived.
-    pub fn prolong(&mut self, id: RequestId, repeat: Time, expires: Time) {
+    pub fn extend_deadlines(&mut self, id: RequestId, repeat: Time, expires: Time) {
         let request = self.waiting_mut(id);
         request.expires = request.expires.max(expires);
         if let RequestStage::Forwarded(copy) = request.stage {
-            self.set(
+            self.set_stage(
                 id,
                 RequestStage::Forwarded(ForwardedCopy { repeat: copy.repeat.max(repeat), ..copy }),
             );
@@ -195,7 +195,7 @@ impl Requests {
     pub fn requeue(&mut self, id: RequestId) {
         let request = self.waiting_mut(id);
         request.may_still_apply |= request.writes;
-        self.set(id, RequestStage::Unplaced { avoid: None });
+        self.set_stage(id, RequestStage::Unplaced { avoid: None });
     }
 
     /// Removes a request.
@@ -262,7 +262,7 @@ impl Requests {
     }
 
     /// Recounts the waiting requests and their bytes, for consistency checks.
-    pub fn load(&self) -> (usize, usize) {
+    pub fn recount(&self) -> (usize, usize) {
         let waiting = || self.slots.iter().flatten();
         (waiting().count(), waiting().map(|each| each.bytes).sum())
     }

@@ -10,8 +10,13 @@ use crate::group::requests::pending::{Request, RequestStage, Requester, Requests
 
 /// Returns the input that passes a request to this node's Raft core. The core answers in this turn,
 /// or in a later one if the request is a read.
-pub fn ask(requests: &mut Requests, id: RequestId, replica: &Replica, incarnation: Boot) -> Input {
-    requests.set(id, RequestStage::Asked);
+pub fn raft_input(
+    requests: &mut Requests,
+    id: RequestId,
+    replica: &Replica,
+    incarnation: Boot,
+) -> Input {
+    requests.set_stage(id, RequestStage::Asked);
     let request = &requests[id];
     let (leader_term, origin) = match request.requester {
         Requester::Peer { copy, leader_term, generation, .. } if request.operations.is_empty() => {
@@ -25,7 +30,7 @@ pub fn ask(requests: &mut Requests, id: RequestId, replica: &Replica, incarnatio
                 node: replica.id,
                 incarnation,
                 batch_number: id.0,
-                lowest_pending_batch: requests.floor(),
+                lowest_pending_batch: requests.low_water_mark(),
             }),
         ),
     };
@@ -34,7 +39,7 @@ pub fn ask(requests: &mut Requests, id: RequestId, replica: &Replica, incarnatio
     let commands = request.operations.iter().filter_map(as_item);
     let items = origin.map(Item::Origin).into_iter().chain(commands).collect();
     if origin.is_none() {
-        requests.set_plain(id);
+        requests.set_without_origin(id);
     }
     Input::Propose { id, leader_term, items }
 }
@@ -47,7 +52,8 @@ pub fn refused(request: &Request, refusal: Outcome) -> Outcome {
 
 /// Returns the outcome of a request that has timed out.
 pub fn timed_out(request: &Request, now: Time, replica: &Replica, peers: &Peers) -> Outcome {
-    let heard = replica.membership().others(replica.id).filter_map(|peer| peers.heard(peer));
+    let heard =
+        replica.membership().others(replica.id).filter_map(|peer| peers.last_heard_at(peer));
     let no_leader = || match replica.membership().voters.len() {
         // A node that is joining has no membership yet.
         0 => Outcome::Refused(NodeRefusal::NotAMember),

@@ -30,7 +30,7 @@ pub(crate) struct ReadIndexRequests {
 impl ReadIndexRequests {
     /// Returns a new request that asks the leader at which index these reads may run. If enough
     /// such requests are in flight, returns `None`, and the reads wait.
-    pub fn ask(
+    pub fn new_request(
         &mut self,
         requests: &mut Requests,
         reads: Vec<RequestId>,
@@ -50,7 +50,7 @@ impl ReadIndexRequests {
         let index_request =
             requests.add(Request::new(Requester::Reads, Vec::new(), now, expires))?;
         for read in &reads {
-            requests.set(*read, RequestStage::Asked);
+            requests.set_stage(*read, RequestStage::Asked);
         }
         self.open.insert(index_request, reads);
         Some(index_request)

@@ -7,7 +7,7 @@ use messages::{Content, LogIndex, NodeId};
 use states::{Micros, Role};
 
 use super::Server;
-use crate::group::admin::requests::{Done, NotDone, Order};
+use crate::group::admin::requests::{AdminError, AdminSuccess, Order};
 use crate::group::health::member_health::Integrity;
 use crate::machine::StateMachine;
 
@@ -25,13 +25,13 @@ impl<M: StateMachine> Server<M> {
         if let Order::Change(wanted) = &order
             && let Some(voter) = self.voter_blocking_change(wanted)
         {
-            return self.admin.requests.refuse(NotDone::Lags(voter));
+            return self.admin.requests.refuse(AdminError::Lags(voter));
         }
         self.admin.requests.add(order, self.now, self.settings.client_timeout)
     }
 
     /// Returns the results since the last call, each with the number of its admin request.
-    pub fn finished_admin_requests(&mut self) -> Vec<(u64, Result<Done, NotDone>)> {
+    pub fn finished_admin_requests(&mut self) -> Vec<(u64, Result<AdminSuccess, AdminError>)> {
         self.admin.requests.take_results()
     }
 
@@ -95,7 +95,7 @@ impl<M: StateMachine> Server<M> {
     /// Returns whether snapshots have failed for so long that this node refuses writes as a leader.
     pub(super) fn lacks_snapshots(&self) -> bool {
         self.snapshots.local.machine_failure().is_some()
-            && self.snapshots.local.is_log_over_twice_budget(self.applier.logged())
+            && self.snapshots.local.is_log_over_twice_budget(self.applier.bytes_since_snapshot())
     }
 
     /// Tells the Raft core whether this node must not campaign, because it is unfit to lead.

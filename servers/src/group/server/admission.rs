@@ -4,7 +4,7 @@ use messages::{LogIndex, Operation};
 use states::{Micros, RequestId, Role, Time};
 
 use super::Server;
-use crate::group::admission::costs::{Costs, Lane, Stopwatch, Work};
+use crate::group::admission::costs::{Costs, Lane, Stopwatch, WriteCost};
 use crate::group::admission::{self, Overload};
 use crate::group::api::{Outcome, Token};
 use crate::group::requests::pending::{Grouping, Requester};
@@ -22,8 +22,8 @@ impl<M: StateMachine> Server<M> {
         admission::budget(self.settings.client_timeout)
     }
 
-    fn estimate(&self, id: RequestId) -> Work {
-        let Some(costs) = &self.applier.costs else { return Work::NONE };
+    fn estimate(&self, id: RequestId) -> WriteCost {
+        let Some(costs) = &self.applier.costs else { return WriteCost::NONE };
         let request = &self.requests.pending[id];
         let commands = request.operations.iter().filter_map(Operation::command);
         let kinds = commands.map(|command| self.applier.machine.command_kind(command));
@@ -41,7 +41,7 @@ impl<M: StateMachine> Server<M> {
         self.admit_from_client_if(is_open, id, work);
     }
 
-    fn admit_from_client_if(&mut self, is_admitted: bool, id: RequestId, work: Work) {
+    fn admit_from_client_if(&mut self, is_admitted: bool, id: RequestId, work: WriteCost) {
         self.requests.pending.set_held(id, !is_admitted);
         if is_admitted {
             self.admission.of_clients.charge(work);
@@ -53,7 +53,7 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns the estimate for a write that this leader may append now. Otherwise makes it wait, or
     /// refuses it.
-    pub(super) fn admit_to_log(&mut self, id: RequestId) -> Option<Work> {
+    pub(super) fn admit_to_log(&mut self, id: RequestId) -> Option<WriteCost> {
         let request = &self.requests.pending[id];
         if matches!(request.requester, Requester::Peer { .. }) && self.is_replication_behind() {
             // A queued write would still use the network after its client had given up.
@@ -66,7 +66,12 @@ impl<M: StateMachine> Server<M> {
         self.admit_to_log_if(is_open, id, work)
     }
 
-    fn admit_to_log_if(&mut self, is_admitted: bool, id: RequestId, work: Work) -> Option<Work> {
+    fn admit_to_log_if(
+        &mut self,
+        is_admitted: bool,
+        id: RequestId,
+        work: WriteCost,
+    ) -> Option<WriteCost> {
         self.requests.pending.set_held(id, !is_admitted);
         if !is_admitted {
             self.admission.of_log.enqueue(work.lane, id);

@@ -67,8 +67,8 @@ impl<M: StateMachine> Server<M> {
         if entries.is_empty() && is_unapplied {
             self.startup_log_replay.unreadable = Some(fetch.first);
         } else if entries.is_empty() && covered < Some(fetch.first.index) {
-            self.health.scrub.want();
-            self.want_snapshot();
+            self.health.scrub.request();
+            self.request_snapshot();
         }
         self.step(Input::EntriesFetched(fetch, entries));
     }

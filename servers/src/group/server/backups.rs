@@ -8,15 +8,15 @@ use crate::machine::StateMachine;
 
 impl<M: StateMachine> Server<M> {
     /// Requests a snapshot at the next deep check, or without one if that does not come.
-    pub(crate) fn want_checked_snapshot(&mut self) {
+    pub(crate) fn request_checked_snapshot(&mut self) {
         if !matches!(self.health.checked_snapshot, CheckedSnapshot::Waiting { .. }) {
             self.health.checked_snapshot =
                 CheckedSnapshot::Waiting { since: self.now, delayed: self.now };
         }
     }
 
-    /// Returns the result of [`want_snapshot`](Server::want_snapshot) for the checked snapshot,
-    /// once that snapshot has been requested.
+    /// Returns the result of [`request_snapshot`](Server::request_snapshot) for the checked
+    /// snapshot, once that snapshot has been requested.
     pub(crate) fn take_checked_snapshot(&mut self) -> Option<Option<LogIndex>> {
         let CheckedSnapshot::Requested(index) = self.health.checked_snapshot else { return None };
         self.health.checked_snapshot = CheckedSnapshot::Unwanted;
@@ -53,7 +53,7 @@ impl<M: StateMachine> Server<M> {
             || !self.compares_data()
             || self.health.checked_snapshot.has_timed_out(is_taking || is_leader_busy, self.now)
         {
-            self.health.checked_snapshot = CheckedSnapshot::Requested(self.want_export());
+            self.health.checked_snapshot = CheckedSnapshot::Requested(self.request_export());
         } else if !is_taking {
             self.health.digests.request_check();
         }

@@ -6,7 +6,7 @@ use states::Micros;
 
 use super::Server;
 use crate::group::health::member_health::Integrity;
-use crate::group::outcomes::Stop;
+use crate::group::outcomes::StopStage;
 use crate::machine::StateMachine;
 
 /// Maximum time that a stopping node waits for the entries that it has acknowledged.
@@ -24,8 +24,9 @@ impl<M: StateMachine> Server<M> {
             return true;
         }
         let last = self.replica().log().last().index;
-        let stop = *self.outcomes.stop.get_or_insert(Stop::Applying(last, self.now + MAX_WAIT));
-        if let Stop::Applying(acknowledged, until) = stop {
+        let stop =
+            *self.outcomes.stop.get_or_insert(StopStage::Applying(last, self.now + MAX_WAIT));
+        if let StopStage::Applying(acknowledged, until) = stop {
             let is_behind = self.applied() < acknowledged.min(last) || !self.applier.is_trusted();
             let can_advance = self.has_more_to_apply() || self.other_leader().is_some();
             if self.is_mid_entry() || (is_behind && can_advance && self.now < until) {
@@ -35,9 +36,9 @@ impl<M: StateMachine> Server<M> {
             if !self.has_unsaved_changes() || self.snapshots.on_disk_machine_exports.is_some() {
                 return true;
             }
-            self.outcomes.stop = Some(Stop::Saving);
+            self.outcomes.stop = Some(StopStage::Saving);
             self.update_campaign_eligibility();
-            self.want_snapshot();
+            self.request_snapshot();
         }
         self.take_snapshot_if_due();
         self.publish_outcomes();
@@ -47,7 +48,7 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns whether this node applies no more entries, because it takes its last snapshot.
     pub fn is_saving(&self) -> bool {
-        self.outcomes.stop == Some(Stop::Saving)
+        self.outcomes.stop == Some(StopStage::Saving)
     }
 
     fn has_unsaved_changes(&self) -> bool {

@@ -5,7 +5,7 @@ use states::{Micros, Role};
 
 use super::Server;
 use crate::group::health::digests::WithoutMajority;
-use crate::group::health::local_state::{Dispute, Finding};
+use crate::group::health::local_state::{Dispute, HealthEvent};
 use crate::machine::StateMachine;
 
 /// A follower rebuilds its data this long after the leader, plus the election timeouts below. If
@@ -32,13 +32,13 @@ impl<M: StateMachine> Server<M> {
         let holds_data = |node| Some(node) != witness;
         let members = replica.membership();
         match self.health.digests.without_majority(replica.id, members, holds_data, self.now) {
-            Some(WithoutMajority::Unopposed) => self.record_finding(Finding::Unopposed),
+            Some(WithoutMajority::Unopposed) => self.record_finding(HealthEvent::Unopposed),
             Some(WithoutMajority::Tie)
                 if !self.is_disputed()
                     && !self.health.own.is_wrong_or_suspect()
                     && (stage != Dispute::Tolerated || self.cannot_be_outvoted()) =>
             {
-                self.record_finding(Finding::Disputed(stage));
+                self.record_finding(HealthEvent::Disputed(stage));
                 self.schedule_rebuild();
             }
             Some(WithoutMajority::Tie) | None => {}
@@ -50,7 +50,7 @@ impl<M: StateMachine> Server<M> {
             // Without intact files, the state in memory may be the only correct copy.
             let can_rebuild = self.snapshots.local.is_file_intact();
             let stage = if can_rebuild { Dispute::RebuildDue } else { Dispute::Lasting };
-            self.record_finding(Finding::Disputed(stage));
+            self.record_finding(HealthEvent::Disputed(stage));
         }
     }
 
@@ -60,7 +60,7 @@ impl<M: StateMachine> Server<M> {
         if self.dispute() != Some(Dispute::Found) {
             return;
         }
-        self.health.scrub.want();
+        self.health.scrub.request();
         let elections = Micros(FOLLOWER_DELAY_ELECTIONS * self.replica().config.election.0);
         self.health.rebuild_at = match self.state().role() {
             Role::Leader => self.now,

@@ -64,7 +64,7 @@ impl<M: StateMachine> Server<M> {
             Event::Envelopes { from, incarnation, envelopes } => {
                 // Track non-members too: the sender may be a leader whose membership entry has not
                 // arrived yet.
-                if self.peers.note(from, incarnation, self.now) {
+                if self.peers.record_frame(from, incarnation, self.now) {
                     self.step(Input::PeerDisconnected(from)); // its former process is gone
                 }
                 self.health.handshake.introduce(from, incarnation, self.now, &self.raft.replica);
@@ -115,7 +115,7 @@ impl<M: StateMachine> Server<M> {
                 if !self.accepts_messages_from(from) => {}
             Content::Raft {
                 message: Message::AppendEntries(_) | Message::LentEntries(_), ..
-            } if self.is_flooded() => {}
+            } if self.has_apply_backlog() => {}
             Content::Raft { term, message } => {
                 if let Message::AppendEntries(append) = &message {
                     self.requests.leader_commit = self.requests.leader_commit.max(append.commit);
@@ -158,7 +158,7 @@ impl<M: StateMachine> Server<M> {
                 }
             }
             Content::ForwardReplyAck(ack) => {
-                self.requests.long_replies.on_taken(from, ack, self.now)
+                self.requests.long_replies.on_part_acknowledged(from, ack, self.now)
             }
             Content::SnapshotPart(_) if self.refuses_snapshots() => {}
             Content::SnapshotPart(part) => {

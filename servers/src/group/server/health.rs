@@ -11,8 +11,8 @@ use states::{Input, Micros, Role, Time, WriteId};
 use super::Server;
 use super::incarnation::REPORT_GAP;
 use crate::group::background::BackgroundTask;
-use crate::group::health::digests::{Comparison, MachineWarnings, NotVerified, Verified};
-use crate::group::health::local_state::{Finding, Reaction};
+use crate::group::health::digests::{Comparison, MachineWarnings, VerifyError, VerifyOutcome};
+use crate::group::health::local_state::{HealthAction, HealthEvent};
 use crate::group::health::member_health::Integrity;
 use crate::machine::StateMachine;
 use crate::os::log::{error, info};
@@ -57,8 +57,8 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns the nodes whose data differed from this one's when last compared, and at which
     /// index.
-    pub fn differing(&self) -> &BTreeMap<NodeId, LogIndex> {
-        self.health.digests.differing()
+    pub fn differing_nodes(&self) -> &BTreeMap<NodeId, LogIndex> {
+        self.health.digests.differing_nodes()
     }
 
     pub(crate) fn machine_warnings(&self) -> MachineWarnings {
@@ -81,24 +81,24 @@ impl<M: StateMachine> Server<M> {
     }
 
     /// Makes all nodes compare their data and scrub their files. Returns the time to pass to
-    /// [`verified`](Server::verified).
+    /// [`verify_outcome`](Server::verify_outcome).
     ///
     /// # Errors
     /// If this node does not lead, or cannot compare.
-    pub fn verify(&mut self) -> Result<Time, NotVerified> {
+    pub fn verify(&mut self) -> Result<Time, VerifyError> {
         if self.state().role() != Role::Leader {
-            return Err(NotVerified::NotLeader);
+            return Err(VerifyError::NotLeader);
         }
         if self.health.comparison.is_none() {
-            return Err(NotVerified::Unsupported);
+            return Err(VerifyError::Unsupported);
         }
         self.health.digests.verify();
         Ok(self.now)
     }
 
     /// Returns the outcome of [`verify`](Server::verify), once it is complete.
-    pub fn verified(&self, asked: Time) -> Option<Verified> {
-        self.health.digests.verified(
+    pub fn verify_outcome(&self, asked: Time) -> Option<VerifyOutcome> {
+        self.health.digests.verify_outcome(
             self.replica().id,
             self.replica().membership(),
             asked,
@@ -112,19 +112,21 @@ impl<M: StateMachine> Server<M> {
     }
 
     /// Passes a finding to this node's health state, and performs the resulting reactions.
-    pub(super) fn record_finding(&mut self, finding: Finding) {
+    pub(super) fn record_finding(&mut self, finding: HealthEvent) {
         for reaction in self.health.own.step(finding) {
             match reaction {
-                Reaction::MarkSuspect(is_suspect) => self.health.handshake.set_suspect(is_suspect),
-                Reaction::MarkWrong => self.outbox.tasks.push(BackgroundTask::MarkAsWrong),
-                Reaction::MarkDisputed(is_disputed) => {
+                HealthAction::MarkSuspect(is_suspect) => {
+                    self.health.handshake.set_suspect(is_suspect)
+                }
+                HealthAction::MarkWrong => self.outbox.tasks.push(BackgroundTask::MarkAsWrong),
+                HealthAction::MarkDisputed(is_disputed) => {
                     self.outbox.tasks.push(BackgroundTask::MarkAsDisputed(is_disputed))
                 }
-                Reaction::ScrubAgain => {
+                HealthAction::ScrubAgain => {
                     info!("compaction has removed the damaged part of the log");
-                    self.health.scrub.want();
+                    self.health.scrub.request();
                 }
-                Reaction::Log(line) => error!("{line}"),
+                HealthAction::Log(line) => error!("{line}"),
             }
         }
         self.update_campaign_eligibility();
@@ -132,7 +134,7 @@ impl<M: StateMachine> Server<M> {
 
     pub(super) fn note_divergence(&mut self) {
         if self.replica().is_halted() {
-            self.record_finding(Finding::Diverged);
+            self.record_finding(HealthEvent::Diverged);
         }
     }
 
@@ -168,16 +170,18 @@ impl<M: StateMachine> Server<M> {
         let last = leads.then(|| replica.log().last().index);
         self.health.digests.exclude(&replica.log().roles().witnesses);
         self.health.digests.standbys = replica.log().roles().standbys_among(replica.membership());
-        self.health.digests.ask(self.now, replica.term(), last, is_quick);
+        self.health.digests.request_due_checks(self.now, replica.term(), last, is_quick);
         let has_no_state = self.is_mid_entry() || self.is_unloaded() || self.applier.is_halted();
         let mut is_deep = false;
-        while let Some(check) = self.health.digests.take(self.applied(), has_no_state, self.now) {
+        while let Some(check) =
+            self.health.digests.take_due_check(self.applied(), has_no_state, self.now)
+        {
             is_deep |= check.is_deep();
             self.take_digest(check);
         }
         self.advance_checked_snapshot(is_deep);
         let finding = self.health.digests.finding(self.replica().id, self.replica().membership());
-        if let Some(finding) = finding.filter(|it| is_stable || *it == Finding::Agreed) {
+        if let Some(finding) = finding.filter(|it| is_stable || *it == HealthEvent::Agreed) {
             self.record_finding(finding);
         }
         if is_stable {
@@ -215,7 +219,7 @@ impl<M: StateMachine> Server<M> {
 
     fn take_digest(&mut self, check: ConsistencyCheck) {
         if check.depth == CheckDepth::DeepAndScrubFiles {
-            self.health.scrub.want();
+            self.health.scrub.request();
         }
         if check.is_deep() {
             self.health.results.on_check(check.index, self.now);
@@ -237,10 +241,10 @@ impl<M: StateMachine> Server<M> {
     pub(super) fn on_scrub(&mut self, only: Option<LogPosition>, found: Found) {
         self.outbox.tasks.extend(self.snapshots.local.on_scrub_finished(only, found.snapshots));
         if let Some(damage) = found.log {
-            self.record_finding(Finding::Damaged(damage));
+            self.record_finding(HealthEvent::Damaged(damage));
         }
         if let Some(first) = found.first_segment {
-            self.record_finding(Finding::FirstSegment(first));
+            self.record_finding(HealthEvent::FirstSegment(first));
         }
         if !self.settings.may_be_quarantined {
             self.clear_removed_damage();
@@ -250,6 +254,6 @@ impl<M: StateMachine> Server<M> {
     /// Makes the node intact again if compaction has removed all damage that it has found. No
     /// quarantine may be under way.
     pub fn clear_removed_damage(&mut self) {
-        self.record_finding(Finding::QuarantineCalledOff);
+        self.record_finding(HealthEvent::QuarantineCalledOff);
     }
 }

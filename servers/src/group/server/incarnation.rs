@@ -7,7 +7,7 @@ use messages::{Boot, Content, HandshakeReply, LogIndex, LogPosition, NodeId};
 use states::{Input, Micros, Role};
 
 use super::Server;
-use crate::group::peers::Heard;
+use crate::group::peers::HeardPeer;
 use crate::machine::StateMachine;
 use crate::os::log::warn;
 use crate::storage::format::record::mix;
@@ -27,14 +27,14 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns the nodes that this node currently hears, with the addresses that they have
     /// announced.
-    pub(crate) fn callers(&self) -> impl Iterator<Item = Heard<'_>> {
+    pub(crate) fn heard_peers(&self) -> impl Iterator<Item = HeardPeer<'_>> {
         let (replica, has_leader) = (self.replica(), self.leadership().leader.is_some());
         let heard = self.peers.addresses().filter(|(node, ..)| self.hears(*node, REPORT_GAP));
         heard.map(move |(node, addresses, version)| {
             let awaits = |its| self.health.handshake.awaits(node, its, replica);
             let is_needed = version > replica.membership().version || !has_leader;
             let is_deaf = self.peers.incarnation(node).is_some_and(awaits);
-            Heard { node, addresses, is_needed, is_deaf }
+            HeardPeer { node, addresses, is_needed, is_deaf }
         })
     }
 
@@ -42,8 +42,8 @@ impl<M: StateMachine> Server<M> {
     pub(super) fn advance_handshakes(&mut self) {
         let handshake = &mut self.health.handshake;
         handshake.note_level(self.applier.level());
-        handshake.repeat(self.now, &self.raft.replica, &self.peers);
-        handshake.call_silent(
+        handshake.repeat_introductions(self.now, &self.raft.replica, &self.peers);
+        handshake.introduce_to_silent_members(
             self.now,
             &self.raft.replica,
             &self.peers,
@@ -58,7 +58,7 @@ impl<M: StateMachine> Server<M> {
         let replica = &self.raft.replica;
         if !replica.config.is_plain_protocol()
             && let Some(incarnation_unknown_to_receiver) =
-                self.peers.remind(from, self.now, replica.config.heartbeat)
+                self.peers.incarnation_reminder(from, self.now, replica.config.heartbeat)
         {
             let counted = self.health.handshake.last_counted(from);
             let told = HandshakeReply {

@@ -7,7 +7,7 @@ use messages::{Content, Level, LogIndex, NodeId};
 use states::{Micros, Role};
 
 use super::Server;
-use crate::group::admin::link_trials::{Finding, LinkTrials, Probing, TrialSeries};
+use crate::group::admin::link_trials::{LinkTrials, ProbeState, TrialConclusion, TrialSeries};
 use crate::group::outbox::PARCEL_BYTES;
 use crate::group::requests::pending::{Request, RequestStage};
 use crate::machine::StateMachine;
@@ -74,7 +74,7 @@ impl<M: StateMachine> Server<M> {
     fn begin_probing(&mut self, trial: u64, peers: &[NodeId]) {
         let size = self.settings.first_probe_bytes;
         let limits = (size, self.settings.client_timeout);
-        self.admin.trials.probing = Some(Probing::new(trial, peers, limits, self.now));
+        self.admin.trials.probing = Some(ProbeState::new(trial, peers, limits, self.now));
         peers.iter().for_each(|peer| self.send_probe(*peer, trial, size));
     }
 
@@ -93,7 +93,7 @@ impl<M: StateMachine> Server<M> {
         let (own, leader) = (self.replica().id, self.state().leader(self.replica()));
         let members = self.raft.replica.membership();
         let trials = &mut self.admin.trials;
-        let probing = |trial| move |it: &&mut Probing| it.trial == trial;
+        let probing = |trial| move |it: &&mut ProbeState| it.trial == trial;
         match message {
             _ if !members.is_member(from) => {}
             TrialMessage::TimedOut { bytes } => self.on_write_timed_out(bytes.min(u32::MAX.into())),
@@ -161,12 +161,12 @@ impl<M: StateMachine> Server<M> {
         };
         let members = replica.membership();
         let own = (probing.reach(replica.id, members), members.followers(replica.id).count());
-        match series.judge(own, self.now, timeout) {
-            Finding::Repeat => return self.begin_trial(),
-            Finding::Stay => {}
-            Finding::GiveWay(better) => self.give_way_to_one_of(better),
+        match series.end_trial(own, self.now, timeout) {
+            TrialConclusion::Repeat => return self.begin_trial(),
+            TrialConclusion::Stay => {}
+            TrialConclusion::GiveWay(better) => self.give_way_to_one_of(better),
         }
-        self.admin.trials.rest(self.now, timeout);
+        self.admin.trials.suspend(self.now, timeout);
     }
 
     fn can_take_over(&self, voter: NodeId) -> bool {

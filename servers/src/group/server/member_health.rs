@@ -10,8 +10,8 @@ use states::{Micros, Role, Time, WallTime, quorum};
 
 use super::Server;
 use super::incarnation::REPORT_GAP;
-use crate::group::health::local_state::Finding;
-use crate::group::health::member_health::{SelfCheck, Unhealthy, Vitals};
+use crate::group::health::local_state::HealthEvent;
+use crate::group::health::member_health::{SelfCheck, UnhealthyReason, Vitals};
 use crate::group::health::membership_guard::PromotionObstacle;
 use crate::group::health::verdict::{Evidence, Situation};
 use crate::machine::StateMachine;
@@ -35,7 +35,7 @@ impl<M: StateMachine> Server<M> {
             (counted < self.peers.incarnation(node)?).then_some((node, counted))
         });
         let is_verified = self.applier.is_trusted() && !self.holds_commands();
-        let is_verified = is_verified.then_some(()).ok_or(Unhealthy::Unverified);
+        let is_verified = is_verified.then_some(()).ok_or(UnhealthyReason::Unverified);
         SelfCheck {
             integrity: self.integrity(),
             is_disputed: self.is_disputed(),
@@ -64,7 +64,7 @@ impl<M: StateMachine> Server<M> {
         let is_long_ago = |at: Time| self.now >= at + replica.config.election + REPORT_GAP;
         self.health.led_since.is_some_and(is_long_ago)
             && !replica.config.is_plain_protocol()
-            && self.peers.answered(node).is_some_and(is_long_ago)
+            && self.peers.last_answered_at(node).is_some_and(is_long_ago)
     }
 
     fn own_vitals(&self) -> Vitals {
@@ -100,13 +100,17 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns whether a node was heard within the longest election timeout plus `slack`.
     pub(super) fn hears(&self, node: NodeId, slack: Micros) -> bool {
-        self.peers.heard(node).is_some_and(|at| self.now < at + self.max_election_timeout() + slack)
+        self.peers
+            .last_heard_at(node)
+            .is_some_and(|at| self.now < at + self.max_election_timeout() + slack)
     }
 
     /// Returns whether a node has answered a heartbeat within the longest election timeout. Being
     /// heard is not enough, since a node behind a firewall may send without receiving.
     pub(super) fn answers_heartbeats(&self, node: NodeId) -> bool {
-        self.peers.answered(node).is_some_and(|at| self.now < at + self.max_election_timeout())
+        self.peers
+            .last_answered_at(node)
+            .is_some_and(|at| self.now < at + self.max_election_timeout())
     }
 
     fn max_election_timeout(&self) -> Micros {
@@ -171,15 +175,15 @@ impl<M: StateMachine> Server<M> {
             self.raft.defer_promotion(deferred);
         }
         if self.replica().is_recovering() || self.is_unloaded() {
-            self.record_finding(Finding::LacksState);
+            self.record_finding(HealthEvent::LacksState);
         } else if self.health.own.is_warming_up()
             && self.has_caught_up()
             && self.applier.is_trusted()
         {
-            self.record_finding(Finding::CaughtUp);
+            self.record_finding(HealthEvent::CaughtUp);
         }
         if self.health.own.is_warming_up() && self.is_connected() {
-            self.record_finding(Finding::Connected);
+            self.record_finding(HealthEvent::Connected);
         }
     }
 

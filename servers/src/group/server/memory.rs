@@ -41,7 +41,11 @@ impl<M: StateMachine> Server<M> {
     /// writes. Zero on other nodes.
     pub(crate) fn leader_snapshot_min_bytes(&self) -> u64 {
         let leads = self.state().role() == Role::Leader;
-        if leads { self.snapshots.local.write_pacing_min_bytes(self.applier.logged()) } else { 0 }
+        if leads {
+            self.snapshots.local.write_pacing_min_bytes(self.applier.bytes_since_snapshot())
+        } else {
+            0
+        }
     }
 
     /// Returns the index up to which entries may be applied now.
@@ -61,7 +65,7 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns whether so many entries wait to be applied that new appends are dropped. The leader
     /// sends them again.
-    pub fn is_flooded(&self) -> bool {
+    pub fn has_apply_backlog(&self) -> bool {
         let (replica, resident) = (self.replica(), self.settings.resident_bytes);
         let most = resident.saturating_add(replica.config.uncommitted_bytes);
         replica.log().in_memory_bytes() > most && self.has_entries_to_apply()
@@ -79,7 +83,7 @@ impl<M: StateMachine> Server<M> {
 
     /// Returns whether new entries have piled up behind those that were left on disk at startup.
     pub(super) fn outruns_replay(&self) -> bool {
-        self.applied() < self.replica().log().last_evicted().index && self.is_flooded()
+        self.applied() < self.replica().log().last_evicted().index && self.has_apply_backlog()
     }
 
     /// Gives an unloaded server the restored state if the Raft core does not install the snapshot,
@@ -100,6 +104,6 @@ impl<M: StateMachine> Server<M> {
         }
         let whole = self.install(&meta);
         self.outbox.tasks.push(BackgroundTask::Discard(whole));
-        self.want_snapshot(); // the entries before are not counted towards the next one
+        self.request_snapshot(); // the entries before are not counted towards the next one
     }
 }

@@ -12,7 +12,7 @@ use super::Server;
 use crate::group::api::{Snapshot, SnapshotError};
 use crate::group::apply::disk_machine::OnDisk;
 use crate::group::background::BackgroundTask;
-use crate::group::health::local_state::Finding;
+use crate::group::health::local_state::HealthEvent;
 use crate::group::snapshots::meta_at_applied_index;
 use crate::machine::StateMachine;
 use crate::storage::WalError;
@@ -39,14 +39,14 @@ impl<M: StateMachine> Server<M> {
         OnDisk::of(&mut self.applier.machine).map(|disk| disk.directory())
     }
 
-    /// Like [`want_snapshot`](Server::want_snapshot), but for a snapshot that holds the whole
+    /// Like [`request_snapshot`](Server::request_snapshot), but for a snapshot that holds the whole
     /// state.
-    pub fn want_export(&mut self) -> Option<LogIndex> {
-        let index = self.want_snapshot()?;
+    pub fn request_export(&mut self) -> Option<LogIndex> {
+        let index = self.request_snapshot()?;
         self.snapshots
             .on_disk_machine_exports
             .iter_mut()
-            .for_each(|exports| exports.want(index, self.now));
+            .for_each(|exports| exports.request(index, self.now));
         Some(index)
     }
 
@@ -116,7 +116,7 @@ impl<M: StateMachine> Server<M> {
         let Some((why, damage)) = failed else { return self.health.digests.on_digest(digest) };
         self.health.digests.on_failure(digest.check, why);
         if let Some(damage) = damage {
-            self.record_finding(Finding::Damaged(damage));
+            self.record_finding(HealthEvent::Damaged(damage));
         }
     }
 
@@ -149,11 +149,11 @@ impl<M: StateMachine> Server<M> {
     pub(super) fn advance_exports(&mut self) {
         let Some(exports) = &mut self.snapshots.on_disk_machine_exports else { return };
         let (now, peers, sending) = (self.now, &self.peers, &mut self.snapshots.sending);
-        let is_heard = |node| peers.heard(node).is_some_and(|at| now < at + HEARD_WITHIN);
+        let is_heard = |node| peers.last_heard_at(node).is_some_and(|at| now < at + HEARD_WITHIN);
         let served = exports.take_served(|node| sending.is_needed_by(node, self.raft.state()));
         sending.add(served);
         let awaited = exports.newest().filter(|_| sending.has_more()).map(|it| it.meta.position);
-        let is_sent = |position| awaited == Some(position) || sending.sends(position);
+        let is_sent = |position| awaited == Some(position) || sending.is_sending(position);
         self.outbox.tasks.extend(exports.expire(now, is_sent));
         let silent = exports.take_silent(now, is_heard);
         if exports.is_due(now, self.applier.applied(), is_heard)

@@ -10,7 +10,7 @@ use super::Server;
 use super::incarnation::REPORT_GAP;
 use crate::group::api::Outcome;
 use crate::group::outcomes::records::{Records, before};
-use crate::group::outcomes::verifier::{Part, Verifier};
+use crate::group::outcomes::verifier::{Verifier, VerifierRole};
 use crate::group::requests::pending::RequestStage;
 use crate::machine::StateMachine;
 
@@ -59,20 +59,22 @@ impl<M: StateMachine> Server<M> {
     fn update_part(&mut self) {
         let replica = &self.raft.replica;
         let leader = self.raft.state().leader(replica);
-        if self.outcomes.exchange.follow(leader.zip(Some(replica.term()))) {
+        if self.outcomes.exchange.set_leader(leader.zip(Some(replica.term()))) {
             self.outcomes.repair_requests.on_new_leader();
             self.outcomes.repairs.followers.clear();
-            self.applier.verifier_mut().into_iter().for_each(|it| it.set_part(Part::Waits));
+            self.applier.verifier_mut().into_iter().for_each(|it| it.set_role(VerifierRole::Waits));
         }
         let part = match leader {
-            Some(leader) if leader != replica.id => Part::Follows,
+            Some(leader) if leader != replica.id => VerifierRole::Follows,
             Some(own) if self.outcomes.exchange.has_collected(own, replica.membership()) => {
-                Part::Leads
+                VerifierRole::Leads
             }
-            Some(_) | None => Part::Waits,
+            Some(_) | None => VerifierRole::Waits,
         };
-        if let Some(verifier) = self.applier.verifier_mut().filter(|it| it.part() == Part::Waits) {
-            verifier.set_part(part);
+        if let Some(verifier) =
+            self.applier.verifier_mut().filter(|it| it.role() == VerifierRole::Waits)
+        {
+            verifier.set_role(part);
         }
     }
 
@@ -86,8 +88,9 @@ impl<M: StateMachine> Server<M> {
             OutcomeMessage::Request { after, wants_digest } => {
                 let (range, decided) = match self.applier.verifier_mut() {
                     Some(verifier) => {
-                        verifier.wants_digest |= wants_digest && verifier.part() == Part::Decides;
-                        let decided = verifier.records.decided();
+                        verifier.wants_digest |=
+                            wants_digest && verifier.role() == VerifierRole::Decides;
+                        let decided = verifier.records.last_decided();
                         (verifier.records.page(after.min(before(decided)), decided), decided)
                     }
                     None => Default::default(),
@@ -110,14 +113,14 @@ impl<M: StateMachine> Server<M> {
         };
         // Otherwise a node that has stopped taking entries would collect their records forever.
         range.through = range.through.min(last.index);
-        let (after, through, known) = (range.after, range.through, verifier.records.decided());
-        let follows_on = match verifier.part() {
-            Part::Decides => return,
+        let (after, through, known) = (range.after, range.through, verifier.records.last_decided());
+        let follows_on = match verifier.role() {
+            VerifierRole::Decides => return,
             _ if is_from_leader => verifier.records.replace(range),
             _ => verifier.records.complete(range),
         };
         if is_from_leader && follows_on {
-            verifier.on_told(decided);
+            verifier.on_leader_decided(decided);
         }
         if is_witness {
             verifier.records.keep_latest(WITNESS_RECORDS);
@@ -125,7 +128,7 @@ impl<M: StateMachine> Server<M> {
         verifier.on_records(after, through);
         let is_complete = follows_on && through >= decided.min(last.index);
         exchange.has_gap |=
-            is_from_leader && !is_complete && verifier.records.decided() < last.index;
+            is_from_leader && !is_complete && verifier.records.last_decided() < last.index;
         if is_complete {
             exchange.on_answered(from);
         } else if follows_on && (through > known || !is_from_leader) {
@@ -155,9 +158,9 @@ impl<M: StateMachine> Server<M> {
         else {
             return;
         };
-        let (decided, interval) = (verifier.records.decided(), replica.config.heartbeat);
+        let (decided, interval) = (verifier.records.last_decided(), replica.config.heartbeat);
         let (asked, after, wants_digest) = match self.raft.state().leader(replica) {
-            Some(own) if own == replica.id && verifier.part() == Part::Waits => {
+            Some(own) if own == replica.id && verifier.role() == VerifierRole::Waits => {
                 let voters = replica.membership().others(own);
                 (Vec::from_iter(voters.filter(|it| !exchange.has_answered(*it))), applied, false)
             }
@@ -196,7 +199,7 @@ impl<M: StateMachine> Server<M> {
             return;
         }
         let (ranges, update) = verifier.records.take_changes(self.settings.cluster);
-        let decided = verifier.records.decided();
+        let decided = verifier.records.last_decided();
         self.outbox.outcome_updates.extend(update);
         if self.state().role() != Role::Leader {
             return;
@@ -213,7 +216,7 @@ impl<M: StateMachine> Server<M> {
     pub(super) fn finish_outcomes(&mut self) {
         let Some(verifier) = self.verifier() else { return };
         let is_reluctant = self.admin.is_retiring || !verifier.is_trusted();
-        let fitness = match verifier.is_set_aside(self.applied()) {
+        let fitness = match verifier.is_quarantined(self.applied()) {
             true => Fitness::SetAside,
             false if is_reluctant && self.records_outcomes() => Fitness::Reluctant,
             false => Fitness::Fit,
@@ -241,7 +244,7 @@ impl<M: StateMachine> Server<M> {
             return false;
         };
         self.state().role() == Role::Leader
-            && (verifier.part() != Part::Decides
+            && (verifier.role() != VerifierRole::Decides
                 || self.applier.is_pristine()
                 || self.applier.is_outdated()
                 || self.is_transferring_to_older_version())
@@ -274,7 +277,7 @@ impl<M: StateMachine> Server<M> {
             return self.reply(id, outcome);
         }
         self.unregister_from_stage(id);
-        self.requests.pending.set(id, RequestStage::Asked);
+        self.requests.pending.set_stage(id, RequestStage::Asked);
         let until = self.now + self.replica().config.election;
         self.outcomes.held_replies.insert(id, (until, outcome));
     }
@@ -308,7 +311,7 @@ impl<M: StateMachine> Server<M> {
         let is_on_disk = self.applier.machine.on_disk().is_some();
         let trusts = !is_mixed && ((is_stable && can_outvote) || is_on_disk);
         let differed_at =
-            self.other_leader().and_then(|it| self.health.digests.differing().get(&it));
+            self.other_leader().and_then(|it| self.health.digests.differing_nodes().get(&it));
         let (differed_at, agreed_at) = (differed_at.copied(), self.agreed_with_majority());
         let Some(verifier) = self.applier.verifier_mut() else { return trusts };
         verifier.set_trusts_majority(trusts);

@@ -23,7 +23,7 @@ pub(super) struct BookkeepingSchedule {
 
 impl BookkeepingSchedule {
     /// Notes an input of the present turn.
-    pub fn note(&mut self, event: &Event) {
+    pub fn record_input(&mut self, event: &Event) {
         let is_heartbeat = |content: &Content| {
             matches!(content, Content::Raft { message, .. }
                 if matches!(message.without_generation(), Message::Heartbeat(_) | Message::HeartbeatReply(_)))

@@ -6,7 +6,7 @@ use messages::{LogIndex, LogTime, Operation};
 use states::{RequestId, Time};
 
 use super::Server;
-use crate::group::apply::applier::AsOf;
+use crate::group::apply::applier::ReadTime;
 use crate::group::outbox::Split;
 use crate::group::requests::pending::{Request, RequestStage, Requester};
 use crate::group::requests::read_index::local_read_deadline;
@@ -37,9 +37,9 @@ impl<M: StateMachine> Server<M> {
 
     /// Lets a read run when the log is applied up to `index`. If this node is still behind at
     /// `until`, the leader runs it.
-    pub(super) fn read_at(&mut self, id: RequestId, index: LogIndex, as_of: AsOf, until: Time) {
+    pub(super) fn read_at(&mut self, id: RequestId, index: LogIndex, as_of: ReadTime, until: Time) {
         self.applier.read_at(index, id, as_of);
-        self.requests.pending.set(id, RequestStage::ReadAt(index, until));
+        self.requests.pending.set_stage(id, RequestStage::ReadAt(index, until));
     }
 
     /// Handles a read that has waited long at a follower. If it only queues behind other reads, it
@@ -47,7 +47,7 @@ impl<M: StateMachine> Server<M> {
     pub(super) fn on_late_read(&mut self, id: RequestId, index: LogIndex) {
         if self.applier.is_only_queued(index, self.replica().commit_index()) {
             let until = local_read_deadline(self.now, self.replica());
-            self.requests.pending.set(id, RequestStage::ReadAt(index, until));
+            self.requests.pending.set_stage(id, RequestStage::ReadAt(index, until));
         } else {
             self.leave_to_leader(id);
         }

@@ -11,14 +11,14 @@ use crate::group::background::BackgroundTask;
 use crate::group::outbox::Job;
 use crate::group::outcomes::repairs::Stage;
 use crate::group::outcomes::self_check::{Rebuilt, SelfCheckTask};
-use crate::group::outcomes::verifier::Part;
+use crate::group::outcomes::verifier::VerifierRole;
 use crate::group::requests::no_ops::NO_OP;
 use crate::machine::StateMachine;
 use crate::os::log::{info, warn};
 
 impl<M: StateMachine> Server<M> {
-    pub(super) fn decides(&self) -> bool {
-        self.applier.verifier().is_some_and(|verifier| verifier.part() == Part::Decides)
+    pub(super) fn decides_outcomes(&self) -> bool {
+        self.applier.verifier().is_some_and(|verifier| verifier.role() == VerifierRole::Decides)
     }
 
     pub(super) fn on_repair_request(
@@ -27,13 +27,13 @@ impl<M: StateMachine> Server<M> {
         applied: LogIndex,
         claim: OutcomeRecord,
     ) {
-        if self.decides() && self.replica().membership().is_member(from) {
+        if self.decides_outcomes() && self.replica().membership().is_member(from) {
             self.outcomes.repairs.on_request(from, applied, claim, self.now);
         }
     }
 
     pub(super) fn advance_repairs(&mut self) {
-        if self.decides() {
+        if self.decides_outcomes() {
             self.outcomes.repairs.expire(self.now);
             self.begin_self_check();
             if !self.outcomes.repairs.has_claims() {
@@ -65,7 +65,7 @@ impl<M: StateMachine> Server<M> {
     }
 
     /// Accepts the result of [`BackgroundTask::SelfCheck`].
-    pub fn self_checked(&mut self, rebuilt: Option<Rebuilt<M>>) {
+    pub fn on_self_check_result(&mut self, rebuilt: Option<Rebuilt<M>>) {
         self.outcomes.repairs.is_checking = false;
         let Some(Rebuilt { applier, record: OutcomeRecord { index, kind, digest, .. } }) = rebuilt
         else {
@@ -73,7 +73,7 @@ impl<M: StateMachine> Server<M> {
         };
         let is_stored = self.snapshot().is_some_and(|it| it.position.index > index)
             || self.snapshots.local.is_in_progress();
-        if !self.decides() || is_stored || self.applier.replaced.is_some() {
+        if !self.decides_outcomes() || is_stored || self.applier.replaced.is_some() {
             // The followers ask again, and the next replay begins at the newer snapshot.
             return self.outcomes.repairs.followers.clear();
         }
@@ -114,7 +114,7 @@ impl<M: StateMachine> Server<M> {
             (Stage::Checked | Stage::Proposed | Stage::Snapshotting, None) if applied >= needed => {
                 repair.stage = Stage::Snapshotting;
                 if !self.snapshots.local.is_in_progress() {
-                    self.want_snapshot();
+                    self.request_snapshot();
                 }
             }
             // The transfer has failed.
@@ -133,8 +133,12 @@ impl<M: StateMachine> Server<M> {
         if !self.snapshots.receiving.has_file()
             && self.outcomes.repair_requests.may_request(self.now)
         {
-            let claim =
-                self.applier.verifier().and_then(|it| it.claim()).cloned().unwrap_or_default();
+            let claim = self
+                .applier
+                .verifier()
+                .and_then(|it| it.differing_digest())
+                .cloned()
+                .unwrap_or_default();
             let request = OutcomeMessage::Repair { applied: self.applied(), claim };
             self.send(leader, Content::Outcomes(request));
         }

@@ -15,14 +15,14 @@ use messages::{
 use states::{Answer, RequestId, Role, Time};
 
 use super::Server;
-use crate::group::admission::costs::Work;
+use crate::group::admission::costs::WriteCost;
 use crate::group::api::{ANY_STALENESS_WITH_LEADER, Batch, NodeRefusal, Outcome, Token};
-use crate::group::apply::applier::{AsOf, Finished};
-use crate::group::requests::forward::Replied;
+use crate::group::apply::applier::{FinishedRequest, ReadTime};
+use crate::group::requests::forward::ReplyEffect;
 use crate::group::requests::pending::{
     ForwardedCopy, Grouping, PeerCopy, Placement, Request, RequestStage, Requester,
 };
-use crate::group::requests::proposals::{ask, refused};
+use crate::group::requests::proposals::{raft_input, refused};
 use crate::group::requests::read_index::{
     NEVER, local_read_deadline, may_request_read_index, may_run_here,
 };
@@ -79,7 +79,7 @@ impl<M: StateMachine> Server<M> {
         let writes = request.writes;
         match self.requests.pending.add(request) {
             Some(id) if writes => self.admit_from_client(id),
-            Some(id) if local => self.read_at(id, self.applied(), AsOf::Heard, NEVER),
+            Some(id) if local => self.read_at(id, self.applied(), ReadTime::Heard, NEVER),
             Some(_) => {}
             None => self.outbox.replies.push((token, Outcome::Busy)),
         }
@@ -106,7 +106,7 @@ impl<M: StateMachine> Server<M> {
     /// Returns how many nodes are known to have persisted the committed entry at `index`. A
     /// follower also requests an update from the leader, so a later call may return a higher count.
     pub fn count_durable_replicas(&mut self, index: LogIndex) -> usize {
-        if let Some(leader) = self.requests.durable_copies.ask(&self.raft, self.now) {
+        if let Some(leader) = self.requests.durable_copies.leader_to_ask(&self.raft, self.now) {
             self.send(leader, Content::DurableIndexesRequest);
         }
         self.requests.durable_copies.count(index, &self.raft, &self.peers, self.now)
@@ -232,7 +232,7 @@ impl<M: StateMachine> Server<M> {
             }
         }
         let expires = self.now + self.settings.client_timeout;
-        if let Some(index_request) = self.requests.read_index_requests.ask(
+        if let Some(index_request) = self.requests.read_index_requests.new_request(
             &mut self.requests.pending,
             reads,
             self.now,
@@ -254,7 +254,7 @@ impl<M: StateMachine> Server<M> {
     /// Passes a request to the local Raft state, as a proposal or a read. Rejects it instead if
     /// this node's data is suspect, or if it is a write and the leader is applying backpressure.
     /// `work` is given for a write at the leader.
-    pub(super) fn submit_admitted(&mut self, id: RequestId, work: Option<Work>) {
+    pub(super) fn submit_admitted(&mut self, id: RequestId, work: Option<WriteCost>) {
         if self.health.own.withholds_data() || self.is_saving() {
             return match self.requests.pending[id].requester {
                 Requester::Peer { .. } => self.redispatch_or_reject_unappended(id),
@@ -264,15 +264,19 @@ impl<M: StateMachine> Server<M> {
                 ),
             };
         }
-        let (request, logged) = (&self.requests.pending[id], self.applier.logged());
+        let (request, logged) = (&self.requests.pending[id], self.applier.bytes_since_snapshot());
         if work.is_some()
             && (self.outruns_replay()
                 || !self.snapshots.local.admit_write(&request.operations, logged, self.now))
         {
             return self.on_raft_answer(id, Answer::Busy);
         }
-        let input =
-            ask(&mut self.requests.pending, id, &self.raft.replica, self.settings.incarnation);
+        let input = raft_input(
+            &mut self.requests.pending,
+            id,
+            &self.raft.replica,
+            self.settings.incarnation,
+        );
         let before = self.replica().log().last().index;
         self.step(input);
         let index = self.replica().log().last().index;
@@ -307,7 +311,7 @@ impl<M: StateMachine> Server<M> {
         match answer {
             Answer::Appended(position) => {
                 self.applier.wait_for(position, id);
-                self.requests.pending.set(id, RequestStage::Appended(position));
+                self.requests.pending.set_stage(id, RequestStage::Appended(position));
             }
             Answer::ReadAt(index) => match request.requester {
                 Requester::Peer { copy, .. } if request.operations.is_empty() => {
@@ -316,7 +320,7 @@ impl<M: StateMachine> Server<M> {
                     let time = self.applier.time_of_read_at(index, self.replica().log(), now);
                     self.reply_to_peer(copy, ForwardOutcome::ReadIndex(index, time));
                 }
-                _ => self.read_at(id, index, AsOf::Now, NEVER),
+                _ => self.read_at(id, index, ReadTime::Now, NEVER),
             },
             Answer::NotLeader => self.redispatch_or_reject_unappended(id),
             Answer::Busy => self.reply(id, refused(request, Outcome::Busy)),
@@ -339,7 +343,7 @@ impl<M: StateMachine> Server<M> {
     pub(super) fn on_no_op_answer(&mut self, answer: Answer) {
         for id in self.requests.no_ops.take_held() {
             match answer {
-                Answer::Appended(entry) => self.read_at(id, entry.index, AsOf::Applied, NEVER),
+                Answer::Appended(entry) => self.read_at(id, entry.index, ReadTime::Applied, NEVER),
                 Answer::Busy => self.reply(id, Outcome::Busy),
                 Answer::DiskFull => self.reply(id, Outcome::Full),
                 _ => self.redispatch_or_reject_unappended(id),
@@ -361,8 +365,8 @@ impl<M: StateMachine> Server<M> {
             reply,
             self.now,
         ) {
-            Some((id, Replied::Outcome(outcome))) => self.on_leaders_reply(from, id, outcome),
-            Some((index_request, Replied::ReadAt(index, time))) => {
+            Some((id, ReplyEffect::Outcome(outcome))) => self.on_leaders_reply(from, id, outcome),
+            Some((index_request, ReplyEffect::ReadAt(index, time))) => {
                 let until = local_read_deadline(self.now, self.replica());
                 self.requests
                     .read_index_requests
@@ -371,11 +375,12 @@ impl<M: StateMachine> Server<M> {
                     self.requests.read_index_requests.close(&self.requests.pending, index_request)
                 {
                     let stays = self.requests.pending[read].placement == Placement::Here;
-                    self.read_at(read, index, AsOf::Then(time), if stays { NEVER } else { until });
+                    let deadline = if stays { NEVER } else { until };
+                    self.read_at(read, index, ReadTime::Then(time), deadline);
                 }
                 self.remove_request(index_request);
             }
-            Some((id, Replied::Missing)) => self.requeue(id),
+            Some((id, ReplyEffect::Missing)) => self.requeue(id),
             None => {}
         }
     }
@@ -383,26 +388,26 @@ impl<M: StateMachine> Server<M> {
     /// Handles the applier's result for a request that was waiting for an entry to be applied.
     /// Usually replies to it, but may dispatch it again, for example if another entry replaced its
     /// own.
-    pub(super) fn on_apply_result(&mut self, finished: Finished) {
+    pub(super) fn on_apply_result(&mut self, finished: FinishedRequest) {
         match finished {
-            Finished::Applied { id, position, replies } => {
+            FinishedRequest::Applied { id, position, replies } => {
                 self.reply(id, Outcome::Done { replies, position: Some(position) });
             }
-            Finished::Read { id, replies } => {
+            FinishedRequest::Read { id, replies } => {
                 self.reply(id, Outcome::Done { replies, position: None });
             }
-            Finished::Split { id, replies } => self.split(id, replies),
-            Finished::Replaced { id } => self.redispatch_or_reject_unappended(id),
+            FinishedRequest::Split { id, replies } => self.split(id, replies),
+            FinishedRequest::Replaced { id } => self.redispatch_or_reject_unappended(id),
             // The entry is a duplicate, and the original's result is lost if a snapshot covered it
             // on this node. A forwarding peer is not told so: it gets the result from its own log.
-            Finished::Repeated { id, position } => {
+            FinishedRequest::Repeated { id, position } => {
                 self.reply(id, Outcome::Uncertain { position: Some(position) });
             }
-            Finished::Due { id } if self.leader_log_time.is_some() => {
-                self.requests.pending.set(id, RequestStage::Asked);
+            FinishedRequest::Due { id } if self.leader_log_time.is_some() => {
+                self.requests.pending.set_stage(id, RequestStage::Asked);
                 self.requests.no_ops.hold(id);
             }
-            Finished::Due { id } => self.leave_to_leader(id),
+            FinishedRequest::Due { id } => self.leave_to_leader(id),
         }
     }
 
@@ -417,7 +422,7 @@ impl<M: StateMachine> Server<M> {
                 RequestStage::Unplaced { .. } if expired => self.time_out(id),
                 _ if expired => {} // `apply` may still answer it, and otherwise times it out
                 RequestStage::Unplaced { .. } => {
-                    self.requests.pending.set(id, RequestStage::Unplaced { avoid: None })
+                    self.requests.pending.set_stage(id, RequestStage::Unplaced { avoid: None })
                 }
                 RequestStage::Forwarded(_) if self.requests.pending[id].may_repeat() => {
                     self.on_forward_overdue(id)

@@ -5,13 +5,13 @@ use messages::{Content, Envelope, NodeId};
 use states::{Micros, RequestId, Role, Time};
 
 use super::Server;
-use crate::group::apply::turn_deadline::Overtime;
+use crate::group::apply::turn_deadline::EndTurnFlag;
 use crate::machine::StateMachine;
 
 impl<M: StateMachine> Server<M> {
     /// Returns the flag by which the driver ends a turn that takes long.
-    pub fn overtime(&self) -> Overtime {
-        self.applier.overtime().clone()
+    pub fn end_turn_flag(&self) -> EndTurnFlag {
+        self.applier.end_turn_flag().clone()
     }
 
     /// Returns whether [`apply`](Server::apply) has done enough for this turn.
@@ -25,8 +25,8 @@ impl<M: StateMachine> Server<M> {
     }
 
     /// Records how long entries took to apply. This time also counts towards the next snapshot.
-    pub fn note_work(&mut self, took: Micros) {
-        self.applier.note_work(took);
+    pub fn add_apply_time(&mut self, took: Micros) {
+        self.applier.add_apply_time(took);
     }
 
     /// Notes that this node was too busy for turns until `now`.

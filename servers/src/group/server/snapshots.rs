@@ -7,7 +7,7 @@ use super::Server;
 use crate::group::api::{Snapshot, SnapshotError};
 use crate::group::apply::disk_machine::OnDisk;
 use crate::group::background::BackgroundTask;
-use crate::group::snapshots::{Replicated, meta_at_applied_index};
+use crate::group::snapshots::{ReplicatedState, meta_at_applied_index};
 use crate::machine::{Chunks, StateMachine};
 use crate::storage::format::snapshot;
 use crate::storage::snapshot_files::{InstalledSnapshot, Stored, Whole};
@@ -17,12 +17,12 @@ const RETRY_WITH_SPACE: Micros = Micros(5_000_000);
 
 impl<M: StateMachine> Server<M> {
     /// Returns an empty state machine and sessions, into which a snapshot can be restored.
-    pub fn fresh(&self) -> Replicated<M> {
+    pub fn empty_state(&self) -> ReplicatedState<M> {
         (self.applier.machine().fresh(), self.applier.sessions().fresh())
     }
 
     /// Accepts the result of `BackgroundTask::Restore`. `BackgroundEvent::Restored` must follow.
-    pub fn restored(&mut self, meta: SnapshotMeta, restored: Replicated<M>) {
+    pub fn set_restored_state(&mut self, meta: SnapshotMeta, restored: ReplicatedState<M>) {
         self.outbox.tasks.extend(self.snapshots.receiving.keep_restored(Some((meta, restored))));
     }
 
@@ -33,7 +33,7 @@ impl<M: StateMachine> Server<M> {
 
     /// Requests a snapshot of what is applied now, unless there is one. Returns the index that it
     /// will cover at least, or `None` if nothing was applied yet, as at a witness.
-    pub fn want_snapshot(&mut self) -> Option<LogIndex> {
+    pub fn request_snapshot(&mut self) -> Option<LogIndex> {
         if self.replica().is_witness() {
             return None;
         }
@@ -50,12 +50,12 @@ impl<M: StateMachine> Server<M> {
     /// Retries a snapshot that ran out of disk space, which clears the warning about it.
     pub(crate) fn on_enough_space(&mut self) {
         if self.snapshots.local.disk_full_at().is_some_and(|at| self.now >= at + RETRY_WITH_SPACE) {
-            self.want_snapshot();
+            self.request_snapshot();
         }
     }
 
     pub(crate) fn next_snapshot_size(&self) -> u64 {
-        self.snapshots.local.estimate_next_size(self.applier.logged())
+        self.snapshots.local.estimate_next_size(self.applier.bytes_since_snapshot())
     }
 
     /// Returns whether the state machine holds exactly the entries that count as applied.
@@ -101,7 +101,7 @@ impl<M: StateMachine> Server<M> {
     pub(super) fn remove_obsolete(&mut self) {
         let is_pinned = self.replica().retains_compactable_entries_on_disk()
             && self.replica().disk_space() == Space::Enough;
-        let is_sent = |position| self.snapshots.sending.sends(position);
+        let is_sent = |position| self.snapshots.sending.is_sending(position);
         self.outbox.tasks.extend(self.snapshots.obsolete_files.release(is_pinned, is_sent));
         let reached =
             if self.applier.is_halted() { self.applied() } else { self.replica().commit_index() };
@@ -152,7 +152,7 @@ impl<M: StateMachine> Server<M> {
         {
             u64::MAX
         } else {
-            self.snapshots.local.write_pacing_target_bytes(self.applier.logged())
+            self.snapshots.local.write_pacing_target_bytes(self.applier.bytes_since_snapshot())
         }
     }
 
@@ -165,7 +165,7 @@ impl<M: StateMachine> Server<M> {
 
     /// Begins and continues the transfers to followers.
     fn advance_sending(&mut self) {
-        let failed = self.snapshots.sending.give_up(self.now, self.raft.state());
+        let failed = self.snapshots.sending.drop_stale_transfers(self.now, self.raft.state());
         failed.into_iter().for_each(|failed| self.step(failed));
         if self.withholds_snapshots() {
             self.snapshots.sending.abort().into_iter().for_each(|failed| self.step(failed));
@@ -233,7 +233,7 @@ impl<M: StateMachine> Server<M> {
         }
         self.outbox.tasks.extend(self.snapshots.receiving.keep_file(Some(whole)));
         if self.replica().is_witness() {
-            self.restored(meta, self.fresh());
+            self.set_restored_state(meta, self.empty_state());
             return self.on_restored();
         }
         self.step(Input::SnapshotPart { from, term, meta: meta.clone(), complete: true });

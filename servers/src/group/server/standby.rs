@@ -28,7 +28,8 @@ impl<M: StateMachine> Server<M> {
             let is_complete = lacked > replica.log().last().index;
             let time = if is_complete { Some(now) } else { replica.log().time_at(lacked) };
             let since = lacks_since.entry(*node).or_insert_with(|| {
-                let silence = self.peers.heard(*node).map_or(0, |heard| (self.now - heard).0);
+                let silence =
+                    self.peers.last_heard_at(*node).map_or(0, |heard| (self.now - heard).0);
                 LogTime(now.0.saturating_sub(silence))
             });
             *since = time.unwrap_or_default().max(*since);

@@ -121,10 +121,10 @@ impl<M: StateMachine> Server<M> {
         let peer_status = |id: NodeId| PeerStatus {
             id,
             matched: state.match_index(id),
-            heard_ago: self.peers.heard(id).map(|heard| (self.now - heard).0),
+            heard_ago: self.peers.last_heard_at(id).map(|heard| (self.now - heard).0),
             level: state.max_supported_level(id),
-            boot: self.peers.incarnation(id).max(self.health.handshake.remembered(id)),
-            frames: self.peers.frames(id),
+            boot: self.peers.incarnation(id).max(self.health.handshake.known_incarnation(id)),
+            frames: self.peers.frame_count(id),
             replicates: self.is_healthy(id),
             clock_ahead: state.wall_clock_offset_micros(id),
             snapshot: self.snapshots.sending.progress(id),
@@ -168,7 +168,7 @@ impl<M: StateMachine> Server<M> {
         let uncommitted = self.state().uncommitted_or_unsynced_bytes().unwrap_or(0);
         Usage {
             since_snapshot: Filled {
-                used: self.applier.logged(),
+                used: self.applier.bytes_since_snapshot(),
                 limit: self.snapshots.local.threshold_bytes(),
             },
             log: filled(
@@ -192,7 +192,7 @@ impl<M: StateMachine> Server<M> {
 
     /// Counts the requests, forwarded batches and replies that are queued in the server.
     pub fn queue_lengths(&self) -> QueueLengths {
-        let (requests, request_bytes) = self.requests.pending.load();
+        let (requests, request_bytes) = self.requests.pending.recount();
         let (proposals, reads) = self.applier.waiting();
         let (reads_awaiting_no_op, forwarded_batches) =
             (self.requests.no_ops.held().len(), self.requests.forwarded.count());

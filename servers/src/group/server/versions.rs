@@ -61,7 +61,7 @@ impl<M: StateMachine> Server<M> {
         if (self.settings.version <= applied && !is_first)
             || self.state().role() != Role::Leader
             || self.now < self.admin.next_version_proposal
-            || (self.records_outcomes() && !self.decides())
+            || (self.records_outcomes() && !self.decides_outcomes())
             || (is_first && self.applied() < self.replica().log().last().index)
         {
             return;
@@ -97,7 +97,7 @@ impl<M: StateMachine> Server<M> {
             info!("version {version} of the application is in force");
         }
         if has_risen || is_first {
-            self.want_snapshot();
+            self.request_snapshot();
         }
     }
 

@@ -21,7 +21,7 @@ impl<M: StateMachine> Server<M> {
             let observations = PeerObservations {
                 cannot_lead: voters().filter(|voter| self.reports_wrong_data(*voter)).collect(),
                 running_but_unreachable: voters().filter(|voter| self.is_cut_off(*voter)).collect(),
-                receiving_snapshot: self.snapshots.sending.advancing(replica.membership()),
+                receiving_snapshot: self.snapshots.sending.advancing_voter(replica.membership()),
                 is_data_disputed: self.is_disputed(),
             };
             self.health.next_observation = self.now + replica.config.heartbeat;
@@ -40,9 +40,9 @@ impl<M: StateMachine> Server<M> {
     pub(super) fn is_cut_off(&self, voter: NodeId) -> bool {
         let replica = self.replica();
         let led_since = self.health.led_since.unwrap_or(self.now);
-        let last_answer = self.peers.answered(voter).unwrap_or_default().max(led_since);
+        let last_answer = self.peers.last_answered_at(voter).unwrap_or_default().max(led_since);
         let silent_from = last_answer + replica.config.election;
-        if self.peers.heard(voter) > Some(silent_from) && self.hears(voter, REPORT_GAP) {
+        if self.peers.last_heard_at(voter) > Some(silent_from) && self.hears(voter, REPORT_GAP) {
             return true;
         }
         // A report lists the voters that its sender has heard within this time. So it can list a

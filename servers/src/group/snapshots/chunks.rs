@@ -14,7 +14,7 @@ use crate::storage::format::snapshot::{Encoder, Reader};
 use crate::storage::{OpenError, WalError, format};
 
 /// The replicated state: the state machine and the clients' sessions.
-pub type Replicated<M> = (M, Sessions);
+pub type ReplicatedState<M> = (M, Sessions);
 
 /// Tag of a chunk of the state machine.
 const MACHINE: u8 = 1;
@@ -106,7 +106,9 @@ impl Chunks for TaggedChunks {
 }
 
 /// Returns a copy of state machine and sessions as they are now, as a snapshot holds them.
-pub fn all_chunks<M: StateMachine>((machine, sessions): &mut Replicated<M>) -> Box<dyn Chunks> {
+pub fn all_chunks<M: StateMachine>(
+    (machine, sessions): &mut ReplicatedState<M>,
+) -> Box<dyn Chunks> {
     Box::new(TaggedChunks::of(machine, sessions))
 }
 
@@ -154,9 +156,9 @@ pub fn machine_chunks(file: &[u8]) -> Option<Vec<&[u8]>> {
 /// not know, or if the machine fails.
 pub fn restore<M: StateMachine, D: Source>(
     reader: &mut Reader<D>,
-    replicated: &mut Replicated<M>,
+    replicated: &mut ReplicatedState<M>,
 ) -> Result<(), OpenError> {
-    catch(|| restore_by(reader, replicated, M::restore)).map_err(WalError::from)?
+    catch(|| restore_with(reader, replicated, M::restore)).map_err(WalError::from)?
 }
 
 /// Returns the version in force in a snapshot, without restoring its state machine.
@@ -174,9 +176,9 @@ pub fn of_machine(chunk: &[u8]) -> Option<&[u8]> {
 }
 
 /// Like [`restore`], with a function that gives the state machine its chunks.
-pub fn restore_by<M: StateMachine, D: Source>(
+pub fn restore_with<M: StateMachine, D: Source>(
     reader: &mut Reader<D>,
-    (machine, sessions): &mut Replicated<M>,
+    (machine, sessions): &mut ReplicatedState<M>,
     mut give: impl FnMut(&mut M, &[u8]) -> Result<(), Unreadable>,
 ) -> Result<(), OpenError> {
     machine.raise_level(reader.meta().level);

@@ -11,7 +11,7 @@ use super::{MAX_RETRY_DELAY, RETRY_DELAY};
 use crate::group::api::SnapshotError;
 use crate::group::background::BackgroundTask;
 use crate::os::log::{info, warn};
-use crate::storage::snapshot_files::{Taken, Whole};
+use crate::storage::snapshot_files::{SnapshotResult, Whole};
 
 /// Time for which an unused export stays, so that an interrupted transfer can resume.
 const LINGER: Micros = Micros(10_000_000);
@@ -66,7 +66,7 @@ impl Exports {
     }
 
     /// Asks for an export that covers `index`.
-    pub fn want(&mut self, index: LogIndex, now: Time) {
+    pub fn request(&mut self, index: LogIndex, now: Time) {
         match self.files.last_mut().filter(|it| it.whole.meta.position.index >= index) {
             Some(export) => export.used = now,
             None => self.wanted = Some(index),
@@ -109,20 +109,20 @@ impl Exports {
         self.begun = Some(now);
     }
 
-    pub fn on_taken(&mut self, taken: Taken, now: Time) {
+    pub fn on_taken(&mut self, taken: SnapshotResult, now: Time) {
         let took = now - self.begun.take().unwrap_or(now);
         let error = match taken {
-            Taken::Whole(whole) => {
+            SnapshotResult::Whole(whole) => {
                 info!("exported the database up to {}, {} bytes", whole.meta.position, whole.size);
                 self.wanted.take_if(|index| *index <= whole.meta.position.index);
                 (self.size, self.failure) = (whole.size, None);
                 return self.files.push(Export { whole, used: now, readers: Vec::new() });
             }
-            Taken::NoSpace { why } => {
+            SnapshotResult::NoSpace { why } => {
                 warn!("no space left for an export of the database: {why}");
                 SnapshotError::NoSpace
             }
-            Taken::Failed { why } => {
+            SnapshotResult::Failed { why } => {
                 warn!("discarded an export, since the state machine has failed: {why}");
                 SnapshotError::StateMachineFailed(self.failure.insert(why).clone())
             }

@@ -18,7 +18,7 @@ pub(super) struct IdleDetector {
 impl IdleDetector {
     /// Records how many bytes were logged since the last snapshot. Returns whether an idle period
     /// has just ended.
-    pub fn note(&mut self, now: Time, logged: u64, growth: u64) -> bool {
+    pub fn update(&mut self, now: Time, logged: u64, growth: u64) -> bool {
         let is_idle = logged.abs_diff(self.logged) <= growth / IDLE_GROWTH_DIVISOR;
         let is_over = now >= self.since + IDLE_PERIOD;
         if is_over || !is_idle {

@@ -4,14 +4,14 @@
 use messages::{LogIndex, NodeId, SnapshotMeta, SnapshotPart};
 use states::Input;
 
-use super::Replicated;
+use super::ReplicatedState;
 use crate::group::apply::disk_machine::OnDisk;
 use crate::group::background::BackgroundTask;
 use crate::machine::StateMachine;
 use crate::storage::snapshot_files::{Stored, Whole};
 
 /// What this node has of a leader's snapshot.
-pub(crate) struct Receiving<M> {
+pub(crate) struct SnapshotReceiver<M> {
     /// Parts that arrived in this turn, with their senders.
     parts: Vec<(NodeId, SnapshotPart)>,
     /// The last index of the snapshot that is partly on disk.
@@ -19,12 +19,12 @@ pub(crate) struct Receiving<M> {
     /// A snapshot that was received completely. It is being restored, or awaits a decision of the
     /// Raft core.
     received: Option<Whole>,
-    restored: Option<(SnapshotMeta, Replicated<M>)>,
+    restored: Option<(SnapshotMeta, ReplicatedState<M>)>,
 }
 
-impl<M: StateMachine> Receiving<M> {
-    pub fn new() -> Receiving<M> {
-        Receiving { parts: Vec::new(), begun: None, received: None, restored: None }
+impl<M: StateMachine> SnapshotReceiver<M> {
+    pub fn new() -> SnapshotReceiver<M> {
+        SnapshotReceiver { parts: Vec::new(), begun: None, received: None, restored: None }
     }
 
     /// Keeps a part until the end of the turn. Returns the input that asks whether it is wanted.
@@ -73,14 +73,14 @@ impl<M: StateMachine> Receiving<M> {
     /// Replaces the restored state. Returns the task that removes the previous state's database.
     pub fn keep_restored(
         &mut self,
-        restored: Option<(SnapshotMeta, Replicated<M>)>,
+        restored: Option<(SnapshotMeta, ReplicatedState<M>)>,
     ) -> Option<BackgroundTask> {
         let (_, (mut former, _)) = std::mem::replace(&mut self.restored, restored)?;
         OnDisk::of(&mut former)?.checkpoint.take().map(BackgroundTask::Discard)
     }
 
     /// Takes the state and the file of the snapshot that the Raft core installs.
-    pub fn install(&mut self, meta: &SnapshotMeta) -> (Replicated<M>, Whole) {
+    pub fn install(&mut self, meta: &SnapshotMeta) -> (ReplicatedState<M>, Whole) {
         let (_, restored) = self.restored.take().expect("a snapshot was restored");
         (restored, self.received.take_if(|whole| whole.meta == *meta).expect("it was received"))
     }

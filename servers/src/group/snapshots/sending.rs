@@ -27,7 +27,7 @@ const MAX_SILENT_PERIODS: u64 = 4;
 const VERIFIED_BYTES_PER_MICROSECOND: u64 = 32;
 
 /// The followers that need a snapshot, and their transfers.
-pub struct Sending {
+pub struct SnapshotSender {
     /// Followers whose transfers begin at the end of this turn.
     waiting: Vec<NodeId>,
     /// The transfers in progress. The one whose last part was read longest ago comes first.
@@ -67,11 +67,11 @@ struct Transfer {
     last: Time,
 }
 
-impl Sending {
+impl SnapshotSender {
     /// Creates the initial state, with no transfers.
-    pub fn new(settings: &ServerSettings, config: &Config) -> Sending {
+    pub fn new(settings: &ServerSettings, config: &Config) -> SnapshotSender {
         let part = settings.snapshot_part.max(1);
-        Sending {
+        SnapshotSender {
             waiting: Vec::new(),
             transfers: Vec::new(),
             repairs: BTreeSet::new(),
@@ -107,7 +107,7 @@ impl Sending {
     }
 
     /// Returns whether this snapshot is being sent.
-    pub fn sends(&self, position: LogPosition) -> bool {
+    pub fn is_sending(&self, position: LogPosition) -> bool {
         self.transfers.iter().any(|transfer| transfer.meta.position == position)
     }
 
@@ -118,7 +118,7 @@ impl Sending {
     }
 
     /// Returns a voter whose snapshot is getting through. A transfer that stalls ends by itself.
-    pub fn advancing(&self, members: &Membership) -> Option<NodeId> {
+    pub fn advancing_voter(&self, members: &Membership) -> Option<NodeId> {
         let advancing = self.transfers.iter().filter(|transfer| transfer.has_advanced);
         advancing.map(|transfer| transfer.to).filter(|to| members.is_voter(*to)).min()
     }
@@ -154,7 +154,7 @@ impl Sending {
 
     /// Forgets the followers that no longer need a snapshot, and fails the transfers that make no
     /// progress. Returns the inputs for the Raft core.
-    pub fn give_up(&mut self, now: Time, state: &State) -> Vec<Input> {
+    pub fn drop_stale_transfers(&mut self, now: Time, state: &State) -> Vec<Input> {
         self.waiting.retain(|peer| is_needed(&self.repairs, *peer, state));
         self.transfers.retain(|each| is_needed(&self.repairs, each.to, state));
         let given_up = self.transfers.extract_if(.., |each| now >= each.expires_at(self.silence));

@@ -15,30 +15,30 @@ const MIN_SLOTS: u64 = 5;
 
 /// A node's rank among the members, which determines its time slot.
 #[derive(Clone, Copy, Debug)]
-pub struct Seat {
+pub struct MemberRank {
     /// Number of members with a lower id.
     pub rank: u64,
     /// Number of all members.
     pub members: u64,
 }
 
-impl Seat {
+impl MemberRank {
     /// Returns the seat of this replica's node.
-    pub fn of(replica: &Replica) -> Seat {
+    pub fn of(replica: &Replica) -> MemberRank {
         let all = || replica.membership().all();
         let rank = all().filter(|node| *node < replica.id).count() as u64;
-        Seat { rank, members: all().count() as u64 }
+        MemberRank { rank, members: all().count() as u64 }
     }
 }
 
 /// Times this node's snapshots, and says when the next one may begin.
 #[derive(Debug, Default)]
-pub struct Turns {
+pub struct SnapshotTurns {
     begun: Option<Time>,
     last_duration: Micros,
 }
 
-impl Turns {
+impl SnapshotTurns {
     /// Notes that a snapshot begins.
     pub fn on_begun(&mut self, now: Time) {
         self.begun = Some(now);
@@ -51,7 +51,12 @@ impl Turns {
 
     /// Returns whether this is the first half of the node's slot, and the node has not used the
     /// slot yet.
-    pub fn may_begin(&self, now: Time, wall: WallTime, Seat { rank, members }: Seat) -> bool {
+    pub fn may_begin(
+        &self,
+        now: Time,
+        wall: WallTime,
+        MemberRank { rank, members }: MemberRank,
+    ) -> bool {
         let slot = (2 * self.last_duration.0).next_power_of_two().max(MIN_SLOT_MICROS);
         let slots = members.max(MIN_SLOTS);
         let has_rested = self.begun.is_none_or(|begun| (now - begun).0 >= (slots - 1) * slot);

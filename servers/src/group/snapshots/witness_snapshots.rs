@@ -34,10 +34,11 @@ impl CompactionPoints {
         let covered = replica.snapshot().map_or(LogIndex(0), |meta| meta.position.index);
         while self.points.pop_front_if(|(meta, _)| meta.position.index <= covered).is_some() {}
         let budget = replica.witness_budget().map_or(u64::MAX, |budget| budget.limit);
-        if applier.logged() >= self.max_distance.min(budget / MIN_POINTS_PER_BUDGET).max(1)
+        if applier.bytes_since_snapshot()
+            >= self.max_distance.min(budget / MIN_POINTS_PER_BUDGET).max(1)
             && let Some(meta) = meta_at_applied_index(replica.log(), applier)
         {
-            self.points.push_back((meta, applier.take_logged()));
+            self.points.push_back((meta, applier.take_bytes_since_snapshot()));
         }
     }
 
@@ -48,7 +49,7 @@ impl CompactionPoints {
             return replica.log().total_bytes() as u64;
         }
         let kept = self.points.iter().skip(self.released(replica).count());
-        kept.map(|(_, bytes)| bytes).sum::<u64>() + applier.logged()
+        kept.map(|(_, bytes)| bytes).sum::<u64>() + applier.bytes_since_snapshot()
     }
 
     /// Returns the compaction point for the next snapshot. Segments stay until two snapshots cover

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use messages::{ClusterId, Contact, LogPosition, NodeKind, Sites};
 
 use self::view::View;
-use super::{Marks, Plan, Request};
+use super::{Plan, Request, TakeoverState};
 
 /// Maximum number of plans that one command makes. A second one is needed if a log advances before
 /// its node has stopped.
@@ -97,7 +97,7 @@ pub struct Host {
     /// The position of the node's last log entry.
     pub last: LogPosition,
     /// The takeover state that is stored in the node's data directory.
-    pub marks: Marks,
+    pub takeover_state: TakeoverState,
     /// The members and their roles, according to the node's log.
     pub members: BTreeMap<String, Role>,
     /// The members' addresses. For an empty directory, the addresses of the listed hosts.
@@ -140,7 +140,7 @@ impl Host {
     }
 
     fn has_entries(&self) -> bool {
-        self.marks.has_entries(self.cluster, self.last.index)
+        self.takeover_state.has_entries(self.cluster, self.last.index)
     }
 
     fn has_log(&self) -> bool {
@@ -148,27 +148,29 @@ impl Host {
     }
 
     fn has_accepted(&self, plan: &Plan) -> bool {
-        self.marks.accepted(self.cluster).is_some_and(|accepted| accepted.to == plan.to)
+        self.takeover_state
+            .accepted_plan(self.cluster)
+            .is_some_and(|accepted| accepted.to == plan.to)
     }
 
     fn is_moving(&self) -> bool {
         match self.is_empty {
-            true => self.marks.succession.as_ref().is_some_and(|it| it.is_under_way()),
-            false => self.marks.is_moving(self.cluster),
+            true => self.takeover_state.succession.as_ref().is_some_and(|it| it.is_under_way()),
+            false => self.takeover_state.is_moving(self.cluster),
         }
     }
 
     fn is_stopped(&self) -> bool {
-        self.marks.stop_of(self.cluster).is_some()
+        self.takeover_state.stop_of(self.cluster).is_some()
     }
 
     fn stopped_for(&self) -> Option<ClusterId> {
-        self.marks.successor_of(self.cluster)
+        self.takeover_state.successor_of(self.cluster)
     }
 
     /// Returns the cluster that the node has left, if it can return there.
     fn came_from(&self) -> Option<ClusterId> {
-        self.marks.succession.as_ref().filter(|it| it.left_at.is_some()).map(|it| it.from)
+        self.takeover_state.succession.as_ref().filter(|it| it.left_at.is_some()).map(|it| it.from)
     }
 }
 
@@ -177,7 +179,7 @@ impl Host {
 pub enum Step {
     /// Send these requests to the named nodes, in order, and stop at the first that fails.
     Order(Vec<(String, Request)>),
-    /// Replay the files of the named nodes, and [provide](Command::provide) the result.
+    /// Replay the files of the named nodes, and [provide](Command::set_source) the result.
     Read(Vec<String>),
     /// Send the state of this plan to the named nodes, which verify it.
     Upload(Box<Plan>, Vec<String>),
@@ -221,7 +223,7 @@ impl Command {
         let first = hosts.iter().find(|host| replaces_all || !host.is_empty);
         let first = first.ok_or("no node that answers has any data; see docs/disasters.md")?;
         let known = hosts.iter().flat_map(|host| {
-            let planned = host.marks.plan.iter().flat_map(|plan| &plan.sites);
+            let planned = host.takeover_state.plan.iter().flat_map(|plan| &plan.sites);
             let sites = planned.chain(&host.sites).flatten();
             host.members.keys().chain(&host.listed).chain(sites)
         });
@@ -233,7 +235,7 @@ impl Command {
             ));
         }
         let (at, requested_nodes) = (first.name().to_owned(), BTreeSet::new());
-        let planned = hosts.iter().filter_map(|host| Some(host.marks.plan.as_ref()?.to));
+        let planned = hosts.iter().filter_map(|host| Some(host.takeover_state.plan.as_ref()?.to));
         let found = planned.chain(hosts.iter().map(|host| host.cluster));
         let successors = found.filter(|_| goal != Goal::Force && !replaces_all).collect();
         let (cluster, planned, source) = (first.cluster, None, None);
@@ -264,7 +266,7 @@ impl Command {
     }
 
     /// Sets the state for a restore, or the result of [`Step::Read`].
-    pub fn provide(&mut self, source: Source) {
+    pub fn set_source(&mut self, source: Source) {
         self.source = Some(source);
     }
 
@@ -313,7 +315,9 @@ impl Command {
     /// cluster, until its current cluster has standbys or is given up in turn.
     fn old_cluster(&self, first: &Host, hosts: &[Host]) -> ClusterId {
         let own = first.cluster;
-        let Some(earlier) = first.marks.succession.as_ref().map(|it| it.from) else { return own };
+        let Some(earlier) = first.takeover_state.succession.as_ref().map(|it| it.from) else {
+            return own;
+        };
         if !first.has_entries() && first.came_from().is_some() {
             return earlier;
         }

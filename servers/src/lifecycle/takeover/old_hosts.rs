@@ -2,7 +2,7 @@
 //! stopped. An old node asks only its own members, so it would never find a successor at new
 //! addresses.
 
-use super::Marks;
+use super::TakeoverState;
 use crate::lifecycle::probe_round::ProbeRound;
 use crate::lifecycle::{Action, Context, HostAnswer, Report};
 
@@ -10,7 +10,7 @@ impl Context {
     /// Adds the old hosts to the round. Without credentials, a stranger could answer there.
     pub(in crate::lifecycle) fn ask_old_hosts(&mut self) {
         if self.settings.has_credentials() {
-            for address in self.settings.marks.old_hosts.clone() {
+            for address in self.settings.takeover_state.old_hosts.clone() {
                 self.ask(address);
             }
         }
@@ -23,14 +23,18 @@ impl Context {
         own: &Report,
         round: &ProbeRound,
     ) -> bool {
-        let marks = &self.settings.marks;
+        let takeover_state = &self.settings.takeover_state;
         let may_serve = |its: &Report| {
             own.superseded.contains(&its.cluster)
                 && !its.takeover.is_superseded
                 && !its.takeover.abandoned.contains(&own.cluster)
         };
-        let (mut old_hosts, mut is_any_serving) = (marks.old_hosts.clone(), false);
-        for address in marks.old_hosts.iter().filter(|_| marks.stop_of(own.cluster).is_none()) {
+        let (mut old_hosts, mut is_any_serving) = (takeover_state.old_hosts.clone(), false);
+        for address in takeover_state
+            .old_hosts
+            .iter()
+            .filter(|_| takeover_state.stop_of(own.cluster).is_none())
+        {
             match round.answer(address) {
                 Some(HostAnswer::Report(its)) if may_serve(its) => {
                     let (cluster, successor) = (its.cluster, own.cluster);
@@ -47,7 +51,10 @@ impl Context {
             }
         }
         old_hosts.retain(|address| own.members.iter().all(|member| member.client != *address));
-        self.set_marks(Marks { old_hosts, ..self.settings.marks.clone() });
+        self.set_takeover_state(TakeoverState {
+            old_hosts,
+            ..self.settings.takeover_state.clone()
+        });
         is_any_serving
     }
 }

@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 
 use messages::{ClusterId, LogIndex};
 
-use super::{Marks, Stop, Summary};
+use super::{Stop, Summary, TakeoverState};
 
 /// The facts about a running node that decide which of two clusters keeps serving.
 #[derive(Clone, Copy, Debug)]
-pub struct Neighbour<'a> {
+pub struct RunningNodeFacts<'a> {
     /// The node's cluster.
     pub cluster: ClusterId,
     /// The clusters that the node's cluster has replaced.
@@ -20,11 +20,11 @@ pub struct Neighbour<'a> {
     /// Whether the node knows a leader. For the deciding node, also requires that it has begun to
     /// serve.
     pub has_leader: bool,
-    /// The summary of the node's marks.
+    /// The summary of the node's takeover state.
     pub summary: &'a Summary,
 }
 
-impl Marks {
+impl TakeoverState {
     /// Returns the summary that a node of `cluster`, whose log ends at `last`, reports to others.
     pub fn summary(&self, cluster: ClusterId, last: LogIndex) -> Summary {
         Summary {
@@ -40,14 +40,14 @@ impl Marks {
         }
     }
 
-    /// Returns the marks after learning from other nodes of the same cluster. So a node that was
-    /// down or has lost its disk follows an operator's `--cancel` or `--resume` too, and one that
-    /// cannot reach a successor stops as well.
+    /// Returns the takeover state after learning from other nodes of the same cluster. So a node
+    /// that was down or has lost its disk follows an operator's `--cancel` or `--resume` too, and
+    /// one that cannot reach a successor stops as well.
     pub fn after_peers<'a>(
         &self,
         cluster: ClusterId,
         peers: impl IntoIterator<Item = &'a Summary>,
-    ) -> Marks {
+    ) -> TakeoverState {
         let mut next = self.clone();
         let mut successors = BTreeSet::new();
         for peer in peers {
@@ -55,7 +55,8 @@ impl Marks {
             next.abandoned.extend(peer.abandoned.iter().map(|other| (cluster, *other)));
         }
         let abandoned = BTreeSet::from_iter(next.abandoned_for(cluster));
-        let was_cancelled = self.accepted(cluster).is_some_and(|it| abandoned.contains(&it.to));
+        let was_cancelled =
+            self.accepted_plan(cluster).is_some_and(|it| abandoned.contains(&it.to));
         if was_cancelled {
             next.withdraw(cluster);
         }
@@ -63,7 +64,7 @@ impl Marks {
             && !stop.is_for_rival
             && stop.successor.map_or(was_cancelled, |it| abandoned.contains(&it))
         {
-            next.stop = next.accepted(cluster).map(|_| Stop { successor: None, ..stop });
+            next.stop = next.accepted_plan(cluster).map(|_| Stop { successor: None, ..stop });
         }
         if next.successor_of(cluster).is_none()
             && let Some(successor) = successors.difference(&abandoned).next()
@@ -73,8 +74,8 @@ impl Marks {
         next
     }
 
-    /// Returns the marks after a probe round in which the `others` have answered.
-    pub fn after_round(&self, own: Neighbour, others: &[Neighbour]) -> Marks {
+    /// Returns the takeover state after a probe round in which the `others` have answered.
+    pub fn after_round(&self, own: RunningNodeFacts, others: &[RunningNodeFacts]) -> TakeoverState {
         let cluster = own.cluster;
         let peers = others.iter().filter(|other| other.cluster == cluster);
         let mut next = self.after_peers(cluster, peers.map(|peer| peer.summary));
@@ -86,8 +87,9 @@ impl Marks {
         next
     }
 
-    /// Returns the marks after a host has proved that `successor` has superseded the node's cluster.
-    pub fn after_proof(&self, cluster: ClusterId, successor: ClusterId) -> Marks {
+    /// Returns the takeover state after a host has proved that `successor` has superseded the
+    /// node's cluster.
+    pub fn after_proof(&self, cluster: ClusterId, successor: ClusterId) -> TakeoverState {
         let mut next = self.clone();
         if self.successor_of(cluster).is_none()
             && self.abandoned_for(cluster).all(|it| it != successor)
@@ -98,7 +100,7 @@ impl Marks {
     }
 
     /// Returns the stop to record if this node must yield to the cluster of `other`.
-    fn stop_for(&self, own: Neighbour, other: Neighbour) -> Option<Stop> {
+    fn stop_for(&self, own: RunningNodeFacts, other: RunningNodeFacts) -> Option<Stop> {
         let (cluster, its) = (own.cluster, other.summary);
         if other.cluster == cluster || its.is_tentative || its.is_superseded {
             return None;

@@ -24,7 +24,7 @@ pub struct RoundTrips {
 
 impl RoundTrips {
     /// Returns these round trips and `others` together.
-    pub fn and(self, others: RoundTrips) -> RoundTrips {
+    pub fn merged_with(self, others: RoundTrips) -> RoundTrips {
         RoundTrips { count: self.count + others.count, least: self.least.min(others.least) }
     }
 }
@@ -63,7 +63,7 @@ impl Stopwatch {
         let (request, sent) = self.timed.take_if(|(request, _)| *request <= answered)?;
         let least = (request == answered).then(|| now() - sent)?;
         let new = RoundTrips { count: 1, least };
-        self.measured = Some(self.measured.map_or(new, |earlier| earlier.and(new)));
+        self.measured = Some(self.measured.map_or(new, |earlier| earlier.merged_with(new)));
         matches!(message, Message::HeartbeatReply(_)).then_some(least)
     }
 }

@@ -12,7 +12,7 @@ const MAX_PENDING: usize = 1024;
 
 /// The durations since the node started.
 #[derive(Clone, Debug, Default)]
-pub struct Stages {
+pub struct StageDurations {
     /// From the arrival of a batch to the turn that takes it.
     pub queue: Histogram,
     /// Writing and syncing the log.
@@ -25,10 +25,10 @@ pub struct Stages {
     pub busy: u64,
 }
 
-impl Stages {
+impl StageDurations {
     /// Returns the histograms with their names.
     pub fn named(&self) -> [(&'static str, &Histogram); 4] {
-        let Stages { queue, sync, replication, apply, .. } = self;
+        let StageDurations { queue, sync, replication, apply, .. } = self;
         [("queue", queue), ("sync", sync), ("replication", replication), ("apply", apply)]
     }
 }
@@ -46,7 +46,7 @@ impl Uncommitted {
 
     pub fn on_committed(&mut self, commit: LogIndex, now: Time, times: &mut Histogram) {
         while let Some((_, appended)) = self.0.pop_front_if(|(last, _)| *last <= commit) {
-            times.note(now - appended);
+            times.record(now - appended);
         }
     }
 }

@@ -3,7 +3,7 @@
 use messages::{AppendOutcome, Message, NodeId, RecoveringReply, Term};
 use states::{Decision, Refusal, Time};
 
-use super::Stand;
+use super::RaftSummary;
 use crate::os::clock::now;
 
 /// Something that a node has done or learnt.
@@ -20,7 +20,7 @@ pub struct Step {
     /// The term of the message.
     pub term: Option<Term>,
     /// The node's Raft state after the turn, unless the step was an input of that turn.
-    pub stand: Option<Stand>,
+    pub stand: Option<RaftSummary>,
 }
 
 impl Step {

@@ -11,13 +11,13 @@ use states::{Decision, Micros, Role, Space, Time};
 use super::follower_lag::FollowerLag;
 use super::log_suppression::Finding;
 use super::{
-    Facts, ProblemSigns, disk_space, health, network_latency, overload, replication, sync_latency,
-    witness,
+    PollInputs, ProblemSigns, disk_space, health, network_latency, overload, replication,
+    sync_latency, witness,
 };
 use crate::group::api::{PeerStatus, Status, WrongClock};
 use crate::group::health::verdict::{Obstacle, Verdict};
 use crate::peers::gate::Refusal;
-use crate::peers::registry::Directory;
+use crate::peers::registry::PeerRegistry;
 use crate::transport::LinkFailure;
 
 /// Delay before a certain problem is logged, so that it is seen more than once.
@@ -36,18 +36,18 @@ pub(super) const LONG_CLEAR_DELAY: Micros = Micros(10_000_000);
 pub(super) struct View<'a> {
     pub now: Time,
     pub status: &'a Status,
-    pub facts: &'a Facts,
+    pub facts: &'a PollInputs,
     /// The verdict on the cluster, if this node leads it.
     pub verdict: Option<&'a Verdict>,
     /// Time without a message after which a node counts as silent.
     pub silence: Micros,
     /// Peers that were heard at the previous poll.
     pub heard_before: &'a BTreeSet<NodeId>,
-    pub directory: &'a Directory,
+    pub directory: &'a PeerRegistry,
     pub follower_lag: &'a FollowerLag,
     pub signs: &'a ProblemSigns,
     pub slow_syncs: &'a sync_latency::SlowSyncs,
-    pub consumption: &'a witness::Consumption,
+    pub consumption: &'a witness::BudgetUsage,
     /// Time that the writer thread has spent in its current loop iteration.
     pub disk_busy_for: Micros,
     /// Whether the log ends where it did at the previous poll.
@@ -65,31 +65,31 @@ const CHECKS: [Check; 29] = [
     moved,
     no_leader,
     restless,
-    network_latency::distant,
+    network_latency::check_round_trip,
     own_disk,
-    disk_space::own,
-    sync_latency::slow,
+    disk_space::check_local_disk,
+    sync_latency::check_slow_syncs,
     silent,
     unreached,
-    overload::writes_wait,
-    replication::behind,
-    replication::entries_lost,
-    replication::requests_lost,
-    replication::upgrade_waits,
-    replication::level_too_low,
+    overload::check_overload,
+    replication::check_lagging_followers,
+    replication::check_lost_entries,
+    replication::check_lost_requests,
+    replication::check_blocked_upgrade,
+    replication::check_level_too_low,
     recovering,
     lacking,
     refused,
     wrong_clocks,
     health::wrong_data_or_damaged_log,
-    health::disputed,
-    health::undecided,
-    health::machine,
-    health::other_results,
-    witness::budget,
-    witness::abandoned,
-    witness::misplaced,
-    witness::small_disk,
+    health::check_disputed,
+    health::check_undecided,
+    health::check_machine,
+    health::check_differing_results,
+    witness::check_budget,
+    witness::check_abandoned_nodes,
+    witness::check_placement,
+    witness::check_disk_size,
 ];
 
 /// Returns the findings of all checks. Of several nodes that are not members, only one is reported
@@ -121,22 +121,22 @@ impl View<'_> {
         self.status.peers.iter().filter(move |peer| self.is_heard(peer) == heard)
     }
 
-    pub fn node(&self, id: NodeId) -> String {
-        self.directory.node(id)
+    pub fn node_name(&self, id: NodeId) -> String {
+        self.directory.display_name(id)
     }
 
     /// Returns the reason why a peer cannot be reached, if that is known.
-    pub fn unreachable(&self, id: NodeId) -> Option<String> {
+    pub fn why_unreachable(&self, id: NodeId) -> Option<String> {
         match self.facts.peers.get(&id)?.unreachable.as_ref()? {
             LinkFailure::AnotherNode { address, node } => {
-                Some(format!("{} answers at {address}", self.node(*node)))
+                Some(format!("{} answers at {address}", self.node_name(*node)))
             }
             warning => Some(warning.to_string()),
         }
     }
 
     /// Returns what the problem means for the cluster, as far as this node knows.
-    pub fn survives(&self) -> String {
+    pub fn describe_fault_tolerance(&self) -> String {
         let Some(verdict) = self.verdict else { return String::new() };
         match (verdict.obstacle, verdict.survives) {
             (Some(Obstacle::NoMajority), _) => {
@@ -215,8 +215,8 @@ fn no_leader(view: &View<'_>) -> Vec<Finding> {
     let mut reasons = 0;
     for peer in &view.status.peers {
         let silent = (!view.is_heard(peer)).then(|| "silent".to_owned());
-        if let Some(reason) = view.unreachable(peer.id).or(silent) {
-            why += &format!("; {}: {reason}", view.node(peer.id));
+        if let Some(reason) = view.why_unreachable(peer.id).or(silent) {
+            why += &format!("; {}: {reason}", view.node_name(peer.id));
             reasons += 1;
         }
     }
@@ -258,7 +258,7 @@ fn own_disk(view: &View<'_>) -> Vec<Finding> {
     vec![Finding {
         since: Some(Time(view.now.0.saturating_sub(view.disk_busy_for.0))),
         what: "this node's disk has not finished a write".to_owned(),
-        why: format!("it is hung or very slow{}", view.survives()),
+        why: format!("it is hung or very slow{}", view.describe_fault_tolerance()),
         over: "this node's disk is completing writes again".to_owned(),
         ..Finding::new("disk-hangs", None, MEDIUM_DELAY)
     }]
@@ -270,15 +270,15 @@ fn silent(view: &View<'_>) -> Vec<Finding> {
         return Vec::new();
     }
     let finding = |peer: &PeerStatus| {
-        let node = view.node(peer.id);
+        let node = view.node_name(peer.id);
         let unknown = "no messages are arriving from it: the node or the network has stalled, or \
              its configuration has a wrong address";
-        let reason = view.unreachable(peer.id).unwrap_or_else(|| unknown.to_owned());
+        let reason = view.why_unreachable(peer.id).unwrap_or_else(|| unknown.to_owned());
         Finding {
             since: peer.heard_ago.map(|ago| Time(view.now.0.saturating_sub(ago))),
             led_term: view.led_term(),
             what: format!("{node} has been silent"),
-            why: reason + &view.survives(),
+            why: reason + &view.describe_fault_tolerance(),
             over: format!("{node} is responding again"),
             ..Finding::new("silent", Some(peer.id), MEDIUM_DELAY)
         }
@@ -292,12 +292,12 @@ fn unreached(view: &View<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
     for peer in &view.status.peers {
         let told_otherwise = view.led_term().is_some() && !view.is_heard(peer);
-        if let Some(why) = view.unreachable(peer.id) {
-            let node = view.node(peer.id);
+        if let Some(why) = view.why_unreachable(peer.id) {
+            let node = view.node_name(peer.id);
             findings.push(Finding {
                 is_superseded: view.status.leader.is_none() || told_otherwise,
                 what: format!("{node} has been unreachable"),
-                why: why + &view.survives(),
+                why: why + &view.describe_fault_tolerance(),
                 over: format!("{node} is reachable again"),
                 ..Finding::new("unreached", Some(peer.id), MEDIUM_DELAY)
             });
@@ -309,14 +309,14 @@ fn unreached(view: &View<'_>) -> Vec<Finding> {
 /// Finds followers whose logs end before what they had acknowledged.
 fn recovering(view: &View<'_>) -> Vec<Finding> {
     let finding = |(id, end): (&NodeId, &messages::LogPosition)| {
-        let node = view.node(*id);
+        let node = view.node_name(*id);
         Finding {
             led_term: view.led_term(),
             what: format!("{node} has been missing acknowledged entries"),
             why: format!(
                 "its data directory is out of date, and its log ends at {end}: an old copy was \
                  restored; it does not count towards a majority{}",
-                view.survives()
+                view.describe_fault_tolerance()
             ),
             over: format!("{node} has all acknowledged entries again"),
             ..Finding::new("older-folder", Some(*id), SHORT_DELAY)
@@ -336,7 +336,7 @@ fn lacking(view: &View<'_>) -> Vec<Finding> {
     else {
         return impossible(view);
     };
-    let (node, end) = (view.node(leader), view.status.last);
+    let (node, end) = (view.node_name(leader), view.status.last);
     vec![Finding {
         what: format!("this node has been missing entries that it acknowledged to {node}"),
         why: format!(
@@ -350,7 +350,7 @@ fn lacking(view: &View<'_>) -> Vec<Finding> {
 
 fn impossible(view: &View<'_>) -> Vec<Finding> {
     let finding = |(from, why): (&NodeId, &&str)| {
-        let node = view.node(*from);
+        let node = view.node_name(*from);
         if *why == Decision::TWO_PASTS {
             return Finding {
                 what: format!("{node} has been missing acknowledged writes that this node has"),
@@ -383,7 +383,7 @@ fn wrong_clocks(view: &View<'_>) -> Vec<Finding> {
         let whose = if is_own {
             "this node's clock".to_owned()
         } else {
-            format!("the clock of {}", view.node(wrong.node))
+            format!("the clock of {}", view.node_name(wrong.node))
         };
         let side = if wrong.ahead { "ahead of" } else { "behind" };
         let by = Duration::from_micros(wrong.by);
@@ -428,8 +428,11 @@ fn refusal_finding(view: &View<'_>, refusal: Refusal) -> Finding {
         Refusal::Body(from) => (
             "newer-program",
             Some(from),
-            format!("{} has sent messages that this node cannot decode", view.node(from)),
-            format!("it runs a newer version: upgrade this node{}", view.survives()),
+            format!("{} has sent messages that this node cannot decode", view.node_name(from)),
+            format!(
+                "it runs a newer version: upgrade this node{}",
+                view.describe_fault_tolerance()
+            ),
         ),
         Refusal::OtherCluster(cluster) => (
             "other-cluster",
@@ -444,11 +447,11 @@ fn refusal_finding(view: &View<'_>, refusal: Refusal) -> Finding {
         Refusal::OtherReceiver { from, to } if from == view.status.id => (
             "own-address",
             Some(to),
-            format!("this node has been connecting to itself instead of {}", view.node(to)),
+            format!("this node has been connecting to itself instead of {}", view.node_name(to)),
             "its configuration gives that node this node's address".to_owned(),
         ),
         Refusal::OtherReceiver { from, to } => {
-            let (from_name, to_name) = (view.node(from), view.node(to));
+            let (from_name, to_name) = (view.node_name(from), view.node_name(to));
             let what = format!("{from_name} has sent this node messages meant for {to_name}");
             let why =
                 format!("in the configuration of {from_name} that address points to this node");
@@ -463,17 +466,17 @@ fn refusal_finding(view: &View<'_>, refusal: Refusal) -> Finding {
         Refusal::OlderIncarnation(from) if runs_newer(view, from) => (
             "older-run",
             Some(from),
-            format!("two processes have run as {}", view.node(from)),
+            format!("two processes have run as {}", view.node_name(from)),
             format!("{copy_elsewhere}; messages from the older process are rejected"),
         ),
         Refusal::OlderIncarnation(from) => (
             "older-run",
             Some(from),
-            format!("messages from {} have been rejected", view.node(from)),
+            format!("messages from {} have been rejected", view.node_name(from)),
             format!(
                 "a later incarnation of it is known: its data directory is out of date, because \
                  an old copy was restored{}",
-                view.survives()
+                view.describe_fault_tolerance()
             ),
         ),
         Refusal::TooManySenders => (
@@ -484,7 +487,7 @@ fn refusal_finding(view: &View<'_>, refusal: Refusal) -> Finding {
         ),
     };
     let over = match about {
-        Some(about) => format!("messages from {} are accepted again", view.node(about)),
+        Some(about) => format!("messages from {} are accepted again", view.node_name(about)),
         None => "such messages are no longer arriving".to_owned(),
     };
     Finding { calm: LONG_CLEAR_DELAY, what, why, over, ..Finding::new(kind, about, SHORT_DELAY) }

@@ -10,7 +10,7 @@ pub const DISK_FULL: &str = "disk-full";
 /// With fewer free inodes a node warns, unless they are over a tenth of all.
 const FEW_INODES: u64 = 1_000;
 
-pub(super) fn own(view: &View<'_>) -> Vec<Finding> {
+pub(super) fn check_local_disk(view: &View<'_>) -> Vec<Finding> {
     let usage = view.facts.disk_usage;
     let inodes = usage.volume.and_then(|volume| volume.inodes);
     let few_inodes = inodes.filter(|it| it.available <= FEW_INODES.min(it.total / 10)).map(|it| {

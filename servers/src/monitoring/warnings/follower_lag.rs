@@ -39,7 +39,7 @@ struct Progress {
 impl FollowerLag {
     /// Updates the state of all nodes. `is_blocked` returns whether a node cannot accept entries at
     /// present.
-    pub fn look(&mut self, now: Time, status: &Status, is_blocked: impl Fn(&NodeId) -> bool) {
+    pub fn update(&mut self, now: Time, status: &Status, is_blocked: impl Fn(&NodeId) -> bool) {
         if status.role != Role::Leader {
             *self = FollowerLag::default();
             return;

@@ -31,7 +31,8 @@ const DIFFERENCE_DELAY: Micros = Micros(2_000_000);
 pub(super) fn wrong_data_or_damaged_log(view: &View<'_>) -> Vec<Finding> {
     let finding = |(node, condition): (&NodeId, &DataCondition)| {
         let about = Some(*node).filter(|node| *node != view.status.id);
-        let who = about.map_or_else(|| "this node".to_owned(), |node| view.directory.node(node));
+        let who =
+            about.map_or_else(|| "this node".to_owned(), |node| view.directory.display_name(node));
         let (kind, what, why) = match condition {
             _ if about.is_none() && view.facts.integrity == Integrity::Suspect => {
                 ("suspect-data", "different data than a majority", SUSPECT)
@@ -64,7 +65,7 @@ pub(super) fn wrong_data_or_damaged_log(view: &View<'_>) -> Vec<Finding> {
 }
 
 /// Finds that this node serves nobody because its data is disputed.
-pub(super) fn disputed(view: &View<'_>) -> Vec<Finding> {
+pub(super) fn check_disputed(view: &View<'_>) -> Vec<Finding> {
     let next = match view.facts.dispute {
         None | Some(Dispute::Tolerated) => return Vec::new(),
         Some(Dispute::Found | Dispute::RebuildDue) => {
@@ -87,7 +88,7 @@ pub(super) fn disputed(view: &View<'_>) -> Vec<Finding> {
 }
 
 /// Finds the nodes that differ from this node while neither is shown to be wrong.
-pub(super) fn undecided(view: &View<'_>) -> Vec<Finding> {
+pub(super) fn check_undecided(view: &View<'_>) -> Vec<Finding> {
     if view.facts.dispute.is_some_and(Dispute::awaits_rebuild)
         || view.facts.machine.resolves_differences
     {
@@ -104,7 +105,7 @@ pub(super) fn undecided(view: &View<'_>) -> Vec<Finding> {
     };
     let differing = view.facts.differing.iter();
     let finding = |(node, index): (&NodeId, _)| {
-        let who = view.directory.node(*node);
+        let who = view.directory.display_name(*node);
         Finding {
             what: format!("{who} has held different data than this node"),
             why: format!(
@@ -134,7 +135,7 @@ pub(super) fn undecided(view: &View<'_>) -> Vec<Finding> {
 }
 
 /// Finds what this node's state machine fails to do.
-pub(super) fn machine(view: &View<'_>) -> Vec<Finding> {
+pub(super) fn check_machine(view: &View<'_>) -> Vec<Finding> {
     let machine = &view.facts.machine;
     let finding = |kind, task, why: String| Finding {
         what: format!("this node has been unable to {task}"),
@@ -162,7 +163,7 @@ pub(super) fn machine(view: &View<'_>) -> Vec<Finding> {
 }
 
 /// Finds that an application's program has computed another result than the recorded one.
-pub(super) fn other_results(view: &View<'_>) -> Vec<Finding> {
+pub(super) fn check_differing_results(view: &View<'_>) -> Vec<Finding> {
     let machine = &view.facts.machine;
     let set_aside = machine.difference.as_ref().map(|difference| Finding {
         what: "this node has been set aside".to_owned(),

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use messages::{NodeId, Term};
 use states::{Micros, Time};
 
-use super::{Notice, Trouble};
+use super::{LogLine, Trouble};
 
 /// Maximum time that a problem must be absent before it counts as over.
 const MAX_CLEAR_DELAY: Micros = Micros(256_000_000);
@@ -70,12 +70,12 @@ enum EpisodeStage {
 
 impl Episodes {
     /// Updates the problems after a poll. `led_term` is the term that the node leads, if it does.
-    pub fn look(
+    pub fn update(
         &mut self,
         now: Time,
         led_term: Option<Term>,
         findings: Vec<Finding>,
-    ) -> Vec<Notice> {
+    ) -> Vec<LogLine> {
         self.now = now;
         let mut notices = Vec::new();
         for finding in findings {
@@ -91,7 +91,7 @@ impl Episodes {
     }
 
     /// Returns the problems that were logged and are still present.
-    pub fn present(&self) -> Vec<Trouble> {
+    pub fn active(&self) -> Vec<Trouble> {
         let is_present = |episode: &&Episode| {
             episode.stage == EpisodeStage::Logged && self.now - episode.seen < episode.finding.calm
         };
@@ -106,7 +106,7 @@ impl Episode {
         Episode { finding, first: Time(0), seen: Time(0), stage, times: 0 }
     }
 
-    fn see(&mut self, now: Time, finding: Finding) -> Option<Notice> {
+    fn see(&mut self, now: Time, finding: Finding) -> Option<LogLine> {
         if finding.is_superseded {
             self.stage = EpisodeStage::Over;
             return None;
@@ -120,10 +120,10 @@ impl Episode {
         }
         self.stage = EpisodeStage::Logged;
         self.times += 1;
-        Some(Notice::Wrong(self.text()))
+        Some(LogLine::Wrong(self.text()))
     }
 
-    fn miss(&mut self, now: Time, led_term: Option<Term>) -> Option<Notice> {
+    fn miss(&mut self, now: Time, led_term: Option<Term>) -> Option<LogLine> {
         let doublings = self.times.saturating_sub(1).min(10);
         let calm = Micros(self.finding.calm.0 << doublings).min(MAX_CLEAR_DELAY);
         let gone = now - self.seen;
@@ -137,7 +137,7 @@ impl Episode {
             EpisodeStage::Logged if gone >= calm => {
                 self.stage = EpisodeStage::Over;
                 let lasted = format_duration(self.lasts());
-                return Some(Notice::Over(plain(&format!(
+                return Some(LogLine::Over(escape_control_characters(&format!(
                     "{}, after {lasted}",
                     self.finding.over
                 ))));
@@ -157,7 +157,7 @@ impl Episode {
 
     fn text(&self) -> String {
         let Finding { what, why, .. } = &self.finding;
-        plain(&format!("{what} for {}: {why}", format_duration(self.lasts())))
+        escape_control_characters(&format!("{what} for {}: {why}", format_duration(self.lasts())))
     }
 
     fn warning(&self) -> Trouble {
@@ -177,7 +177,7 @@ fn format_duration(Micros(micros): Micros) -> String {
 
 /// Escapes line breaks and everything else that could control a terminal: names and reasons come
 /// from outside.
-pub(crate) fn plain(text: &str) -> String {
+pub(crate) fn escape_control_characters(text: &str) -> String {
     let escape = |c: char| match c.is_control() {
         true => c.escape_default().collect(),
         false => vec![c],

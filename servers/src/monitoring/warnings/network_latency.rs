@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use messages::NodeId;
 use states::{Micros, Time, quorum};
 
-use super::Facts;
+use super::PollInputs;
 use super::checks::{LONG_CLEAR_DELAY, SHORT_DELAY, View};
 use super::log_suppression::Finding;
 use crate::group::api::Status;
@@ -21,10 +21,10 @@ const ADVISED_ROUND_TRIPS: u64 = 10;
 
 /// The recent round trips to the other nodes.
 #[derive(Debug, Default)]
-pub(super) struct Distances(VecDeque<(Time, NodeId, RoundTrips)>);
+pub(super) struct PeerRoundTrips(VecDeque<(Time, NodeId, RoundTrips)>);
 
-impl Distances {
-    pub fn look(&mut self, now: Time, facts: &Facts) {
+impl PeerRoundTrips {
+    pub fn update(&mut self, now: Time, facts: &PollInputs) {
         while self.0.pop_front_if(|(at, ..)| *at + SAMPLE_LIFETIME <= now).is_some() {}
         self.0.extend(facts.peers.iter().filter_map(|(id, it)| Some((now, *id, it.round_trips?))));
     }
@@ -33,11 +33,11 @@ impl Distances {
     /// node may have been paused during it.
     fn round_trip_to(&self, node: NodeId) -> Option<Micros> {
         let own = self.0.iter().filter(|(_, id, _)| *id == node).map(|(.., times)| *times);
-        own.reduce(RoundTrips::and).filter(|all| all.count > 1).map(|all| all.least)
+        own.reduce(RoundTrips::merged_with).filter(|all| all.count > 1).map(|all| all.least)
     }
 
     /// Returns the round trip to the nearest majority, if it is too long for this election timeout.
-    pub fn excess(&self, status: &Status, election: Micros) -> Option<Micros> {
+    pub fn excessive_round_trip(&self, status: &Status, election: Micros) -> Option<Micros> {
         let to = |node| if node == status.id { Some(Micros(0)) } else { self.round_trip_to(node) };
         let Reverse(time) =
             quorum::highest_reached_by_quorum(&status.membership, |node| to(node).map(Reverse))?;
@@ -47,7 +47,7 @@ impl Distances {
 
 /// Finds that the round trip to a majority is too long for the election timeout. A follower leaves
 /// this check to its leader: the follower has only timed votes, which also wait for a disk.
-pub(super) fn distant(view: &View<'_>) -> Vec<Finding> {
+pub(super) fn check_round_trip(view: &View<'_>) -> Vec<Finding> {
     let follows = view.status.leader.is_some_and(|leader| leader != view.status.id);
     let Some(Micros(time)) = view.excessive_round_trip.filter(|_| !follows) else {
         return Vec::new();

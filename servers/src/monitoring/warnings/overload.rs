@@ -7,7 +7,7 @@ use crate::group::admission::Overload;
 /// The kind of the warning.
 pub const OVERLOADED: &str = "overloaded";
 
-pub(super) fn writes_wait(view: &View<'_>) -> Vec<Finding> {
+pub(super) fn check_overload(view: &View<'_>) -> Vec<Finding> {
     let finding = |reason: Overload| Finding {
         what: "writes have been waiting for admission".to_owned(),
         why: match reason {

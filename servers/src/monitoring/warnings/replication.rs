@@ -8,14 +8,14 @@ use super::log_suppression::Finding;
 use crate::group::api::PeerStatus;
 
 /// Finds followers that are heard, but do not have on their disks what they should.
-pub(super) fn behind(view: &View<'_>) -> Vec<Finding> {
+pub(super) fn check_lagging_followers(view: &View<'_>) -> Vec<Finding> {
     let is_behind = |peer: &&PeerStatus| {
         view.follower_lag.keeps_up(peer.id) == Some(false)
             && !view.signs.recovering.contains_key(&peer.id)
-            && view.unreachable(peer.id).is_none()
+            && view.why_unreachable(peer.id).is_none()
     };
     let finding = |peer: &PeerStatus| {
-        let node = view.node(peer.id);
+        let node = view.node_name(peer.id);
         let facts = view.facts.peers.get(&peer.id).cloned().unwrap_or_default();
         let missing = view.status.last.index.0 - peer.matched.map_or(0, |matched| matched.0);
         let is_outdated = peer.level.is_some_and(|known| known < view.status.level);
@@ -43,7 +43,7 @@ pub(super) fn behind(view: &View<'_>) -> Vec<Finding> {
         Finding {
             led_term: view.led_term(),
             what: format!("{node} {what}"),
-            why: why + &view.survives(),
+            why: why + &view.describe_fault_tolerance(),
             over: format!("{node} is keeping up again"),
             ..Finding::new("behind", Some(peer.id), timeout)
         }
@@ -52,7 +52,7 @@ pub(super) fn behind(view: &View<'_>) -> Vec<Finding> {
 }
 
 /// Finds this node if it has stepped down because it made no progress as the leader.
-pub(super) fn entries_lost(view: &View<'_>) -> Vec<Finding> {
+pub(super) fn check_lost_entries(view: &View<'_>) -> Vec<Finding> {
     if !view.facts.yields || view.led_term().is_some() {
         return Vec::new();
     }
@@ -68,9 +68,9 @@ pub(super) fn entries_lost(view: &View<'_>) -> Vec<Finding> {
 }
 
 /// Finds the leader if it does not answer the requests that this node forwards.
-pub(super) fn requests_lost(view: &View<'_>) -> Vec<Finding> {
+pub(super) fn check_lost_requests(view: &View<'_>) -> Vec<Finding> {
     let finding = |leader: NodeId| {
-        let node = view.node(leader);
+        let node = view.node_name(leader);
         Finding {
             what: format!("requests forwarded to {node} have been timing out"),
             why:
@@ -85,9 +85,9 @@ pub(super) fn requests_lost(view: &View<'_>) -> Vec<Finding> {
 }
 
 /// Finds the silent members that keep the cluster from moving to the application's new version.
-pub(super) fn upgrade_waits(view: &View<'_>) -> Vec<Finding> {
+pub(super) fn check_blocked_upgrade(view: &View<'_>) -> Vec<Finding> {
     let finding = |id: &NodeId| {
-        let node = view.node(*id);
+        let node = view.node_name(*id);
         Finding {
             led_term: view.led_term(),
             what: format!("the application's new version has been waiting for {node}"),
@@ -102,7 +102,7 @@ pub(super) fn upgrade_waits(view: &View<'_>) -> Vec<Finding> {
 
 /// Finds a leader of an older version that keeps the cluster at a level at which this node does not
 /// serve.
-pub(super) fn level_too_low(view: &View<'_>) -> Vec<Finding> {
+pub(super) fn check_level_too_low(view: &View<'_>) -> Vec<Finding> {
     let finding = || Finding {
         what: "this node has been refusing clients".to_owned(),
         why: format!(

@@ -40,7 +40,7 @@ impl SlowSyncs {
     }
 }
 
-pub(super) fn slow(view: &View<'_>) -> Vec<Finding> {
+pub(super) fn check_slow_syncs(view: &View<'_>) -> Vec<Finding> {
     let SlowSyncs { first, last, times } = view.slow_syncs;
     let lasts = *last - *first >= MIN_DURATION && times.count() >= MIN_SYNCS;
     let Some(mean) = times.mean().filter(|_| lasts) else { return Vec::new() };

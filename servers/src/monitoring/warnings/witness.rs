@@ -36,10 +36,10 @@ pub struct WitnessFacts {
 
 /// The use of the witness's budget at the recent polls, since it last fell.
 #[derive(Debug, Default)]
-pub(super) struct Consumption(VecDeque<(Time, u64)>);
+pub(super) struct BudgetUsage(VecDeque<(Time, u64)>);
 
-impl Consumption {
-    pub fn look(&mut self, now: Time, budget: Option<WitnessDiskBudget>) {
+impl BudgetUsage {
+    pub fn update(&mut self, now: Time, budget: Option<WitnessDiskBudget>) {
         let used = budget.map(|budget| budget.used);
         self.0.retain(|(at, before)| now < *at + WINDOW && Some(*before) <= used);
         self.0.extend(used.map(|used| (now, used)));
@@ -54,7 +54,7 @@ impl Consumption {
 }
 
 fn names(view: &View<'_>, nodes: impl IntoIterator<Item = NodeId>) -> String {
-    Vec::from_iter(nodes.into_iter().map(|node| view.node(node))).join(" and ")
+    Vec::from_iter(nodes.into_iter().map(|node| view.node_name(node))).join(" and ")
 }
 
 fn roughly(seconds: u64) -> String {
@@ -67,7 +67,7 @@ fn roughly(seconds: u64) -> String {
 }
 
 /// Finds a leader whose witness may drop nothing, since too few data nodes are healthy.
-pub(super) fn budget(view: &View<'_>) -> Vec<Finding> {
+pub(super) fn check_budget(view: &View<'_>) -> Vec<Finding> {
     let (WitnessFacts { roles, budget, awaited, .. }, members) =
         (&view.facts.witness, &view.status.membership);
     let Some(budget) = budget.filter(|_| view.led_term().is_some()) else { return Vec::new() };
@@ -112,9 +112,9 @@ pub(super) fn budget(view: &View<'_>) -> Vec<Finding> {
 }
 
 /// Finds the data nodes that a leader has abandoned.
-pub(super) fn abandoned(view: &View<'_>) -> Vec<Finding> {
+pub(super) fn check_abandoned_nodes(view: &View<'_>) -> Vec<Finding> {
     let finding = |node: &NodeId| {
-        let name = view.node(*node);
+        let name = view.node_name(*node);
         Finding {
             what: format!("writes have had one copy less, without {name},"),
             why: "the witness has dropped entries that this data node is missing. Until it has \
@@ -128,7 +128,7 @@ pub(super) fn abandoned(view: &View<'_>) -> Vec<Finding> {
 }
 
 /// Finds a witness that cannot become a voter, or should not be one.
-pub(super) fn misplaced(view: &View<'_>) -> Vec<Finding> {
+pub(super) fn check_placement(view: &View<'_>) -> Vec<Finding> {
     let members = &view.status.membership;
     let joining = members.learners.iter().filter(|it| it.joins && it.replaces.is_empty());
     let voters =
@@ -147,7 +147,7 @@ pub(super) fn misplaced(view: &View<'_>) -> Vec<Finding> {
 }
 
 /// Finds a witness whose disk cannot hold its configured budget.
-pub(super) fn small_disk(view: &View<'_>) -> Vec<Finding> {
+pub(super) fn check_disk_size(view: &View<'_>) -> Vec<Finding> {
     let WitnessFacts { budget, unattainable_budget, .. } = &view.facts.witness;
     let finding = budget.zip(*unattainable_budget).map(|(budget, configured)| Finding {
         what: "this witness has had too little disk space for its budget".to_owned(),

@@ -7,12 +7,12 @@ use crate::group::api::Status;
 use crate::group::status::Leadership;
 use crate::machine::StateMachine;
 use crate::monitoring::decision_warnings;
-use crate::monitoring::election_history::{self, Happened};
-use crate::monitoring::warnings::{Facts, Notice};
+use crate::monitoring::election_history::{self, EventKind};
+use crate::monitoring::warnings::{LogLine, PollInputs};
 use crate::os::clock::wall;
 use crate::os::log::{Level, debug, info, log, warn};
 use crate::peers::registry::LinkState;
-use crate::storage::retention::Outlook;
+use crate::storage::retention::RetentionInputs;
 
 /// How long after publishing a status the next one may be deferred.
 const MAX_STATUS_DELAY: Micros = Micros(1_000);
@@ -65,7 +65,7 @@ impl<M: StateMachine + 'static> Driver<M> {
         status.refused_frames = shapeless + self.parts.frame_codec.refused().total();
         self.update_warnings(&mut status);
         let DriverParts { server, frame_codec, mailbox, .. } = &mut self.parts;
-        frame_codec.directory.addresses.correct(&mut status.membership, status.id);
+        frame_codec.directory.addresses.correct_members(&mut status.membership, status.id);
         if let Some(presence) = self.failure_detector.poll(server, &status) {
             mailbox.published().set_presence(presence);
         }
@@ -80,11 +80,12 @@ impl<M: StateMachine + 'static> Driver<M> {
             server, transport, frame_codec, writer, background_worker, mailbox, ..
         } = &mut self.parts;
         if server.now() < self.lasting_problem_warnings.deadline() {
-            return self.lasting_problem_warnings.complete(status, server.evidence());
+            return self.lasting_problem_warnings.complete_status(status, server.evidence());
         }
-        let mut facts = Facts::gather(server, transport.lock().as_ref(), frame_codec, writer);
+        let mut facts = PollInputs::gather(server, transport.lock().as_ref(), frame_codec, writer);
         let snapshot = server.next_snapshot_size().max(mailbox.data_size());
-        facts.disk_usage = background_worker.survey(Outlook { now: server.now(), snapshot });
+        facts.disk_usage =
+            background_worker.check_disk_usage(RetentionInputs { now: server.now(), snapshot });
         mailbox.published().set_disk_usage(facts.disk_usage);
         if let Some(volume) = facts.disk_usage.volume {
             server.fit_budget_to_disk(volume.available);
@@ -105,11 +106,11 @@ impl<M: StateMachine + 'static> Driver<M> {
             transport.lock().reconnect(peer, &address);
         }
         for notice in
-            self.lasting_problem_warnings.look(server.now(), status, &facts, &frame_codec.directory)
+            self.lasting_problem_warnings.poll(server.now(), status, &facts, &frame_codec.directory)
         {
             match notice {
-                Notice::Wrong(text) => warn!("{text}"),
-                Notice::Over(text) => info!("{text}"),
+                LogLine::Wrong(text) => warn!("{text}"),
+                LogLine::Over(text) => info!("{text}"),
             }
         }
     }
@@ -126,15 +127,15 @@ impl<M: StateMachine + 'static> Driver<M> {
             log!(level, "{} in term {}, was {}", new.role, new.term, old.role);
         }
         if let Some(leader) = follows {
-            let (at, term, what) = (wall(), new.term, Happened::Follows(leader));
+            let (at, term, what) = (wall(), new.term, EventKind::Follows(leader));
             self.parts
                 .mailbox
                 .published()
-                .remember(|history| history.add(election_history::Event { at, term, what }));
+                .update_history(|history| history.add(election_history::Event { at, term, what }));
             log!(
                 level,
                 "following {} in term {}",
-                self.parts.frame_codec.directory.node(leader),
+                self.parts.frame_codec.directory.display_name(leader),
                 new.term
             );
         }
@@ -147,12 +148,14 @@ impl<M: StateMachine + 'static> Driver<M> {
         let term = server.replica().term();
         for decision in decisions {
             debug!("decided {decision:?}");
-            mailbox.published().remember(|history| history.note(wall(), term, &decision));
-            self.lasting_problem_warnings.note(&decision);
+            mailbox
+                .published()
+                .update_history(|history| history.record_decision(wall(), term, &decision));
+            self.lasting_problem_warnings.record_decision(&decision);
             let directory = &frame_codec.directory;
-            decision_warnings::tell(&decision, |id| directory.node(id));
+            decision_warnings::log_decision(&decision, |id| directory.display_name(id));
             if let Some(warning) =
-                self.replication_warnings.warning(&decision, |id| directory.node(id))
+                self.replication_warnings.warning(&decision, |id| directory.display_name(id))
             {
                 warn!("{warning}");
             }

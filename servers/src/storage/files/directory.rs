@@ -37,7 +37,7 @@ pub(in crate::storage) fn restrict_permissions(directory: &Path) {
 }
 
 /// Creates a directory and its missing parents, and makes their names durable.
-pub fn make(directory: &Path) -> Result<(), OpenError> {
+pub fn create_all(directory: &Path) -> Result<(), OpenError> {
     make_durable(directory).map_err(|error| cannot_create(directory, error))
 }
 

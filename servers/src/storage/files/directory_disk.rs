@@ -12,7 +12,7 @@ use rustix::io::pread;
 use crate::os::threads::Interrupt;
 use crate::storage::files::direct_io::Output;
 use crate::storage::files::disk::{
-    Blank, Disk, Inodes, UNFINISHED, Volume, is_bad_sector, is_no_space,
+    Disk, InitialContent, Inodes, UNFINISHED, Volume, is_bad_sector, is_no_space,
 };
 use crate::storage::files::lock::Lock;
 use crate::storage::files::preallocation::{self, FAST_CHUNK, Freeing, Preparation};
@@ -46,7 +46,7 @@ pub struct DirectoryDisk {
 impl DirectoryDisk {
     /// Creates the directory and its parents if they are missing, and opens it.
     pub fn create(directory: &Path) -> Result<DirectoryDisk, OpenError> {
-        directory::make(directory)?;
+        directory::create_all(directory)?;
         DirectoryDisk::open(directory)
     }
 
@@ -55,7 +55,7 @@ impl DirectoryDisk {
         if !directory.is_dir() {
             return Err(OpenError::Empty { file: directory.display().to_string() });
         }
-        let lock = Lock::to_write(directory)?;
+        let lock = Lock::lock_exclusive(directory)?;
         directory::restrict_permissions(directory);
         let disk = DirectoryDisk::unlocked(directory, Arc::default(), Some(lock));
         let failed =
@@ -66,12 +66,12 @@ impl DirectoryDisk {
     }
 
     /// Opens a directory for reading; nothing in it is changed. Fails if a process has it open, as
-    /// far as that can be told: see [`DirectoryDisk::unlockable`].
+    /// far as that can be told: see [`DirectoryDisk::why_unlockable`].
     pub fn open_read_only(directory: &Path) -> Result<DirectoryDisk, OpenError> {
         if !directory.is_dir() {
             return Err(OpenError::Empty { file: directory.display().to_string() });
         }
-        let (lock, unlockable) = Lock::to_read(directory)?;
+        let (lock, unlockable) = Lock::lock_shared(directory)?;
         let mut disk = DirectoryDisk::unlocked(directory, Arc::default(), Some(lock));
         disk.unlockable = unlockable;
         Ok(disk)
@@ -84,7 +84,7 @@ impl DirectoryDisk {
 
     /// Returns the reason why it is unknown whether another process has the directory open. What is
     /// read may then be incomplete.
-    pub fn unlockable(&self) -> Option<&io::Error> {
+    pub fn why_unlockable(&self) -> Option<&io::Error> {
         self.unlockable.as_ref()
     }
 
@@ -238,15 +238,15 @@ impl Disk for DirectoryDisk {
         Some(&self.interrupt)
     }
 
-    fn create(&mut self, name: &str, length: u64) -> io::Result<Blank> {
+    fn create(&mut self, name: &str, length: u64) -> io::Result<InitialContent> {
         self.verify_lock()?;
         let target = self.directory.join(name);
         if target.try_exists()? {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
-        let mut blank = Blank::Zeros;
-        let source = if let Some(spared) = self.freeing.take_spared(length) {
-            blank = Blank::Leftovers;
+        let mut blank = InitialContent::Zeros;
+        let source = if let Some(spared) = self.freeing.take_spare(length) {
+            blank = InitialContent::Leftovers;
             spared
         } else if self.take_prepared(length) {
             self.directory.join(prepared_name(length))
@@ -272,7 +272,7 @@ impl Disk for DirectoryDisk {
             skipped.stop();
             self.remove_unused(&prepared_name(skipped.length));
         }
-        if self.freeing.promise(length) {
+        if self.freeing.reserve_spare(length) {
             return true;
         }
         if let Some(preparation) = &mut self.preparation {

@@ -10,7 +10,7 @@ use crate::os::threads::Interrupt;
 
 /// The initial content of a newly created file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Blank {
+pub enum InitialContent {
     /// The file is filled with zeros.
     Zeros,
     /// The file has the content of a removed one.
@@ -78,7 +78,7 @@ pub trait Disk: Send {
     /// Creates a file of `length` bytes. Its content is durable before it gets its name, and the
     /// name after `sync_dir`; so a file that is shorter than at its creation is damaged. Fails if
     /// the file exists. If the disk is full, nothing has changed and the call may be repeated.
-    fn create(&mut self, name: &str, length: u64) -> io::Result<Blank>;
+    fn create(&mut self, name: &str, length: u64) -> io::Result<InitialContent>;
 
     /// Prepares the creation of a file of this length. Returns whether there seems to be space for
     /// it. Should be called again from time to time.

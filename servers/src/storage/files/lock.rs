@@ -46,7 +46,7 @@ impl Drop for Held {
 
 impl Lock {
     /// Locks a directory for the only process that may write to it.
-    pub fn to_write(directory: &Path) -> Result<Lock, OpenError> {
+    pub fn lock_exclusive(directory: &Path) -> Result<Lock, OpenError> {
         let kind = FlockOperation::NonBlockingLockExclusive;
         // The directory comes first, so that a refused process does not create a new lock file.
         let mut lock = Lock::of_directory(directory, kind)?;
@@ -62,7 +62,7 @@ impl Lock {
 
     /// Keeps other processes from writing to a directory, without changing it. Also returns the
     /// reason, if any, why it is unknown whether another process has the directory open.
-    pub fn to_read(directory: &Path) -> Result<(Lock, Option<io::Error>), OpenError> {
+    pub fn lock_shared(directory: &Path) -> Result<(Lock, Option<io::Error>), OpenError> {
         // A shared lock: on NFS an exclusive one requires write access (flock(2)).
         let kind = FlockOperation::NonBlockingLockShared;
         let lock = Lock::of_directory(directory, kind)?;

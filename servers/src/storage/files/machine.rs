@@ -11,7 +11,7 @@ use crate::storage::files::directory;
 /// Name of the empty file which says that the node has had a database.
 pub(crate) const MARKER: &str = "on-disk";
 /// Name of the first database's directory.
-pub(crate) const FIRST: &str = "machine-0";
+pub(crate) const FIRST_DIRECTORY: &str = "machine-0";
 
 pub(crate) fn name(number: u64) -> String {
     format!("machine-{number}")
@@ -73,13 +73,13 @@ pub(crate) fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
 
 /// A private directory that is removed when this is dropped.
 #[derive(Debug)]
-pub struct Scratch(PathBuf);
+pub struct ScratchDirectory(PathBuf);
 
-impl Scratch {
+impl ScratchDirectory {
     /// Creates a scratch directory in `parent`.
-    pub fn new(parent: &Path) -> io::Result<Scratch> {
+    pub fn new(parent: &Path) -> io::Result<ScratchDirectory> {
         let path = parent.join(format!("raft-{:016x}", rand::rng().next_u64()));
-        directory::private_directory(&path).map(|()| Scratch(path))
+        directory::private_directory(&path).map(|()| ScratchDirectory(path))
     }
 
     /// Returns the directory's path.
@@ -88,7 +88,7 @@ impl Scratch {
     }
 }
 
-impl Drop for Scratch {
+impl Drop for ScratchDirectory {
     fn drop(&mut self) {
         drop(fs::remove_dir_all(&self.0)); // the system clears its temporary files, too
     }

@@ -189,9 +189,9 @@ impl Backlog {
 }
 
 impl Freeing {
-    /// Reserves a kept file of this length for `take_spared`, and returns whether there is one.
+    /// Reserves a kept file of this length for `take_spare`, and returns whether there is one.
     /// From now on, only files of this length are kept.
-    pub fn promise(&self, length: u64) -> bool {
+    pub fn reserve_spare(&self, length: u64) -> bool {
         let leftovers = &mut *self.lock();
         if std::mem::replace(&mut leftovers.wanted, length) != length {
             remove_all(leftovers.spares.drain(..).chain(leftovers.promised.take()));
@@ -201,7 +201,7 @@ impl Freeing {
     }
 
     /// Takes a kept file of this length.
-    pub fn take_spared(&self, length: u64) -> Option<PathBuf> {
+    pub fn take_spare(&self, length: u64) -> Option<PathBuf> {
         let mut leftovers = Some(self.lock()).filter(|leftovers| leftovers.wanted == length)?;
         leftovers.promised.take().or_else(|| leftovers.spares.pop())
     }

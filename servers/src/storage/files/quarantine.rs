@@ -26,7 +26,7 @@ pub fn is_half_quarantined(data: &Path) -> bool {
 /// # Errors
 /// If a process has the data directory open, or the disk fails.
 pub fn quarantine(data: &Path) -> Result<PathBuf, OpenError> {
-    let _lock = Lock::to_write(data)?;
+    let _lock = Lock::lock_exclusive(data)?;
     quarantine_locked(data)
 }
 
@@ -35,7 +35,7 @@ pub fn quarantine_locked(data: &Path) -> Result<PathBuf, OpenError> {
     let failed =
         |error| WalError::new(data.display().to_string(), "quarantine the files of", error);
     let under_way = data.join(IN_PROGRESS_DIRECTORY);
-    directory::make(&under_way)?;
+    directory::create_all(&under_way)?;
     copy_application(data, &under_way).map_err(failed)?;
     // Without its identity, no version of the program takes the data directory for that of a node.
     move_files(data, &under_way, is_identity).map_err(failed)?;

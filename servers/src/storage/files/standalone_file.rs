@@ -9,27 +9,27 @@ use crate::storage::files::disk::Source;
 
 /// An open file outside any data directory, and its path for messages.
 #[derive(Debug)]
-pub struct LooseFile {
+pub struct StandaloneFile {
     file: File,
     display_path: String,
-    growth: Option<Arc<Growth>>,
+    growth: Option<Arc<GrowingSize>>,
     /// Where offset 0 is in the file.
     start: u64,
 }
 
 /// The size of a file that another thread is still writing.
 #[derive(Debug, Default)]
-pub struct Growth {
+pub struct GrowingSize {
     size: Mutex<u64>,
     changed: Condvar,
 }
 
-impl Growth {
+impl GrowingSize {
     /// The size that signals that the writer has finished.
     pub const ENDED: u64 = u64::MAX;
 
     /// Publishes how many bytes have been written.
-    pub fn tell(&self, size: u64) {
+    pub fn publish(&self, size: u64) {
         *self.size.lock().unwrap_or_else(PoisonError::into_inner) = size;
         self.changed.notify_all();
     }
@@ -42,15 +42,15 @@ impl Growth {
     }
 }
 
-impl LooseFile {
+impl StandaloneFile {
     /// Takes an open file.
-    pub fn new(file: File, display_path: String) -> LooseFile {
-        LooseFile { file, display_path, growth: None, start: 0 }
+    pub fn new(file: File, display_path: String) -> StandaloneFile {
+        StandaloneFile { file, display_path, growth: None, start: 0 }
     }
 
     /// Takes a file that is being written. Reads wait for their bytes.
-    pub fn growing(file: File, display_path: String, growth: Arc<Growth>) -> LooseFile {
-        LooseFile { file, display_path, growth: Some(growth), start: 0 }
+    pub fn growing(file: File, display_path: String, growth: Arc<GrowingSize>) -> StandaloneFile {
+        StandaloneFile { file, display_path, growth: Some(growth), start: 0 }
     }
 
     pub(crate) fn skip(&mut self, bytes: u64) {
@@ -58,7 +58,7 @@ impl LooseFile {
     }
 }
 
-impl Source for LooseFile {
+impl Source for StandaloneFile {
     fn read_part(&self, _: &str, offset: u64, length: usize) -> io::Result<Vec<u8>> {
         let offset = self.start + offset;
         if let Some(growth) = &self.growth {

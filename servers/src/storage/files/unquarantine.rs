@@ -17,7 +17,7 @@ const IN_PROGRESS_DIRECTORY: &str = "aside-returning";
 /// # Errors
 /// If a process has the data directory open, or the disk fails.
 pub fn unquarantine(data: &Path, quarantined: &Path) -> Result<(), OpenError> {
-    let _lock = Lock::to_write(data)?;
+    let _lock = Lock::lock_exclusive(data)?;
     let mut files = data.read_dir().map_err(|error| failed(data, error))?.flatten();
     if files.any(|file| is_ours(&file.file_name().to_string_lossy())) {
         quarantine_locked(data)?;
@@ -32,7 +32,7 @@ pub fn unquarantine(data: &Path, quarantined: &Path) -> Result<(), OpenError> {
 /// # Errors
 /// If a process has the data directory open, or the disk fails.
 pub fn finish_unquarantine(data: &Path) -> Result<bool, OpenError> {
-    let _lock = Lock::to_write(data)?;
+    let _lock = Lock::lock_exclusive(data)?;
     let is_under_way = data.join(IN_PROGRESS_DIRECTORY).exists();
     if is_under_way {
         move_back(data).map_err(|error| failed(data, error))?;

@@ -26,7 +26,7 @@ use messages::{Entry, LogIndex, LogPosition, NodeId, Term};
 use states::HardState;
 
 /// Size of a batch's header, in bytes.
-pub(crate) const HEADER: usize = 72;
+pub(crate) const HEADER_BYTES: usize = 72;
 /// Alignment of headers and records, in bytes.
 pub const ALIGNMENT: usize = 8;
 
@@ -68,8 +68,8 @@ pub struct Records {
 
 impl Header {
     /// Encodes the header. Returns it with the chain value after this batch.
-    pub(crate) fn encode(&self, salt: u64) -> ([u8; HEADER], u64) {
-        let mut bytes = [0; HEADER];
+    pub(crate) fn encode(&self, salt: u64) -> ([u8; HEADER_BYTES], u64) {
+        let mut bytes = [0; HEADER_BYTES];
         let (vote, flags) = encode_vote(self.hard_state);
         bytes[0..4].copy_from_slice(&MAGIC);
         put_u64(&mut bytes, 8, self.offset);
@@ -84,7 +84,7 @@ impl Header {
         let reset = flag(self.records.resets, HAS_RESET);
         let generation = flag(self.records.has_generation, HAS_GENERATION);
         put_u32(&mut bytes, 68, flags | reset | generation);
-        let checksum = salted(salt, &bytes[8..]);
+        let checksum = salted_crc(salt, &bytes[8..]);
         put_u32(&mut bytes, 4, checksum);
         let chain = chain_after(&bytes);
         (bytes, chain)
@@ -98,8 +98,8 @@ impl Header {
     /// Decodes the header at the beginning of `bytes`. Returns it with the chain value after it, or
     /// `None` if this is no header of the segment with this salt.
     pub(crate) fn decode(bytes: &[u8], salt: u64) -> Option<(Header, u64)> {
-        let bytes: &[u8; HEADER] = bytes.first_chunk()?;
-        if bytes[0..4] != MAGIC || get_u32(bytes, 4) != salted(salt, &bytes[8..]) {
+        let bytes: &[u8; HEADER_BYTES] = bytes.first_chunk()?;
+        if bytes[0..4] != MAGIC || get_u32(bytes, 4) != salted_crc(salt, &bytes[8..]) {
             return None;
         }
         let header = Header {
@@ -220,15 +220,15 @@ fn split_records(mut bytes: &[u8], records: Records) -> Option<Vec<&[u8]>> {
 
 /// Returns the CRC32C of the bytes with a segment's salt. So bytes of another segment, or older
 /// content of the same blocks, do not match.
-pub(crate) fn salted(salt: u64, bytes: &[u8]) -> u32 {
+pub(crate) fn salted_crc(salt: u64, bytes: &[u8]) -> u32 {
     crc32c_append(crc32c(&salt.to_le_bytes()), bytes)
 }
 
 /// Returns the chain value after a header. The header contains the chain before it, so its own
 /// bytes are enough.
-fn chain_after(header: &[u8; HEADER]) -> u64 {
+fn chain_after(header: &[u8; HEADER_BYTES]) -> u64 {
     // Each step is reversible, so that every word has an effect.
-    (0..HEADER).step_by(8).fold(0, |chain, at| mix(chain ^ get_u64(header, at)))
+    (0..HEADER_BYTES).step_by(8).fold(0, |chain, at| mix(chain ^ get_u64(header, at)))
 }
 
 /// Encodes all but term and generation: the vote as a number, and flags. They share a field with

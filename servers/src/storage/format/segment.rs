@@ -10,15 +10,15 @@ use messages::{ClusterId, LogIndex, LogPosition, NodeId, Term};
 use states::HardState;
 
 use crate::storage::Owner;
-use crate::storage::files::disk::Blank;
+use crate::storage::files::disk::InitialContent;
 use crate::storage::format::record::{
-    ALIGNMENT, HEADER, Header, encode_vote, get_u32, get_u64, put_u32, put_u64, read_hard_state,
-    salted,
+    ALIGNMENT, HEADER_BYTES, Header, encode_vote, get_u32, get_u64, put_u32, put_u64,
+    read_hard_state, salted_crc,
 };
 use crate::storage::write_buffer::PAGE;
 
 /// Size of a segment's head, in bytes: one sector.
-pub(crate) const HEAD: usize = 512;
+pub(crate) const HEAD_BYTES: usize = 512;
 /// Flag of a segment that reuses an old file. It shares a field with the flag of a vote.
 const HAS_LEFTOVERS: u32 = 2;
 /// The only version of the format that this program writes and reads.
@@ -53,7 +53,7 @@ pub(crate) struct Head {
     /// Last position of the log when the segment was begun.
     pub(crate) last: LogPosition,
     /// What the file held when it was created.
-    pub(crate) blank: Blank,
+    pub(crate) blank: InitialContent,
 }
 
 /// Reason why a head cannot be read.
@@ -83,18 +83,18 @@ impl SegmentId {
 impl Head {
     /// Returns whether the head repeats this state. After a downgrade, it lacks the flags that
     /// programs before 0.3.0 do not know.
-    pub(crate) fn repeats(&self, state: HardState) -> bool {
+    pub(crate) fn repeats_state(&self, state: HardState) -> bool {
         [state, HardState { cluster_established: false, halted_by_split_brain: false, ..state }]
             .contains(&self.hard_state)
     }
 
     /// Encodes the head.
-    pub(crate) fn encode(&self, id: SegmentId) -> [u8; HEAD] {
-        let mut bytes = [0; HEAD];
+    pub(crate) fn encode(&self, id: SegmentId) -> [u8; HEAD_BYTES] {
+        let mut bytes = [0; HEAD_BYTES];
         let (vote, flags) = encode_vote(self.hard_state);
         bytes[0..4].copy_from_slice(&MAGIC);
         put_u32(&mut bytes, 8, VERSION);
-        let leftovers = if self.blank == Blank::Leftovers { HAS_LEFTOVERS } else { 0 };
+        let leftovers = if self.blank == InitialContent::Leftovers { HAS_LEFTOVERS } else { 0 };
         put_u32(&mut bytes, 12, flags | leftovers);
         let numbers = [
             id.sequence,
@@ -113,15 +113,15 @@ impl Head {
         for (place, number) in numbers.into_iter().enumerate() {
             put_u64(&mut bytes, 16 + 8 * place, number);
         }
-        let checksum = salted(id.salt, &bytes[8..]);
+        let checksum = salted_crc(id.salt, &bytes[8..]);
         put_u32(&mut bytes, 4, checksum);
         bytes
     }
 
     /// Decodes the head at the beginning of a segment.
     pub(crate) fn decode(bytes: &[u8], id: SegmentId) -> Result<Head, HeadFault> {
-        let bytes: &[u8; HEAD] = bytes.first_chunk().ok_or(HeadFault::Changed)?;
-        if bytes[0..4] != MAGIC || get_u32(bytes, 4) != salted(id.salt, &bytes[8..]) {
+        let bytes: &[u8; HEAD_BYTES] = bytes.first_chunk().ok_or(HeadFault::Changed)?;
+        if bytes[0..4] != MAGIC || get_u32(bytes, 4) != salted_crc(id.salt, &bytes[8..]) {
             return Err(HeadFault::Changed);
         }
         match get_u32(bytes, 8) {
@@ -144,8 +144,8 @@ impl Head {
             },
             last: LogPosition { term: Term(number(9)), index: LogIndex(number(10)) },
             blank: match get_u32(bytes, 12) & HAS_LEFTOVERS {
-                0 => Blank::Zeros,
-                _ => Blank::Leftovers,
+                0 => InitialContent::Zeros,
+                _ => InitialContent::Leftovers,
             },
         })
     }
@@ -162,7 +162,7 @@ pub(crate) fn headers(
     ids: &[SegmentId],
 ) -> impl Iterator<Item = (usize, Header)> {
     // A header may end with zeros, but never begins with them.
-    (from.next_multiple_of(ALIGNMENT)..used(bytes))
+    (from.next_multiple_of(ALIGNMENT)..nonzero_end(bytes))
         .step_by(ALIGNMENT)
         .filter(|at| Header::may_begin(&bytes[*at..]))
         .filter_map(|at| {
@@ -173,28 +173,33 @@ pub(crate) fn headers(
 /// Returns the offset up to which zeros are written after a batch that ends at `end`, in a file of
 /// `length` bytes. A reused file always gets some zeros, since only they show that the log ends
 /// here.
-pub(crate) fn padded(end: u64, length: u64, blank: Blank) -> u64 {
-    (end + u64::from(blank == Blank::Leftovers)).next_multiple_of(PAGE).min(length)
+pub(crate) fn padded_end(end: u64, length: u64, blank: InitialContent) -> u64 {
+    (end + u64::from(blank == InitialContent::Leftovers)).next_multiple_of(PAGE).min(length)
 }
 
 /// Returns the offset at which the written bytes of a segment end, as far as that can be told. Its
 /// batches end at `from`. In a reused file, a later write is recognized by an intact header, or by
 /// having overwritten the zeros after the last batch.
-pub(crate) fn written(bytes: &[u8], from: usize, id: SegmentId, blank: Blank) -> usize {
+pub(crate) fn written_end(
+    bytes: &[u8],
+    from: usize,
+    id: SegmentId,
+    blank: InitialContent,
+) -> usize {
     match blank {
-        Blank::Zeros => used(bytes),
-        Blank::Leftovers => {
-            let padding = padded(from as u64, bytes.len() as u64, blank) as usize;
+        InitialContent::Zeros => nonzero_end(bytes),
+        InitialContent::Leftovers => {
+            let padding = padded_end(from as u64, bytes.len() as u64, blank) as usize;
             headers(bytes, from, &[id])
-                .map(|(at, header)| at + HEADER + header.records.length as usize)
-                .fold(used(&bytes[..padding]), usize::max)
+                .map(|(at, header)| at + HEADER_BYTES + header.records.length as usize)
+                .fold(nonzero_end(&bytes[..padding]), usize::max)
                 .min(bytes.len())
         }
     }
 }
 
 /// Returns the offset after the last byte that is not zero.
-pub(crate) fn used(bytes: &[u8]) -> usize {
+pub(crate) fn nonzero_end(bytes: &[u8]) -> usize {
     const ZEROS: [u8; 4096] = [0; 4096];
     let mut end = bytes.len();
     while let Some(chunk) = end.checked_sub(ZEROS.len()).map(|from| &bytes[from..end]) {
@@ -208,6 +213,6 @@ pub(crate) fn used(bytes: &[u8]) -> usize {
 
 /// Returns the size of a segment with space for a batch of `batch` bytes.
 pub(crate) fn segment_length(wished: u64, batch: u64) -> u64 {
-    let needed = HEAD as u64 + batch.max(HEADER as u64);
+    let needed = HEAD_BYTES as u64 + batch.max(HEADER_BYTES as u64);
     wished.max(needed).next_multiple_of(ALIGNMENT as u64)
 }

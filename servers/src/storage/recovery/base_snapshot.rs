@@ -2,13 +2,13 @@
 
 use messages::{ClusterId, Level, LogIndex, LogPosition, Payload, SnapshotMeta, Term};
 
-use super::{Examined, examine_log};
+use super::{ExaminedLog, examine_log};
 use crate::storage::format::snapshot;
 use crate::storage::{Damage, Disk, OpenError};
 
 /// How far back a log is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reach {
+pub enum ReadExtent {
     /// To the newest snapshot, as at a start.
     Newest,
     /// To the oldest snapshot that the log continues from, or to the first entry if that is there.
@@ -25,10 +25,10 @@ pub enum Reach {
 pub(crate) fn examine(
     disk: &impl Disk,
     cluster: Option<ClusterId>,
-    reach: Reach,
+    reach: ReadExtent,
     recorded: u64,
     resident: usize,
-) -> Result<Examined, OpenError> {
+) -> Result<ExaminedLog, OpenError> {
     let mut log = examine_log(disk, resident)?;
     log.check_level(disk)?;
     if let Some(last) = log.segments.last().filter(|_| recorded > log.end) {
@@ -40,13 +40,14 @@ pub(crate) fn examine(
         });
     }
     let cluster = cluster.or(log.owner.map(|owner| owner.cluster));
-    if let Some(cluster) = cluster.filter(|_| log.damage.is_none() || reach != Reach::Newest) {
+    if let Some(cluster) = cluster.filter(|_| log.damage.is_none() || reach != ReadExtent::Newest) {
         let all = snapshot::all(disk)?;
         log.snapshot = first_intact(disk, cluster, all.iter().rev(), &mut log.lost)?;
         let is_joined = log.snapshot.as_ref().is_some_and(|meta| log.holds(meta.position));
-        if reach != Reach::Newest && is_joined {
+        if reach != ReadExtent::Newest && is_joined {
             let held = all.iter().filter(|position| log.holds(**position));
-            let is_early = |it: &&LogPosition| matches!(reach, Reach::Index(at) if it.index <= at);
+            let is_early =
+                |it: &&LogPosition| matches!(reach, ReadExtent::Index(at) if it.index <= at);
             let early = held.clone().rev().filter(is_early);
             let nearest = first_intact(disk, cluster, early, &mut Vec::new())?;
             log.snapshot = match log.before.index {
@@ -79,7 +80,7 @@ fn first_intact<'a>(
     Ok(None)
 }
 
-impl Examined {
+impl ExaminedLog {
     /// Fails if the log reaches a level that this program does not know. Everything else that it
     /// cannot read comes after that.
     fn check_level(&self, disk: &impl Disk) -> Result<(), OpenError> {

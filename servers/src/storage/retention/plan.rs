@@ -130,7 +130,7 @@ impl Inventory {
     }
 
     /// Returns the oldest base that needs no retained file.
-    pub fn live_reach(&self) -> Option<Base> {
+    pub fn oldest_live_base(&self) -> Option<Base> {
         let mut live =
             self.bases.iter().filter(|(_, file)| !file.is_retained).map(|(base, _)| *base);
         live.find(|base| self.log_after(base).is_some_and(|log| !log[0].1.is_retained))

@@ -3,7 +3,7 @@
 use std::io;
 
 use crate::storage::Disk;
-use crate::storage::files::disk::{Blank, RETAINED};
+use crate::storage::files::disk::{InitialContent, RETAINED};
 use crate::storage::format::segment::SegmentId;
 
 /// A read-only disk that shows retained files under their former names.
@@ -64,7 +64,7 @@ impl<D: Disk> Disk for WithRetained<D> {
         self.disk.describe(&present_name(&self.disk, name))
     }
 
-    fn create(&mut self, _: &str, _: u64) -> io::Result<Blank> {
+    fn create(&mut self, _: &str, _: u64) -> io::Result<InitialContent> {
         refuse()
     }
 

@@ -5,7 +5,7 @@ use std::io;
 
 use messages::{LogPosition, NodeId, SnapshotMeta};
 
-use super::{SnapshotFiles, Taken, UnfinishedFile, Whole};
+use super::{SnapshotFiles, SnapshotResult, UnfinishedFile, Whole};
 use crate::machine::Chunks;
 use crate::machine::disk::SyncJob;
 use crate::storage::files::disk::UNFINISHED;
@@ -59,12 +59,15 @@ impl<D: Disk> SnapshotFiles<D> {
     }
 
     /// Syncs the database, and then writes the checkpoint. It does not wait for an export.
-    pub(crate) fn take_checkpoint(&mut self, checkpoint: Checkpoint) -> Result<Taken, WalError> {
+    pub(crate) fn take_checkpoint(
+        &mut self,
+        checkpoint: Checkpoint,
+    ) -> Result<SnapshotResult, WalError> {
         let Checkpoint { meta, directory, sync, mut chunks } = checkpoint;
         sync().map_err(|error| WalError::new(self.disk.describe(&directory), "sync", error))?;
         match self.write_checkpoint(&meta, &directory, &mut *chunks) {
-            Err(error) if error.is_full() => Ok(Taken::NoSpace { why: error.to_string() }),
-            written => written.map(Taken::Whole),
+            Err(error) if error.is_full() => Ok(SnapshotResult::NoSpace { why: error.to_string() }),
+            written => written.map(SnapshotResult::Whole),
         }
     }
 
@@ -107,7 +110,7 @@ impl<D: Disk> SnapshotFiles<D> {
 
     /// Fails before an export of `written` bytes fills the disk, since a commit that finds no space
     /// stops the node.
-    pub(super) fn leave_room(&self, written: u64) -> Result<(), WalError> {
+    pub(super) fn require_free_space(&self, written: u64) -> Result<(), WalError> {
         if written == 0 || !self.has_database() || self.disk.has_room(written.min(RESERVE)) {
             return Ok(());
         }

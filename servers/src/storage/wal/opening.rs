@@ -1,16 +1,16 @@
 //! The writes that repair a log when it is opened.
 
 use super::Wal;
-use crate::storage::recovery::{Examined, Segment};
-use crate::storage::{Cut, Disk, WalError};
+use crate::storage::recovery::{ExaminedLog, Segment};
+use crate::storage::{Disk, TruncatedTail, WalError};
 
 impl<D: Disk> Wal<D> {
     /// Makes the disk hold what was recovered, and nothing else. After a crash in here, the next
     /// recovery finds the same log, or less of the part that no acknowledgement or vote depends on.
     pub(super) fn persist_recovered_state(
         &mut self,
-        examined: &Examined,
-    ) -> Result<Option<Cut>, WalError> {
+        examined: &ExaminedLog,
+    ) -> Result<Option<TruncatedTail>, WalError> {
         for name in &examined.superfluous {
             self.disk.remove(name).map_err(|error| self.wrap_io_error(name, "remove", error))?;
         }
@@ -19,13 +19,13 @@ impl<D: Disk> Wal<D> {
         // read. Should they appear again, the chain does not lead to them, since it includes the
         // number of this opening.
         let end = self.active_segment.end;
-        self.zero(&name, end, self.active_segment.padded(end + examined.trailing) - end)?;
+        self.zero(&name, end, self.active_segment.padded_end(end + examined.trailing) - end)?;
         for segment in &examined.segments {
             self.rewrite_unproven(segment)?;
         }
         self.disk.sync_dir().map_err(|error| self.wrap_io_error("", "sync", error))?;
         self.note_synced(examined.end);
-        Ok(examined.cut(&self.disk))
+        Ok(examined.tail_to_truncate(&self.disk))
     }
 
     fn zero(&mut self, name: &str, mut offset: u64, mut bytes: u64) -> Result<(), WalError> {
@@ -51,7 +51,7 @@ impl<D: Disk> Wal<D> {
         let name = segment.id.name();
         let from = self.synced_offset.saturating_sub(segment.base).min(segment.end);
         if from < segment.end {
-            let past = segment.padded(segment.end);
+            let past = segment.padded_end(segment.end);
             let bytes =
                 self.disk.read(&name).map_err(|error| self.wrap_io_error(&name, "read", error))?;
             self.disk

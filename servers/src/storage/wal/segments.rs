@@ -4,9 +4,9 @@ use messages::LogIndex;
 use states::Space;
 
 use super::Wal;
-use crate::storage::files::disk::{Blank, is_no_space};
+use crate::storage::files::disk::{InitialContent, is_no_space};
 use crate::storage::format::record::mix;
-use crate::storage::format::segment::{HEAD, Head, SegmentId, segment_length};
+use crate::storage::format::segment::{HEAD_BYTES, Head, SegmentId, segment_length};
 use crate::storage::recovery::Segment;
 use crate::storage::{Disk, WalError};
 
@@ -30,7 +30,7 @@ impl<D: Disk> Wal<D> {
             length: self.next_segment_length(length),
             hard_state: self.hard_state,
             last: self.last_position,
-            blank: Blank::Zeros,
+            blank: InitialContent::Zeros,
         };
         let name = id.name();
         head.blank =
@@ -42,7 +42,7 @@ impl<D: Disk> Wal<D> {
         self.unsynced_segments.push(std::mem::replace(&mut self.active_segment_name, name));
         self.segments_with_max_index.push_back((id, LogIndex(0)));
         let Head { base, length, blank, .. } = head;
-        self.active_segment = Segment { id, base, length, end: HEAD as u64, blank };
+        self.active_segment = Segment { id, base, length, end: HEAD_BYTES as u64, blank };
         self.staged.tail(0).extend_from_slice(&head.encode(id));
         Ok(())
     }

@@ -24,7 +24,7 @@ use super::peer_address::{self, SharedAddress};
 use super::preamble::Preamble;
 use super::protocol::{Decoded, Protocol};
 use super::security::Security;
-use crate::net::SLOW_CONNECTION;
+use crate::net::MAX_CONNECT_TIME;
 use crate::net::socket::Socket;
 use crate::transport::{Lane, LinkFailure};
 
@@ -40,14 +40,14 @@ const DEAD_HOST_TIMEOUT: Duration = Duration::from_millis(3_000);
 
 /// A connection attempt in progress. Its result is the connection, and the peer's address for
 /// messages.
-pub type Attempt = Pin<Box<dyn Future<Output = Result<(Socket, String), Failed>> + Send>>;
+pub type Attempt = Pin<Box<dyn Future<Output = Result<(Socket, String), FailedAttempt>> + Send>>;
 
 /// A step that has timed out but keeps running. If it succeeds, it returns the address that it has
 /// marked as slow.
 pub type Probe = Pin<Box<dyn Future<Output = Option<SharedAddress>> + Send>>;
 
 /// The result of a failed attempt: the reason, and the probes that keep running.
-pub struct Failed {
+pub struct FailedAttempt {
     pub failure: LinkFailure,
     pub probes: Vec<(SocketAddr, Probe)>,
 }
@@ -77,7 +77,7 @@ struct Timing {
 }
 
 impl Dialing {
-    async fn run<P: Protocol>(mut self) -> Result<(Socket, String), Failed> {
+    async fn run<P: Protocol>(mut self) -> Result<(Socket, String), FailedAttempt> {
         let addresses = self.target.lock().await.addresses(self.preamble.lane).await;
         let mut best_failure = None;
         for address in addresses {
@@ -104,7 +104,7 @@ impl Dialing {
             }
         }
         let failure = self.target.lock().await.failure(best_failure);
-        Err(Failed { failure, probes: self.probes })
+        Err(FailedAttempt { failure, probes: self.probes })
     }
 
     async fn connect<P: Protocol>(
@@ -139,7 +139,7 @@ impl Dialing {
         limit: Duration,
         step: impl Future<Output = io::Result<T>> + Send + 'static,
     ) -> io::Result<T> {
-        let mut step = Box::pin(timeout(SLOW_CONNECTION, step));
+        let mut step = Box::pin(timeout(MAX_CONNECT_TIME, step));
         if let Ok(result) = timeout(limit, &mut step).await {
             return result?;
         }

@@ -10,7 +10,7 @@ use tokio::time::{Sleep, sleep};
 
 use super::protocol::{Decoded, Hello, Protocol};
 use super::security::Security;
-use crate::net::SLOW_CONNECTION;
+use crate::net::MAX_CONNECT_TIME;
 use crate::net::socket::{Handshake, Socket};
 
 /// A connection that has not sent its whole hello.
@@ -48,7 +48,7 @@ impl PendingConnection {
 }
 
 async fn read_hello<P: Protocol>(handshake: Handshake) -> HelloResult {
-    let mut limit = pin!(sleep(SLOW_CONNECTION));
+    let mut limit = pin!(sleep(MAX_CONNECT_TIME));
     let mut socket = match with_deadline(limit.as_mut(), handshake).await {
         Some(Ok(socket)) => socket,
         Some(Err(error)) if error.kind() == io::ErrorKind::PermissionDenied => {

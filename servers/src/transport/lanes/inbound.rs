@@ -18,7 +18,7 @@ use tokio::time::{Sleep, sleep};
 
 use super::admission::{Admission, Caller};
 use super::handshake::{HelloResult, PendingConnection};
-use super::protocol::{Aside, Hello, Next, Protocol};
+use super::protocol::{ControlItem, Hello, NextItem, Protocol};
 use super::security::Security;
 use super::wake_flag::WakeFlag;
 use super::{LANES, Record, keep_alive, preamble};
@@ -193,7 +193,7 @@ impl<P: Protocol> Inbound<P> {
 
     /// Closes connections that were silent for longer than the timeout that their other end has
     /// announced.
-    pub fn beat(&mut self) {
+    pub fn on_ping_interval(&mut self) {
         self.named.iter_mut().for_each(Connection::beat);
     }
 
@@ -359,7 +359,7 @@ impl<P: Protocol> Connection<P> {
     /// Counts the whole frames in the buffer as dropped, because a later connection has the name.
     /// Those still in the kernel are not counted.
     fn discard(mut self, record: &mut Record) {
-        while let Next::Frame { head, length } = self.next(record) {
+        while let NextItem::Frame { head, length } = self.next(record) {
             self.buffer.advance(head + length);
             record.counts.unnamed += 1;
         }
@@ -368,7 +368,7 @@ impl<P: Protocol> Connection<P> {
     /// Counts a ping interval without bytes from the other end, unless a frame is waiting for this
     /// node to take it.
     fn beat(&mut self) {
-        let waits = matches!(P::next(&self.buffer, self.within), Next::Frame { .. });
+        let waits = matches!(P::next(&self.buffer, self.within), NextItem::Frame { .. });
         self.has_sent_frame = waits;
         self.silent = if waits { 0 } else { self.silent + 1 };
         self.ended |= self.timeout.is_some_and(|timeout| self.silent > timeout);
@@ -399,10 +399,10 @@ impl<P: Protocol> Connection<P> {
 
     /// Returns the first item in the buffer that is a frame or incomplete, and handles all others
     /// before it.
-    fn next(&mut self, record: &mut Record) -> Next {
+    fn next(&mut self, record: &mut Record) -> NextItem {
         loop {
             match P::next(&self.buffer, self.within) {
-                Next::Aside(length, aside) => {
+                NextItem::Aside(length, aside) => {
                     self.buffer.advance(length);
                     self.handle_aside(aside, record);
                 }
@@ -411,13 +411,13 @@ impl<P: Protocol> Connection<P> {
         }
     }
 
-    fn handle_aside(&mut self, aside: Aside, record: &mut Record) {
+    fn handle_aside(&mut self, aside: ControlItem, record: &mut Record) {
         match aside {
-            Aside::Part { is_last } => {
+            ControlItem::Part { is_last } => {
                 self.within = !is_last;
                 record.counts.malformed += u64::from(is_last);
             }
-            Aside::Ping { silence, pong } => {
+            ControlItem::Ping { silence, pong } => {
                 self.timeout = P::BEAT
                     .filter(|_| !silence.is_zero())
                     .map(|beat| silence.as_millis().div_ceil(beat.as_millis()) as u32);
@@ -427,7 +427,7 @@ impl<P: Protocol> Connection<P> {
                     let _ = shutdown(self.stream.tcp(), Shutdown::Both);
                 }
             }
-            Aside::Other => {}
+            ControlItem::Other => {}
         }
     }
 
@@ -436,9 +436,9 @@ impl<P: Protocol> Connection<P> {
         let mut left = READ_AT_ONCE;
         loop {
             let missing = match self.next(record) {
-                Next::Frame { head, length } => return ReadResult::Frame(head, length),
-                Next::Missing(missing) => missing,
-                Next::Aside(..) | Next::Broken => {
+                NextItem::Frame { head, length } => return ReadResult::Frame(head, length),
+                NextItem::Missing(missing) => missing,
+                NextItem::Aside(..) | NextItem::Broken => {
                     record.counts.malformed += 1;
                     self.buffer = BytesMut::new();
                     self.ended = true;

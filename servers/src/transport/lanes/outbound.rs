@@ -14,14 +14,14 @@ use std::time::Duration;
 use tokio::time::{Sleep, sleep};
 
 use super::Record;
-use super::connect_attempt::{self, Attempt, Failed, Probe};
+use super::connect_attempt::{self, Attempt, FailedAttempt, Probe};
 use super::peer_address::{self, SharedAddress};
 use super::preamble::Preamble;
-use super::protocol::{Aside, Next, Protocol, Short};
+use super::protocol::{ControlItem, InlineBytes, NextItem, Protocol};
 use super::security::Security;
 use crate::net::socket::Socket;
 use crate::os::log::debug;
-use crate::transport::{Change, Lane, LinkFailure, MAX_FRAME, Sent};
+use crate::transport::{Change, Lane, LinkFailure, MAX_FRAME, SendResult};
 
 /// Maximum size of the frames that wait for a connection in addition to the kernel's buffer, in
 /// bytes.
@@ -93,7 +93,7 @@ struct Connection<P> {
 }
 
 struct QueuedFrame {
-    head: Short,
+    head: InlineBytes,
     frame: Vec<u8>,
 }
 
@@ -127,7 +127,7 @@ impl<P: Protocol> Link<P> {
     }
 
     /// Returns whether an attempt is in progress about which earlier failures say nothing.
-    pub fn is_trying(&self) -> bool {
+    pub fn is_connecting(&self) -> bool {
         self.is_untried
     }
 
@@ -137,21 +137,21 @@ impl<P: Protocol> Link<P> {
     }
 
     /// Sends a frame, which must not exceed the size limit.
-    pub fn send(&mut self, frame: Vec<u8>, record: &mut Record) -> Sent {
+    pub fn send(&mut self, frame: Vec<u8>, record: &mut Record) -> SendResult {
         let State::Connected(connection) = &mut self.state else {
             record.counts.unconnected += 1;
             self.is_wanted = true;
-            return Sent::Dropped;
+            return SendResult::Dropped;
         };
         match connection.send(frame) {
             Ok(sent) => {
-                record.counts.full += u64::from(sent == Sent::Dropped);
+                record.counts.full += u64::from(sent == SendResult::Dropped);
                 sent
             }
             Err(error) => {
                 record.counts.unconnected += 1;
                 self.lose(&error, record);
-                Sent::Dropped
+                SendResult::Dropped
             }
         }
     }
@@ -202,7 +202,7 @@ impl<P: Protocol> Link<P> {
                         self.probes.clear();
                         self.report(Change::Found(self.preamble.to), record);
                     }
-                    Poll::Ready(Err(Failed { failure, probes })) => {
+                    Poll::Ready(Err(FailedAttempt { failure, probes })) => {
                         for (address, probe) in probes {
                             self.probes.entry(address).or_insert(probe);
                         }
@@ -220,7 +220,7 @@ impl<P: Protocol> Link<P> {
     }
 
     /// Asks the peer whether it still responds, if the protocol can do that.
-    pub fn beat(&mut self, record: &mut Record) {
+    pub fn ping(&mut self, record: &mut Record) {
         if let State::Connected(connection) = &mut self.state
             && let Err(error) = connection.ping_or_time_out()
         {
@@ -283,28 +283,28 @@ impl<P: Protocol> Connection<P> {
     /// Writes a frame at once, as far as the kernel accepts it. The frames of one turn for a peer
     /// and lane are already combined, so collecting more of them would cost more time than it
     /// saves.
-    fn send(&mut self, frame: Vec<u8>) -> io::Result<Sent> {
+    fn send(&mut self, frame: Vec<u8>) -> io::Result<SendResult> {
         self.write_backlog()?;
         self.write_or_keep(QueuedFrame { head: P::head(frame.len()), frame })
     }
 
-    fn write_or_keep(&mut self, waiting: QueuedFrame) -> io::Result<Sent> {
+    fn write_or_keep(&mut self, waiting: QueuedFrame) -> io::Result<SendResult> {
         if self.backlog.is_empty() {
             let written = write(
                 &mut self.stream,
                 &[IoSlice::new(&waiting.head), IoSlice::new(&waiting.frame)],
             )?;
             if written == waiting.length() {
-                return Ok(Sent::Queued);
+                return Ok(SendResult::Queued);
             }
             self.written = written;
             self.stall = Some(Box::pin(sleep(STALL_TIMEOUT)));
         } else if self.bytes + waiting.cost() > BACKLOG_BYTES {
-            return Ok(Sent::Dropped);
+            return Ok(SendResult::Dropped);
         }
         self.bytes += waiting.cost();
         self.backlog.push_back(waiting);
-        Ok(Sent::Queued)
+        Ok(SendResult::Queued)
     }
 
     /// Writes the backlog as far as the kernel accepts it.
@@ -351,7 +351,7 @@ impl<P: Protocol> Connection<P> {
         self.send_short(P::ping())
     }
 
-    fn send_short(&mut self, words: Short) -> io::Result<()> {
+    fn send_short(&mut self, words: InlineBytes) -> io::Result<()> {
         self.write_or_keep(QueuedFrame { head: words, frame: Vec::new() }).map(|_| ())
     }
 
@@ -367,12 +367,17 @@ impl<P: Protocol> Connection<P> {
         self.received.extend_from_slice(&bytes[..count]);
         loop {
             match P::next(&self.received, false) {
-                Next::Missing(_) if P::BEAT.is_some() && self.received.len() < MAX_ASIDE_BYTES => {
+                NextItem::Missing(_)
+                    if P::BEAT.is_some() && self.received.len() < MAX_ASIDE_BYTES =>
+                {
                     return Ok(());
                 }
-                Next::Aside(length, aside @ (Aside::Ping { .. } | Aside::Other)) => {
+                NextItem::Aside(
+                    length,
+                    aside @ (ControlItem::Ping { .. } | ControlItem::Other),
+                ) => {
                     self.received.drain(..length);
-                    if let Aside::Ping { pong, .. } = aside {
+                    if let ControlItem::Ping { pong, .. } = aside {
                         self.send_short(pong)?;
                     }
                 }

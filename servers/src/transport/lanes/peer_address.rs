@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::sync::{Mutex, oneshot};
 use tokio::time::timeout;
 
-use crate::net::dns::{self, Found};
+use crate::net::dns::{self, LookupResult};
 use crate::transport::{Lane, LinkFailure};
 
 /// Maximum time that an attempt waits for a look-up if earlier addresses are known, and if none
@@ -31,7 +31,7 @@ pub struct RecentAddresses(Vec<(String, SharedAddress)>);
 
 impl RecentAddresses {
     /// Returns whether this is the peer's current address.
-    pub fn is_present(&self, address: &str) -> bool {
+    pub fn is_current(&self, address: &str) -> bool {
         self.0.last().is_some_and(|(present, _)| present == address)
     }
 
@@ -55,7 +55,7 @@ pub struct PeerAddress {
     preferred: Option<SocketAddr>,
     /// The addresses that have answered, but late.
     slow: BTreeSet<SocketAddr>,
-    asked: Option<oneshot::Receiver<Found>>,
+    asked: Option<oneshot::Receiver<LookupResult>>,
     /// Reason why the last look-up found nothing.
     failure: Option<LinkFailure>,
 }
@@ -80,13 +80,13 @@ impl PeerAddress {
 
     async fn look_up(&mut self) {
         let time_limit = if self.known.is_empty() { FIRST_LOOKUP_TIMEOUT } else { REFRESH_TIMEOUT };
-        let asked = self.asked.get_or_insert_with(|| dns::ask(&self.address));
+        let asked = self.asked.get_or_insert_with(|| dns::resolve_async(&self.address));
         let found = match timeout(time_limit, asked).await {
             Ok(answer) => {
                 self.asked = None;
-                answer.unwrap_or_else(|_| Err(dns::silent()))
+                answer.unwrap_or_else(|_| Err(dns::timeout_error()))
             }
-            Err(_) => Err(dns::silent()),
+            Err(_) => Err(dns::timeout_error()),
         };
         self.failure = None;
         match found {

@@ -9,7 +9,7 @@ use crate::transport::{Lane, StrayCall};
 /// Size of a preamble, in bytes.
 pub const LENGTH: usize = 40;
 /// Size of the answer to a preamble, in bytes.
-pub const ANSWER: usize = 16;
+pub const ANSWER_LENGTH: usize = 16;
 
 /// Magic bytes and version. ZeroMQ, HTTP and Redis never begin with a zero, and ZeroMQ closes a
 /// connection that does.
@@ -84,15 +84,15 @@ pub fn name(node: NodeId, lane: Lane) -> Vec<u8> {
 }
 
 /// Returns the answer of a node to a preamble.
-pub fn answer(node: NodeId) -> [u8; ANSWER] {
-    let mut bytes = [0; ANSWER];
+pub fn answer(node: NodeId) -> [u8; ANSWER_LENGTH] {
+    let mut bytes = [0; ANSWER_LENGTH];
     bytes[..5].copy_from_slice(&MAGIC);
     bytes[8..].copy_from_slice(&node.0.to_le_bytes());
     bytes
 }
 
 /// Decodes an answer. Returns the node that has sent it, or `None` if the bytes are invalid.
-pub fn decode_answer(bytes: &[u8; ANSWER]) -> Option<NodeId> {
+pub fn decode_answer(bytes: &[u8; ANSWER_LENGTH]) -> Option<NodeId> {
     let node = NodeId(u64::from_le_bytes(*bytes[8..].first_chunk()?));
     (*bytes == answer(node)).then_some(node)
 }

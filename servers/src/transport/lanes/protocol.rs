@@ -28,12 +28,12 @@ pub trait Protocol: Send + 'static {
     fn decode_answer(received: &[u8]) -> Decoded<Option<NodeId>>;
 
     /// Returns the bytes before a frame of this length, which must not exceed the limit.
-    fn head(length: usize) -> Short;
+    fn head(length: usize) -> InlineBytes;
     /// Returns the bytes that ask the other end whether it still responds.
-    fn ping() -> Short;
+    fn ping() -> InlineBytes;
     /// Decodes the first item in these bytes. `within` says whether a message of several parts has
     /// begun.
-    fn next(bytes: &[u8], within: bool) -> Next;
+    fn next(bytes: &[u8], within: bool) -> NextItem;
 }
 
 /// Result of decoding bytes that may be incomplete.
@@ -58,7 +58,7 @@ pub struct Hello {
 
 /// The first item in received bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Next {
+pub enum NextItem {
     /// A whole frame.
     Frame {
         /// Number of bytes before the frame.
@@ -67,7 +67,7 @@ pub enum Next {
         length: usize,
     },
     /// A complete item that is not a frame, with its size in bytes.
-    Aside(usize, Aside),
+    Aside(usize, ControlItem),
     /// An incomplete item. At least this many bytes are missing, as far as is known.
     Missing(usize),
     /// Bytes that break the protocol or announce too large a frame.
@@ -76,7 +76,7 @@ pub enum Next {
 
 /// An item between frames.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Aside {
+pub enum ControlItem {
     /// A part of a message of several parts, which is never a frame.
     Part {
         /// Whether this is the last part.
@@ -87,7 +87,7 @@ pub enum Aside {
         /// Time after which the other end is to be given up if it sends nothing; zero for no limit.
         silence: Duration,
         /// The bytes to answer.
-        pong: Short,
+        pong: InlineBytes,
     },
     /// Something that can be ignored.
     Other,
@@ -95,18 +95,18 @@ pub enum Aside {
 
 /// A few bytes, stored inline without an allocation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Short {
+pub struct InlineBytes {
     bytes: [u8; 23],
     length: u8,
 }
 
-impl Short {
+impl InlineBytes {
     /// Joins these bytes.
     ///
     /// # Panics
     /// If there are more than 23 bytes.
-    pub fn of(parts: &[&[u8]]) -> Short {
-        let mut short = Short { bytes: [0; 23], length: 0 };
+    pub fn of(parts: &[&[u8]]) -> InlineBytes {
+        let mut short = InlineBytes { bytes: [0; 23], length: 0 };
         for part in parts {
             let begin = usize::from(short.length);
             short.bytes[begin..begin + part.len()].copy_from_slice(part);
@@ -116,7 +116,7 @@ impl Short {
     }
 }
 
-impl std::ops::Deref for Short {
+impl std::ops::Deref for InlineBytes {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {

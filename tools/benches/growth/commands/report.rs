@@ -1,6 +1,6 @@
 //! The results as tables, with the worst ratios first.
 
-use benchmark::report::{grouped, table, took};
+use benchmark::report::{format_micros, format_thousands, table};
 use serde::Serialize;
 
 /// Maximum number of characters that the table shows of a case.
@@ -25,12 +25,13 @@ impl Measured {
     }
 
     fn cells(&self) -> Vec<String> {
-        let time =
-            |micros: f64| if micros < 100.0 { format!("{micros:.2} µs") } else { took(micros) };
+        let time = |micros: f64| {
+            if micros < 100.0 { format!("{micros:.2} µs") } else { format_micros(micros) }
+        };
         vec![
             self.section.clone(),
             self.case.chars().take(MAX_TITLE).collect(),
-            grouped(self.size as f64),
+            format_thousands(self.size as f64),
             time(self.ours),
             self.redis.map_or("-".into(), time),
             self.ratio().map_or("-".into(), |ratio| format!("{ratio:.2}")),

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail, ensure};
 use benchmark::open_files;
-use benchmark::replies::{Outcome, Replies};
+use benchmark::replies::{Outcome, ReplyParser};
 use benchmark::test_servers::TIMEOUT;
 use client::{Client, Reply};
 
@@ -80,7 +80,7 @@ impl Subject {
             }
             Preparation::Clients(command) => {
                 // Both servers have such clients at the same time.
-                open_files::allow(2 * (self.clients.len() + size), || "a section".into())?;
+                open_files::raise_limit(2 * (self.clients.len() + size), || "a section".into())?;
                 for index in 1..=size {
                     let (mut client, mut request) =
                         (TcpStream::connect(address)?, Pipeline::default());
@@ -131,7 +131,7 @@ impl Subject {
 
     fn exchange(&mut self, pipeline: &Pipeline) -> anyhow::Result<Result<(), Refused>> {
         self.stream.write_all(&pipeline.bytes)?;
-        let (mut replies, mut received, mut result) = (Replies::default(), 0, Ok(()));
+        let (mut replies, mut received, mut result) = (ReplyParser::default(), 0, Ok(()));
         while received < pipeline.requests {
             let count = self.stream.read(&mut self.buffer)?;
             ensure!(count > 0, "the server has closed the connection");

@@ -5,8 +5,8 @@ use testbed::builder::{Settings, Setup};
 
 use super::{Bed, large_data, loads, snapshots};
 use benchmark::series::Unit::{Bytes, Micros, Number, Share};
-use benchmark::series::{Column, Drawn, drawn};
-use benchmark::test_servers::usual;
+use benchmark::series::{Column, PanelSpec, panel_spec};
+use benchmark::test_servers::default_builder;
 
 /// Description of a series.
 pub struct Case {
@@ -25,7 +25,7 @@ pub struct Case {
     pub cause: &'static str,
     /// Columns of the table besides cause and load.
     pub columns: &'static [Column],
-    pub panels: [Drawn; 2],
+    pub panels: [PanelSpec; 2],
     /// Explanation for readers, printed with the table.
     pub note: &'static str,
 }
@@ -33,8 +33,8 @@ pub struct Case {
 const RATE: Column = ("rate", "operations/s", Number);
 const P99: Column = ("p99", "p99", Micros);
 const CPU: Column = ("cpu", "CPU µs", Number);
-const RATES: Drawn = drawn("operations a second", &[("rate", "")], 1.0);
-const TIMES: Drawn = drawn("p99 in ms", &[("p99", "")], 1e-3);
+const RATES: PanelSpec = panel_spec("operations a second", &[("rate", "")], 1.0);
+const TIMES: PanelSpec = panel_spec("p99 in ms", &[("p99", "")], 1e-3);
 const MEBI: f64 = 1.0 / (1 << 20) as f64;
 
 /// Allows all idle connections, those of the load, and those that ask for the node's status.
@@ -50,7 +50,7 @@ const PLAIN: Case = Case {
     quick: u64::MAX,
     is_repeated: false,
     is_long: false,
-    cluster: |_, transport| usual(3, transport),
+    cluster: |_, transport| default_builder(3, transport),
     measure: |_, _| Ok(()),
     cause: "",
     columns: &[RATE, P99, CPU],
@@ -85,7 +85,7 @@ pub const CASES: [Case; 14] = [
             ("share", "of it", Share),
         ],
         panels: [
-            drawn(
+            panel_spec(
                 "MB/s of values",
                 &[("mb_per_second", ""), ("disk_mb_per_second", "the disk itself")],
                 1.0,
@@ -112,7 +112,7 @@ pub const CASES: [Case; 14] = [
         ],
         panels: [
             RATES,
-            drawn(
+            panel_spec(
                 "bytes of the leader's memory for a key and its write in the log",
                 &[("memory_per_key", "")],
                 1.0,
@@ -126,7 +126,7 @@ pub const CASES: [Case; 14] = [
         name: "nodes",
         // Each number appears twice: for one request in flight on each client, and for several.
         causes: &[3, 3, 5, 5, 7, 7],
-        cluster: |nodes, transport| usual(nodes as u16, transport),
+        cluster: |nodes, transport| default_builder(nodes as u16, transport),
         measure: loads::nodes,
         cause: "nodes",
         note: "values of 64 bytes, 10,000 keys, load on the leader. All nodes share this \
@@ -145,7 +145,7 @@ pub const CASES: [Case; 14] = [
         name: "idle",
         causes: &[0, 100, 1_000, 10_000],
         quick: 1_000,
-        cluster: |_, transport| Setup { settings: ROOM, ..usual(3, transport) },
+        cluster: |_, transport| Setup { settings: ROOM, ..default_builder(3, transport) },
         measure: loads::idle,
         cause: "idle connections",
         columns: &[
@@ -156,8 +156,8 @@ pub const CASES: [Case; 14] = [
             ("memory_each", "each", Bytes),
         ],
         panels: [
-            drawn("operations a second beside them", &[("rate", "")], 1.0),
-            drawn("bytes of the leader's memory for each", &[("memory_each", "")], 1.0),
+            panel_spec("operations a second beside them", &[("rate", "")], 1.0),
+            panel_spec("bytes of the leader's memory for each", &[("memory_each", "")], 1.0),
         ],
         note: "idle connections to the leader, each after one reply. Memory of the leader, and \
                its growth per connection. client.max_clients is 11,000.",
@@ -178,7 +178,7 @@ pub const CASES: [Case; 14] = [
             ("cpu_min", "lowest", Share),
             ("cpu_max", "highest", Share),
         ],
-        panels: [RATES, drawn("CPU for an operation, in µs", &[("cpu", "")], 1.0)],
+        panels: [RATES, panel_spec("CPU for an operation, in µs", &[("cpu", "")], 1.0)],
         note: "SET, and the same in a session for each client, in alternating rounds on one \
                cluster of three nodes; values of 64 bytes, 10,000 keys, load on the leader. \
                Medians of the rounds, and of the ratios within a round.",
@@ -198,12 +198,12 @@ pub const CASES: [Case; 14] = [
             ("each", "each, full", Bytes),
         ],
         panels: [
-            drawn(
+            panel_spec(
                 "MiB that the leader's memory has grown by",
                 &[("grown_open", "open"), ("grown", "with 64 answers each")],
                 MEBI,
             ),
-            drawn("bytes for each, with 64 answers", &[("each", "")], 1.0),
+            panel_spec("bytes for each, with 64 answers", &[("each", "")], 1.0),
         ],
         note: "resident memory of the leader: without sessions, after 640,000 plain commands have \
              filled its log cache; with this number of sessions; and when each session has cached \
@@ -215,7 +215,7 @@ pub const CASES: [Case; 14] = [
         name: "restart",
         causes: &[1_000, 10_000, 100_000, 1_000_000],
         quick: 10_000,
-        cluster: |_, transport| Setup { settings: WHOLE_LOG, ..usual(3, transport) },
+        cluster: |_, transport| Setup { settings: WHOLE_LOG, ..default_builder(3, transport) },
         measure: snapshots::restart,
         cause: "entries",
         columns: &[
@@ -231,7 +231,7 @@ pub const CASES: [Case; 14] = [
             ("read_per_entry", "read, each entry", Micros),
         ],
         panels: [
-            drawn(
+            panel_spec(
                 "ms from the start",
                 &[
                     ("first_serves", "first start, until it serves"),
@@ -240,7 +240,7 @@ pub const CASES: [Case; 14] = [
                 ],
                 1e-3,
             ),
-            drawn("µs to read the log, for each entry", &[("read_per_entry", "")], 1.0),
+            panel_spec("µs to read the log, for each entry", &[("read_per_entry", "")], 1.0),
         ],
         note: "a follower is killed and started: time until it answers PING, when it has read \
                its log, and until it answers a linearizable read through its own port and has \
@@ -256,7 +256,7 @@ pub const CASES: [Case; 14] = [
         is_repeated: true,
         cluster: |keys, transport| Setup {
             settings: snapshots::threshold(keys),
-            ..usual(3, transport)
+            ..default_builder(3, transport)
         },
         measure: snapshots::snapshot,
         cause: "keys",
@@ -276,12 +276,12 @@ pub const CASES: [Case; 14] = [
             ("again_max", "highest", Micros),
         ],
         panels: [
-            drawn(
+            panel_spec(
                 "longest write of one client alone, in ms",
                 &[("longest", "while snapshots are taken"), ("quiet_longest", "without")],
                 1e-3,
             ),
-            drawn(
+            panel_spec(
                 "ms from the start from a snapshot",
                 &[
                     ("again_serves", "until it serves"),
@@ -305,7 +305,7 @@ pub const CASES: [Case; 14] = [
         cluster: |keys, transport| Setup {
             absent: 1,
             settings: snapshots::threshold(keys),
-            ..usual(3, transport)
+            ..default_builder(3, transport)
         },
         measure: snapshots::catchup,
         cause: "keys",
@@ -319,8 +319,12 @@ pub const CASES: [Case; 14] = [
             ("serves", "serves", Micros),
         ],
         panels: [
-            drawn("s from the start of an empty node until it serves", &[("serves", "")], 1e-6),
-            drawn(
+            panel_spec(
+                "s from the start of an empty node until it serves",
+                &[("serves", "")],
+                1e-6,
+            ),
+            panel_spec(
                 "p99 of the load, in ms",
                 &[("p99", "meanwhile"), ("p99_before", "before")],
                 1e-3,
@@ -346,7 +350,11 @@ pub const CASES: [Case; 14] = [
             ("snapshot_bytes", "snapshot", Bytes),
         ],
         panels: [
-            drawn("MiB, the highest of all nodes", &[("memory", "memory"), ("disk", "disk")], MEBI),
+            panel_spec(
+                "MiB, the highest of all nodes",
+                &[("memory", "memory"), ("disk", "disk")],
+                MEBI,
+            ),
             RATES,
         ],
         note: "three nodes with the default configuration, values of 64 bytes, 10,000 keys, load \
@@ -369,8 +377,8 @@ pub const CASES: [Case; 14] = [
         cause: "keys and work",
         columns: &[("time", "time", Micros), ("memory", "memory", Bytes)],
         panels: [
-            drawn("seconds", &[("time", "")], 1e-6),
-            drawn("MiB at most", &[("memory", "")], MEBI),
+            panel_spec("seconds", &[("time", "")], 1e-6),
+            panel_spec("MiB at most", &[("memory", "")], MEBI),
         ],
         note: "like the gigabyte series, with smaller and larger data sets, without load and \
              without Redis.",
@@ -396,8 +404,8 @@ const GIGABYTE: Case = Case {
         ("redis_p99_ratio", "Redis", Share),
     ],
     panels: [
-        drawn("seconds", &[("time", "here"), ("redis_time", "Redis")], 1e-6),
-        drawn("MiB at most", &[("memory", "here"), ("redis_memory", "Redis")], MEBI),
+        panel_spec("seconds", &[("time", "here"), ("redis_time", "Redis")], 1e-6),
+        panel_spec("MiB at most", &[("memory", "here"), ("redis_memory", "Redis")], MEBI),
     ],
     note: "a million values of 1 KiB (10,000 with --quick); three nodes, and then redis-server if \
          it is installed. Memory: the peak of the leader, of the backup tool, or of the starting \

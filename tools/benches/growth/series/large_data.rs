@@ -20,7 +20,7 @@ use self::of_redis::Pair;
 use super::{Bed, loads};
 use benchmark::machine::{self, Processes};
 use benchmark::options::Load;
-use benchmark::report::{grouped, in_micros};
+use benchmark::report::{format_thousands, in_micros};
 use benchmark::{fill, requests, samples};
 
 /// Size of a value, in bytes.
@@ -110,7 +110,7 @@ pub fn alone(bed: &mut Bed<'_>, keys: u64) -> anyhow::Result<()> {
     let limit = (keys * SIZE as u64 * 5 / 4).to_string();
     ask(bed.main()?.0, &["CONFIG", "SET", "maxmemory", &limit])?;
     for (name, figures) in plan.measure(bed, "raft")? {
-        let at = format!("{}: {name}", grouped(plan.keys as f64));
+        let at = format!("{}: {name}", format_thousands(plan.keys as f64));
         bed.add(at, None, None, &Vec::from_iter(named(FIGURES[0], figures)));
     }
     Ok(())
@@ -133,19 +133,19 @@ impl Plan {
     fn of(bed: &mut Bed<'_>, keys: u64, includes: Includes) -> Option<Plan> {
         let (keys, millis) = if bed.quick { (keys / 100, 300) } else { (keys, 4_000) };
         let needed = 4.0 * keys as f64 * SIZE as f64;
-        bed.series.ended = loads::lack_of_memory(keys, needed, machine::available());
+        bed.series.ended = loads::lack_of_memory(keys, needed, machine::available_memory());
         let (span, file) =
-            (Duration::from_millis(millis), bed.hosted.cluster.folder().join("copy"));
+            (Duration::from_millis(millis), bed.hosted.cluster.directory().join("copy"));
         bed.series.ended.is_none().then(|| Plan { keys, includes, span, file: file.into() })
     }
 
     fn measure(&self, subject: &mut impl Subject, whose: &str) -> anyhow::Result<Vec<Row>> {
         let (mut progress, (address, id)) = (Progress::default(), subject.main()?);
         progress.begin(&format!("{whose}: filling"));
-        let filled = timed(|| write(address, self.keys).map(|()| machine::peak(id)))?;
+        let filled = timed(|| write(address, self.keys).map(|()| machine::peak_memory(id)))?;
         subject.settle()?;
         thread::sleep(self.span);
-        let at_rest = [None, machine::resident(id).map(|bytes| bytes as f64), None, None];
+        let at_rest = [None, machine::resident_memory(id).map(|bytes| bytes as f64), None, None];
         let mut rows = vec![("filling".to_owned(), filled), ("at rest".to_owned(), at_rest)];
         for is_loaded in [false, true] {
             for (work, name) in
@@ -180,11 +180,12 @@ impl Plan {
             subject.settle()?;
         }
         write(address, 1)?; // so that no earlier snapshot will do
-        machine::forget_peak(id)?;
+        machine::reset_peak_memory(id)?;
         subject.prepare(work)?;
         let mut perform = || timed(|| subject.perform(work, &self.file));
         let (mut figures, felt) = if is_loaded {
-            samples::beside(&load, "meanwhile", perform).map(|(done, felt)| (done, Some(felt)))?
+            samples::sample_during(&load, "meanwhile", perform)
+                .map(|(done, felt)| (done, Some(felt)))?
         } else {
             (perform()?, None)
         };
@@ -225,7 +226,7 @@ fn run(command: &mut Command) -> anyhow::Result<Option<u64>> {
     let (mut child, mut peak) =
         (command.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?, None);
     while child.try_wait()?.is_none() {
-        peak = machine::peak(child.id()).or(peak);
+        peak = machine::peak_memory(child.id()).or(peak);
         thread::sleep(POLL_INTERVAL);
     }
     ensure!(child.wait()?.success(), "{command:?} has failed");

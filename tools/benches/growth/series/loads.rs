@@ -14,7 +14,7 @@ use servers::group::apply::sessions::WINDOW;
 
 use super::{Bed, DEPTH, startup_time};
 use benchmark::options::Load;
-use benchmark::report::{bytes, grouped};
+use benchmark::report::{bytes, format_thousands};
 use benchmark::requests::Operation;
 use benchmark::rounds::{self, Round};
 use benchmark::test_servers::Server;
@@ -27,7 +27,7 @@ const MEGA: f64 = 1e6;
 /// itself can take.
 pub fn size(bed: &mut Bed<'_>, size: u64) -> anyhow::Result<()> {
     let mut load = bed.load()?;
-    let disk = disk_rate(bed.hosted.cluster.folder(), load.time / 4)? / MEGA;
+    let disk = disk_rate(bed.hosted.cluster.directory(), load.time / 4)? / MEGA;
     (load.pipeline, load.size) = (DEPTH, size as usize);
     let sample = bed.sample(&load)?;
     let ours = sample.rate * size as f64 / MEGA;
@@ -67,10 +67,10 @@ pub fn places(bed: &mut Bed<'_>, _: u64) -> anyhow::Result<()> {
     fill::fill(load.addresses[0], &load)?;
     for place in ["leader", "one follower", "all"] {
         for operation in [Operation::Set, Operation::Get] {
-            let (leader, follower) = bed.hosted.roles()?;
+            let (leader, follower) = bed.hosted.leader_and_follower()?;
             let addresses = match place {
                 "leader" => vec![bed.hosted.address(leader)?],
-                "all" => bed.hosted.all()?,
+                "all" => bed.hosted.all_addresses()?,
                 _ => vec![bed.hosted.address(follower)?],
             };
             let load = Load { operation, addresses, ..load.clone() };
@@ -93,7 +93,12 @@ pub fn idle(bed: &mut Bed<'_>, count: u64) -> anyhow::Result<()> {
     let each = (after - before).max(0.0) / count as f64;
     let figures = [("leader_memory", after), ("memory_each", each)];
     let known = if count == 0 { 1 } else { 2 };
-    bed.add(grouped(count as f64), Some(count), Some((load.name(), sample)), &figures[..known]);
+    bed.add(
+        format_thousands(count as f64),
+        Some(count),
+        Some((load.name(), sample)),
+        &figures[..known],
+    );
     Ok(())
 }
 
@@ -104,7 +109,7 @@ fn idle_connections(
     count: usize,
     others: usize,
 ) -> Result<Vec<Client>, Failure> {
-    open_files::allow(count + others, || format!("a load beside {count} idle connections"))?;
+    open_files::raise_limit(count + others, || format!("a load beside {count} idle connections"))?;
     let idle = (1..=count).map(|number| {
         served(address).map_err(|why| {
             let text = format!("{address}: idle connection {number} of {count}: {why}");
@@ -132,7 +137,7 @@ pub fn keys(bed: &mut Bed<'_>, keys: u64) -> anyhow::Result<()> {
         let [leader, each] = ["leader_memory", "memory_per_key"].map(|name| last.figures[name]);
         let more = keys - last.cause.unwrap_or_default();
         let needed = 3.0 * (leader + each * more as f64);
-        if let Some(why) = lack_of_memory(keys, needed, machine::available()) {
+        if let Some(why) = lack_of_memory(keys, needed, machine::available_memory()) {
             bed.series.ended = Some(why);
             return Ok(());
         }
@@ -146,7 +151,7 @@ pub fn keys(bed: &mut Bed<'_>, keys: u64) -> anyhow::Result<()> {
     let sample = bed.sample(&load)?;
     let each = (full - empty).max(0.0) / keys as f64;
     let figures = [("fill_rate", rate), ("leader_memory", full), ("memory_per_key", each)];
-    bed.add(grouped(keys as f64), Some(keys), Some((load.name(), sample)), &figures);
+    bed.add(format_thousands(keys as f64), Some(keys), Some((load.name(), sample)), &figures);
     Ok(())
 }
 
@@ -157,7 +162,7 @@ pub(super) fn lack_of_memory(keys: u64, needed: f64, available: Option<u64>) -> 
         format!(
             "{} keys would take about {} of memory on three nodes, \
              and this machine has {} left",
-            grouped(keys as f64),
+            format_thousands(keys as f64),
             bytes(needed),
             bytes(available)
         )
@@ -175,7 +180,7 @@ pub fn once(bed: &mut Bed<'_>, _: u64) -> anyhow::Result<()> {
         let loads = [Load { operation: Operation::Do, ..plain.clone() }, plain];
         let mut rounds = Vec::new();
         for round in 0..count {
-            let taken = samples::in_turn(round, 2, |number| bed.sample(&loads[number]))?;
+            let taken = samples::sample_each(round, 2, |number| bed.sample(&loads[number]))?;
             rounds.push(Round { ours: taken[0], theirs: Some(taken[1]) });
         }
         let verdict = rounds::verdict(&rounds, enough).context("no rounds")?;
@@ -187,8 +192,8 @@ pub fn once(bed: &mut Bed<'_>, _: u64) -> anyhow::Result<()> {
         }
         let name = |number: usize| loads[number].operation.name().to_owned();
         let theirs = verdict.theirs.context("half of each round")?;
-        bed.add(loads[1].width(), None, Some((name(1), theirs)), &[]);
-        bed.add(loads[0].width(), None, Some((name(0), verdict.ours)), &figures);
+        bed.add(loads[1].describe_concurrency(), None, Some((name(1), theirs)), &[]);
+        bed.add(loads[0].describe_concurrency(), None, Some((name(0), verdict.ours)), &figures);
     }
     Ok(())
 }
@@ -226,7 +231,7 @@ pub fn sessions(bed: &mut Bed<'_>, count: u64) -> anyhow::Result<()> {
     let [grown_open, grown] = [open, full].map(|memory| (memory - empty).max(0.0));
     let figures = [("empty", empty), ("open", open), ("full", full), ("grown_open", grown_open)];
     let figures = [&figures[..], &[("grown", grown), ("each", grown / count as f64)]].concat();
-    bed.add(grouped(count as f64), Some(count), None, &figures);
+    bed.add(format_thousands(count as f64), Some(count), None, &figures);
     Ok(())
 }
 
@@ -240,10 +245,12 @@ pub fn time(bed: &mut Bed<'_>, _: u64) -> anyhow::Result<()> {
     for seed in 1..=steps {
         let load = Load { pipeline: DEPTH, time, warm_up, seed, ..load.clone() };
         let sample = samples::sample(&load, &bed.hosted.description())?;
-        let memory = bed.hosted.processes().into_iter().filter_map(machine::resident).max();
+        let memory = bed.hosted.processes().into_iter().filter_map(machine::resident_memory).max();
         let cluster = &bed.hosted.cluster;
-        let disks =
-            cluster.nodes.iter().map(|node| startup_time::on_disk(&cluster.data(node.number)));
+        let disks = cluster
+            .nodes
+            .iter()
+            .map(|node| startup_time::on_disk(&cluster.data_directory(node.number)));
         let disk = disks.collect::<Result<Vec<u64>, _>>()?.into_iter().max();
         let views = bed.hosted.cluster.views().into_iter().flatten();
         let snapshot = views.map(|view| view.snapshot_bytes).max().unwrap_or_default();

@@ -15,9 +15,9 @@ use testbed::view::View;
 use super::startup_time::{self, Starts};
 use super::{Bed, DEPTH};
 use benchmark::options::Load;
-use benchmark::report::{grouped, in_micros};
+use benchmark::report::{format_thousands, in_micros};
 use benchmark::samples;
-use benchmark::test_servers::{Hosted, Server, TIMEOUT};
+use benchmark::test_servers::{Server, TIMEOUT, TestCluster};
 use benchmark::{fill, generator};
 
 /// Pause between two queries of the nodes' status, which cost them something.
@@ -40,7 +40,7 @@ pub fn restart(bed: &mut Bed<'_>, entries: u64) -> anyhow::Result<()> {
     bed.hosted.cluster.wait_until_applied(last)?;
     let starts = Starts::of(&mut bed.hosted, bed.follower, bed.quick)?;
     bed.hosted.cluster.node(bed.follower).kill()?;
-    let disk = DirectoryDisk::open_read_only(&bed.hosted.cluster.data(bed.follower))?;
+    let disk = DirectoryDisk::open_read_only(&bed.hosted.cluster.data_directory(bed.follower))?;
     let log = storage::inspect(&disk)?;
     let (mut writes, count) = (0, log.evicted.count() + log.entries.len());
     log.visit(&disk, |entry, _| {
@@ -54,7 +54,7 @@ pub fn restart(bed: &mut Bed<'_>, entries: u64) -> anyhow::Result<()> {
     figures.extend([("entries", count as f64), ("writes", writes as f64)]);
     figures.push(("log_bytes", bytes as f64));
     figures.push(("read_per_entry", starts.read.median / count.max(1) as f64));
-    bed.add(grouped(entries as f64), Some(entries), None, &figures);
+    bed.add(format_thousands(entries as f64), Some(entries), None, &figures);
     Ok(())
 }
 
@@ -73,7 +73,7 @@ fn grow(bed: &mut Bed<'_>, entries: u64) -> anyhow::Result<u64> {
         let missing = Duration::from_secs_f64((entries - last) as f64 / 40_000.0);
         let time = missing.clamp(Duration::from_millis(20), Duration::from_secs(1));
         let load = Load { seed, time, warm_up: Some(Duration::ZERO), ..load.clone() };
-        if let Some(problem) = generator::run(&load)?.trouble() {
+        if let Some(problem) = generator::run(&load)?.problem() {
             let text =
                 format!("{}: the log cannot be written: {problem}", bed.hosted.description());
             return Err(Failure::new(exit::UNAVAILABLE, text).into());
@@ -92,7 +92,7 @@ pub fn snapshot(bed: &mut Bed<'_>, keys: u64) -> anyhow::Result<()> {
     // follow.
     let least = Duration::from_millis(keys / 20).min(Duration::from_secs(5));
     let during = Load { time: TIMEOUT, ..alone.clone() };
-    let ((), found) = samples::beside(&during, &name, || {
+    let ((), found) = samples::sample_during(&during, &name, || {
         let begin = Instant::now();
         take_snapshots(&mut bed.hosted, filled + 1)?; // by then the load has begun
         thread::sleep(least.saturating_sub(begin.elapsed()));
@@ -103,14 +103,14 @@ pub fn snapshot(bed: &mut Bed<'_>, keys: u64) -> anyhow::Result<()> {
     let after = bed.hosted.view(bed.leader)?.snapshot;
     ensure!(before == after, "an unexpected snapshot was taken during the measurement");
     let snapshot_bytes = bed.hosted.view(bed.follower)?.snapshot_bytes;
-    let disk_bytes = startup_time::on_disk(&bed.hosted.cluster.data(bed.follower))?;
+    let disk_bytes = startup_time::on_disk(&bed.hosted.cluster.data_directory(bed.follower))?;
     let mut figures = Starts::of(&mut bed.hosted, bed.follower, bed.quick)?.figures();
     startup_time::check_keys(&mut bed.hosted, bed.follower, keys)?;
     figures.extend([("longest", found.longest), ("seconds", found.time.as_secs_f64())]);
     figures.extend([("quiet_p99", quiet.p99), ("quiet_longest", quiet.longest)]);
     figures.extend([("snapshot_bytes", snapshot_bytes as f64), ("disk_bytes", disk_bytes as f64)]);
-    let load = Some((alone.name(), found.quoted_with(&quiet)));
-    bed.add(grouped(keys as f64), Some(keys), load, &figures);
+    let load = Some((alone.name(), found.with_noise_of(&quiet)));
+    bed.add(format_thousands(keys as f64), Some(keys), load, &figures);
     Ok(())
 }
 
@@ -130,13 +130,13 @@ pub fn catchup(bed: &mut Bed<'_>, keys: u64) -> anyhow::Result<()> {
     let time = Duration::from_secs(seconds);
     let load = Load { pipeline: DEPTH, keys, rate: Some(rate), time, ..bed.load()? };
     let before = samples::sample(&load, &name)?;
-    let committed = bed.hosted.cluster.committed();
+    let committed = bed.hosted.cluster.highest_commit_index();
     let begin = Instant::now();
     bed.hosted.cluster.start_node(empty)?;
     // The process of the new node is known only now. Its work is also the servers'.
-    let processes = bed.hosted.measured();
+    let processes = bed.hosted.measured_processes();
     let meanwhile = Load { processes, time: TIMEOUT, warm_up: Some(Duration::ZERO), ..load };
-    let (served, found) = samples::beside(&meanwhile, &name, || {
+    let (served, found) = samples::sample_during(&meanwhile, &name, || {
         startup_time::until_serves(&mut bed.hosted, empty, committed)
     })?;
     startup_time::check_keys(&mut bed.hosted, empty, keys)?;
@@ -153,8 +153,8 @@ pub fn catchup(bed: &mut Bed<'_>, keys: u64) -> anyhow::Result<()> {
         ("snapshot_bytes", snapshot_bytes as f64),
         ("serves", in_micros(served - begin)),
     ];
-    let load = Some((format!("SET {rate}/s"), found.quoted_with(&before)));
-    bed.add(grouped(keys as f64), Some(keys), load, &figures);
+    let load = Some((format!("SET {rate}/s"), found.with_noise_of(&before)));
+    bed.add(format_thousands(keys as f64), Some(keys), load, &figures);
     Ok(())
 }
 
@@ -167,10 +167,10 @@ fn write_keys(bed: &mut Bed<'_>, keys: u64) -> anyhow::Result<u64> {
 
 /// Has all running nodes take a snapshot at once that covers this index, and waits for them. The
 /// size of the log cannot time that: a slow or idle node takes its snapshots earlier.
-fn take_snapshots(hosted: &mut Hosted, index: u64) -> anyhow::Result<()> {
+fn take_snapshots(hosted: &mut TestCluster, index: u64) -> anyhow::Result<()> {
     hosted.cluster.wait_until_applied(index)?;
     let (addresses, mut clients) = (hosted.cluster.addresses(), Vec::new());
-    for number in hosted.cluster.heard() {
+    for number in hosted.cluster.nodes_with_majority() {
         let mut client = Client::connect(&addresses[number - 1], TIMEOUT)?;
         client.send(&["RAFT.SNAPSHOT"])?;
         clients.push((number, client));

@@ -16,7 +16,7 @@ use testbed::view::View;
 use benchmark::report::in_micros;
 use benchmark::requests;
 use benchmark::rounds::Spread;
-use benchmark::test_servers::{Hosted, TIMEOUT};
+use benchmark::test_servers::{TIMEOUT, TestCluster};
 
 /// Times that one node took to start, in microseconds.
 #[derive(Clone, Copy, Debug)]
@@ -31,7 +31,7 @@ pub struct Starts {
 
 impl Starts {
     /// Kills a node and starts it again several times, and returns the times.
-    pub fn of(hosted: &mut Hosted, number: usize, quick: bool) -> anyhow::Result<Starts> {
+    pub fn of(hosted: &mut TestCluster, number: usize, quick: bool) -> anyhow::Result<Starts> {
         let first = start(hosted, number)?;
         let again = (0..if quick { 1 } else { 3 }).map(|_| start(hosted, number));
         let (read, serves): (Vec<f64>, Vec<f64>) =
@@ -53,8 +53,8 @@ impl Starts {
     }
 }
 
-fn start(hosted: &mut Hosted, number: usize) -> anyhow::Result<(f64, f64)> {
-    let committed = hosted.cluster.committed();
+fn start(hosted: &mut TestCluster, number: usize) -> anyhow::Result<(f64, f64)> {
+    let committed = hosted.cluster.highest_commit_index();
     hosted.cluster.node(number).kill()?;
     let begin = Instant::now();
     hosted.cluster.start_node(number)?;
@@ -68,7 +68,11 @@ fn start(hosted: &mut Hosted, number: usize) -> anyhow::Result<(f64, f64)> {
 
 /// Waits until a node has answered a read of an existing key, and has applied the log up to
 /// `committed`. Returns the time of that.
-pub fn until_serves(hosted: &mut Hosted, number: usize, committed: u64) -> anyhow::Result<Instant> {
+pub fn until_serves(
+    hosted: &mut TestCluster,
+    number: usize,
+    committed: u64,
+) -> anyhow::Result<Instant> {
     let key = requests::key(0);
     hosted.wait_until("a node does not serve", Duration::from_millis(1), |cluster| {
         matches!(ask(cluster, number, &["GET", &key]), Some(Reply::Bulk(_)))
@@ -86,7 +90,7 @@ fn ask(cluster: &mut Cluster, number: usize, question: &[&str]) -> Option<Reply>
 }
 
 /// Fails unless a node itself has exactly this number of keys.
-pub fn check_keys(hosted: &mut Hosted, number: usize, keys: u64) -> anyhow::Result<()> {
+pub fn check_keys(hosted: &mut TestCluster, number: usize, keys: u64) -> anyhow::Result<()> {
     let mut client = Client::connect(&hosted.cluster.node(number).address, TIMEOUT)?;
     client.call(&["READONLY"])?; // otherwise the node would ask the leader
     let told = client.call(&["DBSIZE"])?;

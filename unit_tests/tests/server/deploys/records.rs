@@ -32,7 +32,7 @@ fn a_damaged_file_gives_the_records_before_the_damage() {
         flipped[place] ^= 0x10;
         for damaged in [&flipped[..], &file[..place]] {
             let records = Records::read(damaged, CLUSTER, END);
-            let last = records.decided();
+            let last = records.last_decided();
             assert!(last < LogIndex(3) && records.get(last.next()).is_none(), "at byte {place}");
             let outcome = records.get(last).map(|record| record.outcome.clone());
             assert_eq!(outcome, (last.0 > 0).then(|| hashes(1, &[(1, last.0)])));
@@ -42,7 +42,7 @@ fn a_damaged_file_gives_the_records_before_the_damage() {
 
 #[test]
 fn records_of_another_cluster_or_beyond_the_log_are_dropped() {
-    let decided = |cluster, last| Records::read(&file(), cluster, last).decided().0;
+    let decided = |cluster, last| Records::read(&file(), cluster, last).last_decided().0;
     assert_eq!([decided(CLUSTER, END), decided(CLUSTER, LogIndex(2))], [3, 2]);
     assert_eq!(decided(ClusterId(8), END), 0);
 }

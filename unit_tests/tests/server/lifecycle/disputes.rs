@@ -23,7 +23,10 @@ fn a_rebuild_keeps_the_files_and_is_reported_for_a_while() {
     scene.own.integrity = Integrity::Intact;
     scene.finds_intact();
     scene.pass(2);
-    assert_eq!(standing(&scene), (Service::Open, Some("rebuilt")));
+    assert_eq!(lifecycle_status(&scene), (ServiceState::Open, Some("rebuilt")));
     scene.pass(600);
-    assert_eq!((standing(&scene), has_quarantined(&scene)), ((Service::Open, None), false));
+    assert_eq!(
+        (lifecycle_status(&scene), has_quarantined(&scene)),
+        ((ServiceState::Open, None), false)
+    );
 }

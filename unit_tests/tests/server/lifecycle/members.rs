@@ -34,7 +34,7 @@ fn a_starting_node_exits_beside_an_outdated_one_whatever_its_directory_holds() {
             finds(&mut scene);
             scene.pass(1);
             assert!(creation(&scene).is_none());
-            let exit = last!(scene, Action::Exit(Exit::Refused(why)) => why.as_str());
+            let exit = last!(scene, Action::Exit(ExitReason::Refused(why)) => why.as_str());
             assert_eq!(exit, Some("stop all nodes"));
         }
     }
@@ -86,9 +86,12 @@ fn a_list_that_omits_a_member_causes_a_warning_unless_it_joined_later() {
         }
         add_d(&mut scene.own, address);
         scene.pass(5);
-        assert_eq!(standing(&scene), (Service::Open, warns.then_some("unlisted-member")));
+        assert_eq!(
+            lifecycle_status(&scene),
+            (ServiceState::Open, warns.then_some("unlisted-member"))
+        );
         remove(&mut scene.own, D);
         scene.pass(1);
-        assert_eq!(standing(&scene), (Service::Open, None));
+        assert_eq!(lifecycle_status(&scene), (ServiceState::Open, None));
     }
 }

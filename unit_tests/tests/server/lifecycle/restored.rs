@@ -2,7 +2,7 @@
 
 use super::*;
 
-const WAITS: (Service, Option<&str>) = (Service::OtherCluster, Some("other-cluster"));
+const WAITS: (ServiceState, Option<&str>) = (ServiceState::OtherCluster, Some("other-cluster"));
 
 /// Node c alone after a restore. Host a is down, and b is about to join.
 fn restored(pinned: Option<ClusterId>) -> Scene {
@@ -33,14 +33,14 @@ fn a_minority_of_the_list_never_serves_beside_another_cluster() {
     scene.pass(1);
     scene.answers.remove("a"); // a partition
     scene.pass(30);
-    assert_eq!(standing(&scene), (Service::OtherCluster, Some("other-cluster")));
+    assert_eq!(lifecycle_status(&scene), (ServiceState::OtherCluster, Some("other-cluster")));
     assert!(!has_served(&scene));
     scene.answers.insert("a", HostAnswer::Down);
     scene.pass(5);
-    assert_eq!(standing(&scene), (Service::Open, Some("listed-no-member")));
+    assert_eq!(lifecycle_status(&scene), (ServiceState::Open, Some("listed-no-member")));
     scene.own = report(C);
     scene.pass(1);
-    assert_eq!(standing(&scene), (Service::Open, None));
+    assert_eq!(lifecycle_status(&scene), (ServiceState::Open, None));
 }
 
 #[test]
@@ -49,11 +49,11 @@ fn a_minority_of_the_list_waits_for_a_running_host_to_tell_its_cluster() {
         let mut scene = restored(None);
         scene.answers.insert("a", answer.clone());
         scene.pass(5);
-        assert_eq!(standing(&scene), (Service::OtherCluster, Some("other-cluster")));
+        assert_eq!(lifecycle_status(&scene), (ServiceState::OtherCluster, Some("other-cluster")));
         for later in [HostAnswer::Report(report(A)), answer] {
             scene.answers.insert("a", later);
             scene.pass(1);
-            assert_eq!(standing(&scene), (Service::Open, None));
+            assert_eq!(lifecycle_status(&scene), (ServiceState::Open, None));
         }
     }
 }
@@ -66,7 +66,7 @@ fn a_pinned_id_or_most_of_the_list_serves_beside_another_cluster_and_warns() {
     for mut scene in [restored(Some(CLUSTER)), most] {
         scene.answers.insert("a", foreign());
         scene.pass(1);
-        assert_eq!(standing(&scene), (Service::Open, Some("other-cluster")));
+        assert_eq!(lifecycle_status(&scene), (ServiceState::Open, Some("other-cluster")));
     }
 }
 
@@ -81,11 +81,11 @@ fn a_node_that_was_restored_alone_waits_until_the_listed_hosts_answer_or_most_ha
         scene.answers.remove("a");
         scene.answers.extend(answer.map(|answer| ("a", answer)));
         scene.pass(60);
-        assert_eq!((standing(&scene), has_served(&scene)), (WAITS, false));
+        assert_eq!((lifecycle_status(&scene), has_served(&scene)), (WAITS, false));
         scene.own.members.extend(report(B).members.into_iter().filter(|it| it.node == B));
         remedy(&mut scene);
         scene.pass(5);
-        assert_eq!(standing(&scene).0, Service::Open);
+        assert_eq!(lifecycle_status(&scene).0, ServiceState::Open);
     }
 }
 
@@ -96,17 +96,17 @@ fn half_of_the_list_waits_across_restarts_until_the_others_have_answered_once() 
         scene.restart_with(|_| {});
         scene.finds_intact_with(|found| found.is_newly_restored = is_first_start);
         scene.pass(30);
-        assert_eq!((standing(&scene), has_served(&scene)), (WAITS, false));
+        assert_eq!((lifecycle_status(&scene), has_served(&scene)), (WAITS, false));
     }
     scene.answers.extend(["d", "e", "f"].map(|name| (name, HostAnswer::Report(report(B)))));
     scene.pass(1);
-    assert_eq!(standing(&scene).0, Service::Open);
+    assert_eq!(lifecycle_status(&scene).0, ServiceState::Open);
 
     scene.answers = half_of_the_list().answers;
     scene.restart_with(|_| {});
     scene.finds_intact();
     scene.pass(1);
-    assert_eq!(standing(&scene).0, Service::Open);
+    assert_eq!(lifecycle_status(&scene).0, ServiceState::Open);
 }
 
 #[test]
@@ -115,8 +115,13 @@ fn a_restored_cluster_that_was_most_of_its_list_never_waits_for_new_hosts() {
     scene.finds_intact_with(|found| found.is_newly_restored = true);
     scene.pass(1);
     let mut later = half_of_the_list();
-    later.restart_with(|settings| settings.marks = scene.lifecycle.settings().marks.clone());
+    later.restart_with(|settings| {
+        settings.takeover_state = scene.lifecycle.settings().takeover_state.clone()
+    });
     later.finds_intact();
     later.pass(1);
-    assert_eq!([standing(&scene), standing(&later)], [(Service::Open, None); 2]);
+    assert_eq!(
+        [lifecycle_status(&scene), lifecycle_status(&later)],
+        [(ServiceState::Open, None); 2]
+    );
 }

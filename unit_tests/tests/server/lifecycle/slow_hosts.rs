@@ -19,7 +19,7 @@ pub(super) fn pass_with_delay(
             {
                 let (round, address, answer) = (*round, address.clone(), answer.clone());
                 let due = scene.now + Micros(delay * SECOND);
-                under_way.push_back((due, Fact::Answer { round, address, answer }));
+                under_way.push_back((due, LifecycleEvent::Answer { round, address, answer }));
             }
         }
         seen = scene.actions.len();

@@ -1,6 +1,8 @@
 //! When a node stops for a successor, and which steps of a forced takeover it accepts.
 
-use servers::lifecycle::takeover::{Marks, Receiver, Request, Stage, Stop, Succession, Summary};
+use servers::lifecycle::takeover::{
+    Receiver, Request, Stage, Stop, Succession, Summary, TakeoverState,
+};
 
 use super::slow_hosts::pass_with_delay;
 use super::*;
@@ -25,7 +27,7 @@ fn successor(superseded: ClusterId) -> HostAnswer {
 }
 
 fn stop(scene: &Scene) -> Option<Stop> {
-    scene.lifecycle.settings().marks.stop
+    scene.lifecycle.settings().takeover_state.stop
 }
 
 #[test]
@@ -49,7 +51,10 @@ fn only_a_successor_with_the_secret_stops_a_node() {
             is_for_rival: false,
         });
         assert_eq!(stop(&scene), expected, "{has_secret} {named:?} {is_member}");
-        assert_eq!(standing(&scene) == (Service::OtherCluster, Some("superseded")), stops);
+        assert_eq!(
+            lifecycle_status(&scene) == (ServiceState::OtherCluster, Some("superseded")),
+            stops
+        );
         assert!(!has_quarantined(&scene) && !has_exited(&scene));
     }
 }
@@ -79,7 +84,10 @@ fn a_proof_stops_a_node_with_outdated_credentials_unless_the_successor_is_abando
             let mut scene = two_sites(has_secret);
             scene.restart_with(|settings| {
                 settings.has_peer_tls = !has_secret;
-                settings.marks.abandoned.extend(is_abandoned.then_some((CLUSTER, SUCCESSOR)));
+                settings
+                    .takeover_state
+                    .abandoned
+                    .extend(is_abandoned.then_some((CLUSTER, SUCCESSOR)));
             });
             scene.answers.insert("b", answer);
             scene.finds_intact();
@@ -107,7 +115,8 @@ fn a_successor_stops_an_old_node_before_it_serves_and_then_forgets_its_host() {
     let old = Report { cluster: ClusterId(6), members: Vec::new(), ..report(A) };
     for (has_secret, is_superseded) in [(true, true), (false, true), (true, false)] {
         let mut scene = two_sites(has_secret);
-        scene.restart_with(|settings| settings.marks.old_hosts = ["old".to_owned()].into());
+        scene
+            .restart_with(|settings| settings.takeover_state.old_hosts = ["old".to_owned()].into());
         scene.own.superseded.extend(is_superseded.then_some(old.cluster));
         scene.answers.insert("old", HostAnswer::Report(old.clone()));
         scene.finds_intact();
@@ -120,8 +129,8 @@ fn a_successor_stops_an_old_node_before_it_serves_and_then_forgets_its_host() {
 
         scene.at("old").takeover.is_superseded = true;
         scene.pass(3);
-        assert_eq!(standing(&scene).0, Service::Open);
-        assert_eq!(scene.lifecycle.settings().marks.old_hosts.is_empty(), has_secret);
+        assert_eq!(lifecycle_status(&scene).0, ServiceState::Open);
+        assert_eq!(scene.lifecycle.settings().takeover_state.old_hosts.is_empty(), has_secret);
     }
 }
 
@@ -140,9 +149,9 @@ fn after_an_outage_a_node_refuses_clients_until_its_silent_standbys_have_timed_o
     let mut scene = after_an_outage();
     let silent = [("b", HostAnswer::Silent("packets vanish".into()))];
     pass_with_delay(&mut scene, 6, &silent, 10);
-    assert_eq!(standing(&scene), (Service::OtherCluster, Some("other-cluster")));
+    assert_eq!(lifecycle_status(&scene), (ServiceState::OtherCluster, Some("other-cluster")));
     pass_with_delay(&mut scene, 14, &silent, 10);
-    assert_eq!(standing(&scene), (Service::Open, None));
+    assert_eq!(lifecycle_status(&scene), (ServiceState::Open, None));
 }
 
 #[test]
@@ -151,21 +160,29 @@ fn a_node_asks_its_silent_standbys_before_it_serves() {
     scene.answers.remove("b");
     scene.finds_intact();
     scene.pass(1);
-    assert_eq!(standing(&scene).0, Service::Pending);
+    assert_eq!(lifecycle_status(&scene).0, ServiceState::Pending);
     scene.pass(3);
-    assert_eq!(standing(&scene).0, Service::Open, "an absent standby blocks nothing");
+    assert_eq!(lifecycle_status(&scene).0, ServiceState::Open, "an absent standby blocks nothing");
     scene.answers.insert("b", successor(CLUSTER));
     scene.pass(4);
-    assert_eq!(standing(&scene).0, Service::OtherCluster);
+    assert_eq!(lifecycle_status(&scene).0, ServiceState::OtherCluster);
     scene.answers.insert("b", HostAnswer::Down);
     scene.pass(10);
-    assert_eq!(standing(&scene).0, Service::OtherCluster, "only a person ends the stop");
+    assert_eq!(
+        lifecycle_status(&scene).0,
+        ServiceState::OtherCluster,
+        "only a person ends the stop"
+    );
     let resume = Request::Resume { cluster: CLUSTER, abandoned: [SUCCESSOR].into() };
-    let addressee = servers::lifecycle::takeover::Addressee::Running(&scene.own, LAST);
-    scene.actions.extend(scene.lifecycle.request(resume, addressee, [].into()).unwrap());
+    let request_target = servers::lifecycle::takeover::RequestTarget::Running(&scene.own, LAST);
+    scene.actions.extend(scene.lifecycle.request(resume, request_target, [].into()).unwrap());
     scene.answers.insert("b", successor(CLUSTER));
     scene.pass(10);
-    assert_eq!(standing(&scene).0, Service::Open, "an abandoned successor stops nobody");
+    assert_eq!(
+        lifecycle_status(&scene).0,
+        ServiceState::Open,
+        "an abandoned successor stops nobody"
+    );
 }
 
 #[test]
@@ -173,8 +190,13 @@ fn a_node_never_serves_beside_a_successor_that_answers_slowly() {
     for delay in [5, 10, 15] {
         let mut scene = after_an_outage();
         pass_with_delay(&mut scene, 4 * delay, &[("b", successor(CLUSTER))], delay);
-        assert_eq!(standing(&scene), (Service::OtherCluster, Some("superseded")), "{delay} s");
-        let opens = |it: &Action| matches!(it, Action::Publish(it) if it.service == Service::Open);
+        assert_eq!(
+            lifecycle_status(&scene),
+            (ServiceState::OtherCluster, Some("superseded")),
+            "{delay} s"
+        );
+        let opens =
+            |it: &Action| matches!(it, Action::Publish(it) if it.service == ServiceState::Open);
         assert!(!scene.actions.iter().any(opens), "{delay} s");
     }
 }
@@ -182,7 +204,8 @@ fn a_node_never_serves_beside_a_successor_that_answers_slowly() {
 #[test]
 fn a_node_stops_with_its_peer_unless_the_successor_is_abandoned() {
     let own = Stop { cluster: CLUSTER, successor: Some(SUCCESSOR), is_for_rival: false };
-    let stopped = Marks { stop: Some(own), ..Marks::default() }.summary(CLUSTER, LAST.index);
+    let stopped =
+        TakeoverState { stop: Some(own), ..TakeoverState::default() }.summary(CLUSTER, LAST.index);
     let resumed = Summary { abandoned: [SUCCESSOR].into(), ..Summary::default() };
     let mut scene = two_sites(true);
     scene.answers.insert("b", HostAnswer::Down);
@@ -190,9 +213,9 @@ fn a_node_stops_with_its_peer_unless_the_successor_is_abandoned() {
     scene.answers.insert("a", HostAnswer::Report(peer));
     scene.finds_intact();
     scene.pass(1);
-    assert_eq!((stop(&scene), standing(&scene).0), (Some(own), Service::OtherCluster));
-    for marks in [&Marks::default(), &scene.lifecycle.settings().marks] {
-        assert_eq!(marks.after_peers(CLUSTER, [&stopped, &resumed]).stop, None);
+    assert_eq!((stop(&scene), lifecycle_status(&scene).0), (Some(own), ServiceState::OtherCluster));
+    for takeover_state in [&TakeoverState::default(), &scene.lifecycle.settings().takeover_state] {
+        assert_eq!(takeover_state.after_peers(CLUSTER, [&stopped, &resumed]).stop, None);
     }
 }
 
@@ -210,7 +233,11 @@ fn a_listed_standby_that_refuses_the_secret_or_has_another_cluster_stops_no_vote
         scene.answers.insert("d", HostAnswer::Down);
         scene.finds_intact();
         scene.pass(15);
-        assert!(matches!(standing(&scene), (Service::Open, Some(_))), "{:?}", standing(&scene));
+        assert!(
+            matches!(lifecycle_status(&scene), (ServiceState::Open, Some(_))),
+            "{:?}",
+            lifecycle_status(&scene)
+        );
     }
 }
 
@@ -219,21 +246,25 @@ fn the_marks_of_a_founder_without_a_plan_lead_to_a_successor_of_one_voter() {
     let mut scene = two_sites(true);
     let mut settings = scene.lifecycle.settings().clone();
     let (from, to, stage, hosts) = (CLUSTER, SUCCESSOR, Stage::Entering, Vec::new());
-    settings.marks.succession =
+    settings.takeover_state.succession =
         Some(Succession { from, to, votes: true, stage, left_at: None, hosts });
     scene.lifecycle = Lifecycle::new(settings);
 
     // The mark changes before a node runs, or an emptied directory would found the cluster again.
     scene.finds_empty();
-    let [.., Action::Found(CLUSTER, identity), Action::Mark(marks), Action::Inspect] =
+    let [.., Action::Found(CLUSTER, identity), Action::Mark(takeover_state), Action::Inspect] =
         &scene.actions[..]
     else {
         panic!("{:?}", scene.actions)
     };
     assert_eq!((identity.cluster, identity.members.len()), (SUCCESSOR, 1));
     assert!(matches!(
-        marks,
-        Marks { stop: None, succession: Some(Succession { stage: Stage::Settled, .. }), .. }
+        takeover_state,
+        TakeoverState {
+            stop: None,
+            succession: Some(Succession { stage: Stage::Settled, .. }),
+            ..
+        }
     ));
 }
 
@@ -252,6 +283,9 @@ fn a_late_request_does_not_move_a_host_whose_disk_was_replaced() {
             hosts: Vec::new(),
             uploads: [].into(),
         };
-        assert_eq!(Marks::default().after(join.clone(), &empty).is_ok(), is_accepted);
+        assert_eq!(
+            TakeoverState::default().after_request(join.clone(), &empty).is_ok(),
+            is_accepted
+        );
     }
 }

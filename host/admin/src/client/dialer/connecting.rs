@@ -65,15 +65,15 @@ pub(super) fn connect_while(
     }
 }
 
-fn resolve(address: &str, is_wanted: impl Fn() -> io::Result<()>) -> dns::Found {
+fn resolve(address: &str, is_wanted: impl Fn() -> io::Result<()>) -> dns::LookupResult {
     let (mut lookup, began) = (Lookup::start(address), Instant::now());
-    while began.elapsed() < dns::SLOW_LOOKUP {
+    while began.elapsed() < dns::LOOKUP_TIMEOUT {
         is_wanted()?;
         if let Some(found) = lookup.wait(CHECK_INTERVAL) {
             return found;
         }
     }
-    Err(dns::silent())
+    Err(dns::timeout_error())
 }
 
 /// Waits for an attempt to succeed or fail. Returns its index, or `None` if none has yet.

@@ -26,7 +26,8 @@ pub struct EmptyState {
     /// The addresses of all listed hosts, by name.
     pub listed: BTreeMap<String, String>,
     /// What its directory records.
-    pub marks: Recorded,
+    #[serde(rename = "marks")]
+    pub takeover_state: Recorded,
     /// Its uploads, unless it cannot take any.
     pub uploads: Option<Uploads>,
     /// Its clock, in microseconds since 1970.
@@ -48,7 +49,7 @@ impl EmptyState {
             uploads: self.uploads.as_ref().map(|uploads| uploads.states.clone()),
             superseded: self.pinned.map(ClusterId).into_iter().collect(),
             addresses: self.listed.values().cloned().collect(),
-            marks: self.marks.clone().into(),
+            takeover_state: self.takeover_state.clone().into(),
             listed: self.listed.keys().cloned().collect(),
             is_settled: true,
             clock_ahead: self.clock_us.checked_signed_diff(now.0).unwrap_or_default(),

@@ -1,11 +1,11 @@
-//! The marks of a takeover in JSON, for the data directory and for `RAFT.TAKEOVER`. The files of
+//! The state of a takeover in JSON, for the data directory and for `RAFT.TAKEOVER`. The files of
 //! every release must stay readable, so no field changes its meaning.
 
 use std::collections::BTreeSet;
 
 use messages::{ClusterId, Contact, LogIndex, LogPosition, NodeId, Sites, Term};
 use serde::{Deserialize, Serialize};
-use servers::lifecycle::takeover::{Marks, Plan, Stage, Stop, Succession, Upload};
+use servers::lifecycle::takeover::{Plan, Stage, Stop, Succession, TakeoverState, Upload};
 
 use crate::protocol::report;
 
@@ -53,7 +53,7 @@ pub(super) fn position((term, index): (u64, u64)) -> LogPosition {
     LogPosition { term: Term(term), index: LogIndex(index) }
 }
 
-/// [`Marks`] in JSON.
+/// [`TakeoverState`] in JSON.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Recorded {
@@ -179,9 +179,11 @@ impl From<RecordedPlan> for Plan {
     }
 }
 
-impl From<Marks> for Recorded {
-    fn from(marks: Marks) -> Recorded {
-        let Marks { stop, succession, plan, withdrawn, abandoned, unconfirmed, agreed, .. } = marks;
+impl From<TakeoverState> for Recorded {
+    fn from(takeover_state: TakeoverState) -> Recorded {
+        let TakeoverState {
+            stop, succession, plan, withdrawn, abandoned, unconfirmed, agreed, ..
+        } = takeover_state;
         let succession = succession.map(|it| RecordedSuccession {
             from: it.from.into(),
             to: it.to.into(),
@@ -202,16 +204,16 @@ impl From<Marks> for Recorded {
             plan: plan.map(RecordedPlan::from),
             withdrawn: ids(&withdrawn),
             abandoned: abandoned.into_iter().map(|(kept, it)| (kept.into(), it.into())).collect(),
-            sites: marks.unlogged_sites,
+            sites: takeover_state.unlogged_sites,
             unconfirmed: unconfirmed.map(Id::from),
-            old_hosts: marks.old_hosts,
+            old_hosts: takeover_state.old_hosts,
             agreed: agreed.map(Id::from),
         }
     }
 }
 
-impl From<Recorded> for Marks {
-    fn from(recorded: Recorded) -> Marks {
+impl From<Recorded> for TakeoverState {
+    fn from(recorded: Recorded) -> TakeoverState {
         let (successor, is_for_rival) =
             (recorded.superseded_by.map(ClusterId::from), recorded.stopped_for_rival);
         let succession = recorded.succession.map(|it| Succession {
@@ -227,7 +229,7 @@ impl From<Recorded> for Marks {
             hosts: it.hosts,
         });
         let abandoned = recorded.abandoned.into_iter();
-        Marks {
+        TakeoverState {
             stop: recorded.stopped.map(|id| Stop { cluster: id.into(), successor, is_for_rival }),
             succession,
             plan: recorded.plan.map(Plan::from),

@@ -2,7 +2,7 @@
 //! compare a backup or a replayed log with it.
 
 use messages::LogIndex;
-use servers::group::health::digests::NotVerified;
+use servers::group::health::digests::VerifyError;
 
 use crate::protocol::backup::{CheckReport, MemberDigest};
 use crate::protocol::resp::Reply;
@@ -13,7 +13,7 @@ impl Admin {
     pub async fn read_digests(&self, index: Option<LogIndex>) -> Reply {
         let result = match self.mailbox.digests(index).await {
             Ok(result) => result,
-            Err(NotVerified::Stopped) => {
+            Err(VerifyError::Stopped) => {
                 return Reply::Error("TRYAGAIN this node is stopping".into());
             }
             Err(_) => return Reply::Error("ERR this node does not compare its data".into()),

@@ -4,7 +4,7 @@
 use std::sync::{Arc, PoisonError};
 
 use messages::LogIndex;
-use servers::node::committed::Committed;
+use servers::node::committed::CommittedEntries;
 use servers::os::clock;
 use servers::storage::DirectoryDisk;
 use servers::storage::format::excerpt::Excerpt;
@@ -25,21 +25,22 @@ impl Admin {
         let cluster = self.settings.names.cluster;
         let reply = |bytes, time| Reply::Array(vec![Reply::Bulk(bytes), Reply::unsigned(time)]);
         match self.mailbox.committed(after).await {
-            Some(Committed::Resident { after, entries, now }) => {
+            Some(CommittedEntries::Resident { after, entries, now }) => {
                 let time = now.map_or(0, |now| now.0.saturating_sub((clock::now() - asked).0));
                 reply(Excerpt::encode(cluster, after, &entries), time)
             }
-            Some(Committed::OnDisk(commit)) => {
+            Some(CommittedEntries::OnDisk(commit)) => {
                 let (log, data) = (Arc::clone(&self.committed), self.settings.data.clone());
                 let read = self.settings.pool.run(move || {
                     let disk = WithRetained::new(&DirectoryDisk::of_running_node(&data));
                     let mut log = log.lock().unwrap_or_else(PoisonError::into_inner);
-                    let (after, entries) = log.read(&disk, after?, commit, Committed::BYTES)?;
+                    let (after, entries) =
+                        log.read(&disk, after?, commit, CommittedEntries::MAX_READ_BYTES)?;
                     Some(reply(Excerpt::encode(cluster, after, &entries), 0))
                 });
                 read.await.ok().flatten().unwrap_or_else(|| Reply::Error(TRIMMED.into()))
             }
-            Some(Committed::Ahead) => Reply::Error(SHORT.into()),
+            Some(CommittedEntries::Ahead) => Reply::Error(SHORT.into()),
             None => Reply::Error("TRYAGAIN this node is stopping".into()),
         }
     }

@@ -4,10 +4,10 @@
 use std::sync::Arc;
 
 use messages::{Level, MemberRoles};
-use servers::group::admin::levels::NotRaised;
-use servers::group::admin::requests::{Done, NotDone, Order};
+use servers::group::admin::levels::RaiseLevelError;
+use servers::group::admin::requests::{AdminError, AdminSuccess, Order};
 use servers::group::api::{Snapshot, SnapshotError};
-use servers::group::health::digests::{NotVerified, Verified};
+use servers::group::health::digests::{VerifyError, VerifyOutcome};
 use states::{Role, quorum};
 
 use super::View;
@@ -25,13 +25,13 @@ pub trait AdministeredNode {
     fn snapshot(&self) -> impl Future<Output = Result<Snapshot, SnapshotError>>;
 
     /// Has all nodes compare their data and read their files.
-    fn verify(&self) -> impl Future<Output = Result<Verified, NotVerified>>;
+    fn verify(&self) -> impl Future<Output = Result<VerifyOutcome, VerifyError>>;
 
     /// Raises the log's level to the newest that this program knows.
-    fn raise_level(&self) -> impl Future<Output = Result<Level, NotRaised>>;
+    fn raise_level(&self) -> impl Future<Output = Result<Level, RaiseLevelError>>;
 
     /// Executes a leadership transfer or a membership change.
-    fn administer(&self, order: Order) -> impl Future<Output = Result<Done, NotDone>>;
+    fn administer(&self, order: Order) -> impl Future<Output = Result<AdminSuccess, AdminError>>;
 }
 
 /// Membership changes that Raft allows, but that would become unsafe if a node lost its disk.

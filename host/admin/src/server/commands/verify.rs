@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use messages::NodeId;
 use messages::health::DataCondition;
-use servers::group::health::digests::{NotVerified, Verified};
+use servers::group::health::digests::{VerifyError, VerifyOutcome};
 
 use super::{View, not_caught_up};
 use crate::protocol::resp::Reply;
@@ -18,7 +18,7 @@ impl View {
     /// Replies to `RAFT.VERIFY` with a line for each member, and one with the verdict.
     pub(super) fn verified(
         &self,
-        verified: &Result<Verified, NotVerified>,
+        verified: &Result<VerifyOutcome, VerifyError>,
         witnesses: &BTreeSet<NodeId>,
     ) -> Reply {
         Reply::Error(match verified {
@@ -26,10 +26,10 @@ impl View {
                 let members = self.status.membership.all().map(|id| (self.name(id), id)).collect();
                 return Reply::text(lines(verified, members, witnesses).join("\n"));
             }
-            Err(NotVerified::NotLeader) => self.not_leader("nothing was compared"),
-            Err(NotVerified::Unsupported) if !self.has_data => not_caught_up(self.unavailable),
-            Err(NotVerified::Unsupported) => UNSUPPORTED.into(),
-            Err(NotVerified::Stopped) => {
+            Err(VerifyError::NotLeader) => self.not_leader("nothing was compared"),
+            Err(VerifyError::Unsupported) if !self.has_data => not_caught_up(self.unavailable),
+            Err(VerifyError::Unsupported) => UNSUPPORTED.into(),
+            Err(VerifyError::Stopped) => {
                 format!("{} the node is stopping; see `raft status`", self.unavailable.word())
             }
         })
@@ -37,7 +37,7 @@ impl View {
 }
 
 fn lines(
-    Verified { index, answers }: &Verified,
+    VerifyOutcome { index, answers }: &VerifyOutcome,
     mut members: Vec<(String, NodeId)>,
     witnesses: &BTreeSet<NodeId>,
 ) -> Vec<String> {

@@ -14,7 +14,7 @@ impl Maintenance {
     /// Forgets the backups that no longer exist, and estimates the log time of those that another
     /// version has stored.
     pub(super) fn update_backup_times(&mut self, catalog: &Catalog, follower: &LogFollower) {
-        let dated = catalog.fulls().filter_map(|((full, _), at)| {
+        let dated = catalog.full_backups().filter_map(|((full, _), at)| {
             let age = follower.reach.0.saturating_sub(at.0);
             let estimate = || Some(follower.log_time()?.0.saturating_sub(age));
             Some((

@@ -28,7 +28,7 @@ pub fn require_current(
 ) -> Result<(), Failure> {
     // Without its head, the archive fails the drill anyway.
     let Some(head) = &archive.head else { return Ok(()) };
-    let mut nodes = ClusterEnvironment::new(running.cluster.another());
+    let mut nodes = ClusterEnvironment::new(running.cluster.new_client());
     let now = nodes.read(None).ok().and_then(|read| read.now).unwrap_or_else(clock::wall);
     let reach = head.restorable_until();
     let lag = Duration::from_micros(now.0.saturating_sub(reach.0)).saturating_sub(begun.elapsed());

@@ -9,12 +9,12 @@ use client::{Client, Reply, login};
 use console::exit::{self, Failure};
 use console::progress::Progress;
 use console::{print, text};
-use migration::link::is_passing;
+use migration::link::is_transient;
 use store::dump::{self, Key};
 use store::{MAX_REQUEST, Store};
 
 use super::Settings;
-use crate::output::{count_with_noun, unchanged, with_sentence, word};
+use crate::output::{count_with_noun, quote_word, with_sentence, with_unchanged_note};
 use crate::restore::state::now;
 
 /// Maximum number of requests, and of their bytes, that are sent before replies are read.
@@ -71,7 +71,7 @@ pub fn merge(
             Error::OutputFailed(failure) => return Err(failure),
         };
         if settings.dry_run {
-            return Err(unchanged(Failure::new(code, why)));
+            return Err(with_unchanged_note(Failure::new(code, why)));
         }
         let state = format!("The import stopped after {summary}; you can run it again");
         return Err(with_sentence(Failure::new(code, why), &state));
@@ -121,7 +121,7 @@ impl Merger {
                 self.kept += usize::from(action == "keep");
                 let database =
                     if key.database == 0 { String::new() } else { format!("[{}] ", key.database) };
-                lines += &format!("{action} {database}{}\n", word(key.name()));
+                lines += &format!("{action} {database}{}\n", quote_word(key.name()));
             }
             print::text(lines).map_err(Error::OutputFailed)?;
         }
@@ -172,7 +172,7 @@ impl Merger {
                 result => return result,
             }
             self.client = None;
-            self.cluster.leave_node();
+            self.cluster.switch_to_next_node();
         }
     }
 
@@ -301,8 +301,8 @@ fn check(reply: &Reply, key: &[u8]) -> Result<(), Error> {
     match reply {
         Reply::Array(replies) => replies.iter().try_for_each(|reply| check(reply, key)),
         Reply::Error(why) => {
-            let why = format!("cannot write {}: {}", text::quoted(key), login::explained(why));
-            Err(if is_passing(reply) { Error::Transient(why) } else { Error::Refused(why) })
+            let why = format!("cannot write {}: {}", text::quoted(key), login::with_advice(why));
+            Err(if is_transient(reply) { Error::Transient(why) } else { Error::Refused(why) })
         }
         _ => Ok(()),
     }

@@ -6,8 +6,8 @@ use std::path::Path;
 
 use console::exit::{self, Failure};
 use messages::{Entry, LogIndex, LogPosition};
-use servers::lifecycle::offline_replay::Survivor;
-use servers::storage::{self, DirectoryDisk, OpenError, Reach};
+use servers::lifecycle::offline_replay::ReplayedNode;
+use servers::storage::{self, DirectoryDisk, OpenError, ReadExtent};
 use store::Store;
 
 use super::{ReportFn, SurvivingNode};
@@ -107,12 +107,12 @@ pub fn attach_witnesses<'a>(
 
 /// Applies the witness's entries that follow the state, up to `until`.
 pub(super) fn advance(
-    state: Survivor<Store>,
+    state: ReplayedNode<Store>,
     witness: &Path,
     until: LogIndex,
-) -> Result<Survivor<Store>, OpenError> {
+) -> Result<ReplayedNode<Store>, OpenError> {
     let disk = DirectoryDisk::open_read_only(witness)?;
-    let mut found = storage::inspect_from(&disk, Reach::Oldest)?;
+    let mut found = storage::inspect_from(&disk, ReadExtent::Oldest)?;
     found.drop_detached_entries();
     let wanted = state.meta.position.index.next()..=until;
     let (mut state, mut piece, mut bytes) = (Some(state), Vec::<Entry>::new(), 0);

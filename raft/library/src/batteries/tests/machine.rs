@@ -162,7 +162,7 @@ fn a_lent_item_keeps_its_lease_in_a_snapshot() {
 #[test]
 fn an_item_is_never_removed_by_a_reply_that_a_session_would_forget() {
     let mut objects = Objects::default();
-    let item = vec![0; servers::group::apply::sessions::LONGEST_ANSWER - 10];
+    let item = vec![0; servers::group::apply::sessions::MAX_REPLY_BYTES - 10];
     write::<u64>(&mut objects, 1, LIST, Write::Push(item.into(), None));
     assert!(matches!(
         write(&mut objects, 2, LIST, Write::Take(ItemPosition::Last)),

@@ -144,7 +144,7 @@ struct Connection {
     done: VecDeque<usize>,
 }
 
-/// Draws a linearizable history.
+/// Generates a linearizable history.
 pub fn history(random: &mut Random, shape: Shape) -> Vec<Event<Operation>> {
     let mut store = BTreeMap::new();
     let mut history: Vec<Event<Operation>> = Vec::new();

@@ -47,8 +47,8 @@ impl BackgroundClients {
         words: &[Vec<u8>],
         timeout: Duration,
     ) -> io::Result<Option<Reply>> {
-        let listens = client::subscribes(words);
-        let socket = Arc::new(client.wait_for_ever()?);
+        let listens = client::is_subscribe_command(words);
+        let socket = Arc::new(client.clear_read_timeout()?);
         self.sockets.push(Arc::downgrade(&socket));
         client.send(words)?;
         let (first, awaited) = mpsc::sync_channel(0);

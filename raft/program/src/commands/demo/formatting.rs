@@ -38,7 +38,7 @@ fn links_of(number: usize, nodes: &[Node], links: &Links) -> String {
     let others = nodes.iter().map(|node| node.number).filter(|other| *other != number);
     let others: Vec<usize> = others.collect();
     let cut: Vec<usize> =
-        others.iter().copied().filter(|other| !links.connects(number, *other)).collect();
+        others.iter().copied().filter(|other| !links.are_connected(number, *other)).collect();
     let delay = others.iter().map(|other| links.condition(number, *other).delay).max();
     let delay = delay.filter(|delay| !delay.is_zero());
     let mut faults = Vec::new();

@@ -77,7 +77,7 @@ impl Session {
 
 fn run(session: &Weak<Mutex<Session>>, line: &str, collector: &Collector) {
     let Some(session) = session.upgrade() else { return };
-    collector.say(line, None);
+    collector.add_demo_line(line, None);
     let outcome =
         match session.lock().unwrap_or_else(PoisonError::into_inner).run_button_command(line) {
             Ok(LineResult::Text(text)) => Ok(text),
@@ -87,5 +87,5 @@ fn run(session: &Weak<Mutex<Session>>, line: &str, collector: &Collector) {
             Err(error) => Err(format!("{error:#}").lines().take(1).collect()),
             Ok(LineResult::Quit) => Ok(String::new()),
         };
-    collector.say(line, Some(outcome));
+    collector.add_demo_line(line, Some(outcome));
 }

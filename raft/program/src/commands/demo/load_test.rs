@@ -8,8 +8,8 @@ use console::print;
 use linearizability::Verdict;
 use testbed::builder;
 use testbed::cluster::Cluster;
-use testbed::faults::{Faults, Pace, Victims};
-use testbed::history::Findings;
+use testbed::faults::{FaultTarget, FaultTiming, Faults};
+use testbed::history::CheckResult;
 use testbed::load::{Keys, Load, Mix, Plan, Report};
 
 use super::formatting;
@@ -49,7 +49,7 @@ impl Session {
     /// Injects random faults under load, for this time or until Ctrl-C. Afterwards all links are
     /// healed and all nodes run.
     pub(super) fn chaos(&mut self, time: Duration) -> anyhow::Result<String> {
-        let committed = self.cluster.committed();
+        let committed = self.cluster.highest_commit_index();
         repair_all_faults(&mut self.cluster)?;
         self.cluster.wait_until_applied(committed)?;
         for number in 1..=self.cluster.nodes.len() {
@@ -67,7 +67,7 @@ impl Session {
         if stopped.is_none() {
             run?;
         }
-        let committed = self.cluster.committed();
+        let committed = self.cluster.highest_commit_index();
         self.cluster.wait_for_leader(Instant::now())?;
         self.cluster.wait_until_applied(committed)?;
 
@@ -93,11 +93,11 @@ impl Session {
     }
 
     /// Returns the timing of faults, which is ten times slower in a cluster with slow elections.
-    fn fault_pace(&self) -> Pace {
-        let Pace { lasts, quiet } = Pace::default();
+    fn fault_pace(&self) -> FaultTiming {
+        let FaultTiming { lasts, quiet } = FaultTiming::default();
         match self.cluster.pace {
-            builder::Pace::Usual => Pace { lasts, quiet },
-            builder::Pace::Slow => Pace {
+            builder::Timing::Usual => FaultTiming { lasts, quiet },
+            builder::Timing::Slow => FaultTiming {
                 lasts: lasts.start * 10..lasts.end * 10,
                 quiet: quiet.start * 10..quiet.end * 10,
             },
@@ -113,7 +113,7 @@ impl Session {
             keys: Keys { prefix, groups: 8, fresh_after: 10_000 },
             rate,
             most: MAX_HISTORY_OPERATIONS,
-            patience: self.cluster.pace.client_patience(),
+            patience: self.cluster.pace.client_timeout(),
             seed: rand::random(),
             ..Plan::new(mix, "", 1)
         };
@@ -127,7 +127,7 @@ fn format_outcomes(report: &Report) -> String {
 }
 
 /// Returns the verdict, with the number of operations and keys that it is based on.
-fn format_verdict(findings: &Findings) -> LineResult {
+fn format_verdict(findings: &CheckResult) -> LineResult {
     let checked = &findings.checked;
     let (operations, keys) = (checked.operations, checked.keys);
     let plural = |count: usize| if count == 1 { "" } else { "s" };
@@ -172,7 +172,7 @@ mod tests {
 
     fn verdict(verdict: Verdict, operations: usize, unchecked_keys: usize) -> LineResult {
         let checked = Checked { verdict, operations, keys: 3, components: 2 };
-        format_verdict(&Findings { checked, unchecked_keys, took: Duration::from_millis(20) })
+        format_verdict(&CheckResult { checked, unchecked_keys, took: Duration::from_millis(20) })
     }
 
     #[test]

@@ -68,9 +68,9 @@ impl Session {
     /// Removes all cuts and delays, and waits until all running nodes are up to date. Does not wait
     /// if they are not a majority.
     pub(super) fn heal(&mut self) -> anyhow::Result<String> {
-        let committed = self.cluster.committed();
+        let committed = self.cluster.highest_commit_index();
         self.cluster.links.heal();
-        if let Some(lack) = self.cluster.lacks_majority() {
+        if let Some(lack) = self.cluster.why_no_majority() {
             return Ok(format!("healed all links; {lack}"));
         }
         self.cluster.wait_until_all_follow()?;
@@ -86,7 +86,7 @@ impl Session {
         led: Option<usize>,
         start: Instant,
     ) -> anyhow::Result<String> {
-        let stays = led.is_some_and(|leader| self.cluster.heard().contains(&leader));
+        let stays = led.is_some_and(|leader| self.cluster.nodes_with_majority().contains(&leader));
         Ok(format!("{first}\n{}", self.describe_leader_change(start, stays)?))
     }
 

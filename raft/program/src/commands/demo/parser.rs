@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use client::render::words;
+use client::render::split_words;
 use console::units;
 
 /// A parsed line.
@@ -165,7 +165,7 @@ impl Line {
             "quit" | "exit" => without_arguments(rest, Line::Quit),
             "stop" | "crash" => Err(format!("expected kill or pause, not '{first}'")),
             "start" => Err("expected restart or resume, not 'start'".to_owned()),
-            _ => Ok(Line::Client(words(line)?)),
+            _ => Ok(Line::Client(split_words(line)?)),
         }
     }
 
@@ -184,7 +184,7 @@ fn at(rest: &str, nodes: usize) -> Result<Line, String> {
     if command.is_empty() {
         return Err("expected a node and a command, as in: at 2 get a".to_owned());
     }
-    Ok(Line::At(number, words(command)?))
+    Ok(Line::At(number, split_words(command)?))
 }
 
 fn log(rest: &str) -> Result<Line, String> {

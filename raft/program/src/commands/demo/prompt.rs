@@ -66,7 +66,7 @@ fn announce_role_changes(number: usize, address: &str, mut printer: impl Externa
 
 fn describe_role_change(number: usize, known: Option<&View>, view: &View) -> Option<String> {
     let known = known?;
-    let became = known.role != view.role || (view.leads() && known.term != view.term);
+    let became = known.role != view.role || (view.is_leader() && known.term != view.term);
     became.then(|| format!("node {number}: {} -> {}, term {}\n", known.role, view.role, view.term))
 }
 

@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use anyhow::{anyhow, bail};
-use client::choices::Choices;
-use client::{CallError, Client, Holds, Lost, Reply, reason, render};
+use client::connection_setup::ConnectionSetup;
+use client::{CallError, Client, LostTransaction, Reply, TransactionState, reason, render};
 use console::text;
 use page::Collector;
 use testbed::cluster::Cluster;
@@ -43,13 +43,13 @@ pub struct Session {
     /// The connection for client commands, with the number of its node. It is reused as long as it
     /// works and the node is connected to a majority.
     connection: Option<(usize, Connection)>,
-    lost: Lost,
-    choices: Choices,
+    lost: LostTransaction,
+    choices: ConnectionSetup,
     /// Log position of the last write over `connection`, as far as known.
     position: Option<String>,
     /// Connections for `at`, one for each node. They are separate so that `READONLY` on one of them
     /// does not affect other lines.
-    direct: Vec<(Option<Connection>, Choices)>,
+    direct: Vec<(Option<Connection>, ConnectionSetup)>,
     /// Requests and replies of lines, load and chaos, which `verify` checks.
     pub(super) history: Arc<History>,
     /// The load in the background, if it is on.
@@ -69,12 +69,12 @@ pub struct Session {
 impl Session {
     /// Creates a session with a running cluster.
     pub fn new(cluster: Cluster, weak_self: Weak<Mutex<Session>>) -> Session {
-        let direct = cluster.nodes.iter().map(|_| (None, Choices::default())).collect();
+        let direct = cluster.nodes.iter().map(|_| (None, ConnectionSetup::default())).collect();
         Session {
             cluster,
             connection: None,
-            lost: Lost::default(),
-            choices: Choices::default(),
+            lost: LostTransaction::default(),
+            choices: ConnectionSetup::default(),
             position: None,
             direct,
             history: History::new(),
@@ -144,7 +144,7 @@ impl Session {
     fn check_for_crashed_nodes(&mut self) -> anyhow::Result<()> {
         let mut crashes = Vec::new();
         for number in 1..=self.cluster.nodes.len() {
-            if let Some(description) = self.cluster.node(number).ended() {
+            if let Some(description) = self.cluster.node(number).take_exit_description() {
                 self.disconnect(number);
                 crashes.push(description);
             }
@@ -154,7 +154,7 @@ impl Session {
 
     fn client(&mut self, words: &[Vec<u8>]) -> anyhow::Result<LineResult> {
         let called = self.call(words);
-        self.choices.note(words, called.as_ref().ok().map(|(reply, _)| reply));
+        self.choices.record(words, called.as_ref().ok().map(|(reply, _)| reply));
         let (reply, time) = called?;
         let mut text = render::reply(&reply);
         if let Reply::Error(_) = reply {
@@ -168,9 +168,12 @@ impl Session {
 
     /// Returns whether a command would occupy its connection, by blocking or subscribing.
     fn occupies_connection(&self, words: &[Vec<u8>]) -> bool {
-        let is_queued =
-            self.connection.as_ref().is_some_and(|(_, open)| open.holds() == Holds::Queue);
-        !is_queued && (client::subscribes(words) || client::wait_of(words).is_some())
+        let is_queued = self
+            .connection
+            .as_ref()
+            .is_some_and(|(_, open)| open.transaction_state() == TransactionState::Queue);
+        !is_queued
+            && (client::is_subscribe_command(words) || client::blocking_timeout(words).is_some())
     }
 
     /// Runs a blocking command or a subscription in the background. Unless `number` names a node,
@@ -185,14 +188,16 @@ impl Session {
         let follower = order.iter().find(|each| Some(**each) != leader).or(order.first());
         let number = number.or(follower.copied()).ok_or_else(|| anyhow!(NO_NODE_RUNNING))?;
         self.require_running(number)?;
-        let timeout = self.cluster.pace.client_patience();
+        let timeout = self.cluster.pace.client_timeout();
         let mut client = Client::connect(&self.cluster.node(number).address, timeout)?;
         self.choices
-            .repeat(words, |choice| client.call(choice))
+            .replay(words, |choice| client.call(choice))
             .map_err(|error| anyhow!("{error}"))?;
         Ok(match self.background.start(client, number, words, timeout)? {
             Some(error @ Reply::Error(_)) => LineResult::Refused(render::reply(&error)),
-            Some(reply) if !client::subscribes(words) => LineResult::Text(render::reply(&reply)),
+            Some(reply) if !client::is_subscribe_command(words) => {
+                LineResult::Text(render::reply(&reply))
+            }
             Some(_) => LineResult::Text(format!("listening on node {number} until 'unsubscribe'")),
             None => LineResult::Text(format!(
                 "waiting on node {number}; the reply is shown when it arrives"
@@ -207,7 +212,7 @@ impl Session {
         for number in self.nodes_to_try() {
             let start = Instant::now();
             self.drop_connection_if(|connected| connected != number);
-            if let Some(refusal) = self.lost.refuse(words) {
+            if let Some(refusal) = self.lost.refuse_command(words) {
                 return Ok((refusal, start.elapsed()));
             }
             let called = self.connect(number, words).and_then(|connection| connection.call(words));
@@ -219,7 +224,7 @@ impl Session {
                 }
                 Err(CallError::Unknown(error)) => {
                     self.disconnect(number);
-                    self.lost.refuse(words);
+                    self.lost.refuse_command(words);
                     bail!(
                         "no answer from node {number} ({}): the outcome is unknown, it may or may \
                          not have been applied; read the key before repeating",
@@ -237,7 +242,7 @@ impl Session {
     /// Returns the nodes to try, in order. Nodes that are connected to a majority come first,
     /// starting with the node of the current connection, or else the leader.
     fn nodes_to_try(&mut self) -> Vec<usize> {
-        let heard = self.cluster.heard();
+        let heard = self.cluster.nodes_with_majority();
         let connected = self.connection.as_ref().map(|(number, _)| *number);
         let connected = connected.filter(|number| heard.contains(number));
         let first = connected.or_else(|| self.cluster.leader().map(|(number, _)| number));
@@ -251,10 +256,10 @@ impl Session {
     fn connect(&mut self, number: usize, next: &[Vec<u8>]) -> Result<&mut Connection, CallError> {
         if self.connection.as_ref().is_none_or(|(connected, _)| *connected != number) {
             let address = &self.cluster.nodes[number - 1].address;
-            let timeout = self.cluster.pace.client_patience();
+            let timeout = self.cluster.pace.client_timeout();
             let connection = Connection::open(&self.history, address, timeout);
             let mut connection = connection.map_err(CallError::NotSent)?;
-            self.choices.repeat(next, |choice| connection.call(choice))?;
+            self.choices.replay(next, |choice| connection.call(choice))?;
             self.connection = Some((number, connection));
             self.position = None;
         }
@@ -264,7 +269,7 @@ impl Session {
     /// Returns the log position of the last command, if it was a write and the node knows it.
     fn position(&mut self) -> Option<String> {
         let (_, connection) = self.connection.as_mut()?;
-        if connection.holds() == Holds::Queue {
+        if connection.transaction_state() == TransactionState::Queue {
             return None; // this query would be queued, too
         }
         let position = match connection.call(&[b"raft.position".to_vec()]) {
@@ -280,7 +285,7 @@ impl Session {
     /// Sends a command to one node and returns its reply, which may be an error.
     fn at(&mut self, number: usize, words: &[Vec<u8>]) -> anyhow::Result<String> {
         self.require_running(number)?;
-        let timeout = self.cluster.pace.client_patience();
+        let timeout = self.cluster.pace.client_timeout();
         let address = self.cluster.node(number).address.clone();
         let (slot, choices) = &mut self.direct[number - 1];
         let mut connection = match slot.take() {
@@ -289,13 +294,13 @@ impl Session {
                 let mut connection = Connection::open(&self.history, &address, timeout)
                     .map_err(|error| anyhow!("node {number}: {}", reason(&error)))?;
                 choices
-                    .repeat(words, |choice| connection.call(choice))
+                    .replay(words, |choice| connection.call(choice))
                     .map_err(|error| anyhow!("node {number}: {error}"))?;
                 connection
             }
         };
         let called = connection.call(words);
-        choices.note(words, called.as_ref().ok());
+        choices.record(words, called.as_ref().ok());
         match called {
             Ok(reply) => {
                 *slot = Some(connection);
@@ -341,7 +346,7 @@ impl Session {
                 }
             };
             let address = &self.cluster.nodes[number - 1].address;
-            let mut connection = Client::connect(address, self.cluster.pace.client_patience())?;
+            let mut connection = Client::connect(address, self.cluster.pace.client_timeout())?;
             match connection.call(&["raft.log", &count.to_string()])? {
                 Reply::Array(entries) => text.push(formatting::log(number, &entries, committed)),
                 other => bail!("node {number}: {}", render::reply(&other)),
@@ -358,7 +363,7 @@ impl Session {
         if let (Target::Node(number), _) | (Target::Leader, Some(number)) = (target, leader) {
             return Ok((number, leader));
         }
-        if let Some(lack) = self.cluster.lacks_majority() {
+        if let Some(lack) = self.cluster.why_no_majority() {
             bail!("there is no leader now; {lack}");
         }
         let (elected, ..) = self.cluster.wait_for_leader(Instant::now())?;
@@ -386,7 +391,7 @@ impl Session {
         }
         let killed = self.cluster.node(number).pid().map(|_| self.kill(Target::Node(number)));
         let killed = killed.transpose()?.map(|text| text + "\n").unwrap_or_default();
-        let directory = self.cluster.data(number);
+        let directory = self.cluster.data_directory(number);
         if directory.exists() {
             std::fs::remove_dir_all(directory)?;
         }
@@ -396,7 +401,7 @@ impl Session {
     }
 
     fn restart(&mut self, number: usize) -> anyhow::Result<String> {
-        let committed = self.cluster.committed();
+        let committed = self.cluster.highest_commit_index();
         let node = self.cluster.node(number);
         let first = match (node.pid(), node.is_paused()) {
             (Some(_), true) => {
@@ -409,12 +414,12 @@ impl Session {
                 format!("node {number} is running again (process {pid})")
             }
         };
-        if let Some(lack) = self.cluster.lacks_majority() {
+        if let Some(lack) = self.cluster.why_no_majority() {
             return Ok(format!("{first}; {lack}"));
         }
         self.cluster.wait_until_all_follow()?;
         self.cluster.wait_until_applied(committed)?;
-        let cut_off = self.cluster.heard().len() < self.cluster.awake();
+        let cut_off = self.cluster.nodes_with_majority().len() < self.cluster.awake_count();
         let heard = if cut_off { " that are not cut off" } else { "" };
         Ok(format!("{first}; all running nodes{heard} have applied entry {committed}"))
     }
@@ -451,7 +456,7 @@ impl Session {
         start: Instant,
         leader_stays: bool,
     ) -> anyhow::Result<String> {
-        if let Some(lack) = self.cluster.lacks_majority() {
+        if let Some(lack) = self.cluster.why_no_majority() {
             return Ok(lack);
         }
         let (number, view, gap) = self.cluster.wait_for_leader(start)?;
@@ -472,7 +477,7 @@ impl Session {
     /// Drops the connection for client commands if `predicate` holds for its node.
     fn drop_connection_if(&mut self, predicate: impl Fn(usize) -> bool) {
         if let Some((_, gone)) = self.connection.take_if(|(connected, _)| predicate(*connected)) {
-            self.lost.note(gone.holds());
+            self.lost.record(gone.transaction_state());
         }
     }
 }

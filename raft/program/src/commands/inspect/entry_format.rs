@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use backup::output::word;
+use backup::output::quote_word;
 use console::text;
 use messages::{Entry, Item, Membership, NodeId, Payload, split_origin};
 use servers::storage::application::Application;
@@ -92,11 +92,11 @@ fn request(bytes: &[u8]) -> String {
 /// Formats an argument, truncating it if it is long.
 fn argument(bytes: &[u8]) -> String {
     if bytes.len() <= MAX_ARGUMENT_BYTES {
-        return word(bytes);
+        return quote_word(bytes);
     }
     let end = str::from_utf8(bytes)
         .map_or(MAX_ARGUMENT_BYTES, |text| text.floor_char_boundary(MAX_ARGUMENT_BYTES));
-    format!("{}... ({} bytes)", word(&bytes[..end]), bytes.len())
+    format!("{}... ({} bytes)", quote_word(&bytes[..end]), bytes.len())
 }
 
 fn ids(nodes: &BTreeSet<NodeId>) -> String {

@@ -4,11 +4,11 @@
 
 use std::collections::BTreeMap;
 
-use backup::output::word;
+use backup::output::quote_word;
 use backup::selection::keys::Selection;
 use console::exit::Failure;
 use messages::{Entry, Item, LogIndex, Payload, split_origin};
-use servers::lifecycle::offline_replay::Survivor;
+use servers::lifecycle::offline_replay::ReplayedNode;
 use servers::machine::Applied;
 use servers::storage::application::Application;
 use store::events::{Event, Events};
@@ -26,7 +26,7 @@ type Key = (u8, Vec<u8>);
 
 pub struct KeyChanges<'a> {
     selection: Selection<'a>,
-    survivor: Option<Survivor<Store>>,
+    survivor: Option<ReplayedNode<Store>>,
     events: Events,
     /// The selected keys and their versions. They are tracked because a flush does not report which
     /// keys it removes.
@@ -34,7 +34,7 @@ pub struct KeyChanges<'a> {
 }
 
 impl<'a> KeyChanges<'a> {
-    pub fn after(survivor: Survivor<Store>, selection: Selection<'a>) -> KeyChanges<'a> {
+    pub fn after(survivor: ReplayedNode<Store>, selection: Selection<'a>) -> KeyChanges<'a> {
         let (events, versions) =
             (survivor.state.0.events(), versions(&survivor.state.0, selection));
         events.set_trackers(true);
@@ -84,7 +84,7 @@ impl<'a> KeyChanges<'a> {
             let cause = cause.map(|item| {
                 format!("  by {}", truncate_command(command(item, &Application::Store)))
             });
-            format!("{start}  {event} {database}{}{}", word(name), cause.unwrap_or_default())
+            format!("{start}  {event} {database}{}{}", quote_word(name), cause.unwrap_or_default())
         };
         let more = changes.len().checked_sub(MAX_LISTED_CHANGES).filter(|more| *more > 0);
         let more = more.map(|more| format!("{start}  and {more} more changes"));

@@ -35,7 +35,7 @@ pub fn find(
     if options.config.is_some() {
         login::enable_as_node(node.password().map_err(wrong)?.as_ref(), secret.as_ref())?;
     }
-    login::insist_on_secret();
+    login::require_secret();
     let has_credentials = secret.is_some() || node.tls().map_err(wrong)?.peers != Mode::Off;
     let restoring =
         RestoreContext { listed: listed.collect(), cluster, has_credentials, given: &given };

@@ -3,7 +3,7 @@
 
 use std::io::{self, IsTerminal};
 
-use backup::output::unchanged;
+use backup::output::with_unchanged_note;
 use backup::selection::keys::Selection;
 use console::exit::{self, Failure};
 use console::print;
@@ -33,11 +33,14 @@ pub fn confirm(options: &options::Restore, replaced: &str) -> anyhow::Result<()>
     let Some(warning) = warning(options, replaced).filter(|_| !options.yes) else { return Ok(()) };
     if !io::stdin().is_terminal() {
         let text = format!("{warning}; to go on, add --yes");
-        return Err(unchanged(Failure::new(exit::USAGE, text)).into());
+        return Err(with_unchanged_note(Failure::new(exit::USAGE, text)).into());
     }
     print::line(warning)?;
     match member::confirm()? {
         true => Ok(()),
-        false => Err(unchanged(Failure::new(exit::FAILED, "the restore was not confirmed")).into()),
+        false => {
+            Err(with_unchanged_note(Failure::new(exit::FAILED, "the restore was not confirmed"))
+                .into())
+        }
     }
 }

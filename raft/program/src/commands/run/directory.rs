@@ -36,7 +36,7 @@ pub fn claim(directory: &Path, identity: &Identity, fresh: bool) -> anyhow::Resu
 fn is_demonstration(identity: &Identity) -> bool {
     let ports: Result<Vec<u16>, _> = identity.members.values().map(|name| name.parse()).collect();
     let (Ok(ports), Ok(own)) = (ports, identity.name().parse()) else { return false };
-    ports.contains(&own) && creation::demonstration(&ports, own) == *identity
+    ports.contains(&own) && creation::demo_identity(&ports, own) == *identity
 }
 
 fn not_a_demo_error(directory: &Path, found: &Identity) -> Failure {

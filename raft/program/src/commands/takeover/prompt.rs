@@ -39,7 +39,7 @@ pub fn explain(
         let successor = |plan: &Plan| explain_plan(plan, hosts, replacement);
         Some(match request {
             Request::Prepare(plan) => successor(plan),
-            Request::Enter { from, .. } => successor(host.marks.accepted(*from)?),
+            Request::Enter { from, .. } => successor(host.takeover_state.accepted_plan(*from)?),
             Request::Yield { .. } => return None,
             Request::Join { to, .. } if host.is_empty => {
                 let line = format!("node {name} is empty, and joins cluster {:016x}", to.0);

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use backup::formats::content::Content;
 use backup::formats::timeline::Cursor;
-use backup::output::unchanged;
+use backup::output::with_unchanged_note;
 use backup::restore::{recovery, upload};
 use backup::selection::until::Until;
 use console::exit::{self, Failure};
@@ -40,7 +40,8 @@ impl Replacement {
         hosts: &Hosts,
         until: Option<Until>,
     ) -> Result<Replacement, Failure> {
-        let failed = |why: String| unchanged(Failure::new(exit::UNAVAILABLE, text::plain(&why)));
+        let failed =
+            |why: String| with_unchanged_note(Failure::new(exit::UNAVAILABLE, text::plain(&why)));
         let copies = tempfile::tempdir();
         let copies =
             copies.map_err(|it| failed(format!("cannot create a file in $TMPDIR: {it}")))?;

@@ -41,14 +41,14 @@ pub fn start_updating(collector: &Collector) {
 
 fn repeat(collector: &Collector, kind: &str, judge: VerdictFn, pause: Duration) -> ! {
     loop {
-        let before = collector.outline();
+        let before = collector.state_fingerprint();
         collector.note_verdict(kind, || {
             let (first, address) = first_status(collector)?;
             Some(judge(first, &address))
         });
         let ended = Instant::now();
         thread::sleep(pause);
-        while ended.elapsed() < MAX_INTERVAL && collector.outline() == before {
+        while ended.elapsed() < MAX_INTERVAL && collector.state_fingerprint() == before {
             thread::sleep(POLL_INTERVAL);
         }
     }
@@ -57,10 +57,11 @@ fn repeat(collector: &Collector, kind: &str, judge: VerdictFn, pause: Duration) 
 /// Returns the status and address of a node that answers. The members' addresses are replaced by
 /// those that the page uses, which may be tunnels.
 fn first_status(collector: &Collector) -> Option<(ClusterStatus, String)> {
-    let (mut first, address) = collector.answering().into_iter().find_map(|address| {
-        let mut client = Client::connect(&address, TIMEOUT).ok()?;
-        Some((survey::json::<ClusterStatus>(&mut client, "RAFT.STATUS").ok()?, address))
-    })?;
+    let (mut first, address) =
+        collector.responding_addresses().into_iter().find_map(|address| {
+            let mut client = Client::connect(&address, TIMEOUT).ok()?;
+            Some((survey::json::<ClusterStatus>(&mut client, "RAFT.STATUS").ok()?, address))
+        })?;
     for member in &mut first.members {
         if let Some(address) = collector.address_of(&member.name) {
             member.address = address;

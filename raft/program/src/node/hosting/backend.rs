@@ -9,13 +9,13 @@ use admin::{Admin, Caller, Present, Reply};
 use config::limits::{self, Files};
 use messages::{Level, LogIndex, LogPosition};
 use redis_server::{Backend, Batching, RedisServer};
-use servers::background::pinned_snapshots::HeldSnapshot;
-use servers::group::admin::levels::NotRaised;
-use servers::group::admin::requests::{Done, NotDone, Order};
+use servers::background::pinned_snapshots::PinnedSnapshot;
+use servers::group::admin::levels::RaiseLevelError;
+use servers::group::admin::requests::{AdminError, AdminSuccess, Order};
 use servers::group::api::{Batch, Filled, Outcome, Snapshot, SnapshotError, Status, Trouble};
-use servers::group::health::digests::{NotVerified, Verified};
+use servers::group::health::digests::{VerifyError, VerifyOutcome};
 use servers::group::requests::pending::Placement;
-use servers::monitoring::observer::Stages;
+use servers::monitoring::observer::StageDurations;
 use servers::node::request_batching::HangUp;
 use servers::os::{clock, lazy_timer};
 use servers::storage::retention::DiskUsage;
@@ -39,11 +39,11 @@ impl NodeBackend {
         let settings = server.settings();
         let clients = limits::Clients {
             connected: Filled {
-                used: server.connected() as u64,
+                used: server.connected_clients() as u64,
                 limit: server.max_clients() as u64,
             },
-            unsent: server.unsent() as u64,
-            stall: settings.write_stall,
+            unsent: server.unsent_bytes() as u64,
+            stall: settings.write_stall_timeout,
         };
         let mut limits = limits::limits(&status, files, self.admin.settings.segment, clients);
         limits.extend(server.memory_limits());
@@ -76,7 +76,7 @@ impl Backend for NodeBackend {
         batching: Batching,
         hang_up: Option<HangUp>,
     ) -> Outcome {
-        if let Some(refusal) = self.admin.mailbox.refusal(&self.admin.standing).await {
+        if let Some(refusal) = self.admin.mailbox.refusal(&self.admin.lifecycle_status).await {
             return refusal;
         }
         let (mailbox, is_independent) = (&self.admin.mailbox, batching != Batching::Fixed);
@@ -95,7 +95,10 @@ impl Backend for NodeBackend {
     }
 
     async fn ask_leader(&self, batch: Batch) -> Outcome {
-        self.admin.mailbox.submit_if_serving(&self.admin.standing, batch, Placement::Leader).await
+        self.admin
+            .mailbox
+            .submit_if_serving(&self.admin.lifecycle_status, batch, Placement::Leader)
+            .await
     }
 
     fn why_not_ready(&self) -> Option<String> {
@@ -120,7 +123,7 @@ impl Backend for NodeBackend {
         (self.admin.settings.certificates)().ends
     }
 
-    fn stages(&self) -> Stages {
+    fn stages(&self) -> StageDurations {
         self.admin.stages()
     }
 
@@ -140,19 +143,19 @@ impl Backend for NodeBackend {
         self.admin.mailbox.log_tail(count).await
     }
 
-    async fn holders(&self, index: LogIndex) -> usize {
-        self.admin.mailbox.holders(index).await
+    async fn durable_copy_count(&self, index: LogIndex) -> usize {
+        self.admin.mailbox.durable_copy_count(index).await
     }
 
     async fn snapshot(&self) -> Result<Snapshot, SnapshotError> {
         self.admin.mailbox.snapshot().await
     }
 
-    async fn backup(&self) -> Result<HeldSnapshot, SnapshotError> {
+    async fn backup(&self) -> Result<PinnedSnapshot, SnapshotError> {
         self.admin.mailbox.backup(self.admin.settings.names.cluster).await
     }
 
-    async fn checked_backup(&self) -> Result<HeldSnapshot, SnapshotError> {
+    async fn checked_backup(&self) -> Result<PinnedSnapshot, SnapshotError> {
         let cluster = self.admin.settings.names.cluster;
         self.admin.mailbox.checked_backup(cluster).await
     }
@@ -173,7 +176,7 @@ impl Backend for NodeBackend {
         self.admin.mailbox.published().disk_usage()
     }
 
-    async fn read_snapshot(&self, held: &HeldSnapshot, offset: u64) -> Option<Vec<u8>> {
+    async fn read_snapshot(&self, held: &PinnedSnapshot, offset: u64) -> Option<Vec<u8>> {
         self.admin.read_snapshot(held, offset).await
     }
 
@@ -196,7 +199,7 @@ impl Backend for NodeBackend {
         self.admin.take_over(arguments).await
     }
 
-    async fn verify(&self) -> Result<Verified, NotVerified> {
+    async fn verify(&self) -> Result<VerifyOutcome, VerifyError> {
         self.admin.mailbox.verify().await
     }
 
@@ -204,7 +207,7 @@ impl Backend for NodeBackend {
         self.admin.mailbox.ask_for_transfer();
     }
 
-    async fn raise_level(&self) -> Result<Level, NotRaised> {
+    async fn raise_level(&self) -> Result<Level, RaiseLevelError> {
         self.admin.mailbox.raise_level().await
     }
 
@@ -220,7 +223,7 @@ impl Backend for NodeBackend {
         self.admin.forward(words, caller).await
     }
 
-    async fn order(&self, order: Order) -> Result<Done, NotDone> {
+    async fn administer(&self, order: Order) -> Result<AdminSuccess, AdminError> {
         self.admin.mailbox.administer(order).await
     }
 }

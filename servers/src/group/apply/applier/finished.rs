@@ -6,7 +6,7 @@ use states::RequestId;
 
 /// The result of a request that waited in the applier.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Finished {
+pub enum FinishedRequest {
     /// The request's entry was applied.
     Applied {
         /// The request.

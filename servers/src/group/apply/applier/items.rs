@@ -54,7 +54,7 @@ pub(super) fn apply_item<M: StateMachine>(
             reply.drain(begin..begin + ALTERED.len());
         }
         if let (Item::SessionCommand { .. }, Some(disk)) = (item, OnDisk::of(machine)) {
-            disk.remember(at, &reply[begin..]);
+            disk.record_reply(at, &reply[begin..]);
         }
     };
     match item {

@@ -10,7 +10,7 @@ use super::items::items_of;
 use super::{Applier, Change};
 use crate::group::background::BackgroundTask;
 use crate::group::outcomes::Program;
-use crate::group::outcomes::verifier::{Cause, EntryOutcome, Part, Verifier};
+use crate::group::outcomes::verifier::{DifferenceKind, EntryOutcome, Verifier, VerifierRole};
 use crate::machine::{FieldHashSteps, StateMachine, Upgrade};
 use crate::os::panics::catch;
 use crate::storage::WalError;
@@ -142,8 +142,8 @@ impl<M: StateMachine> Applier<M> {
                 || self.active_verifier().is_none_or(|it| it.may_apply_after(self.applied)))
     }
 
-    pub(super) fn holds_reads(&self) -> bool {
-        self.verifier().is_some_and(|it| it.holds_reads(self.applied, self.deployment.commit))
+    pub(super) fn must_reads_wait(&self) -> bool {
+        self.verifier().is_some_and(|it| it.must_reads_wait(self.applied, self.deployment.commit))
     }
 
     /// Prepares the machine for the items of an entry, and runs its hook if they raise the version.
@@ -267,12 +267,14 @@ impl<M: StateMachine> Applier<M> {
         let (index, names) = (difference.index, names.join(", "));
         let command = if names.is_empty() { names } else { format!(" (command {names})") };
         Some(match &difference.cause {
-            Cause::Replies => format!("this program gives another reply to entry {index}{command}"),
-            Cause::State(agreed) => format!(
+            DifferenceKind::Replies => {
+                format!("this program gives another reply to entry {index}{command}")
+            }
+            DifferenceKind::State(agreed) => format!(
                 "this program has another state after entry {index}{command}, which last agreed \
                  after entry {agreed}"
             ),
-            Cause::Unreadable(why) => {
+            DifferenceKind::Unreadable(why) => {
                 format!("this program cannot apply entry {index}{command}: {why}")
             }
         })
@@ -295,7 +297,7 @@ impl<M: StateMachine> Applier<M> {
         budget: usize,
         mut read: impl FnMut(DiskReadRange) -> Result<Vec<Entry>, WalError>,
     ) -> Result<(), WalError> {
-        self.verifier.iter_mut().for_each(|verifier| verifier.set_part(Part::Leads));
+        self.verifier.iter_mut().for_each(|verifier| verifier.set_role(VerifierRole::Leads));
         loop {
             self.apply_all(log, log.last().index, budget, &mut read)?;
             let applied = self.applied;

@@ -7,14 +7,14 @@ use bytes::Bytes;
 use messages::{LogIndex, LogTime, Operation};
 use states::{Log, RequestId};
 
-use super::{Applier, Finished, prefetch};
+use super::{Applier, FinishedRequest, prefetch};
 use crate::group::requests::pending::{Grouping, Requests};
 use crate::machine::typed::AT_ENTRY_TIME;
 use crate::machine::{MAX_PREFETCH, StateMachine};
 
 /// The time that a read uses to decide what is due, such as which keys have expired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AsOf {
+pub enum ReadTime {
     /// The leader's log time when the read runs. What is due by then must be applied first.
     Now,
     /// The leader's log time when it sent the read index. What is due by then must be applied
@@ -40,7 +40,7 @@ pub(super) struct InterruptedRead {
 
 impl<M: StateMachine> Applier<M> {
     /// Lets a request wait until the log is applied up to `index`; then its queries run.
-    pub fn read_at(&mut self, index: LogIndex, id: RequestId, as_of: AsOf) {
+    pub fn read_at(&mut self, index: LogIndex, id: RequestId, as_of: ReadTime) {
         self.reads.insert((index, id), as_of);
     }
 
@@ -93,7 +93,7 @@ impl<M: StateMachine> Applier<M> {
             && self.interrupted_read.is_none()
             && !self.is_unloaded
             && index <= self.applied
-            && !self.holds_reads()
+            && !self.must_reads_wait()
     }
 
     /// Runs a read, and subtracts its queries from the budget `left`. Returns `None` if the read
@@ -105,7 +105,7 @@ impl<M: StateMachine> Applier<M> {
         requests: &Requests,
         left: &mut usize,
         now: LogTime,
-    ) -> Option<Finished> {
+    ) -> Option<FinishedRequest> {
         let (queries, grouping) = (&requests[id].operations[..], requests[id].grouping);
         *left = left.saturating_sub(queries.len().max(1));
         if let Some(read) = self.interrupted_read.take() {
@@ -115,31 +115,34 @@ impl<M: StateMachine> Applier<M> {
         self.prefetch_reads(requests);
         let as_of = self.reads[&key];
         let time = match as_of {
-            AsOf::Now => Some(self.time_of_read_at(self.applied, log, now)),
-            AsOf::Heard => Some(now),
-            AsOf::Then(time) => Some(time),
-            AsOf::Applied => None,
+            ReadTime::Now => Some(self.time_of_read_at(self.applied, log, now)),
+            ReadTime::Heard => Some(now),
+            ReadTime::Then(time) => Some(time),
+            ReadTime::Applied => None,
         };
         let time = time.map(|time| time.max(self.time));
-        let due_by = time.filter(|_| matches!(as_of, AsOf::Now | AsOf::Then(_)));
+        let due_by = time.filter(|_| matches!(as_of, ReadTime::Now | ReadTime::Then(_)));
         let first_due = queries.iter().position(|query| self.is_due(query, due_by));
         let finished = match (grouping, first_due) {
             (Grouping::Atomic, None) => {
                 return self.continue_atomic_read(InterruptedRead { key, done: 0, time }, queries);
             }
-            (Grouping::Atomic, Some(_)) | (Grouping::Pipeline, Some(0)) => Finished::Due { id },
+            (Grouping::Atomic, Some(_)) | (Grouping::Pipeline, Some(0)) => {
+                FinishedRequest::Due { id }
+            }
             (Grouping::Pipeline, _) => {
                 self.run_queries(&queries[..first_due.unwrap_or(queries.len())], time);
-                Finished::Read { id, replies: self.replies.take() }
+                FinishedRequest::Read { id, replies: self.replies.take() }
             }
             (Grouping::Shared, None) if self.run_queries(queries, time) == queries.len() => {
-                Finished::Read { id, replies: self.replies.take() }
+                FinishedRequest::Read { id, replies: self.replies.take() }
             }
-            (Grouping::Shared, None) => {
-                Finished::Split { id, replies: self.replies.take().into_iter().map(Some).collect() }
-            }
+            (Grouping::Shared, None) => FinishedRequest::Split {
+                id,
+                replies: self.replies.take().into_iter().map(Some).collect(),
+            },
             (Grouping::Shared, Some(_)) => {
-                Finished::Split { id, replies: self.run_those_not_due(queries, time) }
+                FinishedRequest::Split { id, replies: self.run_those_not_due(queries, time) }
             }
         };
         self.reads.remove(&key);
@@ -150,14 +153,14 @@ impl<M: StateMachine> Applier<M> {
         &mut self,
         mut read: InterruptedRead,
         queries: &[Operation],
-    ) -> Option<Finished> {
+    ) -> Option<FinishedRequest> {
         read.done += self.run_queries(&queries[read.done..], read.time);
         if read.done < queries.len() {
             self.interrupted_read = Some(read);
             return None;
         }
         self.reads.remove(&read.key);
-        Some(Finished::Read { id: read.key.1, replies: self.replies.take() })
+        Some(FinishedRequest::Read { id: read.key.1, replies: self.replies.take() })
     }
 
     /// Returns for each query its reply, unless it asks for something that is due or the turn has
@@ -208,7 +211,7 @@ impl<M: StateMachine> Applier<M> {
     /// buffer, and returns their number.
     fn run_queries(&mut self, queries: &[Operation], time: Option<LogTime>) -> usize {
         for (done, operation) in queries.iter().enumerate() {
-            if done > 0 && self.overtime.is_raised() {
+            if done > 0 && self.end_turn_flag.is_raised() {
                 return done;
             }
             if done % MAX_PREFETCH == 0 && queries.len() > done + 1 {

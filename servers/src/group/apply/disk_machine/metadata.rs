@@ -19,7 +19,7 @@ use messages::{ClusterId, LogIndex, LogPosition, LogTime, NodeId, Term};
 use states::Log;
 
 use super::engine::Database;
-use crate::group::apply::sessions::LONGEST_ANSWER;
+use crate::group::apply::sessions::MAX_REPLY_BYTES;
 use crate::machine::Applied;
 use crate::machine::disk::Note;
 
@@ -81,7 +81,7 @@ impl Record {
     /// to just above that limit, which still shows that it was too long.
     pub fn add(&mut self, at: Applied, reply: &[u8]) {
         self.replies
-            .push_back((at.revision(), reply[..reply.len().min(LONGEST_ANSWER + 1)].into()));
+            .push_back((at.revision(), reply[..reply.len().min(MAX_REPLY_BYTES + 1)].into()));
     }
 
     /// Returns the total length of the stored replies, in bytes.

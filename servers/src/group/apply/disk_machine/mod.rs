@@ -31,7 +31,7 @@ use crate::machine::disk::SyncJob;
 use crate::machine::typed::Timer;
 use crate::machine::{Applied, Chunks, DigestSteps, StateMachine, Unreadable, Upgrade};
 use crate::storage::Damage;
-use crate::storage::files::machine::Scratch;
+use crate::storage::files::machine::ScratchDirectory;
 use crate::storage::format::record::mix;
 use crate::storage::snapshot_files::Whole;
 
@@ -60,7 +60,7 @@ pub struct OnDisk {
     /// After an import: the checkpoint that must be installed to make this database the node's.
     pub(crate) checkpoint: Option<Whole>,
     /// Holds the database if that is temporary.
-    scratch: Option<Arc<Scratch>>,
+    scratch: Option<Arc<ScratchDirectory>>,
     /// Set on a witness, which never opens a database. This then acts as an idle in-memory machine.
     pub(crate) is_unused: bool,
 }
@@ -103,7 +103,7 @@ impl OnDisk {
     }
 
     /// Adds the reply to a session's command to the next note.
-    pub(crate) fn remember(&mut self, at: Applied, reply: &[u8]) {
+    pub(crate) fn record_reply(&mut self, at: Applied, reply: &[u8]) {
         self.record.add(at, reply);
     }
 

@@ -13,7 +13,7 @@ use super::{CORRUPT, OnDisk};
 use crate::group::apply::sessions::Sessions;
 use crate::group::snapshots::{Part, TaggedChunks, next_database_chunk};
 use crate::os::log::{info, warn};
-use crate::storage::files::machine::{self, FIRST, MARKER, Scratch};
+use crate::storage::files::machine::{self, FIRST_DIRECTORY, MARKER, ScratchDirectory};
 use crate::storage::format::snapshot::Reader;
 use crate::storage::snapshot_files::{SnapshotFiles, Whole};
 use crate::storage::{self, Damage, Disk, Fetcher, OpenError, Wal, WalError};
@@ -138,7 +138,7 @@ impl OnDisk {
         let failed = |error| WalError::new(directory.display().to_string(), action, error);
         let created = self.engine.create(&directory, export).and_then(|mut database| {
             // The first database can only come from a backup, whose position was moved.
-            if !directory.ends_with(FIRST)
+            if !directory.ends_with(FIRST_DIRECTORY)
                 && !metadata::end_at(&database.notes()?, log.base(), time)
             {
                 return Err(io::Error::other(WRONG_EXPORT));
@@ -243,7 +243,7 @@ pub(crate) fn open<D: Disk>(
     let named = contents.as_ref().and_then(|contents| contents.directory.clone());
     let mut size = contents.as_ref().map_or(0, |contents| contents.reader.size());
     let plan = plan(&names, named.is_some(), log);
-    let name = named.unwrap_or_else(|| FIRST.to_owned());
+    let name = named.unwrap_or_else(|| FIRST_DIRECTORY.to_owned());
     match plan {
         OpenPlan::Refuse => return Err(WalError::unreadable(disk.describe(""), ON_DISK).into()),
         OpenPlan::Open => {
@@ -314,8 +314,9 @@ pub(crate) fn open_copy(
     let temporary = std::env::temp_dir();
     let failed =
         |error| WalError::new(temporary.display().to_string(), "copy the database to", error);
-    let scratch = machine.scratch.insert(Arc::new(Scratch::new(&temporary).map_err(failed)?));
-    let copy = scratch.path().join(FIRST);
+    let scratch =
+        machine.scratch.insert(Arc::new(ScratchDirectory::new(&temporary).map_err(failed)?));
+    let copy = scratch.path().join(FIRST_DIRECTORY);
     let Some(contents) = base(disk, cluster, log.base(), sessions)? else {
         return machine.open_new(copy);
     };
@@ -338,7 +339,7 @@ pub fn directory_of(disk: &impl Disk) -> Option<(String, bool)> {
     list(disk).ok()?.iter().find(|name| *name == MARKER)?;
     let newest = storage::inspect(disk).ok()?.snapshot.map_or(LogPosition::ZERO, |it| it.position);
     let contents = base(disk, storage::cluster_of(disk)?, newest, &mut Sessions::default()).ok()?;
-    let name = contents.map_or(Some(FIRST.to_owned()), |contents| contents.directory)?;
+    let name = contents.map_or(Some(FIRST_DIRECTORY.to_owned()), |contents| contents.directory)?;
     let is_there = !machine::is_empty(&disk.path(&name)).ok()?;
     Some((name, is_there))
 }

@@ -11,7 +11,7 @@ use crate::machine::typed::large_thread;
 use crate::os::threads::spawn_when_possible;
 
 /// Size of each chunk but the last, in bytes. Digests depend on it.
-pub const CHUNK: usize = 256 << 10;
+pub const CHUNK_BYTES: usize = 256 << 10;
 
 /// Yields at least one chunk, unless the writing function fails. Dropping the pipe makes that
 /// function's next write fail.
@@ -86,11 +86,11 @@ impl PipeWriter {
 
 impl Write for PipeWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.chunk.len() == CHUNK && !bytes.is_empty() {
+        if self.chunk.len() == CHUNK_BYTES && !bytes.is_empty() {
             self.send()?;
-            self.chunk.reserve(CHUNK + 1); // a snapshot adds its mark
+            self.chunk.reserve(CHUNK_BYTES + 1); // a snapshot adds its mark
         }
-        let taken = bytes.len().min(CHUNK - self.chunk.len());
+        let taken = bytes.len().min(CHUNK_BYTES - self.chunk.len());
         self.chunk.extend_from_slice(&bytes[..taken]);
         Ok(taken)
     }

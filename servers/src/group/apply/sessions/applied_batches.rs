@@ -25,11 +25,11 @@ const WORD_BITS: u64 = 64;
 
 /// The batches that have taken effect, for the newest incarnation of each node that has written.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct AppliedBatches(pub BTreeMap<NodeId, Start>);
+pub struct AppliedBatches(pub BTreeMap<NodeId, IncarnationBatches>);
 
 /// The batches of one incarnation of a node that have taken effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Start {
+pub struct IncarnationBatches {
     incarnation: Boot,
     floor: u64,
     /// A bitmap of the batch numbers that have taken effect, starting at `floor` rounded down to a
@@ -37,9 +37,9 @@ pub struct Start {
     pub seen: VecDeque<u64>,
 }
 
-impl Start {
-    fn new(incarnation: Boot) -> Start {
-        Start { incarnation, floor: 0, seen: VecDeque::new() }
+impl IncarnationBatches {
+    fn new(incarnation: Boot) -> IncarnationBatches {
+        IncarnationBatches { incarnation, floor: 0, seen: VecDeque::new() }
     }
 
     fn raise(&mut self, floor: u64) {
@@ -74,12 +74,15 @@ impl AppliedBatches {
 
     /// Returns whether a batch takes effect, and remembers that it did.
     pub fn admit(&mut self, origin: &BatchOrigin) -> bool {
-        let start = self.0.entry(origin.node).or_insert_with(|| Start::new(origin.incarnation));
+        let start = self
+            .0
+            .entry(origin.node)
+            .or_insert_with(|| IncarnationBatches::new(origin.incarnation));
         if origin.incarnation < start.incarnation {
             return false;
         }
         if origin.incarnation > start.incarnation {
-            *start = Start::new(origin.incarnation);
+            *start = IncarnationBatches::new(origin.incarnation);
         }
         start.raise(origin.lowest_pending_batch);
         start.note(origin.batch_number)
@@ -112,7 +115,9 @@ impl AppliedBatches {
                 return Err(super::chunks::UNREADABLE);
             }
             let seen = (0..count).map(|_| take_u64(&mut rest)).collect::<Result<_, _>>()?;
-            origins.0.insert(node, Start { incarnation: Boot(incarnation?), floor, seen });
+            origins
+                .0
+                .insert(node, IncarnationBatches { incarnation: Boot(incarnation?), floor, seen });
         }
         Ok(origins)
     }

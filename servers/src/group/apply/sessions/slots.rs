@@ -6,7 +6,7 @@
 //! Each number takes one byte for its kind. A reply follows with its length (two bytes) and its
 //! bytes. Snapshots hold the same bytes.
 
-use super::LONGEST_ANSWER;
+use super::MAX_REPLY_BYTES;
 use super::answer::SessionAnswer;
 
 /// Size above which a reply counts towards [`Limits::bytes`](super::Limits::bytes), in bytes.
@@ -41,7 +41,7 @@ pub enum Slot<'a> {
 impl<'a> Slot<'a> {
     /// Returns the slot for a command that was applied with this reply.
     pub fn of_answer(answer: &'a [u8]) -> Slot<'a> {
-        if answer.len() > LONGEST_ANSWER { Slot::NotKept } else { Slot::Answered(answer) }
+        if answer.len() > MAX_REPLY_BYTES { Slot::NotKept } else { Slot::Answered(answer) }
     }
 
     /// Returns the answer to a command or outcome query with this number. An unseen slot must be
@@ -71,7 +71,7 @@ impl<'a> Slot<'a> {
             ANSWERED => {
                 let (length, rest) = bytes[1..].split_first_chunk()?;
                 let length = usize::from(u16::from_le_bytes(*length));
-                let answer = rest.get(..length).filter(|answer| answer.len() <= LONGEST_ANSWER)?;
+                let answer = rest.get(..length).filter(|answer| answer.len() <= MAX_REPLY_BYTES)?;
                 (Slot::Answered(answer), 3 + length)
             }
             NOT_KEPT => (Slot::NotKept, 1),

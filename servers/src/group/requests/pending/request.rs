@@ -5,7 +5,7 @@ use messages::{
 };
 use states::Time;
 
-use crate::group::admission::costs::Work;
+use crate::group::admission::costs::WriteCost;
 use crate::group::api::Token;
 
 /// Bytes charged for each operation in addition to its size, so that many small operations count
@@ -33,7 +33,7 @@ pub struct Request {
     pub is_held: bool,
     /// The work that the write was charged at the clients' admission gate, once it has passed that
     /// gate.
-    pub admitted: Option<Work>,
+    pub admitted: Option<WriteCost>,
     /// Where the batch may run.
     pub placement: Placement,
     /// Whether the batch's queries may be answered separately.
@@ -121,7 +121,7 @@ pub enum RequestStage {
     /// The request is not in progress anywhere: it was never sent, or was definitely refused.
     Unplaced {
         /// A leader that should not be asked again for a while.
-        avoid: Option<Avoid>,
+        avoid: Option<AvoidedLeader>,
     },
     /// The request was passed to this node's Raft core.
     Asked,
@@ -136,7 +136,7 @@ pub enum RequestStage {
 
 /// A leader that refused a request or could not be reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Avoid {
+pub struct AvoidedLeader {
     /// The leader.
     pub leader: NodeId,
     /// The term in which the leader was asked. Another leader or term may be asked at once.

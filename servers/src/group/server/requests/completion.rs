@@ -19,7 +19,7 @@ impl<M: StateMachine> Server<M> {
             self.requests.pending.remove(id);
             self.reply_to_peer(copy, ForwardOutcome::NotAppended(NotAppended::NotLeader));
         } else {
-            self.requests.pending.set(id, RequestStage::Unplaced { avoid: None });
+            self.requests.pending.set_stage(id, RequestStage::Unplaced { avoid: None });
             self.requests.place_again = true;
         }
     }
@@ -80,7 +80,7 @@ impl<M: StateMachine> Server<M> {
 
     /// Sends the next parts of replies to forwarded requests that are too large for one message.
     pub(in crate::group::server) fn send_long_reply_parts(&mut self) {
-        for (to, part) in self.requests.long_replies.next(self.now) {
+        for (to, part) in self.requests.long_replies.next_parts(self.now) {
             self.send(to, Content::ForwardReplyPart(part));
         }
     }
@@ -107,7 +107,7 @@ impl<M: StateMachine> Server<M> {
         }
         if request.requester == Requester::Reads {
             for read in self.requests.read_index_requests.close(&self.requests.pending, id) {
-                self.requests.pending.set(read, RequestStage::Unplaced { avoid: None });
+                self.requests.pending.set_stage(read, RequestStage::Unplaced { avoid: None });
             }
             // Other reads may also have been waiting for this read-index request to finish.
             self.requests.place_again = true;

@@ -41,11 +41,12 @@ impl View<'_> {
         let site = self.site()?;
         let hosts = self.require(&site)?;
         self.check(&hosts)?;
-        if let Some(step) = self.bring_back(&hosts)? {
+        if let Some(step) = self.rollback_requests(&hosts)? {
             return Ok(step);
         }
         let (plan, from) = (self.plan(site, &hosts)?, self.command.cluster);
-        let is_unprepared = |it: &&&Host| it.marks.accepted(from).map(|it| it.to) != Some(plan.to);
+        let is_unprepared =
+            |it: &&&Host| it.takeover_state.accepted_plan(from).map(|it| it.to) != Some(plan.to);
         let prepare = |host: &&Host| (host.name().to_owned(), Request::Prepare(plan.clone()));
         if let Some(step) = request_step(hosts.iter().filter(is_unprepared).map(prepare)) {
             return Ok(step);
@@ -60,7 +61,7 @@ impl View<'_> {
     /// Returns a node that has created a successor which the others can still complete.
     fn founder(&self) -> Option<&Host> {
         self.hosts.iter().find(|host| {
-            let plan = host.marks.plan.as_ref().filter(|plan| plan.to == host.cluster);
+            let plan = host.takeover_state.plan.as_ref().filter(|plan| plan.to == host.cluster);
             plan.is_some_and(|plan| {
                 plan.from == self.command.cluster
                     && plan.is_founded_by(host.name())
@@ -76,7 +77,7 @@ impl View<'_> {
     /// Returns whether a node that answers has accepted the plan for `successor`. If all standbys
     /// answer, their reports then show what has become of that successor.
     fn is_planned(self, successor: ClusterId) -> bool {
-        let has_accepted = |host: &Host| host.marks.withdrawn.contains(&successor);
+        let has_accepted = |host: &Host| host.takeover_state.withdrawn.contains(&successor);
         self.plan_of(successor).is_some() || self.hosts.iter().any(has_accepted)
     }
 
@@ -155,12 +156,14 @@ impl View<'_> {
         let others = hosts.iter().filter(|host| host.name() != founder.name());
         let voters =
             Vec::from_iter([founder].into_iter().chain(others).map(|it| it.contact.clone()));
-        let accepted = Vec::from_iter(hosts.iter().filter_map(|host| host.marks.accepted(from)));
+        let accepted =
+            Vec::from_iter(hosts.iter().filter_map(|host| host.takeover_state.accepted_plan(from)));
         let mut attempts = self.abandoned();
         attempts.extend(accepted.iter().map(|plan| plan.to));
         let mut given_up = BTreeSet::<ClusterId>::new();
         for host in hosts {
-            given_up.extend(host.marks.withdrawn.iter().copied().chain(host.stopped_for()));
+            given_up
+                .extend(host.takeover_state.withdrawn.iter().copied().chain(host.stopped_for()));
         }
         attempts.extend(&given_up);
         let fits = |plan: &&&Plan| {
@@ -191,14 +194,16 @@ impl View<'_> {
             names.iter().filter_map(|name| self.named(name)).filter(|it| it.cluster != to);
         let outside = Vec::from_iter(outside);
         let is_prepared = |it: &&&Host| {
-            it.marks.accepted(it.cluster).is_some_and(|plan| plan.to == to && it.last <= plan.last)
+            it.takeover_state
+                .accepted_plan(it.cluster)
+                .is_some_and(|plan| plan.to == to && it.last <= plan.last)
         };
         let enter = |host: &&Host| (host.name().to_owned(), Request::Enter { from, to });
         if let Some(step) = request_step(outside.iter().filter(is_prepared).map(enter)) {
             return Ok(step);
         }
         let Some(leader) = self.serving_leader(to) else { return self.await_leader(known) };
-        if let Some(step) = self.bring_back(&outside)? {
+        if let Some(step) = self.rollback_requests(&outside)? {
             return Ok(step);
         }
         let began = self.last_inherited_position(to);
@@ -226,10 +231,11 @@ impl View<'_> {
         let from = self.command.cluster;
         match self.plan_of(successor) {
             Some(plan) => (plan.from == from).then_some(plan.last),
-            // The marks that 0.4.0 wrote have no plan, and their first voter is the founder.
+            // A takeover state that 0.4.0 wrote has no plan, and its first voter is the founder.
             None => {
-                let moves =
-                    self.hosts_in(successor).filter_map(|host| host.marks.succession.as_ref());
+                let moves = self
+                    .hosts_in(successor)
+                    .filter_map(|host| host.takeover_state.succession.as_ref());
                 moves.filter(|it| it.from == from && it.votes).filter_map(|it| it.left_at).max()
             }
         }

@@ -10,7 +10,8 @@ use crate::lifecycle::takeover::Request;
 
 /// Returns whether the cluster of `host` has replaced the cluster of `other`.
 pub(super) fn replaces(host: &Host, other: &Host) -> bool {
-    let abandons = |it: &Host, cluster| it.marks.abandoned.contains(&(it.cluster, cluster));
+    let abandons =
+        |it: &Host, cluster| it.takeover_state.abandoned.contains(&(it.cluster, cluster));
     other.stopped_for() == Some(host.cluster)
         || (host.superseded.contains(&other.cluster) && !abandons(other, host.cluster))
         || (abandons(host, other.cluster) && !abandons(other, host.cluster))
@@ -21,7 +22,8 @@ pub(super) fn target(hosts: &[Host]) -> Result<ClusterId, String> {
     let active = hosts.iter().filter(|host| host.has_entries() && host.stopped_for().is_none());
     let is_replaced = |host: &&Host| active.clone().any(|other| replaces(other, host));
     let has_replaced = |host: &&Host| {
-        !host.superseded.is_empty() || host.marks.abandoned_for(host.cluster).next().is_some()
+        !host.superseded.is_empty()
+            || host.takeover_state.abandoned_for(host.cluster).next().is_some()
     };
     let winners = active.clone().filter(|host| !is_replaced(host)).filter(has_replaced);
     let serving = BTreeSet::from_iter(winners.clone().filter(|it| it.serves).map(|it| it.cluster));

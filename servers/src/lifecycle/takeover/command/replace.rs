@@ -78,7 +78,7 @@ impl<'a> View<'a> {
         let entered =
             self.hosts.iter().filter(|it| self.is_included(it.name()) && !is_replaced(it));
         let plans = entered.filter_map(|host| {
-            let plan = host.marks.plan.as_ref();
+            let plan = host.takeover_state.plan.as_ref();
             plan.filter(|plan| plan.to == host.cluster && plan.upload.is_some())
         });
         let is_wanted = |plan: &&Plan| {
@@ -258,10 +258,12 @@ impl<'a> View<'a> {
         replaced.extend(is_forgotten.then_some(source.cluster));
         for host in hosts {
             replaced.extend((!host.is_empty).then_some(host.cluster));
-            replaced.extend(host.superseded.iter().chain(&host.marks.withdrawn));
+            replaced.extend(host.superseded.iter().chain(&host.takeover_state.withdrawn));
             replaced.extend(host.stopped_for());
         }
-        let accepted = hosts.iter().filter_map(|host| Some(host.marks.accepted(host.cluster)?.to));
+        let accepted = hosts
+            .iter()
+            .filter_map(|host| Some(host.takeover_state.accepted_plan(host.cluster)?.to));
         let left = Vec::from_iter(hosts.iter().map(|host| host.cluster));
         let plan = |kept: Option<ClusterId>| {
             let given_up = accepted.clone().filter(|to| Some(*to) != kept);

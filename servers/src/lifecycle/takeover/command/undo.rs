@@ -19,7 +19,8 @@ impl View<'_> {
             ));
         }
         let mut names = self.command.requested_nodes.clone();
-        let accepted = self.old_cluster_hosts().filter_map(|host| host.marks.accepted(cluster));
+        let accepted =
+            self.old_cluster_hosts().filter_map(|host| host.takeover_state.accepted_plan(cluster));
         for plan in accepted.filter(|plan| plan.upload.is_some()) {
             if let Some(entered) = self.hosts_in(plan.to).next() {
                 return Err(format!(
@@ -40,25 +41,27 @@ impl View<'_> {
             host.came_from() == Some(cluster)
                 && (!host.has_entries() || self.may_discard_entries(host))
         });
-        if let Some(step) = self.bring_back(&Vec::from_iter(away))? {
+        if let Some(step) = self.rollback_requests(&Vec::from_iter(away))? {
             return Ok(step);
         }
         let old = included.filter(|host| host.cluster == cluster);
         let withdraw = |host: &Host| {
-            let to = host.marks.accepted(cluster)?.to;
+            let to = host.takeover_state.accepted_plan(cluster)?.to;
             Some((host.name().to_owned(), Request::Withdraw { from: cluster, to }))
         };
         if let Some(step) = request_step(old.clone().filter_map(withdraw)) {
             return Ok(step);
         }
         // A node may have withdrawn from the plan that has created this very cluster.
-        let given_up =
-            old.clone().flat_map(|it| it.marks.withdrawn.iter().copied().chain(it.stopped_for()));
+        let given_up = old
+            .clone()
+            .flat_map(|it| it.takeover_state.withdrawn.iter().copied().chain(it.stopped_for()));
         let abandoned = BTreeSet::from_iter(given_up.filter(|other| *other != cluster));
         let is_unfinished =
             old.clone().any(Host::is_stopped) || !self.command.requested_nodes.is_empty();
         let is_due = |host: &&Host| {
-            let knows = abandoned.iter().all(|it| host.marks.abandoned.contains(&(cluster, *it)));
+            let knows =
+                abandoned.iter().all(|it| host.takeover_state.abandoned.contains(&(cluster, *it)));
             host.is_stopped() || (is_unfinished && !knows)
         };
         let resume = |host: &Host| {

@@ -56,16 +56,19 @@ impl<'a> View<'a> {
     /// Returns the clusters that an operator has abandoned in favour of the old one.
     pub fn abandoned(self) -> BTreeSet<ClusterId> {
         let old = self.command.cluster;
-        self.hosts.iter().flat_map(|host| host.marks.abandoned_for(old)).collect()
+        self.hosts.iter().flat_map(|host| host.takeover_state.abandoned_for(old)).collect()
     }
 
     pub fn has_withdrawn(self, name: &str, plan: &Plan) -> bool {
-        self.named(name).is_some_and(|host| host.marks.withdrawn.contains(&plan.to))
+        self.named(name).is_some_and(|host| host.takeover_state.withdrawn.contains(&plan.to))
     }
 
     /// Returns the plan that has created a cluster, if any node knows it.
     pub fn plan_of(self, cluster: ClusterId) -> Option<&'a Plan> {
-        self.hosts.iter().filter_map(|it| it.marks.plan.as_ref()).find(|plan| plan.to == cluster)
+        self.hosts
+            .iter()
+            .filter_map(|it| it.takeover_state.plan.as_ref())
+            .find(|plan| plan.to == cluster)
     }
 
     /// Returns whether a plan's successor can have a majority without the nodes that are left out.
@@ -78,7 +81,7 @@ impl<'a> View<'a> {
     pub fn may_discard_entries(self, host: &Host) -> bool {
         let is_kept = self
             .hosts_in(host.cluster)
-            .any(|it| it.marks.abandoned.contains(&(host.cluster, self.command.cluster)));
+            .any(|it| it.takeover_state.abandoned.contains(&(host.cluster, self.command.cluster)));
         let is_dead = |plan: &Plan| !plan.has_majority(|name| !self.has_withdrawn(name, plan));
         (self.abandoned().contains(&host.cluster) && !is_kept)
             || self.plan_of(host.cluster).is_some_and(is_dead)
@@ -135,7 +138,7 @@ impl<'a> View<'a> {
             let with = |name: &str| newest.groups.iter().find(|group| group.contains(name));
             with(&self.command.at).or(with(newest.name())).or(newest.groups.first())
         });
-        let plans = self.hosts.iter().filter_map(|host| host.marks.plan.as_ref());
+        let plans = self.hosts.iter().filter_map(|host| host.takeover_state.plan.as_ref());
         let plans = plans.filter(|it| it.from == self.command.cluster && it.upload.is_none());
         let planned = plans.filter(|it| !self.abandoned().contains(&it.to));
         let planned = planned.flat_map(|plan| plan.sites[0].iter());
@@ -160,7 +163,7 @@ impl<'a> View<'a> {
 
     /// Returns the requests that bring those `hosts` that have entered a failed successor back to
     /// the old cluster.
-    pub fn bring_back(self, hosts: &[&Host]) -> Result<Option<Step>, String> {
+    pub fn rollback_requests(self, hosts: &[&Host]) -> Result<Option<Step>, String> {
         let old = self.command.cluster;
         let order = |host: &&Host| {
             let (name, cluster, is_void) =
@@ -201,7 +204,7 @@ impl<'a> View<'a> {
         let (to, hosts) = (leader.cluster, &leader.addresses);
         // An empty node's settings may name the old cluster, so it would not join by itself.
         let is_untold = |host: &&Host| {
-            let is_told = host.marks.succession.as_ref().is_some_and(|it| it.to == to);
+            let is_told = host.takeover_state.succession.as_ref().is_some_and(|it| it.to == to);
             names.contains(host.name()) && !is_told
         };
         let join = |host: &Host| {

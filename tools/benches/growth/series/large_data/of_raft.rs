@@ -31,7 +31,7 @@ impl Subject for Bed<'_> {
 
     fn settle(&mut self) -> anyhow::Result<()> {
         let begin = |address| thread::spawn(move || ask(address, &["RAFT.SNAPSHOT"]).map(drop));
-        let begun = Vec::from_iter(self.hosted.all()?.into_iter().map(begin));
+        let begun = Vec::from_iter(self.hosted.all_addresses()?.into_iter().map(begin));
         begun.into_iter().try_for_each(|each| each.join().expect("it does not panic"))
     }
 
@@ -40,9 +40,9 @@ impl Subject for Bed<'_> {
             self.hosted.cluster.node(self.follower).kill()?;
         }
         if work == Work::EmptyNode {
-            fs::remove_dir_all(self.hosted.cluster.data(self.follower))?;
+            fs::remove_dir_all(self.hosted.cluster.data_directory(self.follower))?;
         } else if work == Work::OldNode {
-            let (held, leader) = (self.hosted.cluster.committed(), self.leader);
+            let (held, leader) = (self.hosted.cluster.highest_commit_index(), self.leader);
             write(self.main()?.0, MISSED)?;
             self.snapshot(leader)?;
             self.hosted.wait_until("the log was not compacted", POLL_INTERVAL, |cluster| {
@@ -55,7 +55,7 @@ impl Subject for Bed<'_> {
     fn perform(&mut self, work: Work, file: &Path) -> anyhow::Result<Option<u64>> {
         let (address, id) = self.main()?;
         match work {
-            Work::Snapshot => self.snapshot(self.leader).map(|()| machine::peak(id)),
+            Work::Snapshot => self.snapshot(self.leader).map(|()| machine::peak_memory(id)),
             Work::Backup => {
                 let at = format!("--at={address}");
                 run(Command::new(self.place.program()?).args(["backup", &at]).arg(file))
@@ -64,10 +64,10 @@ impl Subject for Bed<'_> {
                 self.hosted.cluster.start_node(self.follower)?;
                 // The second time is for what was written meanwhile.
                 for _ in 0..2 {
-                    let committed = self.hosted.cluster.committed();
+                    let committed = self.hosted.cluster.highest_commit_index();
                     startup_time::until_serves(&mut self.hosted, self.follower, committed)?;
                 }
-                Ok(machine::peak(self.process(self.follower)?))
+                Ok(machine::peak_memory(self.process(self.follower)?))
             }
         }
     }

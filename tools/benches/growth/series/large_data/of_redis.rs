@@ -42,7 +42,7 @@ fn until(server: &Redis, holds: impl Fn(Info) -> bool) -> anyhow::Result<Option<
         ensure!(begin.elapsed() < TIMEOUT, "redis-server does not finish");
         thread::sleep(POLL_INTERVAL);
     }
-    Ok(machine::peak(server.id()))
+    Ok(machine::peak_memory(server.id()))
 }
 
 impl Subject for Pair {
@@ -80,7 +80,7 @@ impl Subject for Pair {
                 until(&self.master, |info| info.number("aof_rewrite_in_progress") == Some(0))
             }
             Work::Backup => run(Command::new("redis-cli").args(["-p", &port, "--rdb"]).arg(file)),
-            Work::Restart => self.master.start_again().map(|()| machine::peak(self.master.id())),
+            Work::Restart => self.master.restart().map(|()| machine::peak_memory(self.master.id())),
             Work::EmptyNode | Work::OldNode => {
                 ask(self.replica.address, &["REPLICAOF", "127.0.0.1", &port])?;
                 until(&self.replica, |info| info.text("master_link_status") == Some("up"))?;

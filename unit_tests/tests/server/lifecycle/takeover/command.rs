@@ -17,7 +17,7 @@ fn standbys() -> Vec<Host> {
         cluster: CLUSTER,
         superseded: BTreeSet::new(),
         last: LAST,
-        marks: Marks::default(),
+        takeover_state: TakeoverState::default(),
         members: members.map(|(name, role)| (name.to_owned(), role)).into(),
         addresses: Vec::new(),
         groups: vec![["b", "c"].map(str::to_owned).into()],
@@ -108,7 +108,7 @@ fn requests_and_marks_are_read_as_they_were_written_and_cut_ones_do_no_harm() {
     for stage in [Stage::Entering, Stage::Joining, Stage::Settled, Stage::Leaving, Stage::Returning]
     {
         let (left_at, hosts) = (Some(LogPosition::ZERO), hosts.clone());
-        let marks = Marks {
+        let takeover_state = TakeoverState {
             stop: Some(Stop { cluster: from, successor: Some(to), is_for_rival: true }),
             succession: Some(Succession { from, to, votes: true, stage, left_at, hosts }),
             withdrawn: [to].into(),
@@ -119,8 +119,11 @@ fn requests_and_marks_are_read_as_they_were_written_and_cut_ones_do_no_harm() {
             plan: Some(plan.clone()),
             unconfirmed: Some(to),
         };
-        let json = serde_json::to_string(&Recorded::from(marks.clone())).unwrap();
-        assert_eq!(Marks::from(serde_json::from_str::<Recorded>(&json).unwrap()), marks);
+        let json = serde_json::to_string(&Recorded::from(takeover_state.clone())).unwrap();
+        assert_eq!(
+            TakeoverState::from(serde_json::from_str::<Recorded>(&json).unwrap()),
+            takeover_state
+        );
     }
 }
 

@@ -15,7 +15,7 @@ const RESTORED_COMMANDS: [&str; 2] = ["AUTH", "SELECT"];
 
 /// The last `AUTH` and the last `SELECT` of a connection, to be replayed after reconnecting.
 #[derive(Clone, Default)]
-pub struct Choices {
+pub struct ConnectionSetup {
     made: [Option<Words>; RESTORED_COMMANDS.len()],
     /// The same commands if they were queued in a transaction, and wait for its `EXEC`.
     queued: [Option<Words>; RESTORED_COMMANDS.len()],
@@ -35,9 +35,9 @@ fn parse_choice<W: AsRef<[u8]>>(mut words: &[W]) -> Option<(usize, Words)> {
     Some((index, words.iter().map(|word| word.as_ref().to_vec()).collect()))
 }
 
-impl Choices {
+impl ConnectionSetup {
     /// Records a request and its reply. A request without a reply counts as executed.
-    pub fn note<W: AsRef<[u8]>>(&mut self, words: &[W], reply: Option<&Reply>) {
+    pub fn record<W: AsRef<[u8]>>(&mut self, words: &[W], reply: Option<&Reply>) {
         if let Some((index, words)) = parse_choice(words) {
             match reply {
                 Some(Reply::Status(status)) if status == "QUEUED" => {
@@ -55,7 +55,7 @@ impl Choices {
             }
         } else if !matches!(reply, Some(Reply::Error(_))) {
             if is_named(words, "RESET") {
-                *self = Choices::default();
+                *self = ConnectionSetup::default();
             } else if is_named(words, "MULTI") {
                 self.queued = Default::default();
             }
@@ -67,7 +67,7 @@ impl Choices {
     ///
     /// # Errors
     /// If one of them is refused. The connection must then not be used.
-    pub fn repeat<W: AsRef<[u8]>>(
+    pub fn replay<W: AsRef<[u8]>>(
         &self,
         next: &[W],
         mut call: impl FnMut(&[Vec<u8>]) -> Result<Reply, CallError>,
@@ -91,7 +91,7 @@ impl Choices {
 }
 
 /// Omits the recorded commands, since they may contain a password.
-impl fmt::Debug for Choices {
+impl fmt::Debug for ConnectionSetup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Choices").finish_non_exhaustive()
     }

@@ -17,7 +17,7 @@ const OTHER: &str = "others";
 
 /// Results of a load.
 #[derive(Clone, Debug)]
-pub struct Findings {
+pub struct LoadResults {
     /// Start and end of the measured time, in nanoseconds since the load began. Both are `u64::MAX`
     /// until the measured time begins.
     pub window: Range<u64>,
@@ -47,10 +47,10 @@ pub struct Findings {
     pub usage: Option<Usage>,
 }
 
-impl Default for Findings {
-    fn default() -> Findings {
+impl Default for LoadResults {
+    fn default() -> LoadResults {
         let hour = 3_600_000_000_000;
-        Findings {
+        LoadResults {
             window: u64::MAX..u64::MAX,
             operations: 0,
             nothing: 0,
@@ -66,7 +66,7 @@ impl Default for Findings {
     }
 }
 
-impl Findings {
+impl LoadResults {
     /// Returns the operations per second.
     pub fn rate(&self) -> f64 {
         let seconds = self.time.as_secs_f64();
@@ -74,7 +74,7 @@ impl Findings {
     }
 
     /// Returns the latency that this share of the requests did not exceed, in microseconds.
-    pub fn micros(&self, share: f64) -> f64 {
+    pub fn latency_quantile(&self, share: f64) -> f64 {
         self.latencies.value_at_quantile(share) as f64 / 1e3
     }
 
@@ -84,9 +84,8 @@ impl Findings {
         (self.operations > 0).then(|| servers.cpu.div_f64(self.operations as f64))
     }
 
-    /// Returns what went wrong, if it makes these findings unrepresentative of the servers.
-    #[doc(alias = "problem")]
-    pub fn trouble(&self) -> Option<String> {
+    /// Returns what went wrong, if it makes these results unrepresentative of the servers.
+    pub fn problem(&self) -> Option<String> {
         if let Some((reason, _)) = self.lost.iter().max_by_key(|(_, count)| **count) {
             let all: u64 = self.lost.values().sum();
             let plural = if all == 1 { "connection was" } else { "connections were" };
@@ -101,7 +100,7 @@ impl Findings {
     }
 
     /// Records a reply at `now` to a request that was due at `due`.
-    pub fn answered(&mut self, due: u64, now: u64, outcome: Outcome<'_>) {
+    pub fn record_reply(&mut self, due: u64, now: u64, outcome: Outcome<'_>) {
         self.longest_wait = self.longest_wait.max(now - due);
         if let Outcome::Refused(text) = outcome {
             let text = text::plain(&String::from_utf8_lossy(text));
@@ -119,7 +118,7 @@ impl Findings {
     }
 
     /// Records that a request that was due at `due` will never be answered.
-    pub fn gave_up(&mut self, due: u64, now: u64) {
+    pub fn record_unanswered(&mut self, due: u64, now: u64) {
         self.unanswered += 1;
         self.longest_wait = self.longest_wait.max(now.saturating_sub(due));
         if due >= self.window.start {
@@ -128,7 +127,7 @@ impl Findings {
     }
 
     /// Records the loss of a connection.
-    pub fn note_lost(&mut self, reason: &str) {
+    pub fn record_lost_connection(&mut self, reason: &str) {
         count(&mut self.lost, reason);
     }
 }

@@ -10,7 +10,7 @@ use store::arguments::{self, Arguments};
 use store::rows;
 
 use crate::cluster::{Cluster, ClusterError};
-use crate::{Holds, Reply, TRANSACTION_LOST};
+use crate::{Reply, TRANSACTION_LOST, TransactionState};
 
 /// Idle time after which a session is not reused, since the cluster may be about to expire it.
 const MAX_SESSION_IDLE: Duration = Duration::from_secs(1_800);
@@ -20,7 +20,7 @@ const SESSIONS_FORBIDDEN: &str = "NOPERM this user has no permissions to run the
 
 /// A cluster client with exactly-once writes. Its session is opened before the first write.
 #[derive(Debug)]
-pub struct Numbered {
+pub struct SessionClient {
     cluster: Cluster,
     session: Option<Session>,
     /// The server does not support sessions, so it is not a node of this program.
@@ -58,10 +58,10 @@ impl Session {
     }
 }
 
-impl Numbered {
+impl SessionClient {
     /// Creates the client, without connecting yet.
-    pub fn new(cluster: Cluster) -> Numbered {
-        Numbered { cluster, session: None, lacks_sessions: false }
+    pub fn new(cluster: Cluster) -> SessionClient {
+        SessionClient { cluster, session: None, lacks_sessions: false }
     }
 
     /// Returns the address to which the next command is sent first.
@@ -78,13 +78,18 @@ impl Numbered {
     /// is not a write.
     pub fn call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Result<Reply, ClusterError> {
         let request = arguments::encode(words.iter().map(AsRef::as_ref));
-        if let Some(wait) = crate::wait_of(words).filter(|_| self.cluster.holds() != Holds::Queue) {
+        if let Some(wait) = crate::blocking_timeout(words)
+            .filter(|_| self.cluster.transaction_state() != TransactionState::Queue)
+        {
             // A blocking command does not block inside a session, so send it without one.
             return self.cluster.call_blocking(words, wait);
         }
         let resolved = rows::resolve(Arguments::again(&request), Level::NEWEST);
         let writes = resolved.is_ok_and(|(command, _)| command.is_write());
-        if self.lacks_sessions || !writes || self.cluster.holds() == Holds::Queue {
+        if self.lacks_sessions
+            || !writes
+            || self.cluster.transaction_state() == TransactionState::Queue
+        {
             return self.cluster.call(words);
         }
         let session = match self.session.filter(Session::is_usable) {
@@ -129,7 +134,7 @@ impl Numbered {
         if session.has_unknown_outcome || !self.cluster.is_connected() {
             return;
         }
-        if self.cluster.holds() == Holds::Queue {
+        if self.cluster.transaction_state() == TransactionState::Queue {
             let _ = self.cluster.call(&["DISCARD"]); // no EXEC will follow
         }
         let _ = self.cluster.call(&["RAFT.SESSION", "CLOSE", &session.id.to_string()]);
@@ -175,11 +180,11 @@ impl Numbered {
         words: &[W],
     ) -> Result<Reply, ClusterError> {
         let [id, number] = [session.id, session.number].map(|number| number.to_string());
-        let mut numbered: Vec<&[u8]> = vec![b"RAFT.DO", id.as_bytes(), number.as_bytes()];
-        numbered.extend(words.iter().map(AsRef::as_ref));
+        let mut session_client: Vec<&[u8]> = vec![b"RAFT.DO", id.as_bytes(), number.as_bytes()];
+        session_client.extend(words.iter().map(AsRef::as_ref));
         let mut may_still_apply = false;
         for _ in self.attempts() {
-            match self.cluster.call(&numbered) {
+            match self.cluster.call(&session_client) {
                 Ok(reply) if is_uncertain(&reply) => may_still_apply = true,
                 // Only this attempt was refused. An earlier one that was lost may still be applied.
                 Ok(reply) if is_refused(&reply) => {

@@ -9,7 +9,7 @@ use crate::storage::Identity;
 
 /// The state of takeovers and restores that a data directory stores next to the node's files.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Marks {
+pub struct TakeoverState {
     /// Set if the node has stopped taking part in its cluster, with the reason.
     pub stop: Option<Stop>,
     /// The node's last move to another cluster. It is kept afterwards, and overrides a pinned id.
@@ -152,7 +152,7 @@ pub enum Move {
     Return(ClusterId),
 }
 
-impl Marks {
+impl TakeoverState {
     /// Returns the recorded stop, if it applies to `cluster`.
     pub fn stop_of(&self, cluster: ClusterId) -> Option<Stop> {
         self.stop.filter(|stop| stop.cluster == cluster)
@@ -164,7 +164,7 @@ impl Marks {
     }
 
     /// Returns the plan that a node of this cluster has accepted, and not yet carried out.
-    pub fn accepted(&self, cluster: ClusterId) -> Option<&Plan> {
+    pub fn accepted_plan(&self, cluster: ClusterId) -> Option<&Plan> {
         self.plan.as_ref().filter(|plan| plan.from == cluster)
     }
 
@@ -187,7 +187,8 @@ impl Marks {
         self.stop_of(cluster).is_some() || self.is_moving(cluster)
     }
 
-    /// Returns whether the files of a node of this cluster have yet to [move](Marks::next_move).
+    /// Returns whether the files of a node of this cluster have yet to
+    /// [move](TakeoverState::next_move).
     pub fn is_moving(&self, cluster: ClusterId) -> bool {
         self.succession.as_ref().is_some_and(|it| it.from == cluster || it.is_under_way())
     }
@@ -199,16 +200,20 @@ impl Marks {
         last > plan.map_or(LogIndex(0), Plan::first_index)
     }
 
-    /// Returns the marks after a request.
+    /// Returns the takeover state after a request.
     ///
     /// # Errors
     /// The reason why the request is refused.
-    pub fn after(&self, request: Request, own: &Receiver) -> Result<Marks, &'static str> {
+    pub fn after_request(
+        &self,
+        request: Request,
+        own: &Receiver,
+    ) -> Result<TakeoverState, &'static str> {
         let cluster = own.cluster;
         if request.cluster() != cluster {
             return Err("this node belongs to another cluster");
         }
-        let (mut next, accepted) = (self.clone(), self.accepted(cluster));
+        let (mut next, accepted) = (self.clone(), self.accepted_plan(cluster));
         let is_stopped = self.stop_of(cluster).is_some();
         let leave = |to, votes, stage, hosts| match to == cluster {
             true => Err("a cluster cannot succeed itself"),
@@ -280,7 +285,7 @@ impl Marks {
         if plan.upload.as_ref().map_or(own.last.is_none(), lacks) {
             return Err("this node lacks the state for the plan");
         }
-        if self.accepted(own.cluster).is_none_or(|accepted| accepted.to != plan.to) {
+        if self.accepted_plan(own.cluster).is_none_or(|accepted| accepted.to != plan.to) {
             self.withdraw(own.cluster);
         }
         // Otherwise the successors of an earlier plan and of this one could both serve later.
@@ -307,9 +312,10 @@ impl Marks {
         self.succession = Some(Succession { from: to, to: from, votes, stage, left_at, hosts });
     }
 
-    /// Returns what a stopped node that [is moving](Marks::is_moving) does with its files, and its
-    /// marks after that. `last` is the end of its log, and counts only in [`Stage::Leaving`].
-    pub fn next_move(&self, name: &str, last: LogIndex) -> (Option<Move>, Marks) {
+    /// Returns what a stopped node that [is moving](TakeoverState::is_moving) does with its files,
+    /// and its takeover state after that. `last` is the end of its log, and counts only in
+    /// [`Stage::Leaving`].
+    pub fn next_move(&self, name: &str, last: LogIndex) -> (Option<Move>, TakeoverState) {
         let mut next = self.clone();
         let Some(succession) = &mut next.succession else { return (None, next) };
         let Succession { from, to, stage, .. } = *succession;
@@ -320,7 +326,7 @@ impl Marks {
                 Some(match plan.and_then(|plan| plan.identity(name)) {
                     Some(identity) if identity.joined => Move::Enter(identity),
                     Some(identity) => Move::Found(from, identity),
-                    // Version 0.4.0 left such marks without a plan, for a successor of one voter.
+                    // Version 0.4.0 left such a state without a plan, for a successor of one voter.
                     None => {
                         let node = NodeId(!to.0);
                         let members = BTreeMap::from([(node, name.to_owned())]);
@@ -342,8 +348,9 @@ impl Marks {
         (work, next)
     }
 
-    /// Returns the marks of a node that has found no leader to join, if it can go back instead.
-    pub fn after_failed_join(&self) -> Option<Marks> {
+    /// Returns the takeover state of a node that has found no leader to join, if it can go back
+    /// instead.
+    pub fn after_failed_join(&self) -> Option<TakeoverState> {
         let can_return = |it: &&Succession| it.stage == Stage::Joining && it.left_at.is_some();
         let successor = self.succession.as_ref().filter(can_return)?.to;
         let mut next = self.clone();
@@ -351,10 +358,10 @@ impl Marks {
         Some(next)
     }
 
-    /// Returns the marks for a node that creates a directory based on a leader's report. If that
-    /// directory replaces one of the same cluster, the node may have stored entries there, and must
-    /// never return to its earlier cluster.
-    pub fn after_admission(&self) -> Marks {
+    /// Returns the takeover state for a node that creates a directory based on a leader's report.
+    /// If that directory replaces one of the same cluster, the node may have stored entries there,
+    /// and must never return to its earlier cluster.
+    pub fn after_admission(&self) -> TakeoverState {
         let mut next = self.clone();
         if let Some(succession) = &mut next.succession {
             succession.left_at.take_if(|_| succession.stage != Stage::Joining);
