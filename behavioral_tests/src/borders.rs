@@ -93,7 +93,7 @@ fn border(below: Below) -> Vec<u8> {
 fn command(below: Below) -> Words {
     // A change of the users, or a link, would lock the client out.
     static ROWS: LazyLock<Vec<&Row>> = LazyLock::new(|| {
-        rows::runnable().filter(|row| !row.changes_users() && !row.is_of_link()).collect()
+        rows::runnable().filter(|row| !row.changes_users() && !row.is_link_command()).collect()
     });
     let row = one_of(below, &ROWS);
     let (mut words, named) = (row.example(below), row.name.split('|').count());
@@ -142,7 +142,7 @@ pub fn request(below: Below) -> Request {
             script(&text, words)
         }
         // Alone, it might wait for ever.
-        _ if rows::find(&words[0]).is_some_and(Row::may_wait) => Request::Transaction(vec![words]),
+        _ if rows::find(&words[0]).is_some_and(Row::may_block) => Request::Transaction(vec![words]),
         _ => Request::One(words),
     }
 }

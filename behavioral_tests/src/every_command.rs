@@ -19,7 +19,7 @@ pub fn plan(clients: usize, seed: u64) -> Plan {
 fn draw(below: &mut dyn FnMut(usize) -> usize) -> Vec<Vec<u8>> {
     // A link would refuse the writes of all clients.
     static ROWS: LazyLock<Vec<&Row>> =
-        LazyLock::new(|| rows::runnable().filter(|row| !row.is_of_link()).collect());
+        LazyLock::new(|| rows::runnable().filter(|row| !row.is_link_command()).collect());
     let mut row = ROWS[below(ROWS.len())];
     while SELDOM.contains(&row.name) && below(SELDOM_TAKEN) > 0 {
         row = ROWS[below(ROWS.len())];

@@ -203,7 +203,7 @@ impl Keys {
                 exchange.operations.remove(at);
                 exchange.places.remove(at);
             } else if let Request::Query(query) = &exchange.operations[at] {
-                self.has_scripts |= arguments::Arguments::are_named(query, b"eval_ro");
+                self.has_scripts |= arguments::Arguments::has_name(query, b"eval_ro");
             }
         }
     }

@@ -112,7 +112,9 @@ fn every_command_is_described_and_every_one_described_exists() {
     for category in categories.split(' ') {
         let wanted = Categories::named(category.as_bytes()).unwrap();
         let [reads, writes] = [false, true].map(|writes| {
-            commands(|command| command.categories().meets(wanted) && is_write(command) == writes)
+            commands(|command| {
+                command.categories().intersects(wanted) && is_write(command) == writes
+            })
         });
         table += &format!("| {category} | {reads} | {writes} |\n");
     }

@@ -64,7 +64,7 @@ fn round(number: u64, rows: &[&Row], random: &mut StdRng) -> Vec<Request> {
             0 => {
                 requests.push([words("eval return(redis.pcall(unpack(ARGV))) 0"), example].concat())
             }
-            kind if kind == 1 || row.may_wait() => {
+            kind if kind == 1 || row.may_block() => {
                 requests.extend([words("multi"), example, words("exec")])
             }
             _ => requests.push(example),

@@ -31,7 +31,7 @@ fn encode(words: &[&[u8]]) -> Vec<u8> {
 }
 
 fn in_database_1(words: &[&[u8]]) -> Vec<u8> {
-    Scope { database: 1, ..Scope::default() }.around(&encode(words))
+    Scope { database: 1, ..Scope::default() }.wrap(&encode(words))
 }
 
 impl Pressure {
@@ -75,7 +75,7 @@ impl Pressure {
 
     /// Checks the reply to one of these requests, and learns from it.
     pub fn on_reply(&mut self, request: &[u8], reply: &Bytes) -> Result<(), Violation> {
-        let is_named = |name| arguments::Arguments::are_named(request, name);
+        let is_named = |name| arguments::Arguments::has_name(request, name);
         self.is_limited |= is_named(b"raft.limit") && reply == "+OK\r\n";
         if let Some(gauge) =
             memory_commands::Gauge::decode(reply).filter(|_| request == memory_commands::GAUGE)

@@ -14,9 +14,9 @@ use servers::machine::StateMachine;
 use states::{Micros, Time};
 use store::Store;
 use store::arguments::{self, Arguments};
-use store::blocking_queries::Wait;
+use store::blocking_queries::BlockingRequest;
 use store::scope::Scope;
-use store::subscriptions::Audience;
+use store::subscriptions::SubscriptionKind;
 use store::users::UserId;
 
 use self::promises::{Listening, Promises, Waiting};
@@ -110,7 +110,7 @@ impl Queues {
             self.last += 1;
             let command = node.act(self.last, &mut chance, &self.promises, now);
             let operations =
-                command.map(|line| vec![Operation::Command(SCOPE.around(&encode(&line)).into())]);
+                command.map(|line| vec![Operation::Command(SCOPE.wrap(&encode(&line)).into())]);
             batches
                 .extend(operations.map(|operations| {
                     (self.last, Batch { arrived: now, operations, stale: None })
@@ -150,14 +150,14 @@ impl Node {
                     encode(&format!("blpop q {}", chance.one_of(&["0", "0", "0.001", "0.2"])));
                 self.hub.block_client(
                     Rc::clone(&inbox),
-                    Wait::of(SCOPE, Arguments::again(&request))?,
+                    BlockingRequest::of(SCOPE, Arguments::decode_unchecked(&request))?,
                     now,
                 );
                 self.waiters.insert(number, (inbox, promises.begin_wait()));
             }
             12..15 if self.subscribers.len() < CLIENTS => {
                 let change = SubscriptionChange {
-                    audience: Audience::Channel,
+                    audience: SubscriptionKind::Channel,
                     adds: true,
                     names: vec![b"c"],
                 };
@@ -189,7 +189,7 @@ impl Node {
         let acts =
             self.hub.is_yielding() || self.hub.deadline().is_some_and(|due| due <= now + SOON);
         if self.hub.sleeping_client_count() > 0 && !acts {
-            store.query(&SCOPE.around(&encode("llen q")), &mut length);
+            store.query(&SCOPE.wrap(&encode("llen q")), &mut length);
         }
         match &length[..] {
             [b':', b'1'..=b'9', ..] => Err("waiting: a client sleeps beside an element".into()),

@@ -28,7 +28,7 @@ pub use admin::protocol::history;
 use admin::protocol::resp::{self, closed, invalid};
 pub use admin::protocol::resp::{CallError, Reply, reason, request};
 use store::arguments::{self, Arguments};
-use store::blocking_queries::Wait;
+use store::blocking_queries::BlockingRequest;
 use store::scope::Scope;
 use tls::Stream;
 
@@ -241,6 +241,6 @@ pub fn blocking_timeout<W: AsRef<[u8]>>(words: &[W]) -> Option<Duration> {
         let timeout = u64::try_from(store::reply::parse_decimal(words.last()?.as_ref())?).ok()?;
         return Some(if timeout == 0 { Duration::MAX } else { Duration::from_millis(timeout) });
     }
-    let wait = Wait::of(Scope::default(), Arguments::again(&request))?;
+    let wait = BlockingRequest::of(Scope::default(), Arguments::decode_unchecked(&request))?;
     Some(wait.timeout.unwrap_or(Duration::MAX))
 }

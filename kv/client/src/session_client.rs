@@ -84,7 +84,7 @@ impl SessionClient {
             // A blocking command does not block inside a session, so send it without one.
             return self.cluster.call_blocking(words, wait);
         }
-        let resolved = rows::resolve(Arguments::again(&request), Level::NEWEST);
+        let resolved = rows::resolve(Arguments::decode_unchecked(&request), Level::NEWEST);
         let writes = resolved.is_ok_and(|(command, _)| command.is_write());
         if self.lacks_sessions
             || !writes

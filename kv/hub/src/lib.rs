@@ -31,7 +31,7 @@ use std::rc::Rc;
 use messages::{NodeId, Operation};
 use servers::group::api::Outcome;
 use states::{Micros, Time};
-use store::blocking_queries::{self, Wait};
+use store::blocking_queries::{self, BlockingRequest};
 use store::events::{Event, Events, Key};
 use store::subscriber_counts;
 use store::subscriptions::Epoch;
@@ -127,7 +127,7 @@ impl Hub {
     }
 
     /// Blocks a client until its inbox gets an outcome.
-    pub fn block_client(&mut self, inbox: Rc<Inbox>, wait: Wait, now: Time) {
+    pub fn block_client(&mut self, inbox: Rc<Inbox>, wait: BlockingRequest, now: Time) {
         self.waiters.add(inbox, wait, now);
         self.update_event_filters(now);
     }
@@ -276,16 +276,16 @@ impl Hub {
             match event {
                 Event::Changed(key) => self.waiters.on_change(&key),
                 Event::AllChanged => self.waiters.mark_all_stale(),
-                Event::Noted { notes, classes, users } => {
+                Event::KeyEvents { notes, classes, users } => {
                     self.trackers.on_notes(&notes, &users, &mut self.outbox);
                     self.subscribers.notify(&notes, classes, &mut self.outbox);
                 }
-                Event::Tried { node, lines, is_served } => {
+                Event::Attempted { node, lines, is_served } => {
                     self.waiters.on_attempt_applied(node, &lines, is_served, now)
                 }
                 Event::Read(waiter, reply) => self.waiters.on_read(waiter, reply),
                 Event::Published(message) => self.subscribers.deliver(&message, &mut self.outbox),
-                Event::Listened { epoch, ticket, users } => {
+                Event::SubscriptionsChanged { epoch, ticket, users } => {
                     self.subscribers.on_change_applied(epoch, ticket, &users, &mut self.outbox);
                 }
                 Event::Users(users) => self.check_all_permissions(&users),
@@ -314,13 +314,13 @@ impl Hub {
             && let lines = self.waiters.begin_peek()
             && !lines.is_empty()
         {
-            let query = Operation::Query(blocking_queries::question(&lines).into());
+            let query = Operation::Query(blocking_queries::probe_query(&lines).into());
             self.outbox.send(RequestKind::Peek(lines), vec![query], now);
             self.is_peeking = true;
         }
         if self.next_probe_due().is_some_and(|due| due <= now) {
             let probe = self.waiters.begin_probe();
-            let query = Operation::Query(blocking_queries::question(&probe.lines).into());
+            let query = Operation::Query(blocking_queries::probe_query(&probe.lines).into());
             self.outbox.send(RequestKind::Probe(probe), vec![query], now);
             (self.is_probing, self.last_probe_at) = (true, now);
         }
@@ -328,7 +328,7 @@ impl Hub {
         for epoch in self.stale_epochs.find_expired(self.subscribers.epoch(), now, lead) {
             self.outbox.send(
                 RequestKind::EndEpoch,
-                vec![Operation::Command(subscriber_counts::gone(epoch).into())],
+                vec![Operation::Command(subscriber_counts::end_epoch(epoch).into())],
                 now,
             );
         }
@@ -363,8 +363,8 @@ impl Hub {
             RequestKind::Probe(probe) => self.on_probe(probe, outcome, now),
             RequestKind::Peek(lines) => {
                 (self.is_peeking, self.has_peeked) = (false, true);
-                if let Some((_, sights)) =
-                    node_requests::reply(outcome, 0).and_then(|it| blocking_queries::sights(it))
+                if let Some((_, sights)) = node_requests::reply(outcome, 0)
+                    .and_then(|it| blocking_queries::decode_probe_reply(it))
                 {
                     self.waiters.on_peek(&lines, sights, now);
                 }
@@ -397,12 +397,14 @@ impl Hub {
         self.completed_probes += 1;
         let reply = node_requests::reply(outcome, 0);
         // Even an error reply shows that this node is in contact with the leader.
-        let seen =
-            reply.map(|reply| blocking_queries::sights(reply).map_or(0, |(revision, _)| revision));
+        let seen = reply.map(|reply| {
+            blocking_queries::decode_probe_reply(reply).map_or(0, |(revision, _)| revision)
+        });
         if seen.is_some_and(|revision| revision <= self.events.revision()) {
             self.invalidated_until = self.invalidated_until.max(self.last_probe_at);
         }
-        let Some((revision, sights)) = reply.and_then(|reply| blocking_queries::sights(reply))
+        let Some((revision, sights)) =
+            reply.and_then(|reply| blocking_queries::decode_probe_reply(reply))
         else {
             self.earliest_next_probe = now + RETRY_DELAY;
             self.waiters.on_probe_failed(probe, outcome);

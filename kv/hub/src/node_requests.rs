@@ -4,7 +4,7 @@ use bytes::Bytes;
 use messages::Operation;
 use servers::group::api::{ANY_STALENESS_WITH_LEADER, Batch, Outcome};
 use states::Time;
-use store::events::Line;
+use store::events::WaitQueueKey;
 
 /// Maximum number of operations in a batch.
 const MAX_BATCH_OPERATIONS: usize = 1024;
@@ -28,7 +28,7 @@ pub struct RequestToken(pub(crate) RequestKind);
 #[derive(Debug)]
 pub enum RequestKind {
     Probe(Probe),
-    Peek(Vec<Line>),
+    Peek(Vec<WaitQueueKey>),
     /// The IDs of the waiters that make an attempt, and when the attempts began.
     Attempts(Vec<u64>, Time),
     /// The tickets of subscription changes.
@@ -39,7 +39,7 @@ pub enum RequestKind {
 /// A linearizable read of how much some lines can take.
 #[derive(Debug, Default)]
 pub struct Probe {
-    pub lines: Vec<Line>,
+    pub lines: Vec<WaitQueueKey>,
     /// The waiters for which this is the first probe. `lines` includes all of their lines.
     pub new_waiters: Vec<u64>,
 }

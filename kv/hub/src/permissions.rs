@@ -4,7 +4,7 @@
 use std::rc::Rc;
 
 use states::Time;
-use store::users::{Claim, UserId, Users};
+use store::users::{AccessRequest, UserId, Users};
 
 use crate::{Hub, Inbox};
 
@@ -14,12 +14,17 @@ pub const REVOKED: &str = "its user may no longer listen";
 /// A client, with the permissions that it must keep in order to stay connected.
 pub struct RequiredPermissions {
     inbox: Rc<Inbox>,
-    claims: Vec<Claim<'static>>,
+    claims: Vec<AccessRequest<'static>>,
 }
 
 impl Hub {
     /// Closes a client as soon as its user loses this permission.
-    pub fn require_permission(&mut self, inbox: &Rc<Inbox>, claim: Claim<'static>, now: Time) {
+    pub fn require_permission(
+        &mut self,
+        inbox: &Rc<Inbox>,
+        claim: AccessRequest<'static>,
+        now: Time,
+    ) {
         self.release_permission(inbox.client, claim.name);
         let new = || RequiredPermissions { inbox: Rc::clone(inbox), claims: Vec::new() };
         self.required_permissions.entry(inbox.client).or_insert_with(new).claims.push(claim);

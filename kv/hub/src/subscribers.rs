@@ -14,7 +14,7 @@ use messages::Operation;
 use servers::group::api::{NodeRefusal, Outcome};
 use states::Time;
 use store::events::Message;
-use store::subscriptions::{Audience, Epoch};
+use store::subscriptions::{Epoch, SubscriptionKind};
 use store::users::{UserId, Users};
 use store::{Deferral, reply, subscriber_counts};
 
@@ -32,7 +32,7 @@ type Name = Rc<[u8]>;
 /// A request to subscribe or unsubscribe.
 pub struct SubscriptionChange<'a> {
     /// Whether the names are channels, patterns or shard channels.
-    pub audience: Audience,
+    pub audience: SubscriptionKind,
     /// True to subscribe, false to unsubscribe.
     pub adds: bool,
     /// The names. Unsubscribing with no names means from all.
@@ -48,7 +48,7 @@ struct Subscriber {
 struct Change {
     /// `None` if the client has disconnected.
     client: Option<u64>,
-    audience: Audience,
+    audience: SubscriptionKind,
     adds: bool,
     /// The names that get a confirmation.
     requested: Vec<Name>,
@@ -92,10 +92,10 @@ fn names_size<'a>(names: impl IntoIterator<Item = &'a Name>) -> usize {
 fn may_use<'a>(
     users: &Users,
     user: UserId,
-    audience: Audience,
+    audience: SubscriptionKind,
     names: impl IntoIterator<Item = &'a Name>,
 ) -> bool {
-    let is_pattern = audience == Audience::Pattern;
+    let is_pattern = audience == SubscriptionKind::Pattern;
     users.get(user).is_some_and(|user| names.into_iter().all(|name| user.may_use(name, is_pattern)))
 }
 
@@ -182,7 +182,7 @@ impl Subscribers {
     }
 
     /// Queues the removal of a disconnected client's names from the counts in the log.
-    fn remove_counts(&mut self, audience: Audience, changed: BTreeSet<Name>) {
+    fn remove_counts(&mut self, audience: SubscriptionKind, changed: BTreeSet<Name>) {
         if !changed.is_empty() {
             self.add(Change {
                 client: None,
@@ -200,21 +200,21 @@ impl Subscribers {
         self.subscribed -= usize::from(inbox.counts.take() != [0; 3]);
         inbox.subscribed_name_bytes.set(0);
         inbox.clear();
-        for (audience, names) in Audience::ALL.into_iter().zip(&names) {
+        for (audience, names) in SubscriptionKind::ALL.into_iter().zip(&names) {
             names.iter().for_each(|name| self.detach(audience, name, client));
         }
         for change in self.changes.values_mut().filter(|change| change.client == Some(client)) {
             change.client = None;
             names[change.audience as usize].retain(|name| !change.changed.contains(name));
         }
-        Audience::ALL
+        SubscriptionKind::ALL
             .into_iter()
             .zip(names)
             .for_each(|(audience, names)| self.remove_counts(audience, names));
     }
 
     /// Removes a client from the subscribers of one name.
-    fn detach(&mut self, audience: Audience, name: &[u8], client: u64) {
+    fn detach(&mut self, audience: SubscriptionKind, name: &[u8], client: u64) {
         let by_name = &mut self.by_name[audience as usize];
         if by_name
             .get_mut(name)
@@ -263,7 +263,7 @@ impl Subscribers {
     /// Returns whether a client's user may use all that it has subscribed to.
     pub fn are_allowed(&self, client: u64, users: &Users) -> bool {
         self.all.get(&client).is_none_or(|Subscriber { inbox, names }| {
-            let mut audiences = Audience::ALL.into_iter().zip(names);
+            let mut audiences = SubscriptionKind::ALL.into_iter().zip(names);
             audiences.all(|(audience, names)| may_use(users, inbox.user(), audience, names))
         })
     }
@@ -394,7 +394,7 @@ impl Subscribers {
             reply::optional_bulk(&mut bytes, name.map(|name| &name[..]));
             reply::count(
                 &mut bytes,
-                if audience == Audience::Shard { shards } else { channels + patterns },
+                if audience == SubscriptionKind::Shard { shards } else { channels + patterns },
             );
             self.subscribed += usize::from(counts != [0; 3]);
             self.subscribed -= usize::from(subscriber.inbox.counts.replace(counts) != [0; 3]);
@@ -414,15 +414,16 @@ impl Subscribers {
 
     pub fn deliver(&mut self, message: &Message, outbox: &mut Outbox) {
         let Message { audience, channel, text, patterns, .. } = message;
-        let kind: &[u8] = if *audience == Audience::Shard { b"smessage" } else { b"message" };
+        let kind: &[u8] =
+            if *audience == SubscriptionKind::Shard { b"smessage" } else { b"message" };
         self.send(*audience, &[kind, channel, text], outbox);
         for pattern in patterns {
-            self.send(Audience::Pattern, &[b"pmessage", pattern, channel, text], outbox);
+            self.send(SubscriptionKind::Pattern, &[b"pmessage", pattern, channel, text], outbox);
         }
     }
 
     /// Sends a message to the subscribers of `words[1]`, which is a channel or a pattern.
-    fn send(&mut self, audience: Audience, words: &[&[u8]], outbox: &mut Outbox) {
+    fn send(&mut self, audience: SubscriptionKind, words: &[&[u8]], outbox: &mut Outbox) {
         let Some(clients) = self.by_name[audience as usize].get(words[1]) else { return };
         let mut bytes = Vec::with_capacity(words.iter().map(|word| word.len() + 16).sum());
         reply::push(&mut bytes, words.len());

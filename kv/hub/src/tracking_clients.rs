@@ -7,7 +7,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::Bound::{Included, Unbounded};
 use std::rc::{Rc, Weak};
 
-use store::events::keys::Notes;
+use store::events::keys::KeyEventBatch;
 use store::reply;
 use store::users::Users;
 
@@ -258,7 +258,7 @@ impl TrackingClients {
         self.all.values_mut().for_each(|tracker| tracker.invalidate(&[], &self.sender, outbox));
     }
 
-    pub fn on_notes(&mut self, notes: &Notes, users: &Users, outbox: &mut Outbox) {
+    pub fn on_notes(&mut self, notes: &KeyEventBatch, users: &Users, outbox: &mut Outbox) {
         let first_mark = self.first_mark;
         let client_of = |author: Option<u64>| author.map(|mark| mark.wrapping_sub(first_mark));
         for (note, key) in notes.iter() {

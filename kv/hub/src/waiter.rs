@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use servers::group::api::Outcome;
 use states::{Micros, Time};
-use store::blocking_queries::{Id, Wait};
+use store::blocking_queries::{BlockingRequest, Id};
 use store::events::Key;
 
 use crate::inbox::Inbox;
@@ -17,7 +17,7 @@ const CONSUMER_REFRESH_INTERVAL: Micros = Micros(1_000_000);
 /// A client in a blocking command.
 pub struct Waiter {
     pub inbox: Rc<Inbox>,
-    pub wait: Wait,
+    pub wait: BlockingRequest,
     pub since: Time,
     pub deadline: Option<Time>,
     pub stage: WaiterStage,
@@ -39,9 +39,14 @@ pub enum WaiterStage {
 }
 
 impl Waiter {
-    pub fn new(inbox: Rc<Inbox>, wait: Wait, since: Time, deadline: Option<Time>) -> Waiter {
-        let mut by_key = Vec::from_iter(0..wait.lines.len());
-        by_key.sort_by_key(|line| &wait.lines[*line].0);
+    pub fn new(
+        inbox: Rc<Inbox>,
+        wait: BlockingRequest,
+        since: Time,
+        deadline: Option<Time>,
+    ) -> Waiter {
+        let mut by_key = Vec::from_iter(0..wait.queues.len());
+        by_key.sort_by_key(|line| &wait.queues[*line].0);
         Waiter {
             inbox,
             wait,
@@ -56,7 +61,7 @@ impl Waiter {
 
     /// Returns a hash of the waiter's stream consumer and lines, if it reads as part of a group.
     fn consumer(&self) -> Option<u64> {
-        let names = (self.wait.consumer()?, &self.wait.lines);
+        let names = (self.wait.consumer()?, &self.wait.queues);
         Some(BuildHasherDefault::<DefaultHasher>::new().hash_one(names))
     }
 
@@ -76,7 +81,7 @@ impl Waiter {
     }
 
     pub fn lines_of(&self, key: &Key) -> impl Iterator<Item = usize> {
-        let key_of = |line: &usize| &self.wait.lines[*line].0;
+        let key_of = |line: &usize| &self.wait.queues[*line].0;
         let first = self.by_key.partition_point(|line| key_of(line) < key);
         self.by_key[first..].iter().copied().take_while(move |line| key_of(line) == key)
     }

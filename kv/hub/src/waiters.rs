@@ -15,8 +15,8 @@ use messages::{NodeId, Operation};
 use servers::group::api::Outcome;
 use states::{Micros, Time};
 use store::Deferral;
-use store::blocking_queries::{Sight, Wait};
-use store::events::{Events, Key, Line, Want};
+use store::blocking_queries::{BlockingRequest, ProbeResult};
+use store::events::{Events, Key, WaitCondition, WaitQueueKey};
 
 use crate::inbox::Inbox;
 use crate::node_requests::{self, Outbox, RequestKind, local_reply};
@@ -48,7 +48,7 @@ struct Queue {
 
 impl Queue {
     /// Returns how many of the elements seen are not yet promised to an attempt.
-    fn unpromised(&self, sight: Sight) -> u64 {
+    fn unpromised(&self, sight: ProbeResult) -> u64 {
         u128::from(sight.count).saturating_sub(self.promised) as u64
     }
 }
@@ -62,22 +62,22 @@ pub struct Waiters {
     last: u64,
     /// Number of waiters whose inbox is marked as asleep.
     sleeping: usize,
-    lines: BTreeMap<Line, Queue>,
+    lines: BTreeMap<WaitQueueKey, Queue>,
     /// The lines that need a probe.
-    stale_lines: BTreeSet<Line>,
+    stale_lines: BTreeSet<WaitQueueKey>,
     /// The lines of the probe in flight.
-    probing: BTreeSet<Line>,
+    probing: BTreeSet<WaitQueueKey>,
     /// The lines that have changed or got a waiter since the last peek.
-    unpeeked: BTreeSet<Line>,
+    unpeeked: BTreeSet<WaitQueueKey>,
     new_waiters: VecDeque<u64>,
     /// The waiters that are making an attempt.
     trying: BTreeSet<u64>,
     /// The waiters whose attempt has not been sent yet.
     unsent: Vec<u64>,
     deadlines: BTreeSet<(Time, u64)>,
-    graces: BTreeSet<(Time, Line)>,
+    graces: BTreeSet<(Time, WaitQueueKey)>,
     /// When a pending entry becomes claimable for a line, although nothing changes.
-    claimable_at: BTreeMap<Line, Time>,
+    claimable_at: BTreeMap<WaitQueueKey, Time>,
     priorities: NodePriorities,
     needs_events_until: Time,
 }
@@ -151,9 +151,9 @@ impl Waiters {
     }
 
     /// Adds a waiter. It joins its lines before its first probe, so that no change is missed.
-    pub fn add(&mut self, inbox: Rc<Inbox>, wait: Wait, now: Time) {
+    pub fn add(&mut self, inbox: Rc<Inbox>, wait: BlockingRequest, now: Time) {
         self.last += 1;
-        let (number, lines) = (self.last, wait.lines.clone());
+        let (number, lines) = (self.last, wait.queues.clone());
         let deadline = wait
             .timeout
             .and_then(|time| now.0.checked_add(time.as_micros().try_into().ok()?))
@@ -224,7 +224,7 @@ impl Waiters {
     fn finish(&mut self, number: u64, outcome: Outcome) {
         let Some(Waiter { inbox, wait, .. }) = self.remove(number) else { return };
         inbox.set_outcome(if outcome == local_reply(NIL) {
-            local_reply(wait.nothing())
+            local_reply(wait.timeout_reply())
         } else {
             outcome
         });
@@ -237,7 +237,7 @@ impl Waiters {
         self.events.remove_reader(number);
         self.by_client.remove(&waiter.inbox.client);
         waiter.deadline.inspect(|deadline| _ = self.deadlines.remove(&(*deadline, number)));
-        for line in &waiter.wait.lines {
+        for line in &waiter.wait.queues {
             let Some(queue) = self.lines.get_mut(line) else { continue };
             queue.idle.remove(&number);
             if queue.idle.is_empty() && queue.trying == 0 {
@@ -254,8 +254,10 @@ impl Waiters {
         Some(waiter)
     }
 
-    fn lines_of(&self, key: &Key) -> impl Iterator<Item = (&Line, &Queue)> {
-        self.lines.range((key.clone(), Want::Element)..).take_while(move |((own, _), _)| own == key)
+    fn lines_of(&self, key: &Key) -> impl Iterator<Item = (&WaitQueueKey, &Queue)> {
+        self.lines
+            .range((key.clone(), WaitCondition::Element)..)
+            .take_while(move |((own, _), _)| own == key)
     }
 
     pub fn on_change(&mut self, key: &Key) {
@@ -271,7 +273,7 @@ impl Waiters {
     }
 
     /// Starts attempts for the oldest waiters of a line, except for elements left to other nodes.
-    fn serve(&mut self, line: &Line, now: Time) {
+    fn serve(&mut self, line: &WaitQueueKey, now: Time) {
         let others = self.priorities.nodes_ahead(line, self.node).len() as u64;
         while let Some(queue) = self.lines.get_mut(line).filter(|queue| queue.available > 0)
             && let Some(&first) = queue.idle.first()
@@ -285,20 +287,20 @@ impl Waiters {
         }
     }
 
-    fn start_attempt(&mut self, number: u64, prompting_line: Option<&Line>) {
+    fn start_attempt(&mut self, number: u64, prompting_line: Option<&WaitQueueKey>) {
         let Some(waiter) = self.all.get_mut(&number).filter(|_| self.trying.insert(number)) else {
             return;
         };
         let prompting_line =
-            waiter.wait.lines.iter().position(|line| Some(line) == prompting_line).unwrap_or(0);
+            waiter.wait.queues.iter().position(|line| Some(line) == prompting_line).unwrap_or(0);
         waiter.stage = WaiterStage::Trying(prompting_line);
-        for (at, line) in waiter.wait.lines.iter().enumerate() {
+        for (at, line) in waiter.wait.queues.iter().enumerate() {
             let Some(queue) = self.lines.get_mut(line) else { continue };
             queue.idle.remove(&number);
             queue.trying += 1;
             if at == prompting_line {
-                queue.promised += u128::from(waiter.wait.share);
-                queue.available = queue.available.saturating_sub(waiter.wait.share);
+                queue.promised += u128::from(waiter.wait.max_items);
+                queue.available = queue.available.saturating_sub(waiter.wait.max_items);
             }
         }
         self.unsent.push(number);
@@ -311,18 +313,24 @@ impl Waiters {
         let WaiterStage::Trying(prompting_line) = waiter.stage else { return };
         waiter.stage = WaiterStage::Asleep;
         self.trying.remove(&number);
-        for (at, line) in waiter.wait.lines.iter().enumerate() {
+        for (at, line) in waiter.wait.queues.iter().enumerate() {
             let Some(queue) = self.lines.get_mut(line) else { continue };
             queue.idle.insert(number);
             queue.trying -= 1;
-            queue.promised -= if at == prompting_line { waiter.wait.share.into() } else { 0 };
+            queue.promised -= if at == prompting_line { waiter.wait.max_items.into() } else { 0 };
             self.stale_lines.insert(line.clone());
         }
     }
 
     /// Handles any node's attempt. A node that applies a push and another node's pop in one step
     /// sees no element, so it makes an attempt anyway, to get its turn.
-    pub fn on_attempt_applied(&mut self, node: NodeId, lines: &[Line], is_served: bool, now: Time) {
+    pub fn on_attempt_applied(
+        &mut self,
+        node: NodeId,
+        lines: &[WaitQueueKey],
+        is_served: bool,
+        now: Time,
+    ) {
         for line in lines {
             self.priorities.record_attempt(line, node, is_served);
             let Some(queue) = self.lines.get_mut(line).filter(|_| is_served && node != self.node)
@@ -397,12 +405,12 @@ impl Waiters {
             let Some(waiter) = self.all.get_mut(&number) else { continue };
             let (own, reply) =
                 (node_requests::operation_outcome(outcome, at), node_requests::reply(outcome, at));
-            let is_nil = reply.is_some_and(|reply| waiter.wait.goes_on_after(reply));
+            let is_nil = reply.is_some_and(|reply| waiter.wait.keeps_waiting_after(reply));
             let deferral = reply.and_then(|reply| Deferral::of(reply, false));
             if is_nil || deferral == Some(Deferral::BatchSpent) {
                 waiter.has_found_nothing |= is_nil;
                 self.sleeping += usize::from(!waiter.inbox.is_asleep.replace(true));
-                for line in &waiter.wait.lines {
+                for line in &waiter.wait.queues {
                     let Some(queue) = self.lines.get_mut(line) else { continue };
                     (queue.available, queue.has_missed) = (0, true);
                 }

@@ -8,7 +8,7 @@ use store::rows::{self, NO_KEYS};
 use store::scope::DATABASES;
 use store::users::rule::UNKNOWN_NAME;
 use store::users::user::User;
-use store::users::{Claim, DEFAULT_NAME, Permissions};
+use store::users::{AccessRequest, DEFAULT_NAME, Permissions};
 
 use crate::dry_run_store::DryRunStore;
 use crate::inventory;
@@ -220,7 +220,8 @@ impl AclUser {
         has_more(Permissions::key_rules, b"~*")
             || has_more(Permissions::channel_rules, b"&*")
             || commands.any(|row| {
-                let claim = Claim::new(row.name, row.categories(), &NO_KEYS, Arguments::none());
+                let claim =
+                    AccessRequest::new(row.name, row.categories(), &NO_KEYS, Arguments::none());
                 users.admit(id, claim.clone()).is_ok() && users.admit(other_id, claim).is_err()
             })
     }

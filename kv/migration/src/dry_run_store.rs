@@ -44,7 +44,7 @@ impl DryRunStore {
             return Ok(());
         }
         let (at, request) = (self.next_entry(), arguments::encode(words.iter().copied()));
-        self.store.replay(at, 0, Arguments::again(&request)).map_err(|why| {
+        self.store.replay(at, 0, Arguments::decode_unchecked(&request)).map_err(|why| {
             let header = quote_word(source.split(|byte| *byte == b'\n').next().unwrap_or_default());
             let text = format!("the Lua code that begins with {header} does not load: {why}");
             crate::files::RejectedItem(text).into()
@@ -71,7 +71,7 @@ impl DryRunStore {
         let request = arguments::encode(request.iter().map(Vec::as_slice));
         let request = redis_server::rewrite_acl_setuser(&request).map_err(|reply| error(&reply))?;
         let (at, mut reply) = (self.next_entry(), Vec::new());
-        let mut words = Vec::from_iter(Arguments::again(&request));
+        let mut words = Vec::from_iter(Arguments::decode_unchecked(&request));
         if words[2] == DEFAULT_NAME {
             words[2] = b"(default)"; // the real `default` would lock out later requests
         }

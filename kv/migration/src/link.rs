@@ -12,7 +12,7 @@ use client::cluster::{Cluster, ClusterError};
 use client::{Reply, login};
 use console::exit::{self, Failure};
 pub use feeder::Feeder;
-use store::link::MOVED_ON;
+use store::link::STALE_LINK_ERROR;
 pub use store::link::{Phase, Status};
 
 /// How long a cluster that has answered before is retried.
@@ -189,7 +189,7 @@ impl Link {
         match reply {
             Reply::Integer(run) if is_wanted(run as u64) => Ok(status),
             Reply::Error(_) if is_repeated && is_wanted(before + 1) => Ok(status),
-            Reply::Error(error) if error != MOVED_ON => Err(refusal(&error)),
+            Reply::Error(error) if error != STALE_LINK_ERROR => Err(refusal(&error)),
             _ => Err(Error::Superseded(status)),
         }
     }

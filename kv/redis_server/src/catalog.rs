@@ -9,7 +9,7 @@ mod rows;
 
 use store::arguments::Arguments;
 use store::categories::{Categories, NAMES, SCRIPTING};
-use store::commands::takes;
+use store::commands::arity_allows;
 use store::{glob, reply};
 
 use crate::connection_state::{Call, ConnectionState};
@@ -136,7 +136,7 @@ pub fn list(call: Call) {
         [b"filterby", b"module", _] => rows.clear(),
         [b"filterby", b"aclcat", name] => {
             let category = Categories::named(name);
-            rows.retain(|row| category.is_some_and(|category| row.categories.meets(category)));
+            rows.retain(|row| category.is_some_and(|category| row.categories.intersects(category)));
         }
         [b"filterby", b"pattern", pattern] if pattern.len() > MAX_PATTERN_BYTES => {
             return reply::error(call.out, PATTERNS_TOO_LONG);
@@ -160,11 +160,11 @@ fn parse_getkeys<'a>(
     if key_specs::of(row).is_empty() || row.is_in_category("pubsub") {
         return Err("ERR The command has no key arguments");
     }
-    if !takes(row.arity, count) {
+    if !arity_allows(row.arity, count) {
         return Err("ERR Invalid number of arguments specified for command");
     }
     let keys: Vec<&[u8]> = row.keys.named(call.arguments.clone()).collect();
-    if keys.is_empty() && !row.categories.meets(SCRIPTING) {
+    if keys.is_empty() && !row.categories.intersects(SCRIPTING) {
         return Err("ERR Invalid arguments specified for command");
     }
     Ok((row, keys))

@@ -4,11 +4,11 @@ use store::arguments::Arguments;
 use store::categories::{
     ADMIN, BLOCKING, CONNECTION, Categories, DANGEROUS, FAST, NONE, PUBSUB, TRANSACTION,
 };
-use store::commands::{Keys, takes};
+use store::commands::{Keys, arity_allows};
 use store::reply;
 use store::rows::{KeyUses, NO_KEY, NO_KEYS, WATCHED, keys};
-use store::subscriptions::Audience::{self, Channel, Pattern, Shard};
-use store::users::Claim;
+use store::subscriptions::SubscriptionKind::{self, Channel, Pattern, Shard};
+use store::users::AccessRequest;
 
 use crate::connection_state::{Call, ConnectionState};
 use crate::fetch::Fetch;
@@ -76,7 +76,7 @@ pub enum Kind {
     /// The command belongs to a session, and the log determines its reply.
     Session(SessionCommand),
     /// The command subscribes (`true`) or unsubscribes (`false`). The hub produces the reply.
-    Subscription(Audience, bool),
+    Subscription(SubscriptionKind, bool),
     /// The command starts or stops a stream of messages from this node, such as `MONITOR` or
     /// replication. It is not allowed in a transaction.
     MessageStream,
@@ -107,13 +107,13 @@ const REPLY_OK: fn(&mut ConnectionState, Call) = ConnectionState::reply_ok;
 
 /// The commands that the server answers itself.
 pub static COMMANDS: &[Command] = &[
-    command("ping", -1, CONNECTION.and(FAST), Plain, ConnectionState::ping),
-    command("echo", 2, CONNECTION.and(FAST), Plain, |_, mut call| {
+    command("ping", -1, CONNECTION.union(FAST), Plain, ConnectionState::ping),
+    command("echo", 2, CONNECTION.union(FAST), Plain, |_, mut call| {
         reply::bulk(call.out, call.arguments.shift())
     }),
     command("time", 1, FAST, Plain, ConnectionState::time),
-    command("hello", -1, CONNECTION.and(FAST), Kind::Login, ConnectionState::hello),
-    command("auth", -2, CONNECTION.and(FAST), Kind::Login, ConnectionState::auth),
+    command("hello", -1, CONNECTION.union(FAST), Kind::Login, ConnectionState::hello),
+    command("auth", -2, CONNECTION.union(FAST), Kind::Login, ConnectionState::auth),
     command("acl", -2, NONE, Container(ACL), REPLY_OK),
     command("client", -2, NONE, Container(CLIENT), REPLY_OK),
     lookup("command", -1, CONNECTION, Container(COMMAND), CatalogCommand::Info),
@@ -126,32 +126,32 @@ pub static COMMANDS: &[Command] = &[
     command(
         "wait",
         3,
-        CONNECTION.and(BLOCKING),
+        CONNECTION.union(BLOCKING),
         Kind::Fetch(Fetch::ReplicationCount),
         durability::wait,
     ),
     command(
         "waitaof",
         4,
-        CONNECTION.and(BLOCKING),
+        CONNECTION.union(BLOCKING),
         Kind::Fetch(Fetch::ReplicationCount),
         durability::wait,
     ),
     command("bgsave", -1, ADMIN, Plain, durability::bgsave),
-    command("lastsave", 1, ADMIN.and(FAST), Plain, durability::lastsave),
-    command("role", 1, ADMIN.and(FAST), Plain, role::role),
+    command("lastsave", 1, ADMIN.union(FAST), Plain, durability::lastsave),
+    command("role", 1, ADMIN.union(FAST), Plain, role::role),
     command("cluster", -2, NONE, Container(CLUSTER), REPLY_OK),
-    command("asking", 1, CONNECTION.and(FAST), Plain, cluster::asking),
-    command("readonly", 1, CONNECTION.and(FAST), Mode, ConnectionState::readonly),
-    command("readwrite", 1, CONNECTION.and(FAST), Mode, ConnectionState::readwrite),
-    command("select", 2, CONNECTION.and(FAST), Kind::Select, ConnectionState::select),
-    command("multi", 1, TRANSACTION.and(FAST), Kind::Multi, REPLY_OK),
+    command("asking", 1, CONNECTION.union(FAST), Plain, cluster::asking),
+    command("readonly", 1, CONNECTION.union(FAST), Mode, ConnectionState::readonly),
+    command("readwrite", 1, CONNECTION.union(FAST), Mode, ConnectionState::readwrite),
+    command("select", 2, CONNECTION.union(FAST), Kind::Select, ConnectionState::select),
+    command("multi", 1, TRANSACTION.union(FAST), Kind::Multi, REPLY_OK),
     command("exec", 1, TRANSACTION, Kind::Exec, REPLY_OK),
-    command("discard", 1, TRANSACTION.and(FAST), Kind::Discard, REPLY_OK),
-    command("watch", -2, TRANSACTION.and(FAST), Kind::Watch, REPLY_OK),
-    command("unwatch", 1, TRANSACTION.and(FAST), Kind::Unwatch, REPLY_OK),
-    command("reset", 1, CONNECTION.and(FAST), Kind::Reset, ConnectionState::reset),
-    command("quit", -1, CONNECTION.and(FAST), Kind::Quit, ConnectionState::quit),
+    command("discard", 1, TRANSACTION.union(FAST), Kind::Discard, REPLY_OK),
+    command("watch", -2, TRANSACTION.union(FAST), Kind::Watch, REPLY_OK),
+    command("unwatch", 1, TRANSACTION.union(FAST), Kind::Unwatch, REPLY_OK),
+    command("reset", 1, CONNECTION.union(FAST), Kind::Reset, ConnectionState::reset),
+    command("quit", -1, CONNECTION.union(FAST), Kind::Quit, ConnectionState::quit),
     command("subscribe", -2, PUBSUB, Subscription(Channel, true), REPLY_OK),
     command("unsubscribe", -1, PUBSUB, Subscription(Channel, false), REPLY_OK),
     command("psubscribe", -2, PUBSUB, Subscription(Pattern, true), REPLY_OK),
@@ -166,8 +166,8 @@ pub static COMMANDS: &[Command] = &[
     command("raft.history", 1, ADMIN, Plain, raft_commands::history),
     command("raft.record", 2, ADMIN, Plain, raft_commands::record),
     command("raft.traffic", 2, ADMIN, Clients, traffic::traffic),
-    command("raft.staleness", 2, CONNECTION.and(FAST), Mode, ConnectionState::staleness),
-    command("raft.position", 1, CONNECTION.and(FAST), Plain, raft_commands::position),
+    command("raft.staleness", 2, CONNECTION.union(FAST), Mode, ConnectionState::staleness),
+    command("raft.position", 1, CONNECTION.union(FAST), Plain, raft_commands::position),
     command("raft.log", 2, ADMIN, Kind::Fetch(Fetch::Log), raft_commands::log),
     command("raft.snapshot", 1, ADMIN, Kind::Fetch(Fetch::Snapshot), raft_commands::snapshot),
     command("raft.verify", 1, ADMIN, Kind::Fetch(Fetch::Verification), raft_commands::verify),
@@ -203,14 +203,14 @@ const CLIENT: &[Command] = &[
     }),
     command("client|setinfo", 4, CONNECTION, Plain, ConnectionState::client_setinfo),
     command("client|info", 2, CONNECTION, Clients, clients::info),
-    command("client|list", -2, CONNECTION.and(ADMIN), Clients, clients::list),
-    command("client|kill", -3, CONNECTION.and(ADMIN), Clients, clients::kill),
-    command("client|unblock", -3, CONNECTION.and(ADMIN), Clients, clients::unblock),
+    command("client|list", -2, CONNECTION.union(ADMIN), Clients, clients::list),
+    command("client|kill", -3, CONNECTION.union(ADMIN), Clients, clients::kill),
+    command("client|unblock", -3, CONNECTION.union(ADMIN), Clients, clients::unblock),
     command("client|capa", -3, CONNECTION, Plain, clients::accept_capabilities),
-    command("client|no-evict", 3, CONNECTION.and(ADMIN), Plain, clients::no_evict),
+    command("client|no-evict", 3, CONNECTION.union(ADMIN), Plain, clients::no_evict),
     command("client|no-touch", 3, CONNECTION, Mode, clients::no_touch),
-    command("client|pause", -3, CONNECTION.and(ADMIN), Clients, clients::pause),
-    command("client|unpause", 2, CONNECTION.and(ADMIN), Clients, clients::unpause),
+    command("client|pause", -3, CONNECTION.union(ADMIN), Clients, clients::pause),
+    command("client|unpause", 2, CONNECTION.union(ADMIN), Clients, clients::unpause),
     command("client|tracking", -3, CONNECTION, Kind::MessageStream, tracking::tracking),
     command("client|caching", 3, CONNECTION, Plain, tracking::caching),
     command("client|getredir", 2, CONNECTION, Plain, tracking::getredir),
@@ -336,10 +336,10 @@ pub fn find(name: &[u8]) -> Option<&'static Command> {
 pub fn runnable() -> impl Iterator<Item = (&'static str, Categories)> {
     let own = COMMANDS.iter().flat_map(|command| {
         let rows = if let Container(rows) = command.kind { rows } else { &[] };
-        rows.iter().chain((rows.is_empty() || takes(command.arity, 1)).then_some(command))
+        rows.iter().chain((rows.is_empty() || arity_allows(command.arity, 1)).then_some(command))
     });
     let stored = store::rows::runnable().map(|row| (row.name, row.categories()));
-    stored.chain(own.map(|command| (command.name, command.categories.completed())))
+    stored.chain(own.map(|command| (command.name, command.categories.with_implied())))
 }
 
 impl Command {
@@ -357,10 +357,10 @@ impl Command {
     }
 
     /// Returns the permissions that a request needs, or `None` if it needs no authentication.
-    pub fn claim<'a>(&self, request: Arguments<'a>) -> Option<Claim<'a>> {
-        let (categories, arguments) = (self.categories.completed(), self.arguments(request));
+    pub fn claim<'a>(&self, request: Arguments<'a>) -> Option<AccessRequest<'a>> {
+        let (categories, arguments) = (self.categories.with_implied(), self.arguments(request));
         (!self.is_allowed_without_auth())
-            .then(|| Claim::new(self.name, categories, &self.keys(), arguments))
+            .then(|| AccessRequest::new(self.name, categories, &self.keys(), arguments))
     }
 
     /// Returns the subcommand that a request names, or else the command itself. The error is the
@@ -379,7 +379,9 @@ impl Command {
     /// Returns the command or subcommand that executes a request, or `None` if the subcommand is
     /// unknown or the number of arguments is wrong.
     pub fn resolve(&'static self, request: &Arguments) -> Option<&'static Command> {
-        self.find_subcommand(request).ok().filter(|command| takes(command.arity, request.len()))
+        self.find_subcommand(request)
+            .ok()
+            .filter(|command| arity_allows(command.arity, request.len()))
     }
 
     /// Appends the error for a request that [`resolve`](Command::resolve) does not accept.

@@ -156,7 +156,7 @@ impl ConnectionState {
     }
 
     pub fn select(&mut self, mut call: Call) {
-        match databases::number(call.arguments.shift()) {
+        match databases::parse_database_number(call.arguments.shift()) {
             Ok(_) => reply::ok(call.out),
             Err(text) => reply::error(call.out, text),
         }

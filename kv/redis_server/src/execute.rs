@@ -3,7 +3,7 @@
 use states::Micros;
 use store::arguments::Arguments;
 use store::categories::FAST;
-use store::events::command_timer::Timed;
+use store::events::command_timer::SlowCommand;
 use store::{MAX_REPLY, reply};
 
 use crate::catalog::{self, permissions};
@@ -29,9 +29,10 @@ pub fn run(
             format!("ERR the replies before this one exceed {} MiB; not executed", most >> 20);
         return reply::error(out, &error);
     }
-    let call = Call { node, arguments: command.arguments(Arguments::again(request)), out };
+    let call =
+        Call { node, arguments: command.arguments(Arguments::decode_unchecked(request)), out };
     let clock = node.server.settings.clock;
-    let begun = (!command.categories.meets(FAST)).then(clock);
+    let begun = (!command.categories.intersects(FAST)).then(clock);
     match command.handler {
         Handler::Function(function) => function(state, call),
         Handler::Catalog(lookup) => run_catalog_command(lookup, state, call),
@@ -52,8 +53,12 @@ pub fn log_slow(
     took: Micros,
 ) {
     if let Some(name) = target.name() {
-        let command =
-            Timed::new(name, Arguments::again(request), target.non_secret_word_count(), took.0);
+        let command = SlowCommand::new(
+            name,
+            Arguments::decode_unchecked(request),
+            target.non_secret_word_count(),
+            took.0,
+        );
         server.log_slow(command, client.sender());
     }
 }

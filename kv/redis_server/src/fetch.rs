@@ -151,7 +151,7 @@ impl Fetched {
 /// Returns the text of `INFO keyspace`, from this node's own store.
 async fn keyspace<B: Backend>(backend: &B, server: &RedisServer) -> Option<String> {
     let reply = crate::background::memory_limit::run_query(
-        store::databases::KEYSPACE,
+        store::databases::KEYSPACE_QUERY,
         Some(ANY_STALENESS),
         server,
         backend,

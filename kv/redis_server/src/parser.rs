@@ -198,7 +198,7 @@ impl Parser {
     /// Ends a request, whose encoding is at the end of `output`.
     fn end(&mut self, output: &[u8]) -> Result<Progress, ProtocolError> {
         self.state = ParserState::Request;
-        let name = Arguments::again(&output[output.len() - self.size..]).shift();
+        let name = Arguments::decode_unchecked(&output[output.len() - self.size..]).shift();
         if other_protocols::is_http_keyword(name) {
             return Err(self.refuse("HTTP", name));
         }

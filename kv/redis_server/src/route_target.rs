@@ -2,9 +2,9 @@
 
 use messages::Level;
 use store::arguments::Arguments;
-use store::rows::{self as stored, Invalid};
+use store::rows::{self as stored, ResolveError};
 use store::scope::Scope;
-use store::users::Claim;
+use store::users::AccessRequest;
 
 use crate::alternative_commands;
 use crate::commands::{Command, Kind, find};
@@ -63,8 +63,8 @@ impl RouteTarget {
 
     /// Iterates over the permissions that a request needs: for its command, and for the command
     /// inside a `RAFT.DO`.
-    pub fn required_claims(self, request: &[u8]) -> impl Iterator<Item = Claim<'_>> {
-        let all = Arguments::again(request);
+    pub fn required_claims(self, request: &[u8]) -> impl Iterator<Item = AccessRequest<'_>> {
+        let all = Arguments::decode_unchecked(request);
         let (own, stored) = match self {
             RouteTarget::Server(command) => (Some(command), None),
             RouteTarget::Store(_) => (None, Some(all.clone())),
@@ -106,7 +106,7 @@ impl RouteTarget {
     /// needs no other node. Hub and admin requests cannot be staged.
     pub fn may_be_large(self) -> bool {
         match self {
-            RouteTarget::Store(command) => !command.may_wait(),
+            RouteTarget::Store(command) => !command.may_block(),
             RouteTarget::Server(command) => matches!(command.name, "echo" | "ping"),
             _ => true,
         }
@@ -138,7 +138,7 @@ impl RouteTarget {
 
 /// Returns the route target of a request, ignoring any open transaction or other connection state.
 pub fn classify(request: &[u8]) -> RouteTarget {
-    let all = Arguments::again(request);
+    let all = Arguments::decode_unchecked(request);
     if let Ok((command, _)) = stored::resolve(all.clone(), Level::NEWEST) {
         return RouteTarget::Store(command);
     }
@@ -161,11 +161,11 @@ pub fn refuse(request: &[u8], out: &mut Vec<u8>) {
         return;
     }
     let invalid = match stored::resolve(all.clone(), Level::NEWEST) {
-        Ok((command, _)) => Invalid::For(command),
+        Ok((command, _)) => ResolveError::For(command),
         Err(invalid) => invalid,
     };
     // The store and the server each have some subcommands of `ACL` and `MEMORY`.
-    let is_stored = matches!(invalid, Invalid::For(command) if command.name.contains('|'));
+    let is_stored = matches!(invalid, ResolveError::For(command) if command.name.contains('|'));
     let Some(command) = find(name).filter(|_| !is_stored) else {
         return invalid.put(all, out);
     };

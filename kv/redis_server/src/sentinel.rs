@@ -246,7 +246,7 @@ impl<B: Backend> SentinelConnection<B> {
     async fn read(&mut self, parser: &mut Parser, request: &mut Vec<u8>, mut input: &[u8]) {
         while !self.should_close {
             match parser.read(&mut input, request) {
-                Ok(Progress::Request) => self.answer(Arguments::again(request)).await,
+                Ok(Progress::Request) => self.answer(Arguments::decode_unchecked(request)).await,
                 Ok(Progress::Partial) => return,
                 Err(error) => {
                     reply::error_bytes(&mut self.out, &error.text());

@@ -43,7 +43,7 @@ use store::capacity::VoterReport;
 use store::categories::Categories;
 use store::events::Events;
 use store::rows::NO_KEYS;
-use store::users::Claim;
+use store::users::AccessRequest;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
@@ -285,7 +285,8 @@ impl RedisServer {
         command: &'static str,
         categories: Categories,
     ) {
-        let claim = Claim::new(command, categories.completed(), &NO_KEYS, Arguments::none());
+        let claim =
+            AccessRequest::new(command, categories.with_implied(), &NO_KEYS, Arguments::none());
         if let Some(shared_hub) = &self.shared_hub {
             shared_hub.with_hub(|hub| {
                 hub.require_permission(&client.inbox, claim, (self.settings.clock)());

@@ -67,7 +67,7 @@ impl SessionRequest {
         if let SessionCommand::Outcome = asked {
             return Ok(SessionRequest::Outcome { session, number });
         }
-        let length = arguments.length();
+        let length = arguments.byte_len();
         inner_command(arguments).map(|command| SessionRequest::Do {
             session,
             number,
@@ -80,7 +80,7 @@ impl SessionRequest {
     /// that was parsed.
     pub fn command(self, request: &[u8]) -> Option<Arguments<'_>> {
         let SessionRequest::Do { length, .. } = self else { return None };
-        Some(Arguments::again(request).behind(WORDS_BEFORE_COMMAND, length))
+        Some(Arguments::decode_unchecked(request).skip_known(WORDS_BEFORE_COMMAND, length))
     }
 
     /// Returns the operation for the node. `command` returns the command for the store.

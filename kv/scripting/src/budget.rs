@@ -56,7 +56,7 @@ impl Budget {
     }
 
     /// Creates a budget for a run by the rules of level 10.
-    pub fn metered(steps: u32, bytes: usize) -> Budget {
+    pub fn for_level_10(steps: u32, bytes: usize) -> Budget {
         Budget {
             bytes: Cell::new(Some(bytes)),
             rules: Cell::new(Rules::Level10),
@@ -65,19 +65,19 @@ impl Budget {
     }
 
     /// Creates a budget for a run by the rules of level 11.
-    pub fn with_shortcuts(steps: u32, bytes: usize) -> Budget {
-        Budget { rules: Cell::new(Rules::Level11), ..Budget::metered(steps, bytes) }
+    pub fn for_level_11(steps: u32, bytes: usize) -> Budget {
+        Budget { rules: Cell::new(Rules::Level11), ..Budget::for_level_10(steps, bytes) }
     }
 
     /// Creates a budget for a run by the rules of level 12. Its arguments, and the replies of its
     /// host, count towards `bytes`.
-    pub fn strict(steps: u32, bytes: usize) -> Budget {
-        Budget { rules: Cell::new(Rules::Level12), ..Budget::metered(steps, bytes) }
+    pub fn for_level_12(steps: u32, bytes: usize) -> Budget {
+        Budget { rules: Cell::new(Rules::Level12), ..Budget::for_level_10(steps, bytes) }
     }
 
     /// Creates a budget for a run by the rules of level 14.
-    pub fn with_shortest_doubles(steps: u32, bytes: usize) -> Budget {
-        Budget { rules: Cell::new(Rules::Level14), ..Budget::metered(steps, bytes) }
+    pub fn for_level_14(steps: u32, bytes: usize) -> Budget {
+        Budget { rules: Cell::new(Rules::Level14), ..Budget::for_level_10(steps, bytes) }
     }
 
     /// Returns the remaining memory in bytes. Only valid during a run.
@@ -92,7 +92,7 @@ impl Budget {
     }
 
     /// Returns the number of remaining steps.
-    pub fn left(&self) -> u32 {
+    pub fn steps_left(&self) -> u32 {
         u32::try_from(self.steps.get()).unwrap_or(0)
     }
 
@@ -113,7 +113,7 @@ impl Budget {
     ///
     /// # Errors
     /// Always.
-    pub fn end(&self) -> Result<(), Exhausted> {
+    pub fn abort(&self) -> Result<(), Exhausted> {
         self.is_out_of_memory.set(true);
         Err(Exhausted)
     }
@@ -132,7 +132,7 @@ impl Budget {
     /// Checks that `bytes` more bytes fit in the memory limit. Does nothing below level 12.
     #[inline]
     pub(crate) fn reserve(&self, bytes: usize) -> Result<(), Exhausted> {
-        if self.is_strict() && bytes > self.bytes_left() { self.end() } else { Ok(()) }
+        if self.is_strict() && bytes > self.bytes_left() { self.abort() } else { Ok(()) }
     }
 
     /// Records the size of the host's current reply, which counts as used memory from level 12 on.
@@ -150,7 +150,7 @@ impl Budget {
             lists.iter().copied().flatten().map(|word| ARGUMENT_OVERHEAD_BYTES + word.len());
         let argument_bytes = self.is_strict().then(|| sizes.sum());
         if argument_bytes > self.bytes() {
-            self.end()?;
+            self.abort()?;
         }
         let is_direct = self.is_direct();
         Ok(self.bytes().map(|max_bytes| lua::RunConfig {

@@ -19,7 +19,7 @@ use super::errors::{self, ErrorReport};
 use super::libraries::{self, LoadedLibrary};
 use super::native::{Context, MAX_UNPACKED_VALUES, NativeError, NativeResult, RunSettings};
 use super::redis::{CommandExecutor, NoHost};
-use super::{Definitions, Ended, Program, Run, ScriptHost, Sha, compiler, replies};
+use super::{AbortReason, Definitions, Program, Run, ScriptHost, Sha, compiler, replies};
 use crate::shebang;
 use crate::string_collisions::LONG_STRING_BYTES;
 
@@ -322,13 +322,16 @@ impl Interpreter {
         run: Run,
         host: &mut dyn ScriptHost,
         reply: &mut Vec<u8>,
-    ) -> Result<(), Ended> {
-        let compiled = self.compile(run.program, run.function.is_some()).map_err(Ended::Invalid)?;
+    ) -> Result<(), AbortReason> {
+        let compiled =
+            self.compile(run.program, run.function.is_some()).map_err(AbortReason::Invalid)?;
         self.run_compiled(&compiled, run, host, reply).map_err(|failure| match failure {
-            _ if self.budget().is_out_of_memory() => Ended::Memory,
-            _ if self.budget().is_exhausted() => Ended::Steps,
-            NativeError::Reply(text) => Ended::Nesting(String::from_utf8_lossy(&text).into_owned()),
-            _ => Ended::Nesting("ERR script exceeded its limit of nesting".into()),
+            _ if self.budget().is_out_of_memory() => AbortReason::Memory,
+            _ if self.budget().is_exhausted() => AbortReason::Steps,
+            NativeError::Reply(text) => {
+                AbortReason::Nesting(String::from_utf8_lossy(&text).into_owned())
+            }
+            _ => AbortReason::Nesting("ERR script exceeded its limit of nesting".into()),
         })
     }
 

@@ -49,7 +49,7 @@ pub use command_arguments::CommandBuffer;
 pub use compiler::price as price_of_compiling;
 pub use float_format::print_double;
 use interpreter::Interpreter;
-pub use numbers::{price_of_parsing, price_of_printing, print_exactly};
+pub use numbers::{price_of_parsing, price_of_printing, print_round_trip};
 pub use shebang::{Flags, library_name, script_flags};
 
 /// A SHA-1 in lower-case hexadecimal digits.
@@ -107,7 +107,7 @@ pub struct Run<'a> {
 
 /// The reason why a run was aborted without a reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Ended {
+pub enum AbortReason {
     /// The program does not compile. Contains the error message.
     Invalid(String),
     /// The script has used up its steps.
@@ -166,7 +166,7 @@ impl Engine {
         host: &mut dyn ScriptHost,
         budget: &Budget,
         reply: &mut Vec<u8>,
-    ) -> Result<(), Ended> {
+    ) -> Result<(), AbortReason> {
         self.with_interpreter(budget, |interpreter| interpreter.run(run, host, reply))
     }
 

@@ -31,10 +31,10 @@ pub struct LoadedLibrary {
 
 /// Returns the budget for running a top level that is to be cached.
 pub fn budget() -> Budget {
-    Budget::with_shortest_doubles(MAX_STEPS, MAX_BYTES)
+    Budget::for_level_14(MAX_STEPS, MAX_BYTES)
 }
 
 /// Returns the price per call, given what remains of [`budget`] after the top level has run.
 pub fn price(left: &Budget) -> usize {
-    ((MAX_STEPS - left.left()) / PRICE_DIVISOR) as usize
+    ((MAX_STEPS - left.steps_left()) / PRICE_DIVISOR) as usize
 }

@@ -51,7 +51,7 @@ pub fn print(number: f64, digits: usize, budget: &Budget) -> NativeResult<String
 }
 
 /// Prints a number as `%.17g` of C does.
-pub fn print_exactly(number: f64) -> String {
+pub fn print_round_trip(number: f64) -> String {
     format_general(number, ROUND_TRIP_DIGITS)
 }
 

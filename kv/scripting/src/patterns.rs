@@ -78,7 +78,7 @@ impl<'a> Matcher<'a> {
         // Charge the first step immediately, which also deducts the steps that Lua has counted so
         // far.
         self.budget.spend(1)?;
-        let granted = i64::from(self.budget.left());
+        let granted = i64::from(self.budget.steps_left());
         self.steps_left = granted + 1;
         let found = self.search(from);
         self.budget.spend((granted - self.steps_left) as usize)?;

@@ -39,7 +39,7 @@ impl ScriptHost for NoHost {
         budget: &Budget,
         _: &mut Vec<u8>,
     ) -> Result<(), Exhausted> {
-        budget.end()
+        budget.abort()
     }
 
     fn permits(&self, _: &CommandBuffer) -> Option<bool> {

@@ -1,5 +1,5 @@
-//! How much the store may hold, from level 10 on: what operators have set, the memory of the
-//! voters, and the limits that follow from these. All of it is replicated state.
+//! The memory limit of the store, from level 10 on: the settings of operators, the memory that
+//! voters have reported, and the limits derived from both. All of it is replicated state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,54 +8,54 @@ use messages::{Level, NodeId};
 use crate::protocol::arguments::{self, Arguments};
 use crate::protocol::limits::{MAX_REPLY, MAX_REQUEST, MAX_UNSTAGED};
 
-/// Marks the chunk of a snapshot with the [`Capacity`].
+/// Marks the snapshot chunk that holds the [`Capacity`].
 pub(crate) const MARK: &[u8] = b"capacity";
 
-/// Precedes each voter under pressure in that chunk.
-const PRESSED: &[u8] = b"pressed";
-/// Precedes each member there whose memory does not count for the limit.
-const UNCOUNTED: &[u8] = b"uncounted";
-/// Precedes the debt there, unless that is 0.
-const DEBT: &[u8] = b"debt";
+/// In the capacity chunk, precedes the id of each voter that is under memory pressure.
+const PRESSURE_MARK: &[u8] = b"pressed";
+/// In the capacity chunk, precedes each member whose memory does not count for the limit.
+const UNCOUNTED_MARK: &[u8] = b"uncounted";
+/// In the capacity chunk, precedes the eviction debt. It is omitted if the debt is 0.
+const DEBT_MARK: &[u8] = b"debt";
 
 const MIB: u64 = 1 << 20;
 
-/// The bytes by which any request may exceed the limit, however small that is.
-pub(crate) const LEAST_OVERSHOOT: u64 = 17 * MIB;
+/// The number of bytes by which a request may exceed the memory limit, even if the limit is tiny.
+pub(crate) const MIN_OVERSHOOT: u64 = 17 * MIB;
 
-/// Memory of a node that is not for the data, whatever their size.
-const FOR_THE_PROGRAM: u64 = 64 * MIB;
+/// The memory that a node needs for the program itself, regardless of the size of the data.
+const PROGRAM_OVERHEAD: u64 = 64 * MIB;
 
-/// On a small node, the data get this part of the rest. A transaction can keep an old copy of
-/// them, and a command may need as much again while it runs.
-const PARTS: u64 = 4;
+/// On a small node, the memory left after [`PROGRAM_OVERHEAD`] is divided by this to get the limit.
+/// A transaction can keep an old copy of the data, and a command may need as much again.
+const SMALL_NODE_DIVISOR: u64 = 4;
 
-/// On a large node, these needs are a smaller share. The data get half of its memory, as far as
-/// that leaves this much.
-const BESIDES_A_HALF: u64 = 1024 * MIB;
+/// On a large node, the data may use half of the memory, provided that this many bytes remain.
+/// Temporary copies take a smaller share there than on a small node.
+const LARGE_NODE_RESERVE: u64 = 1024 * MIB;
 
-/// A request may take this part of a member's memory: the client's connection, the log, the staged
-/// parts, their sum, the value and a snapshot may each hold a copy.
-pub const PARTS_FOR_REQUEST: u64 = 16;
+/// A member's memory is divided by this to get the maximum request size. The client's connection,
+/// the log, the staged parts, the joined request, the value and a snapshot may each hold a copy.
+pub const REQUEST_MEMORY_DIVISOR: u64 = 16;
 
-/// Returns the size of the largest request that a member with so much memory can take.
+/// Returns the size of the largest request that a member with `memory` bytes can accept.
 pub fn largest_request(memory: u64) -> usize {
-    (memory / PARTS_FOR_REQUEST).clamp(MAX_UNSTAGED as u64, MAX_REQUEST as u64) as usize
+    (memory / REQUEST_MEMORY_DIVISOR).clamp(MAX_UNSTAGED as u64, MAX_REQUEST as u64) as usize
 }
 
 /// Maximum number of nodes whose memory is recorded.
 pub(crate) const MAX_HOSTS: usize = 256;
 
-/// The keys that an eviction may take.
+/// Which keys an eviction policy may remove.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Among {
+pub(crate) enum EvictionScope {
     All,
     Expiring,
 }
 
-/// The keys that an eviction takes first.
+/// Which keys an eviction policy removes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum First {
+pub(crate) enum EvictionOrder {
     LeastRecent,
     LeastFrequent,
     Any,
@@ -63,18 +63,18 @@ pub(crate) enum First {
 }
 
 /// The policies under their names in Redis. Snapshots hold the names.
-const POLICIES: [(&str, Option<(Among, First)>); 8] = [
-    ("volatile-lru", Some((Among::Expiring, First::LeastRecent))),
-    ("volatile-lfu", Some((Among::Expiring, First::LeastFrequent))),
-    ("volatile-random", Some((Among::Expiring, First::Any))),
-    ("volatile-ttl", Some((Among::Expiring, First::NextToExpire))),
-    ("allkeys-lru", Some((Among::All, First::LeastRecent))),
-    ("allkeys-lfu", Some((Among::All, First::LeastFrequent))),
-    ("allkeys-random", Some((Among::All, First::Any))),
+const POLICIES: [(&str, Option<(EvictionScope, EvictionOrder)>); 8] = [
+    ("volatile-lru", Some((EvictionScope::Expiring, EvictionOrder::LeastRecent))),
+    ("volatile-lfu", Some((EvictionScope::Expiring, EvictionOrder::LeastFrequent))),
+    ("volatile-random", Some((EvictionScope::Expiring, EvictionOrder::Any))),
+    ("volatile-ttl", Some((EvictionScope::Expiring, EvictionOrder::NextToExpire))),
+    ("allkeys-lru", Some((EvictionScope::All, EvictionOrder::LeastRecent))),
+    ("allkeys-lfu", Some((EvictionScope::All, EvictionOrder::LeastFrequent))),
+    ("allkeys-random", Some((EvictionScope::All, EvictionOrder::Any))),
     ("noeviction", None),
 ];
 
-/// What happens at the memory limit.
+/// The `maxmemory-policy`, which decides what happens at the memory limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Policy(usize);
 
@@ -95,107 +95,120 @@ impl Policy {
         Policy::names().position(|known| name.eq_ignore_ascii_case(known.as_bytes())).map(Policy)
     }
 
-    /// The name in Redis.
+    /// Returns the name of the policy in Redis.
     pub fn name(self) -> &'static str {
         POLICIES[self.0].0
     }
 
-    /// Returns whether keys make room for others.
+    /// Returns whether the policy evicts keys at the memory limit.
     pub fn evicts(self) -> bool {
-        self.victims().is_some()
+        self.eviction_rule().is_some()
     }
 
-    /// Returns whether the choice of victims depends on what is read.
-    pub fn follows_reads(self) -> bool {
-        matches!(self.victims(), Some((_, First::LeastRecent | First::LeastFrequent)))
+    /// Returns whether the policy chooses keys by their reads, as LRU and LFU do.
+    pub fn needs_read_tracking(self) -> bool {
+        matches!(
+            self.eviction_rule(),
+            Some((_, EvictionOrder::LeastRecent | EvictionOrder::LeastFrequent))
+        )
     }
 
-    pub(crate) fn victims(self) -> Option<(Among, First)> {
+    pub(crate) fn eviction_rule(self) -> Option<(EvictionScope, EvictionOrder)> {
         POLICIES[self.0].1
     }
 }
 
-/// `maxmemory` and `maxmemory-policy`, as far as somebody has stated them.
+/// The values of `maxmemory` and `maxmemory-policy`. A field is `None` if it was not set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Setting {
-    /// The limit in bytes. With 0, the memory of the voters decides.
+    /// The limit in bytes. With 0, the limit is derived from the memory of the voters.
     pub bytes: Option<u64>,
-    /// What happens at the limit.
+    /// The eviction policy.
     pub policy: Option<Policy>,
 }
 
 impl Setting {
-    /// Takes from `other` what this does not state.
+    /// Fills the unset fields from `other`.
     pub fn or(self, other: Setting) -> Setting {
         Setting { bytes: self.bytes.or(other.bytes), policy: self.policy.or(other.policy) }
     }
 
     pub(crate) fn words(self) -> [Vec<u8>; 2] {
-        [self.bytes.map_or_else(Vec::new, word), self.policy.map_or("", Policy::name).into()]
+        [
+            self.bytes.map_or_else(Vec::new, encode_decimal),
+            self.policy.map_or("", Policy::name).into(),
+        ]
     }
 
     pub(crate) fn take(words: &mut Arguments) -> Option<Setting> {
         let (bytes, policy) = (words.next()?, words.next()?);
         Some(Setting {
-            bytes: if bytes.is_empty() { None } else { Some(number(bytes)?) },
+            bytes: if bytes.is_empty() { None } else { Some(parse_decimal(bytes)?) },
             policy: if policy.is_empty() { None } else { Some(Policy::named(policy)?) },
         })
     }
 }
 
-/// What a voter has told of itself.
+/// What a voter has reported about its memory and its configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VoterReport {
     /// The memory that its process may take, in bytes.
     pub memory: u64,
-    /// What its configuration states.
+    /// The memory settings in the voter's configuration.
     pub configured: Setting,
 }
 
 impl VoterReport {
     pub(crate) fn words(self) -> impl Iterator<Item = Vec<u8>> {
-        [word(self.memory)].into_iter().chain(self.configured.words())
+        [encode_decimal(self.memory)].into_iter().chain(self.configured.words())
     }
 
     pub(crate) fn take(words: &mut Arguments) -> Option<VoterReport> {
-        Some(VoterReport { memory: number(words.next()?)?, configured: Setting::take(words)? })
+        Some(VoterReport {
+            memory: parse_decimal(words.next()?)?,
+            configured: Setting::take(words)?,
+        })
     }
 
-    /// Returns how many bytes of data this node can hold whatever clients do.
+    /// Returns how many bytes of data this node can hold without running out of memory, whatever
+    /// clients do.
     pub fn safe_limit(self) -> u64 {
-        let of_large = (self.memory / 2).min(self.memory.saturating_sub(BESIDES_A_HALF));
-        (self.memory.saturating_sub(FOR_THE_PROGRAM) / PARTS).max(of_large).max(8 * MIB)
+        let of_large = (self.memory / 2).min(self.memory.saturating_sub(LARGE_NODE_RESERVE));
+        (self.memory.saturating_sub(PROGRAM_OVERHEAD) / SMALL_NODE_DIVISOR)
+            .max(of_large)
+            .max(8 * MIB)
     }
 }
 
-/// All that decides the memory limit.
+/// The replicated state from which the memory limit is derived.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Capacity {
-    /// What was set last, by `CONFIG SET` or in a configuration.
+    /// The most recent settings, from `CONFIG SET` or from a voter's configuration.
     pub setting: Setting,
-    /// The voters that have told their memory.
+    /// The voters that have reported their memory.
     pub hosts: BTreeMap<NodeId, VoterReport>,
-    /// The least limit that the voters' memory leads to: somewhat more than the store held when the
-    /// first one told it. So an upgrade stops no writes.
-    floor: u64,
+    /// A lower bound for the limit derived from the voters' memory. It is somewhat more than the
+    /// store held when the first voter reported, so that an upgrade does not stop writes.
+    min_derived_limit: u64,
     /// Number of keys that were ever evicted.
     pub evicted: u64,
-    /// From level 11 on, the voters that have told that they are short of memory. The store is full
-    /// meanwhile.
-    pub pressed: BTreeSet<NodeId>,
-    /// From level 11 on, memory that limits only the size of requests: that of learners, and of
-    /// voters that are too small for the data.
+    /// The voters that have reported memory pressure, from level 11 on. While there is one, the
+    /// store counts as full.
+    pub under_pressure: BTreeSet<NodeId>,
+    /// The memory of learners, and of voters that are too small for the data, from level 11 on. It
+    /// limits the size of requests, but not the size of the data.
     pub uncounted: BTreeMap<NodeId, u64>,
-    /// From level 12 on, the bytes that requests have added above the limit, and that eviction has
-    /// not made up for yet.
+    /// The eviction debt, from level 12 on: the bytes that requests have added above the limit and
+    /// that eviction has not freed yet.
     pub(crate) debt: u64,
 }
 
 impl Capacity {
-    /// Returns the part of the debt that is taken from the room of further requests. From level 13
-    /// on, ordinary requests keep the debt within [`LEAST_OVERSHOOT`], so that none is refused for it.
+    /// Returns the part of the debt that reduces the memory available to further requests. From
+    /// level 13 on, ordinary requests keep the debt within [`MIN_OVERSHOOT`], so none is refused
+    /// because of it.
     pub(crate) fn blocking_debt(&self, level: Level) -> usize {
-        let tolerated = if level >= Level::THIRTEENTH { LEAST_OVERSHOOT } else { 0 };
+        let tolerated = if level >= Level::THIRTEENTH { MIN_OVERSHOOT } else { 0 };
         self.debt.saturating_sub(tolerated) as usize
     }
 
@@ -204,19 +217,19 @@ impl Capacity {
         self.blocking_debt(level) <= Limits::of(self.limit()).overshoot.saturating_sub(bytes)
     }
 
-    /// Returns the memory that a member has told last.
+    /// Returns the memory that a member has reported most recently.
     pub fn memory_of(&self, node: NodeId) -> Option<u64> {
         self.uncounted.get(&node).copied().or_else(|| Some(self.hosts.get(&node)?.memory))
     }
 
     /// Returns how many bytes all staged requests may have together.
-    pub(crate) fn room_for_staged(&self) -> u64 {
+    pub(crate) fn max_staged_bytes(&self) -> u64 {
         let all =
             self.hosts.values().map(|host| host.memory).chain(self.uncounted.values().copied());
-        (all.min().unwrap_or(0) / PARTS_FOR_REQUEST).min(4 * MAX_REQUEST as u64)
+        (all.min().unwrap_or(0) / REQUEST_MEMORY_DIVISOR).min(4 * MAX_REQUEST as u64)
     }
 
-    pub(crate) fn learn_uncounted(&mut self, node: NodeId, memory: Option<u64>) {
+    pub(crate) fn record_uncounted_memory(&mut self, node: NodeId, memory: Option<u64>) {
         self.uncounted.remove(&node);
         if self.uncounted.len() < MAX_HOSTS {
             self.uncounted.extend(memory.map(|memory| (node, memory)));
@@ -224,18 +237,20 @@ impl Capacity {
     }
 
     /// Returns the voter with the least memory.
-    pub fn smallest(&self) -> Option<(NodeId, VoterReport)> {
+    pub fn smallest_voter(&self) -> Option<(NodeId, VoterReport)> {
         self.hosts.iter().map(|(node, host)| (*node, *host)).min_by_key(|(_, host)| host.memory)
     }
 
-    /// Returns the limit that somebody has set, in bytes.
-    pub fn chosen(&self) -> Option<u64> {
+    /// Returns the limit that an operator has set explicitly, in bytes.
+    pub fn explicit_limit(&self) -> Option<u64> {
         self.setting.bytes.filter(|bytes| *bytes > 0)
     }
 
-    /// Returns the limit in force, in bytes; `None` until one is set or a voter tells its memory.
+    /// Returns the limit in force, in bytes. It is `None` until a limit is set or a voter reports
+    /// its memory.
     pub fn limit(&self) -> Option<u64> {
-        self.chosen().or_else(|| Some(self.smallest()?.1.safe_limit().max(self.floor)))
+        self.explicit_limit()
+            .or_else(|| Some(self.smallest_voter()?.1.safe_limit().max(self.min_derived_limit)))
     }
 
     /// Returns the policy in force.
@@ -245,16 +260,17 @@ impl Capacity {
 
     pub(crate) fn set(&mut self, setting: Setting) {
         self.setting = setting.or(self.setting);
-        if self.chosen().is_some() {
-            self.floor = 0;
+        if self.explicit_limit().is_some() {
+            self.min_derived_limit = 0;
         }
     }
 
-    /// Records what a voter tells. Its configuration counts where that has changed, so that a mere
-    /// restart undoes no `CONFIG SET`. That of a new node counts where nothing is set.
-    pub(crate) fn learn(&mut self, node: NodeId, host: VoterReport, used: usize) {
+    /// Records a voter's report. A configured value applies only if it differs from the voter's
+    /// last report, so that a mere restart does not undo `CONFIG SET`. The configuration of a new
+    /// voter applies only to unset values.
+    pub(crate) fn record_report(&mut self, node: NodeId, host: VoterReport, used: usize) {
         if self.hosts.is_empty() {
-            self.floor = (used + used / 4) as u64;
+            self.min_derived_limit = (used + used / 4) as u64;
         }
         let new = host.configured;
         match self.hosts.get(&node).map(|before| before.configured) {
@@ -273,9 +289,14 @@ impl Capacity {
         self.uncounted.remove(&node);
     }
 
-    /// Returns the [`lowered_limit`](Self::lowered_limit), unless that is intended: a voter's
-    /// `maxmemory` was edited, and it has not lost memory.
-    pub fn shortfall(&self, node: NodeId, host: VoterReport, used: u64) -> Option<u64> {
+    /// Returns the [`lowered_limit`](Self::lowered_limit), unless the operator intended it. That is
+    /// the case if a known voter has `maxmemory` configured and has not lost memory.
+    pub fn unintended_lower_limit(
+        &self,
+        node: NodeId,
+        host: VoterReport,
+        used: u64,
+    ) -> Option<u64> {
         let is_edited =
             |old: &VoterReport| old.memory <= host.memory && host.configured.bytes.is_some();
         if self.hosts.get(&node).is_some_and(is_edited) {
@@ -284,66 +305,87 @@ impl Capacity {
         self.lowered_limit(node, host, used)
     }
 
-    /// Returns the limit to which a node would lower the present one by telling of its host, if that
-    /// is less than the `used` bytes.
+    /// Returns the limit that would apply after this report, if it is below both the current limit
+    /// and the `used` bytes.
     pub fn lowered_limit(&self, node: NodeId, host: VoterReport, used: u64) -> Option<u64> {
         let (needed, mut after) = (self.limit()?.min(used), self.clone());
-        after.learn(node, host, used as usize);
+        after.record_report(node, host, used as usize);
         after.limit().filter(|limit| *limit < needed)
     }
 
-    /// The chunk of a snapshot; none while all is as in a new store.
+    /// Returns the snapshot chunk, or `None` if the state equals that of a new store.
     pub(crate) fn chunk(&self) -> Option<Vec<u8>> {
         (*self != Capacity::default()).then(|| self.encode())
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut words = vec![MARK.to_vec(), word(self.floor), word(self.evicted)];
+        let mut words = vec![
+            MARK.to_vec(),
+            encode_decimal(self.min_derived_limit),
+            encode_decimal(self.evicted),
+        ];
         words.extend(self.setting.words());
         for (node, host) in &self.hosts {
-            words.push(word(node.0));
+            words.push(encode_decimal(node.0));
             words.extend(host.words());
         }
-        words.extend(self.pressed.iter().flat_map(|node| [PRESSED.to_vec(), word(node.0)]));
+        words.extend(
+            self.under_pressure
+                .iter()
+                .flat_map(|node| [PRESSURE_MARK.to_vec(), encode_decimal(node.0)]),
+        );
         for (node, memory) in &self.uncounted {
-            words.extend([UNCOUNTED.to_vec(), word(node.0), word(*memory)]);
+            words.extend([
+                UNCOUNTED_MARK.to_vec(),
+                encode_decimal(node.0),
+                encode_decimal(*memory),
+            ]);
         }
         if self.debt > 0 {
-            words.extend([DEBT.to_vec(), word(self.debt)]);
+            words.extend([DEBT_MARK.to_vec(), encode_decimal(self.debt)]);
         }
         arguments::encode(words.iter().map(Vec::as_slice))
     }
 
-    /// Decodes what follows the mark; `None` if it is invalid.
+    /// Decodes the words after [`MARK`]. Returns `None` if they are invalid.
     pub(crate) fn take(words: &mut Arguments) -> Option<Capacity> {
-        let (floor, evicted) = (number(words.next()?)?, number(words.next()?)?);
+        let (min_derived_limit, evicted) =
+            (parse_decimal(words.next()?)?, parse_decimal(words.next()?)?);
         let (setting, mut hosts) = (Setting::take(words)?, BTreeMap::new());
         let (mut pressed, mut uncounted, mut debt) = (BTreeSet::new(), BTreeMap::new(), 0);
         while let Some(first) = words.next() {
-            if first == PRESSED {
-                pressed.insert(node(words.next()?)?);
-            } else if first == UNCOUNTED {
-                uncounted.insert(node(words.next()?)?, number(words.next()?)?);
-            } else if first == DEBT {
-                debt = number(words.next()?)?;
+            if first == PRESSURE_MARK {
+                pressed.insert(parse_node_id(words.next()?)?);
+            } else if first == UNCOUNTED_MARK {
+                uncounted.insert(parse_node_id(words.next()?)?, parse_decimal(words.next()?)?);
+            } else if first == DEBT_MARK {
+                debt = parse_decimal(words.next()?)?;
             } else {
-                hosts.insert(node(first)?, VoterReport::take(words)?);
+                hosts.insert(parse_node_id(first)?, VoterReport::take(words)?);
             }
         }
-        Some(Capacity { setting, hosts, floor, evicted, pressed, uncounted, debt })
+        Some(Capacity {
+            setting,
+            hosts,
+            min_derived_limit,
+            evicted,
+            under_pressure: pressed,
+            uncounted,
+            debt,
+        })
     }
 }
 
-pub(crate) fn word(number: u64) -> Vec<u8> {
+pub(crate) fn encode_decimal(number: u64) -> Vec<u8> {
     number.to_string().into_bytes()
 }
 
-pub(crate) fn number(word: &[u8]) -> Option<u64> {
+pub(crate) fn parse_decimal(word: &[u8]) -> Option<u64> {
     str::from_utf8(word).ok()?.parse().ok()
 }
 
-pub(crate) fn node(word: &[u8]) -> Option<NodeId> {
-    number(word).map(NodeId)
+pub(crate) fn parse_node_id(word: &[u8]) -> Option<NodeId> {
+    parse_decimal(word).map(NodeId)
 }
 
 /// The limits that follow from a memory limit.
@@ -351,12 +393,12 @@ pub(crate) fn node(word: &[u8]) -> Option<NodeId> {
 pub struct Limits {
     /// Bytes of data above which writes are refused, or keys evicted.
     pub data: usize,
-    /// Bytes by which one request may take the data above that.
+    /// Bytes by which one request may grow the data beyond `data`.
     pub overshoot: usize,
     /// Maximum size of a string, and of the replies to one request or batch, in bytes.
     pub reply: usize,
-    /// Maximum memory that a request needs while it runs, in bytes. Below level 12, its own bytes and
-    /// its reply do not count, and each of its commands may need as much.
+    /// Maximum temporary memory of a running request, in bytes. Below level 12, the request itself
+    /// and its reply do not count, and the limit applies to each command separately.
     pub scratch: usize,
     /// Maximum work of one request, in steps.
     pub steps: u32,
@@ -369,12 +411,12 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// Returns the limits for a memory limit of so many bytes, or for none.
+    /// Returns the limits for a memory limit in bytes. `None` means unlimited.
     pub fn of(limit: Option<u64>) -> Limits {
         let data = limit.unwrap_or(u64::MAX).min(1 << 60);
         Limits {
             data: data as usize,
-            overshoot: (data / 8).max(LEAST_OVERSHOOT) as usize,
+            overshoot: (data / 8).max(MIN_OVERSHOOT) as usize,
             reply: (data / 2).clamp(17 * MIB, MAX_REPLY as u64) as usize,
             scratch: data.clamp(32 * MIB, (data / 4).clamp(256 * MIB, 2048 * MIB)) as usize,
             steps: (data * 4).clamp(1 << 26, 1 << 29) as u32,

@@ -38,7 +38,7 @@ mod users;
 mod verbatim_replication;
 
 pub use hyperloglog::registers_of as hyperloglog_registers;
-pub use row::takes;
+pub use row::arity_allows;
 pub use table::keys_of;
 
 pub use crate::protocol::keys::Keys;

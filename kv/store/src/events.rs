@@ -1,5 +1,5 @@
-//! How a store tells its node's connections what it applies. Nothing that is replicated may depend
-//! on this, and while nobody listens, a command pays for no more than a flag.
+//! Events by which a store notifies its node's connections of the changes that it applies.
+//! Replicated state must never depend on them. Without listeners, a command only checks a flag.
 
 mod blocked_readers;
 pub mod command_timer;
@@ -17,101 +17,104 @@ use std::task::{Context, Poll, Waker};
 
 use messages::NodeId;
 
-pub use self::blocked_readers::Reader;
-use self::blocked_readers::Readers;
-use self::command_timer::Stopwatch;
-use self::replica_output::{CloseReason, Outlet, Terms};
+pub use self::blocked_readers::BlockedReader;
+use self::blocked_readers::BlockedReaders;
+use self::command_timer::CommandTimer;
+use self::replica_output::{CloseReason, ReplicaOptions, ReplicaOutput};
 use self::script_flushes::ScriptFlushes;
 use crate::events::counts::Counts;
 use crate::events::hot_keys::HotKeys;
 pub use crate::events::keys::Key;
-use crate::events::keys::{Classes, Note, Notes};
+use crate::events::keys::{Classes, KeyEventBatch, KeyEventRecord};
 use crate::memory::stream::Id;
 use crate::protocol::scope::DATABASES;
-use crate::subscriptions::{Audience, Epoch};
+use crate::subscriptions::{Epoch, SubscriptionKind};
 use crate::users::registry::Users;
 
-/// Size of the messages that may wait here, in bytes. More are a [gap](Event::Gap).
-const MOST_BYTES: usize = 64 << 20;
+/// Maximum size of the queued messages, in bytes. Further messages are dropped, which is reported
+/// as an [`Event::Gap`].
+const MAX_QUEUED_BYTES: usize = 64 << 20;
 
-/// Size of the queries and replies of [`Reader`]s after which, until the events are taken, the others
-/// have to ask for themselves.
-const MOST_READ: usize = 16 << 20;
+/// Maximum size of the queries and replies of blocked readers that the store answers itself. Beyond
+/// it, readers must send their own query until the events are taken.
+const MAX_READER_BYTES: usize = 16 << 20;
 
-/// Those who wait for the feed of changes wait for the empty key of this database, which is none.
-pub(crate) const OF_FEED: u8 = DATABASES;
+/// A database number that no real database has. Clients that wait for the change feed are
+/// registered as waiting for the empty key in it.
+pub(crate) const FEED_DATABASE: u8 = DATABASES;
 
-/// What somebody waits for in a key.
+/// What a blocked client waits for in a key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Want {
+pub enum WaitCondition {
     /// An element of a list.
     Element,
     /// A member of a sorted set.
     Member,
-    /// An entry of a stream, which stays there.
+    /// An entry of a stream. Reading it does not remove it.
     Entry,
     /// An entry of a stream that this group has not delivered.
     Delivery(Arc<[u8]>),
-    /// The same, or one of its pending entries that has been idle for this many milliseconds.
+    /// An undelivered entry of this group, or a pending entry that has been idle for this many
+    /// milliseconds.
     Claim(Arc<[u8]>, i64),
 }
 
-impl Want {
+impl WaitCondition {
     /// Returns the name of the consumer group, if the waiter belongs to one.
     pub fn group(&self) -> Option<&[u8]> {
         match self {
-            Want::Delivery(group) | Want::Claim(group, _) => Some(group),
-            Want::Element | Want::Member | Want::Entry => None,
+            WaitCondition::Delivery(group) | WaitCondition::Claim(group, _) => Some(group),
+            WaitCondition::Element | WaitCondition::Member | WaitCondition::Entry => None,
         }
     }
 }
 
-/// Names the waiters that compete for the same things.
-pub type Line = (Key, Want);
+/// Identifies a wait queue: the blocked clients that compete for the same items of a key.
+pub type WaitQueueKey = (Key, WaitCondition);
 
-/// Something that a store has applied.
+/// A notification about something that the store has applied.
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// A key that is watched has changed. It is told once until the events are taken.
+    /// A watched key has changed. Each key is reported at most once until the events are taken.
     Changed(Key),
     /// Any key may have changed.
     AllChanged,
-    /// Something has happened to these keys.
-    Noted {
-        /// The events.
-        notes: Notes,
-        /// Those of them that subscribers get.
+    /// Keys have changed. This drives keyspace notifications and client tracking.
+    KeyEvents {
+        /// The event of each key.
+        notes: KeyEventBatch,
+        /// The classes of events that subscribers receive.
         classes: Classes,
         /// The users at that moment.
         users: Arc<Users>,
     },
-    /// A node has made an attempt for a waiter in these lines.
-    Tried {
-        /// The node.
+    /// A node has retried the command of a blocked client.
+    Attempted {
+        /// The node that the client is connected to.
         node: NodeId,
-        /// The lines.
-        lines: Vec<Line>,
-        /// Whether the waiter is done.
+        /// The wait queues that the client is in.
+        lines: Vec<WaitQueueKey>,
+        /// Whether the command succeeded, so that the client no longer waits.
         is_served: bool,
     },
-    /// The reply to the [`Reader`] with this number.
+    /// The reply to the [`BlockedReader`] with this number.
     Read(u64, Vec<u8>),
     /// A message that has subscribers.
     Published(Box<Message>),
     /// A change of subscriptions has taken effect.
-    Listened {
-        /// The epoch that it belongs to.
+    SubscriptionsChanged {
+        /// The epoch that the change belongs to.
         epoch: Epoch,
-        /// The number that its node gave it.
+        /// The number by which the subscriber's node identifies the change.
         ticket: u64,
         /// The users at that moment.
         users: Arc<Users>,
     },
-    /// These are the epochs now.
+    /// The current subscription epochs of all nodes.
     Epochs(Vec<Epoch>),
-    /// These are the users now.
+    /// The current users.
     Users(Arc<Users>),
-    /// Events are missing, since a snapshot has replaced the store or there were too many.
+    /// Some events were lost, because a snapshot replaced the store or the queue overflowed.
     Gap,
 }
 
@@ -119,7 +122,7 @@ pub enum Event {
 #[derive(Clone, Debug)]
 pub struct Message {
     /// The kind of its channel.
-    pub audience: Audience,
+    pub audience: SubscriptionKind,
     /// Its channel.
     pub channel: Box<[u8]>,
     /// Its content.
@@ -134,33 +137,33 @@ impl Message {
     }
 }
 
-/// A place in the queue: the number of events, and of the notes in the last one.
+/// A position in the queue: the number of events, and the number of key events within the last one.
 #[derive(Clone, Copy)]
 pub(crate) struct Position {
     events: usize,
     notes: usize,
 }
 
-/// A handle to the events of a store, and of those that replace it.
+/// A handle to the event queue of a store. Stores that replace it share the same queue.
 #[derive(Clone, Debug, Default)]
 pub struct Events(Arc<SharedEvents>);
 
 #[derive(Debug, Default)]
 struct SharedEvents {
-    is_read: AtomicBool,
+    has_consumer: AtomicBool,
     has_waiters: AtomicBool,
     has_subscribers: AtomicBool,
     has_trackers: AtomicBool,
     is_notifying: AtomicBool,
     has_changed_streams: AtomicBool,
-    /// Number of stores that were made to replace another.
-    successors: AtomicU64,
-    /// The one of them that was last seen to serve.
-    serving: AtomicU64,
-    /// The revision of the store that was last seen to serve.
+    /// The generation of the newest replacement store. Each replacement gets the next number.
+    last_generation: AtomicU64,
+    /// The generation of the store that was last seen serving requests.
+    serving_generation: AtomicU64,
+    /// The revision of the store that was last seen serving requests.
     revision: AtomicU64,
     counts: Counts,
-    stopwatch: Stopwatch,
+    stopwatch: CommandTimer,
     hot_keys: HotKeys,
     script_flushes: ScriptFlushes,
     queue: Mutex<Queue>,
@@ -169,15 +172,15 @@ struct SharedEvents {
 #[derive(Debug, Default)]
 struct Queue {
     events: Vec<Event>,
-    /// Size of the messages among them, in bytes.
+    /// Size of the messages in `events`, in bytes.
     bytes: usize,
-    /// The keys that are watched, by database, each with whether the events have it.
-    watched: [HashMap<Arc<[u8]>, bool>; OF_FEED as usize + 1],
-    readers: Readers,
-    /// The bytes that count towards [`MOST_READ`].
+    /// The watched keys of each database, each with whether its change is already queued.
+    watched: [HashMap<Arc<[u8]>, bool>; FEED_DATABASE as usize + 1],
+    readers: BlockedReaders,
+    /// The bytes that count towards [`MAX_READER_BYTES`].
     read_bytes: usize,
     reader: Option<Waker>,
-    outlets: Vec<Weak<Outlet>>,
+    replica_outputs: Vec<Weak<ReplicaOutput>>,
 }
 
 impl Queue {
@@ -191,17 +194,17 @@ impl Queue {
     }
 
     fn watched(&mut self, database: u8) -> &mut HashMap<Arc<[u8]>, bool> {
-        &mut self.watched[usize::from(database.min(OF_FEED))]
+        &mut self.watched[usize::from(database.min(FEED_DATABASE))]
     }
 
-    /// Counts the bytes of one more message, and returns whether it may wait here.
-    fn has_room(&mut self, bytes: usize) -> bool {
+    /// Adds the size of one more message, and returns whether the message fits into the queue.
+    fn try_reserve(&mut self, bytes: usize) -> bool {
         let before = self.bytes;
         self.bytes += bytes;
-        if before <= MOST_BYTES && self.bytes > MOST_BYTES {
+        if before <= MAX_QUEUED_BYTES && self.bytes > MAX_QUEUED_BYTES {
             self.push(Event::Gap);
         }
-        self.bytes <= MOST_BYTES
+        self.bytes <= MAX_QUEUED_BYTES
     }
 }
 
@@ -210,7 +213,7 @@ impl Events {
         self.0.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Is ready while there are events.
+    /// Returns `Ready` if there are events, and registers the waker for new ones.
     pub fn poll(&self, cx: &mut Context) -> Poll<()> {
         let mut queue = self.queue();
         queue.reader = Some(cx.waker().clone());
@@ -229,15 +232,16 @@ impl Events {
         (queue.bytes, queue.read_bytes) = (0, 0);
         for event in &events {
             if let Event::Changed(key) = event
-                && let Some(is_told) = queue.watched(key.database).get_mut(&key.name)
+                && let Some(is_queued) = queue.watched(key.database).get_mut(&key.name)
             {
-                *is_told = false;
+                *is_queued = false;
             }
         }
         events
     }
 
-    /// Begins or ends to tell the changes of a key, while the node has waiters.
+    /// Starts or stops reporting the changes of a key. They are reported only while the node has
+    /// blocked clients.
     pub fn watch(&self, key: &Key, is_wanted: bool) {
         let mut queue = self.queue();
         let watched = queue.watched(key.database);
@@ -248,12 +252,12 @@ impl Events {
         }
     }
 
-    /// Has a reader of watched keys answered by an [`Event::Read`].
-    pub fn add_reader(&self, number: u64, reader: Reader) {
+    /// Registers a blocked reader of watched keys. Its reply arrives as an [`Event::Read`].
+    pub fn add_reader(&self, number: u64, reader: BlockedReader) {
         self.queue().readers.add(number, reader);
     }
 
-    /// Ends that.
+    /// Unregisters a blocked reader.
     pub fn remove_reader(&self, number: u64) {
         self.queue().readers.remove(number);
     }
@@ -268,10 +272,10 @@ impl Events {
         std::mem::take(&mut self.queue().readers.changed)
     }
 
-    /// Answers the readers of a stream to which the entry `newest` is new.
+    /// Answers the blocked readers of a stream that have not seen the entry `newest` yet.
     pub(crate) fn answer_readers(&self, key: &Key, newest: Id, answer: impl Fn(&[u8]) -> Vec<u8>) {
         let mut queue = self.queue();
-        while queue.read_bytes < MOST_READ
+        while queue.read_bytes < MAX_READER_BYTES
             && let Some((number, query)) = queue.readers.take(key, newest, self.revision())
         {
             let reply = answer(&query);
@@ -280,13 +284,14 @@ impl Events {
         }
     }
 
-    /// Says whether the node needs the events about keys, and those about messages and users.
+    /// Sets whether the node has blocked clients, which need key changes, and whether it has
+    /// subscribers, which need messages and user changes.
     pub fn set_listeners(&self, has_waiters: bool, has_subscribers: bool) {
         self.0.has_waiters.store(has_waiters, Relaxed);
         self.0.has_subscribers.store(has_subscribers, Relaxed);
     }
 
-    /// Says whether the node needs to know of every change of a key.
+    /// Sets whether the node has tracking clients, which need every change of a key.
     pub fn set_trackers(&self, has_trackers: bool) {
         self.0.has_trackers.store(has_trackers, Relaxed);
     }
@@ -300,19 +305,19 @@ impl Events {
         self.0.is_notifying.store(classes.has_channels(), Relaxed);
     }
 
-    /// Returns what this node has counted.
+    /// Returns this node's statistics for `INFO`.
     #[inline]
     pub fn counts(&self) -> &Counts {
         &self.0.counts
     }
 
-    /// Returns what times this node's commands.
+    /// Returns the timer that detects slow commands on this node.
     #[inline]
-    pub fn stopwatch(&self) -> &Stopwatch {
+    pub fn command_timer(&self) -> &CommandTimer {
         &self.0.stopwatch
     }
 
-    /// Returns what counts the uses of keys at this node.
+    /// Returns this node's sampler of key accesses.
     #[inline]
     pub fn hot_keys(&self) -> &HotKeys {
         &self.0.hot_keys
@@ -328,27 +333,29 @@ impl Events {
         self.0.revision.load(Relaxed)
     }
 
-    /// Makes an outlet for a replica. It is filled when the store applies a command with its ticket.
-    pub fn open_outlet(&self, terms: Terms) -> Arc<Outlet> {
-        let (outlet, outlets) = (Arc::new(Outlet::new(terms)), &mut self.queue().outlets);
-        outlets.retain(|known| known.strong_count() > 0);
-        outlets.push(Arc::downgrade(&outlet));
+    /// Creates the output buffer for a replica. It receives its copy of the data when the store
+    /// applies a command with its ticket.
+    pub fn open_replica_output(&self, terms: ReplicaOptions) -> Arc<ReplicaOutput> {
+        let (outlet, replica_outputs) =
+            (Arc::new(ReplicaOutput::new(terms)), &mut self.queue().replica_outputs);
+        replica_outputs.retain(|known| known.strong_count() > 0);
+        replica_outputs.push(Arc::downgrade(&outlet));
         outlet
     }
 
-    /// Finds an outlet by its ticket.
-    pub(crate) fn outlet(&self, ticket: u64) -> Option<Arc<Outlet>> {
+    /// Finds a replica's output buffer by its ticket.
+    pub(crate) fn outlet(&self, ticket: u64) -> Option<Arc<ReplicaOutput>> {
         let queue = self.queue();
-        queue.outlets.iter().filter_map(Weak::upgrade).find(|it| it.terms.ticket == ticket)
+        queue.replica_outputs.iter().filter_map(Weak::upgrade).find(|it| it.terms.ticket == ticket)
     }
 
-    pub(crate) fn close_outlets(&self, why: &CloseReason) {
+    pub(crate) fn close_replica_outputs(&self, why: &CloseReason) {
         let queue = self.queue();
-        queue.outlets.iter().filter_map(Weak::upgrade).for_each(|it| it.close(why.clone()));
+        queue.replica_outputs.iter().filter_map(Weak::upgrade).for_each(|it| it.close(why.clone()));
     }
 
     pub(crate) fn read(&self) -> Events {
-        self.0.is_read.store(true, Relaxed);
+        self.0.has_consumer.store(true, Relaxed);
         self.clone()
     }
 
@@ -357,16 +364,16 @@ impl Events {
         self.0.revision.store(revision, Relaxed);
     }
 
-    /// Returns the number of a store that is made to replace another.
-    pub(crate) fn next_successor(&self) -> u64 {
-        self.0.successors.fetch_add(1, Relaxed) + 1
+    /// Allocates the generation number for a store that will replace the current one.
+    pub(crate) fn next_generation(&self) -> u64 {
+        self.0.last_generation.fetch_add(1, Relaxed) + 1
     }
 
-    /// Notes which store serves, and returns whether another one did before.
+    /// Records which generation of the store is serving, and returns whether that has changed.
     #[inline]
-    pub(crate) fn is_replaced_by(&self, successor: u64) -> bool {
-        let is_other = self.0.serving.load(Relaxed) != successor;
-        self.0.serving.store(successor, Relaxed);
+    pub(crate) fn set_serving_generation(&self, successor: u64) -> bool {
+        let is_other = self.0.serving_generation.load(Relaxed) != successor;
+        self.0.serving_generation.store(successor, Relaxed);
         is_other
     }
 
@@ -384,69 +391,71 @@ impl Events {
         self.0.has_subscribers.load(Relaxed)
     }
 
-    pub(crate) fn tell(&self, event: Event) {
-        if self.0.is_read.load(Relaxed) {
+    pub(crate) fn emit(&self, event: Event) {
+        if self.0.has_consumer.load(Relaxed) {
             let mut queue = self.queue();
-            if !matches!(&event, Event::Published(message) if !queue.has_room(message.size())) {
+            if !matches!(&event, Event::Published(message) if !queue.try_reserve(message.size())) {
                 queue.push(event);
             }
         }
     }
 
-    pub(crate) fn tell_changed(&self, database: u8, key: &[u8]) {
+    pub(crate) fn emit_key_changed(&self, database: u8, key: &[u8]) {
         let mut queue = self.queue();
-        let Some(is_told) = queue.watched(database).get_mut(key) else { return };
+        let Some(is_queued) = queue.watched(database).get_mut(key) else { return };
         let key = || Key { database, name: key.into() };
-        if !std::mem::replace(is_told, true) {
+        if !std::mem::replace(is_queued, true) {
             queue.push(Event::Changed(key()));
         }
-        if !queue.readers.is_empty() && database != OF_FEED {
+        if !queue.readers.is_empty() && database != FEED_DATABASE {
             queue.readers.changed.insert(key());
             self.0.has_changed_streams.store(true, Relaxed);
         }
     }
 
-    pub(crate) fn tell_noted(
+    pub(crate) fn emit_key_event(
         &self,
-        (note, key): (Note, &[u8]),
+        (note, key): (KeyEventRecord, &[u8]),
         classes: Classes,
         users: &Arc<Users>,
     ) {
         let mut queue = self.queue();
-        if !queue.has_room(size_of::<Note>() + key.len()) {
+        if !queue.try_reserve(size_of::<KeyEventRecord>() + key.len()) {
             return;
         }
         match queue.events.last_mut() {
-            Some(Event::Noted { notes, classes: before, users: known })
+            Some(Event::KeyEvents { notes, classes: before, users: known })
                 if *before == classes && Arc::ptr_eq(known, users) =>
             {
                 notes.push(note, key);
             }
             _ => {
-                let mut notes = Notes::default();
+                let mut notes = KeyEventBatch::default();
                 notes.push(note, key);
-                queue.push(Event::Noted { notes, classes, users: Arc::clone(users) });
+                queue.push(Event::KeyEvents { notes, classes, users: Arc::clone(users) });
             }
         }
     }
 
-    /// Returns the end of the queue; `None` if nobody listens for what could be taken back.
+    /// Returns the end of the queue, for a later rollback. Returns `None` if nobody listens for
+    /// events that a rollback would have to remove.
     pub(crate) fn position(&self) -> Option<Position> {
         (self.has_subscribers() || self.has_trackers()).then(|| {
             let events = &self.queue().events;
             let notes = match events.last() {
-                Some(Event::Noted { notes, .. }) => notes.count(),
+                Some(Event::KeyEvents { notes, .. }) => notes.count(),
                 _ => 0,
             };
             Position { events: events.len(), notes }
         })
     }
 
-    /// Drops what was told after a position, but for hints, which only make listeners look again.
+    /// Drops the events after a position. Hints are kept, since they only make listeners check
+    /// again.
     pub(crate) fn truncate(&self, to: Position) {
         let events = &mut self.queue().events;
         let mut later = events.split_off(to.events.min(events.len()));
-        if let Some(Event::Noted { notes, .. }) = events.last_mut() {
+        if let Some(Event::KeyEvents { notes, .. }) = events.last_mut() {
             notes.truncate(to.notes);
         }
         later.retain(|event| matches!(event, Event::Changed(_) | Event::AllChanged | Event::Gap));

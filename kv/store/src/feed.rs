@@ -1,23 +1,23 @@
-//! The feed of changes, from level 10 on: the last events of all keys, each with a number. It is
-//! replicated state, so that a cursor holds at every node and after a restart. Where its blocks end
-//! is replicated, too, since it forgets a block at a time.
+//! The change feed, from level 10 on: a numbered list of the most recent key events. It is
+//! replicated state, so that a cursor is valid on every node and after a restart. Block boundaries
+//! are replicated too, because old events are dropped a block at a time.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use crate::memory::hasher::{fold, hash};
-use crate::memory::sorted_map::{numbers, of_numbers};
+use crate::memory::sorted_map::{decode_numbers, encode_numbers};
 use crate::memory::stream::Id;
 use crate::protocol::arguments::{self, put_number, take_argument};
 
 /// Marks a chunk of a snapshot with one block.
 pub const MARK: &[u8] = b"changes";
 
-/// Size from which on a block is full, in bytes, unless the feed is small.
-const BLOCK: usize = 16 << 10;
+/// The size of a full block, in bytes. A small feed uses smaller blocks.
+const BLOCK_SIZE: usize = 16 << 10;
 
-/// Added to the database of a change that concerns all its keys.
-const WHOLE: u8 = 0x80;
+/// A flag in the database byte of a change that affects all keys of the database.
+const WHOLE_DATABASE_FLAG: u8 = 0x80;
 
 /// One event in the feed.
 #[derive(Clone, Copy, Debug)]
@@ -32,7 +32,7 @@ pub struct Change<'a> {
 impl<'a> Change<'a> {
     fn encode(self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.revision.to_le_bytes());
-        out.push(self.database | if self.key.is_some() { 0 } else { WHOLE });
+        out.push(self.database | if self.key.is_some() { 0 } else { WHOLE_DATABASE_FLAG });
         for text in [self.event, self.key.unwrap_or_default()] {
             put_number(out, text.len());
             out.extend_from_slice(text);
@@ -45,17 +45,17 @@ impl<'a> Change<'a> {
         *bytes = rest;
         Some(Change {
             revision: u64::from_le_bytes(*revision),
-            database: database & !WHOLE,
+            database: database & !WHOLE_DATABASE_FLAG,
             event,
-            key: (database & WHOLE == 0).then_some(key),
+            key: (database & WHOLE_DATABASE_FLAG == 0).then_some(key),
         })
     }
 }
 
-/// Changes in a row.
+/// A run of consecutive changes.
 #[derive(Clone, Debug)]
 pub struct Block {
-    /// The number of the first one.
+    /// The number of the first change.
     first: u64,
     bytes: Vec<u8>,
 }
@@ -75,32 +75,33 @@ impl Block {
     }
 
     pub fn chunk(&self) -> Vec<u8> {
-        arguments::encode([MARK, &of_numbers(&[self.first]), &self.bytes])
+        arguments::encode([MARK, &encode_numbers(&[self.first]), &self.bytes])
     }
 }
 
-/// A cursor is an [`Id`] of two numbers: the feed's lineage, and the next change to read.
+/// The change feed. A cursor into it is an [`Id`] of two numbers: the feed's lineage, and the
+/// number of the next change to read.
 #[derive(Debug, Default)]
 pub struct Feed {
-    /// The size that somebody has set, in bytes; 0 while the feed is off.
-    pub most: u64,
+    /// The configured maximum size, in bytes. It is 0 while the feed is off.
+    pub max_bytes: u64,
     /// Rises whenever changes may have gone unrecorded, so that older cursors are refused.
     pub lineage: u64,
     /// The number of the next change.
     pub next: u64,
     blocks: VecDeque<Arc<Block>>,
-    /// Their size, in bytes.
+    /// The total size of `blocks`, in bytes.
     size: usize,
-    /// The changes of the present request, which may be taken back.
+    /// The changes of the current request, which may still be rolled back.
     pending: Vec<u8>,
-    /// Whether those are more than the feed can hold.
-    is_overrun: bool,
+    /// Whether the pending changes exceed what the feed can hold.
+    has_overflowed: bool,
 }
 
 impl Feed {
     #[inline]
     pub fn is_on(&self) -> bool {
-        self.most > 0
+        self.max_bytes > 0
     }
 
     /// The bytes that count towards the memory limit.
@@ -113,28 +114,28 @@ impl Feed {
     /// cursors of different clusters differ.
     pub fn restart(&mut self, now: u64) {
         let lineage = now.max(self.lineage.saturating_add(1));
-        *self = Feed { most: self.most, lineage, ..Feed::default() };
+        *self = Feed { max_bytes: self.max_bytes, lineage, ..Feed::default() };
     }
 
-    /// Adds a change of the present request. `room` is the size that the feed may have.
+    /// Adds a change of the current request. `room` is the maximum size of the feed.
     pub fn note(&mut self, change: Change, room: usize) {
-        self.is_overrun |= self.pending.len() > room;
-        if !self.is_overrun {
+        self.has_overflowed |= self.pending.len() > room;
+        if !self.has_overflowed {
             change.encode(&mut self.pending);
         }
     }
 
-    /// Drops the changes of the present request.
+    /// Drops the changes of the current request.
     pub fn clear_pending(&mut self) {
-        self.is_overrun = false;
+        self.has_overflowed = false;
         self.pending.clear();
-        self.pending.shrink_to(BLOCK);
+        self.pending.shrink_to(BLOCK_SIZE);
     }
 
-    /// Keeps the changes of the present request, and forgets old ones until the rest fit into
-    /// `room` bytes. Returns whether there were any.
-    pub fn settle(&mut self, room: usize) -> bool {
-        let (before, full) = (self.next, BLOCK.min(room / 8));
+    /// Commits the changes of the current request, and drops old blocks until the feed fits into
+    /// `room` bytes. Returns whether the request had any changes.
+    pub fn commit_pending(&mut self, room: usize) -> bool {
+        let (before, full) = (self.next, BLOCK_SIZE.min(room / 8));
         let mut rest = &self.pending[..];
         while let (all, Some(_)) = (rest, Change::take(&mut rest)) {
             let change = &all[..all.len() - rest.len()];
@@ -148,9 +149,9 @@ impl Feed {
             }
             (self.next, self.size) = (self.next + 1, self.size + change.len());
         }
-        // The number of a change that nobody can read, so that every cursor is too old.
-        self.next += u64::from(self.is_overrun);
-        while (self.size > room || self.is_overrun)
+        // After an overflow, skip one number, so that every existing cursor is too old.
+        self.next += u64::from(self.has_overflowed);
+        while (self.size > room || self.has_overflowed)
             && let Some(oldest) = self.blocks.pop_front()
         {
             self.size -= oldest.size();
@@ -169,8 +170,8 @@ impl Feed {
         Id::new(self.lineage, self.next)
     }
 
-    /// Iterates over the changes from a cursor on that lies between those two, each with the cursor
-    /// after it.
+    /// Iterates over the changes after a cursor, each with the cursor that follows it. The cursor
+    /// must lie between [`oldest`](Feed::oldest) and [`newest`](Feed::newest).
     pub fn after(&self, cursor: Id) -> impl Iterator<Item = (Id, Change<'_>)> {
         let [lineage, from] = cursor.halves();
         let passed = self.blocks.partition_point(|block| block.first <= from).saturating_sub(1);
@@ -184,15 +185,16 @@ impl Feed {
         self.blocks.clone().into_iter()
     }
 
-    /// Returns a digest of all but the blocks' content; 0 if the feed was never on.
-    pub fn outline(&self) -> u64 {
-        let numbers = [self.most, self.next, self.size as u64];
+    /// Returns a digest of everything except the content of the blocks, or 0 if the feed was never
+    /// on.
+    pub fn quick_digest(&self) -> u64 {
+        let numbers = [self.max_bytes, self.next, self.size as u64];
         if self.lineage == 0 { 0 } else { numbers.into_iter().fold(self.lineage, fold) }
     }
 
     /// Restores a block; `None` if it is invalid, or not the next one.
     pub fn read(&mut self, first: &[u8], bytes: &[u8]) -> Option<()> {
-        let ([first], mut rest, mut count) = (numbers(first), bytes, 0);
+        let ([first], mut rest, mut count) = (decode_numbers(first), bytes, 0);
         while !rest.is_empty() {
             Change::take(&mut rest)?;
             count += 1;

@@ -12,7 +12,7 @@ pub use crate::memory::collection::tree::Tree;
 pub use crate::memory::deadline::Deadline;
 pub use crate::memory::element::{Element, Kind};
 pub use crate::memory::hasher::fold;
-pub use crate::memory::short_string::MOST as MAX_SHORT;
+pub use crate::memory::short_string::MAX_SIZE as MAX_SHORT;
 
 /// Returns the keys as a command sees them.
 pub fn view(store: &Store) -> View<'_> {

@@ -1,5 +1,5 @@
-//! The [`Store`](store::Store), and the ways to read and change its keys. Must never know of a
-//! command.
+//! The [`Store`](store::Store), and the operations that read and change its keys. This layer must
+//! not depend on any command.
 
 pub mod access_tracking;
 pub mod database;

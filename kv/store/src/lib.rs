@@ -8,7 +8,8 @@
 //! 2. `memory`: the hash table, the tree and the other structures that hold data;
 //! 3. `types`: what a key can hold, and the forms of each type in snapshots and in `DUMP`;
 //! 4. [`users`], `scripts`, `capacity`, `parameters`, `subscriptions`, `feed`, `link` and
-//!    `staged_requests`: the replicated state besides the keys; `events`: what the store tells its node;
+//!    `staged_requests`: the replicated state besides the keys; `events`: what the store tells its
+//!    node;
 //! 5. `keyspace`: the [`Store`], and the ways to read and change its keys;
 //! 6. [`commands`]: a row and a handler for each command;
 //! 7. `state_machine`: entries, queries and snapshots;
@@ -32,7 +33,7 @@ mod types;
 pub mod users;
 
 pub use keyspace::meter::OUT_OF_MEMORY;
-pub use keyspace::store::{EXPIRED_AN_ENTRY, Store};
+pub use keyspace::store::{MAX_EXPIRED_PER_ENTRY, Store};
 pub use memory::table;
 pub use protocol::deferral::Deferral;
 pub use protocol::limits::{MAX_REPLY, MAX_VALUE};
@@ -46,13 +47,13 @@ pub use state_machine::{
 
 /// The numbered databases.
 pub mod databases {
-    pub use crate::commands::databases::{KEYSPACE, number};
+    pub use crate::commands::databases::{KEYSPACE_QUERY, parse_database_number};
 }
 
 /// The rows of the commands, for the server and the tests.
 pub mod rows {
-    pub use crate::commands::row::{Invalid, Row};
-    pub use crate::commands::scripts::host::EMULATED;
+    pub use crate::commands::row::{ResolveError, Row};
+    pub use crate::commands::scripts::host::EMULATED_COMMANDS;
     pub use crate::commands::table::{all, find, resolve, runnable};
-    pub use crate::protocol::key_uses::{KeyUses, NO_KEY, NO_KEYS, READS, Use, WATCHED, keys};
+    pub use crate::protocol::key_uses::{KeyFlags, KeyUses, NO_KEY, NO_KEYS, READS, WATCHED, keys};
 }

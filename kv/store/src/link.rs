@@ -1,11 +1,12 @@
-//! The link: the state of a store that takes its data from another server, or hands them over to
-//! one. It is replicated state, from level 10 on. Also the form in which commands are fed to it.
+//! The migration link: the state of a store that imports its data from another server, or hands
+//! them over to one. It is replicated state, from level 10 on. This module also defines the *items*
+//! in which a *feeder* sends the source's commands to the store.
 
 use std::fmt;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::capacity::{number, word};
+use crate::capacity::{encode_decimal, parse_decimal};
 pub use crate::memory::expiring_fields::LATEST as LATEST_FIELD_DEADLINE;
 use crate::protocol::arguments::{self, Arguments, number_size, put_number};
 use crate::protocol::categories::{Categories, READ, WRITE};
@@ -15,16 +16,16 @@ use crate::protocol::limits::MAX_VALUE;
 /// Marks the chunk of a snapshot with the link.
 pub(crate) const MARK: &[u8] = b"link";
 
-/// Bytes by which a fed command may be longer than a string.
-pub(crate) const BESIDES_VALUE: usize = 1 << 20;
+/// Bytes by which a command from the source may exceed the maximum string size.
+pub(crate) const COMMAND_OVERHEAD: usize = 1 << 20;
 
-/// Maximum size of a fed command, in bytes.
-pub const MAX_COMMAND: usize = MAX_VALUE + BESIDES_VALUE;
+/// Maximum size of a command from the source, in bytes.
+pub const MAX_COMMAND: usize = MAX_VALUE + COMMAND_OVERHEAD;
 
-/// The error for an order or an item that is meant for another state of the link.
-pub const MOVED_ON: &str = "ERR the link has another run, serial or phase; not applied";
+/// The error for a link command or an item that expects a different state of the link.
+pub const STALE_LINK_ERROR: &str = "ERR the link has another run, serial or phase; not applied";
 
-/// How the error for a claim begins, after `ERR`, while another `raft switch` has one.
+/// The start of the error, after `ERR`, for a claim on a link that another `raft switch` holds.
 pub const CLAIMED: &str = "another raft switch is under way";
 
 const READ_ONLY: &str = "READONLY You can't write against a read only replica. This cluster's data \
@@ -35,18 +36,18 @@ const LOADING: &str =
 /// What a link is doing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Phase {
-    /// There never was one.
+    /// No link has ever been opened.
     #[default]
     None,
-    /// It is over.
+    /// The link has ended.
     Ended,
-    /// More items must come before the data are those of any moment of the source.
+    /// The initial copy is incomplete, so the data do not match any state of the source yet.
     Loading,
-    /// The data are those of the source at the position.
+    /// The data match the source at the link's position.
     Following,
-    /// A fed command has failed, so no further item is taken.
+    /// A command from the source has failed, so no further item is accepted.
     Broken,
-    /// The data stand still, so that another server can take over.
+    /// Writes are refused, so that another server can take over.
     Fenced,
 }
 
@@ -61,7 +62,8 @@ impl Phase {
         ("fenced", Phase::Fenced),
     ];
 
-    /// Returns whether clients cannot write, and no key is removed for its age or for memory.
+    /// Returns whether the link is active. While it is, clients cannot write, and keys are neither
+    /// expired nor evicted.
     #[inline]
     pub fn is_open(self) -> bool {
         !matches!(self, Phase::None | Phase::Ended)
@@ -72,7 +74,7 @@ impl Phase {
         self.is_fed() || self == Phase::Broken
     }
 
-    /// Returns whether items are taken.
+    /// Returns whether the link accepts items.
     pub fn is_fed(self) -> bool {
         matches!(self, Phase::Loading | Phase::Following)
     }
@@ -84,31 +86,32 @@ impl fmt::Display for Phase {
     }
 }
 
-/// Where a link stands. Its texts have no control characters.
+/// The status of a link. Its strings contain no control characters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Status {
-    /// What it is doing.
+    /// The current phase.
     pub phase: Phase,
-    /// Where the data come from, for people.
+    /// A human-readable description of the source.
     pub source: String,
     /// Rises whenever a feeder takes over, or a full copy begins.
     pub run: u64,
-    /// Stands for all items since the last full copy began: see [`Item::next_serial`].
+    /// A hash of all items since the last full copy began. See [`Item::next_serial`].
     pub serial: u64,
-    /// What the last item has said of the source.
+    /// The source's replication position, as given by the last item.
     pub position: String,
     /// Why the link is broken.
     pub reason: String,
-    /// Whether the data are half loaded.
+    /// Whether the data are only partly loaded.
     pub is_partial: bool,
 }
 
 impl Status {
-    /// The names of its `words`.
+    /// The names of the fields, in the order in which they are encoded.
     pub const FIELDS: [&str; 7] =
         ["phase", "source", "run", "serial", "position", "reason", "partial"];
 
-    /// Returns the second word of the position, where a follower has its master's offset.
+    /// Returns the second word of the position. When following a Redis, that is the master's
+    /// replication offset.
     pub fn offset(&self) -> Option<u64> {
         self.position.split(' ').nth(1)?.parse().ok()
     }
@@ -117,11 +120,11 @@ impl Status {
         [
             self.phase.to_string().into(),
             self.source.clone().into(),
-            word(self.run),
-            word(self.serial),
+            encode_decimal(self.run),
+            encode_decimal(self.serial),
             self.position.clone().into(),
             self.reason.clone().into(),
-            word(self.is_partial.into()),
+            encode_decimal(self.is_partial.into()),
         ]
     }
 
@@ -131,21 +134,21 @@ impl Status {
         let (_, phase) = Phase::NAMES.into_iter().find(|(known, _)| known.as_bytes() == name)?;
         Some(Status {
             phase,
-            source: line(words.next()?)?,
-            run: number(words.next()?)?,
-            serial: number(words.next()?)?,
-            position: line(words.next()?)?,
-            reason: line(words.next()?)?,
-            is_partial: number(words.next()?)? > 0,
+            source: printable_text(words.next()?)?,
+            run: parse_decimal(words.next()?)?,
+            serial: parse_decimal(words.next()?)?,
+            position: printable_text(words.next()?)?,
+            reason: printable_text(words.next()?)?,
+            is_partial: parse_decimal(words.next()?)? > 0,
         })
     }
 
     /// Refuses a client's command of these categories, while the link is open.
     #[cold]
     pub(crate) fn admit(&self, categories: Categories) -> Result {
-        if categories.meets(WRITE) {
+        if categories.intersects(WRITE) {
             Err(READ_ONLY.into())
-        } else if self.is_partial && categories.meets(READ) {
+        } else if self.is_partial && categories.intersects(READ) {
             Err(LOADING.into())
         } else {
             Ok(())
@@ -153,8 +156,9 @@ impl Status {
     }
 }
 
-/// Returns a text that logs and `INFO` can show as it is.
-pub(crate) fn line(bytes: &[u8]) -> Option<String> {
+/// Returns the bytes as a string if they are safe to show in logs and `INFO`: at most 1024 bytes of
+/// UTF-8 without control characters.
+pub(crate) fn printable_text(bytes: &[u8]) -> Option<String> {
     let text = str::from_utf8(bytes).ok().filter(|text| text.len() <= 1024)?;
     (!text.contains(char::is_control)).then(|| text.to_owned())
 }
@@ -163,8 +167,8 @@ pub(crate) fn line(bytes: &[u8]) -> Option<String> {
 #[derive(Debug, Default)]
 pub(crate) struct Link {
     pub status: Status,
-    /// The beginning of the command in which the last item has ended.
-    pub begun: Vec<u8>,
+    /// The start of a command that the last item has left incomplete.
+    pub partial_command: Vec<u8>,
     /// When the last copy or item came, in milliseconds since the UNIX epoch; from level 11 on.
     pub fed_at: Option<u64>,
     /// The latest claim of a `raft switch`, even if it has expired; from level 14 on.
@@ -174,7 +178,7 @@ pub(crate) struct Link {
 /// The right of one `raft switch` to fence either side, and to end the link.
 #[derive(Debug)]
 pub(crate) struct SwitchClaim {
-    /// What the switch calls itself.
+    /// The token that identifies the `raft switch` process.
     pub token: String,
     /// When another switch may claim the link, in milliseconds of log time.
     pub until: u64,
@@ -186,9 +190,9 @@ impl Link {
         self.status.phase.is_open()
     }
 
-    /// The words of the status, and then the time of the last feeding, if that is known.
+    /// Encodes the status, followed by the time of the last copy or item if that is known.
     pub fn words(&self) -> Vec<Vec<u8>> {
-        self.status.words().into_iter().chain(self.fed_at.map(word)).collect()
+        self.status.words().into_iter().chain(self.fed_at.map(encode_decimal)).collect()
     }
 
     /// The chunk of a snapshot; none if there never was a link or a claim.
@@ -197,50 +201,58 @@ impl Link {
             let mut words = self.words();
             if let Some(SwitchClaim { token, until }) = &self.claim {
                 words.resize(Status::FIELDS.len() + 1, Vec::new()); // the place of `fed_at`
-                words.extend([token.clone().into(), word(*until)]);
+                words.extend([token.clone().into(), encode_decimal(*until)]);
             }
             let words = words.iter().map(Vec::as_slice);
-            arguments::encode(Vec::from_iter([MARK, &self.begun].into_iter().chain(words)))
+            arguments::encode(Vec::from_iter(
+                [MARK, &self.partial_command].into_iter().chain(words),
+            ))
         })
     }
 
-    /// Decodes what follows the mark; `None` if it is invalid.
+    /// Decodes the words after [`MARK`]. Returns `None` if they are invalid.
     pub fn read(mut parts: Arguments) -> Option<Link> {
         let (begun, status) = (parts.next()?.to_vec(), Status::take(&mut parts)?);
-        let fed_at = parts.next().and_then(number);
+        let fed_at = parts.next().and_then(parse_decimal);
         let claim = match parts.next() {
-            Some(token) => Some(SwitchClaim { token: line(token)?, until: number(parts.next()?)? }),
+            Some(token) => Some(SwitchClaim {
+                token: printable_text(token)?,
+                until: parse_decimal(parts.next()?)?,
+            }),
             None => None,
         };
-        Some(Link { status, begun, fed_at, claim })
+        Some(Link { status, partial_command: begun, fed_at, claim })
     }
 }
 
-/// What `RAFT.LINK FEED` brings.
+/// A batch of the source's commands, as sent by `RAFT.LINK FEED`.
 #[derive(Clone, Copy, Debug)]
 pub struct Item<'a> {
     /// The serial that the link must have.
     pub serial: u64,
     /// The link's position afterwards.
     pub position: &'a str,
-    /// Whether the data are whole afterwards. If not, the item may end within a command.
-    pub is_whole: bool,
+    /// Whether the data are complete after this item. If not, the item may end in the middle of a
+    /// command.
+    pub completes_copy: bool,
     /// The next bytes of what [`put_command`] has written.
     pub commands: &'a [u8],
 }
 
 impl Item<'_> {
-    /// Returns the link's serial after this item. With a mere count, an item could be taken behind
-    /// one of another feeder, or of an earlier try, that was cut elsewhere.
+    /// Returns the link's serial after this item. It is a hash rather than a counter, so that an
+    /// item cannot follow one from another feeder or an earlier attempt that split the commands
+    /// differently.
     pub fn next_serial(&self) -> u64 {
-        let parts = [self.position.as_bytes(), &[self.is_whole.into()], self.commands];
+        let parts = [self.position.as_bytes(), &[self.completes_copy.into()], self.commands];
         parts.iter().fold(self.serial, |serial, part| xxh3_64_with_seed(part, serial))
     }
 
-    /// Returns the request for a run.
+    /// Returns the `RAFT.LINK FEED` request for this item in the given run.
     pub fn request(&self, run: u64) -> [Vec<u8>; 7] {
-        let kind = if self.is_whole { "WHOLE" } else { "PART" };
-        let (run, serial, position) = (word(run), word(self.serial), self.position.into());
+        let kind = if self.completes_copy { "WHOLE" } else { "PART" };
+        let (run, serial, position) =
+            (encode_decimal(run), encode_decimal(self.serial), self.position.into());
         [
             "RAFT.LINK".into(),
             "FEED".into(),
@@ -253,7 +265,8 @@ impl Item<'_> {
     }
 }
 
-/// Appends a command for items: its size, its database, and its words as in the log.
+/// Appends a command in the format of items: its size, its database, and its words encoded as in
+/// the log.
 pub fn put_command<W: AsRef<[u8]>>(commands: &mut Vec<u8>, database: u8, words: &[W]) {
     let words = words.iter().map(AsRef::as_ref);
     let size: usize = words.clone().map(|word| number_size(word.len()) + word.len()).sum();

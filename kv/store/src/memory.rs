@@ -1,5 +1,5 @@
-//! The structures that hold data. Each can be copied for a snapshot while it changes, or is made
-//! anew from the others.
+//! The in-memory data structures. Each one can either be copied for a snapshot while it changes, or
+//! is rebuilt from the others.
 
 pub mod collection;
 pub mod deadline;

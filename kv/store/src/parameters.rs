@@ -1,11 +1,11 @@
-//! The parameters that `CONFIG SET` has set for the servers of all nodes, from level 14 on. The store
-//! only replicates them as text. None may have an effect on what a log entry does.
+//! The parameters that `CONFIG SET` has set for the servers of all nodes, from level 14 on. The
+//! store only replicates them as text. None may have an effect on what a log entry does.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use messages::NodeId;
 
-use crate::capacity::{MAX_HOSTS, node, number, word};
+use crate::capacity::{MAX_HOSTS, encode_decimal, parse_decimal, parse_node_id};
 use crate::protocol::arguments::{self, Arguments};
 
 /// Marks the chunk of a snapshot with the [`Parameters`].
@@ -48,9 +48,10 @@ impl Parameters {
         }
     }
 
-    /// Records a member's configuration, and forgets that of former members. An edited value
-    /// replaces the cluster's, so a mere restart undoes no `CONFIG SET`. The configuration of a new
-    /// member, or of a host that replaces one, is no edit.
+    /// Records a member's configuration, and forgets those of former members. Only a value that
+    /// differs from the member's last report replaces the cluster's value, so a mere restart does
+    /// not undo `CONFIG SET`. The first report of a new member, or of a replacement host, changes
+    /// no value.
     pub(crate) fn report(
         &mut self,
         node: NodeId,
@@ -73,32 +74,38 @@ impl Parameters {
         }
     }
 
-    /// Returns the chunk of a snapshot, unless all is as in a new store.
+    /// Returns the snapshot chunk, or `None` if the state equals that of a new store.
     pub(crate) fn chunk(&self) -> Option<Vec<u8>> {
         (*self != Parameters::default()).then(|| self.encode())
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut words = vec![MARK.to_vec(), word(self.version), word(self.values.len() as u64)];
+        let mut words = vec![
+            MARK.to_vec(),
+            encode_decimal(self.version),
+            encode_decimal(self.values.len() as u64),
+        ];
         for (name, Value { text, version }) in &self.values {
-            words.extend([name.clone().into(), text.clone().into(), word(*version)]);
+            words.extend([name.clone().into(), text.clone().into(), encode_decimal(*version)]);
         }
         for (node, values) in &self.configured {
-            words.extend([word(node.0), encode_values(values)]);
+            words.extend([encode_decimal(node.0), encode_values(values)]);
         }
         arguments::encode(words.iter().map(Vec::as_slice))
     }
 
-    /// Decodes what follows the mark. Returns `None` if it is invalid.
+    /// Decodes the words after [`MARK`]. Returns `None` if they are invalid.
     pub(crate) fn take(words: &mut Arguments) -> Option<Parameters> {
-        let mut all = Parameters { version: number(words.next()?)?, ..Parameters::default() };
-        for _ in 0..number(words.next()?)? {
+        let mut all =
+            Parameters { version: parse_decimal(words.next()?)?, ..Parameters::default() };
+        for _ in 0..parse_decimal(words.next()?)? {
             let name = text(words.next()?)?;
-            let value = Value { text: text(words.next()?)?, version: number(words.next()?)? };
+            let value =
+                Value { text: text(words.next()?)?, version: parse_decimal(words.next()?)? };
             all.values.insert(name, value);
         }
         while let Some(id) = words.next() {
-            all.configured.insert(node(id)?, decode_values(words.next()?)?);
+            all.configured.insert(parse_node_id(id)?, decode_values(words.next()?)?);
         }
         Some(all)
     }
@@ -119,7 +126,7 @@ pub(crate) fn encode_values(values: &Values) -> Vec<u8> {
 }
 
 pub(crate) fn decode_values(bytes: &[u8]) -> Option<Values> {
-    let words = Arguments::decode(bytes)?.behind_name(MARK);
+    let words = Arguments::decode(bytes)?.strip_name(MARK);
     let (mut words, mut values) =
         (words.filter(|it| it.len() <= 2 * MAX_PARAMETERS)?, Values::new());
     while let Some(name) = words.next() {

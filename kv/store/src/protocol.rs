@@ -1,4 +1,4 @@
-//! Requests, replies and errors as bytes. Must never know of a store.
+//! The encoding of requests, replies and errors. This layer must not depend on the store.
 
 pub mod arguments;
 pub mod categories;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use messages::LogTime;
 
 use crate::memory::hasher::{fold, hash_key};
-use crate::memory::sorted_map::{numbers, of_numbers};
+use crate::memory::sorted_map::{decode_numbers, encode_numbers};
 use crate::protocol::arguments;
 
 /// Marks a chunk of a snapshot: the id, size and deadline of a request, and its next part.
@@ -18,7 +18,7 @@ pub const IDLE_SECONDS: u64 = 30;
 
 /// The incomplete requests, by id.
 #[derive(Clone, Debug, Default)]
-pub struct Staged(BTreeMap<u64, Request>);
+pub struct StagedRequests(BTreeMap<u64, Request>);
 
 #[derive(Clone, Debug, Default)]
 struct Request {
@@ -39,17 +39,17 @@ impl Request {
     }
 
     fn head(&self, id: u64) -> Vec<u8> {
-        of_numbers(&[id, self.size, self.deadline.0])
+        encode_numbers(&[id, self.size, self.deadline.0])
     }
 }
 
-impl Staged {
+impl StagedRequests {
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Returns the size that all requests will have.
+    /// Returns the total size of all staged requests once they are complete.
     pub fn reserved(&self) -> u64 {
         self.0.values().map(|request| request.size).sum()
     }
@@ -103,7 +103,7 @@ impl Staged {
 
     /// Restores what follows the mark; `None` if it is invalid.
     pub fn read(&mut self, head: &[u8], part: &[u8]) -> Option<()> {
-        let [id, size, deadline] = numbers(head);
+        let [id, size, deadline] = decode_numbers(head);
         let new = Request { size, deadline: LogTime(deadline), ..Request::default() };
         self.0.entry(id).or_insert(new).push(part)
     }

@@ -27,11 +27,11 @@ use crate::commands::link::replicated_commands;
 use crate::commands::{databases, table};
 use crate::events::script_flushes::ScriptFlush;
 use crate::keyspace::pair::Pair;
-use crate::keyspace::state::Draws;
-use crate::keyspace::store::{EXPIRED_AN_ENTRY, Store};
+use crate::keyspace::state::RandomCounters;
+use crate::keyspace::store::{MAX_EXPIRED_PER_ENTRY, Store};
 use crate::keyspace::view::View;
 use crate::memory::expiring_fields::ExpiringHash;
-use crate::memory::sorted_map::numbers;
+use crate::memory::sorted_map::decode_numbers;
 use crate::protocol::arguments::Arguments;
 use crate::protocol::deferral::Deferral;
 use crate::protocol::error::Error;
@@ -55,11 +55,11 @@ impl StateMachine for Store {
         if let Some(within) = event_commands::begin_trace(self, scope, &request) {
             return self.apply_traced(at, within, reply);
         }
-        self.request.draws = Draws::default();
+        self.request.random_counters = RandomCounters::default();
         owner::put(scope, &self.state.users, reply);
-        self.begin_notes(self.state.revision);
-        let request = self.unsigned(request);
-        self.metered(command.len(), reply, |store, reply| match Transaction::of(&request) {
+        self.begin_notifications(self.state.revision);
+        let request = self.unwrap_signed(request);
+        self.run_metered(command.len(), reply, |store, reply| match Transaction::of(&request) {
             Some(transaction) => {
                 store.request.allowance.is_in_transaction = true;
                 let begun = store.stopwatch().restart();
@@ -70,9 +70,9 @@ impl StateMachine for Store {
             None => store.execute(request, reply),
         });
         if self.request.flushed != 0 {
-            self.note_flushes(at, command);
+            self.record_script_flushes(at, command);
         }
-        self.end_notes();
+        self.end_notifications();
         self.end_effects();
         self.request.scope = Scope::default();
         self.serve_readers(|query, reply| self.view().answer(query, true, reply));
@@ -81,17 +81,18 @@ impl StateMachine for Store {
     fn on_recovered(&self, command: &[u8]) {
         let Some((scope, request)) = mirror::scoped(command) else { return };
         match Transaction::of(&request) {
-            Some(all) => {
-                all.commands().filter_map(mirror::scoped).for_each(|one| self.presume(one))
-            }
-            None => self.presume((scope, request)),
+            Some(all) => all
+                .commands()
+                .filter_map(mirror::scoped)
+                .for_each(|one| self.presume_user_change(one)),
+            None => self.presume_user_change((scope, request)),
         }
     }
 
     fn raise_level(&mut self, level: Level) {
         self.set_level(level);
         if level >= Level::NINTH {
-            self.state.now.ahead.get_or_insert(0);
+            self.state.now.wall_offset.get_or_insert(0);
         }
     }
 
@@ -104,25 +105,29 @@ impl StateMachine for Store {
     }
 
     fn query(&self, query: &[u8], reply: &mut Vec<u8>) {
-        self.view().ask(query, reply);
+        self.view().answer_metered(query, reply);
     }
 
     fn query_at(&self, query: &[u8], now: LogTime, reply: &mut Vec<u8>) {
-        View { now: self.state.now.at(now), ..self.view() }.ask(query, reply);
+        View { now: self.state.now.at(now), ..self.view() }.answer_metered(query, reply);
     }
 
     fn advance(&mut self, at: Applied) {
         self.begin_entry(at);
         self.agree_on_hasher(at);
         self.state.staged.expire(at.time);
-        self.begin_notes(at.revision());
-        self.note_used();
-        self.remove_due(if self.is_metered() { 8 * EXPIRED_AN_ENTRY } else { EXPIRED_AN_ENTRY });
-        self.remove_expired_fields(8 * EXPIRED_AN_ENTRY);
-        self.evict_some();
-        self.note_debt();
-        self.end_notes();
-        self.follow_wall();
+        self.begin_notifications(at.revision());
+        self.record_memory_baseline();
+        self.remove_expired_keys(if self.is_metered() {
+            8 * MAX_EXPIRED_PER_ENTRY
+        } else {
+            MAX_EXPIRED_PER_ENTRY
+        });
+        self.remove_expired_fields(8 * MAX_EXPIRED_PER_ENTRY);
+        self.evict_batch();
+        self.update_eviction_debt();
+        self.end_notifications();
+        self.sync_wall_clock();
         self.end_effects();
         self.stopwatch().restart();
     }
@@ -132,8 +137,8 @@ impl StateMachine for Store {
     }
 
     fn on_wall_time(&mut self, at: Applied, wall: u64) {
-        self.state.logged_ahead = at.time.to_wall(wall);
-        self.follow_wall();
+        self.state.logged_wall_offset = at.time.to_wall(wall);
+        self.sync_wall_clock();
         self.end_effects();
     }
 
@@ -144,21 +149,22 @@ impl StateMachine for Store {
     }
 
     fn is_due(&self, query: &[u8], now: LogTime) -> bool {
-        let due = self.next_expiry().is_some_and(|due| due <= now) && !mirror::is_question(query);
+        let due =
+            self.next_expiry().is_some_and(|due| due <= now) && !mirror::is_users_query(query);
         let now = self.state.now.at(now);
         due && table::keys_of(query).is_none_or(|mut keys| {
-            let scope = Scope::take(&mut Arguments::again(query)).unwrap_or_default();
+            let scope = Scope::take(&mut Arguments::decode_unchecked(query)).unwrap_or_default();
             let view = View { scope, ..self.view() };
             let loses_fields =
                 |it: &ExpiringHash| it.count_expired(now) > it.count_expired(view.now);
             let changes =
-                |it: &Pair| it.is_due(now) || it.expiring_hash().is_some_and(loses_fields);
+                |it: &Pair| it.is_expired(now) || it.expiring_hash().is_some_and(loses_fields);
             keys.any(|key| view.pair(key).is_some_and(changes))
         })
     }
 
     fn fresh(&self) -> Store {
-        self.successor()
+        self.empty_replacement()
     }
 
     fn snapshot(&mut self) -> Box<dyn Chunks> {
@@ -170,7 +176,7 @@ impl StateMachine for Store {
     }
 
     fn on_installed(&self) {
-        self.announce_gap();
+        self.announce_if_replaced();
     }
 
     /// Visits every pair.
@@ -187,7 +193,7 @@ impl StateMachine for Store {
     }
 
     fn act_locally(&mut self, request: &[u8]) {
-        let mut request = Arguments::again(request);
+        let mut request = Arguments::decode_unchecked(request);
         Scope::take(&mut request);
         export::apply(self, &request);
     }
@@ -202,26 +208,27 @@ impl Store {
     fn apply_traced(&mut self, at: Applied, command: &[u8], reply: &mut Vec<u8>) {
         let begin = reply.len();
         self.apply(at, command, reply);
-        self.request.of_entry.end_request(self.request.tracer.end(reply, begin));
+        self.request.entry_meter.end_request(self.request.tracer.end(reply, begin));
     }
 
     #[cold]
-    fn note_flushes(&mut self, at: Applied, command: &[u8]) {
+    fn record_script_flushes(&mut self, at: Applied, command: &[u8]) {
         let (flushed, id) = (std::mem::take(&mut self.request.flushed), self.request.scope.user);
         if command_kinds::has_script(command) {
             let user = self.state.users.get(id).filter(|_| id != UserId::OPERATOR);
             let databases = (0..DATABASES).filter(|number| flushed >> number & 1 == 1).collect();
             let user = user.map(|user| user.name.clone());
-            self.note_script_flush(ScriptFlush { index: at.index, user, databases });
+            self.record_script_flush(ScriptFlush { index: at.index, user, databases });
         }
     }
 
-    /// Returns the request within a [signed](event_commands::signed) one, and adopts its author and scope.
+    /// Unwraps a [signed](event_commands::signed) request, and adopts its author and scope. Any
+    /// other request is returned unchanged.
     #[inline]
-    fn unsigned<'a>(&mut self, request: Arguments<'a>) -> Arguments<'a> {
+    fn unwrap_signed<'a>(&mut self, request: Arguments<'a>) -> Arguments<'a> {
         if self.request.scope.level >= Level::TENTH
-            && let Some(mut signed) = request.behind_name(event_commands::SIGNED)
-            && let [author] = numbers(signed.shift())
+            && let Some(mut signed) = request.strip_name(event_commands::SIGNED)
+            && let [author] = decode_numbers(signed.shift())
             && let Some((scope, within)) = self.decode(signed.shift(), &mut Vec::new())
         {
             self.request.scope = scope;
@@ -231,16 +238,16 @@ impl Store {
         request
     }
 
-    /// Executes a request of another server as a link would, though it opens none. The store must
-    /// be at level 10.
+    /// Executes a request from another server as a migration link would, without opening a link.
+    /// The store must be at level 10.
     ///
     /// # Errors
-    /// If the request fails; the text names its command and its key.
+    /// If the request fails. The message names its command and its key.
     pub fn replay(&mut self, at: Applied, database: u8, request: Arguments) -> Result<(), String> {
         (self.state.now.time, self.state.revision, self.request.is_applying) =
             (at.time, at.revision(), true);
         let ran = replicated_commands::Runner::new(self, table::find).run(self, database, request);
-        self.request.of_entry.end_request(0);
+        self.request.entry_meter.end_request(0);
         self.request.is_applying = false;
         ran.map_err(|error| String::from_utf8_lossy(error.text()).into_owned())
     }
@@ -249,14 +256,15 @@ impl Store {
         if self.state.link.is_open() {
             return None;
         }
-        let firsts = [self.first_deadline(), self.first_among(|it| &it.field_deadlines)];
-        firsts.into_iter().flatten().map(|(deadline, ..)| deadline.over_at(self.state.now)).min()
+        let firsts = [self.first_deadline(), self.first_deadline_among(|it| &it.field_deadlines)];
+        firsts.into_iter().flatten().map(|(deadline, ..)| deadline.expires_at(self.state.now)).min()
     }
 
-    /// Runs a request of `size` bytes within the entry's limits, and then makes up for what it has
-    /// added: by removing more expired keys and fields than it gave deadlines, and by evicting.
+    /// Runs a request of `size` bytes within the entry's limits, and then compensates for what it
+    /// added: it removes up to twice as many expired keys and fields as the request set deadlines,
+    /// and evicts keys.
     #[inline]
-    fn metered(
+    fn run_metered(
         &mut self,
         size: usize,
         reply: &mut Vec<u8>,
@@ -267,23 +275,23 @@ impl Store {
         }
         let begin = reply.len();
         (self.request.is_applying, self.request.deadlines_set) = (true, 0);
-        self.request.of_entry.hold(size);
-        self.note_used();
+        self.request.entry_meter.hold(size);
+        self.record_memory_baseline();
         match self.view().check_batch() {
             Ok(()) => run(self, reply),
             Err(refusal) => self.defer_to_next_batch(&refusal, reply),
         }
-        if self.request.of_entry.refusal().is_some_and(|it| it.is_eviction_behind()) {
+        if self.request.entry_meter.refusal().is_some_and(|it| it.is_eviction_behind()) {
             self.request.awaits_eviction = true;
             // A request that meets a limit is rolled back, and its whole reply is that error.
             Deferral::EvictionBehind.mark(self.state.level, reply);
         }
         self.set_author(None);
-        self.remove_due(2 * self.request.deadlines_set);
+        self.remove_expired_keys(2 * self.request.deadlines_set);
         self.remove_expired_fields(2 * self.request.deadlines_set);
-        self.evict_added();
-        self.review_reads();
-        self.request.of_entry.end_request(reply.len() - begin);
+        self.evict_after_request();
+        self.update_read_tracking();
+        self.request.entry_meter.end_request(reply.len() - begin);
         self.request.is_applying = false;
     }
 
@@ -293,9 +301,10 @@ impl Store {
         Deferral::BatchSpent.mark(self.state.level, reply);
     }
 
-    /// Shows this node's server the users as they will be if a command of the log is applied.
-    fn presume(&self, (scope, request): (Scope, Arguments)) {
-        if request.behind_name(b"acl").or(request.behind_name(password_reports::NAME)).is_some() {
+    /// Shows this node's server the users as they will be if this unapplied command of the log is
+    /// committed.
+    fn presume_user_change(&self, (scope, request): (Scope, Arguments)) {
+        if request.strip_name(b"acl").or(request.strip_name(password_reports::NAME)).is_some() {
             self.presume_users(|users| {
                 let mut trial = Store::new();
                 (trial.state.users, trial.state.level, trial.request.scope) =
@@ -308,9 +317,10 @@ impl Store {
 }
 
 impl View<'_> {
-    /// Answers a query within the limits of its batch, which begins with an empty buffer or an entry.
+    /// Answers a query within the limits of its batch. A new batch begins with an empty reply
+    /// buffer or after a log entry.
     #[inline]
-    fn ask(self, query: &[u8], reply: &mut Vec<u8>) {
+    fn answer_metered(self, query: &[u8], reply: &mut Vec<u8>) {
         let (begin, meter) = (reply.len(), self.store.meter());
         if begin == 0 {
             meter.begin_batch();
@@ -332,21 +342,21 @@ impl View<'_> {
             let begun = self.store.stopwatch().restart();
             transaction.query(view, reply);
             self.store.stopwatch().after_transaction(begun, self.store.meter().steps());
-        } else if let Some(keys) = request.behind_name(transactions::WATCH) {
+        } else if let Some(keys) = request.strip_name(transactions::WATCH) {
             transactions::put_versions(view, keys, reply);
         } else if let Some(version) = mirror::known_version(&request) {
             mirror::answer(&self.store.state.users, version, reply);
-        } else if let Some(lines) = request.behind_name(blocking_queries::LOOK) {
-            blocking_queries::look(self, lines, reply);
-        } else if let Some(mut inner) = request.behind_name(memory_commands::UNTOUCHING)
+        } else if let Some(lines) = request.strip_name(blocking_queries::PROBE) {
+            blocking_queries::answer_probe(self, lines, reply);
+        } else if let Some(mut inner) = request.strip_name(memory_commands::UNTRACKED_QUERY)
             && !is_nested
         {
-            self.store.untouching(|| self.answer(inner.shift(), true, reply));
+            self.store.without_read_tracking(|| self.answer(inner.shift(), true, reply));
         } else if let Some(within) = event_commands::begin_trace(self.store, scope, &request) {
             let begin = reply.len();
             self.answer(within, true, reply);
             self.store.meter().end_request(self.store.request.tracer.end(reply, begin));
-        } else if query == databases::KEYSPACE {
+        } else if query == databases::KEYSPACE_QUERY {
             databases::put_keyspace(self.store, reply);
         } else if query == memory_commands::GAUGE {
             memory_commands::put_gauge(self.store, reply);

@@ -1,5 +1,5 @@
-//! What a key can hold. A new type is a file with the two traits of [`traits`], and a line in
-//! [`value`].
+//! The types of values. To add one, implement both traits of [`traits`] in a new file, and list it
+//! in [`value`].
 
 pub mod collection;
 pub mod decoder;

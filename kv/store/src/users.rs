@@ -17,7 +17,7 @@ pub(crate) mod registry;
 pub mod rule;
 pub mod user;
 
-pub use checks::{Claim, Refusal};
+pub use checks::{AccessRequest, Refusal};
 pub use permissions::Permissions;
 pub use registry::{DEFAULT_NAME, Users};
 

@@ -78,7 +78,7 @@ fn operands() -> Words {
 
 fn forms() -> BTreeSet<Words> {
     // The first draw chooses the example.
-    let examples = rows::runnable().filter(|row| !row.is_of_link()).flat_map(|row| {
+    let examples = rows::runnable().filter(|row| !row.is_link_command()).flat_map(|row| {
         (0..4).map(|example| {
             let mut draws = [example].into_iter().chain(0..);
             row.example(&mut |bound| draws.next().unwrap_or(0) % bound)
@@ -107,7 +107,9 @@ fn variants(form: &Words, operands: &Words) -> Vec<Words> {
         all.push(form.iter().chain(last).cloned().collect());
     }
     // The others do not run, and the size of a request bounds the time for refusing them.
-    all.retain(|words| rows::resolve(Arguments::again(&encode(words)), Level::NEWEST).is_ok());
+    all.retain(|words| {
+        rows::resolve(Arguments::decode_unchecked(&encode(words)), Level::NEWEST).is_ok()
+    });
     all
 }
 

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use messages::Level;
-use scripting::{Budget, CommandBuffer, Ended, Engine, Exhausted, Program, Run, ScriptHost, sha};
+use scripting::{
+    AbortReason, Budget, CommandBuffer, Engine, Exhausted, Program, Run, ScriptHost, sha,
+};
 
 use crate::{Cost, cpu_time};
 
@@ -27,7 +29,7 @@ impl ScriptHost for Starter {
     ) -> Result<(), Exhausted> {
         reply.extend(b":1\r\n");
         self.started = Some(cpu_time());
-        budget.spend((budget.left() - self.steps) as usize)
+        budget.spend((budget.steps_left() - self.steps) as usize)
     }
 
     fn permits(&self, _: &CommandBuffer) -> Option<bool> {
@@ -37,19 +39,20 @@ impl ScriptHost for Starter {
 
 fn run(level: Level, source: &str, steps: u32) -> Cost {
     let rules = match level {
-        Level::ELEVENTH => Budget::with_shortcuts,
-        Level::TWELFTH | Level::THIRTEENTH => Budget::strict,
-        _ => Budget::with_shortest_doubles,
+        Level::ELEVENTH => Budget::for_level_11,
+        Level::TWELFTH | Level::THIRTEENTH => Budget::for_level_12,
+        _ => Budget::for_level_14,
     };
     let (budget, mut starter) = (rules(u32::MAX, MEMORY), Starter { steps, started: None });
     let program = Program { sha: sha(source.as_bytes()), source: &source.as_bytes().into() };
     let run = Run { program, function: None, keys: &[], arguments: &[], seed: 1 };
     let mut reply = Vec::new();
     let ended = Engine::default().run(run, &mut starter, &budget, &mut reply);
-    let started = starter.started.filter(|_| matches!(ended, Err(Ended::Steps | Ended::Memory)));
+    let started =
+        starter.started.filter(|_| matches!(ended, Err(AbortReason::Steps | AbortReason::Memory)));
     let started = started
         .unwrap_or_else(|| panic!("{source}: {ended:?}, {:.200}", String::from_utf8_lossy(&reply)));
-    Cost { time: cpu_time() - started, steps: (steps - budget.left()) as usize }
+    Cost { time: cpu_time() - started, steps: (steps - budget.steps_left()) as usize }
 }
 
 fn measure(level: Level, setup: &str, body: &str, steps: u32) -> Cost {

@@ -93,7 +93,7 @@ fn file(bytes: &[u8], drops: &AllowedDrops) -> Marks {
     file.write_all(bytes).expect("room");
     let Ok(files) = Files::open(file.path()) else { return Marks::new() };
     let (requests, told) = gathered(|put| files.requests(drops, put));
-    let has = |name: &str| requests.iter().any(|(_, it)| Arguments::are_named(it, name.as_bytes()));
+    let has = |name: &str| requests.iter().any(|(_, it)| Arguments::has_name(it, name.as_bytes()));
     // Requests cannot make every group that a file can state, and scripts and commands may not end.
     let is_plain = whole.1 == 0 && !["XGROUP", "FUNCTION", "SCRIPT"].into_iter().any(has);
     if told.starts_with("whole") && is_plain {
@@ -120,7 +120,7 @@ fn new_store(level: Level) -> Store {
 fn replayed(requests: &Requests) -> Store {
     let mut store = new_store(Level::TENTH);
     for (database, request) in requests {
-        store.replay(AT, *database, Arguments::again(request)).expect("a valid request");
+        store.replay(AT, *database, Arguments::decode_unchecked(request)).expect("a valid request");
     }
     store
 }

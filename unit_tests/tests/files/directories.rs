@@ -133,7 +133,7 @@ fn users(text: &str, dropped: &str) -> Result<Vec<String>, String> {
     ]);
     let files = Files::open(&directory.path().join("dir")).unwrap();
     let users = files.users(None, &drops(dropped)).map_err(|failure| failure.to_string())?;
-    let line = |request: Vec<u8>| Vec::from_iter(Arguments::again(&request)).join(&b' ');
+    let line = |request: Vec<u8>| Vec::from_iter(Arguments::decode_unchecked(&request)).join(&b' ');
     let requests = users.into_iter().flat_map(|users| users.requests);
     Ok(requests.map(|request| String::from_utf8(line(request)).unwrap()).collect())
 }
@@ -179,7 +179,8 @@ fn rules_keep_the_meaning_that_they_had_at_their_server() {
         let directory = directory(&[("dump.rdb", head.as_bytes()), ("users.acl", line.as_bytes())]);
         let files = Files::open(&directory.path().join("dump.rdb")).unwrap();
         let users = files.users(None, &drops("")).unwrap().unwrap();
-        let words = Vec::from_iter(Arguments::again(&users.requests[0]).skip(4)).join(&b' ');
+        let words =
+            Vec::from_iter(Arguments::decode_unchecked(&users.requests[0]).skip(4)).join(&b' ');
         assert_eq!(String::from_utf8(words).unwrap(), rules);
         assert!(users.notes.concat().contains(note), "{:?}", users.notes);
     }

@@ -169,7 +169,7 @@ pub fn follow(mut redis: Redis, version: Version) {
                 writer.reply();
             }
             let commands = &commands(&mut stream, &mut database);
-            let item = Item { serial, position: "", is_whole: true, commands };
+            let item = Item { serial, position: "", completes_copy: true, commands };
             ours.send(&request(&item.request(1)));
             assert_eq!(String::from_utf8_lossy(&ours.reply()), "+OK\r\n");
             serial = item.next_serial();

@@ -229,8 +229,9 @@ fn compare(program: &str, requests: &[Vec<u8>]) {
 #[test]
 #[ignore = "needs newer servers; `.ci/run newer` installs them and runs this"]
 fn each_row_that_is_not_as_in_redis_7_0_is_as_in_a_newer_server() {
-    let mut left =
-        BTreeSet::from_iter(rows::runnable().filter(|row| !row.is_of_link()).map(|row| row.name));
+    let mut left = BTreeSet::from_iter(
+        rows::runnable().filter(|row| !row.is_link_command()).map(|row| row.name),
+    );
     let (mut old, changed) =
         (Redis::start(), [&ANSWERED_AS_IN_7_4[..], &DESCRIBED_AS_IN_7_4].concat());
     left.retain(|name| !old.knows(name) || changed.contains(name));

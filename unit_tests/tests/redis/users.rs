@@ -11,7 +11,7 @@ use servers::group::api::Outcome;
 use servers::machine::{Applied, StateMachine};
 use store::scope::Scope;
 use store::users::UserId;
-use store::users::mirror::Mirror;
+use store::users::mirror::UserMirror;
 use store::{Store, arguments, password_reports};
 
 use crate::redis::Redis;
@@ -425,7 +425,7 @@ fn the_secret_is_bound_by_the_rules_of_default_only_below_level_14() {
         let operator = Scope { user: UserId::OPERATOR, ..Scope::default() };
         store.apply(
             at(2),
-            &operator.around(&arguments::encode([&b"set"[..], b"a", b"1"])),
+            &operator.wrap(&arguments::encode([&b"set"[..], b"a", b"1"])),
             &mut reply,
         );
         assert!(reply.starts_with(expected.as_bytes()), "{level}");
@@ -464,7 +464,7 @@ fn a_password_is_required_once_all_members_have_one_and_snapshots_keep_that() {
 }
 
 fn logged(line: &str) -> Vec<u8> {
-    Scope::default().around(&arguments::encode(Vec::from_iter(line.split(' ').map(str::as_bytes))))
+    Scope::default().wrap(&arguments::encode(Vec::from_iter(line.split(' ').map(str::as_bytes))))
 }
 
 #[test]
@@ -481,10 +481,10 @@ fn users_are_part_of_snapshots_and_digests() {
     assert_ne!(store.digest(), after("acl setuser ann").digest());
     let selectors = [&b"acl"[..], b"setuser", b"ann", b"(%W~a) &c +set)", b"()"];
     let (before, at) = (store.digest(), Applied { index: LogIndex(2), place: 0, time: LogTime(1) });
-    store.apply(at, &Scope::default().around(&arguments::encode(selectors)), &mut Vec::new());
+    store.apply(at, &Scope::default().wrap(&arguments::encode(selectors)), &mut Vec::new());
     assert_ne!(store.digest(), before);
-    let (mirror, mut chunks) = (Mirror::default(), store.snapshot());
-    let mut restored = Store::mirrored(mirror.clone()).fresh();
+    let (mirror, mut chunks) = (UserMirror::default(), store.snapshot());
+    let mut restored = Store::with_user_mirror(mirror.clone()).fresh();
     while let Some(chunk) = chunks.next() {
         restored.restore(&chunk).unwrap();
     }

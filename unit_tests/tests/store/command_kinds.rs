@@ -23,7 +23,7 @@ fn the_command_or_the_script_decides_the_kind() {
         ("FCALL quick 0", "FCALL slow 0", false),
     ] {
         let (one, other) = (encoded(one), encoded(other));
-        let scoped = Scope { database: 3, ..Scope::default() }.around(&other);
+        let scoped = Scope { database: 3, ..Scope::default() }.wrap(&other);
         assert_eq!([&other, &scoped].map(|it| kind(it) == kind(&one)), [are_alike; 2]);
     }
 }

@@ -137,7 +137,8 @@ fn each_example_is_a_request_for_its_row() {
     for (row, turn) in rows::runnable().flat_map(|row| (0..4).map(move |turn| (row, turn))) {
         let words = row.example(&mut |bound| turn % bound);
         let request = arguments::encode(words.iter().map(Vec::as_slice));
-        let resolved = rows::resolve(arguments::Arguments::again(&request), Level::NEWEST);
+        let resolved =
+            rows::resolve(arguments::Arguments::decode_unchecked(&request), Level::NEWEST);
         assert_eq!(resolved.ok().map(|(found, _)| found.name), Some(row.name));
     }
 }

@@ -9,7 +9,7 @@ use rand::seq::IndexedRandom;
 use servers::machine::StateMachine;
 use states::random::SplitMix64;
 use store::capacity::{Policy, Setting};
-use store::event_commands::Telling;
+use store::event_commands::NotificationSettings;
 use store::events::keys::Classes;
 use store::rows::{self, Row};
 use store::scope::Scope;
@@ -48,7 +48,7 @@ impl History {
             arguments::encode(words.iter().map(Vec::as_slice))
         };
         let database = *[0, 0, 0, 0, 0, 0, 1, 15].choose(random).unwrap();
-        Scope { database, level: Level::NEWEST, ..Scope::default() }.around(&command)
+        Scope { database, level: Level::NEWEST, ..Scope::default() }.wrap(&command)
     }
 
     fn limit(&mut self) -> Vec<u8> {
@@ -62,7 +62,7 @@ impl History {
             0 => self.limit(),
             1 => {
                 let feed_bytes = Some(self.random.random_range(0..2) << 12);
-                Telling { notified: Classes::parse(b"KEA").ok(), feed_bytes }.command()
+                NotificationSettings { notified: Classes::parse(b"KEA").ok(), feed_bytes }.command()
             }
             2..5 => query(original, memory_commands::READS),
             5..15 => {

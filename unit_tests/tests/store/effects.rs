@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use servers::machine::StateMachine;
-use store::export::{self, CloseReason, Outlet, Target, Terms, Unsupported};
+use store::export::{self, CloseReason, ReplicaOptions, ReplicaOutput, Target, Unsupported};
 use store::rows;
 
 use crate::keyspace::at;
@@ -19,12 +19,17 @@ fn ready<T>(poll: impl FnOnce(&mut Context) -> Poll<T>) -> Option<T> {
     }
 }
 
-struct Replica(Arc<Outlet>);
+struct Replica(Arc<ReplicaOutput>);
 
 impl Replica {
     fn of(node: &mut Node, target: Target, drops: bool) -> Replica {
-        let terms = Terms { ticket: node.index, target, drops, most: MIB as usize };
-        let outlet = node.store.events().open_outlet(terms);
+        let terms = ReplicaOptions {
+            ticket: node.index,
+            target,
+            skips_unsupported: drops,
+            max_buffered_bytes: MIB as usize,
+        };
+        let outlet = node.store.events().open_replica_output(terms);
         assert_eq!(node.apply(&export::copy(terms.ticket)), "+OK");
         Replica(outlet)
     }

@@ -7,7 +7,7 @@ use std::time::SystemTime;
 
 use messages::{Level, LogIndex, LogTime};
 use servers::machine::{Applied, StateMachine, Unreadable};
-use store::{EXPIRED_AN_ENTRY, Store, arguments, transactions};
+use store::{MAX_EXPIRED_PER_ENTRY, Store, arguments, transactions};
 
 /// A store, and the log time in milliseconds since the UNIX epoch.
 struct Log {
@@ -272,12 +272,12 @@ fn conditions_on_a_deadline() {
 #[test]
 fn queries_show_nothing_whose_time_is_over_be_it_removed_or_not() {
     let mut log = Log::new();
-    for key in 0..EXPIRED_AN_ENTRY + 2 {
+    for key in 0..MAX_EXPIRED_PER_ENTRY + 2 {
         log.run(&format!("set k{key:03} x px 10"));
     }
     log.run("set other x");
     log.no_op_after(11);
-    let left = format!("k{:03}", EXPIRED_AN_ENTRY);
+    let left = format!("k{:03}", MAX_EXPIRED_PER_ENTRY);
     assert_eq!(log.ask("keys *"), "*1|$5|other");
     assert_eq!(log.ask("dbsize"), ":3", "DBSIZE counts what is not removed yet");
     assert_eq!(log.ask(&format!("mget {left} other")), "*2|$-1|$1|x");
@@ -307,7 +307,7 @@ fn keys_in(store: &mut Store) -> BTreeSet<String> {
 #[test]
 fn keys_go_in_slices_in_the_order_of_deadline_and_key() {
     let mut log = Log::new();
-    let mut keys: Vec<(u64, String)> = (0..3 * EXPIRED_AN_ENTRY as u64)
+    let mut keys: Vec<(u64, String)> = (0..3 * MAX_EXPIRED_PER_ENTRY as u64)
         .map(|n| (n * 7 % 5, format!("k{:03}", n * 89 % 192)))
         .collect();
     for (deadline, key) in &keys {
@@ -317,7 +317,7 @@ fn keys_go_in_slices_in_the_order_of_deadline_and_key() {
     log.millis += 100;
     for slice in 1..=3 {
         log.no_op_after(0);
-        let gone = slice * EXPIRED_AN_ENTRY;
+        let gone = slice * MAX_EXPIRED_PER_ENTRY;
         assert_eq!(log.store.len(), keys.len() - gone);
         let left = keys[gone..].iter().map(|(_, key)| key.clone()).collect();
         assert_eq!(keys_in(&mut log.store), left);
@@ -452,7 +452,7 @@ fn the_first_level_knows_log_time_alone() {
 #[test]
 fn what_is_over_by_wall_clocks_stays_so() {
     let mut log = telling();
-    for key in 0..3 * EXPIRED_AN_ENTRY {
+    for key in 0..3 * MAX_EXPIRED_PER_ENTRY {
         log.run(&format!("set k{key:03} x pxat {}", BEGIN + 1000));
     }
     log.run(&format!("set later x pxat {}", BEGIN + 90_000));
@@ -513,7 +513,7 @@ fn restores(level: Level, ahead: i64) {
     if ahead != 0 {
         log.tell_wall(ahead);
     }
-    for key in 0..EXPIRED_AN_ENTRY {
+    for key in 0..MAX_EXPIRED_PER_ENTRY {
         log.run(&format!("set many{key} x px 1"));
     }
     log.no_op_after(21); // `b` is expired too, but not yet removed

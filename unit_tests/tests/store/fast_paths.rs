@@ -146,8 +146,11 @@ fn a_search_for_any_place_begins_at_the_centre_from_level_14_on() {
 fn an_empty_attempt_in_a_pipeline_defers_the_rest_of_its_entry() {
     let mut store = upgraded(Store::new());
     let pop = request("blpop queue 0");
-    let pop =
-        blocking_queries::attempt_in_pipeline(NodeId(1), Scope::default(), Arguments::again(&pop));
+    let pop = blocking_queries::attempt_in_pipeline(
+        NodeId(1),
+        Scope::default(),
+        Arguments::decode_unchecked(&pop),
+    );
     let apply = |store: &mut Store, command: &[u8]| {
         let mut reply = Vec::new();
         store.apply(at(1), command, &mut reply);

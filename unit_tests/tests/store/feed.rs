@@ -1,13 +1,14 @@
 //! The feed of changes as replicated state.
 
 use servers::machine::StateMachine;
-use store::event_commands::Telling;
+use store::event_commands::NotificationSettings;
 use store::events::keys::Classes;
 
 use crate::limits::{MIB, Node, request};
 
 fn with_feed(mut node: Node, bytes: u64) -> Node {
-    let telling = Telling { notified: Classes::parse(b"KEAn").ok(), feed_bytes: Some(bytes) };
+    let telling =
+        NotificationSettings { notified: Classes::parse(b"KEAn").ok(), feed_bytes: Some(bytes) };
     assert_eq!(node.apply(&telling.command()), "+OK");
     node
 }

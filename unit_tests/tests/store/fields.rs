@@ -133,7 +133,7 @@ fn a_read_waits_for_an_entry_if_a_field_of_its_hash_has_expired_since_the_last()
 #[test]
 fn watch_notices_an_expiry_once_and_no_command_that_changes_nothing() {
     let watch = |node: &Node| {
-        let reply = node.query(&transactions::ask_versions(&[b"s"]));
+        let reply = node.query(&transactions::versions_query(&[b"s"]));
         let version = bulk_content(split_array(&reply).unwrap()[0]).unwrap();
         transactions::encode(vec![b"s", version], std::iter::empty())
     };

@@ -6,7 +6,7 @@ use store::events::hot_keys::{HALF_LIFE, HotKeys};
 fn a_hot_key_is_found_among_a_million_with_few_samples_and_then_cools() {
     let keys = HotKeys::default();
     keys.end_second();
-    for number in (0..1_000_000u32).filter(|_| keys.is_due()) {
+    for number in (0..1_000_000u32).filter(|_| keys.should_sample()) {
         let key = if number % 4 == 1 { *b"heat" } else { number.to_le_bytes() };
         keys.sample(3, [&key[..]].into_iter());
     }

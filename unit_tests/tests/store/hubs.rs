@@ -8,9 +8,9 @@ use servers::group::api::{NodeRefusal, Outcome};
 use servers::machine::{Applied, StateMachine};
 use states::{Micros, Time};
 use store::arguments::Arguments;
-use store::blocking_queries::Wait;
+use store::blocking_queries::BlockingRequest;
 use store::scope::Scope;
-use store::subscriptions::{Audience, Epoch};
+use store::subscriptions::{Epoch, SubscriptionKind};
 use store::{Store, subscriber_counts};
 
 use crate::limits::request;
@@ -143,8 +143,10 @@ impl Pair {
     }
 
     fn wait(&mut self, node: usize, line: &str) -> Rc<Inbox> {
-        let (inbox, wait) =
-            (self.inbox(), Wait::of(Scope::default(), Arguments::again(&request(line))));
+        let (inbox, wait) = (
+            self.inbox(),
+            BlockingRequest::of(Scope::default(), Arguments::decode_unchecked(&request(line))),
+        );
         self.nodes[node].hub.block_client(Rc::clone(&inbox), wait.expect("it waits"), self.now);
         inbox
     }
@@ -156,8 +158,11 @@ impl Pair {
     }
 
     fn subscribe(&mut self, node: usize) -> Rc<Inbox> {
-        let change =
-            SubscriptionChange { audience: Audience::Channel, adds: true, names: vec![b"c"] };
+        let change = SubscriptionChange {
+            audience: SubscriptionKind::Channel,
+            adds: true,
+            names: vec![b"c"],
+        };
         let inbox = self.inbox();
         self.nodes[node].hub.change_subscriptions(&inbox, change, self.now);
         inbox
@@ -383,8 +388,11 @@ fn a_snapshot_closes_the_subscribers_and_wakes_the_waiters() {
 #[test]
 fn a_node_that_was_taken_for_dead_begins_anew_and_a_late_copy_of_that_does_nothing() {
     let mut pair = Pair::new();
-    let gone =
-        subscriber_counts::gone(Epoch { node: NodeId(B as u64), number: 0, timeout: TIMEOUT.0 });
+    let gone = subscriber_counts::end_epoch(Epoch {
+        node: NodeId(B as u64),
+        number: 0,
+        timeout: TIMEOUT.0,
+    });
     for (closed, count) in [(1, ":0"), (0, ":1")] {
         let _subscriber = pair.subscriber(B);
         pair.log.push(gone.clone());
@@ -514,7 +522,8 @@ fn a_consumer_that_polls_an_empty_stream_is_seen_once_a_second() {
     pair.write(A, "xgroup|create|s|g|0|mkstream");
     let (inbox, poll) = (pair.inbox(), request("xreadgroup|group|g|worker|block|100|streams|s|>"));
     for _ in 0..25 {
-        let wait = Wait::of(Scope::default(), Arguments::again(&poll)).expect("it waits");
+        let wait = BlockingRequest::of(Scope::default(), Arguments::decode_unchecked(&poll))
+            .expect("it waits");
         pair.nodes[B].hub.block_client(Rc::clone(&inbox), wait, pair.now);
         pair.settle(B);
         pair.now = pair.now + Micros(100_000);

@@ -2,7 +2,7 @@
 
 use store::commands::hyperloglog::hash;
 use store::commands::hyperloglog::registers::{
-    DENSE_SIZE, MAX_SPLICES, REGISTERS, encode, header, rewritten, spliced,
+    DENSE_SIZE, MAX_SPLICES, REGISTERS, encode, header, merge_by_rewriting, merge_by_splicing,
 };
 
 #[test]
@@ -16,12 +16,12 @@ fn a_splice_gives_the_bytes_of_a_rewrite() {
             let added = Vec::from_iter((0..=below(MAX_SPLICES)).map(|_| {
                 ((REGISTERS - span / 2 + below(span)) % REGISTERS, 1 + below(highest) as u8)
             }));
-            let expected = rewritten(Some(&string), &added).unwrap();
+            let expected = merge_by_rewriting(Some(&string), &added).unwrap();
             if expected.as_ref().is_some_and(|new| new.len() == DENSE_SIZE) {
-                assert_eq!(spliced(&string, &added), None);
+                assert_eq!(merge_by_splicing(&string, &added), None);
                 break;
             }
-            assert_eq!(spliced(&string, &added).as_ref(), Some(&expected));
+            assert_eq!(merge_by_splicing(&string, &added).as_ref(), Some(&expected));
             string = expected.unwrap_or(string);
         }
     }
@@ -39,6 +39,6 @@ fn runs_that_a_rewrite_would_change_or_refuse_are_not_spliced() {
         b"\x7f\xfd\x80\x40",
         b"",
     ] {
-        assert_eq!(spliced(&[&header(1), runs].concat(), &[(9000, 1)]), None, "{runs:?}");
+        assert_eq!(merge_by_splicing(&[&header(1), runs].concat(), &[(9000, 1)]), None, "{runs:?}");
     }
 }

@@ -38,7 +38,7 @@ pub fn restored_at(level: Level, store: &mut Store) -> Store {
 pub fn request(line: &str) -> Vec<u8> {
     match line.split_once(": ") {
         Some((number, line)) => {
-            Scope { database: number.parse().unwrap(), ..Scope::default() }.around(&request(line))
+            Scope { database: number.parse().unwrap(), ..Scope::default() }.wrap(&request(line))
         }
         None => arguments::encode(line.split(' ').map(str::as_bytes).collect::<Vec<_>>()),
     }
@@ -162,7 +162,7 @@ fn a_request_that_states_a_higher_level_has_no_effect() {
     ] {
         let scope = store::scope::Scope { level, ..Default::default() };
         let mut reply = Vec::new();
-        store.apply(at(1), &scope.around(&request("set a 1")), &mut reply);
+        store.apply(at(1), &scope.wrap(&request("set a 1")), &mut reply);
         assert!(reply.starts_with(begin.as_bytes()), "{}", reply.escape_ascii());
         assert_eq!(store.len(), keys);
     }

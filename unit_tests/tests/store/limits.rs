@@ -71,7 +71,8 @@ impl Node {
     }
 
     pub fn tell(&mut self, node: u64, memory: u64, configured: Setting) {
-        let told = memory_commands::tell(NodeId(node), Some(VoterReport { memory, configured }));
+        let told =
+            memory_commands::report_host(NodeId(node), Some(VoterReport { memory, configured }));
         assert_eq!(self.apply(&told), "+OK");
     }
 
@@ -246,7 +247,7 @@ fn expiry_keeps_pace_with_writes() {
 fn a_large_flush_changes_every_watched_key() {
     let mut node = filled();
     let versions =
-        String::from_utf8(node.query(&transactions::ask_versions(&[b"absent"]))).unwrap();
+        String::from_utf8(node.query(&transactions::versions_query(&[b"absent"]))).unwrap();
     let version = versions.lines().nth(2).unwrap().as_bytes();
     node.run("set|absent|1");
     node.run("flushall");

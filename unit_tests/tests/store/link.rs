@@ -4,7 +4,7 @@ use messages::{Level, LogTime};
 use servers::machine::StateMachine;
 use store::Store;
 use store::arguments::{self, Arguments};
-use store::event_commands::Telling;
+use store::event_commands::NotificationSettings;
 use store::events::Event;
 use store::link::{self, Item, Phase};
 
@@ -25,7 +25,7 @@ fn commands(lines: &[&str]) -> Vec<u8> {
 /// Returns the request with the next item.
 fn item(node: &Node, commands: &[u8], is_whole: bool) -> Vec<u8> {
     let status = node.store.link();
-    let item = Item { serial: status.serial, position: "id 7", is_whole, commands };
+    let item = Item { serial: status.serial, position: "id 7", completes_copy: is_whole, commands };
     arguments::encode(item.request(status.run).iter().map(Vec::as_slice))
 }
 
@@ -68,7 +68,7 @@ fn half_loaded_data_are_never_served() {
     node.run("raft.link|begin|old");
     assert_eq!(node.apply(&item(&node, &commands(&["set|a|1"]), false)), "+OK");
     for phase in [Phase::Loading, Phase::Broken] {
-        node.store.end_whole_link();
+        node.store.end_link_if_complete();
         assert_eq!(node.store.link().phase, phase);
         for read in ["get|a", "dbsize", "scan|0", "eval_ro|return redis.call('get','a')|0"] {
             begins(node.ask(read), "-LOADING");
@@ -119,7 +119,7 @@ fn an_item_counts_once_and_only_behind_those_that_it_was_made_for() {
     let behind_other = item(&other, &commands(&["incr|n"]), true);
     assert_eq!(node.apply(&first), "+OK");
     let late = item(&node, &commands(&["incr|n"]), true);
-    let refused = format!("-{}", link::MOVED_ON);
+    let refused = format!("-{}", link::STALE_LINK_ERROR);
     assert_eq!(node.batch(&[first, behind_other]), [&*refused; 2]);
     assert_eq!(node.run("raft.link|resume|1"), ":2");
     assert_eq!(node.batch(&[late, request("raft.link|again|1")]), [&*refused; 2]);
@@ -248,7 +248,7 @@ fn the_digests_show_the_link() {
 #[test]
 fn fed_writes_are_told_and_need_no_permissions() {
     let mut node = Node::new();
-    node.apply(&Telling { notified: None, feed_bytes: Some(MIB) }.command());
+    node.apply(&NotificationSettings { notified: None, feed_bytes: Some(MIB) }.command());
     node.run("acl|setuser|default|-@write|+raft.link|-@scripting|resetkeys|%R~*");
     let (events, mut node) = (node.store.events(), following(node, &[]));
     events.set_trackers(true);
@@ -258,13 +258,14 @@ fn fed_writes_are_told_and_need_no_permissions() {
     let changes = String::from_utf8(node.query(&request("raft.changes|0"))).unwrap();
     let words = changes.lines().filter(|line| line.starts_with(char::is_alphabetic));
     assert_eq!(Vec::from_iter(words).join(" "), "set a rpush b sortstore c");
-    assert!(events.take().iter().any(|event| matches!(event, Event::Noted { .. })));
+    assert!(events.take().iter().any(|event| matches!(event, Event::KeyEvents { .. })));
 }
 
 #[test]
 fn a_file_is_replayed_by_the_rules_of_a_link() {
     let mut node = Node::new();
-    let mut replay = |line| node.store.replay(at(9), 0, Arguments::again(&request(line)));
+    let mut replay =
+        |line| node.store.replay(at(9), 0, Arguments::decode_unchecked(&request(line)));
     for line in ["set|k|5|pxat|1", "incr|k", "pfcount|k", "persist|k"] {
         assert_eq!(replay(line), Ok(()));
     }

@@ -119,7 +119,7 @@ fn without_a_setting_the_smallest_voter_decides() {
     node.tell(1, 1088 * MIB, Setting::default());
     node.tell(2, 256 * MIB, Setting::default());
     assert_eq!(node.restarted().gauge().capacity.limit(), Some(48 * MIB));
-    node.apply(&memory_commands::tell(NodeId(2), None));
+    node.apply(&memory_commands::report_host(NodeId(2), None));
     assert_eq!(node.gauge().capacity.limit(), Some(256 * MIB));
 }
 
@@ -138,7 +138,7 @@ fn only_an_edited_configuration_may_take_the_limit_below_the_data() {
     ] {
         let configured = Setting { bytes: maxmemory.map(|size| size * MIB), policy: None };
         let host = VoterReport { memory: memory * MIB, configured };
-        let found = node.gauge().capacity.shortfall(id, host, used * MIB);
+        let found = node.gauge().capacity.unintended_lower_limit(id, host, used * MIB);
         assert_eq!(found.map(|size| size / MIB), shortfall, "{id} {host:?} {used}");
     }
 }
@@ -219,7 +219,7 @@ fn keys_that_are_read_stay() {
 fn an_untouching_read_is_not_reported() {
     let mut node = Node::limited(100_000, "allkeys-lfu");
     (0..80).for_each(|key| drop(node.run(&set(key, ""))));
-    assert_eq!(node.query(&memory_commands::untouching(&request("strlen|1"))), b":1000\r\n");
+    assert_eq!(node.query(&memory_commands::untracked_query(&request("strlen|1"))), b":1000\r\n");
     assert_eq!(node.report_reads(), b"");
     node.ask("strlen|1");
     assert_ne!(node.report_reads(), b"");
@@ -291,7 +291,7 @@ fn hot_keys_left(
 ) -> usize {
     let of = |line: &str, key: usize| {
         let scope = Scope { database, ..Scope::default() };
-        scope.around(&request(&line.replace('K', &format!("hot{key}"))))
+        scope.wrap(&request(&line.replace('K', &format!("hot{key}"))))
     };
     (0..40).for_each(|key| drop(node.apply(&of(make, key))));
     for page in 0..2_000 {

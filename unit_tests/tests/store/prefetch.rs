@@ -135,7 +135,7 @@ fn a_store_that_was_told_is_as_it_was() {
     assert_eq!(reply, b"$5\r\nvalue\r\n");
 }
 
-/// The hashes differ in all bits, so nearly all guesses of `likely` are right.
+/// The hashes differ in all bits, so nearly all guesses of `prefetch` are right.
 #[test]
 fn what_a_table_says_is_likely_is_there() {
     let hash = |key: &u64| key.wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29);
@@ -146,7 +146,7 @@ fn what_a_table_says_is_likely_is_there() {
     let mut right = 0;
     for first in (0..4_000).step_by(16) {
         let keys: [u64; 16] = std::array::from_fn(|place| first + place as u64);
-        let likely = table.likely(keys.map(|key| hash(&key)));
+        let likely = table.prefetch(keys.map(|key| hash(&key)));
         right += keys.iter().zip(likely).filter(|(key, found)| Some(*key) == *found).count();
     }
     assert!(right > 3_800, "{right} of 4000");

@@ -43,7 +43,7 @@ fn run_on(
         Ok(()) => String::from_utf8_lossy(&reply).replace("\r\n", " "),
         Err(ended) => format!("{ended:?}"),
     };
-    (told, host.0, budget.left())
+    (told, host.0, budget.steps_left())
 }
 
 fn run_with(
@@ -74,10 +74,10 @@ fn check_on(lines: &str, budget: fn() -> Budget) {
 /// Checks such lines at all levels.
 fn check(lines: &str) {
     check_on(lines, || Budget::new(MAX_STEPS));
-    check_on(lines, || Budget::metered(MAX_STEPS, 64 << 20));
-    check_on(lines, || Budget::with_shortcuts(MAX_STEPS, 64 << 20));
-    check_on(lines, || Budget::strict(MAX_STEPS, 64 << 20));
-    check_on(lines, || Budget::with_shortest_doubles(MAX_STEPS, 64 << 20));
+    check_on(lines, || Budget::for_level_10(MAX_STEPS, 64 << 20));
+    check_on(lines, || Budget::for_level_11(MAX_STEPS, 64 << 20));
+    check_on(lines, || Budget::for_level_12(MAX_STEPS, 64 << 20));
+    check_on(lines, || Budget::for_level_14(MAX_STEPS, 64 << 20));
 }
 
 #[test]
@@ -120,8 +120,8 @@ fn neither_addresses_nor_garbage_show() {
     );
     let depth = "local n = 0 local function f() n = n + 1 f() end pcall(f) return n";
     check_on(&format!("{depth} => :16376"), || Budget::new(MAX_STEPS));
-    check_on(&format!("{depth} => :16378"), || Budget::metered(MAX_STEPS, 64 << 20));
-    check_on(&format!("{depth} => :16378"), || Budget::with_shortcuts(MAX_STEPS, 64 << 20));
+    check_on(&format!("{depth} => :16378"), || Budget::for_level_10(MAX_STEPS, 64 << 20));
+    check_on(&format!("{depth} => :16378"), || Budget::for_level_11(MAX_STEPS, 64 << 20));
 }
 
 #[test]
@@ -246,7 +246,7 @@ fn sum_of_steps(script: &str, budget: fn() -> Budget) -> u32 {
         let arguments = ["me", "12", &long[0], &long[1], &long[2], &delay].map(str::as_bytes);
         let (reply, _, left) = run_on(&engine, &delayed, &arguments, &budget());
         assert!(reply.starts_with(['+', ':', '$', '*']), "{script}: {reply}");
-        budget().left() - left
+        budget().steps_left() - left
     });
     steps.sum()
 }

@@ -71,7 +71,11 @@ fn a_dump_as_commands_makes_the_same_entries_and_groups() {
     while !rest.is_empty() {
         let mut command = Vec::new();
         parser.read(&mut rest, &mut command).unwrap();
-        assert!(!again.apply(&command).starts_with('-'), "{:?}", Arguments::again(&command).next());
+        assert!(
+            !again.apply(&command).starts_with('-'),
+            "{:?}",
+            Arguments::decode_unchecked(&command).next()
+        );
     }
     for line in ["xrange|x|-|+", "xinfo|groups|x", "xpending|x|g"] {
         assert!(again.query(&request(line)) == node.query(&request(line)), "{line}");
@@ -107,7 +111,7 @@ fn a_consumer_that_gets_nothing_is_seen_but_not_active_and_changes_no_watched_st
     assert!(node.run("xinfo|consumers|x|g").ends_with("idle :1 $8 inactive :-1"));
     node.run("xadd|x|1|f|v");
     node.run(read);
-    let watch = store::transactions::ask_versions(&[b"x"]);
+    let watch = store::transactions::versions_query(&[b"x"]);
     let version = node.query(&watch);
     node.index += 100;
     node.run(read);

@@ -42,7 +42,7 @@ fn a_tree_is_a_sorted_sequence_and_its_clones_stay_as_they_were() {
 fn memory_follows_the_number_of_elements() {
     let mut tree = Tree::default();
     for at in (0..64).chain(0..20_000) {
-        tree.insert(at, 0, Element::bare(b"x"));
+        tree.insert(at, 0, Element::without_value(b"x"));
     }
     assert!(tree.leaves() < tree.len() / 20);
     (0..400).for_each(|at| tree.remove(at..at + 49));
@@ -53,7 +53,7 @@ fn memory_follows_the_number_of_elements() {
 fn deleted_members_leave_no_leaves_behind() {
     let mut tree = Tree::default();
     let tags = || (0..20_000).map(|number| (number, fold(number, 0)));
-    tags().for_each(|(_, tag)| tree.put(tag, Element::bare(b"x"), |_| ()));
+    tags().for_each(|(_, tag)| tree.put(tag, Element::without_value(b"x"), |_| ()));
     tags().filter(|(number, _)| number % 50 > 0).for_each(|(_, tag)| tree.delete(tag, b"x"));
     assert!(tree.len() == 400 && tree.leaves() < 40);
     tags().for_each(|(_, tag)| tree.delete(tag, b"x"));

@@ -40,7 +40,7 @@ impl Promises {
         if self.list.is_empty() {
             self.empty_before = self.commits;
         }
-        let mut words = Arguments::again(command);
+        let mut words = Arguments::decode_unchecked(command);
         Scope::take(&mut words);
         match (words.shift(), words.last().unwrap_or_default().to_vec()) {
             (b"rpush", element) => self.list.push_back(element),

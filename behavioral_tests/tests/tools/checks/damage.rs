@@ -68,7 +68,13 @@ fn long(index: u64) -> Entry {
 impl Grown {
     fn trial(&self, kind: Kind, seed: u64) -> Result<Verdict, Violation> {
         let (disk, ledger, newest) = (&self.disk, &self.ledger, self.incarnation);
-        let trial = DamageTrial { disk, ledger, newest, expected: &expected(), options: &OPTIONS };
+        let trial = DamageTrial {
+            disk,
+            write_history: ledger,
+            newest,
+            expected: &expected(),
+            options: &OPTIONS,
+        };
         let verdict = trial.run(kind, &mut SplitMix64::new(seed))?;
         Ok(verdict.expect("a superblock with two whole slots stands every single fault"))
     }

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use store::events::keys::{Classes, Notes};
-use store::subscriptions::Audience;
+use store::events::keys::{Classes, KeyEventBatch};
+use store::subscriptions::SubscriptionKind;
 use store::{glob, reply};
 
 use super::Subscribers;
@@ -25,26 +25,27 @@ fn may_match_keyspace_events(pattern: &[u8]) -> bool {
 impl Subscribers {
     /// Delivers the keyspace notifications of these classes. Each node generates its own from the
     /// entries that it applies, so they need no subscriber counts in the log.
-    pub fn notify(&mut self, notes: &Notes, classes: Classes, outbox: &mut Outbox) {
-        let patterns = self.by_name[Audience::Pattern as usize].keys();
+    pub fn notify(&mut self, notes: &KeyEventBatch, classes: Classes, outbox: &mut Outbox) {
+        let patterns = self.by_name[SubscriptionKind::Pattern as usize].keys();
         let mut patterns =
             Vec::from_iter(patterns.filter(|it| may_match_keyspace_events(it)).cloned());
-        let (mut channel, mut digits) = (Vec::new(), [0; reply::DECIMAL]);
+        let (mut channel, mut digits) = (Vec::new(), [0; reply::MAX_DECIMAL_LENGTH]);
         let mut steps = MAX_TOTAL_MATCH_STEPS;
-        for (note, key) in notes.iter().filter(|(note, _)| classes.meets(note.event.class)) {
+        for (note, key) in notes.iter().filter(|(note, _)| classes.intersects(note.event.class)) {
             let (name, database) =
                 (note.event.name.as_bytes(), reply::decimal(note.database.into(), &mut digits));
             let kinds = [
                 (Classes::BY_KEY, b"__keyspace@", key, name),
                 (Classes::BY_EVENT, b"__keyevent@", name, key),
             ];
-            for (_, prefix, subject, text) in kinds.into_iter().filter(|kind| classes.meets(kind.0))
+            for (_, prefix, subject, text) in
+                kinds.into_iter().filter(|kind| classes.intersects(kind.0))
             {
                 channel.clear();
                 [prefix, database, b"__:", subject]
                     .iter()
                     .for_each(|part| channel.extend_from_slice(part));
-                self.send(Audience::Channel, &[b"message", &channel, text], outbox);
+                self.send(SubscriptionKind::Channel, &[b"message", &channel, text], outbox);
                 patterns
                     .retain(|it| self.send_if_matched([it, &channel, text], &mut steps, outbox));
             }
@@ -65,11 +66,11 @@ impl Subscribers {
         *steps -= granted - left;
         match matches {
             Some(true) => {
-                self.send(Audience::Pattern, &[b"pmessage", pattern, channel, text], outbox)
+                self.send(SubscriptionKind::Pattern, &[b"pmessage", pattern, channel, text], outbox)
             }
             Some(false) => {}
             None => {
-                let clients = self.by_name[Audience::Pattern as usize].get(pattern);
+                let clients = self.by_name[SubscriptionKind::Pattern as usize].get(pattern);
                 for client in Vec::from_iter(clients.into_iter().flat_map(BTreeMap::keys).copied())
                 {
                     self.close(client, "patterns take too long to match", outbox);

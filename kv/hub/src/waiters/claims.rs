@@ -2,16 +2,16 @@
 //! the stream signals that.
 
 use states::Time;
-use store::blocking_queries::Sight;
-use store::events::{Line, Want};
+use store::blocking_queries::ProbeResult;
+use store::events::{WaitCondition, WaitQueueKey};
 
 use super::Waiters;
 
 impl Waiters {
     /// Schedules the line's next probe for when an entry becomes claimable, according to this
     /// probe.
-    pub(super) fn note_claimable(&mut self, line: &Line, sight: Sight, now: Time) {
-        if !matches!(line.1, Want::Claim(..)) || !self.lines.contains_key(line) {
+    pub(super) fn note_claimable(&mut self, line: &WaitQueueKey, sight: ProbeResult, now: Time) {
+        if !matches!(line.1, WaitCondition::Claim(..)) || !self.lines.contains_key(line) {
             return;
         }
         let span = sight.claimable_in().and_then(|span| u64::try_from(span.as_micros()).ok());

@@ -2,7 +2,7 @@
 //! `before` the write count, so new ones cannot starve it.
 
 use states::Time;
-use store::events::{Key, Line, Want};
+use store::events::{Key, WaitCondition, WaitQueueKey};
 
 use super::{Queue, Waiters};
 use crate::waiter::{Waiter, WaiterStage};
@@ -10,12 +10,20 @@ use crate::waiter::{Waiter, WaiterStage};
 impl Waiters {
     /// Iterates over the readers of a stream that have not had their first probe.
     fn new_readers(&self, key: &Key, before: Time) -> impl Iterator<Item = &Waiter> {
-        let idle = self.lines.get(&(key.clone(), Want::Entry)).into_iter().flat_map(|it| &it.idle);
+        let idle = self
+            .lines
+            .get(&(key.clone(), WaitCondition::Entry))
+            .into_iter()
+            .flat_map(|it| &it.idle);
         let newest = idle.rev().map(|number| &self.all[number]);
         newest.take_while(|it| it.stage == WaiterStage::New).filter(move |it| it.since <= before)
     }
 
-    fn lines_before(&self, key: &Key, before: Time) -> impl Iterator<Item = (&Line, &Queue)> {
+    fn lines_before(
+        &self,
+        key: &Key,
+        before: Time,
+    ) -> impl Iterator<Item = (&WaitQueueKey, &Queue)> {
         self.lines_of(key).filter(move |(_, queue)| {
             queue.idle.first().is_some_and(|oldest| self.all[oldest].since <= before)
         })
@@ -41,8 +49,10 @@ impl Waiters {
     /// Returns whether a removal could take data that is due to a waiter. Sleeping stream readers
     /// do not count, since the store itself serves them.
     pub fn is_contested(&self, key: &Key, before: Time) -> bool {
-        let is_open = |line: &Line| {
-            line.1 != Want::Entry || self.stale_lines.contains(line) || self.probing.contains(line)
+        let is_open = |line: &WaitQueueKey| {
+            line.1 != WaitCondition::Entry
+                || self.stale_lines.contains(line)
+                || self.probing.contains(line)
         };
         self.lines_before(key, before).any(|(line, _)| is_open(line))
             || self.new_readers(key, before).next().is_some()

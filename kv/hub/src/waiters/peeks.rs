@@ -3,8 +3,8 @@
 //! never proves that a key is empty, and never resolves `$`.
 
 use states::Time;
-use store::blocking_queries::{Sight, size_in_look};
-use store::events::{Line, Want};
+use store::blocking_queries::{ProbeResult, probe_size};
+use store::events::{WaitCondition, WaitQueueKey};
 
 use super::Waiters;
 use crate::node_requests;
@@ -12,18 +12,23 @@ use crate::waiter::WaiterStage;
 
 impl Waiters {
     /// Returns the lines to peek at. Lines that do not fit into the batch are left to their probe.
-    pub fn begin_peek(&mut self) -> Vec<Line> {
-        let is_worth = |line: &Line| {
-            let queue = self.lines.get(line).filter(|_| line.1 != Want::Entry);
+    pub fn begin_peek(&mut self) -> Vec<WaitQueueKey> {
+        let is_worth = |line: &WaitQueueKey| {
+            let queue = self.lines.get(line).filter(|_| line.1 != WaitCondition::Entry);
             queue.is_some_and(|queue| !queue.idle.is_empty() && !queue.has_missed)
         };
         let mut lines =
             Vec::from_iter(std::mem::take(&mut self.unpeeked).into_iter().filter(is_worth));
-        lines.truncate(node_requests::count_fitting_in_batch(lines.iter().map(size_in_look)));
+        lines.truncate(node_requests::count_fitting_in_batch(lines.iter().map(probe_size)));
         lines
     }
 
-    pub fn on_peek(&mut self, lines: &[Line], sights: impl Iterator<Item = Sight>, now: Time) {
+    pub fn on_peek(
+        &mut self,
+        lines: &[WaitQueueKey],
+        sights: impl Iterator<Item = ProbeResult>,
+        now: Time,
+    ) {
         for (line, sight) in lines.iter().zip(sights) {
             let Some(queue) = self.lines.get_mut(line).filter(|it| !it.has_missed) else {
                 continue;

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use servers::group::api::Outcome;
 use states::Time;
-use store::blocking_queries::{Sight, size_in_look};
-use store::events::{Line, Want};
+use store::blocking_queries::{ProbeResult, probe_size};
+use store::events::{WaitCondition, WaitQueueKey};
 
 use super::Waiters;
 use crate::node_requests::{MAX_BATCH_BYTES, Probe};
@@ -17,9 +17,8 @@ impl Waiters {
         let (mut lines, mut new_waiters, mut size) = (BTreeSet::new(), Vec::new(), 0);
         // New waiters and stale lines each get half of the batch, so that neither starves.
         while let Some(number) = self.new_waiters.pop_front_if(|_| size < MAX_BATCH_BYTES / 2) {
-            let own = self.all.get(&number).into_iter().flat_map(|waiter| &waiter.wait.lines);
-            size +=
-                own.filter(|line| lines.insert((*line).clone())).map(size_in_look).sum::<usize>();
+            let own = self.all.get(&number).into_iter().flat_map(|waiter| &waiter.wait.queues);
+            size += own.filter(|line| lines.insert((*line).clone())).map(probe_size).sum::<usize>();
             new_waiters.push(number);
         }
         self.stale_lines.retain(|line| !lines.contains(line));
@@ -27,7 +26,7 @@ impl Waiters {
         while size < MAX_BATCH_BYTES
             && let Some(line) = self.stale_lines.pop_first()
         {
-            size += size_in_look(&line);
+            size += probe_size(&line);
             lines.insert(line);
         }
         self.probing.clone_from(&lines);
@@ -45,7 +44,12 @@ impl Waiters {
         }
     }
 
-    pub fn on_probe(&mut self, probe: &Probe, sights: impl Iterator<Item = Sight>, now: Time) {
+    pub fn on_probe(
+        &mut self,
+        probe: &Probe,
+        sights: impl Iterator<Item = ProbeResult>,
+        now: Time,
+    ) {
         self.probing.clear();
         let seen = BTreeMap::from_iter(probe.lines.iter().zip(sights));
         probe.new_waiters.iter().for_each(|number| self.on_first_probe(*number, &seen));
@@ -55,12 +59,12 @@ impl Waiters {
             (queue.available, queue.has_missed) = (queue.unpromised(sight), false);
             queue.held_until.take_if(|_| queue.available == 0);
             let is_ready = |number: &u64| {
-                line.1 != Want::Entry
+                line.1 != WaitCondition::Entry
                     || self.all[number]
                         .stream_ids(&line.0)
                         .any(|id| id.is_some_and(|id| id < sight.newest))
             };
-            if line.1 == Want::Entry || (line.1.group().is_some() && sight.is_wrong) {
+            if line.1 == WaitCondition::Entry || (line.1.group().is_some() && sight.needs_attempt) {
                 let ready = queue
                     .idle
                     .iter()
@@ -82,16 +86,20 @@ impl Waiters {
     }
 
     /// Applies the result of a waiter's first probe. This is also when `$` is resolved to an ID.
-    pub(super) fn on_first_probe(&mut self, number: u64, seen: &BTreeMap<&Line, Sight>) {
+    pub(super) fn on_first_probe(
+        &mut self,
+        number: u64,
+        seen: &BTreeMap<&WaitQueueKey, ProbeResult>,
+    ) {
         let Some(waiter) =
             self.all.get_mut(&number).filter(|waiter| waiter.stage == WaiterStage::New)
         else {
             return;
         };
         let (mut is_wrong, mut is_empty) = (false, true);
-        for (at, sight) in waiter.wait.lines.iter().filter_map(|line| seen.get(line)).enumerate() {
+        for (at, sight) in waiter.wait.queues.iter().filter_map(|line| seen.get(line)).enumerate() {
             let after = waiter.wait.after.get_mut(at).map(|id| *id.get_or_insert(sight.last));
-            is_wrong |= sight.is_wrong;
+            is_wrong |= sight.needs_attempt;
             is_empty &= sight.count == 0 && after.is_none_or(|id| id >= sight.newest);
         }
         (waiter.stage, waiter.has_found_nothing) = (WaiterStage::Asleep, is_empty && !is_wrong);

@@ -77,7 +77,7 @@ pub fn read(
             (NextItem::End, None) if commands.input.zeros == 0 => return Ok(()),
             (NextItem::End | NextItem::Torn, None) => break "command",
         }
-        let mut words = Arguments::again(&command.encoded);
+        let mut words = Arguments::decode_unchecked(&command.encoded);
         let name = words.shift();
         if name.eq_ignore_ascii_case(b"select") {
             let number = parse_decimal(words.shift()).and_then(|number| number.try_into().ok());
@@ -108,7 +108,7 @@ pub fn read(
 
 fn emit_command(command: &Command, context: &mut ReadContext) -> anyhow::Result<()> {
     context.offset = command.offset;
-    let (request, database) = (Arguments::again(&command.encoded), command.database);
+    let (request, database) = (Arguments::decode_unchecked(&command.encoded), command.database);
     let mut words = request.clone();
     let (name, key) = (words.shift(), words.shift());
     let what = || format!("the command {} for {}", quote_word(name), describe_key(key, database));
@@ -127,7 +127,7 @@ fn emit_command(command: &Command, context: &mut ReadContext) -> anyhow::Result<
     })?;
     let mut words = Vec::from_iter(request);
     words.drain(option);
-    context.put(database, Item::Request(Arguments::again(&arguments::encode(words))))
+    context.put(database, Item::Request(Arguments::decode_unchecked(&arguments::encode(words))))
 }
 
 /// Returns the range of the words in an `XADD` that name an IDMP producer, given the words after

@@ -5,7 +5,7 @@ use std::{fmt, io};
 
 use console::exit::{self, Failure};
 use store::arguments::Arguments;
-use store::rdb_loading::Loaded;
+use store::rdb_loading::LoadedKey;
 
 use super::source;
 use super::unsupported::{AllowedDrops, UnsupportedData};
@@ -13,7 +13,7 @@ use crate::quoting::quote_word;
 
 /// A key or a command that was read from a file.
 pub enum Item<'a> {
-    Key(Loaded),
+    Key(LoadedKey),
     Request(Arguments<'a>),
 }
 

@@ -4,7 +4,7 @@
 use std::io::BufRead;
 
 use store::arguments::{self, Arguments};
-use store::rdb_loading::{Decoder, Flaw, Loaded, NEWEST_OF_REDIS, OF_VALKEY};
+use store::rdb_loading::{DecodeError, Decoder, LoadedKey, NEWEST_REDIS_VERSION, VALKEY_VERSION};
 use store::scope::DATABASES;
 
 use super::parsing::{Item, ReadContext, describe_key};
@@ -51,13 +51,13 @@ pub fn has_signature(head: &[u8]) -> bool {
 
 /// Why reading has failed.
 enum ReadError {
-    Flaw(Flaw),
+    Flaw(DecodeError),
     /// An error whose message is already complete.
     Reported(anyhow::Error),
 }
 
-impl From<Flaw> for ReadError {
-    fn from(flaw: Flaw) -> ReadError {
+impl From<DecodeError> for ReadError {
+    fn from(flaw: DecodeError) -> ReadError {
         ReadError::Flaw(flaw)
     }
 }
@@ -113,17 +113,17 @@ impl RdbReader<'_, '_, '_> {
         )
     }
 
-    fn describe_flaw(&self, flaw: Flaw) -> anyhow::Error {
+    fn describe_flaw(&self, flaw: DecodeError) -> anyhow::Error {
         let cause = match flaw {
-            Flaw::Unreadable(error) => return self.context.unreadable(&error),
-            Flaw::Cut => format!(
+            DecodeError::Unreadable(error) => return self.context.unreadable(&error),
+            DecodeError::Truncated => format!(
                 "the file ends after {} bytes: it is truncated, or a length in it is wrong",
                 self.decoder.offset()
             ),
-            Flaw::UnknownType(value_type) => format!(
+            DecodeError::UnknownType(value_type) => format!(
                 "unknown type {value_type}: the file is damaged, or was not written by Redis or Valkey"
             ),
-            Flaw::Invalid(what) => format!("the file is damaged: {what}"),
+            DecodeError::Invalid(what) => format!("the file is damaged: {what}"),
             _ => "the file is damaged".to_owned(),
         };
         self.context.data_error(format_args!("{}: {cause}", self.describe_key()))
@@ -145,8 +145,8 @@ impl RdbReader<'_, '_, '_> {
                 [opcode @ KEY_METADATA..END_OF_FILE] => self.read_opcode(opcode)?,
                 [value_type] => self.read_key(value_type)?,
             }
-            if self.decoder.take_lack().is_some() {
-                return Err(Flaw::Invalid("a string outside of keys exceeds 64 MiB").into());
+            if self.decoder.take_rejection().is_some() {
+                return Err(DecodeError::Invalid("a string outside of keys exceeds 64 MiB").into());
             }
         }
     }
@@ -157,11 +157,13 @@ impl RdbReader<'_, '_, '_> {
             str::from_utf8(head.strip_prefix(name.as_bytes())?).ok()?.parse().ok()
         };
         self.decoder.version = match (version("REDIS"), version("VALKEY")) {
-            (Some(known @ 1..=NEWEST_OF_REDIS), _) | (_, Some(known @ OF_VALKEY)) => known,
-            (Some(newer @ 1..), _) | (_, Some(newer @ OF_VALKEY..)) => {
+            (Some(known @ 1..=NEWEST_REDIS_VERSION), _) | (_, Some(known @ VALKEY_VERSION)) => {
+                known
+            }
+            (Some(newer @ 1..), _) | (_, Some(newer @ VALKEY_VERSION..)) => {
                 return self.refuse(&format!(
                     "RDB version {newer} is newer than this program supports: it reads up to \
-                     {NEWEST_OF_REDIS} (Redis 8.10), and {OF_VALKEY} (Valkey 9.1)"
+                     {NEWEST_REDIS_VERSION} (Redis 8.10), and {VALKEY_VERSION} (Valkey 9.1)"
                 ));
             }
             _ => return self.refuse("it has no RDB header"),
@@ -181,7 +183,7 @@ impl RdbReader<'_, '_, '_> {
         Ok(())
     }
 
-    fn skip_numbers(&mut self, count: usize) -> Result<(), Flaw> {
+    fn skip_numbers(&mut self, count: usize) -> Result<(), DecodeError> {
         (0..count).try_for_each(|_| self.decoder.number().map(drop))
     }
 
@@ -213,7 +215,7 @@ impl RdbReader<'_, '_, '_> {
                     format!("data of the module {module}")
                 })?;
             }
-            _ if self.decoder.is_of_valkey() => self.refuse(
+            _ if self.decoder.is_valkey() => self.refuse(
                 "it was saved while slots were being migrated to the server, and has only some of \
                  their keys; save it again after the slot migration",
             )?,
@@ -267,7 +269,7 @@ impl RdbReader<'_, '_, '_> {
 
     fn request(&mut self, database: u8, words: &[&[u8]]) -> anyhow::Result<()> {
         let request = arguments::encode(words.iter().copied());
-        self.context.put(database, Item::Request(Arguments::again(&request)))
+        self.context.put(database, Item::Request(Arguments::decode_unchecked(&request)))
     }
 
     fn read_key(&mut self, value_type: u8) -> Result<(), ReadError> {
@@ -275,13 +277,13 @@ impl RdbReader<'_, '_, '_> {
         let key = self.decoder.string()?;
         (self.is_within_key, self.kept_type) = (true, None);
         let (key, _) = self.key.insert((key, database));
-        let value = match Loaded::read(&mut self.decoder, value_type, key, expires_at) {
+        let value = match LoadedKey::read(&mut self.decoder, value_type, key, expires_at) {
             Ok(value) => Ok(value),
-            Err(Flaw::UnknownType(_)) => Err(Some(self.skip_unsupported_value(value_type)?)),
-            Err(Flaw::Empty) => Err(None),
+            Err(DecodeError::UnknownType(_)) => Err(Some(self.skip_unsupported_value(value_type)?)),
+            Err(DecodeError::Empty) => Err(None),
             Err(flaw) => return Err(flaw.into()),
         };
-        let lack = self.decoder.take_lack();
+        let lack = self.decoder.take_rejection();
         let has_data_of_modules = std::mem::take(&mut self.has_data_of_modules);
         let mut skip_or_fail = |loss, what: &str| {
             let (key, _) = self.key.as_ref().expect("just read");
@@ -290,7 +292,7 @@ impl RdbReader<'_, '_, '_> {
         match (value, &lack) {
             _ if database >= DATABASES.into() => skip_or_fail(UnsupportedData::Databases, "")?,
             (Err(Some((loss, what))), _) => skip_or_fail(loss, &what)?,
-            (_, Some(Flaw::TooLong)) => skip_or_fail(UnsupportedData::LongStrings, "")?,
+            (_, Some(DecodeError::TooLong)) => skip_or_fail(UnsupportedData::LongStrings, "")?,
             (Err(None), _) => {}
             (Ok(value), _) => {
                 if lack.is_some() {
@@ -317,7 +319,7 @@ impl RdbReader<'_, '_, '_> {
             TYPE_MODULE => {
                 Ok((UnsupportedData::Modules, format!(", of the module {}", self.skip_module()?)))
             }
-            TYPE_ARRAY if !self.decoder.is_of_valkey() => {
+            TYPE_ARRAY if !self.decoder.is_valkey() => {
                 self.skip_array()?;
                 Ok((UnsupportedData::Arrays, String::new()))
             }
@@ -336,13 +338,13 @@ impl RdbReader<'_, '_, '_> {
                     .data_error(format_args!("{}: {cause}", self.describe_key()))
                     .into())
             }
-            _ => Err(Flaw::UnknownType(value_type).into()),
+            _ => Err(DecodeError::UnknownType(value_type).into()),
         }
     }
 
     /// Skips a module's value, and returns the name of its type. The ID holds nine six-bit letters,
     /// followed by a ten-bit version.
-    fn skip_module(&mut self) -> Result<String, Flaw> {
+    fn skip_module(&mut self) -> Result<String, DecodeError> {
         const LETTERS: &[u8; 64] =
             b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
         let id = self.decoder.number()?;
@@ -350,7 +352,7 @@ impl RdbReader<'_, '_, '_> {
         Ok((0..9).map(|at| char::from(LETTERS[(id >> (58 - 6 * at)) as usize % 64])).collect())
     }
 
-    fn skip_fields_of_module(&mut self) -> Result<(), Flaw> {
+    fn skip_fields_of_module(&mut self) -> Result<(), DecodeError> {
         loop {
             match self.decoder.number()? {
                 0 => break,
@@ -358,21 +360,21 @@ impl RdbReader<'_, '_, '_> {
                 3 => _ = self.decoder.take::<4>()?,
                 4 => _ = self.decoder.take::<8>()?,
                 5 => drop(self.decoder.string()?),
-                _ => return Err(Flaw::Invalid("the module data is invalid")),
+                _ => return Err(DecodeError::Invalid("the module data is invalid")),
             }
         }
-        self.decoder.take_lack();
+        self.decoder.take_rejection();
         Ok(())
     }
 
     /// Skips an array. It may have a cursor, and each element has an index and a type.
-    fn skip_array(&mut self) -> Result<(), Flaw> {
+    fn skip_array(&mut self) -> Result<(), DecodeError> {
         let (count, has_cursor) = (self.decoder.number()?, self.decoder.number()? != 0);
         self.skip_numbers(has_cursor.into())?;
         (0..count).try_for_each(|_| match (self.decoder.number()?, self.decoder.number()?) {
             (_, 0 | 3) => self.decoder.string().map(drop),
             (_, 1 | 2) => self.decoder.take::<8>().map(drop),
-            _ => Err(Flaw::Invalid("an array element has an unknown type")),
+            _ => Err(DecodeError::Invalid("an array element has an unknown type")),
         })
     }
 }

@@ -4,7 +4,7 @@ use console::exit::{self, Failure};
 use machine::{Applied, MAX_PREFETCH, StateMachine};
 use messages::{Level, LogIndex, LogTime};
 use store::Store;
-use store::rdb_loading::Loaded;
+use store::rdb_loading::LoadedKey;
 
 use super::Files;
 use super::parsing::{Item, RejectedItem, Summary, describe_key};
@@ -59,13 +59,13 @@ struct PendingKeys {
     file: String,
     at: Applied,
     database: u8,
-    keys: Vec<Loaded>,
+    keys: Vec<LoadedKey>,
 }
 
 impl PendingKeys {
     fn put_into(&mut self, store: &mut Store) -> Result<(), Failure> {
         if !self.keys.is_empty() {
-            store.adopt(self.at, self.database, &self.keys).map_err(|key| {
+            store.insert_loaded(self.at, self.database, &self.keys).map_err(|key| {
                 let key = describe_key(key, self.database.into());
                 Failure::new(exit::DATA, format!("{}: {key} occurs twice", self.file))
             })?;

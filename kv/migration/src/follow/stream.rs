@@ -77,7 +77,7 @@ impl StreamParser<'_> {
     }
 
     fn on_request(&mut self, feeder: &mut Feeder) -> anyhow::Result<()> {
-        let mut words = Vec::from_iter(Arguments::again(&self.request));
+        let mut words = Vec::from_iter(Arguments::decode_unchecked(&self.request));
         let (name, argument) = (words[0], words.get(1).copied().unwrap_or_default());
         let is = |other: &str| name.eq_ignore_ascii_case(other.as_bytes());
         if self.keeps_deleted && is("xclaim") {
@@ -91,7 +91,7 @@ impl StreamParser<'_> {
         } else if !is("ping") && !is("replconf") {
             let database = self.position.database;
             let mut loss = UnsupportedData::of_request(database, name);
-            let mut options = Arguments::again(&self.request);
+            let mut options = Arguments::decode_unchecked(&self.request);
             if is("xadd")
                 && let Some(places) = options.nth(1).and_then(|_| files::producer_words(options))
             {

@@ -107,7 +107,7 @@ impl Backlog {
         let item = Item {
             serial: from.serial,
             position: marks.checked_sub(1).map_or(&self.position, |last| &self.marks[last].1),
-            is_whole,
+            completes_copy: is_whole,
             commands: &self.commands
                 [from.bytes - self.discarded_bytes..bytes - self.discarded_bytes],
         };

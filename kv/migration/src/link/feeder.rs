@@ -7,7 +7,7 @@ use std::thread::sleep;
 use std::time::Instant;
 
 use client::{Client, Reply};
-use store::link::{MAX_COMMAND, MOVED_ON};
+use store::link::{MAX_COMMAND, STALE_LINK_ERROR};
 
 use super::backlog::{Backlog, BacklogPosition};
 use super::{Error, Link, Phase, REPLY_TIMEOUT, RETRY_DELAY, Status, is_transient, refusal};
@@ -107,7 +107,7 @@ impl Feeder {
                 return Ok(());
             }
             (Ok(ref reply @ Reply::Error(ref text)), _) => {
-                if !is_transient(reply) && text != MOVED_ON {
+                if !is_transient(reply) && text != STALE_LINK_ERROR {
                     self.client = None;
                     return self.shrink().ok_or_else(|| refusal(text));
                 }

@@ -97,7 +97,7 @@ pub async fn keep_memory_limit<B: Backend>(server: Rc<RedisServer>, backend: Rc<
         refresh_local_gauge(server, backend).await;
         let (status, Gauge { capacity, .. }) = (backend.status(), server.memory.gauge());
         server.memory.update_shortfall(status.id, (server.settings.clock)());
-        let follows_reads = capacity.policy().follows_reads();
+        let follows_reads = capacity.policy().needs_read_tracking();
         if status.leader.is_some() {
             let memory_report =
                 match voter_report_update(server, backend, &status, is_replacement).await {
@@ -138,7 +138,7 @@ pub async fn keep_memory_limit<B: Backend>(server: Rc<RedisServer>, backend: Rc<
             }
         }
         let is_limit_unknown = status.leader.is_some() && capacity.limit().is_none();
-        let is_busy = follows_reads || is_limit_unknown || !capacity.pressed.is_empty();
+        let is_busy = follows_reads || is_limit_unknown || !capacity.under_pressure.is_empty();
         tokio::select! {
             biased;
             () = server.memory.pressure.changed.notified() => {}
@@ -158,7 +158,7 @@ async fn voter_report_update(
     let (node, own) = (status.id, server.memory.host.get());
     let is_outdated = |Gauge { capacity, used, .. }: &Gauge| {
         capacity.hosts.get(&node).copied() != own
-            && own.is_none_or(|host| capacity.shortfall(node, host, *used).is_none())
+            && own.is_none_or(|host| capacity.unintended_lower_limit(node, host, *used).is_none())
     };
     if !status.membership.is_voter(node) || !is_outdated(&server.memory.gauge()) {
         return None;
@@ -185,7 +185,7 @@ async fn voter_report_update(
     // host's setting. Once the log has forgotten the old host, this one counts as a new node, also
     // after a restart.
     let is_too_small = |host| is_replacement && capacity.lowered_limit(node, host, used).is_some();
-    Some(memory_commands::tell(node, own.filter(|host| !is_too_small(*host))))
+    Some(memory_commands::report_host(node, own.filter(|host| !is_too_small(*host))))
 }
 
 /// Returns the command that updates the memory size from which this member's request size limit is
@@ -201,7 +201,7 @@ async fn member_memory_update(
     (may_report
         && is_outdated(&server.memory.gauge())
         && is_outdated(&read_gauge_if_leader_known(server, backend).await?))
-    .then(|| memory_commands::tell_memory(status.id, memory))
+    .then(|| memory_commands::report_memory(status.id, memory))
 }
 
 /// Returns the command that updates the log's record of this member's configured parameters. A new
@@ -237,12 +237,13 @@ async fn parameter_report_update(
 fn pressure_update(server: &RedisServer, status: &Status, capacity: &Capacity) -> Option<Vec<u8>> {
     let is_voter = |node| status.membership.is_voter(node);
     let is_short = server.is_short_of_memory() && is_voter(status.id);
-    if is_short != capacity.pressed.contains(&status.id) {
+    if is_short != capacity.under_pressure.contains(&status.id) {
         return Some(memory_commands::pressure(status.id, is_short));
     }
     let is_heard =
         |node| node == status.id || server.reachable_peers(&status.peers).any(|it| it.id == node);
-    let gone = capacity.pressed.iter().find(|node| !(is_voter(**node) && is_heard(**node)))?;
+    let gone =
+        capacity.under_pressure.iter().find(|node| !(is_voter(**node) && is_heard(**node)))?;
     (status.role == Role::Leader).then(|| memory_commands::pressure(*gone, false))
 }
 
@@ -251,7 +252,7 @@ fn departed_node_cleanup(status: &Status, capacity: &Capacity) -> Option<Vec<u8>
     let voter = capacity.hosts.keys().find(|node| !status.membership.is_voter(**node));
     let member = capacity.uncounted.keys().find(|node| !status.membership.is_member(**node));
     voter
-        .map(|node| memory_commands::tell(*node, None))
-        .or_else(|| member.map(|node| memory_commands::tell_memory(*node, None)))
+        .map(|node| memory_commands::report_host(*node, None))
+        .or_else(|| member.map(|node| memory_commands::report_memory(*node, None)))
         .filter(|_| status.role == Role::Leader)
 }

@@ -32,7 +32,7 @@ pub async fn keep_password_reported(server: &RedisServer, backend: &impl Backend
         let members: BTreeSet<NodeId> = status.membership.all().filter(holds_data).collect();
         let recorded = users.node_passwords();
         let mut wanted = recorded.clone();
-        was_recorded |= recorded.cover(status.id);
+        was_recorded |= recorded.is_known_for(status.id);
         if !was_recorded || recorded.holders.contains(&status.id) {
             wanted.report(status.id, access_control.has_password(), &members);
         }
@@ -46,7 +46,7 @@ pub async fn keep_password_reported(server: &RedisServer, backend: &impl Backend
             // After a failure, the next check finds the same difference.
             backend.submit(Batch { arrived: clock(), operations, stale: None }).await;
             user_sync::fetch_if_leader_known(access_control, backend, clock()).await;
-            was_recorded |= access_control.mirror.users().node_passwords().cover(status.id);
+            was_recorded |= access_control.mirror.users().node_passwords().is_known_for(status.id);
         }
         let warning = access_control.warning();
         if let Some(new) = warning.as_ref().filter(|new| logged != Some(new.kind)) {

@@ -1,15 +1,15 @@
 //! Derives the flags that `COMMAND INFO` reports for a command.
 
 use store::categories::{ADMIN, BLOCKING, FAST, PUBSUB, READ, SCRIPTING, WRITE};
-use store::commands::takes;
+use store::commands::arity_allows;
 
 use super::key_specs::KeySpec;
 use super::rows::CommandInfo;
 
 /// Returns the flags in the order of Redis.
 pub fn of(row: &CommandInfo, specs: &[KeySpec]) -> impl Iterator<Item = &'static str> {
-    let is = |category| row.categories.meets(category);
-    let is_runnable = row.subcommands.is_empty() || takes(row.arity, 1);
+    let is = |category| row.categories.intersects(category);
+    let is_runnable = row.subcommands.is_empty() || arity_allows(row.arity, 1);
     let runs_script = is(SCRIPTING) && !specs.is_empty();
     let keeps_script = is(SCRIPTING) && row.grows && !is(WRITE);
     // Redis serves most commands that read no keys while it loads its data, but not these. Clients
@@ -17,7 +17,7 @@ pub fn of(row: &CommandInfo, specs: &[KeySpec]) -> impl Iterator<Item = &'static
     let waits_for_data =
         ["ping", "wait", "waitaof", "bgsave", "sync", "psync", "memory|stats", "module|list"];
     let needs_no_data =
-        (!row.is_store_command || is(ADMIN.and(PUBSUB)) || row.name.ends_with("|help"))
+        (!row.is_store_command || is(ADMIN.union(PUBSUB)) || row.name.ends_with("|help"))
             && !waits_for_data.contains(&row.name);
     let is_of_cluster =
         row.name == "asking" || (row.name.starts_with("cluster|") && !row.name.ends_with("|help"));

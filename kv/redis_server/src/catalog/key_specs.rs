@@ -2,14 +2,14 @@
 
 use store::commands::Keys;
 use store::reply;
-use store::rows::{KeyUses, READS, Use};
+use store::rows::{KeyFlags, KeyUses, READS};
 
 use super::rows::CommandInfo;
 
 /// A key specification: the positions of some of a command's keys, and how it uses them.
 pub struct KeySpec {
     positions: KeyPositions,
-    pub usage: Use,
+    pub usage: KeyFlags,
 }
 
 /// The positions of keys in a request. The command's name is word 0.
@@ -66,7 +66,7 @@ pub fn of(row: &CommandInfo) -> Vec<KeySpec> {
     }
     let targets =
         |from| ["STORE", "STOREDIST"].map(|option| (AfterKeyword(option, from), of_others));
-    let optional: &[(KeyPositions, Use)] = match keys {
+    let optional: &[(KeyPositions, KeyFlags)] = match keys {
         // Options begin after the mandatory arguments.
         Keys::Radius => &targets(row.arity.abs().into()),
         Keys::Sort if row.is_write => &[(Unknown, READS), (Unknown, of_others)],

@@ -16,7 +16,8 @@ pub fn cat(mut call: Call) {
     match Categories::named(name) {
         _ if call.arguments.len() > 0 => too_many_arguments("CAT", call.out),
         Some(wanted) => {
-            let within = commands::runnable().filter(|(_, categories)| categories.meets(wanted));
+            let within =
+                commands::runnable().filter(|(_, categories)| categories.intersects(wanted));
             put_bulk_array(within.map(|(name, _)| name), call.out);
         }
         None => reply::error_bytes(call.out, &error_with_quoted("ERR Unknown category", name, "")),

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use store::arguments::Arguments;
 use store::categories::{Categories, NONE};
-use store::rows::{self as stored, EMULATED, KeyUses};
+use store::rows::{self as stored, EMULATED_COMMANDS, KeyUses};
 
 use crate::commands::{self, Kind};
 
@@ -35,7 +35,7 @@ impl CommandInfo {
         let (categories, summary) = match command.subcommands {
             [] if command.is_write() => (command.categories(), WRITE_SUMMARY),
             [] => (command.categories(), "Reads the store, and does not enter the log."),
-            _ => (NONE.completed(), CONTAINER_SUMMARY),
+            _ => (NONE.with_implied(), CONTAINER_SUMMARY),
         };
         CommandInfo {
             name: command.name,
@@ -46,7 +46,7 @@ impl CommandInfo {
             is_store_command: true,
             is_write: command.is_write(),
             grows: command.grows,
-            is_for_scripts: command.is_for_scripts(),
+            is_for_scripts: command.is_allowed_in_scripts(),
             is_allowed_without_auth: false,
             subcommands: command.subcommands.iter().map(CommandInfo::from_store).collect(),
         }
@@ -63,20 +63,21 @@ impl CommandInfo {
         CommandInfo {
             name: command.name,
             arity: command.arity,
-            categories: command.categories.completed(),
+            categories: command.categories.with_implied(),
             keys: command.keys(),
             summary,
             is_store_command: false,
             is_write: false,
             grows: false,
-            is_for_scripts: EMULATED.contains(&command.name),
+            is_for_scripts: EMULATED_COMMANDS.contains(&command.name),
             is_allowed_without_auth: command.is_allowed_without_auth(),
             subcommands,
         }
     }
 
     pub fn is_in_category(&self, category: &str) -> bool {
-        Categories::named(category.as_bytes()).is_some_and(|named| self.categories.meets(named))
+        Categories::named(category.as_bytes())
+            .is_some_and(|named| self.categories.intersects(named))
     }
 }
 

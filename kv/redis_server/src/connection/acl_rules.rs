@@ -6,7 +6,7 @@ use store::arguments::{self, Arguments};
 use store::reply;
 use store::users::DEFAULT_NAME;
 use store::users::node_passwords::{FORGET, REVOKE};
-use store::users::rule::{self, Grant, MOST_WORDS, Rule, UNKNOWN_NAME};
+use store::users::rule::{self, Grant, MAX_RULE_WORDS, Rule, UNKNOWN_NAME};
 
 use crate::catalog::missing_commands;
 use crate::commands;
@@ -36,7 +36,8 @@ pub fn rewrite_for_log(
     else {
         return Ok(RewrittenRequest { request: request.to_vec(), level: Level::FIRST });
     };
-    let (all, mut rules, mut error) = (Arguments::again(request), setuser.arguments, Vec::new());
+    let (all, mut rules, mut error) =
+        (Arguments::decode_unchecked(request), setuser.arguments, Vec::new());
     let name = rules.shift();
     let mut access_control = access_control.filter(|_| name == DEFAULT_NAME);
     if let Err(text) = rule::check_name(name) {
@@ -64,8 +65,11 @@ pub fn rewrite_for_log(
             }
         }
         // Hashes are longer than most passwords, and the request must stay small.
-        if count > MOST_WORDS {
-            reply::error(&mut error, &format!("ERR ACL SETUSER takes at most {MOST_WORDS} rules"));
+        if count > MAX_RULE_WORDS {
+            reply::error(
+                &mut error,
+                &format!("ERR ACL SETUSER takes at most {MAX_RULE_WORDS} rules"),
+            );
             return Err(error);
         }
         words.push(word);

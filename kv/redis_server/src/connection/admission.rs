@@ -67,10 +67,11 @@ impl Admission {
         transactions: &Transactions,
         request: &[u8],
     ) -> Option<&'static stored::Row> {
-        let (command, _) = stored::resolve(Arguments::again(request), Level::NEWEST).ok()?;
+        let (command, _) =
+            stored::resolve(Arguments::decode_unchecked(request), Level::NEWEST).ok()?;
         let is_ordinary = transactions.passes_through(command)
-            && !(command.stated.meets(audit::AUDITED_CATEGORIES)
-                || command.may_wait()
+            && !(command.listed_categories.intersects(audit::AUDITED_CATEGORIES)
+                || command.may_block()
                 || self.is_resp2_subscriber)
             && !(self.is_reserved || self.pressure.refuses_growth())
             && self.login.is_unrestricted();
@@ -148,7 +149,7 @@ impl Admission {
                 bytes.splice(begin.., request);
             }
             Err(mut error) => {
-                let is_unauthenticated = checked == Err(Refusal::Stranger);
+                let is_unauthenticated = checked == Err(Refusal::Unauthenticated);
                 routing::deny(transactions, target, request, is_unauthenticated, &mut error);
                 bytes.splice(begin.., error);
                 let should_close = is_unauthenticated && !login.is_anonymous();
@@ -216,5 +217,6 @@ impl Admission {
 
 /// Returns whether an `AUTH` or `HELLO` has a password.
 fn has_password(command: &Command, request: &[u8]) -> bool {
-    command.name != "hello" || Arguments::again(request).any(|it| it.eq_ignore_ascii_case(b"auth"))
+    command.name != "hello"
+        || Arguments::decode_unchecked(request).any(|it| it.eq_ignore_ascii_case(b"auth"))
 }

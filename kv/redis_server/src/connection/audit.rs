@@ -25,7 +25,7 @@ use crate::server::RedisServer;
 use crate::session_request::SessionRequest;
 
 /// Every audited command outside a transaction is in one of these categories.
-pub const AUDITED_CATEGORIES: Categories = ADMIN.and(DANGEROUS);
+pub const AUDITED_CATEGORIES: Categories = ADMIN.union(DANGEROUS);
 
 /// What a connection remembers for the audit trail.
 #[derive(Default)]
@@ -42,7 +42,8 @@ impl AuditState {
     pub fn note(&self, target: RouteTarget) {
         if let RouteTarget::Store(row)
         | RouteTarget::Session(SessionRequest::Do { command: row, .. }) = target
-            && (row.stated.meets(AUDITED_CATEGORIES) || row.name.starts_with("rename"))
+            && (row.listed_categories.intersects(AUDITED_CATEGORIES)
+                || row.name.starts_with("rename"))
         {
             self.has_candidate.set(true);
         }
@@ -99,9 +100,12 @@ impl Audit {
                 }
             };
             match (target, transaction) {
-                (RouteTarget::Store(row), _) => {
-                    examine(row, Arguments::again(request), database, ReplyLocation::Whole)
-                }
+                (RouteTarget::Store(row), _) => examine(
+                    row,
+                    Arguments::decode_unchecked(request),
+                    database,
+                    ReplyLocation::Whole,
+                ),
                 (RouteTarget::Session(session_request @ SessionRequest::Do { command, .. }), _) => {
                     let part = ReplyLocation::InSession(session_request, login.user_id());
                     examine(command, session_request.command(request)?, database, part);
@@ -109,7 +113,9 @@ impl Audit {
                 (_, Some(transaction)) => {
                     let queued = transaction.queued().zip(transaction.databases());
                     let stored = queued.filter_map(|((target, request), database)| match target {
-                        RouteTarget::Store(row) => Some((row, Arguments::again(request), database)),
+                        RouteTarget::Store(row) => {
+                            Some((row, Arguments::decode_unchecked(request), database))
+                        }
                         _ => None,
                     });
                     for (at, (row, request, database)) in stored.enumerate() {

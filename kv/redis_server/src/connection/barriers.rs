@@ -62,12 +62,13 @@ impl<B: Backend> Connection<B> {
         self.requests.store_commands().for_each(|stored| {
             let row = stored.row;
             conflicts.publishes |= has_pending_subscription_change
-                && (row.stated.meets(PUBSUB.and(SCRIPTING)) || (is_notifying && row.is_write()));
+                && (row.listed_categories.intersects(PUBSUB.union(SCRIPTING))
+                    || (is_notifying && row.is_write()));
             if may_remove_data(row) {
                 conflicts
                     .removed
                     .extend(stored.keys().filter(|key| hub.is_contested(key, arrived)));
-            } else if row.grows && row.stated.meets(STREAM.and(SCRIPTING)) {
+            } else if row.grows && row.listed_categories.intersects(STREAM.union(SCRIPTING)) {
                 conflicts
                     .appended
                     .extend(stored.keys().filter(|key| hub.has_unresolved_last_id(key, arrived)));

@@ -54,7 +54,9 @@ impl<B: Backend> Connection<B> {
             RouteTarget::Server(&Command { kind: Kind::Subscription(audience, adds), .. }) => {
                 let changes =
                     self.requests.iter_batch().filter(|(target, _)| target.changes_subscriptions());
-                let all = Vec::from_iter(changes.map(|(_, request)| Arguments::again(request)));
+                let all = Vec::from_iter(
+                    changes.map(|(_, request)| Arguments::decode_unchecked(request)),
+                );
                 self.check_subscription_memory(&all, adds).inspect(|_| {
                     let names = all.into_iter().flat_map(|request| request.skip(1)).collect();
                     let change = SubscriptionChange { audience, adds, names };

@@ -56,7 +56,7 @@ impl<B: Backend> Connection<B> {
         let Some((command, request)) = self.requests.last_server_command() else {
             return Ok(fetched);
         };
-        let arguments = command.arguments(Arguments::again(request));
+        let arguments = command.arguments(Arguments::decode_unchecked(request));
         if command.is_admin_request() {
             fetched.admin_reply =
                 Some(node.execute_at_leader(command.name, arguments, login).await);

@@ -3,7 +3,7 @@
 
 use states::Time;
 use store::arguments::Arguments;
-use store::blocking_queries::{Wait, size_in_look};
+use store::blocking_queries::{BlockingRequest, probe_size};
 use store::scope::Scope;
 
 use super::Connection;
@@ -82,15 +82,15 @@ impl<B: Backend> Connection<B> {
         &self,
         scope: Scope,
         request: Arguments,
-    ) -> Option<Result<(Wait, usize), &'static str>> {
+    ) -> Option<Result<(BlockingRequest, usize), &'static str>> {
         // Parsing can stop at this many keys, since they alone exceed the memory budget.
         let most = self.permit.server.memory.client_budget() / NAME_OVERHEAD_BYTES + 1;
-        let wait = Wait::within(most, scope, request.clone())?;
-        let probe_bytes = wait.lines.iter().map(size_in_look).sum();
+        let wait = BlockingRequest::within(most, scope, request.clone())?;
+        let probe_bytes = wait.queues.iter().map(probe_size).sum();
         if MAX_PROBE_BYTES < probe_bytes {
             return Some(Err(TOO_MANY_KEYS));
         }
-        let bytes = memory_of_names(wait.lines.len(), probe_bytes) + request.size();
+        let bytes = memory_of_names(wait.queues.len(), probe_bytes) + request.size();
         Some(self.check_memory(0, bytes).map(|bytes| (wait, bytes)))
     }
 

@@ -187,7 +187,7 @@ impl<B: Backend> Transfer<B> {
             }
             let Gauge { capacity, .. } = Gauge::decode(&replies[0]).ok_or_else(interrupted)?;
             match SizeLimit::of_cluster(&self.server, &self.backend.status(), &capacity) {
-                _ if !capacity.pressed.is_empty() => return Err(error(OUT_OF_MEMORY)),
+                _ if !capacity.under_pressure.is_empty() => return Err(error(OUT_OF_MEMORY)),
                 Ok(limit) => break limit,
                 Err(_) if Instant::now() < deadline => sleep(RETRY_INTERVAL).await,
                 Err(node) => {

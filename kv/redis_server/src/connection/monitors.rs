@@ -58,7 +58,12 @@ fn format_lines(
     };
     let of_client = |((target, request), database): ((RouteTarget, &[u8]), u8)| {
         let unredacted_words = is_shown(target).then(|| target.non_secret_word_count())?;
-        Some(line(database, &client.address, Arguments::again(request), unredacted_words))
+        Some(line(
+            database,
+            &client.address,
+            Arguments::decode_unchecked(request),
+            unredacted_words,
+        ))
     };
     let (mut lines, mut executed) = (Vec::new(), requests.transactions_in_batch());
     for (index, request @ ((target, _), _)) in
@@ -79,8 +84,8 @@ fn format_lines(
 
 fn is_shown(target: RouteTarget) -> bool {
     match target {
-        RouteTarget::Store(command) => !command.stated.meets(ADMIN),
-        RouteTarget::Server(command) => !command.categories.meets(ADMIN),
+        RouteTarget::Store(command) => !command.listed_categories.intersects(ADMIN),
+        RouteTarget::Server(command) => !command.categories.intersects(ADMIN),
         RouteTarget::FixedReply(reply) => reply.starts_with(b"-EXECABORT"),
         _ => target.name().is_some(),
     }

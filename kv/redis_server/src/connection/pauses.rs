@@ -30,7 +30,7 @@ pub(super) fn parse_wait_request((target, request): (RouteTarget, &[u8])) -> Opt
     let RouteTarget::Server(command) = target else { return None };
     command
         .is_wait_command()
-        .then(|| WaitRequest::parse(command.arguments(Arguments::again(request))).ok())?
+        .then(|| WaitRequest::parse(command.arguments(Arguments::decode_unchecked(request))).ok())?
 }
 
 impl<B: Backend> Connection<B> {

@@ -254,7 +254,7 @@ impl Pipeline {
                 matches!(command.kind, commands::Kind::Subscription(..)),
                 command.is_wait_command(),
             ),
-            RouteTarget::Store(command) if command.may_wait() => {
+            RouteTarget::Store(command) if command.may_block() => {
                 waits::classify_blocking(&self.bytes[begin..])
             }
             _ => (false, false),
@@ -328,7 +328,7 @@ impl Pipeline {
         Some((
             held.target,
             held.scope.unwrap_or_default(),
-            Arguments::again(&self.bytes[..held.end]),
+            Arguments::decode_unchecked(&self.bytes[..held.end]),
         ))
     }
 
@@ -349,7 +349,7 @@ impl Pipeline {
             self.pending[..self.batch_len],
             [PendingRequest {
                 target: RouteTarget::Store(command), ends_batch: false, may_wait: false, ..
-            }] if !command.stated.meets(SCRIPTING.and(DANGEROUS))
+            }] if !command.listed_categories.intersects(SCRIPTING.union(DANGEROUS))
         )
     }
 
@@ -387,7 +387,7 @@ impl Pipeline {
         let (target, request) = self.iter_batch().last()?;
         match target {
             RouteTarget::Server(command) => {
-                Some((command.resolve(&Arguments::again(request))?, request))
+                Some((command.resolve(&Arguments::decode_unchecked(request))?, request))
             }
             _ => None,
         }

@@ -15,7 +15,7 @@ use servers::machine::headroom::Ceiling;
 use servers::os::threads::{named, refusal};
 use store::arguments::Arguments;
 use store::categories::ADMIN;
-use store::export::{self, CloseReason, Parts, Target, Terms};
+use store::export::{self, CloseReason, Parts, ReplicaOptions, Target};
 use store::reply;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
@@ -123,16 +123,16 @@ impl<B: Backend> Connection<B> {
             return Err(format!("this node serves {MAX_REPLICAS} replicas already; ask another"));
         }
         let configured = Target::ALL[server.runtime_config.get(REPLICA_TARGET) as usize];
-        let terms = Terms {
+        let terms = ReplicaOptions {
             ticket: rand::random(),
             target: handshake.target.unwrap_or(configured),
-            drops: server.runtime_config.get(REPLICA_DROPS) > 0,
-            most: server.memory.replica_budget(),
+            skips_unsupported: server.runtime_config.get(REPLICA_DROPS) > 0,
+            max_buffered_bytes: server.memory.replica_budget(),
         };
         let (now, peer) = ((server.settings.clock)(), self.client_session.login.peer_address);
         let host = handshake.host.clone().or(peer.map(|peer| peer.ip().to_string()));
         let replica = Rc::new(Replica {
-            outlet: shared_hub.events.open_outlet(terms),
+            outlet: shared_hub.events.open_replica_output(terms),
             id: crate::server::random_id(),
             address: (host.unwrap_or_default(), handshake.port),
             stage: Cell::new(ReplicaStage::Copying),
@@ -180,7 +180,7 @@ fn is_permitted(server: &RedisServer, client: &Client) -> bool {
 }
 
 fn describe_close_reason(closed: &CloseReason, replica: &Replica) -> String {
-    let Terms { target, most, .. } = replica.outlet.terms;
+    let ReplicaOptions { target, max_buffered_bytes: most, .. } = replica.outlet.terms;
     match closed {
         CloseReason::Left => "it has disconnected".into(),
         CloseReason::Full => format!("more than {} MiB of changes wait for it", most >> 20),
@@ -292,7 +292,7 @@ async fn read_acknowledgements(
             if !matches!(read, Progress::Request) {
                 continue;
             }
-            let mut words = Arguments::again(&request).skip(1);
+            let mut words = Arguments::decode_unchecked(&request).skip(1);
             let is_ack = words.next().is_some_and(|word| word.eq_ignore_ascii_case(b"ack"));
             if let Some(offset @ 0..) =
                 words.next().and_then(reply::parse_decimal).filter(|_| is_ack)

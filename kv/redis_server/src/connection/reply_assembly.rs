@@ -49,7 +49,8 @@ impl<B: Backend> Connection<B> {
                         let share = || {
                             follower_pubsub_reply(command.name, reply, &self.client_session, &node)
                         };
-                        let share = command.stated.meets(PUBSUB).then(share).flatten();
+                        let share =
+                            command.listed_categories.intersects(PUBSUB).then(share).flatten();
                         replies::put(
                             share.as_deref().unwrap_or(reply),
                             self.client_session.protocol,

@@ -21,7 +21,7 @@ const ABORTED_BY_ARITY: &[u8] = b"-EXECABORT Transaction discarded because of: \
 /// Returns the final route target of a request that was classified as `target`. Applies the
 /// request's effect on the transaction state at once.
 pub fn route(transactions: &mut Transactions, target: RouteTarget, request: &[u8]) -> RouteTarget {
-    let mut arguments = Arguments::again(request);
+    let mut arguments = Arguments::decode_unchecked(request);
     let name = arguments.shift();
     if transactions.has_invalid_database
         && !commands::find(name).is_some_and(Command::is_allowed_after_failed_select)
@@ -56,7 +56,8 @@ pub fn route(transactions: &mut Transactions, target: RouteTarget, request: &[u8
             return RouteTarget::FixedReply(NOT_ALLOWED_INSIDE_MULTI);
         }
         Kind::Select => {
-            let number = databases::number(arguments.shift()).ok().filter(|_| !is_invalid);
+            let number =
+                databases::parse_database_number(arguments.shift()).ok().filter(|_| !is_invalid);
             return transactions.select(request, target, number);
         }
         Kind::Exec if is_invalid => {
@@ -111,7 +112,9 @@ pub fn deny(
         _ if is_unauthenticated || transactions.is_open() => {}
         Kind::Watch => transactions.invalidate_watches(),
         Kind::Select => {
-            let wanted = databases::number(command.arguments(Arguments::again(request)).shift());
+            let wanted = databases::parse_database_number(
+                command.arguments(Arguments::decode_unchecked(request)).shift(),
+            );
             transactions.has_invalid_database = wanted != Ok(transactions.scope.database);
         }
         _ => {}

@@ -41,7 +41,7 @@ impl<B: Backend> Connection<B> {
     fn script_indexes(&self) -> impl Iterator<Item = usize> {
         self.requests
             .store_commands()
-            .filter(|it| it.row.stated.meets(SCRIPTING))
+            .filter(|it| it.row.listed_categories.intersects(SCRIPTING))
             .map(|it| it.index)
     }
 

@@ -5,7 +5,7 @@ use std::fmt;
 use console::units::rounded_size;
 use messages::NodeId;
 use servers::group::api::Status;
-use store::capacity::{Capacity, Limits, PARTS_FOR_REQUEST, largest_request};
+use store::capacity::{Capacity, Limits, REQUEST_MEMORY_DIVISOR, largest_request};
 use store::{MAX_UNSTAGED, reply};
 
 use crate::server::RedisServer;
@@ -79,7 +79,7 @@ impl fmt::Display for SizeLimit {
         f.write_str("the limit of a request (")?;
         match &self.cause {
             Cause::Fixed(cause) => f.write_str(cause)?,
-            Cause::Memory(node) => write!(f, "1/{PARTS_FOR_REQUEST} of the memory of {node}")?,
+            Cause::Memory(node) => write!(f, "1/{REQUEST_MEMORY_DIVISOR} of the memory of {node}")?,
         }
         write!(f, "): {}", rounded_size(self.bytes as u64))
     }

@@ -36,12 +36,12 @@ fn attribute_to_client(server: &RedisServer, client: &Client, requests: &Pipelin
     }
     let commands = requests.store_commands().map(|it| {
         (
-            it.row.is_write() && (!it.row.is_quick() || it.request.length() >= LARGE_VALUE_BYTES),
+            it.row.is_write() && (!it.row.is_quick() || it.request.byte_len() >= LARGE_VALUE_BYTES),
             it.request,
         )
     });
     let transactions =
-        requests.transactions_in_batch().map(|it| (it.writes(), Arguments::again(EXEC)));
+        requests.transactions_in_batch().map(|it| (it.writes(), Arguments::decode_unchecked(EXEC)));
     for (may_be_slow_write, request) in commands.chain(transactions) {
         let may_come = follows && may_be_slow_write;
         if unclaimed.is_empty() && !may_come {

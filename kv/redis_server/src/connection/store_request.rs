@@ -19,8 +19,10 @@ impl StoreRequest<'_> {
         scope: Option<Scope>,
     ) -> Option<StoreRequest<'_>> {
         let (request, is_command) = match target {
-            RouteTarget::Store(command) => (Arguments::again(request), command.is_write()),
-            RouteTarget::Watch => (Arguments::again(request), false),
+            RouteTarget::Store(command) => {
+                (Arguments::decode_unchecked(request), command.is_write())
+            }
+            RouteTarget::Watch => (Arguments::decode_unchecked(request), false),
             RouteTarget::Session(session_request) => (session_request.command(request)?, true),
             RouteTarget::Server(_)
             | RouteTarget::Invalid

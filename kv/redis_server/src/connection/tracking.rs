@@ -68,14 +68,16 @@ impl<'a> TrackedReads<'a> {
     }
 
     fn add(&mut self, index: usize, target: RouteTarget, request: &'a [u8]) {
-        let request = Arguments::again(request);
+        let request = Arguments::decode_unchecked(request);
         match target {
             RouteTarget::Server(command) if command.name == "client|caching" => {
                 self.is_overridden |=
                     self.mode.accepts_caching_argument(command.arguments(request).shift());
             }
             _ if self.is_overridden != (self.mode == TrackingMode::OptIn) => {}
-            RouteTarget::Store(row) if self.is_traced && row.stated.meets(SCRIPTING) => {
+            RouteTarget::Store(row)
+                if self.is_traced && row.listed_categories.intersects(SCRIPTING) =>
+            {
                 self.scripts.insert(index);
             }
             RouteTarget::Store(_) => self.keys.extend(keys_read(request)),
@@ -87,7 +89,8 @@ impl<'a> TrackedReads<'a> {
 /// Iterates over the keys of a read, or those that a script declares.
 fn keys_read(request: Arguments<'_>) -> impl Iterator<Item = &[u8]> {
     let found = rows::resolve(request, Level::NEWEST).into_iter();
-    let reads = found.filter(|(row, _)| !row.is_write() || row.stated.meets(SCRIPTING));
+    let reads =
+        found.filter(|(row, _)| !row.is_write() || row.listed_categories.intersects(SCRIPTING));
     reads.flat_map(|(row, rest)| row.keys.named(rest))
 }
 
@@ -108,7 +111,9 @@ impl<B: Backend> Connection<B> {
             self.request_traces(&mut batch.operations);
         }
         if let Some(at) = revision_query_index {
-            batch.operations.insert(at, Operation::Query(blocking_queries::question(&[]).into()));
+            batch
+                .operations
+                .insert(at, Operation::Query(blocking_queries::probe_query(&[]).into()));
         }
         let mut outcome = match self.is_read_with_blocked_clients(&batch) {
             true => self.read_after_blocked_clients(batch).await?,
@@ -116,7 +121,7 @@ impl<B: Backend> Connection<B> {
         };
         if let (Some(at), Outcome::Done { replies, .. }) = (revision_query_index, &mut outcome)
             && at < replies.len()
-            && let Some((revision, _)) = blocking_queries::sights(&replies.remove(at))
+            && let Some((revision, _)) = blocking_queries::decode_probe_reply(&replies.remove(at))
             && let Some(tracking) = &mut *self.client_session.client.tracking.borrow_mut()
         {
             tracking.read_at = revision;

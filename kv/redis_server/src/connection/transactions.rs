@@ -342,7 +342,7 @@ impl Transaction {
         let versions = self.watched.versions.iter();
         let watched = versions.flat_map(|((_, key), version)| [&key[..], version]).collect();
         let commands = self.commands().map(|(_, request, scope)| match scope {
-            Some(scope) => Cow::Owned(scope.around(request)),
+            Some(scope) => Cow::Owned(scope.wrap(request)),
             None => Cow::Borrowed(request),
         });
         let commands: Vec<Cow<[u8]>> = commands.collect();
@@ -353,7 +353,7 @@ impl Transaction {
         // State the highest level, so that a cluster too old for one command executes none.
         let scopes = self.commands().filter_map(|(.., scope)| scope);
         if let Some(scope) = scopes.max_by_key(|scope| scope.level).or(of_user) {
-            encoded = scope.around(&encoded);
+            encoded = scope.wrap(&encoded);
         }
         let encoded = Bytes::from(encoded);
         Some(if self.is_write() { Operation::Command(encoded) } else { Operation::Query(encoded) })

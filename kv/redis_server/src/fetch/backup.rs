@@ -12,7 +12,7 @@ use servers::machine::Applied;
 use states::{Micros, Time};
 use store::arguments::Arguments;
 use store::scope::Scope;
-use store::transactions::{ask_versions, revision_of_absent};
+use store::transactions::{revision_of_absent, versions_query};
 use store::users::UserId;
 
 use crate::backend::Backend;
@@ -125,7 +125,7 @@ pub async fn last_acknowledged_index<B: Backend>(
 ) -> Result<LogIndex, Outcome> {
     let absent = format!("\0no key of anybody {}", now.0);
     let scope = Scope { user: UserId::OPERATOR, ..Scope::default() };
-    let query = scope.around(&ask_versions(&[absent.as_bytes()]));
+    let query = scope.wrap(&versions_query(&[absent.as_bytes()]));
     let query = Operation::Query(query.into());
     let outcome =
         backend.submit(Batch { arrived: now, operations: vec![query], stale: None }).await;

@@ -43,7 +43,7 @@ pub fn too_many_arguments(name: &str, out: &mut Vec<u8>) {
 pub fn whoami(state: &mut ConnectionState, call: Call) {
     match state.login.name() {
         Some(name) => reply::bulk(call.out, &name),
-        None => Refusal::Stranger.put(call.out),
+        None => Refusal::Unauthenticated.put(call.out),
     }
 }
 

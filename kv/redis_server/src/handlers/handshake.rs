@@ -49,7 +49,7 @@ impl ConnectionState {
             let word = settings.unavailable.word();
             reply::error(call.out, &format!("{word} this node does not know the users yet"));
         } else if user == DEFAULT_NAME && access_control.is_password_missing() {
-            access_control.put_refusal(Refusal::Stranger, call.out);
+            access_control.put_refusal(Refusal::Unauthenticated, call.out);
         } else {
             access_control.acl_log.borrow_mut().record_failed_login(
                 user,

@@ -114,10 +114,10 @@ fn memory(node: &NodeAccess, status: &Status, text: &mut String) -> std::fmt::Re
     write!(text, "mem_fragmentation_bytes:{}\r\n", resident as i64 - used as i64)?;
     write!(text, "mem_clients_normal:{}\r\n", node.server.client_bytes.get())?;
     write!(text, "mem_replication_backlog:{}\r\n", status.log_bytes)?;
-    let smallest = capacity.smallest().map_or(0, |(_, host)| host.memory);
+    let smallest = capacity.smallest_voter().map_or(0, |(_, host)| host.memory);
     write!(text, "raft_memory_of_smallest_voter:{smallest}\r\n")?;
     write!(text, "raft_memory_unevictable:{unevictable}\r\n")?;
-    write!(text, "raft_memory_pressure:{}\r\n", capacity.pressed.len())?;
+    write!(text, "raft_memory_pressure:{}\r\n", capacity.under_pressure.len())?;
     let unreported = node.server.members(status).data_voters().filter(|voter| {
         status.membership.voters.contains(voter) && !capacity.hosts.contains_key(voter)
     });

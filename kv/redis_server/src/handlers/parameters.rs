@@ -10,7 +10,7 @@ use console::units;
 use store::Deferral;
 use store::arguments::Arguments;
 use store::capacity::{Policy, Setting};
-use store::event_commands::Telling;
+use store::event_commands::NotificationSettings;
 use store::events::keys::Classes;
 use store::memory_commands::Gauge;
 use store::parameters::Values;
@@ -70,7 +70,9 @@ const CHANGES_MAX_BYTES: &str = "changes-max-bytes";
 /// Minimum size of the change feed, in bytes. A smaller one could hardly hold a single change.
 const MIN_FEED_BYTES: u64 = 1000;
 
-fn event_parameters(Telling { notified, feed_bytes }: Telling) -> [(&'static str, String); 2] {
+fn event_parameters(
+    NotificationSettings { notified, feed_bytes }: NotificationSettings,
+) -> [(&'static str, String); 2] {
     [
         (NOTIFY_KEYSPACE_EVENTS, notified.unwrap_or_default().to_string()),
         (CHANGES_MAX_BYTES, feed_bytes.unwrap_or(0).to_string()),
@@ -109,7 +111,8 @@ pub(crate) fn config_get(state: &mut ConnectionState, call: Call) {
     }
     let confirmed = call.node.fetched.gauge.clone();
     let is_known = confirmed.is_some() || server.has_data(call.node.status);
-    let Gauge { capacity, telling, .. } = confirmed.unwrap_or_else(|| server.memory.gauge());
+    let Gauge { capacity, notifications: telling, .. } =
+        confirmed.unwrap_or_else(|| server.memory.gauge());
     // These settings are part of the replicated state, which a witness does not have.
     let replicated = match server.kind().holds_data() {
         true => [memory_parameters(capacity.setting), event_parameters(telling)].concat(),
@@ -141,7 +144,7 @@ pub(crate) fn config_set(state: &mut ConnectionState, call: Call) {
         };
     let Fetched { gauge, config_outcome, local_only_reason, .. } = call.node.fetched;
     let (in_force, told) =
-        gauge.as_ref().map(|it| (it.capacity.setting, it.telling)).unwrap_or_default();
+        gauge.as_ref().map(|it| (it.capacity.setting, it.notifications)).unwrap_or_default();
     let changed = [
         (
             "the memory limit",
@@ -228,7 +231,7 @@ impl ClusterChanges {
         ];
         let limit =
             (memory_setting != Setting::default()).then(|| memory_commands::set(memory_setting));
-        let telling = (telling != Telling::default()).then(|| telling.command());
+        let telling = (telling != NotificationSettings::default()).then(|| telling.command());
         let shared = server_parameters.into_iter().filter(|(parameter, _)| parameter.is_shared());
         Some(ClusterChanges {
             store_commands: telling.into_iter().chain(limit).collect(),
@@ -256,7 +259,7 @@ impl ClusterChanges {
 struct Changes {
     server_parameters: Vec<(Parameter, i64)>,
     memory_setting: Setting,
-    telling: Telling,
+    telling: NotificationSettings,
 }
 
 fn parse_changes(settings: &Settings, mut words: Arguments) -> Result<Changes, String> {
@@ -289,7 +292,7 @@ fn parse_changes(settings: &Settings, mut words: Arguments) -> Result<Changes, S
             return Err(failed("can't set immutable config"));
         }
         if is_named(NOTIFY_KEYSPACE_EVENTS) || is_named(CHANGES_MAX_BYTES) {
-            let Telling { notified, feed_bytes } = &mut changes.telling;
+            let NotificationSettings { notified, feed_bytes } = &mut changes.telling;
             let is_repeated = if is_named(NOTIFY_KEYSPACE_EVENTS) {
                 notified.replace(Classes::parse(words.shift()).map_err(failed)?).is_some()
             } else {

@@ -6,7 +6,7 @@ use store::arguments::Arguments;
 use store::categories::{ADMIN, CONNECTION};
 use store::reply;
 use store::rows::NO_KEYS;
-use store::users::Claim;
+use store::users::AccessRequest;
 
 use crate::connection_state::{Call, ConnectionState};
 use crate::server::slowlog::Sender;
@@ -18,8 +18,8 @@ pub fn traffic(state: &mut ConnectionState, mut call: Call) {
     };
     let server = call.node.server;
     let (now, users) = ((server.settings.clock)(), server.access_control.mirror.users());
-    let marks = ADMIN.and(CONNECTION).completed();
-    let listing = Claim::new("client|list", marks, &NO_KEYS, Arguments::none());
+    let marks = ADMIN.union(CONNECTION).with_implied();
+    let listing = AccessRequest::new("client|list", marks, &NO_KEYS, Arguments::none());
     let sees_clients = state.login.check(|| [listing].into_iter()).is_ok();
     let sees_key = |key: &&[u8]| users.may_inspect(state.login.user_id(), key);
     let second = |sample: &Sample| Second {

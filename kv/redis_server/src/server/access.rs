@@ -11,7 +11,7 @@ use messages::Operation;
 use servers::group::api::{Batch, Outcome, Status, Trouble};
 use servers::net::socket::Encryption;
 use states::{Role, Time};
-use store::users::mirror::Mirror;
+use store::users::mirror::UserMirror;
 use store::users::rule::PasswordHash;
 use store::users::{DEFAULT_NAME, Refusal, UserId, Users};
 use subtle::ConstantTimeEq;
@@ -45,7 +45,7 @@ pub struct Access {
     pub encryption: Option<Arc<dyn Encryption>>,
     /// The mirror of the node's store. Without one, the server learns of users only when a client
     /// logs in or changes them, and until then just the store checks requests.
-    pub users: Option<Mirror>,
+    pub users: Option<UserMirror>,
 }
 
 /// When the ACL users are fetched from the cluster before a request is checked.
@@ -66,7 +66,7 @@ pub struct AccessControl {
     password: Option<PasswordHash>,
     protected: bool,
     is_witness: bool,
-    pub mirror: Mirror,
+    pub mirror: UserMirror,
     /// Whether the node's store keeps the mirror up to date.
     pub is_mirrored: bool,
     has_fetched_users: Cell<bool>,
@@ -148,7 +148,7 @@ impl AccessControl {
     /// Appends the error reply for a request that is denied.
     pub fn put_refusal(&self, refusal: Refusal, out: &mut Vec<u8>) {
         match refusal {
-            Refusal::Stranger if self.is_password_missing() => {
+            Refusal::Unauthenticated if self.is_password_missing() => {
                 store::reply::error(out, &format!("NOAUTH {PASSWORD_IS_MISSING}"));
             }
             other => other.put(out),
@@ -204,7 +204,7 @@ impl AccessControl {
     pub fn users_query(&self, arrived: Time) -> Batch {
         Batch {
             arrived,
-            operations: vec![Operation::Query(self.mirror.question().into())],
+            operations: vec![Operation::Query(self.mirror.users_query().into())],
             stale: None,
         }
     }

@@ -10,7 +10,7 @@ use admin::Caller;
 use admin::server::audit::{Actor, User};
 use states::Time;
 use store::users::rule::PasswordHash;
-use store::users::{Claim, DEFAULT_NAME, Refusal, UserId};
+use store::users::{AccessRequest, DEFAULT_NAME, Refusal, UserId};
 
 use super::access::{self, AccessControl, FetchPolicy};
 
@@ -158,20 +158,21 @@ impl Login {
     /// Checks the permissions that a request needs against this node's copy of the users.
     pub fn check<'a, A>(&self, required_claims: impl FnOnce() -> A) -> Result<(), Refusal<'a>>
     where
-        A: Iterator<Item = Claim<'a>>,
+        A: Iterator<Item = AccessRequest<'a>>,
     {
         let user = self.user();
         if user.is_some() && !self.access_control.mirror.has_users() {
             return Ok(());
         }
         let users = self.access_control.mirror.users();
-        required_claims().try_for_each(|each| users.admit(user.ok_or(Refusal::Stranger)?, each))
+        required_claims()
+            .try_for_each(|each| users.admit(user.ok_or(Refusal::Unauthenticated)?, each))
     }
 
     /// Records a refusal for `ACL LOG`.
     pub fn record_denial(&self, denial: Refusal, in_transaction: bool, now: Time) {
         let (reason, object) = match denial {
-            Refusal::Stranger => return,
+            Refusal::Unauthenticated => return,
             Refusal::Command(name) => ("command", name.as_bytes()),
             Refusal::Key(key) => ("key", key),
             Refusal::Channel(channel) => ("channel", channel),

@@ -70,21 +70,21 @@ impl Memory {
     /// at most nine tenths of what the smallest voter can, since hosts of one kind differ a little.
     pub fn needed_capacity(&self) -> u64 {
         let Gauge { used, capacity, .. } = &*self.last_gauge.borrow();
-        capacity.smallest().map_or(0, |(_, host)| (host.safe_limit() / 10 * 9).min(*used))
+        capacity.smallest_voter().map_or(0, |(_, host)| (host.safe_limit() / 10 * 9).min(*used))
     }
 
     /// Keeps a batch's reads, except `TOUCH`, from affecting the eviction order, for `CLIENT
     /// NO-TOUCH`.
     pub fn apply_no_touch(&self, batch: &mut Batch) {
-        if !self.last_gauge.borrow().capacity.policy().follows_reads() {
+        if !self.last_gauge.borrow().capacity.policy().needs_read_tracking() {
             return;
         }
         for operation in &mut batch.operations {
             let Operation::Query(query) = operation else { continue };
-            let mut request = Arguments::again(query);
+            let mut request = Arguments::decode_unchecked(query);
             Scope::take(&mut request);
             if !request.shift().eq_ignore_ascii_case(b"touch") {
-                *query = memory_commands::untouching(query).into();
+                *query = memory_commands::untracked_query(query).into();
             }
         }
     }
@@ -100,7 +100,7 @@ impl Memory {
         // A cache is meant to be at its limit, so only what cannot be evicted counts.
         let is_above = |limit| gauge.unevictable() > limit / 100 * percent;
         let is_nearly_full = gauge.is_full() || gauge.capacity.limit().is_some_and(is_above);
-        self.pressure.is_logged.set(!gauge.capacity.pressed.is_empty());
+        self.pressure.is_logged.set(!gauge.capacity.under_pressure.is_empty());
         self.last_gauge.replace(gauge);
         if is_nearly_full != was_nearly_full {
             self.nearly_full_since.replace(is_nearly_full.then_some(now));
@@ -136,7 +136,8 @@ impl Memory {
     /// Notes whether this node is too small for the data, and logs a change.
     pub fn update_shortfall(&self, node: NodeId, now: Time) {
         let Gauge { used, capacity, .. } = &*self.last_gauge.borrow();
-        let allowed = self.host.get().and_then(|host| capacity.shortfall(node, host, *used));
+        let allowed =
+            self.host.get().and_then(|host| capacity.unintended_lower_limit(node, host, *used));
         let since = self.shortfall.get().map(|(since, _)| since);
         self.shortfall.set(allowed.map(|allowed| (since.unwrap_or(now), allowed)));
         match (since, self.shortfall_warning(now)) {
@@ -182,7 +183,7 @@ impl Memory {
 
 /// Logs the limit in force, and where it comes from.
 fn log_limit(capacity: &Capacity) {
-    let (Some(limit), Some((_, smallest))) = (capacity.limit(), capacity.smallest()) else {
+    let (Some(limit), Some((_, smallest))) = (capacity.limit(), capacity.smallest_voter()) else {
         return;
     };
     let [limit_text, memory, safe] =
@@ -193,7 +194,7 @@ fn log_limit(capacity: &Capacity) {
             "maxmemory is {limit_text} ({policy}), but the smallest voter has {memory}, which can \
              safely hold only {safe}"
         );
-    } else if capacity.chosen().is_some() {
+    } else if capacity.explicit_limit().is_some() {
         info!("maxmemory is {limit_text} ({policy})");
     } else {
         info!("maxmemory is {limit_text} ({policy}), since the smallest voter has {memory}");

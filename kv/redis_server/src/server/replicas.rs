@@ -6,7 +6,7 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use states::Time;
-use store::export::{CloseReason, Outlet};
+use store::export::{CloseReason, ReplicaOutput};
 
 /// Maximum number of replicas and full copies at one node. Each pins the data that has changed
 /// since it began.
@@ -23,7 +23,7 @@ pub enum ReplicaStage {
 
 /// The replication link to one Redis replica. Its outlet closes when this is dropped.
 pub struct Replica {
-    pub outlet: Arc<Outlet>,
+    pub outlet: Arc<ReplicaOutput>,
     /// The replication ID. It differs for each link, since no link can be resumed.
     pub id: String,
     /// The address at which the replica says that it accepts clients.

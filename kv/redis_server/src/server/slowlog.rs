@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use console::text::quoted;
-use store::events::command_timer::Timed;
+use store::events::command_timer::SlowCommand;
 
 /// Maximum number of acknowledged commands whose sender is remembered until this node applies them.
 const MAX_EXPECTED: usize = 1024;
@@ -38,7 +38,7 @@ impl Sender {
 pub struct Entry {
     pub id: i64,
     pub unix_seconds: i64,
-    pub command: Timed,
+    pub command: SlowCommand,
     /// Stays empty for the clients of other nodes.
     pub sender: OnceCell<Sender>,
 }
@@ -67,12 +67,12 @@ impl SlowLog {
     /// truncated to that length.
     pub fn add(
         &mut self,
-        command: Timed,
+        command: SlowCommand,
         unix_seconds: i64,
         sender: Option<Sender>,
         capacity: Option<usize>,
     ) {
-        let Timed { took, steps, .. } = command;
+        let SlowCommand { took, steps, .. } = command;
         let sender = sender.or_else(|| self.take_expected(&command));
         let sender = sender.map_or_else(OnceCell::new, OnceCell::from);
         let entry = Rc::new(Entry { id: self.next_id, unix_seconds, command, sender });
@@ -101,7 +101,7 @@ impl SlowLog {
         self.expected.push_front((fingerprint, Instant::now(), sender));
     }
 
-    fn take_expected(&mut self, command: &Timed) -> Option<Sender> {
+    fn take_expected(&mut self, command: &SlowCommand) -> Option<Sender> {
         let age = EXPECTED_TTL + Duration::from_micros(command.took);
         let mut recent = self.expected.iter().take_while(|(_, at, _)| command.ended - *at <= age);
         let place = recent.position(|(fingerprint, ..)| *fingerprint == command.fingerprint)?;

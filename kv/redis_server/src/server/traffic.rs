@@ -10,7 +10,7 @@ use admin::server::record::ClientLatency;
 use messages::Level;
 use states::{Micros, Time};
 use store::arguments::Arguments;
-use store::events::command_timer::Timed;
+use store::events::command_timer::SlowCommand;
 use store::events::hot_keys::{MAX_NAME, Usage};
 use store::rows;
 
@@ -83,8 +83,8 @@ impl RedisServer {
         values.sent += sent as u64;
         let size = request.len().max(sent) as u64;
         if size > values.largest {
-            let found =
-                is_for_store.then(|| rows::resolve(Arguments::again(request), Level::NEWEST));
+            let found = is_for_store
+                .then(|| rows::resolve(Arguments::decode_unchecked(request), Level::NEWEST));
             let first = found.and_then(Result::ok).and_then(|(row, it)| row.keys.named(it).next());
             *key = first.filter(|name| name.len() <= MAX_NAME).map(Box::from);
             name.unwrap_or("multi").clone_into(&mut values.command);
@@ -104,7 +104,7 @@ impl RedisServer {
     /// Returns the slow log, with all that the store has timed so far.
     pub(crate) fn slowlog(&self) -> RefMut<'_, SlowLog> {
         let (mut log, threshold) = (self.slowlog.borrow_mut(), self.slow_threshold());
-        if let Some(stopwatch) = self.shared_hub.as_ref().map(|it| it.events.stopwatch()) {
+        if let Some(stopwatch) = self.shared_hub.as_ref().map(|it| it.events.command_timer()) {
             stopwatch.set_threshold(threshold.min(ALWAYS_TIMED_MICROS));
             for command in stopwatch.take() {
                 let capacity = (command.took >= threshold).then(|| self.slowlog_capacity());
@@ -116,7 +116,7 @@ impl RedisServer {
     }
 
     /// Logs a command that a connection has timed.
-    pub(crate) fn log_slow(&self, command: Timed, sender: Sender) {
+    pub(crate) fn log_slow(&self, command: SlowCommand, sender: Sender) {
         self.slowlog().add(
             command,
             self.unix_seconds(),

@@ -10,7 +10,7 @@ use crate::keyspace::view::View;
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::{BITMAP, FAST};
 use crate::protocol::error::Result;
-use crate::protocol::key_uses::{CHANGES, READS, Use, key, key_by};
+use crate::protocol::key_uses::{CHANGES, KeyFlags, READS, key, key_by};
 use crate::protocol::numbers::integer;
 use crate::protocol::reply::{self, SYNTAX_ERROR};
 
@@ -121,7 +121,7 @@ fn end_of_written_bits(steps: &[(Field, Operation)]) -> u64 {
     writes.map(|(field, _)| field.bits.end).max().unwrap_or(0)
 }
 
-fn key_use_of_request(request: Arguments) -> Use {
+fn key_use_of_request(request: Arguments) -> KeyFlags {
     let writes = |word: &[u8]| matches!(&word.to_ascii_uppercase()[..], b"SET" | b"INCRBY");
     if request.skip(1).any(writes) { CHANGES } else { READS }
 }

@@ -12,7 +12,7 @@ use crate::keyspace::view::View;
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::{BITMAP, FAST};
 use crate::protocol::error::{Error, Result};
-use crate::protocol::key_uses::{CHANGES, READS, REPLACES, key, unlike};
+use crate::protocol::key_uses::{CHANGES, READS, REPLACES, key, mixed_keys};
 use crate::protocol::keys::Keys::Rest;
 use crate::protocol::limits::MAX_VALUE;
 use crate::protocol::numbers::integer;
@@ -28,7 +28,7 @@ pub const COMMANDS: &[Row] = &[
         .reads(bitcount),
     row("bitpos", -3, NINTH, &[BITMAP], key(READS), By(price_of_reading), "K 1")
         .reads(bitpos),
-    row("bitop", -4, NINTH, &[BITMAP], unlike(Rest, REPLACES, READS), By(price_of_bitop),
+    row("bitop", -4, NINTH, &[BITMAP], mixed_keys(Rest, REPLACES, READS), By(price_of_bitop),
         "xor K K K")
         .event_name("set").grows(bitop),
 ];
@@ -116,7 +116,7 @@ fn price_of_reading(input: PriceInput) -> usize {
 }
 
 fn pay_for_reading(view: View, bytes: usize) -> Result {
-    view.pay(if view.pays_per_visit() { bytes / 8 } else { 0 })
+    view.try_charge(if view.pays_per_visit() { bytes / 8 } else { 0 })
 }
 
 fn bitcount(view: View, call: &mut Call) -> Result {
@@ -228,7 +228,7 @@ fn bitop(store: &mut Store, call: &mut Call) -> Result {
     if result.is_empty() {
         store.remove(target);
     } else {
-        store.set(target, &result, Lifetime::Endless);
+        store.set(target, &result, Lifetime::Persistent);
     }
     reply::count(call.reply, longest);
     Ok(())

@@ -14,7 +14,7 @@ use crate::memory::element::Kind::{self, List, SortedSet};
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::{BLOCKING, FAST, LIST, SORTED_SET};
 use crate::protocol::error::Result;
-use crate::protocol::key_uses::{INSERTS, TAKES, keys, unlike};
+use crate::protocol::key_uses::{INSERTS, TAKES, keys, mixed_keys};
 use crate::protocol::keys::Keys::{AllButLast, Declared, Two};
 use crate::protocol::numbers::timeout_in_seconds;
 use crate::protocol::{reply, scores};
@@ -25,9 +25,9 @@ pub const COMMANDS: &[Row] = &[
         .writes(pop),
     row("brpop", -3, TENTH, &[LIST, BLOCKING], keys(AllButLast, TAKES), PerArgument, "l 0.001")
         .writes(pop),
-    row("blmove", 6, TENTH, &[LIST, BLOCKING], unlike(Two, TAKES, INSERTS), PerArgument, "l m left right 0.001")
+    row("blmove", 6, TENTH, &[LIST, BLOCKING], mixed_keys(Two, TAKES, INSERTS), PerArgument, "l m left right 0.001")
         .grows(pop),
-    row("brpoplpush", 4, TENTH, &[LIST, BLOCKING], unlike(Two, TAKES, INSERTS), PerArgument, "m l 0.001")
+    row("brpoplpush", 4, TENTH, &[LIST, BLOCKING], mixed_keys(Two, TAKES, INSERTS), PerArgument, "m l 0.001")
         .grows(pop),
     row("blmpop", -5, TENTH, &[LIST, BLOCKING], keys(Declared, TAKES), PerArgument, "0.001 2 m l left count N")
         .writes(pop_several),
@@ -51,7 +51,7 @@ pub struct BlockingPopArgs<'a> {
 
 impl<'a> BlockingPopArgs<'a> {
     pub fn parse(row: &Row, mut rest: Arguments<'a>) -> Result<BlockingPopArgs<'a>> {
-        let kind = if row.stated.meets(LIST) { List } else { SortedSet };
+        let kind = if row.listed_categories.intersects(LIST) { List } else { SortedSet };
         let (mut keys, mut count, mut target) = (row.keys.places.within(rest.clone()), 1, None);
         let mut timeout = rest.clone().last().unwrap_or_default();
         let mut end = if matches!(row.name, "blpop" | "bzpopmin") { Front } else { Back };
@@ -95,10 +95,10 @@ fn pop(store: &mut Store, call: &mut Call) -> Result {
         (Some(key), None) => {
             reply::array(call.reply, if kind == List { 2 } else { 3 });
             reply::bulk(call.reply, key);
-            store.name_changes(collection_helpers::pop_event_name(kind, end));
+            store.set_event_name(collection_helpers::pop_event_name(kind, end));
             let level = store.state.level;
             store.edit(key, kind, |all| {
-                let places = end.part(0..all.len(), 0, 1);
+                let places = end.subrange(0..all.len(), 0, 1);
                 let element = all.get(places.start);
                 reply::bulk(call.reply, element.member);
                 if kind == SortedSet {

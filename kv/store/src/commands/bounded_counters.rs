@@ -164,9 +164,9 @@ fn increx(store: &mut Store, call: &mut Call) -> Result {
     let old = view.string(key)?.unwrap_or(b"0");
     let Some(new) = options.add(view, old, call.reply)? else { return Ok(()) };
     let expires =
-        view.pair(key).is_some_and(|pair| !pair.is_due(view.now) && pair.deadline().is_some());
+        view.pair(key).is_some_and(|pair| !pair.is_expired(view.now) && pair.deadline().is_some());
     if matches!(options.change, Increment::Float { .. }) {
-        store.name_changes("incrbyfloat");
+        store.set_event_name("incrbyfloat");
     }
     let sets_deadline =
         matches!(lifetime, Lifetime::Until(_)) && !(options.keeps_deadline && expires);
@@ -176,8 +176,8 @@ fn increx(store: &mut Store, call: &mut Call) -> Result {
         store.remove(key); // subscribers are not notified of the increment
         return Ok(());
     }
-    store.set(key, new.as_bytes(), if sets_deadline { lifetime } else { Lifetime::AsBefore });
-    if expires && matches!(lifetime, Lifetime::Endless) {
+    store.set(key, new.as_bytes(), if sets_deadline { lifetime } else { Lifetime::Keep });
+    if expires && matches!(lifetime, Lifetime::Persistent) {
         store.set_deadline(key, None); // a separate step, so that subscribers are notified
     }
     Ok(())

@@ -83,7 +83,7 @@ impl<'a> Request<'a> {
 
     fn includes(&self, view: View, change: Change) -> Result<bool> {
         let Some(key) = change.key else { return Ok(true) };
-        Ok(view.store.state.users.may_read(view.store.rules_of(view.scope.user), key)
+        Ok(view.store.state.users.may_read(view.store.effective_user(view.scope.user), key)
             && self.pattern.map_or(Ok(true), |pattern| view.matches(pattern, key))?)
     }
 }
@@ -92,7 +92,7 @@ fn changes(view: View, call: &mut Call) -> Result {
     let (request, feed) = (Request::parse(call.arguments.clone())?, &view.store.state.feed);
     let (mut cursor, mut found, mut bytes) = (request.start_cursor(feed)?, Vec::new(), 0);
     for (after, change) in feed.after(cursor).take(MAX_SCANNED_CHANGES) {
-        view.afford(1)?;
+        view.try_spend(1)?;
         (cursor, bytes) = (after, bytes + change.key.map_or(0, <[u8]>::len));
         if request.includes(view, change)? {
             found.push((after, change));
@@ -101,7 +101,7 @@ fn changes(view: View, call: &mut Call) -> Result {
             break;
         }
     }
-    put_head(call.reply, cursor, found.len());
+    put_reply_header(call.reply, cursor, found.len());
     for (after, Change { revision, database, event, key }) in found {
         reply::array(call.reply, 5);
         reply::bulk(call.reply, after.to_string().as_bytes());
@@ -114,14 +114,14 @@ fn changes(view: View, call: &mut Call) -> Result {
 }
 
 /// Appends the start of a reply: the cursor, and the header of the array of changes.
-pub fn put_head(reply: &mut Vec<u8>, cursor: Id, changes: usize) {
+pub fn put_reply_header(reply: &mut Vec<u8>, cursor: Id, changes: usize) {
     reply::array(reply, 2);
     reply::bulk(reply, cursor.to_string().as_bytes());
     reply::array(reply, changes);
 }
 
 /// Returns the cursor of a reply that has no changes.
-pub fn cursor_of_empty(reply: &[u8]) -> Option<Id> {
+pub fn cursor_of_empty_reply(reply: &[u8]) -> Option<Id> {
     let mut lines = reply.strip_prefix(b"*2\r\n")?.splitn(3, |byte| *byte == b'\n').skip(1);
     let cursor = ids::parse(lines.next()?.trim_ascii_end()).ok()?;
     (lines.next()? == b"*0\r\n").then_some(cursor)

@@ -11,7 +11,7 @@ use crate::protocol::categories::{FAST, PUBSUB};
 use crate::protocol::error::Result;
 use crate::protocol::key_uses::{NO_KEY, NO_KEYS, key};
 use crate::protocol::reply::{self, SYNTAX_ERROR};
-use crate::subscriptions::Audience::{self, Channel, Pattern, Shard};
+use crate::subscriptions::SubscriptionKind::{self, Channel, Pattern, Shard};
 
 #[rustfmt::skip]
 pub const COMMANDS: &[Row] = &[
@@ -45,21 +45,21 @@ const HELP: &[&str] = &[
     "NUMPAT: the number of patterns that have subscribers.",
 ];
 
-fn publish(store: &mut Store, call: &mut Call, audience: Audience) -> Result {
-    let ([channel, text], view) = (call.arguments.several(), store.view());
+fn publish(store: &mut Store, call: &mut Call, audience: SubscriptionKind) -> Result {
+    let ([channel, text], view) = (call.arguments.shift_array(), store.view());
     let (mut count, mut patterns) =
         (store.state.subscriptions.count(audience, channel), Vec::new());
     for (pattern, subscribers) in
         store.state.subscriptions.names(Pattern).take_while(|_| audience == Channel)
     {
-        view.afford(1)?;
+        view.try_spend(1)?;
         if view.matches(pattern, channel)? {
             count += subscribers;
             patterns.push(pattern);
         }
     }
     if count > 0 {
-        store.tell_subscribers(|| {
+        store.emit_to_subscribers(|| {
             let (channel, text) = (channel.into(), text.into());
             let patterns = patterns.iter().copied().map(Box::from).collect();
             Event::Published(Box::new(Message { audience, channel, text, patterns }))
@@ -69,12 +69,12 @@ fn publish(store: &mut Store, call: &mut Call, audience: Audience) -> Result {
     Ok(())
 }
 
-fn list(view: View, call: &mut Call, audience: Audience) -> Result {
+fn list(view: View, call: &mut Call, audience: SubscriptionKind) -> Result {
     let (pattern, mut names) = (call.arguments.next(), Vec::new());
     if call.arguments.len() > 0 {
         return Err(SYNTAX_ERROR.into());
     }
-    view.afford(view.store.state.subscriptions.count_names(audience))?;
+    view.try_spend(view.store.state.subscriptions.count_names(audience))?;
     for (name, _) in view.store.state.subscriptions.names(audience) {
         if pattern.map_or(Ok(true), |pattern| view.matches(pattern, name))? {
             names.push(name);
@@ -84,7 +84,7 @@ fn list(view: View, call: &mut Call, audience: Audience) -> Result {
     put_each(view, call.reply, names, reply::bulk)
 }
 
-fn count(view: View, call: &mut Call, audience: Audience) -> Result {
+fn count(view: View, call: &mut Call, audience: SubscriptionKind) -> Result {
     reply::array(call.reply, 2 * call.arguments.len());
     put_each(view, call.reply, &mut call.arguments, |reply, name| {
         reply::bulk(reply, name);

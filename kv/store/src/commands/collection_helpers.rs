@@ -45,7 +45,9 @@ pub fn put_each<T>(
     for part in parts {
         put(reply, part);
         let checked = view.check_reply(reply.len() - begin, FEWER_ELEMENTS_HINT);
-        checked.inspect_err(|_| view.spend(view.store.state.limits.reply / work_costs::BYTES))?;
+        checked.inspect_err(|_| {
+            view.spend(view.store.state.limits.reply / work_costs::BYTES_PER_UNIT)
+        })?;
     }
     Ok(())
 }
@@ -128,18 +130,18 @@ pub fn optional_count(arguments: &mut Arguments) -> Result<Option<usize>> {
 
 /// `HLEN`, `LLEN`, `SCARD` and `ZCARD`.
 pub fn length(view: View, call: &mut Call, kind: Kind) -> Result {
-    view.present(call.shift(), kind).map(|all| reply::count(call.reply, all.len()))
+    view.live_elements(call.shift(), kind).map(|all| reply::count(call.reply, all.len()))
 }
 
 /// `HEXISTS` and `SISMEMBER`.
 pub fn contains(view: View, call: &mut Call, kind: Kind) -> Result {
-    view.present(call.shift(), kind)
+    view.live_elements(call.shift(), kind)
         .map(|all| reply::boolean(call.reply, all.value(call.arguments.shift()).is_some()))
 }
 
 /// `HGETALL`, `HKEYS`, `HVALS` and `SMEMBERS`.
 pub fn list_all(view: View, call: &mut Call, kind: Kind, shape: ReplyShape) -> Result {
-    let all = view.present(call.shift(), kind)?;
+    let all = view.live_elements(call.shift(), kind)?;
     view.spend(all.count_expired());
     put_all(view, call.reply, shape, all.len(), all.iter())
 }
@@ -175,7 +177,7 @@ impl Pop {
     /// Replies with the elements and removes them. Removes nothing if the reply would be too long.
     pub fn apply(self, store: &mut Store, key: &[u8], reply: &mut Vec<u8>) -> Result {
         let all = store.collection(key, self.kind)?;
-        let places = self.end.part(0..all.len(), 0, self.count);
+        let places = self.end.subrange(0..all.len(), 0, self.count);
         put_all(
             store.view(),
             reply,
@@ -183,7 +185,7 @@ impl Pop {
             places.len(),
             all.elements(places.clone(), self.end),
         )?;
-        store.name_changes(pop_event_name(self.kind, self.end));
+        store.set_event_name(pop_event_name(self.kind, self.end));
         let count = store.edit(key, self.kind, |all| all.remove(places))?;
         replicate_pop(store, key, (self.kind, self.end), count);
         Ok(())
@@ -193,9 +195,9 @@ impl Pop {
 /// Replicates a pop as a plain pop of the chosen key. A Redis replica could otherwise choose a
 /// different key, since it may still hold keys that have expired here.
 pub fn replicate_pop(store: &mut Store, key: &[u8], (kind, end): (Kind, End), count: usize) {
-    store.state_change(key, |tap, _| {
+    store.replicate_change(key, |writer, _| {
         let name = pop_event_name(kind, end).to_uppercase();
-        tap.put(&[name.as_bytes(), key, count.to_string().as_bytes()]);
+        writer.put(&[name.as_bytes(), key, count.to_string().as_bytes()]);
     });
 }
 
@@ -204,7 +206,7 @@ pub fn parse_multi_pop(mut rest: Arguments, kind: Kind) -> Result<(Arguments, En
     let count = at_least(1, rest.shift(), INVALID_NUMKEYS)?;
     let keys = rest.first(count);
     let (end, mut count) = (parse_end(rest.nth(count).unwrap_or_default(), kind)?, 1);
-    if let Some(behind) = rest.behind_name(b"COUNT").filter(|behind| behind.len() > 0) {
+    if let Some(behind) = rest.strip_name(b"COUNT").filter(|behind| behind.len() > 0) {
         rest = behind;
         count = at_least(1, rest.shift(), "ERR count should be greater than 0")?;
     }
@@ -219,7 +221,7 @@ pub fn first_nonempty_key<'a>(
     kind: Kind,
 ) -> Option<&'a [u8]> {
     keys.find(|key| {
-        store.collection(key, kind).map_or(!store.request.has_slept, |all| !all.is_empty())
+        store.collection(key, kind).map_or(!store.request.has_waited, |all| !all.is_empty())
     })
 }
 

@@ -5,12 +5,12 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::commands::row::Price::Free;
 use crate::commands::row::{Call, Row, TENTH, row};
-use crate::keyspace::store::{Store, WRITTEN};
+use crate::keyspace::store::{Store, WRITTEN_BYTES_PER_STEP};
 use crate::keyspace::view::View;
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::{FAST, STRING};
 use crate::protocol::error::{Error, Result};
-use crate::protocol::key_uses::{DELETES, KeyUses, READS, REMOVES, Use, key};
+use crate::protocol::key_uses::{DELETES, KeyFlags, KeyUses, READS, REMOVES, key};
 use crate::protocol::reply;
 
 #[rustfmt::skip]
@@ -27,7 +27,7 @@ pub const COMMANDS: &[Row] = &[
 const DELEX_KEY_USES: KeyUses =
     KeyUses { by_options: Some(key_use_of_request), ..key(&["RW", "delete", "variable_flags"]) };
 
-fn key_use_of_request(request: Arguments) -> Use {
+fn key_use_of_request(request: Arguments) -> KeyFlags {
     if request.skip(1).any(|word| Comparison::named(word).is_some()) { DELETES } else { REMOVES }
 }
 
@@ -61,7 +61,8 @@ impl Comparison {
 }
 
 fn digest_of(view: View, string: &[u8]) -> Result<Vec<u8>> {
-    view.pay(string.len() / WRITTEN).map(|()| format!("{:016x}", xxh3_64(string)).into_bytes())
+    view.try_charge(string.len() / WRITTEN_BYTES_PER_STEP)
+        .map(|()| format!("{:016x}", xxh3_64(string)).into_bytes())
 }
 
 fn digest(view: View, call: &mut Call) -> Result {

@@ -3,12 +3,12 @@
 use crate::commands::row::Price::Free;
 use crate::commands::row::{Call, NINTH, Row, STRING_COPY_PRICE, row};
 use crate::events::keys::KeyEvent;
-use crate::keyspace::database::counted;
+use crate::keyspace::database::counted_bytes;
 use crate::keyspace::store::Store;
 use crate::keyspace::work_costs;
 use crate::protocol::categories::{self, DANGEROUS, FAST};
 use crate::protocol::error::Result;
-use crate::protocol::key_uses::{ANY_KEY, CHANGES, READS, REPLACES, key, unlike};
+use crate::protocol::key_uses::{ANY_KEY, CHANGES, READS, REPLACES, key, mixed_keys};
 use crate::protocol::keys::Keys::Two;
 use crate::protocol::reply::{self, SYNTAX_ERROR};
 use crate::protocol::scope::DATABASES;
@@ -17,7 +17,7 @@ use crate::protocol::scope::DATABASES;
 pub const COMMANDS: &[Row] = &[
     row("move", 3, NINTH, &[categories::KEYSPACE, FAST], key(CHANGES), STRING_COPY_PRICE, "K 1")
         .event_name("").writes(move_key),
-    row("copy", -3, NINTH, &[categories::KEYSPACE], unlike(Two, READS, REPLACES), STRING_COPY_PRICE,
+    row("copy", -3, NINTH, &[categories::KEYSPACE], mixed_keys(Two, READS, REPLACES), STRING_COPY_PRICE,
         "K K db 1 replace")
         .event_name("copy_to").grows(copy),
     row("swapdb", 3, NINTH, &[categories::KEYSPACE, FAST, DANGEROUS], ANY_KEY, Free, "0 1")
@@ -25,7 +25,7 @@ pub const COMMANDS: &[Row] = &[
 ];
 
 /// The query whose reply is a string with the lines of `INFO keyspace`.
-pub const KEYSPACE: &[u8] = b"\x01\x08keyspace";
+pub const KEYSPACE_QUERY: &[u8] = b"\x01\x08keyspace";
 
 const SAME_OBJECT: &str = "ERR source and destination objects are the same";
 
@@ -33,7 +33,7 @@ const SAME_OBJECT: &str = "ERR source and destination objects are the same";
 ///
 /// # Errors
 /// The text of Redis's error, if there is no such database.
-pub fn number(argument: &[u8]) -> std::result::Result<u8, &'static str> {
+pub fn parse_database_number(argument: &[u8]) -> std::result::Result<u8, &'static str> {
     check_database_number(parse_i32(argument)?)
 }
 
@@ -47,7 +47,7 @@ fn check_database_number(number: i32) -> std::result::Result<u8, &'static str> {
     number.ok_or("ERR DB index is out of range")
 }
 
-/// Answers the [`KEYSPACE`] query. As in Redis, an `avg_ttl` of 0 means that there is no estimate.
+/// Answers [`KEYSPACE_QUERY`]. As in Redis, an `avg_ttl` of 0 means that there is no estimate.
 pub fn put_keyspace(store: &Store, reply: &mut Vec<u8>) {
     let mut lines = String::new();
     for (number, database) in store.state.databases.iter().enumerate() {
@@ -66,7 +66,7 @@ pub fn put_keyspace(store: &Store, reply: &mut Vec<u8>) {
 }
 
 fn move_key(store: &mut Store, call: &mut Call) -> Result {
-    let (key, target) = (call.shift(), number(call.shift())?);
+    let (key, target) = (call.shift(), parse_database_number(call.shift())?);
     if target == store.request.scope.database {
         return Err(SAME_OBJECT.into());
     }
@@ -87,7 +87,7 @@ fn copy(store: &mut Store, call: &mut Call) -> Result {
     while let Some(option) = call.arguments.next() {
         match &option.to_ascii_uppercase()[..] {
             b"REPLACE" => replaces = true,
-            b"DB" => target = number(call.arguments.next().ok_or(SYNTAX_ERROR)?)?,
+            b"DB" => target = parse_database_number(call.arguments.next().ok_or(SYNTAX_ERROR)?)?,
             _ => return Err(SYNTAX_ERROR.into()),
         }
     }
@@ -97,7 +97,7 @@ fn copy(store: &mut Store, call: &mut Call) -> Result {
     let may_write_target = replaces || !store.view().of_database(target).contains(new);
     let copied = store.pair(old).filter(|_| may_write_target).cloned();
     if let Some(pair) = &copied {
-        store.check_room(counted(pair.memory(), pair.overcounted(), store.state.level))?;
+        store.check_room(counted_bytes(pair.memory(), pair.overcounted(), store.state.level))?;
         store.view().spend(work_costs::of(pair.value()));
         store.in_database(target, |store| store.put(new, pair.copied(new)));
     }

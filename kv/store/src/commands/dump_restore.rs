@@ -8,7 +8,7 @@ use crate::commands::row::Price::{By, Growth};
 use crate::commands::row::{Call, NINTH, PriceInput, Row, row};
 use crate::commands::strings::TOO_LONG;
 use crate::keyspace::pair::Pair;
-use crate::keyspace::store::{Store, WRITTEN};
+use crate::keyspace::store::{Store, WRITTEN_BYTES_PER_STEP};
 use crate::keyspace::view::View;
 use crate::keyspace::work_costs;
 use crate::protocol::arguments::Arguments;
@@ -18,7 +18,7 @@ use crate::protocol::key_uses::{READS, REPLACES, key};
 use crate::protocol::limits::MAX_VALUE;
 use crate::protocol::numbers::integer;
 use crate::protocol::reply::{self, SYNTAX_ERROR};
-use crate::types::decoder::{Allowance, Decoder, Flaw};
+use crate::types::decoder::{DecodeError, DecodeLimits, Decoder};
 use crate::types::rdb;
 use crate::types::value::Value;
 
@@ -46,7 +46,7 @@ fn dump(view: View, call: &mut Call) -> Result {
     view.spend(work_costs::of(value));
     let mut payload = Vec::new();
     value.dump(view.now, &mut payload);
-    reply::bulk(call.reply, &rdb::sealed(payload));
+    reply::bulk(call.reply, &rdb::with_footer(payload));
     Ok(())
 }
 
@@ -66,11 +66,11 @@ fn restore(store: &mut Store, call: &mut Call) -> Result {
     if value.as_type().size() > MAX_VALUE {
         return Err(Error::over_limit(TOO_LONG));
     }
-    store.view().charge(value.as_type().size() / WRITTEN);
+    store.view().charge(value.as_type().size() / WRITTEN_BYTES_PER_STEP);
     store.set(key, b"", requested_ttl.lifetime(store.state.now, "restore")?);
     // The key now exists with its deadline, unless that deadline has already passed.
     if let Some(pair) = store.pair(key) {
-        store.put(key, Pair::holding(value.settled(), pair.deadline()));
+        store.put(key, Pair::from_value(value.normalized(), pair.deadline()));
         store.notify("restore", key);
     }
     reply::ok(call.reply);
@@ -81,10 +81,10 @@ fn restore(store: &mut Store, call: &mut Call) -> Result {
 /// the part that was read.
 fn decode(store: &Store, key: &[u8], payload: &[u8]) -> Result<Value> {
     const INVALID: &str = "ERR Bad data format";
-    let (view, level, room) = (store.view(), store.state.level, store.room());
-    let (mut typed, version) = rdb::checked(payload, level).ok_or(rdb::DAMAGED)?;
-    let work = view.steps_left() / work_costs::OF_UNIT;
-    let mut decoder = Decoder::of_payload(&mut typed, Allowance { level, room, work });
+    let (view, level, room) = (store.view(), store.state.level, store.available_memory());
+    let (mut typed, version) = rdb::verify_footer(payload, level).ok_or(rdb::DAMAGED)?;
+    let work = view.steps_left() / work_costs::STEPS_PER_UNIT;
+    let mut decoder = Decoder::of_payload(&mut typed, DecodeLimits { level, room, work });
     (decoder.version, decoder.now) = (version, store.state.now);
     let value = decoder.take().and_then(|[form]| Value::of_rdb(key, form, &mut decoder));
     if !store.is_metered() {
@@ -94,14 +94,19 @@ fn decode(store: &Store, key: &[u8], payload: &[u8]) -> Result<Value> {
     }
     view.spend(decoder.work().min(work));
     value.map_err(|flaw| match flaw {
-        Flaw::NoRoom => store.out_of_room(),
-        Flaw::TooMuchWork => view.out_of_steps(),
-        Flaw::TooLong => Error::over_limit(TOO_LONG),
-        Flaw::Producers => format!("{INVALID}: streams keep no ids of XADD IDMP here").into(),
-        Flaw::UnknownType(form) => {
+        DecodeError::NoRoom => store.out_of_memory_error(),
+        DecodeError::TooMuchWork => view.out_of_steps(),
+        DecodeError::TooLong => Error::over_limit(TOO_LONG),
+        DecodeError::Producers => {
+            format!("{INVALID}: streams keep no ids of XADD IDMP here").into()
+        }
+        DecodeError::UnknownType(form) => {
             format!("{INVALID}: there is no type {form} here, and no module").into()
         }
-        Flaw::Cut | Flaw::Unreadable(_) | Flaw::Invalid(_) | Flaw::Empty => INVALID.into(),
+        DecodeError::Truncated
+        | DecodeError::Unreadable(_)
+        | DecodeError::Invalid(_)
+        | DecodeError::Empty => INVALID.into(),
     })
 }
 

@@ -7,7 +7,7 @@ use crate::commands::row::{Call, FIRST, Row, row};
 use crate::keyspace::pair::Pair;
 use crate::keyspace::store::{Lifetime, Store};
 use crate::keyspace::view::View;
-use crate::memory::deadline::{Clock, Deadline, Moment, Scale};
+use crate::memory::deadline::{Clock, Deadline, Moment, TimeBase};
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::{FAST, KEYSPACE, STRING};
 use crate::protocol::error::{Error, Result};
@@ -30,9 +30,9 @@ pub const COMMANDS: &[Row] = &[
     row("getex", -2, FIRST, &[STRING, FAST], key(CHANGES), Free, "K persist | K px N | K exat T")
         .writes(getex),
     row("ttl", 2, FIRST, &[KEYSPACE, FAST], key(READS), Free, "K")
-        .reads(|view, call| reply_with_deadline(view, call, |moment| to_rounded_seconds(moment.left(view.now)))),
+        .reads(|view, call| reply_with_deadline(view, call, |moment| to_rounded_seconds(moment.millis_left(view.now)))),
     row("pttl", 2, FIRST, &[KEYSPACE, FAST], key(READS), Free, "K")
-        .reads(|view, call| reply_with_deadline(view, call, |moment| moment.left(view.now))),
+        .reads(|view, call| reply_with_deadline(view, call, |moment| moment.millis_left(view.now))),
     row("expiretime", 2, FIRST, &[KEYSPACE, FAST], key(READS), Free, "K")
         .reads(|view, call| reply_with_deadline(view, call, |moment| to_rounded_seconds(moment.on_wall(view.now)))),
     row("pexpiretime", 2, FIRST, &[KEYSPACE, FAST], key(READS), Free, "K")
@@ -72,10 +72,10 @@ impl TimeFormat {
     pub fn moment(self, number: i64, now: Clock) -> Option<Moment> {
         let span = if self.in_seconds { number.checked_mul(1000)? } else { number };
         Some(match self.since_epoch {
-            true => Moment { millis: span, scale: now.scale_of_moments() },
+            true => Moment { millis: span, scale: now.absolute_time_base() },
             false => {
-                let millis = span.checked_add(now.millis(Scale::Log))?;
-                Moment { millis, scale: Scale::Log }
+                let millis = span.checked_add(now.millis(TimeBase::Log))?;
+                Moment { millis, scale: TimeBase::Log }
             }
         })
     }
@@ -114,8 +114,8 @@ impl<'a> RequestedTtl<'a> {
     /// positive, not a number, or too large.
     pub fn lifetime(self, now: Clock, name: &str) -> Result<Lifetime> {
         match self {
-            RequestedTtl::Unstated | RequestedTtl::Endless => Ok(Lifetime::Endless),
-            RequestedTtl::AsBefore => Ok(Lifetime::AsBefore),
+            RequestedTtl::Unstated | RequestedTtl::Endless => Ok(Lifetime::Persistent),
+            RequestedTtl::AsBefore => Ok(Lifetime::Keep),
             RequestedTtl::For(form, number) => {
                 let number = integer(number)?;
                 let moment = if number > 0 { form.moment(number, now) } else { None };
@@ -231,10 +231,10 @@ fn getex(store: &mut Store, call: &mut Call) -> Result {
         }
         Lifetime::Until(deadline) => store.set_deadline(key, Some(deadline)),
         // Below level 9, the key counts as modified for `WATCH` even if it had no deadline.
-        Lifetime::Endless if has_deadline || store.state.level < Level::NINTH => {
+        Lifetime::Persistent if has_deadline || store.state.level < Level::NINTH => {
             store.set_deadline(key, None);
         }
-        Lifetime::Endless | Lifetime::AsBefore => {}
+        Lifetime::Persistent | Lifetime::Keep => {}
     }
     Ok(())
 }

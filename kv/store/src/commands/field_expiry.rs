@@ -10,7 +10,7 @@ use crate::commands::expiry::{Conditions, TimeFormat, invalid_time};
 use crate::commands::hashes;
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, Row, TENTH, row};
-use crate::keyspace::field_expiry::OF_FIELD;
+use crate::keyspace::field_expiry::FIELD_DEADLINE_WORK;
 use crate::keyspace::store::{Lifetime, Store};
 use crate::keyspace::view::View;
 use crate::memory::deadline::{Clock, Deadline, Moment};
@@ -23,7 +23,7 @@ use crate::protocol::error::{Error, Result};
 use crate::protocol::key_uses::{CHANGES, READS, TAKES, UPDATES, key};
 use crate::protocol::numbers::{at_least, integer};
 use crate::protocol::reply;
-use crate::types::expiring_hash::{OF_DEADLINE, OF_FIRST_DEADLINE};
+use crate::types::expiring_hash::{DEADLINE_OVERHEAD, FIRST_DEADLINE_OVERHEAD};
 
 #[rustfmt::skip]
 pub const COMMANDS: &[Row] = &[
@@ -48,9 +48,9 @@ pub const COMMANDS: &[Row] = &[
         "h px N fields 2 N N N N | h fnx exat T fields 1 N N | h fxx keepttl fields 1 N N")
         .event_name("hset").grows(hsetex),
     row("httl", -5, TENTH, &[HASH, FAST], key(READS), PerArgument, "h fields 2 N N")
-        .reads(|view, call| reply_with_deadline(view, call, |moment| to_seconds_rounded_up(moment.left(view.now)))),
+        .reads(|view, call| reply_with_deadline(view, call, |moment| to_seconds_rounded_up(moment.millis_left(view.now)))),
     row("hpttl", -5, TENTH, &[HASH, FAST], key(READS), PerArgument, "h fields 2 N N")
-        .reads(|view, call| reply_with_deadline(view, call, |moment| moment.left(view.now))),
+        .reads(|view, call| reply_with_deadline(view, call, |moment| moment.millis_left(view.now))),
     row("hexpiretime", -5, TENTH, &[HASH, FAST], key(READS), PerArgument, "h fields 2 N N")
         .reads(|view, call| reply_with_deadline(view, call, |moment| to_seconds_rounded_up(moment.on_wall(view.now)))),
     row("hpexpiretime", -5, TENTH, &[HASH, FAST], key(READS), PerArgument, "h fields 2 N N")
@@ -213,8 +213,8 @@ impl TimeOption {
 
 /// Fails if there is not enough memory to give these fields deadlines.
 fn check_room_for_deadlines<'a>(store: &Store, fields: impl Iterator<Item = &'a [u8]>) -> Result {
-    let bytes: usize = fields.map(|field| OF_DEADLINE + 2 * field.len()).sum();
-    store.check_room(OF_FIRST_DEADLINE + bytes)
+    let bytes: usize = fields.map(|field| DEADLINE_OVERHEAD + 2 * field.len()).sum();
+    store.check_room(FIRST_DEADLINE_OVERHEAD + bytes)
 }
 
 /// Calls `visit` to append the reply for each field, and then applies `change` to the fields for
@@ -228,8 +228,8 @@ fn change_each(
     mut visit: impl FnMut(&mut Vec<u8>, Field) -> bool,
 ) -> Result {
     let (view, mut changed) = (store.view(), BTreeSet::new());
-    let hash = view.present(key, Hash)?;
-    view.afford(fields.len() * OF_FIELD)?;
+    let hash = view.live_elements(key, Hash)?;
+    view.try_spend(fields.len() * FIELD_DEADLINE_WORK)?;
     reply::array(reply, fields.len());
     put_each(view, reply, fields, |reply, name| {
         let field = hash.field(name);
@@ -244,7 +244,7 @@ fn change_each(
     if let FieldChange::Until(_) = change {
         check_room_for_deadlines(store, changed.iter().copied())?;
     }
-    store.name_changes(match change {
+    store.set_event_name(match change {
         FieldChange::Endless => "hpersist",
         FieldChange::Until(_) => "hexpire",
         FieldChange::Removed => "hdel",
@@ -256,7 +256,7 @@ fn change_each(
             FieldChange::Removed => hash.delete(field),
         });
     });
-    store.state_fields(key, changed.iter().copied());
+    store.replicate_fields(key, changed.iter().copied());
     Ok(())
 }
 
@@ -264,7 +264,7 @@ fn change_each(
 /// arguments.
 fn take_hash_key<'a>(view: View, call: &mut Call<'a>) -> Result<&'a [u8]> {
     let key = call.shift();
-    view.present(key, Hash).map(|_| key)
+    view.live_elements(key, Hash).map(|_| key)
 }
 
 /// Handles `HEXPIRE`, `HPEXPIRE`, `HEXPIREAT` and `HPEXPIREAT`.
@@ -328,7 +328,7 @@ fn hsetex(store: &mut Store, call: &mut Call) -> Result {
         b"FNX" | b"FXX" => Ok(true),
         _ => time.take(store, name, rest),
     })?;
-    let (hash, names) = (store.view().present(key, Hash)?, pairs.clone().step_by(2));
+    let (hash, names) = (store.view().live_elements(key, Hash)?, pairs.clone().step_by(2));
     let sets =
         must_exist.is_none_or(|must| names.clone().all(|it| hash.value(it).is_some() == must));
     reply::boolean(call.reply, sets);
@@ -337,26 +337,28 @@ fn hsetex(store: &mut Store, call: &mut Call) -> Result {
         std::iter::from_fn(|| Some(Element { member: words.next()?, value: words.next()? }));
     let lifetime = match time.given {
         _ if !sets => return Ok(()),
-        None | Some(Some(FieldChange::Endless)) => Lifetime::Endless,
-        Some(None) => Lifetime::AsBefore,
+        None | Some(Some(FieldChange::Endless)) => Lifetime::Persistent,
+        Some(None) => Lifetime::Keep,
         Some(Some(FieldChange::Until(deadline))) => {
-            store.check_room(pairs.length()).and(check_room_for_deadlines(store, names.clone()))?;
+            store
+                .check_room(pairs.byte_len())
+                .and(check_room_for_deadlines(store, names.clone()))?;
             Lifetime::Until(deadline)
         }
         Some(Some(FieldChange::Removed)) => {
             if store.state.level >= Level::FOURTEENTH {
                 // As in Redis, subscribers are notified that the fields were set before they are
                 // notified of the removal.
-                hashes::set(store, key, fields, Lifetime::Endless)?;
+                hashes::set(store, key, fields, Lifetime::Persistent)?;
             }
-            store.name_changes("hdel");
+            store.set_event_name("hdel");
             hashes::delete(store, key, names.clone())?;
-            store.state_fields(key, names);
+            store.replicate_fields(key, names);
             return Ok(());
         }
     };
     hashes::set(store, key, fields, lifetime)?;
-    store.state_fields(key, names);
+    store.replicate_fields(key, names);
     if let Lifetime::Until(_) = lifetime {
         store.notify("hexpire", key);
     }
@@ -365,7 +367,7 @@ fn hsetex(store: &mut Store, call: &mut Call) -> Result {
 
 /// Replies with the number that `show` returns for each field's deadline.
 fn reply_with_deadline(view: View, call: &mut Call, show: impl Fn(Moment) -> i64) -> Result {
-    let (hash, fields) = (view.present(call.shift(), Hash)?, parse_fields(view.store, call)?);
+    let (hash, fields) = (view.live_elements(call.shift(), Hash)?, parse_fields(view.store, call)?);
     reply::array(call.reply, fields.len());
     let number = |(_, it): (_, Option<Deadline>)| it.map_or(NO_DEADLINE, |it| show(it.moment()));
     let numbers = fields.map(|field| hash.field(field).map_or(NO_FIELD, number));

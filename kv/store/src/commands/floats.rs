@@ -36,7 +36,7 @@ const SQUARED_DIGITS_PER_STEP: usize = 64;
 
 /// Returns the price of an addition, which grows with the length of the numbers.
 pub fn price(input: PriceInput) -> usize {
-    400 + (input.string_lengths().sum::<usize>() + input.arguments.length()) * 20
+    400 + (input.string_lengths().sum::<usize>() + input.arguments.byte_len()) * 20
 }
 
 fn incrbyfloat(store: &mut Store, call: &mut Call) -> Result {
@@ -46,16 +46,16 @@ fn incrbyfloat(store: &mut Store, call: &mut Call) -> Result {
         .zip(parse_metered(view, call.shift())?)
         .ok_or(scores::NOT_A_FLOAT)?;
     let text = sum(old, more)?;
-    store.set(key, text.as_bytes(), Lifetime::AsBefore);
+    store.set(key, text.as_bytes(), Lifetime::Keep);
     reply::bulk(call.reply, text.as_bytes());
     Ok(())
 }
 
 /// Parses a number. From level 12 on, first charges for its length and the size of its exponent.
 pub(crate) fn parse_metered(view: View, bytes: &[u8]) -> Result<Option<LongDouble>> {
-    if view.store.is_strict() && bytes.len() < NUMBER_LENGTH_LIMIT {
+    if view.store.has_strict_limits() && bytes.len() < NUMBER_LENGTH_LIMIT {
         let digits = bytes.len() + str::from_utf8(bytes).ok().and_then(exponent).unwrap_or(0);
-        view.pay(digits * digits / SQUARED_DIGITS_PER_STEP + digits * STEPS_PER_DIGIT)?;
+        view.try_charge(digits * digits / SQUARED_DIGITS_PER_STEP + digits * STEPS_PER_DIGIT)?;
     }
     Ok(parse(bytes))
 }

@@ -96,7 +96,7 @@ fn geoadd(store: &mut Store, call: &mut Call) -> Result {
 }
 
 fn geodist(view: View, call: &mut Call) -> Result {
-    let [key, one, other] = call.arguments.several();
+    let [key, one, other] = call.arguments.shift_array();
     if call.arguments.len() > 1 {
         return Err(SYNTAX_ERROR.into());
     }

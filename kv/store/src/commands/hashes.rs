@@ -9,7 +9,7 @@ use crate::commands::collection_helpers::{self, ReplyShape};
 use crate::commands::row::Price::{By, PerArgument};
 use crate::commands::row::{Call, NINTH, Row, row};
 use crate::commands::{floats, random_elements, scan, strings};
-use crate::keyspace::field_expiry::OF_FIELD;
+use crate::keyspace::field_expiry::FIELD_DEADLINE_WORK;
 use crate::keyspace::store::{Lifetime, Store};
 use crate::keyspace::view::View;
 use crate::memory::collection::Collection;
@@ -72,7 +72,7 @@ fn set_from_arguments(store: &mut Store, call: &mut Call) -> Result<usize> {
         return Err(Error::wrong_arity(call.row.name));
     }
     let field = || Some(Element { member: call.arguments.next()?, value: call.arguments.next()? });
-    set(store, key, std::iter::from_fn(field), Lifetime::Endless)
+    set(store, key, std::iter::from_fn(field), Lifetime::Persistent)
 }
 
 /// Sets fields, and returns how many of them are new.
@@ -90,19 +90,19 @@ pub fn set<'a>(
     if !matches!(lifetime, Lifetime::Until(_)) && store.edit(key, Hash, without_deadlines).is_ok() {
         return Ok(added);
     }
-    store.view().present(key, Hash)?;
+    store.view().live_elements(key, Hash)?;
     let (now, mut count) = (store.state.now, 0);
     store.edit_fields(key, |hash| {
         for field in fields {
             (count, added) = (count + 1, added + usize::from(hash.put(field, now)));
             match lifetime {
-                Lifetime::Endless => hash.set_deadline(field.member, None),
-                Lifetime::AsBefore => {}
+                Lifetime::Persistent => hash.set_deadline(field.member, None),
+                Lifetime::Keep => {}
                 Lifetime::Until(deadline) => hash.set_deadline(field.member, Some(deadline)),
             }
         }
     });
-    store.view().spend(count * OF_FIELD);
+    store.view().spend(count * FIELD_DEADLINE_WORK);
     Ok(added)
 }
 
@@ -112,9 +112,9 @@ fn hsetnx(store: &mut Store, call: &mut Call) -> Result {
     let without_deadlines =
         store.edit(key, Hash, |hash| (!hash.contains(member) && hash.put(field)).into());
     let added =
-        without_deadlines.or_else(|_| match store.view().present(key, Hash)?.value(member) {
+        without_deadlines.or_else(|_| match store.view().live_elements(key, Hash)?.value(member) {
             Some(_) => Ok(0),
-            None => set(store, key, [field], Lifetime::Endless),
+            None => set(store, key, [field], Lifetime::Persistent),
         });
     added.map(|added| reply::count(call.reply, added))
 }
@@ -133,10 +133,10 @@ pub fn delete<'a>(
     let without_deadlines =
         store.edit(key, Hash, |hash| fields.by_ref().map(|it| hash.delete(it)).sum());
     without_deadlines.or_else(|_| {
-        let hash = store.view().present(key, Hash)?;
+        let hash = store.view().live_elements(key, Hash)?;
         let found = BTreeSet::from_iter(fields.filter(|field| hash.value(field).is_some()));
         if !found.is_empty() {
-            store.view().spend(found.len() * OF_FIELD);
+            store.view().spend(found.len() * FIELD_DEADLINE_WORK);
             store.edit_fields(key, |hash| found.iter().for_each(|field| hash.delete(field)));
         }
         Ok(found.len())
@@ -145,18 +145,14 @@ pub fn delete<'a>(
 
 fn hincrby(store: &mut Store, call: &mut Call) -> Result {
     let (key, member, more) = (call.shift(), call.shift(), integer(call.shift())?);
-    let old = store.view().present(key, Hash)?.value(member).map_or(Some(0), reply::parse_decimal);
+    let old =
+        store.view().live_elements(key, Hash)?.value(member).map_or(Some(0), reply::parse_decimal);
     let new = old
         .ok_or("ERR hash value is not an integer")?
         .checked_add(more)
         .ok_or(strings::OVERFLOW)?;
-    let mut digits = [0; reply::DECIMAL];
-    set(
-        store,
-        key,
-        [Element { member, value: reply::decimal(new, &mut digits) }],
-        Lifetime::AsBefore,
-    )?;
+    let mut digits = [0; reply::MAX_DECIMAL_LENGTH];
+    set(store, key, [Element { member, value: reply::decimal(new, &mut digits) }], Lifetime::Keep)?;
     reply::integer(call.reply, new);
     Ok(())
 }
@@ -167,30 +163,30 @@ fn hincrbyfloat(store: &mut Store, call: &mut Call) -> Result {
     if !more.is_finite() {
         return Err("ERR value is NaN or Infinity".into());
     }
-    let old = store.view().present(key, Hash)?.value(member).unwrap_or(b"0");
+    let old = store.view().live_elements(key, Hash)?.value(member).unwrap_or(b"0");
     store.view().spend(old.len());
     let old = floats::parse_metered(store.view(), old)?.ok_or("ERR hash value is not a float")?;
     let sum = floats::sum(old, more)?;
-    set(store, key, [Element { member, value: sum.as_bytes() }], Lifetime::AsBefore)?;
+    set(store, key, [Element { member, value: sum.as_bytes() }], Lifetime::Keep)?;
     reply::bulk(call.reply, sum.as_bytes());
     Ok(())
 }
 
 fn hget(view: View, call: &mut Call) -> Result {
-    let value = view.present(call.shift(), Hash)?.value(call.shift());
+    let value = view.live_elements(call.shift(), Hash)?.value(call.shift());
     reply::optional_bulk(call.reply, value);
     Ok(())
 }
 
 fn hmget(view: View, call: &mut Call) -> Result {
-    let hash = view.present(call.shift(), Hash)?;
+    let hash = view.live_elements(call.shift(), Hash)?;
     reply::array(call.reply, call.arguments.len());
     let found = call.arguments.by_ref().map(|field| hash.value(field));
     collection_helpers::put_each(view, call.reply, found, reply::optional_bulk)
 }
 
 fn hstrlen(view: View, call: &mut Call) -> Result {
-    let value = view.present(call.shift(), Hash)?.value(call.shift());
+    let value = view.live_elements(call.shift(), Hash)?.value(call.shift());
     reply::count(call.reply, value.map_or(0, <[u8]>::len));
     Ok(())
 }

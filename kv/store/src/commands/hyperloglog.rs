@@ -15,7 +15,7 @@ use crate::keyspace::view::View;
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::{FAST, HYPERLOGLOG};
 use crate::protocol::error::Result;
-use crate::protocol::key_uses::{INSERTS, READS, Use, key, keys, unlike};
+use crate::protocol::key_uses::{INSERTS, KeyFlags, READS, key, keys, mixed_keys};
 use crate::protocol::keys::Keys::All;
 use crate::protocol::reply;
 use crate::types::value::Value;
@@ -25,14 +25,14 @@ use crate::types::value::Value;
 pub const COMMANDS: &[Row] = &[
     row("pfadd", -2, NINTH, &[HYPERLOGLOG, FAST], key(INSERTS), PerArgument, "p N")
         .grows(pfadd),
-    row("pfmerge", -2, NINTH, &[HYPERLOGLOG], unlike(All, PFMERGE_TARGET_USE, READS), PerArgument, "q p")
+    row("pfmerge", -2, NINTH, &[HYPERLOGLOG], mixed_keys(All, PFMERGE_TARGET_USE, READS), PerArgument, "q p")
         .event_name("pfadd").grows(pfmerge),
     row("pfcount", -2, NINTH, &[HYPERLOGLOG], keys(All, &["RW", "access"]), PerArgument, "p q")
         .reads(pfcount),
 ];
 
 /// The key flags of `PFMERGE`'s destination key.
-const PFMERGE_TARGET_USE: Use = &["RW", "access", "insert"];
+const PFMERGE_TARGET_USE: KeyFlags = &["RW", "access", "insert"];
 
 /// Number of registers whose merging is one unit of work.
 const REGISTERS_PER_WORK_UNIT: usize = 16;
@@ -61,7 +61,7 @@ fn pay_for_merging(view: View, string: &[u8], used: impl FnOnce() -> usize) -> R
     // A byte holds at most four registers.
     let own = 4 * string.len();
     let visited = if own < REGISTERS { own + used() } else { own };
-    view.afford(visited.min(REGISTERS) / REGISTERS_PER_WORK_UNIT + 1)
+    view.try_spend(visited.min(REGISTERS) / REGISTERS_PER_WORK_UNIT + 1)
 }
 
 /// Below level 11, charges the price of a dense HyperLogLog for each key, whatever it holds.
@@ -69,7 +69,7 @@ fn pay_for_keys(view: View, count: usize) -> Result {
     if view.pays_per_visit() {
         Ok(())
     } else {
-        view.afford(count * REGISTERS / REGISTERS_PER_WORK_UNIT)
+        view.try_spend(count * REGISTERS / REGISTERS_PER_WORK_UNIT)
     }
 }
 
@@ -101,12 +101,13 @@ fn pfadd(store: &mut Store, call: &mut Call) -> Result {
         }
         sparse => {
             store.view().spend(sparse.map_or(0, <[u8]>::len) / REGISTERS_PER_WORK_UNIT);
-            let changed = match sparse.and_then(|sparse| registers::spliced(sparse, &added)) {
-                Some(changed) => changed,
-                None => registers::rewritten(sparse, &added)?,
-            };
+            let changed =
+                match sparse.and_then(|sparse| registers::merge_by_splicing(sparse, &added)) {
+                    Some(changed) => changed,
+                    None => registers::merge_by_rewriting(sparse, &added)?,
+                };
             if let Some(string) = &changed {
-                store.set(key, string, Lifetime::AsBefore);
+                store.set(key, string, Lifetime::Keep);
             }
             reply::boolean(call.reply, changed.is_some());
         }
@@ -116,7 +117,7 @@ fn pfadd(store: &mut Store, call: &mut Call) -> Result {
 
 fn pfmerge(store: &mut Store, call: &mut Call) -> Result {
     let all = union(store.view(), call.arguments.clone())?;
-    store.set(call.shift(), &all.encode(), Lifetime::AsBefore);
+    store.set(call.shift(), &all.encode(), Lifetime::Keep);
     reply::ok(call.reply);
     Ok(())
 }
@@ -138,7 +139,7 @@ fn count_one(view: View, key: &[u8]) -> Result<i64> {
     let Some(pair) = view.pair(key) else { return Ok(0) };
     let string = pair.as_string().ok_or(WRONG_TYPE)?;
     pay_for_merging(view, string, || 0)?;
-    match pair.held() {
+    match pair.full_value() {
         Some(Value::String(long)) => long.cached_count(|| union::estimate_one(string)),
         _ => union::estimate_one(string),
     }

@@ -5,8 +5,8 @@ use crate::commands::row::{
     Call, FIRST, NINTH, PriceInput, Row, STRING_COPY_PRICE, TENTH, container, help, row,
 };
 use crate::events::keys::KeyEvent;
-use crate::keyspace::database::counted;
-use crate::keyspace::pair::OF_KEY;
+use crate::keyspace::database::counted_bytes;
+use crate::keyspace::pair::KEY_OVERHEAD;
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
 use crate::keyspace::work_costs;
@@ -14,7 +14,7 @@ use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::{DANGEROUS, FAST, KEYSPACE};
 use crate::protocol::error::Result;
 use crate::protocol::key_uses::{
-    ANY_KEY, CREATES, INSPECTS, NO_KEYS, REMOVES, REPLACES, TAKES, key, keys, unlike,
+    ANY_KEY, CREATES, INSPECTS, NO_KEYS, REMOVES, REPLACES, TAKES, key, keys, mixed_keys,
 };
 use crate::protocol::keys::Keys::{All, Two};
 use crate::protocol::numbers::integer;
@@ -40,9 +40,9 @@ pub const COMMANDS: &[Row] = &[
         .writes(del),
     row("touch", -2, NINTH, &[KEYSPACE, FAST], keys(All, INSPECTS), Free, "K")
         .reads(exists),
-    row("rename", 3, NINTH, &[KEYSPACE], unlike(Two, TAKES, REPLACES), STRING_COPY_PRICE, "K K")
+    row("rename", 3, NINTH, &[KEYSPACE], mixed_keys(Two, TAKES, REPLACES), STRING_COPY_PRICE, "K K")
         .event_name("").writes(rename),
-    row("renamenx", 3, NINTH, &[KEYSPACE, FAST], unlike(Two, TAKES, CREATES), STRING_COPY_PRICE, "K K")
+    row("renamenx", 3, NINTH, &[KEYSPACE, FAST], mixed_keys(Two, TAKES, CREATES), STRING_COPY_PRICE, "K K")
         .event_name("").writes(renamenx),
     container("object", NINTH, &[KEYSPACE], OBJECT),
     container("memory", NINTH, &[], MEMORY),
@@ -105,8 +105,8 @@ fn usage(view: View, call: &mut Call) -> Result {
     match view.pair(key) {
         Some(pair) => {
             let of_value =
-                counted(pair.value().memory(), pair.overcounted(), view.store.state.level);
-            reply::count(call.reply, OF_KEY + of_value);
+                counted_bytes(pair.value().memory(), pair.overcounted(), view.store.state.level);
+            reply::count(call.reply, KEY_OVERHEAD + of_value);
         }
         None => reply::null(call.reply),
     }
@@ -185,7 +185,7 @@ fn dbsize(view: View, call: &mut Call) -> Result {
 
 /// The price of matching one key against the pattern among these arguments.
 pub fn price_of_match(arguments: &Arguments) -> usize {
-    4 + arguments.length() / 16
+    4 + arguments.byte_len() / 16
 }
 
 fn price_of_keys(input: PriceInput) -> usize {
@@ -203,7 +203,7 @@ fn list_keys(view: View, call: &mut Call) -> Result {
         matched == Ok(true)
     });
     matched?;
-    view.charge((view.database().pairs.len() + 3 * keys.len()) * work_costs::OF_UNIT);
+    view.charge((view.database().pairs.len() + 3 * keys.len()) * work_costs::STEPS_PER_UNIT);
     view.check_reply(keys.iter().map(|key| key.len() + 16).sum(), "use a narrower pattern")?;
     reply::array(call.reply, keys.len());
     for key in keys {

@@ -28,7 +28,7 @@ fn price(input: PriceInput) -> usize {
 
 fn lcs(view: View, call: &mut Call) -> Result {
     let [Ok(one), Ok(other)] =
-        call.arguments.several().map(|key| view.string(key).map(Option::unwrap_or_default))
+        call.arguments.shift_array().map(|key| view.string(key).map(Option::unwrap_or_default))
     else {
         return Err("ERR The specified keys must contain string values".into());
     };

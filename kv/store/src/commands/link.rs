@@ -5,13 +5,15 @@ pub mod replicated_commands;
 
 use messages::Level;
 
-use crate::capacity::number;
+use crate::capacity::parse_decimal;
 use crate::commands::row::Price::Forbidden;
 use crate::commands::row::{Call, CommandLookup, Row, TENTH, container, help, row};
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
-use crate::link::{self, BESIDES_VALUE, CLAIMED, Item, Link, MOVED_ON, Phase, Status, SwitchClaim};
-use crate::memory::deadline::Scale;
+use crate::link::{
+    self, CLAIMED, COMMAND_OVERHEAD, Item, Link, Phase, STALE_LINK_ERROR, Status, SwitchClaim,
+};
+use crate::memory::deadline::TimeBase;
 use crate::protocol::arguments::{Arguments, take_argument};
 use crate::protocol::categories::ADMIN;
 use crate::protocol::error::{Error, Result};
@@ -106,7 +108,7 @@ fn begin_next_run(store: &mut Store, call: &mut Call) {
 }
 
 fn record_feed_time(store: &mut Store) {
-    let now = store.state.now.millis(Scale::Wall).max(0) as u64;
+    let now = store.state.now.millis(TimeBase::Wall).max(0) as u64;
     store.state.link.fed_at = (store.state.level > TENTH).then_some(now);
 }
 
@@ -120,7 +122,7 @@ fn begin_copy(store: &mut Store, call: &mut Call, source: String) {
 }
 
 fn begin(store: &mut Store, call: &mut Call) -> Result {
-    let source = link::line(call.shift()).ok_or(INVALID_LINE)?;
+    let source = link::printable_text(call.shift()).ok_or(INVALID_LINE)?;
     if !has_option(call, b"REPLACE")? {
         if store.state.link.is_open() {
             return Err(already_open(&store.state.link.status));
@@ -137,8 +139,8 @@ fn begin(store: &mut Store, call: &mut Call) -> Result {
 
 /// Consumes a run number, and fails unless it is the current run of a link that has a source.
 fn check_run(Link { status, .. }: &Link, call: &mut Call) -> Result {
-    let is_present = number(call.shift()).ok_or(reply::NOT_AN_INTEGER)? == status.run;
-    if status.phase.has_source() && is_present { Ok(()) } else { Err(MOVED_ON.into()) }
+    let is_present = parse_decimal(call.shift()).ok_or(reply::NOT_AN_INTEGER)? == status.run;
+    if status.phase.has_source() && is_present { Ok(()) } else { Err(STALE_LINK_ERROR.into()) }
 }
 
 fn restart_copy(store: &mut Store, call: &mut Call) -> Result {
@@ -171,14 +173,14 @@ fn end(store: &mut Store, call: &mut Call) -> Result {
         (true, _) => {
             flush(store);
             store.state.link.status.is_partial = false;
-            store.state.link.begun = Vec::new();
+            store.state.link.partial_command = Vec::new();
         }
         (false, _) if store.state.link.status.is_partial => {
             return Err("ERR the data are half loaded; RAFT.LINK END DISCARD removes them".into());
         }
         (false, _) => {}
     }
-    store.end_whole_link();
+    store.end_link_if_complete();
     reply::ok(call.reply);
     Ok(())
 }
@@ -186,12 +188,12 @@ fn end(store: &mut Store, call: &mut Call) -> Result {
 /// Executes one step of `raft switch`. Any step other than `claim` is only allowed for the switch
 /// that claimed the link last, even if that claim has expired.
 fn switch(store: &mut Store, call: &mut Call) -> Result {
-    let token = link::line(call.shift()).ok_or(SYNTAX_ERROR)?;
+    let token = link::printable_text(call.shift()).ok_or(SYNTAX_ERROR)?;
     let (step, now) =
-        (call.shift().to_ascii_lowercase(), store.state.now.millis(Scale::Log) as u64);
+        (call.shift().to_ascii_lowercase(), store.state.now.millis(TimeBase::Log) as u64);
     let until = match (&step[..], call.arguments.len()) {
         (b"claim" | b"renew", 1) => {
-            now.saturating_add(number(call.shift()).ok_or(reply::NOT_AN_INTEGER)?)
+            now.saturating_add(parse_decimal(call.shift()).ok_or(reply::NOT_AN_INTEGER)?)
         }
         (b"release" | b"fence" | b"end", 0) => 0,
         _ => return Err(SYNTAX_ERROR.into()),
@@ -219,17 +221,17 @@ fn switch(store: &mut Store, call: &mut Call) -> Result {
 
 fn feed(store: &mut Store, call: &mut Call) -> Result {
     check_run(&store.state.link, call)?;
-    let [serial, position, kind, commands] = call.arguments.several();
-    let serial = number(serial).ok_or(reply::NOT_AN_INTEGER)?;
-    let position = link::line(position).ok_or(INVALID_LINE)?;
+    let [serial, position, kind, commands] = call.arguments.shift_array();
+    let serial = parse_decimal(serial).ok_or(reply::NOT_AN_INTEGER)?;
+    let position = link::printable_text(position).ok_or(INVALID_LINE)?;
     let is_whole = kind.eq_ignore_ascii_case(b"WHOLE");
     if !is_whole && !kind.eq_ignore_ascii_case(b"PART") {
         return Err(SYNTAX_ERROR.into());
     }
     if !store.state.link.status.phase.is_fed() || serial != store.state.link.status.serial {
-        return Err(MOVED_ON.into());
+        return Err(STALE_LINK_ERROR.into());
     }
-    let item = Item { serial, position: &position, is_whole, commands };
+    let item = Item { serial, position: &position, completes_copy: is_whole, commands };
     if let Err(error) = apply_item(store, item, call.find) {
         if error.is_limit() {
             return Err(error);
@@ -251,11 +253,11 @@ fn feed(store: &mut Store, call: &mut Call) -> Result {
 /// Runs the commands that an item completes, and buffers a trailing partial command. On error,
 /// nothing changes.
 fn apply_item(store: &mut Store, item: Item, find: CommandLookup) -> Result {
-    let mut bytes = std::mem::take(&mut store.state.link.begun);
+    let mut bytes = std::mem::take(&mut store.state.link.partial_command);
     let before = bytes.len();
     bytes.extend_from_slice(item.commands);
-    let taken = store.whole_or_not(|store| {
-        let taken = run_complete_commands(store, &bytes, item.is_whole, find);
+    let taken = store.atomically(|store| {
+        let taken = run_complete_commands(store, &bytes, item.completes_copy, find);
         taken.inspect_err(|error| store.meter().refuse(error))
     });
     match taken {
@@ -263,7 +265,7 @@ fn apply_item(store: &mut Store, item: Item, find: CommandLookup) -> Result {
         Ok(taken) => bytes = bytes[taken..].to_vec(),
         Err(_) => bytes.truncate(before),
     }
-    store.state.link.begun = bytes;
+    store.state.link.partial_command = bytes;
     taken.map(drop)
 }
 
@@ -287,7 +289,7 @@ fn run_complete_commands(
         )?;
         rest = remaining;
     }
-    let most = store.state.limits.reply + BESIDES_VALUE;
+    let most = store.state.limits.reply + COMMAND_OVERHEAD;
     if is_whole && !rest.is_empty() {
         Err(Error::over_limit(DAMAGED))
     } else if rest.len() > most {
@@ -304,7 +306,7 @@ impl Store {
     }
 
     /// Ends an open link, unless the data are half loaded.
-    pub fn end_whole_link(&mut self) {
+    pub fn end_link_if_complete(&mut self) {
         if self.state.link.is_open() && !self.state.link.status.is_partial {
             self.state.link.status.phase = Phase::Ended;
         }

@@ -12,7 +12,7 @@ use crate::memory::element::Kind::List;
 use crate::protocol::categories::{FAST, LIST};
 use crate::protocol::error::{Error, Result};
 use crate::protocol::key_uses::{
-    DELETES, INSERTS, INSPECTS, READS, TAKES, UPDATES, key, keys, unlike,
+    DELETES, INSERTS, INSPECTS, READS, TAKES, UPDATES, key, keys, mixed_keys,
 };
 use crate::protocol::keys::Keys::{Counted, Two};
 use crate::protocol::numbers::{at_least, integer};
@@ -37,9 +37,9 @@ pub const COMMANDS: &[Row] = &[
         .writes(|store, call| pop(store, call, Back)),
     row("lmpop", -4, NINTH, &[LIST], keys(Counted, TAKES), PerArgument, "2 m l left")
         .writes(|store, call| collection_helpers::pop_from_first(store, call, List)),
-    row("lmove", 5, NINTH, &[LIST], unlike(Two, TAKES, INSERTS), PerArgument, "l m left right")
+    row("lmove", 5, NINTH, &[LIST], mixed_keys(Two, TAKES, INSERTS), PerArgument, "l m left right")
         .grows(lmove),
-    row("rpoplpush", 3, NINTH, &[LIST], unlike(Two, TAKES, INSERTS), PerArgument, "l l")
+    row("rpoplpush", 3, NINTH, &[LIST], mixed_keys(Two, TAKES, INSERTS), PerArgument, "l l")
         .grows(lmove),
     row("linsert", 5, NINTH, &[LIST], key(INSERTS), PerArgument, "l before N N")
         .grows(linsert),
@@ -73,7 +73,7 @@ fn push_all<'a>(
     end: End,
     members: impl IntoIterator<Item = &'a [u8]>,
 ) -> Result<usize> {
-    store.name_changes(if end == Front { "lpush" } else { "rpush" });
+    store.set_event_name(if end == Front { "lpush" } else { "rpush" });
     store.edit(key, List, |list| {
         for member in members {
             list.insert(if end == Front { 0 } else { list.len() }, member);
@@ -108,17 +108,17 @@ fn pop(store: &mut Store, call: &mut Call, end: End) -> Result {
 
 /// Removes the element at `end` of the list, and writes it to `reply`, or null if there is none.
 fn pop_one(store: &mut Store, key: &[u8], end: End, reply: &mut Vec<u8>) -> Result {
-    store.name_changes(collection_helpers::pop_event_name(List, end));
+    store.set_event_name(collection_helpers::pop_event_name(List, end));
     let popped = store.edit(key, List, |list| {
         reply::optional_bulk(reply, element_at_end(list, end));
-        list.remove(end.part(0..list.len(), 0, 1))
+        list.remove(end.subrange(0..list.len(), 0, 1))
     });
     popped.map(drop)
 }
 
 /// Returns the first or last element of the list, or `None` if the list is empty.
 fn element_at_end(list: &Collection, end: End) -> Option<&[u8]> {
-    end.part(0..list.len(), 0, 1).next().map(|at| list.get(at).member)
+    end.subrange(0..list.len(), 0, 1).next().map(|at| list.get(at).member)
 }
 
 /// Handles `LMOVE` and `RPOPLPUSH`. The latter has no direction arguments, and moves from the back
@@ -163,9 +163,9 @@ fn indexes_of<'a>(
     let elements = list.elements(0..list.len(), from).take(max_scanned).enumerate();
     elements.filter_map(move |(offset, element)| {
         if offset.is_multiple_of(ELEMENTS_PER_WORK_UNIT) {
-            view.spend(1 + member.len() / work_costs::BYTES);
+            view.spend(1 + member.len() / work_costs::BYTES_PER_UNIT);
         }
-        (element.member == member).then(|| from.part(0..list.len(), offset, 1).start)
+        (element.member == member).then(|| from.subrange(0..list.len(), offset, 1).start)
     })
 }
 

@@ -19,22 +19,22 @@ pub fn random_elements(view: View, call: &mut Call, kind: Kind) -> Result {
     let key = call.shift();
     let counted =
         (call.arguments.len() > 0).then(|| options(&mut call.arguments, kind)).transpose()?;
-    let present = view.present(key, kind)?;
-    view.afford(present.count_expired())?;
+    let present = view.live_elements(key, kind)?;
+    view.try_spend(present.count_expired())?;
     let (len, place) = (present.len(), present.places());
     let get = |at: usize| present.all.get(place(at));
     let Some((count, shape)) = counted else {
-        reply::optional_bulk(call.reply, (len > 0).then(|| get(view.draw_below(len)).member));
+        reply::optional_bulk(call.reply, (len > 0).then(|| get(view.random_below(len)).member));
         return Ok(());
     };
     let places = match count.unsigned_abs() {
         different if count >= 0 || len == 0 => {
             view.check_gathered(len.min(different as usize))?;
-            view.draw_places(different as usize, len)
+            view.random_indexes(different as usize, len)
         }
         repeated @ ..=MAX_COUNT_WITH_REPEATS => {
             view.check_scratch(repeated as usize * size_of::<u64>())?;
-            (0..repeated).map(|_| view.draw_below(len)).collect()
+            (0..repeated).map(|_| view.random_below(len)).collect()
         }
         _ => return Err(Error::over_limit(TOO_MANY)),
     };

@@ -6,10 +6,10 @@ use messages::Level;
 use crate::commands::verbatim_replication;
 use crate::events::keys::{Classes, KeyEvent};
 use crate::keyspace::meter::OUT_OF_MEMORY;
-use crate::keyspace::store::{Store, WRITTEN};
-use crate::keyspace::typed::{OF_ELEMENT, OF_LONG_KEY};
+use crate::keyspace::store::{Store, WRITTEN_BYTES_PER_STEP};
+use crate::keyspace::typed::{ELEMENT_OVERHEAD, KEY_BYTES_PER_STEP};
 use crate::keyspace::view::View;
-use crate::keyspace::work_costs::OF_UNIT;
+use crate::keyspace::work_costs::STEPS_PER_UNIT;
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::{
     ADMIN, BLOCKING, Categories, FAST, GEO, NONE, PUBSUB, READ, SCRIPTING, SORTED_SET, WRITE,
@@ -18,7 +18,7 @@ use crate::protocol::error::Result;
 use crate::protocol::key_uses::{KeyUses, NO_KEYS};
 use crate::protocol::limits::MAX_REPLY;
 use crate::protocol::reply;
-use crate::users::checks::{Claim, Refusal};
+use crate::users::checks::{AccessRequest, Refusal};
 
 /// The level of the commands that every version has.
 pub const FIRST: Level = Level::FIRST;
@@ -37,7 +37,7 @@ pub struct Row {
     /// The feature level that introduced the command.
     pub level: Level,
     /// The explicitly listed ACL categories. [`categories`](Row::categories) adds the derived ones.
-    pub stated: Categories,
+    pub listed_categories: Categories,
     /// The keys, and what is done with them.
     pub keys: KeyUses,
     /// Whether the command may increase the store's memory use.
@@ -107,9 +107,9 @@ impl PriceInput<'_> {
     pub fn price(self) -> usize {
         match self.row.price {
             Price::Forbidden | Price::Free => 0,
-            Price::PerArgument => self.arguments.len() * OF_UNIT,
+            Price::PerArgument => self.arguments.len() * STEPS_PER_UNIT,
             Price::By(price) => price(self),
-            Price::Growth(steps_per_byte) => self.arguments.length() * steps_per_byte,
+            Price::Growth(steps_per_byte) => self.arguments.byte_len() * steps_per_byte,
         }
     }
 
@@ -138,7 +138,7 @@ pub const fn row(
 ) -> RowBuilder {
     let mut stated = NONE;
     while let [category, others @ ..] = categories {
-        (stated, categories) = (stated.and(*category), others);
+        (stated, categories) = (stated.union(*category), others);
     }
     let handler = Handler::Read(|_, _| Err(reply::SYNTAX_ERROR.into()));
     let (grows, subcommands, before_level_10) = (false, &[], None);
@@ -147,7 +147,7 @@ pub const fn row(
         name,
         arity,
         level,
-        stated,
+        listed_categories: stated,
         keys,
         grows,
         subcommands,
@@ -203,7 +203,7 @@ impl RowBuilder {
 }
 
 /// Returns whether an arity, in the notation of Redis, allows `count` arguments.
-pub fn takes(arity: i32, count: usize) -> bool {
+pub fn arity_allows(arity: i32, count: usize) -> bool {
     let least = arity.unsigned_abs() as usize;
     if arity < 0 { count >= least } else { count == least }
 }
@@ -229,14 +229,14 @@ impl Row {
     }
 
     /// Returns whether the command can block a client. The server implements the blocking.
-    pub fn may_wait(&self) -> bool {
-        self.stated.meets(BLOCKING)
+    pub fn may_block(&self) -> bool {
+        self.listed_categories.intersects(BLOCKING)
     }
 
     /// Returns whether the command is quick unless it handles much data.
     #[inline]
     pub fn is_quick(&self) -> bool {
-        self.stated.meets(FAST) || self.name == "set"
+        self.listed_categories.intersects(FAST) || self.name == "set"
     }
 
     /// Returns whether the command changes users.
@@ -245,38 +245,40 @@ impl Row {
     }
 
     /// Returns whether this is `RAFT.LINK` or one of its subcommands.
-    pub fn is_of_link(&self) -> bool {
+    pub fn is_link_command(&self) -> bool {
         self.name.starts_with("raft.link")
     }
 
     /// Returns whether the command is refused at the memory limit.
     pub fn needs_memory(&self) -> bool {
-        self.grows && (self.stated.meets(WRITE) || !self.stated.meets(ADMIN.and(SCRIPTING)))
+        self.grows
+            && (self.listed_categories.intersects(WRITE)
+                || !self.listed_categories.intersects(ADMIN.union(SCRIPTING)))
     }
 
     /// Returns whether scripts may call the command.
-    pub fn is_for_scripts(&self) -> bool {
+    pub fn is_allowed_in_scripts(&self) -> bool {
         !matches!(self.price, Price::Forbidden)
     }
 
     /// Returns the explicitly listed ACL categories, and those derived from them.
     pub fn categories(&self) -> Categories {
-        let is_neither =
-            self.stated.meets(ADMIN.and(SCRIPTING).and(PUBSUB)) || self.name.ends_with("|help");
+        let is_neither = self.listed_categories.intersects(ADMIN.union(SCRIPTING).union(PUBSUB))
+            || self.name.ends_with("|help");
         let access = match self.is_write() {
             _ if is_neither => NONE,
             true => WRITE,
             false => READ,
         };
-        self.stated.and(access).completed()
+        self.listed_categories.union(access).with_implied()
     }
 
     /// Returns the permissions that a request needs. `arguments` excludes the command's name.
-    pub fn claim<'a>(&self, arguments: Arguments<'a>, level: Level) -> Claim<'a> {
-        let claim = Claim::new(self.name, self.categories(), &self.keys, arguments);
+    pub fn claim<'a>(&self, arguments: Arguments<'a>, level: Level) -> AccessRequest<'a> {
+        let claim = AccessRequest::new(self.name, self.categories(), &self.keys, arguments);
         match level {
-            _ if level < TENTH => claim.roughly(self.is_write()),
-            _ if level > TENTH && self.is_write() && self.is_of_link() => claim.also_writing(),
+            _ if level < TENTH => claim.with_coarse_key_access(self.is_write()),
+            _ if level > TENTH && self.is_write() && self.is_link_command() => claim.also_writing(),
             _ => claim,
         }
     }
@@ -303,23 +305,23 @@ pub type CommandLookup = fn(&[u8]) -> Option<&'static Row>;
 
 /// The reason why a request cannot be executed.
 #[derive(Clone, Copy, Debug)]
-pub enum Invalid {
+pub enum ResolveError {
     /// The store has no such command.
     Unknown,
     /// The number of arguments is wrong for this command, or it has no such subcommand.
     For(&'static Row),
 }
 
-impl Invalid {
+impl ResolveError {
     /// Appends the error for the request.
     pub fn put(self, mut request: Arguments, reply: &mut Vec<u8>) {
         match self {
-            Invalid::Unknown => reply::unknown_command(reply, request),
-            Invalid::For(row) if takes(row.arity, request.len()) => {
+            ResolveError::Unknown => reply::unknown_command(reply, request),
+            ResolveError::For(row) if arity_allows(row.arity, request.len()) => {
                 request.next();
                 reply::unknown_subcommand(reply, &row.name.to_uppercase(), request.shift());
             }
-            Invalid::For(row) => reply::wrong_arity(reply, row.name),
+            ResolveError::For(row) => reply::wrong_arity(reply, row.name),
         }
     }
 }
@@ -330,15 +332,15 @@ pub fn resolve(
     find: CommandLookup,
     mut request: Arguments<'_>,
     level: Level,
-) -> std::result::Result<(&'static Row, Arguments<'_>), Invalid> {
+) -> std::result::Result<(&'static Row, Arguments<'_>), ResolveError> {
     let count = request.len();
     let exists = |row: &&Row| row.level <= level;
-    let mut row = find(request.shift()).filter(exists).ok_or(Invalid::Unknown)?;
+    let mut row = find(request.shift()).filter(exists).ok_or(ResolveError::Unknown)?;
     if !row.subcommands.is_empty() && level >= Level::NINTH {
-        row = subcommand(row, request.shift()).filter(exists).ok_or(Invalid::For(row))?;
+        row = subcommand(row, request.shift()).filter(exists).ok_or(ResolveError::For(row))?;
     }
     let row = row.at_level(level);
-    if takes(row.arity, count) { Ok((row, request)) } else { Err(Invalid::For(row)) }
+    if arity_allows(row.arity, count) { Ok((row, request)) } else { Err(ResolveError::For(row)) }
 }
 
 #[cold]
@@ -376,17 +378,18 @@ impl<'a> Call<'a> {
         let Handler::Write(handler) = self.row.handler else { return self.query(store.view()) };
         let begin = self.reply.len();
         let handled = self.admit(store.view()).and_then(|()| {
-            let was_writing = std::mem::replace(&mut store.request.draws.is_writing, true);
+            let was_writing =
+                std::mem::replace(&mut store.request.random_counters.is_writing, true);
             store.begin_command(self.row.event);
             let arguments = self.arguments.clone();
             let handled = handler(store, self);
             if handled.is_ok() {
-                store.state_command(|| {
+                store.replicate_command(|| {
                     verbatim_replication::statement_for(self.row.name, arguments.clone())
                 });
             }
-            store.send_unstated();
-            store.request.draws.is_writing = was_writing;
+            store.replicate_remaining_changes();
+            store.request.random_counters.is_writing = was_writing;
             handled
         });
         self.finish_reply(store.view(), begin, handled);
@@ -403,7 +406,9 @@ impl<'a> Call<'a> {
                 Err("ERR replies exceed 64 MiB: ask for less at a time".into())
             }
             Handler::Read(handler) => self.admit(view).and_then(|()| {
-                view.counting(&self.row.keys, self.arguments.clone(), || handler(view, self))
+                view.count_hits_and_misses(&self.row.keys, self.arguments.clone(), || {
+                    handler(view, self)
+                })
             }),
             Handler::Write(_) => {
                 self.check_permissions(view).and(Err("ERR a query must not write".into()))
@@ -416,9 +421,9 @@ impl<'a> Call<'a> {
     /// failed.
     #[inline]
     fn finish_reply(&mut self, view: View, begin: usize, handled: Result) {
-        view.charge((self.reply.len() - begin) / WRITTEN);
+        view.charge((self.reply.len() - begin) / WRITTEN_BYTES_PER_STEP);
         if let Err(error) = handled {
-            view.note(&error);
+            view.record_limit_error(&error);
             self.reply.truncate(begin);
             reply::error_bytes(self.reply, error.text());
         }
@@ -434,42 +439,47 @@ impl<'a> Call<'a> {
         if !store.is_metered() {
             return Ok(());
         }
-        if store.state.link.is_open() && !store.is_fed() {
+        if store.state.link.is_open() && !store.is_replaying_source() {
             store.state.link.status.admit(row.categories())?;
         }
-        let (count, bytes) = (self.arguments.len(), self.arguments.length());
+        let (count, bytes) = (self.arguments.len(), self.arguments.byte_len());
         view.check_arguments(count)?;
         if store.request.journal.is_open() && row.is_write() {
             store.check_old_values(self.arguments.clone().shift(), count)?;
         }
         let mut price = PriceInput { view, row, arguments: self.arguments.clone() }.price();
         if matches!(row.price, Price::PerArgument) && row.is_write() {
-            price += count * (self.arguments.clone().shift().len() / OF_LONG_KEY);
+            price += count * (self.arguments.clone().shift().len() / KEY_BYTES_PER_STEP);
         }
         // These commands may parse any argument as a score, a distance or a timeout.
-        if row.stated.meets(SORTED_SET.and(GEO).and(BLOCKING)) && store.is_strict() {
+        if row.listed_categories.intersects(SORTED_SET.union(GEO).union(BLOCKING))
+            && store.has_strict_limits()
+        {
             price += self.arguments.clone().map(scripting::price_of_parsing).sum::<usize>();
         }
-        view.pay(price.saturating_add((1 + count) * OF_UNIT + bytes / WRITTEN))?;
+        view.try_charge(
+            price.saturating_add((1 + count) * STEPS_PER_UNIT + bytes / WRITTEN_BYTES_PER_STEP),
+        )?;
         if row.needs_memory() {
-            let copies = if row.stated.meets(SORTED_SET.and(GEO)) { 2 } else { 1 };
+            let copies =
+                if row.listed_categories.intersects(SORTED_SET.union(GEO)) { 2 } else { 1 };
             // As in Redis, a transaction or script that has started continues past the memory
             // limit.
             if store.is_full() && !store.request.journal.is_open() {
                 return Err(OUT_OF_MEMORY.into());
             }
-            store.check_room(copies * bytes + count * OF_ELEMENT)?;
+            store.check_room(copies * bytes + count * ELEMENT_OVERHEAD)?;
         }
         Ok(())
     }
 
     #[inline]
     fn check_permissions(&self, View { store, scope, .. }: View) -> Result {
-        if !store.restricts(scope.user) || store.is_fed() {
+        if !store.restricts(scope.user) || store.is_replaying_source() {
             return Ok(());
         }
         let claim = self.row.claim(self.arguments.clone(), store.state.level);
-        store.check_claim(scope.user, claim).map_err(Refusal::error)
+        store.authorize(scope.user, claim).map_err(Refusal::error)
     }
 }
 

@@ -4,9 +4,9 @@
 use crate::commands::keys::price_of_match;
 use crate::commands::row::Price::By;
 use crate::commands::row::{Call, NINTH, PriceInput, Row, TENTH, THIRTEENTH, row};
-use crate::keyspace::field_expiry::Present;
+use crate::keyspace::field_expiry::LiveElements;
 use crate::keyspace::pair::Pair;
-use crate::keyspace::store::WRITTEN;
+use crate::keyspace::store::WRITTEN_BYTES_PER_STEP;
 use crate::keyspace::view::View;
 use crate::keyspace::work_costs;
 use crate::memory::element::{Element, Kind};
@@ -41,9 +41,9 @@ fn with_cursors<'a>(
     view: View<'a>,
     ranked: impl Iterator<Item = (u64, &'a Pair)>,
 ) -> impl Iterator<Item = (u64, &'a Pair)> {
-    view.charge_if_strict(|| view.database().price_of_bucket());
+    view.charge_if_strict(|| view.database().bucket_hash_steps());
     ranked.map(move |(rank, pair)| {
-        view.charge(work_costs::OF_UNIT + pair.key().len() / WRITTEN);
+        view.charge(work_costs::STEPS_PER_UNIT + pair.key().len() / WRITTEN_BYTES_PER_STEP);
         (rank >> DROPPED_BITS, pair)
     })
 }
@@ -149,7 +149,7 @@ fn scan(view: View, call: &mut Call) -> Result {
     let pairs = scan.page(view, pairs, |pair| pair.key().len(), call.reply);
     let mut pairs = scan.filter(view, pairs, |pair| pair.key())?;
     pairs.retain(|pair| {
-        !pair.is_due(view.now)
+        !pair.is_expired(view.now)
             && scan
                 .type_name
                 .is_none_or(|name| name.eq_ignore_ascii_case(pair.value().name().as_bytes()))
@@ -162,7 +162,7 @@ fn scan(view: View, call: &mut Call) -> Result {
 /// `HSCAN`, `SSCAN` and `ZSCAN`.
 pub fn scan_elements(view: View, call: &mut Call, kind: Kind) -> Result {
     let (key, first) = (call.shift(), parse_cursor(call.shift())?);
-    let present @ Present { all, .. } = view.present(key, kind)?;
+    let present @ LiveElements { all, .. } = view.live_elements(key, kind)?;
     if all.is_empty() {
         call.arguments = Arguments::none(); // Redis ignores the options for a missing key
     }
@@ -170,12 +170,18 @@ pub fn scan_elements(view: View, call: &mut Call, kind: Kind) -> Result {
     let elements = scan.page(view, all.scan(first), Element::size, call.reply);
     let pattern = scan.pattern.map_or(0, <[u8]>::len);
     if !view.store.is_metered() {
-        view.afford(
-            elements.iter().map(|each| 1 + each.member.len() * pattern / work_costs::BYTES).sum(),
+        view.try_spend(
+            elements
+                .iter()
+                .map(|each| 1 + each.member.len() * pattern / work_costs::BYTES_PER_UNIT)
+                .sum(),
         )?;
     }
     view.charge(
-        elements.iter().map(|each| work_costs::OF_UNIT + each.member.len() / WRITTEN).sum(),
+        elements
+            .iter()
+            .map(|each| work_costs::STEPS_PER_UNIT + each.member.len() / WRITTEN_BYTES_PER_STEP)
+            .sum(),
     );
     let mut elements = scan.filter(view, elements, |element| element.member)?;
     elements.retain(|element| !present.has_expired(element.member));
@@ -201,9 +207,9 @@ fn price_of_randomkey(input: PriceInput) -> usize {
 }
 
 fn randomkey(view: View, call: &mut Call) -> Result {
-    let drawn = view.draw();
-    let all = with_cursors(view, view.pairs_around(drawn >> DROPPED_BITS << DROPPED_BITS));
-    let all = all.filter(|(_, pair)| !pair.is_due(view.now));
+    let drawn = view.random_u64();
+    let all = with_cursors(view, view.pairs_wrapping_from(drawn >> DROPPED_BITS << DROPPED_BITS));
+    let all = all.filter(|(_, pair)| !pair.is_expired(view.now));
     let keys: Vec<&[u8]> = all.take(RANDOMKEY_CANDIDATES).map(|(_, pair)| pair.key()).collect();
     let chosen = usize::from(drawn as u16).checked_rem(keys.len());
     reply::optional_bulk(call.reply, chosen.map(|chosen| keys[chosen]));

@@ -12,7 +12,7 @@ use crate::commands::row::Price::Forbidden;
 use crate::commands::row::{Call, NINTH, Row, container, help, row};
 use crate::commands::scripts::budgets::RunBudget;
 use crate::commands::scripts::host::{Access, ScriptClient};
-use crate::keyspace::journal::Before;
+use crate::keyspace::journal::UndoRecord;
 use crate::keyspace::meter::OUT_OF_MEMORY;
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
@@ -109,7 +109,7 @@ fn resolve_source(access: &mut Access, arguments: &mut Arguments) -> Result<Targ
     let source = match access {
         Access::Write(store) => cache_script(store, text, false)?,
         Access::Read(view) => {
-            view.pay(scripting::price_of_compiling(text)).map(|()| Source::new(text))?
+            view.try_charge(scripting::price_of_compiling(text)).map(|()| Source::new(text))?
         }
     };
     Target::script(source, keys)
@@ -153,9 +153,9 @@ fn key_count(count: i64, rest: &Arguments) -> Result<usize> {
 fn run_atomically(store: &mut Store, call: &mut Call, find: TargetResolver) -> Result {
     // A transaction that has started continues past the memory limit.
     let is_full = store.is_full() && !store.request.journal.is_open();
-    store.whole_or_not(|store| {
+    store.atomically(|store| {
         let ran = run(Access::Write(store), call, find, is_full);
-        ran.inspect_err(|error| store.view().note(error))
+        ran.inspect_err(|error| store.view().record_limit_error(error))
     })
 }
 
@@ -175,7 +175,7 @@ fn run(mut access: Access, call: &mut Call, find: TargetResolver, is_full: bool)
         return Err(OUT_OF_MEMORY.into());
     }
     let view @ View { store, now, .. } = access.view();
-    view.pay(RUN_START_PRICE + source.text.len() / work_costs::BYTES)?;
+    view.try_charge(RUN_START_PRICE + source.text.len() / work_costs::BYTES_PER_UNIT)?;
     let run_budget = RunBudget::new(view, is_write)?;
     let spent = run_budget.seed_component(view);
     let seed = store
@@ -204,7 +204,7 @@ fn cache_script(store: &mut Store, text: &[u8], is_loaded: bool) -> Result<Sourc
     let source = Source::new(text);
     if store.state.scripts.cache.get(&source.sha).is_none() {
         scripting::script_flags(text)?;
-        store.view().pay(scripting::price_of_compiling(text))?;
+        store.view().try_charge(scripting::price_of_compiling(text))?;
         let rules = budgets::metered(store, 0).unwrap_or_default();
         ENGINE.with(|engine| engine.check(source.program(), &rules))?;
     }
@@ -222,7 +222,7 @@ fn flush(store: &mut Store, call: &mut Call) -> Result {
         return Err("ERR SCRIPT FLUSH only support SYNC|ASYNC option".into());
     }
     let old = std::mem::take(&mut store.state.scripts.cache);
-    store.record(Before::Cache(Box::new(old)));
+    store.record(UndoRecord::Cache(Box::new(old)));
     reply::ok(call.reply);
     Ok(())
 }

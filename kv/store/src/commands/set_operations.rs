@@ -74,7 +74,7 @@ impl<'a> Operands<'a> {
         let (first, others, mut count) = (self.weighted[0], self.prepare_lookups(limit), 0);
         for (member, _) in scored(first) {
             let found = others.iter().take_while(|(other, _)| other.contains(member)).count();
-            self.view.afford((1 + member.len() / work_costs::BYTES) * (1 + found))?;
+            self.view.try_spend((1 + member.len() / work_costs::BYTES_PER_UNIT) * (1 + found))?;
             count += usize::from(found == others.len());
             if count == limit {
                 break;
@@ -95,7 +95,7 @@ impl<'a> Operands<'a> {
             .map(|(each, _)| work_costs::of(*each))
             .fold(0, usize::saturating_add);
         let lookup_work = work_costs::of(first.0).saturating_mul(self.weighted.len());
-        self.view.afford(if operator == Operator::Union {
+        self.view.try_spend(if operator == Operator::Union {
             full_scan_work
         } else {
             full_scan_work.min(lookup_work)
@@ -105,7 +105,7 @@ impl<'a> Operands<'a> {
         }
         Ok(match operator {
             Operator::Union => {
-                self.view.pay(full_scan_work * 3 * work_costs::OF_UNIT)?; // for sorting all members
+                self.view.try_charge(full_scan_work * 3 * work_costs::STEPS_PER_UNIT)?; // for sorting all members
                 self.compute_union()?
             }
             Operator::Intersection => {

@@ -15,7 +15,7 @@ use crate::memory::element::{Element, set_order};
 use crate::protocol::categories::{FAST, SET};
 use crate::protocol::error::Result;
 use crate::protocol::key_uses::{
-    DELETES, INSERTS, INSPECTS, READS, REPLACES, TAKES, UPDATES, key, keys, unlike,
+    DELETES, INSERTS, INSPECTS, READS, REPLACES, TAKES, UPDATES, key, keys, mixed_keys,
 };
 use crate::protocol::keys::Keys::{All, Counted, Two};
 use crate::protocol::numbers::at_least;
@@ -27,7 +27,7 @@ pub const COMMANDS: &[Row] = &[
         .grows(sadd),
     row("srem", -3, NINTH, &[SET, FAST], key(DELETES), PerArgument, "s N")
         .writes(|store, call| collection_helpers::delete(store, call, Set)),
-    row("smove", 4, NINTH, &[SET, FAST], unlike(Two, TAKES, INSERTS), PerArgument, "s t N")
+    row("smove", 4, NINTH, &[SET, FAST], mixed_keys(Two, TAKES, INSERTS), PerArgument, "s t N")
         .event_name("srem").writes(smove),
     row("spop", -2, NINTH, &[SET, FAST], key(TAKES), PerArgument, "s")
         .writes(spop),
@@ -51,11 +51,11 @@ pub const COMMANDS: &[Row] = &[
         .reads(|view, call| combine(view, call, Difference)),
     row("sintercard", -3, NINTH, &[SET], keys(Counted, READS), PerArgument, "2 s t")
         .reads(sintercard),
-    row("sunionstore", -3, NINTH, &[SET], unlike(All, REPLACES, READS), PerArgument, "t s t")
+    row("sunionstore", -3, NINTH, &[SET], mixed_keys(All, REPLACES, READS), PerArgument, "t s t")
         .grows(|store, call| combine_into(store, call, Union)),
-    row("sinterstore", -3, NINTH, &[SET], unlike(All, UPDATES, READS), PerArgument, "t s t")
+    row("sinterstore", -3, NINTH, &[SET], mixed_keys(All, UPDATES, READS), PerArgument, "t s t")
         .grows(|store, call| combine_into(store, call, Intersection)),
-    row("sdiffstore", -3, NINTH, &[SET], unlike(All, REPLACES, READS), PerArgument, "t s t")
+    row("sdiffstore", -3, NINTH, &[SET], mixed_keys(All, REPLACES, READS), PerArgument, "t s t")
         .grows(|store, call| combine_into(store, call, Difference)),
 ];
 
@@ -73,8 +73,10 @@ fn smove(store: &mut Store, call: &mut Call) -> Result {
         }
         store.collection(target, Set)?;
         store.edit(source, Set, |set| set.delete(member))?;
-        store.name_changes("sadd");
-        store.edit(target, Set, |set| (is_member && set.put(Element::bare(member))).into())?;
+        store.set_event_name("sadd");
+        store.edit(target, Set, |set| {
+            (is_member && set.put(Element::without_value(member))).into()
+        })?;
     }
     reply::boolean(call.reply, is_member);
     Ok(())
@@ -84,7 +86,7 @@ fn spop(store: &mut Store, call: &mut Call) -> Result {
     let (key, count) = (call.shift(), collection_helpers::optional_count(&mut call.arguments)?);
     let set = store.collection(key, Set)?;
     store.view().check_gathered(set.len().min(count.unwrap_or(1)))?;
-    let places = store.view().draw_places(count.unwrap_or(1), set.len());
+    let places = store.view().random_indexes(count.unwrap_or(1), set.len());
     store.check_old_values(key, places.len())?;
     let mut drawn = places.iter().map(|at| set.get(*at));
     match count {
@@ -99,7 +101,7 @@ fn spop(store: &mut Store, call: &mut Call) -> Result {
     }
     let members = store.for_replicas(places.iter().map(|at| set.get(*at).member));
     store.edit(key, Set, |set| set.remove_each(places))?;
-    store.state_words(b"SREM", key, &members);
+    store.replicate_words(b"SREM", key, &members);
     Ok(())
 }
 
@@ -118,7 +120,7 @@ fn combine(view: View, call: &mut Call, operator: Operator) -> Result {
         call.reply,
         ReplyShape::Set,
         members.len(),
-        members.iter().map(|(member, _)| Element::bare(member)),
+        members.iter().map(|(member, _)| Element::without_value(member)),
     )
 }
 
@@ -126,8 +128,11 @@ fn combine_into(store: &mut Store, call: &mut Call, operator: Operator) -> Resul
     let target = call.shift();
     let members = Operands::of(store.view(), &mut call.arguments, &[Set])?.combine(operator)?;
     store.check_building(Set, members.iter().map(|(member, _)| member.len()))?;
-    let set =
-        Collection::of(Set, target, members.into_iter().map(|(member, _)| Element::bare(member)));
+    let set = Collection::of(
+        Set,
+        target,
+        members.into_iter().map(|(member, _)| Element::without_value(member)),
+    );
     reply::count(call.reply, store.set_collection(target, set));
     Ok(())
 }

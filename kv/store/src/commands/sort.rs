@@ -10,7 +10,7 @@ use crate::memory::collection::Collection;
 use crate::memory::element::{Element, End, Kind};
 use crate::protocol::categories::{Categories, DANGEROUS, LIST, SET, SORTED_SET};
 use crate::protocol::error::Result;
-use crate::protocol::key_uses::{READS, REPLACES, keys, unlike};
+use crate::protocol::key_uses::{READS, REPLACES, keys, mixed_keys};
 use crate::protocol::keys::Keys::Sort;
 use crate::protocol::numbers::integer;
 use crate::protocol::reply::{self, SYNTAX_ERROR};
@@ -20,7 +20,7 @@ const SORT_CATEGORIES: &[Categories] = &[LIST, SET, SORTED_SET, DANGEROUS];
 
 #[rustfmt::skip]
 pub const COMMANDS: &[Row] = &[
-    row("sort", -2, NINTH, SORT_CATEGORIES, unlike(Sort, READS, REPLACES), PerArgument, "s store m")
+    row("sort", -2, NINTH, SORT_CATEGORIES, mixed_keys(Sort, READS, REPLACES), PerArgument, "s store m")
         .event_name("sortstore").grows(sort),
     row("sort_ro", -2, NINTH, SORT_CATEGORIES, keys(Sort, READS), PerArgument, "l")
         .reads(sort_ro),
@@ -46,9 +46,9 @@ impl<'a> SortOptions<'a> {
     fn parse(view: View, call: &mut Call<'a>) -> Result<SortOptions<'a>> {
         let (may_store, arguments) = (call.row.is_write(), &mut call.arguments);
         let claim = call.row.claim(arguments.clone(), view.store.state.level);
-        let user = view.store.rules_of(view.scope.user);
-        let may_read_any_key =
-            view.store.is_fed() || view.store.state.users.let_read_any_key(user, &claim);
+        let user = view.store.effective_user(view.scope.user);
+        let may_read_any_key = view.store.is_replaying_source()
+            || view.store.state.users.allows_reading_any_key(user, &claim);
         let mut sorting = SortOptions {
             key: arguments.shift(),
             by: Some(SELF_PATTERN),
@@ -103,7 +103,7 @@ impl<'a> SortOptions<'a> {
         let members: Vec<&[u8]> =
             if let Some(by) = self.by.or((all.kind() == Kind::Set).then_some(SELF_PATTERN)) {
                 view.check_gathered(all.len())?;
-                view.pay(all.len() * 3 * work_costs::OF_UNIT)?;
+                view.try_charge(all.len() * 3 * work_costs::STEPS_PER_UNIT)?;
                 let weigh = |Element { member, .. }| {
                     let weight = lookups.find(by, member)?;
                     Ok(if is_text {
@@ -124,7 +124,7 @@ impl<'a> SortOptions<'a> {
                     .map(|(.., member)| member)
                     .collect()
             } else {
-                let places = self.from.part(0..all.len(), self.skipped, self.count);
+                let places = self.from.subrange(0..all.len(), self.skipped, self.count);
                 view.check_gathered(places.len() / 4)?;
                 all.elements(places, self.from).map(|element| element.member).collect()
             };
@@ -145,8 +145,8 @@ impl<'a> SortOptions<'a> {
 
 fn number(view: View, weight: Option<&[u8]>) -> Result<f64> {
     let text = weight.unwrap_or_default();
-    if view.store.is_strict() {
-        view.pay(scripting::price_of_parsing(text))?;
+    if view.store.has_strict_limits() {
+        view.try_charge(scripting::price_of_parsing(text))?;
     }
     let number = scores::parse_bound(text).filter(|number| !scores::is_out_of_range(*number, text));
     let number = number.or_else(|| scores::hexadecimal(view.store.state.level, text));
@@ -163,11 +163,12 @@ impl<'a> PatternResolver<'a> {
     fn find(&mut self, pattern: &[u8], member: &'a [u8]) -> Result<Option<&'a [u8]>> {
         let found =
             if pattern == SELF_PATTERN { Some(member) } else { self.substitute(pattern, member) };
-        let work =
-            1 + (pattern.len() + member.len() + found.map_or(0, <[u8]>::len)) / work_costs::BYTES;
+        let work = 1
+            + (pattern.len() + member.len() + found.map_or(0, <[u8]>::len))
+                / work_costs::BYTES_PER_UNIT;
         self.view.spend(work);
         self.work += work;
-        work_costs::check(self.work).and(self.view.pay(1)).map(|()| found)
+        work_costs::check(self.work).and(self.view.try_charge(1)).map(|()| found)
     }
 
     /// Returns the string that `before*after` names, or the value that `before*after->field` does.
@@ -177,7 +178,7 @@ impl<'a> PatternResolver<'a> {
         match after.windows(3).position(|bytes| bytes.starts_with(b"->")) {
             Some(arrow) => {
                 let key = [before, member, &after[..arrow]].concat();
-                self.view.present(&key, Kind::Hash).ok()?.value(&after[arrow + 2..])
+                self.view.live_elements(&key, Kind::Hash).ok()?.value(&after[arrow + 2..])
             }
             None => self.view.get(&[before, member, after].concat()),
         }
@@ -192,7 +193,7 @@ fn sort(store: &mut Store, call: &mut Call) -> Result {
     let sorting = SortOptions::parse(store.view(), call)?;
     let Some(target) = sorting.target else { return sorting.put(store.view(), call.reply) };
     let outputs = sorting.run(store.view())?;
-    let outputs = outputs.iter().map(|output| Element::bare(output.unwrap_or_default()));
+    let outputs = outputs.iter().map(|output| Element::without_value(output.unwrap_or_default()));
     store.check_building(Kind::List, outputs.clone().map(Element::size))?;
     let list = Collection::of(Kind::List, target, outputs);
     reply::count(call.reply, store.set_collection(target, list));

@@ -131,7 +131,7 @@ impl AddOptions {
         reply: &mut Vec<u8>,
     ) -> Result {
         let (mut added, mut last) = (0, None);
-        store.name_changes(if self.increments { "zincr" } else { "zadd" });
+        store.set_event_name(if self.increments { "zincr" } else { "zadd" });
         let changed = store.edit(key, SortedSet, |set| {
             let mut changed = 0;
             for (member, given) in members {
@@ -144,11 +144,11 @@ impl AddOptions {
             }
             changed
         })?;
-        store.state_change(key, |tap, pair| {
+        store.replicate_change(key, |writer, pair| {
             let score = |member| pair.collection()?.score(member).map(scores::print);
             let all = Vec::from_iter(members.iter().filter_map(|it| Some((score(it.0)?, it.0))));
             let words = all.iter().flat_map(|(score, member)| [score.as_bytes(), member]);
-            tap.put_list(&[b"ZADD", key], words);
+            writer.put_list(&[b"ZADD", key], words);
         });
         if last.is_some_and(f64::is_nan) {
             return Err("ERR resulting score is not a number (NaN)".into());
@@ -207,7 +207,7 @@ fn rank(view: View, call: &mut Call, from: End) -> Result {
         _ => return Err(Error::wrong_arity(call.row.name)),
     };
     let set = view.collection(key, SortedSet)?;
-    match set.place_of(member).map(|at| from.part(0..set.len(), at, 1).start) {
+    match set.place_of(member).map(|at| from.subrange(0..set.len(), at, 1).start) {
         Some(rank) if with_score => {
             reply::array(call.reply, 2);
             reply::count(call.reply, rank);

@@ -16,11 +16,11 @@ use deletions::ReferencePolicy;
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, Row, TENTH, row};
 use crate::keyspace::store::Store;
-use crate::keyspace::typed::OF_STREAM;
+use crate::keyspace::typed::STREAM_BLOCK_WORK;
 use crate::keyspace::view::View;
-use crate::memory::deadline::Scale;
+use crate::memory::deadline::TimeBase;
 use crate::memory::element::End::{self, Back, Front};
-use crate::memory::stream::{Excess, Id, Stream};
+use crate::memory::stream::{Id, Stream, TrimRule};
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::{FAST, STREAM};
 use crate::protocol::error::{Error, Result};
@@ -53,7 +53,7 @@ const DEFAULT_TRIM_LIMIT: u64 = 10_000;
 /// The options of `XADD` and `XTRIM`.
 #[derive(Default)]
 struct TrimOptions {
-    excess: Option<Excess>,
+    excess: Option<TrimRule>,
     is_approximate: bool,
     limit: Option<u64>,
     is_fed: bool,
@@ -65,8 +65,8 @@ struct TrimOptions {
 impl TrimOptions {
     fn new(store: &Store) -> TrimOptions {
         TrimOptions {
-            is_fed: store.is_fed(),
-            is_strict: store.is_strict(),
+            is_fed: store.is_replaying_source(),
+            is_strict: store.has_strict_limits(),
             ..TrimOptions::default()
         }
     }
@@ -98,8 +98,8 @@ impl TrimOptions {
             (self.is_approximate, value) = (value == b"~", rest.shift());
         }
         self.excess = Some(match &name[..] {
-            b"MINID" => Excess::Before(ids::parse(value)?),
-            _ => Excess::Above(number(value, "ERR The MAXLEN argument must be >= 0.")?),
+            b"MINID" => TrimRule::Before(ids::parse(value)?),
+            _ => TrimRule::Above(number(value, "ERR The MAXLEN argument must be >= 0.")?),
         });
         Ok(true)
     }
@@ -142,7 +142,7 @@ impl TrimOptions {
     /// the keyspace event if either method removed entries.
     fn finish(&self, store: &mut Store, key: &[u8], mut removed: u64) -> Result<u64> {
         if let Some((excess, references)) = self.excess.zip(self.non_default_policy()) {
-            store.name_changes("");
+            store.set_event_name("");
             removed = match self.is_strict {
                 true => deletions::trim(store, key, excess, self.approximate_limit(), references),
                 false => nack::trim(store, key, excess, references),
@@ -179,18 +179,18 @@ fn xadd(store: &mut Store, call: &mut Call) -> Result {
         return Ok(());
     }
     let id = wanted
-        .after(last.unwrap_or_default(), store.state.now.millis(Scale::Wall).max(0) as u64)?;
+        .after(last.unwrap_or_default(), store.state.now.millis(TimeBase::Wall).max(0) as u64)?;
     let add = |store: &mut Store| {
         let removed = store.edit_stream(key, |stream| {
             stream.add(id, call.arguments.clone());
             trim.apply(stream)
         });
         replica_effects::replicate_add_and_trim(store, key, call.arguments.clone(), removed);
-        trim.finish(store, key, removed).inspect_err(|error| store.view().note(error))
+        trim.finish(store, key, removed).inspect_err(|error| store.view().record_limit_error(error))
     };
     // A trim with `DELREF` or `ACKED` can hit a limit after the entry was added, so it needs a
     // rollback.
-    if trim.non_default_policy().is_some() { store.whole_or_not(add) } else { add(store) }?;
+    if trim.non_default_policy().is_some() { store.atomically(add) } else { add(store) }?;
     replies::put_id(call.reply, id);
     Ok(())
 }
@@ -211,7 +211,7 @@ fn xtrim(store: &mut Store, call: &mut Call) -> Result {
 fn xdel(store: &mut Store, call: &mut Call) -> Result {
     let (key, mut found) = (call.shift(), Vec::new());
     if let Some(stream) = store.view().stream(key)? {
-        store.view().afford(call.arguments.len() * 2 * OF_STREAM)?;
+        store.view().try_spend(call.arguments.len() * 2 * STREAM_BLOCK_WORK)?;
         found = ids::parse_all(call.arguments.clone())?;
         found.retain(|id| stream.entry(*id).is_some());
     }
@@ -276,7 +276,7 @@ fn xlen(view: View, call: &mut Call) -> Result {
 }
 
 fn range(view: View, call: &mut Call, from: End) -> Result {
-    let [key, one, other] = call.arguments.several();
+    let [key, one, other] = call.arguments.shift_array();
     let ids =
         if from == Front { ids::parse_range(one, other) } else { ids::parse_range(other, one) }?;
     let mut count = usize::MAX;

@@ -13,12 +13,13 @@ use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::{FAST, STRING};
 use crate::protocol::error::{Error, Result};
 use crate::protocol::key_uses::{
-    CHANGES, CREATES, INSERTS, INSPECTS, READS, REPLACES, TAKES, UPDATES, Use, key, key_by, keys,
+    CHANGES, CREATES, INSERTS, INSPECTS, KeyFlags, READS, REPLACES, TAKES, UPDATES, key, key_by,
+    keys,
 };
 use crate::protocol::keys::Keys::{All, CountedPairs, Pairs};
-use crate::protocol::limits::{FIRST_MAX_VALUE, MAX_VALUE};
+use crate::protocol::limits::{LEGACY_MAX_VALUE, MAX_VALUE};
 use crate::protocol::numbers::{at_least, integer};
-use crate::protocol::reply::{self, DECIMAL, SYNTAX_ERROR};
+use crate::protocol::reply::{self, MAX_DECIMAL_LENGTH, SYNTAX_ERROR};
 
 #[rustfmt::skip]
 pub const COMMANDS: &[Row] = &[
@@ -149,7 +150,7 @@ impl SetOptions<'_> {
 
 /// Refuses a string of this length if it is too long for the store's level, or for a reply.
 fn check_length(store: &Store, length: usize) -> Result {
-    let most = if store.state.level >= Level::NINTH { MAX_VALUE } else { FIRST_MAX_VALUE };
+    let most = if store.state.level >= Level::NINTH { MAX_VALUE } else { LEGACY_MAX_VALUE };
     if length > most.min(store.state.limits.reply) {
         Err(Error::over_limit(TOO_LONG))
     } else {
@@ -166,7 +167,7 @@ pub fn check_growth(store: &Store, key: &[u8], length: usize) -> Result {
     }
 }
 
-fn key_use_of_request(request: Arguments) -> Use {
+fn key_use_of_request(request: Arguments) -> KeyFlags {
     let mut options = request.skip(2);
     if options.clone().any(|word| word.eq_ignore_ascii_case(b"GET")) {
         CHANGES
@@ -218,7 +219,7 @@ fn setnx(store: &mut Store, call: &mut Call) -> Result {
     check_length(store, value.len())?;
     let sets = !store.contains(key);
     if sets {
-        store.set(key, value, Lifetime::Endless);
+        store.set(key, value, Lifetime::Persistent);
     }
     reply::boolean(call.reply, sets);
     Ok(())
@@ -228,7 +229,7 @@ fn getset(store: &mut Store, call: &mut Call) -> Result {
     let (key, value) = (call.shift(), call.shift());
     check_length(store, value.len())?;
     reply::optional_bulk(call.reply, store.string(key)?);
-    store.set(key, value, Lifetime::Endless);
+    store.set(key, value, Lifetime::Persistent);
     Ok(())
 }
 
@@ -259,7 +260,7 @@ fn set_pairs(store: &mut Store, pairs: &mut Arguments, lifetime: Lifetime) {
 
 fn mset(store: &mut Store, call: &mut Call) -> Result {
     check_pairs(store, call)?;
-    set_pairs(store, &mut call.arguments, Lifetime::Endless);
+    set_pairs(store, &mut call.arguments, Lifetime::Persistent);
     reply::ok(call.reply);
     Ok(())
 }
@@ -268,7 +269,7 @@ fn msetnx(store: &mut Store, call: &mut Call) -> Result {
     check_pairs(store, call)?;
     let sets = !call.arguments.clone().step_by(2).any(|key| store.contains(key));
     if sets {
-        set_pairs(store, &mut call.arguments, Lifetime::Endless);
+        set_pairs(store, &mut call.arguments, Lifetime::Persistent);
     }
     reply::boolean(call.reply, sets);
     Ok(())
@@ -317,8 +318,8 @@ fn decrby(store: &mut Store, call: &mut Call) -> Result {
 
 fn add(store: &mut Store, key: &[u8], by: i64, reply: &mut Vec<u8>) -> Result {
     let new = store.string(key)?.map_or(Ok(0), integer)?.checked_add(by).ok_or(OVERFLOW)?;
-    let mut digits = [0; DECIMAL];
-    store.set(key, reply::decimal(new, &mut digits), Lifetime::AsBefore);
+    let mut digits = [0; MAX_DECIMAL_LENGTH];
+    store.set(key, reply::decimal(new, &mut digits), Lifetime::Keep);
     reply::integer(reply, new);
     Ok(())
 }

@@ -3,7 +3,7 @@
 
 use messages::Level;
 
-use crate::commands::row::{self, Invalid, Row};
+use crate::commands::row::{self, ResolveError, Row};
 use crate::commands::{
     bitfield, bits, blocking, bounded_counters, change_feed, channels, conditional, databases,
     dump_restore, expiry, field_expiry, floats, geo, hashes, hyperloglog, keys, lcs, link, lists,
@@ -106,7 +106,7 @@ pub fn find(name: &[u8]) -> Option<&'static Row> {
 pub fn resolve(
     request: Arguments<'_>,
     level: Level,
-) -> Result<(&'static Row, Arguments<'_>), Invalid> {
+) -> Result<(&'static Row, Arguments<'_>), ResolveError> {
     row::resolve(find, request, level)
 }
 

@@ -8,7 +8,7 @@ use messages::Level;
 use crate::commands::row::Price::Forbidden;
 use crate::commands::row::{Call, NINTH, Row, container, row};
 use crate::keyspace::store::Store;
-use crate::keyspace::work_costs::OF_UNIT;
+use crate::keyspace::work_costs::STEPS_PER_UNIT;
 use crate::protocol::categories::ADMIN;
 use crate::protocol::error::{Error, Result};
 use crate::protocol::key_uses::NO_KEYS;
@@ -77,7 +77,7 @@ fn deluser(store: &mut Store, call: &mut Call) -> Result {
 }
 
 fn next_version(store: &Store) -> Users {
-    store.view().charge(store.state.users.all.len() * OF_UNIT);
+    store.view().charge(store.state.users.all.len() * STEPS_PER_UNIT);
     Users {
         version: store.state.users.version.saturating_add(1),
         ..Users::clone(&store.state.users)

@@ -2,13 +2,13 @@
 //! every Redis from 6.2 on. Other commands describe their changes in their handlers, or the changed
 //! keys are sent in full.
 
-use crate::keyspace::replica_effects::Statement;
+use crate::keyspace::replica_effects::ReplicaEffect;
 use crate::protocol::arguments::Arguments;
 use crate::types::export_target::Target;
 
 /// Returns what to send to replicas for a successful command, or `None` if it is not forwarded.
 #[cold]
-pub fn statement_for<'a>(name: &'a str, arguments: Arguments<'a>) -> Option<Statement<'a>> {
+pub fn statement_for<'a>(name: &'a str, arguments: Arguments<'a>) -> Option<ReplicaEffect<'a>> {
     let mut rest = arguments.clone();
     let key = rest.shift();
     let (name, count) = match name {
@@ -45,11 +45,11 @@ pub fn statement_for<'a>(name: &'a str, arguments: Arguments<'a>) -> Option<Stat
         // field that has expired here.
         "hsetnx" | "hincrby" | "hincrbyfloat" | "hdel" => {
             let fields = rest.first(if name == "hdel" { rest.len() } else { 1 });
-            return Some(Statement::Fields(key, fields));
+            return Some(ReplicaEffect::Fields(key, fields));
         }
-        "publish" => return Some(Statement::Message(name, arguments, Target::Redis62)),
-        "spublish" => return Some(Statement::Message(name, arguments, Target::Redis70)),
+        "publish" => return Some(ReplicaEffect::Message(name, arguments, Target::Redis62)),
+        "spublish" => return Some(ReplicaEffect::Message(name, arguments, Target::Redis70)),
         _ => return None,
     };
-    Some(Statement::Verbatim(name, arguments.first(count)))
+    Some(ReplicaEffect::Verbatim(name, arguments.first(count)))
 }

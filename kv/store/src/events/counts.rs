@@ -1,9 +1,9 @@
-//! What a node counts for `INFO`. Only one thread counts.
+//! The statistics that a node keeps for `INFO`. Only one thread updates them.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// A number that queries can raise, which share the store.
+/// A counter. It is atomic because queries update it through a shared reference to the store.
 #[derive(Debug, Default)]
 pub struct Count(AtomicU64);
 
@@ -30,7 +30,7 @@ impl Count {
 pub struct Counts {
     /// Keys that reads have found.
     pub hits: Count,
-    /// Keys that they have not.
+    /// Keys that reads have not found.
     pub misses: Count,
     /// Keys that were removed or replaced after their deadline.
     pub expired: Count,

@@ -1,5 +1,5 @@
-//! Estimates how often keys are used at this node. The first commands of each second are all
-//! counted, and later ones ever more sparsely, so the cost hardly grows with the load.
+//! Estimates how often keys are accessed on this node. The first commands of each second are all
+//! counted, and later ones are sampled at a falling rate, so the cost hardly grows with the load.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -7,34 +7,35 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use crate::events::counts::Count;
 use crate::memory::hasher::{fold, hash_key};
 
-/// Number of keys at which the colder half is forgotten.
+/// Maximum number of tracked keys. When it is reached, the less used half is dropped.
 const MAX_KEYS: usize = 1024;
-/// Longer names are not kept, in bytes.
+/// Maximum length of a key name that is stored, in bytes.
 pub const MAX_NAME: usize = 256;
-/// Number of keys that are counted of one command.
+/// Maximum number of keys that are counted for one command.
 const KEYS_PER_COMMAND: usize = 16;
 /// Number of samples after which the distance between samples doubles.
 const SAMPLES_PER_STEP: u64 = 128;
 /// Number of seconds after which all frequencies are halved.
 pub const HALF_LIFE: u64 = 60;
 
-/// The use of one key.
+/// The access statistics of one key.
 #[derive(Clone, Debug)]
 pub struct Usage {
     /// The key's database.
     pub database: u8,
     /// Its name, unless that is very long.
     pub name: Option<Box<[u8]>>,
-    /// Its accesses in the present second.
+    /// The estimated number of accesses in the current second.
     pub accesses: u64,
     frequency: u64,
 }
 
-/// Counts nothing before the first call of [`end_second`](HotKeys::end_second).
+/// Samples key accesses. Sampling starts with the first call of
+/// [`end_second`](HotKeys::end_second).
 #[derive(Debug, Default)]
 pub struct HotKeys {
     /// Number of commands that are skipped before the next sample.
-    skipped: Count,
+    commands_to_skip: Count,
     table: Mutex<Table>,
 }
 
@@ -43,7 +44,8 @@ pub struct HotKeys {
 pub struct Table {
     keys: HashMap<(u8, u64), Usage>,
     seconds: u64,
-    /// The samples of the present second, and the accesses that they stand for.
+    /// The number of samples in the current second. `accesses` is the estimated total that they
+    /// represent.
     pub samples: u64,
     accesses: u64,
 }
@@ -70,7 +72,7 @@ impl Table {
             let name = (key.len() <= MAX_NAME).then(|| key.into());
             Usage { database, name, accesses: 0, frequency: 0 }
         });
-        // A key's first sample may be luck, so it stands only for itself.
+        // The first sample of a key may be a coincidence, so it counts as a single access.
         let own = if usage.frequency == 0 { 1 } else { weight };
         usage.accesses += own;
         usage.frequency += own;
@@ -86,22 +88,27 @@ impl HotKeys {
 
     /// Counts a command, and returns whether it is to be sampled.
     #[inline]
-    pub fn is_due(&self) -> bool {
-        self.skipped.get().checked_sub(1).map(|left| self.skipped.set(left)).is_none()
+    pub fn should_sample(&self) -> bool {
+        self.commands_to_skip
+            .get()
+            .checked_sub(1)
+            .map(|left| self.commands_to_skip.set(left))
+            .is_none()
     }
 
     /// Counts one access to each of `keys`, if sampling is on.
     pub fn sample<'a>(&self, database: u8, keys: impl Iterator<Item = &'a [u8]>) {
         let mut table = self.table();
         if table.seconds == 0 {
-            return self.skipped.set(u64::MAX);
+            return self.commands_to_skip.set(u64::MAX);
         }
         let weight = table.weight();
         keys.take(KEYS_PER_COMMAND).for_each(|key| table.count(database, key, weight));
         table.samples += 1;
-        // At a fixed distance, a client's cycle of commands would always show the same one.
+        // The interval is random, because a fixed one would always hit the same command of a client
+        // that repeats a cycle.
         let random = fold(fold(0, table.seconds), table.samples);
-        self.skipped.set(random % (2 * table.weight() - 1));
+        self.commands_to_skip.set(random % (2 * table.weight() - 1));
     }
 
     /// Returns the estimated access frequency of `key`, or `None` if sampling is off.
@@ -122,7 +129,7 @@ impl HotKeys {
             (it.accesses, it.frequency) = (0, it.frequency >> halvings);
             it.frequency > 0
         });
-        self.skipped.set(0);
+        self.commands_to_skip.set(0);
         (std::mem::take(&mut table.accesses), hottest)
     }
 }

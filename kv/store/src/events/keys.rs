@@ -1,12 +1,12 @@
-//! What happens to keys, under the names and in the classes of Redis's keyspace notifications.
+//! Key events, with the names and classes of Redis's keyspace notifications.
 
 use std::fmt;
 use std::sync::Arc;
 
 use crate::protocol::categories::{self, Categories};
 
-/// The letters of `notify-keyspace-events` in the order in which Redis prints them. A letter's
-/// place is its bit, also in snapshots.
+/// The letters of `notify-keyspace-events`, in the order in which Redis prints them. A letter's
+/// index is its bit number, which snapshots also store.
 const LETTERS: &[u8] = b"g$lshzxetdnKE";
 
 /// A key with its database.
@@ -30,7 +30,7 @@ impl Classes {
     /// The channels that are named after events.
     pub const BY_EVENT: Classes = Classes::of(b'E');
     /// What the letter `A` stands for.
-    const USUAL: Classes = Classes(Classes::of(b'n').0 - 1);
+    const ALL_ALIAS: Classes = Classes(Classes::of(b'n').0 - 1);
 
     const fn of(letter: u8) -> Classes {
         let mut place = 0;
@@ -46,7 +46,7 @@ impl Classes {
     /// The reason why a letter is refused.
     pub fn parse(letters: &[u8]) -> Result<Classes, &'static str> {
         let mut bits = letters.iter().map(|letter| match letter {
-            b'A' => Ok(Classes::USUAL.0),
+            b'A' => Ok(Classes::ALL_ALIAS.0),
             b'm' => Err("misses of keys ('m') cannot be told, since reads do not enter the log"),
             _ if LETTERS.contains(letter) => Ok(Classes::of(*letter).0),
             _ => Err("Invalid event class character. Use 'Ag$lshzxeKEtmdn'."),
@@ -55,33 +55,34 @@ impl Classes {
     }
 
     /// Returns whether the sets have something in common.
-    pub fn meets(self, other: Classes) -> bool {
+    pub fn intersects(self, other: Classes) -> bool {
         self.0 & other.0 != 0
     }
 
     pub(crate) fn has_channels(self) -> bool {
-        self.meets(Classes::BY_KEY) || self.meets(Classes::BY_EVENT)
+        self.intersects(Classes::BY_KEY) || self.intersects(Classes::BY_EVENT)
     }
 }
 
 impl fmt::Display for Classes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut left = *self;
-        if left.0 & Classes::USUAL.0 == Classes::USUAL.0 {
-            left.0 -= Classes::USUAL.0;
+        if left.0 & Classes::ALL_ALIAS.0 == Classes::ALL_ALIAS.0 {
+            left.0 -= Classes::ALL_ALIAS.0;
             f.write_str("A")?;
         }
-        let mut letters = LETTERS.iter().filter(|letter| left.meets(Classes::of(**letter)));
+        let mut letters = LETTERS.iter().filter(|letter| left.intersects(Classes::of(**letter)));
         letters.try_for_each(|letter| write!(f, "{}", char::from(*letter)))
     }
 }
 
-/// What happens to a key.
+/// The kind of change to a key, such as `del` or `expire`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct KeyEvent {
     /// Its class.
     pub class: Classes,
-    /// Its name. A change without one is not told: its command tells it by another event.
+    /// The event name. If it is empty, the change is not reported, because the command reports it
+    /// as another event.
     pub name: &'static str,
 }
 
@@ -100,16 +101,17 @@ impl KeyEvent {
         KeyEvent { class: Classes::of(class), name }
     }
 
-    /// The event of a command with these categories, unless its row says otherwise.
+    /// Returns the default event of a command with these categories. The command table may override
+    /// it.
     pub(crate) const fn of_command(name: &'static str, stated: Categories) -> KeyEvent {
         use categories::{BITMAP, GEO, HASH, HYPERLOGLOG, LIST, SET, SORTED_SET, STREAM, STRING};
         let class = match () {
-            () if stated.meets(LIST) => b'l',
-            () if stated.meets(STRING.and(BITMAP).and(HYPERLOGLOG)) => b'$',
-            () if stated.meets(HASH) => b'h',
-            () if stated.meets(SET) => b's',
-            () if stated.meets(SORTED_SET.and(GEO)) => b'z',
-            () if stated.meets(STREAM) => b't',
+            () if stated.intersects(LIST) => b'l',
+            () if stated.intersects(STRING.union(BITMAP).union(HYPERLOGLOG)) => b'$',
+            () if stated.intersects(HASH) => b'h',
+            () if stated.intersects(SET) => b's',
+            () if stated.intersects(SORTED_SET.union(GEO)) => b'z',
+            () if stated.intersects(STREAM) => b't',
             () => b'g',
         };
         KeyEvent::new(class, name)
@@ -118,27 +120,28 @@ impl KeyEvent {
 
 /// An event of one key.
 #[derive(Clone, Copy, Debug)]
-pub struct Note {
+pub struct KeyEventRecord {
     /// What has happened.
     pub event: KeyEvent,
     /// The key's database.
     pub database: u8,
     /// The revision of the command, or the first one of the entry if no command is the cause.
     pub revision: u64,
-    /// The mark with which a client has [signed](crate::event_commands::signed) the command.
+    /// The client id with which the command was [signed](crate::event_commands::signed), if any.
     pub author: Option<u64>,
 }
 
-/// Events of keys, oldest first. They share two buffers, so that none needs an allocation.
+/// A list of key events, oldest first. They share two buffers, so that an event needs no allocation
+/// of its own.
 #[derive(Clone, Debug, Default)]
-pub struct Notes {
-    /// Each with the place at which its key begins.
-    all: Vec<(Note, usize)>,
+pub struct KeyEventBatch {
+    /// Each event with the offset of its key in `keys`.
+    all: Vec<(KeyEventRecord, usize)>,
     keys: Vec<u8>,
 }
 
-impl Notes {
-    pub(crate) fn push(&mut self, note: Note, key: &[u8]) {
+impl KeyEventBatch {
+    pub(crate) fn push(&mut self, note: KeyEventRecord, key: &[u8]) {
         self.all.push((note, self.keys.len()));
         self.keys.extend_from_slice(key);
     }
@@ -153,19 +156,19 @@ impl Notes {
     }
 
     /// Iterates over the events, each with its key.
-    pub fn iter(&self) -> impl Iterator<Item = (&Note, &[u8])> {
+    pub fn iter(&self) -> impl Iterator<Item = (&KeyEventRecord, &[u8])> {
         let ends = self.all.iter().skip(1).map(|(_, begin)| *begin).chain([self.keys.len()]);
         self.all.iter().zip(ends).map(|((note, begin), end)| (note, &self.keys[*begin..end]))
     }
 }
 
-/// How the changes of the present request are told. It is no replicated state.
+/// Controls how the changes of the current request are reported. It is not replicated.
 #[derive(Debug, Default)]
-pub(crate) struct Noting {
-    /// Whether the feed or the node wants them.
+pub(crate) struct NotificationState {
+    /// Whether the change feed or a listener on this node needs the changes.
     pub is_on: bool,
-    pub is_for_node: bool,
-    /// The event that the next change is.
+    pub has_local_listeners: bool,
+    /// The event as which the next change is reported.
     pub event: KeyEvent,
     pub revision: u64,
     pub author: Option<u64>,

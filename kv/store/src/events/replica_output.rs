@@ -1,5 +1,6 @@
-//! Where a store leaves what a Redis that replicates it must get: a copy of one moment, and then the
-//! effects of all later requests. It is closed rather than have a hole, or grow without a bound.
+//! The output buffer for a Redis replica of this store. It receives a point-in-time copy, and then
+//! the effects of all later requests. It is closed if it would miss an effect or exceed its size
+//! limit.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -8,52 +9,52 @@ use std::task::{Context, Poll, Waker};
 
 use crate::types::export_target::{Target, Unsupported};
 
-/// Size from which on a part of the effects takes no more, in bytes.
-const PART: usize = 64 << 10;
+/// The size in bytes at which a part of the effects is full, so that a new part begins.
+const PART_SIZE: usize = 64 << 10;
 
 /// The parts of an RDB file.
 pub type Parts = Box<dyn Iterator<Item = Vec<u8>> + Send>;
 
-/// Why an outlet takes no more.
+/// The reason why a replica's output buffer was closed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CloseReason {
-    /// Nobody reads it any more.
+    /// The replica has disconnected.
     Left,
-    /// More effects wait than it may hold.
+    /// The buffered effects have exceeded the size limit.
     Full,
     /// A snapshot has replaced the store.
     Gap,
-    /// The wall clocks have moved against the log time, so times to live end at other times of day
-    /// than it was told.
+    /// The wall clocks have moved relative to the log time, so the expiry times that the replica
+    /// received are wrong.
     ClocksMoved,
-    /// The store is half loaded from another server.
+    /// The store is only partly loaded from another server.
     Loading,
     /// The store has something that the target cannot hold.
     Unsupported(Unsupported),
 }
 
-/// What an outlet is for.
+/// The options of a replica's output buffer.
 #[derive(Clone, Copy, Debug)]
-pub struct Terms {
-    /// The number by which an entry of the log names it.
+pub struct ReplicaOptions {
+    /// The number by which a log entry refers to this buffer.
     pub ticket: u64,
-    /// The server that reads it.
+    /// The version of the server that reads the output.
     pub target: Target,
-    /// Whether what that cannot hold is left out.
-    pub drops: bool,
-    /// Size of the effects that may wait, in bytes.
-    pub most: usize,
+    /// Whether data that the target does not support are skipped, instead of closing the buffer.
+    pub skips_unsupported: bool,
+    /// Maximum size of the buffered effects, in bytes.
+    pub max_buffered_bytes: usize,
 }
 
-/// The way from a store to one replica.
-pub struct Outlet {
-    /// What it is for.
-    pub terms: Terms,
-    content: Mutex<Content>,
+/// The buffer through which a store sends its data and effects to one replica.
+pub struct ReplicaOutput {
+    /// The options that the buffer was opened with.
+    pub terms: ReplicaOptions,
+    state: Mutex<OutputState>,
 }
 
 #[derive(Default)]
-struct Content {
+struct OutputState {
     copies: Option<[Parts; 2]>,
     effects: VecDeque<Vec<u8>>,
     waiting: usize,
@@ -62,7 +63,7 @@ struct Content {
     reader: Option<Waker>,
 }
 
-impl Content {
+impl OutputState {
     fn wake(&mut self) {
         self.reader.take().into_iter().for_each(Waker::wake);
     }
@@ -74,28 +75,33 @@ impl Content {
     }
 }
 
-impl fmt::Debug for Outlet {
+impl fmt::Debug for ReplicaOutput {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.terms.fmt(f)
     }
 }
 
-impl Outlet {
-    pub(super) fn new(terms: Terms) -> Outlet {
-        Outlet { terms, content: Mutex::default() }
+impl ReplicaOutput {
+    pub(super) fn new(terms: ReplicaOptions) -> ReplicaOutput {
+        ReplicaOutput { terms, state: Mutex::default() }
     }
 
-    fn content(&self) -> MutexGuard<'_, Content> {
-        self.content.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, OutputState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn poll<T>(&self, cx: &mut Context, take: impl FnOnce(&mut Content) -> Option<T>) -> Poll<T> {
-        let mut content = self.content();
-        content.reader = Some(cx.waker().clone());
-        take(&mut content).map_or(Poll::Pending, Poll::Ready)
+    fn poll<T>(
+        &self,
+        cx: &mut Context,
+        take: impl FnOnce(&mut OutputState) -> Option<T>,
+    ) -> Poll<T> {
+        let mut state = self.state();
+        state.reader = Some(cx.waker().clone());
+        take(&mut state).map_or(Poll::Pending, Poll::Ready)
     }
 
-    /// Takes the copy. It comes twice, since its size must be known before it is sent.
+    /// Takes the point-in-time copy. There are two identical iterators, because the size must be
+    /// computed before the copy is sent.
     pub fn poll_copies(&self, cx: &mut Context) -> Poll<Result<[Parts; 2], CloseReason>> {
         self.poll(cx, |it| it.copies.take().map(Ok).or_else(|| it.closed.clone().map(Err)))
     }
@@ -105,46 +111,47 @@ impl Outlet {
         self.poll(cx, |it| it.effects.pop_front().inspect(|part| it.waiting -= part.len()))
     }
 
-    /// Is ready once the outlet is closed.
+    /// Returns `Ready` once the buffer is closed.
     pub fn poll_closed(&self, cx: &mut Context) -> Poll<CloseReason> {
         self.poll(cx, |it| it.closed.clone())
     }
 
     /// Returns the size of all effects so far, which a replica calls its offset.
     pub fn produced(&self) -> u64 {
-        self.content().produced
+        self.state().produced
     }
 
-    /// Returns the size of those that were not taken.
+    /// Returns the size of the effects that are still buffered.
     pub fn waiting(&self) -> usize {
-        self.content().waiting
+        self.state().waiting
     }
 
-    /// Drops the effects that wait, and takes no more. The first reason stays.
+    /// Drops the buffered effects and rejects further ones. If it is called again, the first reason
+    /// is kept.
     pub fn close(&self, why: CloseReason) {
-        self.content().close(why);
+        self.state().close(why);
     }
 
-    /// Adds whole commands. Returns whether the outlet is still open.
+    /// Appends complete commands. Returns whether the buffer is still open.
     pub fn push(&self, pieces: &[&[u8]]) -> bool {
-        let (mut content, size) = (self.content(), pieces.iter().map(|it| it.len()).sum::<usize>());
-        if content.waiting + size > self.terms.most {
-            content.close(CloseReason::Full);
+        let (mut state, size) = (self.state(), pieces.iter().map(|it| it.len()).sum::<usize>());
+        if state.waiting + size > self.terms.max_buffered_bytes {
+            state.close(CloseReason::Full);
         }
-        if content.closed.is_none() && size > 0 {
-            let mut part = content.effects.pop_back_if(|it| it.len() < PART).unwrap_or_default();
+        if state.closed.is_none() && size > 0 {
+            let mut part = state.effects.pop_back_if(|it| it.len() < PART_SIZE).unwrap_or_default();
             pieces.iter().for_each(|piece| part.extend_from_slice(piece));
-            content.effects.push_back(part);
-            content.waiting += size;
-            content.produced += size as u64;
-            content.wake();
+            state.effects.push_back(part);
+            state.waiting += size;
+            state.produced += size as u64;
+            state.wake();
         }
-        content.closed.is_none()
+        state.closed.is_none()
     }
 
     pub(crate) fn begin(&self, copies: [Parts; 2]) {
-        let mut content = self.content();
-        content.copies = content.closed.is_none().then_some(copies);
-        content.wake();
+        let mut state = self.state();
+        state.copies = state.closed.is_none().then_some(copies);
+        state.wake();
     }
 }

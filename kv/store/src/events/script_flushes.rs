@@ -1,4 +1,5 @@
-//! The flushes that scripts have made, for the audit trail. A node sees all others in its requests.
+//! Records the database flushes of scripts for the audit log. A node sees all other flushes
+//! directly in the requests of its clients.
 
 use std::sync::{Mutex, PoisonError};
 

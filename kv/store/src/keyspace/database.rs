@@ -13,46 +13,50 @@ use crate::memory::deadline::{Clock, Deadlines};
 use crate::memory::hasher::{self, Hasher};
 use crate::memory::table::Table;
 
-/// The reads of a key that the log has recorded.
+/// The replicated access statistics of a key, which LRU and LFU eviction use.
 #[derive(Clone, Copy, Debug)]
-pub struct Touch {
+pub struct AccessRecord {
     /// The hash of the key.
     pub hash: u64,
-    /// Revision of the last one.
+    /// The revision of the last reported read.
     pub revision: u64,
-    /// The minute of the log time in which that was.
+    /// The minute of log time in which that read was reported.
     pub minute: u32,
-    /// About the logarithm of their number.
+    /// Roughly the logarithm of the number of reads.
     pub count: u32,
 }
 
-impl Touch {
+impl AccessRecord {
     pub fn digest(&self) -> u64 {
         let numbers = [self.revision, self.minute.into(), self.count.into()];
         numbers.into_iter().fold(self.hash, hasher::fold)
     }
 }
 
-/// Number of keys that a flush visits, and frees in place.
-pub const FEW: usize = 1024;
+/// Maximum number of keys for which a flush visits each key and frees the memory on the same
+/// thread.
+pub const SMALL_DATABASE_KEYS: usize = 1024;
 
-/// Bytes that a touch counts for.
-const OF_TOUCH: usize = 32;
+/// The bytes that an access record counts towards the memory limit.
+const ACCESS_RECORD_BYTES: usize = 32;
 
-/// Length from which on the time for hashing a key matters to those beside it, in bytes.
+/// The key length in bytes from which hashing a key noticeably slows operations on the other keys
+/// of its bucket.
 const LONG_KEY: usize = 2 << 10;
 
-/// Number of bytes that are hashed in a step, and the most that one bucket is taken to hold.
-const HASHED: usize = 32;
+/// The number of bytes that are hashed in one step, and the assumed maximum of key bytes in one
+/// bucket.
+const HASHED_BYTES_PER_STEP: usize = 32;
 const MAX_IN_BUCKET: usize = 1 << 30;
 
-fn if_long(key: &[u8]) -> usize {
+fn length_if_long(key: &[u8]) -> usize {
     if key.len() < LONG_KEY { 0 } else { key.len() }
 }
 
-/// Returns the bytes that count at a level. They never rise with it, so an upgrade evicts nothing.
+/// Returns the bytes that count towards the memory limit at a level. A higher level never counts
+/// more, so an upgrade evicts nothing.
 #[inline]
-pub fn counted(memory: usize, overcounted: usize, level: Level) -> usize {
+pub fn counted_bytes(memory: usize, overcounted: usize, level: Level) -> usize {
     if level < Level::ELEVENTH { memory } else { memory - overcounted }
 }
 
@@ -79,8 +83,9 @@ impl Databases {
     /// Iterates up to the last database that differs from a new one.
     #[inline]
     pub fn iter(&self) -> slice::Iter<'_, Database> {
-        let is_used =
-            |it: &Database| !it.pairs.is_empty() || it.swapped > 0 || !it.touches.is_empty();
+        let is_used = |it: &Database| {
+            !it.pairs.is_empty() || it.swap_revision > 0 || !it.access_records.is_empty()
+        };
         self.0[..self.0.iter().rposition(is_used).map_or(0, |last| last + 1)].iter()
     }
 
@@ -92,7 +97,7 @@ impl Databases {
     /// The bytes that count towards the memory limit.
     #[inline]
     pub fn memory(&self, level: Level) -> usize {
-        self.0.iter().map(|each| counted(each.memory(), each.overcounted, level)).sum()
+        self.0.iter().map(|each| counted_bytes(each.memory(), each.overcounted, level)).sum()
     }
 
     pub fn swap(&mut self, one: u8, other: u8) {
@@ -100,7 +105,8 @@ impl Databases {
         self.0.swap(one.into(), other.into());
     }
 
-    /// Differs between nodes. Only for entries below level 11, which must replay as they did.
+    /// Returns the number of allocated databases, which differs between nodes. It is only for
+    /// entries below level 11, which must replay as they originally ran.
     pub(super) fn allocated(&self) -> usize {
         self.0.len()
     }
@@ -112,80 +118,82 @@ pub struct Database {
     pub pairs: Table<Pair>,
     /// The deadlines of all pairs that have one.
     pub deadlines: Deadlines,
-    /// The first deadlines of the fields of all hashes that have some.
+    /// The earliest field deadlines of each hash that has expiring fields.
     pub field_deadlines: Deadlines,
     /// Revision of the last `SWAPDB` or large flush, which counts as a change of every key; 0 if
     /// there was none.
-    pub swapped: u64,
+    pub swap_revision: u64,
     /// The sum of the pairs' [`memory`](Pair::memory).
-    pub of_pairs: usize,
+    pub pair_bytes: usize,
     /// The sum of the lengths of long keys.
-    pub of_long_keys: usize,
+    pub long_key_bytes: usize,
     /// The sum of [`Pair::overcounted`]. It is kept at all levels, so an upgrade visits no key.
     pub overcounted: usize,
-    /// The bytes that the pairs with a deadline count for. It is only for monitoring, and no entry
+    /// The memory of the pairs that have a deadline. It is only for monitoring, and no log entry
     /// depends on it.
-    pub of_expiring: usize,
-    /// The wrapping sum of the pairs' [`outline`](Pair::outline).
-    pub outline: u64,
-    /// When pairs were read, as far as a policy of eviction has asked for that.
-    pub touches: Table<Touch>,
+    pub expiring_bytes: usize,
+    /// The wrapping sum of the pairs' [`quick_digest`](Pair::quick_digest).
+    pub quick_digest: u64,
+    /// The access records of keys. They are kept only under eviction policies that need them.
+    pub access_records: Table<AccessRecord>,
 }
 
 impl Database {
     /// The bytes that count towards the memory limit.
     pub fn memory(&self) -> usize {
-        self.of_pairs + self.touches.len() * OF_TOUCH
+        self.pair_bytes + self.access_records.len() * ACCESS_RECORD_BYTES
     }
 
     /// Returns the part of [`memory`](Database::memory) that belongs to keys with a deadline. It
-    /// assumes that these are the ones with touches, as far as there are enough.
+    /// assumes that access records belong to such keys, up to their number.
     pub fn memory_of_expiring(&self) -> usize {
-        self.of_expiring + self.touches.len().min(self.deadlines.count()) * OF_TOUCH
+        self.expiring_bytes
+            + self.access_records.len().min(self.deadlines.count()) * ACCESS_RECORD_BYTES
     }
 
-    /// Returns the price of hashing the long keys of a bucket. Nodes differ in their buckets, so this
-    /// assumes the worst.
-    pub fn price_of_bucket(&self) -> usize {
-        self.of_long_keys.min(MAX_IN_BUCKET) / HASHED
+    /// Returns the steps charged for hashing the long keys of one bucket. Buckets differ between
+    /// nodes, so this assumes the worst case.
+    pub fn bucket_hash_steps(&self) -> usize {
+        self.long_key_bytes.min(MAX_IN_BUCKET) / HASHED_BYTES_PER_STEP
     }
 
-    /// Returns a new key's share in the price of hashing long keys again, as the table grows and
+    /// Returns the steps charged to each new key for rehashing long keys as the table grows and
     /// shrinks.
     #[inline]
-    pub fn price_of_growth(&self) -> usize {
-        match self.of_long_keys {
+    pub fn rehash_steps_per_key(&self) -> usize {
+        match self.long_key_bytes {
             0 => 0,
-            bytes => 2 * bytes / HASHED / self.pairs.len().max(1),
+            bytes => 2 * bytes / HASHED_BYTES_PER_STEP / self.pairs.len().max(1),
         }
     }
 
     /// Returns whether a key or a field has expired by the wall clocks but is not removed yet.
-    pub fn is_behind_wall(&self, now: Clock) -> bool {
-        self.deadlines.is_behind_wall(now) || self.field_deadlines.is_behind_wall(now)
+    pub fn has_expired_by_wall_clock(&self, now: Clock) -> bool {
+        self.deadlines.has_expired_by_wall_clock(now)
+            || self.field_deadlines.has_expired_by_wall_clock(now)
     }
 
-    /// Removes a pair with all that refers to it.
+    /// Removes a pair with its deadlines and its access record, and updates the totals.
     pub fn take(&mut self, hasher: Hasher, key: &[u8]) -> Option<Pair> {
-        let (hash, is_it) = (hasher.hash(key), |pair: &Pair| pair.key() == key);
-        let pair = self.pairs.remove(hash, is_it, |pair| hasher.hash(pair.key()))?;
+        let (hash, is_match) = (hasher.hash(key), |pair: &Pair| pair.key() == key);
+        let pair = self.pairs.remove(hash, is_match, |pair| hasher.hash(pair.key()))?;
         self.field_deadlines.change_both(key, pair.field_deadlines(), [None; 2]);
         self.deadlines.change(key, pair.deadline(), None);
-        self.of_pairs -= pair.memory();
+        self.pair_bytes -= pair.memory();
         if pair.deadline().is_some() {
-            self.of_expiring -= pair.memory() - pair.overcounted();
+            self.expiring_bytes -= pair.memory() - pair.overcounted();
         }
-        self.of_long_keys -= if_long(key);
+        self.long_key_bytes -= length_if_long(key);
         self.overcounted -= pair.overcounted();
-        self.outline = self.outline.wrapping_sub(pair.outline(hash, pair.memory()));
-        if !self.touches.is_empty() {
-            self.touches.remove(hash, |touch| touch.hash == hash, |touch| touch.hash);
+        self.quick_digest = self.quick_digest.wrapping_sub(pair.quick_digest(hash, pair.memory()));
+        if !self.access_records.is_empty() {
+            self.access_records.remove(hash, |touch| touch.hash == hash, |touch| touch.hash);
         }
         Some(pair)
     }
 
-    /// Changes the pair of `key`, and keeps deadlines and sums up to date. If there is none,
-    /// `new` makes it. `change` is told whether it was there.
+    /// Changes the pair of `key`, and keeps deadlines and totals up to date. If the key is absent,
+    /// `new` creates the pair. The second argument of `change` says whether the key existed.
     #[inline]
     pub fn change(
         &mut self,
@@ -199,60 +207,67 @@ impl Database {
             Some(pair) => {
                 let memory = pair.memory();
                 self.overcounted -= pair.overcounted();
-                let before = (pair.deadline(), memory, pair.outline(hash, memory));
+                let before = (pair.deadline(), memory, pair.quick_digest(hash, memory));
                 if before.0.is_some() {
-                    self.of_expiring -= memory - pair.overcounted();
+                    self.expiring_bytes -= memory - pair.overcounted();
                 }
                 (pair, Some(before))
             }
             None => {
-                self.of_long_keys += if_long(key);
-                // So the processor waits for memory once for all their keys.
-                black_box(self.pairs.next_to_move().filter_map(|pair| pair.key().last()).max());
+                self.long_key_bytes += length_if_long(key);
+                // Prefetch the keys that the insertion will rehash, so that their cache misses
+                // overlap.
+                black_box(self.pairs.next_to_rehash().filter_map(|pair| pair.key().last()).max());
                 (self.pairs.insert(hash, new(), |pair| hasher.hash(pair.key())), None)
             }
         };
         let of_fields = before.map_or([None; 2], |_| pair.field_deadlines());
         change(pair, before.is_some());
         self.field_deadlines.change_both(key, of_fields, pair.field_deadlines());
-        let (deadline, memory, outline) = before.unwrap_or_default();
+        let (deadline, memory, quick_digest) = before.unwrap_or_default();
         let (new_deadline, now) = (pair.deadline(), pair.memory());
         self.deadlines.change(key, deadline, new_deadline);
         if new_deadline.is_some() {
-            self.of_expiring += now - pair.overcounted();
+            self.expiring_bytes += now - pair.overcounted();
         }
         self.overcounted += pair.overcounted();
-        self.of_pairs = self.of_pairs - memory + now;
-        self.outline = self.outline.wrapping_sub(outline).wrapping_add(pair.outline(hash, now));
+        self.pair_bytes = self.pair_bytes - memory + now;
+        self.quick_digest =
+            self.quick_digest.wrapping_sub(quick_digest).wrapping_add(pair.quick_digest(hash, now));
     }
 
     /// Frees the database, on another thread if it is large.
     pub fn discard(self) {
-        if self.pairs.len() > FEW {
+        if self.pairs.len() > SMALL_DATABASE_KEYS {
             let bytes = self.memory();
             dispose(self, bytes);
         }
     }
 
-    /// Places all keys anew, by another hash.
+    /// Rebuilds the table with another hasher.
     pub fn rehash(&mut self, hasher: Hasher) {
         let hash = |pair: &Pair| hasher.hash(pair.key());
         let pairs = std::mem::take(&mut self.pairs).freeze();
-        self.outline = 0;
+        self.quick_digest = 0;
         for pair in pairs {
-            self.outline = self.outline.wrapping_add(pair.outline(hash(&pair), pair.memory()));
+            self.quick_digest =
+                self.quick_digest.wrapping_add(pair.quick_digest(hash(&pair), pair.memory()));
             self.pairs.insert(hash(&pair), pair, hash);
         }
     }
 
-    /// Returns the wrapping sum of the digests of pairs and touches, so their order does not matter.
+    /// Returns the wrapping sum of the digests of all pairs and access records, which does not
+    /// depend on their order.
     pub fn digest_of_keys(&self) -> u64 {
         self.digests().fold(0, u64::wrapping_add)
     }
 
-    /// Returns the digest of each pair and each touch.
+    /// Iterates over the digests of all pairs and access records.
     pub fn digests(&self) -> impl Iterator<Item = u64> {
-        self.pairs.iter().map(Pair::digest).chain(self.touches.iter().map(Touch::digest))
+        self.pairs
+            .iter()
+            .map(Pair::digest)
+            .chain(self.access_records.iter().map(AccessRecord::digest))
     }
 }
 
@@ -264,12 +279,12 @@ impl Defragment for Databases {
 
 impl Defragment for Database {
     fn defragment(&mut self, pass: &mut Pass) {
-        let Database { pairs, deadlines, field_deadlines, touches, .. } = self;
-        pass.fields([pairs, deadlines, field_deadlines, touches]);
+        let Database { pairs, deadlines, field_deadlines, access_records, .. } = self;
+        pass.fields([pairs, deadlines, field_deadlines, access_records]);
     }
 }
 
-/// It lies in its table.
-impl Defragment for Touch {
+/// An access record is stored inline in its table, so it has no allocation to move.
+impl Defragment for AccessRecord {
     fn defragment(&mut self, _: &mut Pass) {}
 }

@@ -12,21 +12,22 @@ use crate::memory::expiring_fields::ExpiringHash;
 use crate::protocol::error::Result;
 
 /// The work of finding a field's deadline and changing it.
-pub const OF_FIELD: usize = 4;
+pub const FIELD_DEADLINE_WORK: usize = 4;
 
-/// Each removal from a small hash copies its key, and counts once more for this many bytes of that.
+/// Removing a field from a small hash copies the key. So each multiple of this key length counts as
+/// one more removal.
 const LONG_KEY: usize = 4096;
 
 /// The elements of a collection that have not expired.
 #[derive(Clone, Copy)]
-pub struct Present<'a> {
-    /// Also has those that have.
+pub struct LiveElements<'a> {
+    /// All elements, including the expired ones.
     pub all: &'a Collection,
     expiring: Option<&'a ExpiringHash>,
     now: Clock,
 }
 
-impl<'a> Present<'a> {
+impl<'a> LiveElements<'a> {
     pub fn count_expired(self) -> usize {
         self.expiring.map_or(0, |hash| hash.count_expired(self.now))
     }
@@ -59,7 +60,8 @@ impl<'a> Present<'a> {
         }
     }
 
-    /// Returns a function from places below [`len`](Self::len) to those in [`all`](Self::all).
+    /// Returns a function that maps an index among the unexpired elements to the index in
+    /// [`all`](Self::all).
     pub fn places(self) -> impl Fn(usize) -> usize {
         let expired = self.expiring.into_iter().flat_map(|hash| hash.expired(self.now));
         let mut gaps = Vec::from_iter(expired.filter_map(|field| self.all.place_of(field)));
@@ -70,21 +72,26 @@ impl<'a> Present<'a> {
 }
 
 impl<'a> View<'a> {
-    /// Like [`collection`](View::collection), and also takes a hash whose fields expire.
+    /// Like [`collection`](View::collection), but also accepts a hash with expiring fields.
     #[inline]
-    pub fn present(self, key: &[u8], kind: Kind) -> Result<Present<'a>> {
+    pub fn live_elements(self, key: &[u8], kind: Kind) -> Result<LiveElements<'a>> {
         let now = self.now;
         let Some(pair) = self.pair(key) else {
-            return Ok(Present { all: empty(kind), expiring: None, now });
+            return Ok(LiveElements { all: empty(kind), expiring: None, now });
         };
         let expiring = pair.expiring_hash();
         let all = pair.collection().or(expiring.map(|hash| &hash.fields));
-        Ok(Present { all: all.filter(|all| all.kind() == kind).ok_or(WRONG_TYPE)?, expiring, now })
+        Ok(LiveElements {
+            all: all.filter(|all| all.kind() == kind).ok_or(WRONG_TYPE)?,
+            expiring,
+            now,
+        })
     }
 }
 
 impl Store {
-    /// Changes a hash whose fields have deadlines, or get them. The key must hold no other type.
+    /// Changes a hash whose fields have deadlines or are about to get them. The key must not hold
+    /// another type.
     pub(crate) fn edit_fields(&mut self, key: &[u8], change: impl FnOnce(&mut ExpiringHash)) {
         let (now, mut added, mut is_over) = (self.state.now, 0, false);
         self.change(key, |pair| {
@@ -104,7 +111,8 @@ impl Store {
     /// Removes up to `most` expired fields, the same ones on every node.
     pub(crate) fn remove_expired_fields(&mut self, mut most: usize) {
         while most > 0
-            && let Some((deadline, database, key)) = self.first_among(|it| &it.field_deadlines)
+            && let Some((deadline, database, key)) =
+                self.first_deadline_among(|it| &it.field_deadlines)
             && deadline.is_over(self.state.now)
             && !self.state.link.is_open()
         {
@@ -115,12 +123,13 @@ impl Store {
         }
     }
 
-    /// Removes some expired fields of a hash and returns their number, or removes the key. The
-    /// version stays, since no command runs whose revision it could get.
+    /// Removes up to `most` expired fields of a hash and returns their number. If all have expired,
+    /// it removes the key instead. The key's version is unchanged, because no command with a new
+    /// revision is running.
     fn expire(&mut self, key: &[u8], most: usize) -> usize {
         let (now, mut expired) = (self.state.now, Vec::new());
-        self.amend(key, |pair| {
-            if !pair.is_due(now) {
+        self.change_keeping_version(key, |pair| {
+            if !pair.is_expired(now) {
                 pair.edit_fields(|hash| {
                     expired.extend(hash.expired(now).take(most).map(<[u8]>::to_vec));
                     expired.iter().for_each(|field| hash.delete(field));
@@ -130,8 +139,8 @@ impl Store {
         if expired.is_empty() {
             self.remove(key);
         } else {
-            self.telling(KeyEvent::FIELDS_EXPIRED, |store| store.announce(key));
-            self.state_fields(key, expired.iter().map(Vec::as_slice));
+            self.with_event(KeyEvent::FIELDS_EXPIRED, |store| store.announce(key));
+            self.replicate_fields(key, expired.iter().map(Vec::as_slice));
         }
         expired.len()
     }

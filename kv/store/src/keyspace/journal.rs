@@ -1,5 +1,5 @@
-//! What a transaction or a script has changed so far. The journal keeps each pair as it was before
-//! the request, which costs little: a clone shares the value.
+//! The undo journal of a transaction or a script. It keeps each changed pair as it was before the
+//! request, which is cheap because a clone shares the value.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,23 +13,24 @@ use crate::scripts::cache::Cache;
 use crate::scripts::libraries::Libraries;
 use crate::users::registry::Users;
 
-/// What was there before a change.
+/// The state before a change, from which the change can be undone.
 #[derive(Debug)]
-pub enum Before {
+pub enum UndoRecord {
     Pair(Pair),
     Absent(Box<[u8]>),
-    Part(Box<Part>),
+    StringPart(Box<StringPart>),
     Database(Box<Database>),
-    /// The other database of a swap, and the last swaps of both.
+    /// The other database of a swap, and the previous swap revisions of both databases.
     Swap(u8, [u64; 2]),
     Cache(Box<Cache>),
     Libraries(Libraries),
     Users(Arc<Users>),
 }
 
-/// A long string before a small change. With a clone of the pair, the change would copy all of it.
+/// The overwritten part of a long string. Recording a clone of the pair instead would make a small
+/// change copy the whole string.
 #[derive(Debug)]
-pub struct Part {
+pub struct StringPart {
     pub(super) key: Box<[u8]>,
     pub(super) version: u64,
     pub(super) deadline: Option<Deadline>,
@@ -38,18 +39,18 @@ pub struct Part {
     pub(super) bytes: Box<[u8]>,
 }
 
-/// The changes of the request that is being applied, if it may be taken back.
+/// The undo records of the current request, if it may have to be rolled back.
 #[derive(Debug, Default)]
 pub struct Journal {
     pub(super) is_open: bool,
-    /// Each with its database, oldest first.
-    pub(super) records: Vec<(u8, Before)>,
-    /// The keys of which only parts are recorded.
-    pub(super) in_parts: BTreeSet<Box<[u8]>>,
-    /// Bytes of the records that the data before the request do not bound.
+    /// The records with their databases, oldest first.
+    pub(super) records: Vec<(u8, UndoRecord)>,
+    /// The keys for which only parts of the string are recorded.
+    pub(super) partially_recorded: BTreeSet<Box<[u8]>>,
+    /// The memory that the records hold in addition to the pairs that existed before the request.
     pub held: usize,
-    /// Bytes of the recorded pairs. Large ones share most of that with the present ones.
-    pub(super) of_pairs: usize,
+    /// The memory of the recorded pairs. Large values share most of it with the current ones.
+    pub(super) pair_bytes: usize,
     /// Bytes that the request may have written or copied, even if it has freed as many.
     pub(super) written: AtomicUsize,
 }
@@ -57,7 +58,7 @@ pub struct Journal {
 impl Journal {
     /// Counts bytes that are about to be written or copied. Returns the sum so far.
     #[inline]
-    pub(super) fn note_written(&self, bytes: usize) -> usize {
+    pub(super) fn add_written_bytes(&self, bytes: usize) -> usize {
         if !self.is_open {
             return 0;
         }

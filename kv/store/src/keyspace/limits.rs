@@ -1,112 +1,116 @@
-//! Holds a request against the limits of work, replies and memory, by the store's meter.
+//! Enforces the limits on the work, the reply size and the memory of a request, using the store's
+//! meter.
 
 use messages::Level;
 
 use crate::keyspace::meter::Meter;
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
-use crate::protocol::deferral::BATCH_IS_SPENT;
+use crate::protocol::deferral::BATCH_EXHAUSTED_ERROR;
 use crate::protocol::error::{Error, Result};
 use crate::protocol::glob;
 
-/// Bytes that an empty store counts for. So `maxmemory 1` refuses writes, as tests expect of Redis.
-const OF_STORE: usize = 64;
+/// The memory that an empty store counts as. It makes `maxmemory 1` refuse writes, which tests
+/// written for Redis expect.
+const EMPTY_STORE_BYTES: usize = 64;
 
 const NO_ROOM: &str = "OOM command not allowed when it would take used memory far above \
     'maxmemory'; not applied";
 
 /// Bytes that a command needs for each element or argument that it gathers.
-const OF_GATHERED: usize = 64;
+const BYTES_PER_GATHERED_ITEM: usize = 64;
 
 /// Number of a pattern's bytes that are compared in a step.
-const COMPARED: usize = 2;
+const PATTERN_BYTES_PER_STEP: usize = 2;
 
 impl Store {
-    /// Returns whether the rules of level 10 hold.
+    /// Returns whether requests are metered and limited, as they are from level 10 on.
     #[inline]
     pub(crate) fn is_metered(&self) -> bool {
         self.state.level >= Level::TENTH
     }
 
-    /// Returns whether the rules of level 12 hold: all memory of a request has one limit, and more
-    /// of its work has a price.
+    /// Returns whether the limits of level 12 apply: one limit covers all memory of a request, and
+    /// more kinds of work are charged.
     #[inline]
-    pub(crate) fn is_strict(&self) -> bool {
+    pub(crate) fn has_strict_limits(&self) -> bool {
         self.state.level >= Level::TWELFTH
     }
 
     #[inline]
     pub(crate) fn meter(&self) -> &Meter {
-        if self.request.is_applying { &self.request.of_entry } else { &self.local.of_queries }
+        if self.request.is_applying { &self.request.entry_meter } else { &self.local.query_meter }
     }
 
     /// The bytes that count towards the memory limit.
     #[inline]
-    pub(crate) fn used(&self) -> usize {
-        self.state.databases.memory(self.state.level) + self.state.feed.memory() + OF_STORE
+    pub(crate) fn used_memory(&self) -> usize {
+        self.state.databases.memory(self.state.level) + self.state.feed.memory() + EMPTY_STORE_BYTES
     }
 
     /// Returns whether commands that may add data are refused.
     #[inline]
     pub(crate) fn is_full(&self) -> bool {
-        (self.used() > self.state.limits.data && !self.can_evict())
-            || !self.state.capacity.pressed.is_empty()
+        (self.used_memory() > self.state.limits.data && !self.can_evict())
+            || !self.state.capacity.under_pressure.is_empty()
     }
 
-    /// Returns how many bytes the present request may still add.
+    /// Returns how many bytes the current request may still add.
     #[inline]
-    pub(crate) fn room(&self) -> usize {
+    pub(crate) fn available_memory(&self) -> usize {
         if !self.is_metered() {
             return usize::MAX;
         }
         let capacity = &self.state.capacity;
         let tolerated_debt = capacity.debt as usize - capacity.blocking_debt(self.state.level);
         let most = self.eviction_target() + tolerated_debt + self.state.limits.overshoot;
-        most.saturating_sub(self.used() + self.request.journal.held)
+        most.saturating_sub(self.used_memory() + self.request.journal.held)
     }
 
     #[cold]
-    pub(crate) fn out_of_room(&self) -> Error {
+    pub(crate) fn out_of_memory_error(&self) -> Error {
         let is_behind = self.state.capacity.blocking_debt(self.state.level) > 0;
         if is_behind { Error::eviction_behind() } else { Error::over_limit(NO_ROOM) }
     }
 
-    /// Refuses to add so many bytes if there is no room for them.
+    /// Returns an error unless there is memory for `bytes` more bytes.
     #[inline]
     pub(crate) fn check_room(&self, bytes: usize) -> Result {
-        self.request.journal.note_written(bytes);
-        if bytes > self.room() { Err(self.out_of_room()) } else { Ok(()) }
+        self.request.journal.add_written_bytes(bytes);
+        if bytes > self.available_memory() { Err(self.out_of_memory_error()) } else { Ok(()) }
     }
 
-    /// Likewise for what it takes to empty a queue. From level 11 on, the part that is `present`
-    /// already does not count. The rest may also use what the voters can hold beyond a lowered limit,
-    /// and one more overshoot.
+    /// Like [`check_room`](Self::check_room), but more lenient for commands that drain a queue.
+    /// From level 11 on, the `present` bytes are already stored and do not count. The rest may also
+    /// use what the voters can hold beyond a lowered limit, plus one more overshoot.
     pub(crate) fn check_room_to_drain(&self, bytes: usize, present: usize) -> Result {
         self.check_room(bytes).or_else(|refusal| {
-            let (limits, smallest) = (&self.state.limits, self.state.capacity.smallest());
+            let (limits, smallest) = (&self.state.limits, self.state.capacity.smallest_voter());
             let safe = smallest.map_or(0, |(_, host)| host.safe_limit() as usize);
             let most = limits.data.max(safe) + 2 * limits.overshoot;
-            let fits =
-                bytes <= present + most.saturating_sub(self.used() + self.request.journal.held);
+            let fits = bytes
+                <= present + most.saturating_sub(self.used_memory() + self.request.journal.held);
             if fits && self.state.level >= Level::ELEVENTH { Ok(()) } else { Err(refusal) }
         })
     }
 }
 
 impl View<'_> {
-    /// Notes that the request has met a limit, if the error is for one.
-    pub fn note(self, error: &Error) {
+    /// If `error` reports an exceeded limit, marks the current request as refused.
+    pub fn record_limit_error(self, error: &Error) {
         if error.is_limit() && self.store.is_metered() {
             self.store.meter().refuse(error);
         }
     }
 
-    /// Refuses a request if those before it in its batch have taken too much.
+    /// Refuses a request if the earlier requests of its batch have used up the batch's limits, or
+    /// were deferred.
     #[inline]
     pub fn check_batch(self) -> Result {
         let (meter, limits, request) =
             (self.store.meter(), &self.store.state.limits, &self.store.request);
-        // A little more than one request may take, so that an endless script stops no other.
+        // The batch may take a little more than one request, so that a single endless script does
+        // not defer the others.
         let took_long = meter.earlier_steps() > limits.steps as usize / 8 * 9;
         let reason = match meter.replies() > limits.reply {
             _ if !self.store.is_metered() => return Ok(()),
@@ -116,7 +120,7 @@ impl View<'_> {
             false if request.is_blocked && request.is_applying => "are blocked".to_owned(),
             false => return Ok(()),
         };
-        let [beginning, end] = BATCH_IS_SPENT;
+        let [beginning, end] = BATCH_EXHAUSTED_ERROR;
         Err(format!("{beginning} {reason}{end}").into())
     }
 
@@ -126,16 +130,16 @@ impl View<'_> {
         self.store.state.level >= Level::ELEVENTH
     }
 
-    /// Counts work that is done anyway.
+    /// Charges steps for work that cannot be refused.
     #[inline]
     pub fn charge(self, steps: usize) {
         self.store.meter().charge(steps);
     }
 
-    /// Likewise, from level 12 on.
+    /// Like [`charge`](Self::charge), but only from level 12 on.
     #[inline]
     pub fn charge_if_strict(self, steps: impl FnOnce() -> usize) {
-        if self.store.is_strict() {
+        if self.store.has_strict_limits() {
             self.charge(steps());
         }
     }
@@ -151,9 +155,9 @@ impl View<'_> {
         }
     }
 
-    /// Counts work that is not done yet, or refuses it.
+    /// Charges steps before the work is done, or returns an error if too few are left.
     #[inline]
-    pub fn pay(self, steps: usize) -> Result {
+    pub fn try_charge(self, steps: usize) -> Result {
         if steps > self.steps_left() {
             return Err(self.out_of_steps());
         }
@@ -169,28 +173,30 @@ impl View<'_> {
         ))
     }
 
-    /// Begins a command, or refuses it if there is no memory for so many arguments.
+    /// Starts metering a command, or refuses it if there is no memory for `count` arguments.
     #[inline]
     pub fn check_arguments(self, count: usize) -> Result {
-        if !self.store.is_strict() {
+        if !self.store.has_strict_limits() {
             return self.check_gathered(count);
         }
-        self.store.meter().begin_command(count * OF_GATHERED);
+        self.store.meter().begin_command(count * BYTES_PER_GATHERED_ITEM);
         self.check_scratch(0)
     }
 
-    /// Refuses a command that would need this many bytes while it runs.
+    /// Returns an error if `bytes` of temporary memory would exceed the request's limit.
     #[inline]
     pub fn check_scratch(self, bytes: usize) -> Result {
-        let needed = if self.store.is_strict() { self.store.meter().gather(bytes) } else { bytes };
+        let needed =
+            if self.store.has_strict_limits() { self.store.meter().gather(bytes) } else { bytes };
         let is_too_much = self.store.is_metered() && needed > self.store.state.limits.scratch;
         if is_too_much { Err(self.out_of_scratch()) } else { Ok(()) }
     }
 
-    /// Refuses a command that would gather this many elements while it runs.
+    /// Returns an error if collecting `count` elements would exceed the request's limit of
+    /// temporary memory.
     #[inline]
     pub fn check_gathered(self, count: usize) -> Result {
-        self.check_scratch(count.saturating_mul(OF_GATHERED))
+        self.check_scratch(count.saturating_mul(BYTES_PER_GATHERED_ITEM))
     }
 
     #[cold]
@@ -201,7 +207,8 @@ impl View<'_> {
         ))
     }
 
-    /// Refuses a reply of this many bytes. `advice` says how to get a shorter one.
+    /// Returns an error if a reply of `bytes` bytes is too large. `advice` tells the client how to
+    /// get a shorter one.
     #[inline]
     pub fn check_reply(self, bytes: usize, advice: &str) -> Result {
         let most = self.store.state.limits.reply;
@@ -212,18 +219,21 @@ impl View<'_> {
             )));
         }
         let Store { state, .. } = self.store;
-        if self.store.is_strict() && self.store.meter().gather(0) + bytes > state.limits.scratch {
+        if self.store.has_strict_limits()
+            && self.store.meter().gather(0) + bytes > state.limits.scratch
+        {
             return Err(self.out_of_scratch());
         }
         Ok(())
     }
 
-    /// Returns whether a text matches a pattern, which can take their lengths' product of steps.
+    /// Returns whether a text matches a glob pattern, and charges for the work. In the worst case,
+    /// that is the product of both lengths.
     pub fn matches(self, pattern: &[u8], text: &[u8]) -> Result<bool> {
-        let granted = self.steps_left().saturating_mul(COMPARED);
+        let granted = self.steps_left().saturating_mul(PATTERN_BYTES_PER_STEP);
         let mut left = granted;
         let matches = glob::matches_within(pattern, text, &mut left);
-        self.charge((granted - left).div_ceil(COMPARED));
+        self.charge((granted - left).div_ceil(PATTERN_BYTES_PER_STEP));
         matches.ok_or_else(|| self.out_of_steps())
     }
 }

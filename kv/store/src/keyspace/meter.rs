@@ -13,24 +13,25 @@ use crate::protocol::error::Error;
 /// The error for a write at the memory limit, in the words of Redis.
 pub const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 
-/// The counts of a batch, which is an entry or a row of queries. Only one thread counts; the
-/// numbers are atomic since queries share the store.
+/// The counters of a batch, which is a log entry or a sequence of queries. Only one thread updates
+/// them. They are atomic because queries have only a shared reference to the store.
 #[derive(Debug, Default)]
 pub struct Meter {
-    /// Steps of the present request.
+    /// Steps of the current request.
     steps: AtomicUsize,
-    /// Steps of the requests before it.
+    /// Steps of the earlier requests of the batch.
     earlier_steps: AtomicUsize,
-    /// Size of their replies, in bytes.
+    /// Size of the replies to the earlier requests, in bytes.
     replies: AtomicUsize,
-    /// Bytes that the present request holds besides its present command: its own, and what its
-    /// transaction or script has made so far.
+    /// The memory that the current request holds apart from its running command: the request
+    /// itself, and what its transaction or script has produced so far.
     held: AtomicUsize,
-    /// Bytes that this command needs for its arguments, and for what it has gathered.
-    of_arguments: AtomicUsize,
+    /// The memory of the running command's arguments. `gathered` is the peak of its temporary
+    /// memory.
+    argument_bytes: AtomicUsize,
     gathered: AtomicUsize,
     has_refused: AtomicBool,
-    /// The limit that the present request has met.
+    /// The error for the first limit that the current request has exceeded.
     refusal: Mutex<Option<Error>>,
 }
 
@@ -54,7 +55,7 @@ impl Meter {
         self.has_refused.store(false, Relaxed);
     }
 
-    /// Steps of the present request.
+    /// Returns the steps of the current request.
     #[inline]
     pub fn steps(&self) -> usize {
         self.steps.load(Relaxed)
@@ -92,18 +93,18 @@ impl Meter {
     }
 
     #[inline]
-    pub fn begin_command(&self, of_arguments: usize) {
-        self.of_arguments.store(of_arguments, Relaxed);
+    pub fn begin_command(&self, argument_bytes: usize) {
+        self.argument_bytes.store(argument_bytes, Relaxed);
         self.gathered.store(0, Relaxed);
     }
 
-    /// Notes that the present command needs so many bytes at once. Returns the most that its
-    /// request has needed during it.
+    /// Records that the running command needs `bytes` of temporary memory. Returns the peak memory
+    /// of the request during this command.
     #[inline]
     pub fn gather(&self, bytes: usize) -> usize {
         let gathered = self.gathered.load(Relaxed).max(bytes);
         self.gathered.store(gathered, Relaxed);
-        gathered.saturating_add(self.held() + self.of_arguments.load(Relaxed))
+        gathered.saturating_add(self.held() + self.argument_bytes.load(Relaxed))
     }
 
     /// Size of the replies to the batch's finished requests, in bytes.
@@ -111,14 +112,14 @@ impl Meter {
         self.replies.load(Relaxed)
     }
 
-    /// Notes that the present request has met a limit, unless it has met one before.
+    /// Records that the current request has exceeded a limit. Only the first error is kept.
     pub fn refuse(&self, error: &Error) {
         if !self.has_refused.swap(true, Relaxed) {
             *self.refusal.lock().unwrap_or_else(PoisonError::into_inner) = Some(error.clone());
         }
     }
 
-    /// Returns the first limit that the present request has met.
+    /// Returns the error for the first limit that the current request has exceeded.
     #[inline]
     pub fn refusal(&self) -> Option<Error> {
         let stored = || self.refusal.lock().unwrap_or_else(PoisonError::into_inner).clone();

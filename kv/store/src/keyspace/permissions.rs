@@ -4,7 +4,7 @@ use messages::Level;
 
 use crate::keyspace::store::Store;
 use crate::protocol::user_id::UserId;
-use crate::users::{Claim, Refusal};
+use crate::users::{AccessRequest, Refusal};
 
 impl Store {
     /// Returns whether some request of this user may be refused.
@@ -14,30 +14,31 @@ impl Store {
     }
 
     /// Checks a request of a user.
-    pub(crate) fn check_claim<'a>(
+    pub(crate) fn authorize<'a>(
         &self,
         user: UserId,
-        claim: Claim<'a>,
+        claim: AccessRequest<'a>,
     ) -> Result<(), Refusal<'a>> {
         if self.lacks_required_login(user) {
-            Err(Refusal::Stranger)
-        } else if self.rules_of(user) == user {
+            Err(Refusal::Unauthenticated)
+        } else if self.effective_user(user) == user {
             self.state.users.admit(user, claim)
         } else {
             self.state.users.admit_operator_as_default(claim)
         }
     }
 
-    /// Returns the user whose rules apply. Below level 14, those of `default` bind the operator.
-    pub(crate) fn rules_of(&self, user: UserId) -> UserId {
+    /// Returns the user whose rules apply to `user`. Below level 14, the operator is subject to the
+    /// rules of `default`.
+    pub(crate) fn effective_user(&self, user: UserId) -> UserId {
         match user {
             UserId::OPERATOR if self.state.level < Level::FOURTEENTH => UserId::DEFAULT,
             other => other,
         }
     }
 
-    /// Only a node that lacks the password, and does not know yet that it needs one, submits such a
-    /// request.
+    /// Returns whether the request is anonymous although a password is required. Only a node that
+    /// has no password, and has not learned of the requirement yet, submits such a request.
     #[inline]
     fn lacks_required_login(&self, user: UserId) -> bool {
         self.state.users.node_passwords.is_required && user == UserId::ANONYMOUS

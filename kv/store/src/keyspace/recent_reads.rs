@@ -4,27 +4,29 @@ use std::collections::BTreeSet;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Maximum number of keys in one report. Of more, those that are read often mostly get in.
-pub const MOST_NOTED: usize = 4096;
+/// Maximum number of keys in one report. If more keys are read, the frequently read ones are the
+/// most likely to be included.
+pub const MAX_REPORTED_KEYS: usize = 4096;
 
-/// What only this node knows of reads. Nothing that an entry does may depend on it.
+/// The node-local state of read tracking. The effect of a log entry must never depend on it.
 #[derive(Debug, Default)]
-pub struct Reads {
-    /// Whether reads are noted: a policy asks for them, and the limit is near.
-    pub are_noted: bool,
+pub struct RecentReads {
+    /// Whether reads are tracked. They are if the eviction policy needs them and the memory limit
+    /// is near.
+    pub is_tracking: bool,
     /// Keys that were used after this revision are far from being evicted.
     pub recent: u64,
-    /// By how many revisions the last victim was older than its eviction.
-    pub age_of_victim: u64,
-    /// Whether the query that runs is to leave no trace.
-    pub is_untouching: AtomicBool,
+    /// The number of revisions between the last use of the last evicted key and its eviction.
+    pub last_victim_age: u64,
+    /// Whether tracking is suspended for the running query.
+    pub is_suspended: AtomicBool,
     noted: Mutex<BTreeSet<(u8, u64)>>,
 }
 
-impl Reads {
+impl RecentReads {
     pub fn note(&self, database: u8, hash: u64) {
         let mut noted = self.noted();
-        if noted.len() < MOST_NOTED {
+        if noted.len() < MAX_REPORTED_KEYS {
             noted.insert((database, hash));
         }
     }

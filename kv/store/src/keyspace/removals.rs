@@ -46,7 +46,7 @@ impl Removals {
     }
 
     /// Returns whether a key that was absent at the revision `since` may have existed after it.
-    pub fn may_hold(&self, key: &[u8], since: u64) -> bool {
+    pub fn may_have_existed_since(&self, key: &[u8], since: u64) -> bool {
         self.versions[bucket(key)] > since
     }
 

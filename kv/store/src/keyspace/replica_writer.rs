@@ -1,9 +1,10 @@
-//! Writes the effects of a request for one replica, as commands that hold no chance and no clock.
-//! They reach its outlet together, when the request can no longer be taken back.
+//! Encodes the effects of a request for one replica, as commands that depend on neither randomness
+//! nor a clock. They are passed to the replica's output buffer together, once the request can no
+//! longer be rolled back.
 
 use std::sync::Arc;
 
-use crate::events::replica_output::{CloseReason, Outlet};
+use crate::events::replica_output::{CloseReason, ReplicaOutput};
 use crate::keyspace::pair::Pair;
 use crate::memory::deadline::{Clock, Deadline};
 use crate::protocol::reply;
@@ -11,60 +12,70 @@ use crate::scripts::libraries::{Libraries, Library};
 use crate::types::expiring_hash::on_wall;
 use crate::types::export_target::{Target, Unsupported};
 
-/// Capacity that is kept for the next request, in bytes.
-const KEPT: usize = 16 << 10;
+/// The buffer capacity that is kept for the next request, in bytes.
+const RETAINED_CAPACITY: usize = 16 << 10;
 
-/// What a store keeps for the replicas of its node. It is no replicated state.
+/// The state that a store keeps for the Redis replicas of its node. It is node-local.
 #[derive(Debug, Default)]
 pub struct Effects {
-    pub taps: Vec<Tap>,
+    pub writers: Vec<ReplicaWriter>,
     /// The keys, with their databases, whose changes are not written yet.
     pub changed: Vec<(u8, Box<[u8]>)>,
 }
 
-/// The store's end of an outlet.
+/// Collects the effects of the current request for one replica's output buffer.
 #[derive(Debug)]
-pub struct Tap {
-    outlet: Arc<Outlet>,
-    /// The time of the present request.
+pub struct ReplicaWriter {
+    outlet: Arc<ReplicaOutput>,
+    /// The time of the current request.
     pub now: Clock,
     /// The database of the next effect.
     pub(super) database: u8,
-    /// The [lead](Clock::lead) by which the replica was told deadlines.
+    /// The [wall-clock offset](Clock::wall_offset_millis) with which the replica's deadlines were
+    /// computed.
     pub(super) lead: i64,
-    /// The libraries that the replica was told.
+    /// The libraries that the replica has received.
     libraries: Libraries,
     bytes: Vec<u8>,
     written: Written,
 }
 
-/// How much a tap has written of a request.
+/// A position in a writer's output, to which a rollback returns.
 pub(super) struct Position(usize, Written);
 
 #[derive(Clone, Debug, Default)]
 struct Written {
     commands: usize,
     selected: Option<u8>,
-    closes: Option<CloseReason>,
+    close_reason: Option<CloseReason>,
 }
 
-/// The time of day of a deadline, in milliseconds. To `RESTORE`, 0 would mean none.
-pub fn time_of(deadline: Deadline, now: Clock) -> i64 {
+/// Returns a deadline in milliseconds since the UNIX epoch. It is at least 1, because 0 means no
+/// deadline to `RESTORE`.
+pub fn unix_millis(deadline: Deadline, now: Clock) -> i64 {
     deadline.moment().on_wall(now).max(1)
 }
 
 /// Appends the number of a type and the value, as [`Target::dump`] does.
 pub fn dump(pair: &Pair, target: Target, now: Clock, payload: &mut Vec<u8>) {
-    match pair.held() {
+    match pair.full_value() {
         Some(value) => target.dump(value, now, payload),
         None => pair.value().dump(now, payload),
     }
 }
 
-impl Tap {
-    pub fn new(outlet: Arc<Outlet>, now: Clock, libraries: Libraries) -> Tap {
+impl ReplicaWriter {
+    pub fn new(outlet: Arc<ReplicaOutput>, now: Clock, libraries: Libraries) -> ReplicaWriter {
         let (bytes, written) = Default::default();
-        Tap { outlet, now, database: 0, lead: now.lead(), libraries, bytes, written }
+        ReplicaWriter {
+            outlet,
+            now,
+            database: 0,
+            lead: now.wall_offset_millis(),
+            libraries,
+            bytes,
+            written,
+        }
     }
 
     pub fn target(&self) -> Target {
@@ -74,7 +85,7 @@ impl Tap {
     /// Writes a command.
     pub fn put(&mut self, words: &[&[u8]]) {
         let size = self.bytes.len() + words.iter().map(|word| word.len()).sum::<usize>();
-        if size > self.outlet.terms.most {
+        if size > self.outlet.terms.max_buffered_bytes {
             return self.close(CloseReason::Full);
         }
         if self.written.selected.replace(self.database) != Some(self.database) {
@@ -92,16 +103,16 @@ impl Tap {
         }
     }
 
-    /// Writes all that a key holds.
-    pub(super) fn put_whole(&mut self, key: &[u8], pair: Option<&Pair>) {
+    /// Writes a command that sets the key's full value and deadline, or `DEL` if the key is absent.
+    pub(super) fn put_full_value(&mut self, key: &[u8], pair: Option<&Pair>) {
         let Some(pair) = pair else { return self.put(&[b"DEL", key]) };
-        let until = pair.deadline().map(|deadline| time_of(deadline, self.now).to_string());
+        let until = pair.deadline().map(|deadline| unix_millis(deadline, self.now).to_string());
         match (pair.as_string(), until.as_ref().map(String::as_bytes)) {
             (Some(string), None) => self.put(&[b"SET", key, string]),
             (Some(string), Some(until)) => self.put(&[b"SET", key, string, b"PXAT", until]),
             (None, until) => {
                 if pair.expiring_hash().is_some() {
-                    self.takes_field_deadlines(key);
+                    self.check_field_deadline_support(key);
                 }
                 let mut payload = Vec::new();
                 dump(pair, self.target(), self.now, &mut payload);
@@ -115,7 +126,8 @@ impl Tap {
         }
     }
 
-    /// Writes what some fields of a hash are now. `HSET` also removes their deadlines.
+    /// Writes the current values and deadlines of some hash fields. `HSET` also removes their old
+    /// deadlines.
     pub(super) fn put_fields(&mut self, pair: &Pair, fields: &[&[u8]]) {
         let fields = fields.iter().copied();
         let (key, expiring) = (pair.key(), pair.expiring_hash());
@@ -126,7 +138,7 @@ impl Tap {
         self.put_list(&[b"HDEL", key], fields.clone().filter(|field| value(field).is_none()));
         for field in fields {
             if let Some(deadline) = expiring.and_then(|hash| hash.deadline(field))
-                && self.takes_field_deadlines(key)
+                && self.check_field_deadline_support(key)
             {
                 let until = on_wall(deadline, self.now).to_string();
                 self.put(&[b"HPEXPIREAT", key, until.as_bytes(), b"FIELDS", b"1", field]);
@@ -134,14 +146,14 @@ impl Tap {
         }
     }
 
-    fn takes_field_deadlines(&mut self, key: &[u8]) -> bool {
+    fn check_field_deadline_support(&mut self, key: &[u8]) -> bool {
         if !self.target().has_field_deadlines() {
-            self.lacks(Unsupported::FieldDeadlines(self.database, key.into()));
+            self.reject_unsupported(Unsupported::FieldDeadlines(self.database, key.into()));
         }
         self.target().has_field_deadlines()
     }
 
-    /// Writes how the libraries differ from those that the replica has.
+    /// Writes the commands that bring the replica's function libraries up to date.
     pub(super) fn put_libraries(&mut self, libraries: &Libraries) {
         let addresses = |all: &Libraries| Vec::from_iter(all.all().map(std::ptr::from_ref));
         if libraries.all().map(std::ptr::from_ref).eq(self.libraries.all().map(std::ptr::from_ref))
@@ -153,7 +165,9 @@ impl Tap {
         let is_among = |all: &[_], library: &Library| all.contains(&std::ptr::from_ref(library));
         let mut added = libraries.all().filter(|library| !is_among(&old, library));
         if !self.target().has_functions() {
-            added.next().inspect(|it| self.lacks(Unsupported::Library(it.name.clone())));
+            added
+                .next()
+                .inspect(|it| self.reject_unsupported(Unsupported::Library(it.name.clone())));
             return;
         }
         for gone in told.all().filter(|library| !is_among(&new, library)) {
@@ -162,15 +176,15 @@ impl Tap {
         added.for_each(|library| self.put(&[b"FUNCTION", b"LOAD", &library.source.text]));
     }
 
-    fn lacks(&mut self, what: Unsupported) {
-        if !self.outlet.terms.drops {
+    fn reject_unsupported(&mut self, what: Unsupported) {
+        if !self.outlet.terms.skips_unsupported {
             self.close(CloseReason::Unsupported(what));
         }
     }
 
-    /// Closes the outlet, unless the request is taken back.
+    /// Closes the output buffer at the end of the request, unless the request is rolled back.
     pub(super) fn close(&mut self, why: CloseReason) {
-        self.written.closes.get_or_insert(why);
+        self.written.close_reason.get_or_insert(why);
     }
 
     pub(super) fn position(&self) -> Position {
@@ -182,9 +196,10 @@ impl Tap {
         self.written = written;
     }
 
-    /// Hands the request's effects to the outlet, as one step. Returns whether that is still open.
+    /// Passes the request's effects to the output buffer as one atomic unit. Returns whether the
+    /// buffer is still open.
     pub(super) fn flush(&mut self) -> bool {
-        if let Some(why) = self.written.closes.take() {
+        if let Some(why) = self.written.close_reason.take() {
             self.outlet.close(why);
         }
         let is_open = match std::mem::take(&mut self.written.commands) {
@@ -194,7 +209,7 @@ impl Tap {
             }
         };
         self.bytes.clear();
-        self.bytes.shrink_to(KEPT);
+        self.bytes.shrink_to(RETAINED_CAPACITY);
         is_open
     }
 }

@@ -8,8 +8,8 @@ use messages::Level;
 use crate::capacity::{Capacity, Limits};
 use crate::events::Event;
 use crate::events::keys::KeyEvent;
-use crate::keyspace::database::{Database, FEW};
-use crate::keyspace::journal::Before;
+use crate::keyspace::database::{Database, SMALL_DATABASE_KEYS};
+use crate::keyspace::journal::UndoRecord;
 use crate::keyspace::pair::Pair;
 use crate::keyspace::state::{Local, Replicated, Request};
 use crate::memory::deadline::{Clock, Deadline, Deadlines};
@@ -18,17 +18,19 @@ use crate::protocol::scope::DATABASES;
 use crate::users::registry::Users;
 
 /// Maximum number of expired keys that one log entry removes below level 10.
-pub const EXPIRED_AN_ENTRY: usize = 64;
+pub const MAX_EXPIRED_PER_ENTRY: usize = 64;
 
 /// Number of bytes that are written or moved for one step.
-pub const WRITTEN: usize = 8;
+pub const WRITTEN_BYTES_PER_STEP: usize = 8;
 
-/// The price of noting that a flush has removed a key, besides that of its name, in steps.
-const OF_REMOVAL: usize = 16;
+/// The steps charged for recording each key that a flush removes, in addition to the steps for the
+/// key's length.
+const REMOVAL_STEPS: usize = 16;
 
-/// Bytes that an amendment counts for in a journal: each has a record of its own, which keeps the
-/// nodes of a tree that it has replaced.
-const OF_AMENDMENT: usize = 8 << 10;
+/// The journal memory counted for each call of
+/// [`change_keeping_version`](Store::change_keeping_version). Each call adds its own record, which
+/// keeps the replaced tree nodes alive.
+const AMENDMENT_JOURNAL_BYTES: usize = 8 << 10;
 
 /// Keys and their values. A key whose deadline has passed by the log's time counts as absent, even
 /// if it is not removed yet; only [`len`](Store::len) still counts it.
@@ -48,26 +50,26 @@ impl Store {
     pub(crate) fn set_users(&mut self, users: Users) {
         let old = std::mem::replace(&mut self.state.users, Arc::new(users));
         if self.local.is_serving && self.local.events.has_subscribers() {
-            self.local.events.tell(Event::Users(Arc::clone(&self.state.users)));
+            self.local.events.emit(Event::Users(Arc::clone(&self.state.users)));
         }
-        self.record(Before::Users(old));
+        self.record(UndoRecord::Users(old));
     }
 
     pub(crate) fn change_capacity(&mut self, change: impl FnOnce(&mut Capacity)) {
         change(&mut self.state.capacity);
         self.state.limits = Limits::of(self.state.capacity.limit());
-        self.review_reads();
+        self.update_read_tracking();
     }
 
-    /// Returns whether the present command is one of another server.
+    /// Returns whether the current command comes from the source server of a migration.
     #[inline]
-    pub(crate) fn is_fed(&self) -> bool {
-        self.state.now.is_resting
+    pub(crate) fn is_replaying_source(&self) -> bool {
+        self.state.now.is_expiry_paused
     }
 
-    /// Returns whether the present command may have arguments that only some servers accept.
+    /// Returns whether the current command may have arguments that only some other servers accept.
     pub(crate) fn is_lenient(&self) -> bool {
-        self.is_fed() && self.state.level >= Level::ELEVENTH
+        self.is_replaying_source() && self.state.level >= Level::ELEVENTH
     }
 
     /// Number of keys in all databases, including expired ones that no entry has removed yet.
@@ -80,7 +82,7 @@ impl Store {
         self.len() == 0
     }
 
-    /// Removes all keys that are not wanted, by their database and name.
+    /// Removes all keys for which `is_wanted` returns false. It receives the database and the key.
     pub fn retain(&mut self, is_wanted: &dyn Fn(u8, &[u8]) -> bool) {
         for number in 0..DATABASES {
             let keys = self.state.databases.get(number).pairs.iter().map(Pair::key);
@@ -97,12 +99,12 @@ impl Store {
         self.set_users(Users::default());
     }
 
-    /// The selected database, for a change.
+    /// Returns the selected database for modification.
     pub(crate) fn database(&mut self) -> &mut Database {
         self.state.databases.get_mut(self.request.scope.database)
     }
 
-    /// Does something while another database is selected.
+    /// Runs `act` with the database `number` selected.
     pub(crate) fn in_database<T>(&mut self, number: u8, act: impl FnOnce(&mut Store) -> T) -> T {
         let selected = std::mem::replace(&mut self.request.scope.database, number);
         let result = act(self);
@@ -115,7 +117,7 @@ impl Store {
         self.write(key, None, change);
     }
 
-    /// Gives `key` a new string, if there is one, and then changes its pair.
+    /// Sets `key` to `string` if that is given, and then calls `change` on its pair.
     pub(crate) fn write(
         &mut self,
         key: &[u8],
@@ -134,17 +136,17 @@ impl Store {
             added = (offset + bytes.len()).saturating_sub(pair.value().size());
             pair.write_at(offset, bytes);
         });
-        self.view().charge(added / WRITTEN);
-        self.state_part(key, offset, bytes);
-        self.name_changes(""); // a command is told once, however many parts it writes
+        self.view().charge(added / WRITTEN_BYTES_PER_STEP);
+        self.replicate_string_range(key, offset, bytes);
+        self.set_event_name(""); // Report one event, however many parts are written.
     }
 
     pub(crate) fn set_deadline(&mut self, key: &[u8], deadline: Option<Deadline>) {
         self.record_part(key, 0..0);
-        self.telling(deadline.map_or(KeyEvent::PERSIST, |_| KeyEvent::EXPIRE), |store| {
+        self.with_event(deadline.map_or(KeyEvent::PERSIST, |_| KeyEvent::EXPIRE), |store| {
             store.write_recorded(key, None, |pair| pair.set_deadline(deadline));
         });
-        self.state_deadline(key);
+        self.replicate_deadline(key);
     }
 
     /// All changes of pairs go through here or [`edit`](Store::edit), since these set versions.
@@ -160,8 +162,8 @@ impl Store {
         let (mut is_new, mut expiry) = (false, None);
         self.database().change(hasher, key, new, |pair, was_there| {
             is_new = !was_there;
-            if was_there && pair.is_due(now) {
-                (is_new, expiry) = (true, Some(expiry_of(pair, now)));
+            if was_there && pair.is_expired(now) {
+                (is_new, expiry) = (true, Some(expiry_events(pair, now)));
                 *pair = new();
             } else if let Some(string) = string.filter(|_| was_there) {
                 pair.set(string);
@@ -174,22 +176,23 @@ impl Store {
         if is_new {
             if let Some(events) = expiry {
                 self.local.events.counts().expired.add(1);
-                events.iter().for_each(|event| self.note(*event, key));
+                events.iter().for_each(|event| self.emit_key_event(*event, key));
                 self.send_command(&[b"DEL", key]);
             }
-            self.view().charge_if_strict(|| self.view().database().price_of_growth());
-            self.note_new(key);
+            self.view().charge_if_strict(|| self.view().database().rehash_steps_per_key());
+            self.notify_new_key(key);
         } else {
-            self.note_write(key);
+            self.track_write(key);
         }
         self.announce(key);
     }
 
-    /// Changes a pair that is there, and leaves its version: `WATCH` does not go by that.
-    pub(crate) fn amend(&mut self, key: &[u8], change: impl FnOnce(&mut Pair)) {
+    /// Changes an existing pair without updating its version, so `WATCH` does not notice the
+    /// change.
+    pub(crate) fn change_keeping_version(&mut self, key: &[u8], change: impl FnOnce(&mut Pair)) {
         let hasher = self.state.hasher;
         if self.record_key(key) {
-            self.request.journal.held += OF_AMENDMENT;
+            self.request.journal.held += AMENDMENT_JOURNAL_BYTES;
         }
         self.database().change(hasher, key, || Pair::new(key, b""), |pair, _| change(pair));
     }
@@ -198,13 +201,13 @@ impl Store {
     /// but counts as changed for `WATCH`.
     pub(crate) fn set(&mut self, key: &[u8], string: &[u8], lifetime: Lifetime) {
         self.write(key, Some(string), |pair| match lifetime {
-            Lifetime::Endless => pair.set_deadline(None),
-            Lifetime::AsBefore => {}
+            Lifetime::Persistent => pair.set_deadline(None),
+            Lifetime::Keep => {}
             Lifetime::Until(deadline) => pair.set_deadline(Some(deadline)),
         });
         let Lifetime::Until(deadline) = lifetime else { return };
-        if !self.local.noting.event.name.is_empty() {
-            self.note(KeyEvent::EXPIRE, key);
+        if !self.local.notifications.event.name.is_empty() {
+            self.emit_key_event(KeyEvent::EXPIRE, key);
         }
         if deadline.is_over(self.state.now) {
             self.remove(key);
@@ -221,7 +224,7 @@ impl Store {
         self.remove_as(key, KeyEvent::DEL)
     }
 
-    /// Like [`remove`](Store::remove), which is told as this event unless the key had expired.
+    /// Like [`remove`](Store::remove), but reports `event` unless the key had expired.
     pub(crate) fn remove_as(&mut self, key: &[u8], event: KeyEvent) -> Option<Pair> {
         let (hasher, is_recorded) = (self.state.hasher, self.record_key(key));
         let Some(pair) = self.database().take(hasher, key) else {
@@ -231,11 +234,11 @@ impl Store {
             return None;
         };
         self.state.removals.note(&pair);
-        let is_due = pair.is_due(self.state.now);
+        let is_due = pair.is_expired(self.state.now);
         for event in
-            if is_due { expiry_of(&pair, self.state.now) } else { std::slice::from_ref(&event) }
+            if is_due { expiry_events(&pair, self.state.now) } else { std::slice::from_ref(&event) }
         {
-            self.telling(*event, |store| store.announce(key));
+            self.with_event(*event, |store| store.announce(key));
         }
         self.local.events.counts().expired.add(is_due.into());
         (!is_due).then_some(pair)
@@ -243,12 +246,13 @@ impl Store {
 
     /// Returns the deadline that passes first, with its database and its key.
     pub(crate) fn first_deadline(&self) -> Option<(Deadline, u8, &[u8])> {
-        self.first_among(|database| &database.deadlines)
+        self.first_deadline_among(|database| &database.deadlines)
     }
 
-    /// Likewise, among some deadlines of each database.
+    /// Like [`first_deadline`](Store::first_deadline), for the deadline index that `of` selects in
+    /// each database.
     #[inline]
-    pub(crate) fn first_among(
+    pub(crate) fn first_deadline_among(
         &self,
         of: impl Fn(&Database) -> &Deadlines,
     ) -> Option<(Deadline, u8, &[u8])> {
@@ -258,11 +262,11 @@ impl Store {
             let (deadline, key) = deadlines.first(self.state.now)?;
             Some((deadline, number, key))
         });
-        firsts.min_by_key(|(deadline, ..)| deadline.over_at(self.state.now))
+        firsts.min_by_key(|(deadline, ..)| deadline.expires_at(self.state.now))
     }
 
     /// Removes up to `most` expired keys, the same ones on every node.
-    pub(crate) fn remove_due(&mut self, most: usize) {
+    pub(crate) fn remove_expired_keys(&mut self, most: usize) {
         for _ in 0..most {
             let Some((deadline, database, key)) = self.first_deadline() else { return };
             if !deadline.is_over(self.state.now) || self.state.link.is_open() {
@@ -273,20 +277,22 @@ impl Store {
         }
     }
 
-    /// Adopts the wall clocks' time as the log recorded it last. If they were set back, it waits
-    /// until all expired keys and fields are removed, so that none comes back. An open link
-    /// removes none, so that does not wait.
-    pub(crate) fn follow_wall(&mut self) {
-        let Some(ahead) = self.state.now.ahead else { return };
-        let is_behind =
-            |each: &Database| each.is_behind_wall(self.state.now) && !self.state.link.is_open();
-        if self.state.logged_ahead > ahead || !self.state.databases.iter().any(is_behind) {
-            self.state.now.ahead = Some(self.state.logged_ahead);
+    /// Adopts the wall-clock offset that the log recorded last. If the clocks were set back, this
+    /// is delayed until all expired keys and fields are removed, so that none reappears. There is
+    /// no delay while a link is open, because nothing is removed then.
+    pub(crate) fn sync_wall_clock(&mut self) {
+        let Some(ahead) = self.state.now.wall_offset else { return };
+        let is_behind = |each: &Database| {
+            each.has_expired_by_wall_clock(self.state.now) && !self.state.link.is_open()
+        };
+        if self.state.logged_wall_offset > ahead || !self.state.databases.iter().any(is_behind) {
+            self.state.now.wall_offset = Some(self.state.logged_wall_offset);
         }
     }
 
-    /// Gives all nodes the same order of keys, once, at the entry that raises the level. Outsiders
-    /// do not know its microsecond.
+    /// Switches all nodes to the same hash seed, and thus the same key order, at the entry that
+    /// raises the level. The seed comes from that entry's time in microseconds, which outsiders do
+    /// not know.
     pub(crate) fn agree_on_hasher(&mut self, at: Applied) {
         if self.state.level >= Level::NINTH && self.state.hasher.replicated_seed().is_none() {
             self.state.hasher = Hasher::replicated(hasher::fold(at.time.0, at.revision()));
@@ -305,42 +311,47 @@ impl Store {
 
     /// Removes all keys of the selected database.
     pub(crate) fn clear(&mut self) {
-        self.announce_all();
+        self.announce_all_keys_changed();
         self.request.flushed |= 1 << self.request.scope.database;
         let old = std::mem::take(self.database());
         // Below level 11, nodes differ in how many empty databases they clear.
         if !old.pairs.is_empty() {
-            self.feed_with("flushdb", None);
+            self.append_to_feed("flushdb", None);
             self.send_command(&[b"FLUSHDB"]);
         }
-        let is_large = self.is_metered() && old.pairs.len() > FEW;
-        self.database().swapped = if is_large { self.state.revision } else { old.swapped };
+        let is_large = self.is_metered() && old.pairs.len() > SMALL_DATABASE_KEYS;
+        self.database().swap_revision =
+            if is_large { self.state.revision } else { old.swap_revision };
         if !is_large {
-            let prices = old.pairs.iter().map(|pair| OF_REMOVAL + pair.key().len() / WRITTEN);
+            let prices = old
+                .pairs
+                .iter()
+                .map(|pair| REMOVAL_STEPS + pair.key().len() / WRITTEN_BYTES_PER_STEP);
             self.view().charge_if_strict(|| prices.sum());
             old.pairs.iter().for_each(|pair| self.state.removals.note(pair));
         }
-        self.record(Before::Database(Box::new(old)));
+        self.record(UndoRecord::Database(Box::new(old)));
     }
 
     /// Exchanges the keys of two databases.
     pub(crate) fn swap(&mut self, one: u8, other: u8) {
-        let swapped = [one, other].map(|number| {
+        let swap_revision = [one, other].map(|number| {
             let revision = self.state.revision;
             self.in_database(number, |store| {
-                store.feed_with("swapdb", None);
-                std::mem::replace(&mut store.database().swapped, revision)
+                store.append_to_feed("swapdb", None);
+                std::mem::replace(&mut store.database().swap_revision, revision)
             })
         });
-        self.in_database(one, |store| store.record(Before::Swap(other, swapped)));
+        self.in_database(one, |store| store.record(UndoRecord::Swap(other, swap_revision)));
         self.state.databases.swap(one, other);
         self.send_command(&[b"SWAPDB", one.to_string().as_bytes(), other.to_string().as_bytes()]);
-        self.announce_all();
+        self.announce_all_keys_changed();
     }
 }
 
-/// The events of a key that is due: by its own deadline, or else by those of all its fields.
-fn expiry_of(pair: &Pair, now: Clock) -> &'static [KeyEvent] {
+/// Returns the events for an expired key, depending on whether its own deadline has passed or those
+/// of all its fields.
+fn expiry_events(pair: &Pair, now: Clock) -> &'static [KeyEvent] {
     match pair.deadline().is_some_and(|deadline| deadline.is_over(now)) {
         true => &[KeyEvent::EXPIRED],
         false => &[KeyEvent::FIELDS_EXPIRED, KeyEvent::DEL],
@@ -351,9 +362,9 @@ fn expiry_of(pair: &Pair, now: Clock) -> &'static [KeyEvent] {
 #[derive(Clone, Copy, Debug)]
 pub enum Lifetime {
     /// No deadline.
-    Endless,
+    Persistent,
     /// The same deadline as before.
-    AsBefore,
+    Keep,
     /// This deadline.
     Until(Deadline),
 }

@@ -1,42 +1,42 @@
-//! Keeps the journal, and takes back what a request has changed when it meets a limit.
+//! Maintains the undo journal, and rolls back a request that exceeds a limit.
 //!
-//! What is no data stays: notes for `WATCH`, touches that went with their keys, and scripts that
-//! have entered the cache. That is the same on all nodes.
+//! Bookkeeping is not rolled back: recorded removals for `WATCH`, access records that were dropped
+//! with their keys, and scripts that have entered the cache. This is the same on all nodes.
 
 use std::ops::Range;
 use std::sync::Arc;
 
 use crate::events;
-use crate::keyspace::database::counted;
-use crate::keyspace::journal::{Before, Journal, Part};
+use crate::keyspace::database::counted_bytes;
+use crate::keyspace::journal::{Journal, StringPart, UndoRecord};
 use crate::keyspace::pair::Pair;
-use crate::keyspace::replica_writer::{self, Tap};
+use crate::keyspace::replica_writer::{self, ReplicaWriter};
 use crate::keyspace::store::Store;
 use crate::protocol::error::Result;
 
-/// Bytes that a record counts for, besides those that it has copied.
-const OF_RECORD: usize = 64;
+/// The memory counted for a record, in addition to the bytes that it has copied.
+const RECORD_OVERHEAD: usize = 64;
 
 /// Bytes that the change of one element may copy: a leaf of a tree, or a small value.
-const OF_CHANGE: usize = 4 << 10;
+const COPIED_BYTES_PER_CHANGE: usize = 4 << 10;
 
 /// Bytes of old values that a request may keep, however full the store is.
-const OLD_VALUES: usize = 128 << 20;
+const OLD_VALUE_ALLOWANCE: usize = 128 << 20;
 
-/// Number of records whose room is kept for the next request.
-const KEPT: usize = 1024;
+/// The journal capacity that is kept for the next request, in records.
+const RETAINED_RECORDS: usize = 1024;
 
-/// Where the outputs of a store stood when its journal was opened. A request only appends to them,
-/// and nobody takes from them before it ends.
+/// The positions of the event queue and the replica writers when the journal was opened. A request
+/// only appends to them, and nothing is taken from them before it ends.
 struct Savepoint {
     events: Option<events::Position>,
-    taps: Vec<replica_writer::Position>,
+    writers: Vec<replica_writer::Position>,
 }
 
 impl Store {
-    /// Runs `act`, and takes back its changes if it meets a limit. Within another such call, leaves
-    /// that to the outer one.
-    pub(crate) fn whole_or_not<T>(&mut self, act: impl FnOnce(&mut Store) -> T) -> T {
+    /// Runs `act`, and rolls back its changes if it exceeds a limit. In nested calls, only the
+    /// outermost one rolls back.
+    pub(crate) fn atomically<T>(&mut self, act: impl FnOnce(&mut Store) -> T) -> T {
         if self.request.journal.is_open || !self.is_metered() {
             return act(self);
         }
@@ -47,22 +47,23 @@ impl Store {
             true => self.roll_back(savepoint, records.drain(..).rev()),
             false => records.drain(..).for_each(|(_, before)| self.release(before)),
         }
-        records.shrink_to(KEPT);
+        records.shrink_to(RETAINED_RECORDS);
         self.request.journal.records = records;
         result
     }
 
     fn open_journal(&mut self) -> Savepoint {
         self.request.journal.is_open = true;
-        self.send_unstated();
-        let taps = self.local.effects.taps.iter().map(Tap::position).collect();
-        Savepoint { events: self.local.events.position(), taps }
+        self.replicate_remaining_changes();
+        let writers = self.local.effects.writers.iter().map(ReplicaWriter::position).collect();
+        Savepoint { events: self.local.events.position(), writers }
     }
 
-    /// Takes back all that a request has changed or told. The records are newest first.
-    fn roll_back(&mut self, to: Savepoint, records: impl Iterator<Item = (u8, Before)>) {
+    /// Undoes all changes of a request, and discards its events and effects. The records are newest
+    /// first.
+    fn roll_back(&mut self, to: Savepoint, records: impl Iterator<Item = (u8, UndoRecord)>) {
         for (database, before) in records {
-            self.in_database(database, |store| store.put_back(before));
+            self.in_database(database, |store| store.undo_record(before));
         }
         self.state.feed.clear_pending();
         self.request.flushed = 0;
@@ -71,37 +72,43 @@ impl Store {
         }
         let effects = &mut self.local.effects;
         effects.changed.clear();
-        effects.taps.iter_mut().zip(to.taps).for_each(|(tap, position)| tap.truncate(position));
+        effects
+            .writers
+            .iter_mut()
+            .zip(to.writers)
+            .for_each(|(writer, position)| writer.truncate(position));
     }
 
     /// Drops a record whose change is final.
-    fn release(&mut self, before: Before) {
+    fn release(&mut self, before: UndoRecord) {
         match before {
-            Before::Database(old) => old.discard(),
-            Before::Users(_) => self.local.mirror.publish(Arc::clone(&self.state.users)),
+            UndoRecord::Database(old) => old.discard(),
+            UndoRecord::Users(_) => self.local.mirror.publish(Arc::clone(&self.state.users)),
             _ => {}
         }
     }
 
     /// Records what was there before a change. Without an open journal, the change is final.
-    pub(crate) fn record(&mut self, before: Before) {
+    pub(crate) fn record(&mut self, before: UndoRecord) {
         if !self.request.journal.is_open {
             return self.release(before);
         }
         let earlier = || self.request.journal.records.iter().rev().map(|(_, earlier)| earlier);
         self.request.journal.held += match &before {
-            Before::Pair(old) => {
-                self.request.journal.of_pairs += old.memory();
+            UndoRecord::Pair(old) => {
+                self.request.journal.pair_bytes += old.memory();
                 0
             }
-            Before::Absent(key) => OF_RECORD + key.len(),
-            Before::Part(part) => 2 * (OF_RECORD + part.key.len()) + part.bytes.len(),
-            Before::Database(old) => {
-                8 * OF_RECORD + counted(old.memory(), old.overcounted, self.state.level)
+            UndoRecord::Absent(key) => RECORD_OVERHEAD + key.len(),
+            UndoRecord::StringPart(part) => {
+                2 * (RECORD_OVERHEAD + part.key.len()) + part.bytes.len()
             }
-            Before::Swap(..) => OF_RECORD,
+            UndoRecord::Database(old) => {
+                8 * RECORD_OVERHEAD + counted_bytes(old.memory(), old.overcounted, self.state.level)
+            }
+            UndoRecord::Swap(..) => RECORD_OVERHEAD,
             // These are replaced as a whole, so the first record of each is enough.
-            Before::Cache(_) | Before::Libraries(_) | Before::Users(_) => {
+            UndoRecord::Cache(_) | UndoRecord::Libraries(_) | UndoRecord::Users(_) => {
                 let kind = std::mem::discriminant(&before);
                 self.view().charge(self.request.journal.records.len() / 8);
                 if earlier().any(|earlier| std::mem::discriminant(earlier) == kind) {
@@ -113,13 +120,13 @@ impl Store {
         self.request.journal.records.push((self.request.scope.database, before));
     }
 
-    /// Returns the pair of a key, even an expired one, unless the journal has all of what it was.
-    /// Then returns `None`.
+    /// Returns the key's pair, even an expired one, or `Some(None)` if it is absent. Returns `None`
+    /// if the journal already has the key's full old state.
     fn unrecorded(&self, key: &[u8]) -> Option<Option<&Pair>> {
         let pairs = &self.view().database().pairs;
         let pair = pairs.find(self.state.hasher.hash(key), |pair| pair.key() == key);
         let is_changed = pair.is_some_and(|pair| pair.version == self.state.revision);
-        (!is_changed || self.request.journal.in_parts.contains(key)).then_some(pair)
+        (!is_changed || self.request.journal.partially_recorded.contains(key)).then_some(pair)
     }
 
     /// Records a key that is about to change. Returns whether that has added a record.
@@ -129,40 +136,47 @@ impl Store {
         else {
             return false;
         };
-        // After a record of a part, each change makes one more record of the whole.
+        // Once a key has a partial record, each further change adds a full record, whose memory
+        // must be counted.
         let again = pair.filter(|pair| pair.version == self.state.revision).map_or(0, Pair::memory);
-        self.record(pair.cloned().map_or_else(|| Before::Absent(key.into()), Before::Pair));
+        self.record(pair.cloned().map_or_else(|| UndoRecord::Absent(key.into()), UndoRecord::Pair));
         self.request.journal.held += again;
         true
     }
 
-    /// Drops the last record, after which nothing has changed.
+    /// Drops the last record, because the operation turned out to change nothing.
     pub(crate) fn forget_record(&mut self) {
         match self.request.journal.records.pop() {
-            Some((_, Before::Absent(key))) => self.request.journal.held -= OF_RECORD + key.len(),
-            Some((_, Before::Pair(old))) => self.request.journal.of_pairs -= old.memory(),
+            Some((_, UndoRecord::Absent(key))) => {
+                self.request.journal.held -= RECORD_OVERHEAD + key.len()
+            }
+            Some((_, UndoRecord::Pair(old))) => self.request.journal.pair_bytes -= old.memory(),
             _ => {}
         }
     }
 
-    /// Refuses to change so many elements of a key if there is no room for the old values that the
-    /// journal keeps. These are no more than their keys held, and no more than was written.
+    /// Refuses to change `changes` elements of a key if there is no memory for the old values that
+    /// the journal keeps. Their size is bounded both by the old size of the keys and by the bytes
+    /// written.
     #[inline]
     pub(crate) fn check_old_values(&self, key: &[u8], changes: usize) -> Result {
-        let written = self.request.journal.note_written(changes.saturating_mul(OF_CHANGE));
-        if written <= OLD_VALUES {
+        let written =
+            self.request.journal.add_written_bytes(changes.saturating_mul(COPIED_BYTES_PER_CHANGE));
+        if written <= OLD_VALUE_ALLOWANCE {
             return Ok(());
         }
-        let pairs =
-            self.request.journal.of_pairs + self.unrecorded(key).flatten().map_or(0, Pair::memory);
-        let fits = written.min(pairs).saturating_sub(OLD_VALUES) <= self.room();
-        if fits { Ok(()) } else { Err(self.out_of_room()) }
+        let pairs = self.request.journal.pair_bytes
+            + self.unrecorded(key).flatten().map_or(0, Pair::memory);
+        let fits =
+            written.min(pairs).saturating_sub(OLD_VALUE_ALLOWANCE) <= self.available_memory();
+        if fits { Ok(()) } else { Err(self.out_of_memory_error()) }
     }
 
-    /// Records a key of which at most these bytes, the length and the deadline are about to change.
+    /// Records a key before a change that affects only this range of its string, its length and its
+    /// deadline.
     pub(crate) fn record_part(&mut self, key: &[u8], bytes: Range<usize>) {
         let pair = self.request.journal.is_open.then(|| self.unrecorded(key)).flatten().flatten();
-        let long = pair.filter(|pair| !pair.is_due(self.state.now)).and_then(Pair::long_string);
+        let long = pair.filter(|pair| !pair.is_expired(self.state.now)).and_then(Pair::long_string);
         let Some((pair, string)) = pair.zip(long) else {
             self.record_key(key);
             return;
@@ -170,15 +184,15 @@ impl Store {
         let (length, version, deadline) = (string.len(), pair.version, pair.deadline());
         let offset = bytes.start.min(length);
         let bytes = string[offset..bytes.end.min(length)].into();
-        let part = Part { key: key.into(), version, deadline, length, offset, bytes };
-        self.record(Before::Part(Box::new(part)));
-        self.request.journal.in_parts.insert(key.into());
+        let part = StringPart { key: key.into(), version, deadline, length, offset, bytes };
+        self.record(UndoRecord::StringPart(Box::new(part)));
+        self.request.journal.partially_recorded.insert(key.into());
     }
 
-    fn put_back(&mut self, before: Before) {
+    fn undo_record(&mut self, before: UndoRecord) {
         let (hasher, number) = (self.state.hasher, self.request.scope.database);
         match before {
-            Before::Pair(old) => {
+            UndoRecord::Pair(old) => {
                 self.database().change(
                     hasher,
                     old.key(),
@@ -186,8 +200,8 @@ impl Store {
                     |pair, _| pair.clone_from(&old),
                 );
             }
-            Before::Absent(key) => drop(self.database().take(hasher, &key)),
-            Before::Part(part) => {
+            UndoRecord::Absent(key) => drop(self.database().take(hasher, &key)),
+            UndoRecord::StringPart(part) => {
                 let restore = |pair: &mut Pair, _| {
                     pair.truncate(part.length);
                     if !part.bytes.is_empty() {
@@ -198,16 +212,16 @@ impl Store {
                 };
                 self.database().change(hasher, &part.key, || Pair::new(&part.key, b""), restore);
             }
-            Before::Database(old) => std::mem::replace(self.database(), *old).discard(),
-            Before::Swap(other, swapped) => {
+            UndoRecord::Database(old) => std::mem::replace(self.database(), *old).discard(),
+            UndoRecord::Swap(other, swap_revision) => {
                 self.state.databases.swap(number, other);
-                for (number, swapped) in [number, other].into_iter().zip(swapped) {
-                    self.state.databases.get_mut(number).swapped = swapped;
+                for (number, swap_revision) in [number, other].into_iter().zip(swap_revision) {
+                    self.state.databases.get_mut(number).swap_revision = swap_revision;
                 }
             }
-            Before::Cache(old) => self.state.scripts.cache = *old,
-            Before::Libraries(old) => self.state.scripts.libraries = old,
-            Before::Users(old) => self.state.users = old,
+            UndoRecord::Cache(old) => self.state.scripts.cache = *old,
+            UndoRecord::Libraries(old) => self.state.scripts.libraries = old,
+            UndoRecord::Users(old) => self.state.users = old,
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::protocol::scope::Scope;
 #[derive(Clone, Copy, Debug)]
 pub struct View<'a> {
     pub store: &'a Store,
-    /// The scope of the request that looks.
+    /// The database and the user of the request.
     pub scope: Scope,
     /// The time at which keys count as expired or not.
     pub now: Clock,
@@ -44,14 +44,14 @@ impl<'a> View<'a> {
         })
     }
 
-    /// Like [`pairs_from`](View::pairs_from), and then over those before the rank.
-    pub fn pairs_around(self, rank: u64) -> impl Iterator<Item = (u64, &'a Pair)> {
+    /// Like [`pairs_from`](View::pairs_from), but wraps around to the pairs before `rank`.
+    pub fn pairs_wrapping_from(self, rank: u64) -> impl Iterator<Item = (u64, &'a Pair)> {
         self.pairs_from(rank).chain(self.pairs_from(0).take_while(move |(own, _)| *own < rank))
     }
 
     /// Returns all keys that `wanted` accepts, sorted.
     pub fn sorted_keys(self, mut wanted: impl FnMut(&[u8]) -> bool) -> Vec<&'a [u8]> {
-        let there = self.database().pairs.iter().filter(|pair| !pair.is_due(self.now));
+        let there = self.database().pairs.iter().filter(|pair| !pair.is_expired(self.now));
         let mut keys: Vec<&[u8]> = there.map(Pair::key).filter(|key| wanted(key)).collect();
         keys.sort_unstable();
         keys
@@ -61,10 +61,10 @@ impl<'a> View<'a> {
     pub fn pair(self, key: &[u8]) -> Option<&'a Pair> {
         let hash = self.store.state.hasher.hash(key);
         let pair = self.database().pairs.find(hash, |pair| pair.key() == key);
-        if let Some(pair) = pair.filter(|_| self.store.local.reads.are_noted) {
-            self.note_read(hash, pair);
+        if let Some(pair) = pair.filter(|_| self.store.local.reads.is_tracking) {
+            self.track_read(hash, pair);
         }
-        let pair = pair.filter(|pair| !pair.is_due(self.now));
+        let pair = pair.filter(|pair| !pair.is_expired(self.now));
         if pair.is_none() {
             self.store.local.failed_lookups.add(1);
         }
@@ -74,7 +74,12 @@ impl<'a> View<'a> {
     /// Runs a read, and counts its keys as hits or misses. It looks them up again only if there are
     /// several, and one was missing.
     #[inline]
-    pub fn counting<T>(self, keys: &KeyUses, arguments: Arguments, read: impl FnOnce() -> T) -> T {
+    pub fn count_hits_and_misses<T>(
+        self,
+        keys: &KeyUses,
+        arguments: Arguments,
+        read: impl FnOnce() -> T,
+    ) -> T {
         let local = &self.store.local;
         let before = local.failed_lookups.get();
         let result = read();

@@ -1,7 +1,7 @@
 //! Hashes, lists, sets and sorted sets in memory. Each is a sequence of elements, [`packed`] while
 //! it is small and in [`large`] trees otherwise. Once it has been large, it keeps the order of the
-//! trees even if it is packed again. That it has been is replicated state, which snapshots and
-//! digests hold; no result may depend on the present form.
+//! trees even if it is packed again. Whether it has ever been large is replicated state, which
+//! snapshots and digests include. No result may depend on the current representation.
 
 pub mod builder;
 pub mod index;
@@ -16,12 +16,12 @@ use std::sync::Arc;
 
 use builder::Builder;
 use large::Large;
-pub use large::{DUPLICATED, cursor};
+pub use large::{MAX_DUPLICATED_MEMBER, cursor};
 use machine::defrag::{Defragment, Pass};
 use packed::Packed;
 
 use crate::memory::element::{Element, End, Kind};
-use crate::memory::thin_bytes::Thin;
+use crate::memory::thin_bytes::ThinBytes;
 
 pub type Elements<'a> = Box<dyn Iterator<Item = Element<'a>> + 'a>;
 
@@ -46,8 +46,8 @@ impl Collection {
         Collection(Form::Packed(Packed::new(kind, false, key, len, encoded)))
     }
 
-    /// Creates a collection for `key`, as if its elements were [put](Self::put) one by one. Of
-    /// those with the same member, a set has one; a hash or a sorted set must not get any.
+    /// Creates a collection for `key`, as if its elements were [put](Self::put) one by one. A set
+    /// ignores duplicate members. For a hash or a sorted set, the caller must not pass duplicates.
     pub fn of<'a>(
         kind: Kind,
         key: &[u8],
@@ -98,7 +98,7 @@ impl Collection {
     pub fn len(&self) -> usize {
         match &self.0 {
             Form::Packed(packed) => packed.len(),
-            Form::Large(large) => large.shown().len(),
+            Form::Large(large) => large.reply_order().len(),
         }
     }
 
@@ -108,7 +108,7 @@ impl Collection {
     }
 
     /// Returns all bytes of a small collection.
-    pub fn packed(&self) -> Option<&Thin> {
+    pub fn packed(&self) -> Option<&ThinBytes> {
         if let Form::Packed(packed) = &self.0 { Some(packed.bytes()) } else { None }
     }
 
@@ -125,11 +125,11 @@ impl Collection {
         }
     }
 
-    /// Returns the element at a place below [`len`](Self::len).
+    /// Returns the element at an index below [`len`](Self::len).
     pub fn get(&self, at: usize) -> Element<'_> {
         match &self.0 {
             Form::Packed(packed) => packed.iter().nth(at).expect("a place in the collection"),
-            Form::Large(large) => large.shown().get(at),
+            Form::Large(large) => large.reply_order().get(at),
         }
     }
 
@@ -138,7 +138,7 @@ impl Collection {
         self.elements(0..self.len(), End::Front)
     }
 
-    /// Iterates over some places, from one of their ends.
+    /// Iterates over a range of indexes, starting from the given end.
     pub fn elements(&self, places: Range<usize>, from: End) -> Elements<'_> {
         match (&self.0, from) {
             (Form::Packed(packed), End::Front) => {
@@ -147,8 +147,8 @@ impl Collection {
             (Form::Packed(_), End::Back) => {
                 Box::new(Vec::from_iter(self.elements(places, End::Front)).into_iter().rev())
             }
-            (Form::Large(large), End::Front) => Box::new(large.shown().elements(places)),
-            (Form::Large(large), End::Back) => Box::new(large.shown().elements(places).rev()),
+            (Form::Large(large), End::Front) => Box::new(large.reply_order().elements(places)),
+            (Form::Large(large), End::Back) => Box::new(large.reply_order().elements(places).rev()),
         }
     }
 
@@ -189,7 +189,7 @@ impl Collection {
         self.value(member).map(|value| Element { member, value }.score())
     }
 
-    /// Returns the place of a member. Not for lists.
+    /// Returns the index of a member. It must not be called on a list.
     pub fn place_of(&self, member: &[u8]) -> Option<usize> {
         match &self.0 {
             Form::Packed(packed) => packed.place_of(member),
@@ -204,7 +204,7 @@ impl Collection {
             Form::Packed(packed) => {
                 packed.iter().take_while(|each| large::score_tag(each.score()) < tag).count()
             }
-            Form::Large(large) => large.shown().search(tag, &[]).0,
+            Form::Large(large) => large.reply_order().search(tag, &[]).0,
         }
     }
 
@@ -230,10 +230,10 @@ impl Collection {
     pub fn add_members<'a>(&mut self, members: impl ExactSizeIterator<Item = &'a [u8]>) -> usize {
         let before = self.len();
         if self.is_large() || members.len() < index::WORTH_INDEXING {
-            self.extend(members.map(Element::bare));
+            self.extend(members.map(Element::without_value));
         } else {
             // Each `put` would search and copy the whole set.
-            let all = self.iter().chain(members.map(|member| Element::bare(member)));
+            let all = self.iter().chain(members.map(|member| Element::without_value(member)));
             *self = Collection::of(Kind::Set, self.key(), all);
         }
         self.len() - before
@@ -246,7 +246,7 @@ impl Collection {
 
     /// Inserts into a list.
     pub fn insert(&mut self, at: usize, member: &[u8]) {
-        let element = Element::bare(member);
+        let element = Element::without_value(member);
         if let Form::Packed(packed) = &mut self.0
             && packed.splice(at..at, Some(element))
         {
@@ -267,7 +267,7 @@ impl Collection {
         count
     }
 
-    /// Removes the elements at different places, and returns their number.
+    /// Removes the elements at these distinct indexes, and returns their number.
     pub fn remove_each(&mut self, mut places: Vec<usize>) -> usize {
         places.sort_unstable();
         places.into_iter().rev().map(|at| self.remove(at..at + 1)).sum()
@@ -278,13 +278,14 @@ impl Collection {
         self.place_of(member).map_or(0, |at| self.remove(at..at + 1))
     }
 
-    /// Lets a snapshot's copy go of its first elements, and of all that it needs only for searching.
-    /// Else the store would copy each of these nodes that it changes. What is left can only be listed.
-    pub fn shed(&mut self, count: usize) {
-        self.large().shed(count);
+    /// Frees the first `count` elements of a snapshot's copy, and the tree that is only needed for
+    /// lookups. Otherwise the store would have to copy each of these shared nodes when it changes
+    /// them. Afterwards the collection supports only iteration.
+    pub fn discard_written(&mut self, count: usize) {
+        self.large().discard_written(count);
     }
 
-    /// Gives the collection the large form.
+    /// Converts the collection to the tree representation.
     pub fn unpack(&mut self) {
         if let Form::Packed(packed) = &self.0 {
             let mut large =
@@ -294,13 +295,13 @@ impl Collection {
         }
     }
 
-    /// Drops the trees, whose fixed size the memory limit does not count, well below the size at which
-    /// they are made.
+    /// Converts back to the packed representation once the collection is well below the packed
+    /// limits. The trees have a fixed overhead that the memory limit does not count.
     #[inline]
     pub fn pack_if_shrunk(&mut self) {
         if let Form::Large(large) = &self.0
-            && large.size <= packed::BYTES / 2
-            && self.len() <= packed::MOST / 2
+            && large.size <= packed::MAX_BYTES / 2
+            && self.len() <= packed::MAX_ELEMENTS / 2
         {
             let mut encoded = Vec::with_capacity(large.size);
             self.iter().for_each(|element| element.encode(&mut encoded));

@@ -18,17 +18,17 @@ use crate::memory::element::Element;
 pub struct Clock {
     /// Log time.
     pub time: LogTime,
-    /// Microseconds by which the nodes' wall clocks are ahead of the log time. `None` in a log that
-    /// does not record them: then the log time takes their place.
-    pub ahead: Option<i64>,
-    /// Whether no moment counts as passed. That holds for commands that are fed from another
-    /// server, since that has decided what had expired.
-    pub is_resting: bool,
+    /// Microseconds by which the nodes' wall clocks are ahead of the log time. It is `None` if the
+    /// log does not record wall clocks, in which case the log time is used instead.
+    pub wall_offset: Option<i64>,
+    /// Whether expiry is suspended. It is for commands from the source server of a migration,
+    /// because that server has already decided what has expired.
+    pub is_expiry_paused: bool,
 }
 
 /// The clock that a moment refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Scale {
+pub enum TimeBase {
     /// Log time.
     Log,
     /// The nodes' wall clocks.
@@ -36,61 +36,62 @@ pub enum Scale {
 }
 
 impl Clock {
-    /// Returns this clock advanced to a log time, unless that is earlier.
+    /// Returns this clock advanced to `time`. It never moves backwards.
     pub fn at(self, time: LogTime) -> Clock {
         Clock { time: time.max(self.time), ..self }
     }
 
-    /// The clock that moments since the UNIX epoch refer to in commands.
-    pub fn scale_of_moments(self) -> Scale {
-        if self.ahead.is_some() { Scale::Wall } else { Scale::Log }
+    /// Returns the clock by which absolute times in commands, such as that of `EXPIREAT`, are
+    /// measured.
+    pub fn absolute_time_base(self) -> TimeBase {
+        if self.wall_offset.is_some() { TimeBase::Wall } else { TimeBase::Log }
     }
 
     /// Milliseconds by which the wall clocks are ahead of the log time.
-    pub fn lead(self) -> i64 {
-        self.ahead.unwrap_or(0).div_euclid(1000)
+    pub fn wall_offset_millis(self) -> i64 {
+        self.wall_offset.unwrap_or(0).div_euclid(1000)
     }
 
     /// The time on this scale, in whole milliseconds since the UNIX epoch.
-    pub fn millis(self, scale: Scale) -> i64 {
+    pub fn millis(self, scale: TimeBase) -> i64 {
         let time = i64::try_from(self.time.0).unwrap_or(i64::MAX);
         match scale {
-            Scale::Log => time / 1000,
-            Scale::Wall => time.saturating_add(self.ahead.unwrap_or(0)).div_euclid(1000),
+            TimeBase::Log => time / 1000,
+            TimeBase::Wall => time.saturating_add(self.wall_offset.unwrap_or(0)).div_euclid(1000),
         }
     }
 }
 
-/// A millisecond, before or after the UNIX epoch.
+/// A point in time with millisecond precision, before or after the UNIX epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Moment {
     /// Milliseconds since the epoch.
     pub millis: i64,
     /// The clock that the moment refers to.
-    pub scale: Scale,
+    pub scale: TimeBase,
 }
 
 impl Moment {
     /// Returns whether a key is removed at once if its deadline is set to this moment.
     pub fn is_past(self, clock: Clock) -> bool {
-        self.millis <= clock.millis(self.scale) && !clock.is_resting
+        self.millis <= clock.millis(self.scale) && !clock.is_expiry_paused
     }
 
     /// Milliseconds until this moment; negative if it has passed.
-    pub fn left(self, clock: Clock) -> i64 {
+    pub fn millis_left(self, clock: Clock) -> i64 {
         self.millis.saturating_sub(clock.millis(self.scale))
     }
 
     /// The wall clocks' time at this moment, in milliseconds since the UNIX epoch.
     pub fn on_wall(self, clock: Clock) -> i64 {
         match self.scale {
-            Scale::Log => self.millis.saturating_add(clock.lead()),
-            Scale::Wall => self.millis,
+            TimeBase::Log => self.millis.saturating_add(clock.wall_offset_millis()),
+            TimeBase::Wall => self.millis,
         }
     }
 }
 
-/// Bit of a deadline's number: the deadline refers to the wall clocks.
+/// A flag in an encoded deadline: it refers to the wall clocks.
 const BY_WALL: u64 = 1 << 63;
 
 /// The last millisecond since the UNIX epoch in which a key exists. The key expires after it, as in
@@ -102,30 +103,30 @@ impl Deadline {
     /// The deadline at this moment; `None` at or before the epoch, when no key can exist.
     pub fn at(moment: Moment) -> Option<Deadline> {
         let millis = u64::try_from(moment.millis).ok().filter(|millis| *millis > 0)?;
-        let kind = if moment.scale == Scale::Wall { BY_WALL } else { 0 };
+        let kind = if moment.scale == TimeBase::Wall { BY_WALL } else { 0 };
         NonZeroU64::new(millis | kind).map(Deadline)
     }
 
     /// Returns the time of the deadline, and the clock by which it is measured.
     pub fn moment(self) -> Moment {
-        let scale = if self.0.get() & BY_WALL == 0 { Scale::Log } else { Scale::Wall };
+        let scale = if self.0.get() & BY_WALL == 0 { TimeBase::Log } else { TimeBase::Wall };
         Moment { millis: (self.0.get() & !BY_WALL) as i64, scale }
     }
 
     /// Returns whether a key with this deadline has expired.
     pub fn is_over(self, clock: Clock) -> bool {
-        self.moment().left(clock) < 0 && !clock.is_resting
+        self.moment().millis_left(clock) < 0 && !clock.is_expiry_paused
     }
 
-    /// The log time from which on the deadline has passed, if the wall clocks are not set
-    /// meanwhile.
-    pub fn over_at(self, clock: Clock) -> LogTime {
+    /// Returns the log time at which the deadline passes, assuming that the wall clocks are not
+    /// adjusted.
+    pub fn expires_at(self, clock: Clock) -> LogTime {
         let Moment { millis, scale } = self.moment();
         let over = (millis as u64 + 1).saturating_mul(1000);
         match scale {
-            Scale::Log => LogTime(over),
-            Scale::Wall => {
-                LogTime(over.saturating_add_signed(clock.ahead.unwrap_or(0).saturating_neg()))
+            TimeBase::Log => LogTime(over),
+            TimeBase::Wall => {
+                LogTime(over.saturating_add_signed(clock.wall_offset.unwrap_or(0).saturating_neg()))
             }
         }
     }
@@ -164,10 +165,10 @@ impl Deadlines {
     /// Returns the deadline that passes first, with its key.
     pub fn first(&self, clock: Clock) -> Option<(Deadline, &[u8])> {
         let firsts = [&self.by_log, &self.by_wall].into_iter().filter_map(first_of);
-        firsts.min_by_key(|(deadline, _)| deadline.over_at(clock))
+        firsts.min_by_key(|(deadline, _)| deadline.expires_at(clock))
     }
 
-    /// Returns the key at a place below [`count`](Deadlines::count).
+    /// Returns the key at an index below [`count`](Deadlines::count).
     pub fn key(&self, place: usize) -> &[u8] {
         match place.checked_sub(self.by_log.len()) {
             None => self.by_log.key(place).1,
@@ -176,7 +177,7 @@ impl Deadlines {
     }
 
     /// Returns whether a key has expired by the wall clocks but is not removed yet.
-    pub fn is_behind_wall(&self, clock: Clock) -> bool {
+    pub fn has_expired_by_wall_clock(&self, clock: Clock) -> bool {
         first_of(&self.by_wall).is_some_and(|(deadline, _)| deadline.is_over(clock))
     }
 
@@ -189,7 +190,7 @@ impl Deadlines {
             self.of(from).delete(from.number(), key);
         }
         if let Some(to) = to {
-            self.of(to).put(to.number(), Element::bare(key), |_| ());
+            self.of(to).put(to.number(), Element::without_value(key), |_| ());
         }
     }
 
@@ -208,8 +209,8 @@ impl Deadlines {
 
     fn of(&mut self, deadline: Deadline) -> &mut Tree {
         match deadline.moment().scale {
-            Scale::Log => &mut self.by_log,
-            Scale::Wall => &mut self.by_wall,
+            TimeBase::Log => &mut self.by_log,
+            TimeBase::Wall => &mut self.by_wall,
         }
     }
 }

@@ -37,8 +37,9 @@ pub struct Element<'a> {
 
 impl<'a> Element<'a> {
     /// Creates an element without a value, as lists and sets have them.
-    pub fn bare(member: &[u8]) -> Element<'_> {
-        // Not `&[]`, whose address is in no page: that slows the masked loads of `memcmp`.
+    pub fn without_value(member: &[u8]) -> Element<'_> {
+        // An empty slice of `member` is used because `&[]` points to no mapped page, which slows
+        // the masked loads of `memcmp`.
         Element { member, value: &member[..0] }
     }
 
@@ -71,7 +72,7 @@ impl<'a> Element<'a> {
     }
 }
 
-/// The order of a small set: integers rise, as in Redis.
+/// Returns the sort key of a member in a small set. Integers are in ascending order, as in Redis.
 pub fn set_order(member: &[u8]) -> (Option<i64>, &[u8]) {
     (reply::parse_decimal(member), member)
 }
@@ -84,8 +85,8 @@ pub enum End {
 }
 
 impl End {
-    /// Returns up to `count` of these places, after `skipped` from this end.
-    pub fn part(self, places: Range<usize>, skipped: usize, count: usize) -> Range<usize> {
+    /// Returns up to `count` indexes of the range, after skipping `skipped` from this end.
+    pub fn subrange(self, places: Range<usize>, skipped: usize, count: usize) -> Range<usize> {
         let skipped = skipped.min(places.len());
         let count = count.min(places.len() - skipped);
         match self {

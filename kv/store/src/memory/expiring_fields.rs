@@ -6,33 +6,35 @@ use std::ops::Range;
 use machine::defrag::{Defragment, Pass};
 
 use crate::memory::collection::Collection;
-use crate::memory::deadline::{Clock, Deadline, Moment, Scale};
+use crate::memory::deadline::{Clock, Deadline, Moment, TimeBase};
 use crate::memory::element::Element;
 use crate::memory::hasher::hash;
-use crate::memory::sorted_map::{Sorted, numbers};
+use crate::memory::sorted_map::{SortedMap, decode_numbers};
 
 /// The latest deadline that Redis takes for a field, in milliseconds since the UNIX epoch.
 pub const LATEST: i64 = (1 << 46) - 1;
-/// The latest one that is kept of Valkey's. No place in their order is behind the largest number.
+/// The latest deadline that is stored when importing from Valkey. It is below `i64::MAX`, so that a
+/// range that ends there includes every deadline.
 pub const LATEST_STORED: i64 = i64::MAX - 1;
 
-/// Begins a key that goes on with a field. Its value is the deadline.
+/// The prefix of map keys that consist of a field. Their value is the deadline.
 const BY_FIELD: u8 = 0;
-/// Begins a key that goes on with a deadline and its field.
+/// The prefix of map keys that consist of a deadline and its field.
 const BY_TIME: u8 = 1;
 
-const TIME: usize = 1 + size_of::<u64>();
+const TIME_PREFIX_SIZE: usize = 1 + size_of::<u64>();
 
-const SCALES: [Scale; 2] = [Scale::Log, Scale::Wall];
+const SCALES: [TimeBase; 2] = [TimeBase::Log, TimeBase::Wall];
 
 /// A hash with its key. Fields that have expired stay in it until an entry removes them.
 #[derive(Clone, Debug)]
 pub struct ExpiringHash {
     pub fields: Collection,
-    /// Has each deadline twice. It is one map, since even an empty one takes a leaf.
-    pub map: Sorted,
-    /// The wrapping sum of a hash of each field that has a deadline, with that.
-    pub outline: u64,
+    /// Indexes each deadline both by field and by time. One map holds both indexes, because even an
+    /// empty map takes a leaf.
+    pub map: SortedMap,
+    /// The wrapping sum of the hashes of all fields with a deadline, each hashed with its deadline.
+    pub quick_digest: u64,
 }
 
 fn by_field(field: &[u8]) -> Vec<u8> {
@@ -44,12 +46,12 @@ fn by_time(deadline: Deadline, field: &[u8]) -> Vec<u8> {
 }
 
 fn decode(value: &[u8]) -> Option<Deadline> {
-    Deadline::of_number(numbers::<1>(value)[0])
+    Deadline::of_number(decode_numbers::<1>(value)[0])
 }
 
 impl ExpiringHash {
     pub fn of(fields: Collection) -> ExpiringHash {
-        ExpiringHash { fields, map: Sorted::default(), outline: 0 }
+        ExpiringHash { fields, map: SortedMap::default(), quick_digest: 0 }
     }
 
     pub fn count_deadlines(&self) -> usize {
@@ -60,14 +62,14 @@ impl ExpiringHash {
         self.map.get(&by_field(field)).and_then(decode)
     }
 
-    /// Iterates over the fields that have deadlines, in the order of their names and from a place
-    /// on.
+    /// Iterates over the fields that have deadlines, ordered by name and starting at the index
+    /// `from`.
     pub fn deadlines(&self, from: usize) -> impl Iterator<Item = (&[u8], Deadline)> {
         let all = self.map.elements(from..self.count_deadlines());
         all.filter_map(|each| Some((&each.member[1..], decode(each.value)?)))
     }
 
-    /// The field must be there.
+    /// Sets or removes the deadline of a field, which must exist.
     pub fn set_deadline(&mut self, field: &[u8], deadline: Option<Deadline>) {
         let old = match deadline {
             Some(new) => self.map.replace(&by_field(field), &new.number().to_le_bytes(), decode),
@@ -75,11 +77,11 @@ impl ExpiringHash {
         };
         if let Some(old) = old.flatten() {
             self.map.delete(&by_time(old, field));
-            self.outline = self.outline.wrapping_sub(hash(old.number(), field));
+            self.quick_digest = self.quick_digest.wrapping_sub(hash(old.number(), field));
         }
         if let Some(new) = deadline {
             self.map.put(&by_time(new, field), &[]);
-            self.outline = self.outline.wrapping_add(hash(new.number(), field));
+            self.quick_digest = self.quick_digest.wrapping_add(hash(new.number(), field));
         }
     }
 
@@ -87,7 +89,8 @@ impl ExpiringHash {
         self.deadline(field).is_some_and(|deadline| deadline.is_over(now))
     }
 
-    /// Sets a field, which keeps a deadline that has not passed. Returns whether it is new.
+    /// Sets the value of a field. Its deadline is kept unless that has passed. Returns whether the
+    /// field is new.
     pub fn put(&mut self, new: Element, now: Clock) -> bool {
         if self.has_expired(new.member, now) {
             self.delete(new.member);
@@ -100,8 +103,9 @@ impl ExpiringHash {
         self.fields.delete(field);
     }
 
-    /// Returns the places in the map of the deadlines on a scale that are before a millisecond.
-    fn before(&self, millis: i64, scale: Scale) -> Range<usize> {
+    /// Returns the range of map indexes with the deadlines on `scale` that are earlier than
+    /// `millis`.
+    fn before(&self, millis: i64, scale: TimeBase) -> Range<usize> {
         let place = |millis| {
             let deadline = Deadline::at(Moment { millis, scale });
             deadline.map_or(0, |deadline| self.map.place(&by_time(deadline, &[])))
@@ -110,7 +114,7 @@ impl ExpiringHash {
     }
 
     /// Returns the first deadline on each scale.
-    pub fn firsts(&self) -> [Option<Deadline>; 2] {
+    pub fn first_deadlines(&self) -> [Option<Deadline>; 2] {
         SCALES.map(|scale| {
             let first = self.map.elements(self.before(i64::MAX, scale)).next()?;
             Deadline::of_number(u64::from_be_bytes(*first.member[1..].first_chunk()?))
@@ -118,7 +122,9 @@ impl ExpiringHash {
     }
 
     fn places_of_expired(&self, now: Clock) -> [Range<usize>; 2] {
-        SCALES.map(|scale| self.before(if now.is_resting { 0 } else { now.millis(scale) }, scale))
+        SCALES.map(|scale| {
+            self.before(if now.is_expiry_paused { 0 } else { now.millis(scale) }, scale)
+        })
     }
 
     pub fn count_expired(&self, now: Clock) -> usize {
@@ -127,10 +133,10 @@ impl ExpiringHash {
 
     pub fn expired(&self, now: Clock) -> impl Iterator<Item = &[u8]> {
         let all = self.places_of_expired(now).into_iter().flat_map(|it| self.map.elements(it));
-        all.map(|each| &each.member[TIME..])
+        all.map(|each| &each.member[TIME_PREFIX_SIZE..])
     }
 
-    /// Returns whether no field is left that has not expired.
+    /// Returns whether all fields have expired.
     pub fn is_over(&self, now: Clock) -> bool {
         self.count_deadlines() == self.fields.len() && self.count_expired(now) == self.fields.len()
     }

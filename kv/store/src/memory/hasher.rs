@@ -1,11 +1,13 @@
-//! Hashes: the one that places keys in their table, and a plain one for digests and orders. The
-//! seed of the first is secret, so that the users of an application cannot pick keys that collide.
+//! Two hash functions: a seeded one for the key table, and an unseeded one for digests and
+//! orderings. The seed is secret, so that the users of an application cannot pick keys that
+//! collide.
 
 use std::hash::{BuildHasher, RandomState};
 
 use siphasher::sip::SipHasher13;
 
-/// Bits of a hash that the cursor of a scan lacks, since clients in JavaScript hold it in a double.
+/// The number of hash bits that a scan cursor omits, so that JavaScript clients can hold it in a
+/// double.
 pub const DROPPED_BITS: u32 = 16;
 
 const MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;

@@ -4,68 +4,69 @@
 use machine::defrag::{Defragment, Pass};
 
 use crate::memory::deadline::Deadline;
-use crate::memory::thin_bytes::Thin;
+use crate::memory::thin_bytes::ThinBytes;
 
 /// Maximum size of the key and the string together, in bytes.
-pub const MOST: usize = 512;
+pub const MAX_SIZE: usize = 512;
 
-const LENGTH: usize = size_of::<u16>();
-const DEADLINE: usize = size_of::<u64>();
-/// Bit of the key's length: a deadline follows.
-const EXPIRES: u16 = 1 << 15;
+const LENGTH_SIZE: usize = size_of::<u16>();
+const DEADLINE_SIZE: usize = size_of::<u64>();
+/// A flag in the key's length: a deadline follows.
+const HAS_DEADLINE: u16 = 1 << 15;
 
 #[derive(Clone, Debug)]
-pub struct Short(Thin);
+pub struct ShortString(ThinBytes);
 
-impl Short {
+impl ShortString {
     /// Returns `None` if key and string are too long.
-    pub fn new(key: &[u8], string: &[u8], deadline: Option<Deadline>) -> Option<Short> {
-        if key.len() + string.len() > MOST {
+    pub fn new(key: &[u8], string: &[u8], deadline: Option<Deadline>) -> Option<ShortString> {
+        if key.len() + string.len() > MAX_SIZE {
             return None;
         }
-        let length = key.len() as u16 | deadline.map_or(0, |_| EXPIRES);
+        let length = key.len() as u16 | deadline.map_or(0, |_| HAS_DEADLINE);
         let deadline = deadline.map(|deadline| deadline.number().to_le_bytes());
-        let (mut all, mut end) = ([0; LENGTH + DEADLINE + MOST], 0);
+        let (mut all, mut end) = ([0; LENGTH_SIZE + DEADLINE_SIZE + MAX_SIZE], 0);
         for part in [&length.to_le_bytes(), deadline.as_slice().as_flattened(), key, string] {
             all[end..end + part.len()].copy_from_slice(part);
             end += part.len();
         }
-        Some(Short(Thin::new(&all[..end])))
+        Some(ShortString(ThinBytes::new(&all[..end])))
     }
 
-    pub fn bytes(&self) -> &Thin {
+    pub fn bytes(&self) -> &ThinBytes {
         &self.0
     }
 
     pub fn deadline(&self) -> Option<Deadline> {
-        let number = self.0[LENGTH..self.key_place().0].try_into().ok()?;
+        let number = self.0[LENGTH_SIZE..self.key_bounds().0].try_into().ok()?;
         Deadline::of_number(u64::from_le_bytes(number))
     }
 
     pub fn key(&self) -> &[u8] {
-        let (begin, end) = self.key_place();
+        let (begin, end) = self.key_bounds();
         &self.0[begin..end]
     }
 
     pub fn string(&self) -> &[u8] {
-        &self.0[self.key_place().1..]
+        &self.0[self.key_bounds().1..]
     }
 
     /// Changes the string, which keeps its length.
     pub fn change<T>(&mut self, change: impl FnOnce(&mut [u8]) -> T) -> T {
-        let (_, begin) = self.key_place();
+        let (_, begin) = self.key_bounds();
         self.0.change(|bytes| change(&mut bytes[begin..]))
     }
 
     /// Returns the offsets at which the key begins and ends.
-    fn key_place(&self) -> (usize, usize) {
+    fn key_bounds(&self) -> (usize, usize) {
         let length = u16::from_le_bytes([self.0[0], self.0[1]]);
-        let begin = if length & EXPIRES == 0 { LENGTH } else { LENGTH + DEADLINE };
-        (begin, begin + usize::from(length & !EXPIRES))
+        let begin =
+            if length & HAS_DEADLINE == 0 { LENGTH_SIZE } else { LENGTH_SIZE + DEADLINE_SIZE };
+        (begin, begin + usize::from(length & !HAS_DEADLINE))
     }
 }
 
-impl Defragment for Short {
+impl Defragment for ShortString {
     fn defragment(&mut self, pass: &mut Pass) {
         self.0.defragment(pass);
     }

@@ -1,5 +1,5 @@
-//! A stream in memory. Its blocks of entries and all of its groups lie in one [`Sorted`] map, so a
-//! clone, a snapshot and a digest need to know of neither. Where blocks end is replicated state.
+//! A stream in memory. Its blocks of entries and all of its groups lie in one [`SortedMap`] map, so
+//! a clone, a snapshot and a digest need to know of neither. Where blocks end is replicated state.
 //!
 //! | key | value |
 //! |---|---|
@@ -18,7 +18,7 @@ pub use block::Entry;
 use machine::defrag::{Defragment, Pass};
 
 use crate::memory::element::{Element, End};
-use crate::memory::sorted_map::Sorted;
+use crate::memory::sorted_map::SortedMap;
 
 const BLOCKS: u8 = 0;
 
@@ -52,7 +52,7 @@ impl Id {
         Id(key.last_chunk().map_or(0, |bytes| u128::from_be_bytes(*bytes)))
     }
 
-    fn behind(self, prefix: &[u8]) -> Vec<u8> {
+    fn to_key(self, prefix: &[u8]) -> Vec<u8> {
         [prefix, &self.0.to_be_bytes()].concat()
     }
 }
@@ -75,9 +75,9 @@ pub struct Stream {
     pub last_deleted: Id,
     /// Number of entries that were ever added.
     pub added: u64,
-    /// Number of groups and consumers that were ever made.
-    pub made: u64,
-    pub map: Sorted,
+    /// The number of groups and consumers ever created, from which each new one gets its number.
+    pub last_assigned_number: u64,
+    pub map: SortedMap,
 }
 
 /// The id and the bytes of a block that is being filled.
@@ -85,7 +85,7 @@ pub type OpenBlock = (Id, Vec<u8>);
 
 /// Which entries a trim removes.
 #[derive(Clone, Copy, Debug)]
-pub enum Excess {
+pub enum TrimRule {
     Above(u64),
     Before(Id),
 }
@@ -97,19 +97,19 @@ impl Stream {
 
     /// The bytes that the stream takes, estimated from its content alone.
     pub fn memory(&self) -> usize {
-        const OF_FIRST_LEAF: usize = 768;
-        OF_FIRST_LEAF + self.key.len() + self.map.memory() + self.map.size() / 4
+        const FIRST_LEAF_BYTES: usize = 768;
+        FIRST_LEAF_BYTES + self.key.len() + self.map.memory() + self.map.size() / 4
     }
 
-    /// The places of all blocks, which come first in the map.
+    /// Returns the index range of all blocks, which come first in the map.
     pub fn blocks(&self) -> Range<usize> {
         0..self.map.place(&[BLOCKS + 1])
     }
 
-    /// Returns the places of the keys with this prefix and an id of this range.
+    /// Returns the index range of the map keys that consist of `prefix` and an id in `ids`.
     fn places(&self, prefix: &[u8], ids: &RangeInclusive<Id>) -> Range<usize> {
-        let start = self.map.place(&ids.start().behind(prefix));
-        start..self.map.place(&[&ids.end().behind(prefix)[..], &[0]].concat()).max(start)
+        let start = self.map.place(&ids.start().to_key(prefix));
+        start..self.map.place(&[&ids.end().to_key(prefix)[..], &[0]].concat()).max(start)
     }
 
     fn blocks_at(&self, places: Range<usize>) -> impl DoubleEndedIterator<Item = Block<'_>> {
@@ -134,7 +134,7 @@ impl Stream {
     }
 
     /// Iterates over the entries of each block.
-    pub fn in_blocks(&self) -> impl Iterator<Item = Vec<Entry<'_>>> {
+    pub fn entries_by_block(&self) -> impl Iterator<Item = Vec<Entry<'_>>> {
         self.blocks_at(self.blocks()).map(|block| block.entries().collect())
     }
 
@@ -158,7 +158,7 @@ impl Stream {
         self.block_of(id)?.entries().find(|entry| entry.id >= id).filter(|entry| entry.id == id)
     }
 
-    pub fn outermost(&self, end: End) -> Option<Entry<'_>> {
+    pub fn entry_at(&self, end: End) -> Option<Entry<'_>> {
         let mut blocks = self.blocks_at(self.blocks());
         match end {
             End::Front => blocks.find_map(|block| block.entries().next()),
@@ -168,15 +168,15 @@ impl Stream {
 
     /// The id of the first or the last entry, or else zero.
     pub fn id_at(&self, end: End) -> Id {
-        self.outermost(end).map_or(Id::ZERO, |entry| entry.id)
+        self.entry_at(end).map_or(Id::ZERO, |entry| entry.id)
     }
 
-    /// Appends an entry whose id is above all others. `words` are fields and values in turns.
+    /// Appends an entry whose id is above all others. `words` are alternating fields and values.
     pub fn add<'a>(&mut self, id: Id, words: impl Iterator<Item = &'a [u8]> + Clone) {
         let last = self.blocks_at(self.blocks()).next_back();
         let longer = last.and_then(|block| Some((block.base, block.with(id, words.clone())?)));
         let (base, block) = longer.unwrap_or_else(|| (id, block::first(id, words)));
-        self.map.put(&base.behind(&[BLOCKS]), &block);
+        self.map.put(&base.to_key(&[BLOCKS]), &block);
         self.count(id);
     }
 
@@ -186,7 +186,7 @@ impl Stream {
 
     /// Like [`add`](Stream::add), for all entries of a new stream. The last block stays `open`,
     /// outside of the map, until it is full or [closed](Stream::close).
-    pub fn gather<'a>(
+    pub fn add_buffered<'a>(
         &mut self,
         open: &mut Option<OpenBlock>,
         id: Id,
@@ -203,7 +203,7 @@ impl Stream {
     }
 
     pub fn close(&mut self, open: Option<OpenBlock>) {
-        open.inspect(|(base, block)| self.map.put(&base.behind(&[BLOCKS]), block));
+        open.inspect(|(base, block)| self.map.put(&base.to_key(&[BLOCKS]), block));
     }
 
     /// Removes an entry, and returns whether it was there.
@@ -219,7 +219,7 @@ impl Stream {
     }
 
     fn replace(&mut self, base: Id, block: Option<Vec<u8>>, removed: u64) {
-        let key = base.behind(&[BLOCKS]);
+        let key = base.to_key(&[BLOCKS]);
         match block {
             Some(block) => self.map.put(&key, &block),
             None => self.map.delete(&key),
@@ -227,14 +227,14 @@ impl Stream {
         self.len = self.len.saturating_sub(removed);
     }
 
-    /// Removes the first entries, and returns their number. With `whole_blocks`, removes only such,
-    /// and at most that many entries.
-    pub fn trim(&mut self, excess: Excess, whole_blocks: Option<u64>) -> u64 {
+    /// Removes the oldest entries, and returns their number. With `whole_blocks`, it removes only
+    /// complete blocks, and at most that many entries.
+    pub fn trim(&mut self, excess: TrimRule, whole_blocks: Option<u64>) -> u64 {
         let (mut blocks, mut entries, mut partial) = (0, 0, None);
         for block in self.blocks_at(self.blocks()) {
             let going = match excess {
-                Excess::Above(most) => self.len.saturating_sub(entries).saturating_sub(most),
-                Excess::Before(id) => {
+                TrimRule::Above(most) => self.len.saturating_sub(entries).saturating_sub(most),
+                TrimRule::Before(id) => {
                     block.entries().take_while(|each| each.id < id).count() as u64
                 }
             };

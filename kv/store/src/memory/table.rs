@@ -23,13 +23,13 @@ use bucket::Bucket;
 
 /// Maximum average number of elements in a bucket; above it, a bucket is split. Just before it is
 /// split, a bucket has about twice as many.
-const FULL: usize = 12;
+const SPLIT_LOAD: usize = 12;
 
 /// Average number of elements in a bucket below which two buckets are merged.
-const SPARSE: usize = 4;
+const MERGE_LOAD: usize = 4;
 
 /// Number of buckets in a group.
-const GROUP: usize = 64;
+const BUCKETS_PER_GROUP: usize = 64;
 
 /// A hash table that can be frozen.
 #[derive(Debug)]
@@ -68,7 +68,7 @@ impl<T> Group<T> {
 }
 
 impl<T: Clone> Group<T> {
-    /// Returns the buckets for a change, and copies them before if they are shared.
+    /// Returns the buckets for modification, copying them first if they are shared.
     #[inline]
     fn own(&mut self) -> &mut Vec<Bucket<T>> {
         if let Group::Shared(buckets) = self {
@@ -113,11 +113,11 @@ impl<T> Table<T> {
         self.groups.iter().flat_map(Group::buckets).flat_map(Bucket::iter)
     }
 
-    /// Returns the element with this hash that `is_it` accepts.
+    /// Returns the element with this hash that `is_match` accepts.
     #[inline]
-    pub fn find(&self, hash: u64, is_it: impl FnMut(&T) -> bool) -> Option<&T> {
-        let bucket = self.bucket(self.number(hash));
-        bucket.get(bucket.position(hash, is_it)?)
+    pub fn find(&self, hash: u64, is_match: impl FnMut(&T) -> bool) -> Option<&T> {
+        let bucket = self.bucket(self.bucket_index(hash));
+        bucket.get(bucket.position(hash, is_match)?)
     }
 
     /// Iterates over buckets in the order of their elements' *ranks*, from the bucket of `rank` on.
@@ -127,7 +127,7 @@ impl<T> Table<T> {
         let mut next = Some(rank);
         std::iter::from_fn(move || {
             let rank = next?;
-            let number = self.number(rank.reverse_bits());
+            let number = self.bucket_index(rank.reverse_bits());
             let is_split = (number | (self.mask / 2 + 1)) < self.buckets;
             let mask = if is_split { self.mask } else { self.mask / 2 };
             next = (rank | !(mask as u64).reverse_bits()).checked_add(1);
@@ -136,20 +136,19 @@ impl<T> Table<T> {
     }
 
     /// Prefetches the elements that these hashes probably belong to, and returns them. Each step
-    /// first reads from all its places without deciding anything by that, so that the processor
-    /// waits for memory once for all of them.
-    pub fn likely<const N: usize>(&self, hashes: [u64; N]) -> [Option<&T>; N] {
-        let buckets = hashes.map(|hash| self.bucket(self.number(hash)));
-        black_box(buckets.map(Bucket::ends));
-        let places: [_; N] = std::array::from_fn(|at| buckets[at].likely_place(hashes[at]));
+    /// reads for all hashes without branching on the results, so that the cache misses overlap.
+    pub fn prefetch<const N: usize>(&self, hashes: [u64; N]) -> [Option<&T>; N] {
+        let buckets = hashes.map(|hash| self.bucket(self.bucket_index(hash)));
+        black_box(buckets.map(Bucket::prefetch_tags));
+        let places: [_; N] = std::array::from_fn(|at| buckets[at].likely_slot(hashes[at]));
         black_box(places.map(|place| place.is_some()));
-        black_box(buckets.map(Bucket::sharers));
+        black_box(buckets.map(Bucket::share_count));
         places.map(Option::as_ref)
     }
 
-    /// Returns the elements that the next insertion will hash again, mostly none.
-    pub(crate) fn next_to_move(&self) -> impl Iterator<Item = &T> {
-        let splits = self.len >= self.buckets * FULL;
+    /// Returns the elements that the next insertion will rehash. Usually there are none.
+    pub(crate) fn next_to_rehash(&self) -> impl Iterator<Item = &T> {
+        let splits = self.len >= self.buckets * SPLIT_LOAD;
         let bucket = splits.then(|| self.bucket(self.buckets - (1 << self.buckets.ilog2())));
         bucket.into_iter().flat_map(Bucket::iter)
     }
@@ -167,51 +166,52 @@ impl<T> Table<T> {
 
     /// Returns the number of the bucket for a hash.
     #[inline]
-    fn number(&self, hash: u64) -> usize {
+    fn bucket_index(&self, hash: u64) -> usize {
         let number = hash as usize & self.mask;
         if number < self.buckets { number } else { number & (self.mask >> 1) }
     }
 
     #[inline]
     fn bucket(&self, number: usize) -> &Bucket<T> {
-        &self.groups[number / GROUP].buckets()[number % GROUP]
+        &self.groups[number / BUCKETS_PER_GROUP].buckets()[number % BUCKETS_PER_GROUP]
     }
 }
 
 impl<T: Clone> Table<T> {
-    /// Returns the element with this hash that `is_it` accepts, for a change that keeps its hash.
+    /// Returns the element with this hash that `is_match` accepts, for a change that keeps its
+    /// hash.
     #[inline]
-    pub fn find_mut(&mut self, hash: u64, is_it: impl FnMut(&T) -> bool) -> Option<&mut T> {
-        let bucket = self.bucket_mut(self.number(hash));
-        bucket.get_mut(bucket.position(hash, is_it)?)
+    pub fn find_mut(&mut self, hash: u64, is_match: impl FnMut(&T) -> bool) -> Option<&mut T> {
+        let bucket = self.bucket_mut(self.bucket_index(hash));
+        bucket.get_mut(bucket.position(hash, is_match)?)
     }
 
     /// Adds an element with this hash, which must not be in the table yet. `rehash` returns the
     /// hash of an element in the table.
     pub fn insert(&mut self, hash: u64, element: T, rehash: impl Fn(&T) -> u64) -> &mut T {
         self.len += 1;
-        if self.len > self.buckets * FULL {
+        if self.len > self.buckets * SPLIT_LOAD {
             self.split(rehash);
         }
-        let number = self.number(hash);
+        let number = self.bucket_index(hash);
         self.bucket_mut(number).insert(hash, element)
     }
 
-    /// Removes the element with this hash that `is_it` accepts. `rehash` returns the hash of an
+    /// Removes the element with this hash that `is_match` accepts. `rehash` returns the hash of an
     /// element in the table.
     pub fn remove(
         &mut self,
         hash: u64,
-        is_it: impl FnMut(&T) -> bool,
+        is_match: impl FnMut(&T) -> bool,
         rehash: impl Fn(&T) -> u64,
     ) -> Option<T> {
-        let bucket = self.bucket_mut(self.number(hash));
-        let element = bucket.remove(bucket.position(hash, is_it)?)?;
-        if bucket.is_roomy() {
+        let bucket = self.bucket_mut(self.bucket_index(hash));
+        let element = bucket.remove(bucket.position(hash, is_match)?)?;
+        if bucket.is_sparse() {
             *bucket = Bucket::new(bucket.take_hashed(&rehash).collect());
         }
         self.len -= 1;
-        if self.buckets > 1 && self.len < self.buckets * SPARSE {
+        if self.buckets > 1 && self.len < self.buckets * MERGE_LOAD {
             self.merge(rehash);
         }
         Some(element)
@@ -224,7 +224,7 @@ impl<T: Clone> Table<T> {
 
     #[inline]
     fn bucket_mut(&mut self, number: usize) -> &mut Bucket<T> {
-        &mut self.groups[number / GROUP].own()[number % GROUP]
+        &mut self.groups[number / BUCKETS_PER_GROUP].own()[number % BUCKETS_PER_GROUP]
     }
 
     /// Adds a bucket, and moves to it the elements that belong there from the bucket that is split.
@@ -234,18 +234,19 @@ impl<T: Clone> Table<T> {
         let low = self.bucket_mut(self.buckets - bit);
         let (high, stay) = low.take_hashed(rehash).partition(|(hash, _)| *hash as usize & bit != 0);
         *low = Bucket::new(stay);
-        if self.buckets.is_multiple_of(GROUP) {
-            self.groups.push(Group::Own(Vec::with_capacity(GROUP)));
+        if self.buckets.is_multiple_of(BUCKETS_PER_GROUP) {
+            self.groups.push(Group::Own(Vec::with_capacity(BUCKETS_PER_GROUP)));
         }
-        self.groups[self.buckets / GROUP].own().push(Bucket::new(high));
+        self.groups[self.buckets / BUCKETS_PER_GROUP].own().push(Bucket::new(high));
         self.buckets += 1;
     }
 
     /// Removes the last bucket, and moves its elements back to the bucket that it was split from.
     fn merge(&mut self, rehash: impl Fn(&T) -> u64) {
         self.buckets -= 1;
-        let mut high = self.groups[self.buckets / GROUP].own().pop().expect("the last bucket");
-        if self.buckets.is_multiple_of(GROUP) {
+        let mut high =
+            self.groups[self.buckets / BUCKETS_PER_GROUP].own().pop().expect("the last bucket");
+        if self.buckets.is_multiple_of(BUCKETS_PER_GROUP) {
             self.groups.pop();
         }
         let bit = self.mask / 2 + 1;

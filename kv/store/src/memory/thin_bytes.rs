@@ -1,5 +1,5 @@
-//! Shared bytes behind one word. Their length lies with them, not beside the pointer, so that every
-//! key takes less room in the table.
+//! Shared bytes behind a thin pointer. The length is stored in the allocation instead of next to
+//! the pointer, so that every key takes less space in the table.
 
 use std::ops::Deref;
 
@@ -7,21 +7,21 @@ use machine::defrag::{Defragment, Pass};
 use triomphe::{Arc, ThinArc};
 
 /// Size of a line of the processor's caches, in bytes.
-pub const LINE: usize = 64;
+pub const CACHE_LINE: usize = 64;
 
 /// Bytes that clones share.
 #[derive(Clone, Debug)]
-pub struct Thin(ThinArc<(), u8>);
+pub struct ThinBytes(ThinArc<(), u8>);
 
-impl Thin {
-    pub fn new(bytes: &[u8]) -> Thin {
-        Thin(ThinArc::from_header_and_slice((), bytes))
+impl ThinBytes {
+    pub fn new(bytes: &[u8]) -> ThinBytes {
+        ThinBytes(ThinArc::from_header_and_slice((), bytes))
     }
 
-    /// Asks for the first bytes without waiting for them, or for their length.
+    /// Prefetches the first cache lines, without reading the length first.
     #[inline]
     pub fn prefetch(&self) {
-        for offset in [0, LINE, 2 * LINE - 1] {
+        for offset in [0, CACHE_LINE, 2 * CACHE_LINE - 1] {
             branches::prefetch_read_data::<_, 0>(self.0.heap_ptr().wrapping_byte_add(offset));
         }
     }
@@ -30,16 +30,16 @@ impl Thin {
         ThinArc::strong_count(&self.0) > 1
     }
 
-    /// Changes the bytes, and copies them before if they are shared.
+    /// Changes the bytes, copying them first if they are shared.
     pub fn change<T>(&mut self, change: impl FnOnce(&mut [u8]) -> T) -> T {
         if self.is_shared() {
-            *self = Thin::new(self);
+            *self = ThinBytes::new(self);
         }
         self.0.with_arc_mut(|own| change(Arc::get_mut(own).expect("not shared").slice_mut()))
     }
 }
 
-impl Deref for Thin {
+impl Deref for ThinBytes {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
@@ -47,10 +47,10 @@ impl Deref for Thin {
     }
 }
 
-impl Defragment for Thin {
+impl Defragment for ThinBytes {
     fn defragment(&mut self, pass: &mut Pass) {
         if !self.is_shared() {
-            pass.relocate(self, |old| Thin::new(old));
+            pass.relocate(self, |old| ThinBytes::new(old));
         }
     }
 }

@@ -29,7 +29,7 @@ impl<'a> Arguments<'a> {
     }
 
     /// Returns whether a request has this name, in any case. Decodes only the name.
-    pub fn are_named(bytes: &[u8], name: &[u8]) -> bool {
+    pub fn has_name(bytes: &[u8], name: &[u8]) -> bool {
         let mut rest = bytes;
         let first = take_number(&mut rest).and_then(|_| take_argument(&mut rest));
         first.is_some_and(|first| first.eq_ignore_ascii_case(name))
@@ -41,18 +41,18 @@ impl<'a> Arguments<'a> {
     }
 
     /// Returns the arguments of a request that was decoded before, without validating it again.
-    pub fn again(mut bytes: &'a [u8]) -> Arguments<'a> {
+    pub fn decode_unchecked(mut bytes: &'a [u8]) -> Arguments<'a> {
         let left = take_number(&mut bytes).unwrap_or(0);
         Arguments { left, rest: bytes }
     }
 
     /// Skips the first `skipped` arguments, when the others are known to take `length` bytes.
-    pub fn behind(self, skipped: usize, length: usize) -> Arguments<'a> {
+    pub fn skip_known(self, skipped: usize, length: usize) -> Arguments<'a> {
         let rest = &self.rest[self.rest.len().saturating_sub(length)..];
         Arguments { left: self.left.saturating_sub(skipped), rest }
     }
 
-    /// Returns the next arguments alone.
+    /// Returns only the next `count` arguments.
     pub(crate) fn first(&self, count: usize) -> Arguments<'a> {
         let mut after = self.clone();
         let left = after.by_ref().take(count).count();
@@ -60,7 +60,7 @@ impl<'a> Arguments<'a> {
     }
 
     /// Size of the remaining arguments, in bytes.
-    pub fn length(&self) -> usize {
+    pub fn byte_len(&self) -> usize {
         self.rest.len()
     }
 
@@ -70,7 +70,7 @@ impl<'a> Arguments<'a> {
     }
 
     /// Returns the arguments after `name`, if that is the next one, in any case.
-    pub(crate) fn behind_name(&self, name: &[u8]) -> Option<Arguments<'a>> {
+    pub(crate) fn strip_name(&self, name: &[u8]) -> Option<Arguments<'a>> {
         let mut rest = self.clone();
         rest.next()?.eq_ignore_ascii_case(name).then_some(rest)
     }
@@ -93,7 +93,7 @@ impl<'a> Arguments<'a> {
     }
 
     /// Returns the next arguments, as [`shift`](Self::shift) does.
-    pub(crate) fn several<const N: usize>(&mut self) -> [&'a [u8]; N] {
+    pub(crate) fn shift_array<const N: usize>(&mut self) -> [&'a [u8]; N] {
         [(); N].map(|()| self.shift())
     }
 }

@@ -5,7 +5,7 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Categories(u32);
 
-/// The names of Redis 7.0, in its order. A category's place is its bit.
+/// The category names of Redis 7.0, in its order. A category's index is its bit number.
 pub const NAMES: [&str; 21] = [
     "keyspace",
     "read",
@@ -50,7 +50,7 @@ pub const LIST: Categories = known("list");
 pub const SET: Categories = known("set");
 /// Commands on sorted sets.
 pub const SORTED_SET: Categories = known("sortedset");
-/// Commands on places.
+/// Geospatial commands.
 pub const GEO: Categories = known("geo");
 /// Commands on HyperLogLogs.
 pub const HYPERLOGLOG: Categories = known("hyperloglog");
@@ -64,7 +64,7 @@ pub const BLOCKING: Categories = known("blocking");
 pub const ADMIN: Categories = known("admin");
 /// Commands that take constant time for each argument.
 pub const FAST: Categories = known("fast");
-/// Commands that can harm other clients, or tell of them.
+/// Commands that can harm other clients, or reveal information about them.
 pub const DANGEROUS: Categories = known("dangerous");
 /// Commands on the connection.
 pub const CONNECTION: Categories = known("connection");
@@ -92,18 +92,18 @@ impl Categories {
     }
 
     /// Returns the union of two sets.
-    pub const fn and(self, other: Categories) -> Categories {
+    pub const fn union(self, other: Categories) -> Categories {
         Categories(self.0 | other.0)
     }
 
     /// Returns whether the sets have a category in common.
-    pub const fn meets(self, other: Categories) -> bool {
+    pub const fn intersects(self, other: Categories) -> bool {
         self.0 & other.0 != 0
     }
 
-    /// Adds the categories that follow from these.
-    pub fn completed(self) -> Categories {
-        let speed = if self.meets(FAST) { NONE } else { SLOW };
-        self.and(speed).and(if self.meets(ADMIN) { DANGEROUS } else { NONE })
+    /// Adds the implied categories: `slow` unless it is `fast`, and `dangerous` for `admin`.
+    pub fn with_implied(self) -> Categories {
+        let speed = if self.intersects(FAST) { NONE } else { SLOW };
+        self.union(speed).union(if self.intersects(ADMIN) { DANGEROUS } else { NONE })
     }
 }

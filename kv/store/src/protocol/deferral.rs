@@ -1,17 +1,17 @@
-//! Tells a request that was deferred from one that was applied.
+//! Distinguishes a deferred request from an applied one.
 //!
-//! A script can return any error, so the text of a reply proves nothing. From level 14 on, one byte
-//! after the line end of the error gives the reason. No other reply goes on after an error, since
-//! line breaks in a script's error become spaces.
+//! A script can return any error, so the text of a reply proves nothing. From level 14 on, one
+//! extra byte after the error's line ending gives the reason. No other error reply has bytes after
+//! its line ending, since line breaks in a script's error become spaces.
 
 use messages::Level;
 
-/// The error for a write that fits only once eviction has made up for earlier ones.
+/// The error for a write that fits only after eviction has freed what earlier writes added.
 pub const EVICTION_IS_BEHIND: &str =
     "OOM command not allowed until more keys are evicted; not applied, safe to repeat";
 
-/// The beginning and the end of the error for a request whose batch has taken too much.
-pub const BATCH_IS_SPENT: [&str; 2] =
+/// The prefix and the suffix of the error for a request whose batch has used up its limits.
+pub const BATCH_EXHAUSTED_ERROR: [&str; 2] =
     ["ERR the requests before it in this pipeline", "; not applied, safe to repeat"];
 
 /// Precedes the error for which a transaction was discarded.
@@ -29,8 +29,9 @@ pub enum Deferral {
 }
 
 impl Deferral {
-    /// Marks the error that `reply` ends with. Below level 14, sessions keep it without a mark, and
-    /// nodes of version 0.5.0 would pass a mark on to their clients.
+    /// Appends the deferral byte to the error at the end of `reply`. Nothing is appended below
+    /// level 14, where sessions store the plain error and nodes of version 0.5.0 would pass the
+    /// byte on to their clients.
     #[cold]
     pub(crate) fn mark(self, level: Level, reply: &mut Vec<u8>) {
         reply.extend((level >= Level::FOURTEENTH).then_some(self as u8));
@@ -47,8 +48,8 @@ impl Deferral {
         (Some(deferral), &reply[..reply.len() - 1])
     }
 
-    /// Returns why a request was deferred, or `None` if its reply is final. At level 13 only the
-    /// text tells, so there the reply to a script is always final.
+    /// Returns why a request was deferred, or `None` if its reply is final. At level 13 a deferral
+    /// is recognized only by its text, so there the reply to a script always counts as final.
     #[inline]
     pub fn of(reply: &[u8], is_from_script: bool) -> Option<Deferral> {
         let error = reply.strip_prefix(b"-")?;
@@ -58,9 +59,10 @@ impl Deferral {
         }
     }
 
-    /// Other errors may end with a client's argument, so the end of the text alone proves nothing.
+    /// Recognizes a deferral by its text. The suffix alone is not enough, because other errors may
+    /// end with a client's argument.
     fn of_unmarked(error: &[u8]) -> Option<Deferral> {
-        let [beginning, end] = BATCH_IS_SPENT.map(str::as_bytes);
+        let [beginning, end] = BATCH_EXHAUSTED_ERROR.map(str::as_bytes);
         if error.starts_with(beginning) && error.ends_with(end) {
             return Some(Deferral::BatchSpent);
         }

@@ -16,15 +16,15 @@ pub struct Error {
 enum Cause {
     Ordinary,
     Limit,
-    /// The limit of memory, which eviction is about to lift.
+    /// The memory limit was hit, but pending evictions will free enough memory.
     EvictionBehind,
 }
 
 pub type Result<T = ()> = std::result::Result<T, Error>;
 
 impl Error {
-    /// An error for a limit that Redis does not have. Applications count on their transactions and
-    /// scripts running to the end, so from level 10 on it takes back the whole request.
+    /// Creates an error for a limit that Redis does not have. Applications rely on transactions and
+    /// scripts running to the end, so from level 10 on this error rolls back the whole request.
     pub fn over_limit(text: impl Into<Error>) -> Error {
         Error { cause: Cause::Limit, ..text.into() }
     }

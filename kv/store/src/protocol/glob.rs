@@ -9,8 +9,8 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     matches_within(pattern, text, &mut unlimited) == Some(true)
 }
 
-/// Like [`matches()`], but takes each byte of the pattern that it looks at from `left`, and returns
-/// `None` when that is used up.
+/// Like [`matches()`], but decrements `left` for each pattern byte that it examines, and returns
+/// `None` when that budget runs out.
 pub fn matches_within(pattern: &[u8], text: &[u8], left: &mut usize) -> Option<bool> {
     if text.is_empty() {
         return Some(pattern.is_empty());
@@ -50,7 +50,7 @@ fn element(pattern: &[u8], at: usize, byte: u8) -> (bool, usize) {
     }
 }
 
-/// Likewise for the class whose first member is at `at`.
+/// Like [`element`], for the character class whose first member is at `at`.
 fn class(pattern: &[u8], mut at: usize, byte: u8) -> (bool, usize) {
     let negated = pattern.get(at) == Some(&b'^');
     at += usize::from(negated);

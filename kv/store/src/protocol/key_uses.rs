@@ -4,31 +4,31 @@ use crate::protocol::arguments::Arguments;
 use crate::protocol::keys::Keys;
 
 /// The flags of a key.
-pub type Use = &'static [&'static str];
+pub type KeyFlags = &'static [&'static str];
 
-/// Tells something about the value, but nothing of what it holds.
-pub const INSPECTS: Use = &["RO"];
-/// Replies with the value, a part of it, or something that is made of it.
-pub const READS: Use = &["RO", "access"];
-/// Changes the value, and tells what it holds or held.
-pub const CHANGES: Use = &["RW", "access", "update"];
-/// Changes the value, and tells nothing of it.
-pub const UPDATES: Use = &["RW", "update"];
+/// Reads metadata of the value, but not its content.
+pub const INSPECTS: KeyFlags = &["RO"];
+/// Replies with the value, a part of it, or something derived from it.
+pub const READS: KeyFlags = &["RO", "access"];
+/// Changes the value, and reveals its old or new content.
+pub const CHANGES: KeyFlags = &["RW", "access", "update"];
+/// Changes the value without revealing its content.
+pub const UPDATES: KeyFlags = &["RW", "update"];
 /// Only adds to the value.
-pub const INSERTS: Use = &["RW", "insert"];
-/// Removes from the value, and tells nothing of it.
-pub const DELETES: Use = &["RW", "delete"];
+pub const INSERTS: KeyFlags = &["RW", "insert"];
+/// Removes from the value without revealing its content.
+pub const DELETES: KeyFlags = &["RW", "delete"];
 /// Removes from the value, and replies with what it has removed.
-pub const TAKES: Use = &["RW", "access", "delete"];
+pub const TAKES: KeyFlags = &["RW", "access", "delete"];
 /// Removes the key.
-pub const REMOVES: Use = &["RM", "delete"];
+pub const REMOVES: KeyFlags = &["RM", "delete"];
 /// Overwrites whatever the key holds.
-pub const REPLACES: Use = &["OW", "update"];
-/// Makes the key, but overwrites none.
-pub const CREATES: Use = &["OW", "insert"];
+pub const REPLACES: KeyFlags = &["OW", "update"];
+/// Creates the key, but never overwrites an existing one.
+pub const CREATES: KeyFlags = &["OW", "insert"];
 
-/// Is the name of a shard's channel, which Redis places like a key.
-pub const NO_KEY: Use = &["not_key"];
+/// The argument is a shard channel, which Redis routes like a key.
+pub const NO_KEY: KeyFlags = &["not_key"];
 
 /// The keys of a command, and what it may do with them.
 #[derive(Clone, Copy, Debug)]
@@ -36,44 +36,45 @@ pub struct KeyUses {
     /// The arguments that are keys.
     pub places: Keys,
     /// The use of the first key.
-    pub first: Use,
+    pub first: KeyFlags,
     /// The use of all further keys.
-    pub others: Use,
-    /// Finds the use in one request, from the arguments after the name, where options decide it.
-    pub by_options: Option<fn(Arguments) -> Use>,
+    pub others: KeyFlags,
+    /// For commands whose options decide the flags, computes them from the arguments after the
+    /// name.
+    pub by_options: Option<fn(Arguments) -> KeyFlags>,
 }
 
-/// Of a command that acts on no key.
+/// The key specification of a command that acts on no key.
 pub const NO_KEYS: KeyUses = keys(Keys::None, &[]);
-/// Of a command that names no key, and may act on any.
+/// The key specification of a command that names no key, but may act on any.
 pub const ANY_KEY: KeyUses = keys(Keys::Unnamed, &[]);
-/// Of `WATCH`.
+/// The key specification of `WATCH`.
 pub const WATCHED: KeyUses = keys(Keys::All, INSPECTS);
 
 /// The first argument is the only key.
-pub const fn key(used: Use) -> KeyUses {
+pub const fn key(used: KeyFlags) -> KeyUses {
     keys(Keys::First, used)
 }
 
 /// All keys are used alike.
-pub const fn keys(places: Keys, used: Use) -> KeyUses {
-    unlike(places, used, used)
+pub const fn keys(places: Keys, used: KeyFlags) -> KeyUses {
+    mixed_keys(places, used, used)
 }
 
 /// The first key is used in one way, and the others in another.
-pub const fn unlike(places: Keys, first: Use, others: Use) -> KeyUses {
+pub const fn mixed_keys(places: Keys, first: KeyFlags, others: KeyFlags) -> KeyUses {
     KeyUses { places, first, others, by_options: None }
 }
 
 /// The first argument is the only key, and options decide its use.
-pub const fn key_by(options: fn(Arguments) -> Use) -> KeyUses {
+pub const fn key_by(options: fn(Arguments) -> KeyFlags) -> KeyUses {
     KeyUses { by_options: Some(options), ..key(&["RW", "access", "update", "variable_flags"]) }
 }
 
 impl KeyUses {
     /// Returns the use of the first key and that of the others, in a request with these arguments
     /// after the name.
-    pub fn uses(&self, arguments: Arguments) -> [Use; 2] {
+    pub fn uses(&self, arguments: Arguments) -> [KeyFlags; 2] {
         self.by_options.map_or([self.first, self.others], |of| [of(arguments); 2])
     }
 

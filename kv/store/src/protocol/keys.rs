@@ -6,35 +6,36 @@ use crate::protocol::reply;
 /// The arguments after a command's name that are keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Keys {
-    /// None.
+    /// No argument is a key.
     None,
-    /// The first.
+    /// The first argument.
     First,
-    /// The first two.
+    /// The first two arguments.
     Two,
-    /// All but the first.
+    /// All arguments but the first.
     Rest,
-    /// All.
+    /// All arguments.
     All,
     /// All but the last, which is a timeout.
     AllButLast,
-    /// The first, the third and so on, each with its value behind it.
+    /// Every other argument, starting with the first. Each key is followed by its value.
     Pairs,
-    /// As many pairs of a key and its value as the first says, behind that.
+    /// The first argument is a count, followed by that many pairs of a key and a value.
     CountedPairs,
-    /// The first half of those behind `STREAMS`.
+    /// The first half of the arguments after `STREAMS`.
     Streams,
     /// None, but the command acts on all keys of the store.
     Unnamed,
-    /// As many behind the second as that says; but a script may act on any other key, too.
+    /// The second argument is a count, followed by that many keys. A script may also access any
+    /// other key.
     Declared,
-    /// As many behind the first as that says.
+    /// The first argument is a count, followed by that many keys.
     Counted,
-    /// The first, and as many behind the second as that says.
+    /// The first argument is a key. The second is a count, followed by that many more keys.
     FirstAndCounted,
-    /// The first, and the one behind `STORE`; but patterns may name any other key, too.
+    /// The first argument, and the one after `STORE`. Patterns may also refer to any other key.
     Sort,
-    /// The first, and the one behind `STORE` or `STOREDIST`.
+    /// The first argument, and the one after `STORE` or `STOREDIST`.
     Radius,
 }
 
@@ -57,7 +58,7 @@ impl Keys {
             (at + 1, count.unwrap_or(0) as usize, 1)
         };
         let stored = |options| {
-            place_of_target(arguments.clone(), options).map_or((0, 0, 1), |at| (at, 1, 1))
+            store_target_index(arguments.clone(), options).map_or((0, 0, 1), |at| (at, 1, 1))
         };
         let (skipped, count, step) = match self {
             Keys::None | Keys::Unnamed => (0, 0, 1),
@@ -105,8 +106,9 @@ impl Keys {
     }
 }
 
-/// Returns the place of the key in which a result is stored, if options begin at `first`.
-fn place_of_target(arguments: Arguments, first: usize) -> Option<usize> {
+/// Returns the index of the key in which the result is stored. The options begin at the index
+/// `first`.
+fn store_target_index(arguments: Arguments, first: usize) -> Option<usize> {
     let (mut options, mut target) = (arguments.enumerate().skip(first), None);
     while let Some((_, option)) = options.next() {
         match &option.to_ascii_uppercase()[..] {

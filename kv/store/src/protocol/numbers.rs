@@ -24,7 +24,8 @@ pub fn timeout_in_millis(argument: &[u8]) -> Result<Duration> {
     Ok(Duration::from_millis(millis.try_into().or(Err("ERR timeout is negative"))?))
 }
 
-/// Like [`timeout_in_millis`]. A time above zero stays above zero.
+/// Like [`timeout_in_millis`], for fractional seconds. It rounds up, so a positive timeout never
+/// becomes zero.
 pub fn timeout_in_seconds(argument: &[u8]) -> Result<Duration> {
     let seconds = scores::parse(argument).or(Err("ERR timeout is not a float or out of range"))?;
     match (seconds * 1000.0).ceil() {

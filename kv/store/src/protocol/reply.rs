@@ -1,8 +1,8 @@
 //! Replies, with the error messages of Redis. Each function appends one reply or one part of it.
 //!
 //! Replies are replicated state, so they do not depend on a client's protocol. They are RESP3,
-//! except that nil has the two forms of RESP2, and for [`pairs`] and `keyed`. So a server can make both
-//! protocols of them.
+//! except that nil has the two forms of RESP2, and for [`pairs`] and `keyed`. So a server can make
+//! both protocols of them.
 
 use crate::protocol::arguments::Arguments;
 use crate::protocol::error::Error;
@@ -136,7 +136,7 @@ pub fn set(reply: &mut Vec<u8>, length: usize) {
     header(reply, b'~', length as i64);
 }
 
-/// Appends lines for people, as subcommands `HELP` do.
+/// Appends an array of human-readable lines, as the `HELP` subcommands return.
 pub fn lines(reply: &mut Vec<u8>, lines: &[&str]) {
     array(reply, lines.len());
     lines.iter().for_each(|line| status(reply, line));
@@ -155,19 +155,19 @@ fn header(reply: &mut Vec<u8>, kind: u8, number: i64) {
 
 #[inline(never)]
 fn long_header(reply: &mut Vec<u8>, kind: u8, number: i64) {
-    let mut digits = [0; DECIMAL];
+    let mut digits = [0; MAX_DECIMAL_LENGTH];
     reply.push(kind);
     reply.extend_from_slice(decimal(number, &mut digits));
     reply.extend_from_slice(b"\r\n");
 }
 
 /// Maximum length of an `i64` in decimal.
-pub const DECIMAL: usize = 20;
+pub const MAX_DECIMAL_LENGTH: usize = 20;
 
 /// Writes a number in decimal to the end of `buffer`, and returns that part.
-pub fn decimal(number: i64, buffer: &mut [u8; DECIMAL]) -> &[u8] {
+pub fn decimal(number: i64, buffer: &mut [u8; MAX_DECIMAL_LENGTH]) -> &[u8] {
     let mut left = number.unsigned_abs();
-    let mut at = DECIMAL;
+    let mut at = MAX_DECIMAL_LENGTH;
     loop {
         at -= 1;
         buffer[at] = b'0' + (left % 10) as u8;
@@ -193,7 +193,7 @@ pub fn parse_decimal(text: &[u8]) -> Option<i64> {
         [] => return None,
         [b'0'] if !negative => return Some(0),
         [b'0', ..] => return None,
-        _ if digits.len() >= DECIMAL => return None, // fewer digits fit into 64 bits
+        _ if digits.len() >= MAX_DECIMAL_LENGTH => return None, // fewer digits fit into 64 bits
         _ => {}
     }
     let size = digits.iter().try_fold(0, |number: u64, digit| {

@@ -1,6 +1,7 @@
-//! The scope of a request: what its connection had chosen, the database and the user. In the log,
-//! two arguments before the command's name state it. Below [`Level::NINTH`], or below the level
-//! that they state, they make the request an unknown command, for old and new programs alike.
+//! The scope of a request: the selected database and the user of its connection. In the log, it is
+//! encoded as two arguments before the command's name. Below [`Level::NINTH`], or below the level
+//! that the scope requires, these arguments make the request an unknown command, in both old and
+//! new versions.
 
 use messages::Level;
 
@@ -13,16 +14,16 @@ pub const DATABASES: u8 = 16;
 /// The first argument of a request with a scope.
 const NAME: &[u8] = b"raft.in";
 
-/// The scope of a request. One that states none has the default.
+/// The database and the user of a request. A request without an encoded scope has the default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Scope {
     /// Number of the selected database, below [`DATABASES`].
     pub database: u8,
     /// The user whose permissions the request has.
     pub user: UserId,
-    /// Whether a session keeps the reply. Only stated together with a user.
+    /// Whether a session stores the reply. It is encoded only together with a user.
     pub in_session: bool,
-    /// The level that the request needs. Only stated from [`Level::NINTH`] on.
+    /// The level that the request needs. It is encoded only from [`Level::NINTH`] on.
     pub level: Level,
 }
 
@@ -61,7 +62,7 @@ impl Scope {
         let mut fields = [self.database, self.in_session.into(), 0, 0, 0, 0, 0];
         fields[2..6].copy_from_slice(&self.user.0.to_le_bytes());
         fields[self.bytes_before_level()] = self.level.0 as u8;
-        for argument in [NAME, &fields[..self.stated_bytes()]] {
+        for argument in [NAME, &fields[..self.encoded_field_bytes()]] {
             put_number(out, argument.len());
             out.extend_from_slice(argument);
         }
@@ -70,10 +71,15 @@ impl Scope {
 
     /// Number of bytes that [`encode`](Scope::encode) appends.
     pub fn size(self, request: &Arguments) -> usize {
-        number_size(2 + request.len()) + 1 + NAME.len() + 1 + self.stated_bytes() + request.length()
+        number_size(2 + request.len())
+            + 1
+            + NAME.len()
+            + 1
+            + self.encoded_field_bytes()
+            + request.byte_len()
     }
 
-    fn stated_bytes(self) -> usize {
+    fn encoded_field_bytes(self) -> usize {
         self.bytes_before_level() + usize::from(self.level >= Level::NINTH)
     }
 
@@ -82,8 +88,8 @@ impl Scope {
     }
 
     /// Returns an encoded request with this scope before it.
-    pub fn around(self, request: &[u8]) -> Vec<u8> {
-        let request = Arguments::again(request);
+    pub fn wrap(self, request: &[u8]) -> Vec<u8> {
+        let request = Arguments::decode_unchecked(request);
         let mut encoded = Vec::with_capacity(self.size(&request));
         self.encode(&request, &mut encoded);
         encoded

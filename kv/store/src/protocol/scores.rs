@@ -57,7 +57,7 @@ pub fn compare(one: f64, other: f64) -> Ordering {
 }
 
 pub fn print(score: f64) -> String {
-    scripting::print_exactly(score)
+    scripting::print_round_trip(score)
 }
 
 /// Prints a score for a reply: from level 13 on in its shortest form, as current servers do.
@@ -74,7 +74,8 @@ pub fn print_scanned(level: Level, score: f64, is_large: bool) -> String {
 /// Appends a score, or nil.
 pub fn put(level: Level, reply: &mut Vec<u8>, score: Option<f64>) {
     match score {
-        // Most scores are counts or times, which need no text of their own.
+        // Most scores are counts or timestamps, which can be written as integers without allocating
+        // a string.
         Some(score) if score != 0.0 && score.abs() < 1e17 && score as i64 as f64 == score => {
             reply::whole_double(reply, score as i64);
         }

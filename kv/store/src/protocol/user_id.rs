@@ -1,6 +1,6 @@
-//! The number by which a request states its user.
+//! The id that identifies the user of a request.
 
-/// The number of a user. That of a deleted user is never given out again.
+/// The id of a user. The id of a deleted user is never reused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct UserId(pub(crate) u32);
 

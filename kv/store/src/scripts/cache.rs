@@ -1,5 +1,5 @@
-//! The scripts that `EVALSHA` finds. They are replicated state, and so is the order in which they
-//! go when there are too many.
+//! The script cache for `EVALSHA`. The scripts are replicated state, and so is the order in which
+//! they are evicted when the cache is full.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,11 +14,12 @@ pub const MARK: &[u8] = b"script";
 /// Maximum size of all scripts, in bytes.
 const MAX_SIZE: usize = 8 << 20;
 
-/// The size that a script counts for at least, in bytes.
+/// The minimum size that is counted for a script, in bytes.
 const MIN_SIZE: usize = 1 << 10;
 
-/// Whether `SCRIPT LOAD` has sent a script, and the revision at which it was sent last. The lowest
-/// goes first, so a client that puts its values into the source of `EVAL` evicts only its like.
+/// The eviction order: whether the script came from `SCRIPT LOAD`, and the revision at which it was
+/// last sent. The lowest rank is evicted first, so a client that embeds values in its `EVAL`
+/// scripts evicts only other `EVAL` scripts.
 type Rank = (bool, u64);
 
 #[derive(Debug, Default)]

@@ -16,7 +16,8 @@ pub const MARK: &[u8] = b"library";
 /// Maximum size of all libraries with their definitions, in bytes.
 const MAX_SIZE: usize = 8 << 20;
 
-/// The size that a library counts for at least, in bytes. It keeps them few enough to search.
+/// The minimum size that is counted for a library, in bytes. It keeps their number small enough for
+/// a linear search.
 const MIN_SIZE: usize = 32 << 10;
 
 #[derive(Debug)]
@@ -24,7 +25,7 @@ pub struct Library {
     pub name: String,
     pub source: Source,
     pub functions: Definitions,
-    /// The size that it counts for, in bytes.
+    /// The bytes that the library counts towards [`MAX_SIZE`].
     pub size: usize,
 }
 
@@ -34,7 +35,7 @@ impl Library {
         Library { size: library.chunk().len().max(MIN_SIZE), ..library }
     }
 
-    /// The source, and for each function a list of its name, its flags and any description.
+    /// Encodes the source, and for each function a list of its name, its flags and any description.
     fn chunk(&self) -> Vec<u8> {
         let encode = |Definition { name, description, flags }: &Definition| match description {
             Some(description) => arguments::encode([name.as_bytes(), &[flags.0], description]),

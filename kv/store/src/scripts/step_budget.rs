@@ -15,17 +15,17 @@ const MAX_SPENT: u64 = 8 * MAX_STEPS as u64;
 const REFUSED: &str = "ERR the scripts before it in this pipeline or transaction took too long; \
     not applied, safe to repeat";
 
-/// The counts of the entry that is being applied.
+/// The script steps that the current log entry has spent.
 #[derive(Debug, Default)]
-pub struct Allowance {
-    of_writes: AtomicU64,
-    /// Apart from the others, since a node skips reads when its buffer of replies is full.
-    of_reads: AtomicU64,
+pub struct StepBudget {
+    write_steps: AtomicU64,
+    /// Counted separately from writes, because a node skips reads when its reply buffer is full.
+    read_steps: AtomicU64,
     /// Whether reads are part of the entry. Other reads are queries, which only one node runs.
     pub is_in_transaction: bool,
 }
 
-impl Allowance {
+impl StepBudget {
     pub fn spent(&self, is_write: bool) -> u64 {
         self.count(is_write).map_or(0, |count| count.load(Relaxed))
     }
@@ -41,15 +41,15 @@ impl Allowance {
 
     pub fn settle(&self, is_write: bool, budget: &Budget) {
         if let Some(count) = self.count(is_write) {
-            count.fetch_add((MAX_STEPS - budget.left()).into(), Relaxed);
+            count.fetch_add((MAX_STEPS - budget.steps_left()).into(), Relaxed);
         }
     }
 
     fn count(&self, is_write: bool) -> Option<&AtomicU64> {
         if is_write {
-            Some(&self.of_writes)
+            Some(&self.write_steps)
         } else {
-            self.is_in_transaction.then_some(&self.of_reads)
+            self.is_in_transaction.then_some(&self.read_steps)
         }
     }
 }

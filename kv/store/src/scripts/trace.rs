@@ -4,20 +4,20 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::protocol::arguments::{self, Arguments};
 
-/// Names a traced request, and begins its reply.
+/// The command name of a traced request, and the prefix of its reply.
 pub(crate) const TRACED: &[u8] = b"raft.trace";
 
-/// Maximum size of the calls, in bytes, and what each counts for besides its own.
-const MOST_BYTES: usize = 1 << 20;
-const OF_CALL: usize = 64;
+/// The maximum size of all recorded calls, and the overhead that is counted for each, in bytes.
+const MAX_BYTES: usize = 1 << 20;
+const CALL_OVERHEAD: usize = 64;
 
 /// The calls of a request.
 #[derive(Debug, Default)]
 pub struct Trace {
-    /// Each is its database, and then its arguments.
+    /// Each call is encoded as its database followed by its arguments.
     calls: Vec<Vec<u8>>,
     bytes: usize,
-    /// Whether some did not fit.
+    /// Whether some calls were dropped because of the size limit.
     pub is_partial: bool,
 }
 
@@ -39,7 +39,8 @@ impl Trace {
     }
 }
 
-/// Holds the trace while such a request runs. Queries share the store, hence the lock.
+/// Holds the trace while a traced request runs. It needs a lock because queries have only a shared
+/// reference to the store.
 #[derive(Debug, Default)]
 pub(crate) struct Tracer(Mutex<Option<Trace>>);
 
@@ -58,13 +59,13 @@ impl Tracer {
 
     pub fn note(&self, database: u8, request: &Arguments) {
         let Some(trace) = &mut *self.trace() else { return };
-        if trace.bytes + request.size() > MOST_BYTES {
+        if trace.bytes + request.size() > MAX_BYTES {
             trace.is_partial = true;
             return;
         }
         let mut call = vec![database];
         request.encode(&mut call);
-        trace.bytes += OF_CALL + call.len();
+        trace.bytes += CALL_OVERHEAD + call.len();
         trace.calls.push(call);
     }
 

@@ -1,6 +1,6 @@
-//! What a node needs of the store for its clients that wait. A *look* is a query that tells what
-//! there is for some lines of waiters. An *attempt* is a waiter's own command, with a mark by which
-//! all nodes see whose turn it is.
+//! The store's support for blocked clients. A *probe* is a query that reports what is available for
+//! some wait queues. An *attempt* is a blocked client's own command, with a header from which all
+//! nodes learn whose turn it is.
 
 use std::time::Duration;
 
@@ -9,13 +9,13 @@ use messages::{Level, NodeId};
 use crate::commands::blocking::BlockingPopArgs;
 use crate::commands::row::Call;
 use crate::commands::streams::claiming;
-use crate::commands::streams::reading::{LAST, Reading};
+use crate::commands::streams::reading::{LAST_ENTRY_ID, StreamReadArgs};
 use crate::commands::{change_feed, table};
-use crate::events::{Event, Key, Line, OF_FEED, Reader, Want};
+use crate::events::{BlockedReader, Event, FEED_DATABASE, Key, WaitCondition, WaitQueueKey};
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
 use crate::memory::element::{End, Kind};
-use crate::memory::sorted_map::{numbers, of_numbers};
+use crate::memory::sorted_map::{decode_numbers, encode_numbers};
 pub use crate::memory::stream::Id;
 use crate::protocol::arguments::{self, Arguments};
 use crate::protocol::categories::STREAM;
@@ -24,56 +24,61 @@ use crate::protocol::scope::Scope;
 use crate::state_machine::profiling;
 use crate::state_machine::subscriber_counts::encode;
 
-pub(super) const LOOK: &[u8] = b"raft.look";
+pub(super) const PROBE: &[u8] = b"raft.look";
 pub(super) const TRY: &[u8] = b"raft.try";
 
-/// The second number of an attempt's mark, from level 14 on, if the client's later requests follow in
-/// the same entry. Otherwise that number says whether the client has slept.
+/// The second number of an attempt's header if the client's later requests follow in the same
+/// entry, from level 14 on. Otherwise that number says whether the client has been blocked.
 const IN_PIPELINE: u64 = 2;
 
-/// Number of a group's new entries up to which a look counts.
-const MOST_COUNTED: usize = 1024;
+/// The maximum number of a group's new entries that a probe counts.
+const MAX_COUNTED_ENTRIES: usize = 1024;
 
-/// A request with which a client waits.
+/// A blocking request, parsed into what its client waits for.
 #[derive(Clone, Debug)]
-pub struct Wait {
+pub struct BlockingRequest {
     scope: Scope,
     request: Box<[u8]>,
-    /// `None` for ever.
+    /// How long the client waits. `None` means forever.
     pub timeout: Option<Duration>,
-    /// The lines in which the client waits.
-    pub lines: Vec<Line>,
-    /// For `XREAD` and `RAFT.CHANGES`, the id after which each is read; `None` for `$`. Else empty.
+    /// The wait queues that the client joins.
+    pub queues: Vec<WaitQueueKey>,
+    /// For `XREAD` and `RAFT.CHANGES`, the id after which each stream is read, or `None` for `$`.
+    /// It is empty for other commands.
     pub after: Vec<Option<Id>>,
-    /// How many things of a line the request takes at most.
-    pub share: u64,
-    /// The key to which it moves them.
+    /// The maximum number of items that the request takes from one key.
+    pub max_items: u64,
+    /// The key to which the request moves the items, if any.
     pub target: Option<Key>,
 }
 
-impl Wait {
-    /// Returns the wait; `None` if the request is answered at once, perhaps with an error.
-    pub fn of(scope: Scope, request: Arguments) -> Option<Wait> {
-        Wait::within(usize::MAX, scope, request)
+impl BlockingRequest {
+    /// Parses a blocking request. Returns `None` if the request is answered at once, perhaps with
+    /// an error.
+    pub fn of(scope: Scope, request: Arguments) -> Option<BlockingRequest> {
+        BlockingRequest::within(usize::MAX, scope, request)
     }
 
-    /// Likewise, with only the first `most` lines, to judge a request before it takes much memory.
-    pub fn within(most: usize, scope: Scope, request: Arguments) -> Option<Wait> {
+    /// Like [`of`](Self::of), but keeps only the first `most` wait queues, so that a request can be
+    /// checked before it takes much memory.
+    pub fn within(most: usize, scope: Scope, request: Arguments) -> Option<BlockingRequest> {
         let (row, arguments) = table::resolve(request.clone(), Level::NEWEST)
             .ok()
-            .filter(|(row, _)| row.may_wait())?;
+            .filter(|(row, _)| row.may_block())?;
         let key = |name: &[u8]| Key { database: scope.database, name: name.into() };
         let (timeout, lines, after, share, target);
         if row.name == change_feed::NAME {
             let reading = change_feed::Request::parse(arguments).ok()?;
-            lines = vec![(Key { database: OF_FEED, ..key(b"") }, Want::Entry)];
+            lines = vec![(Key { database: FEED_DATABASE, ..key(b"") }, WaitCondition::Entry)];
             (timeout, after, share, target) = (reading.timeout?, vec![reading.cursor], 1, None);
-        } else if row.stated.meets(STREAM) {
-            let reading = Reading::parse(arguments, row.is_write(), Level::NEWEST).ok()?;
-            let want = match (reading.group, reading.least_idle) {
-                (Some([group, _]), Some(least_idle)) => Want::Claim(group.into(), least_idle),
-                (Some([group, _]), None) => Want::Delivery(group.into()),
-                (None, _) => Want::Entry,
+        } else if row.listed_categories.intersects(STREAM) {
+            let reading = StreamReadArgs::parse(arguments, row.is_write(), Level::NEWEST).ok()?;
+            let want = match (reading.group, reading.min_idle) {
+                (Some([group, _]), Some(least_idle)) => {
+                    WaitCondition::Claim(group.into(), least_idle)
+                }
+                (Some([group, _]), None) => WaitCondition::Delivery(group.into()),
+                (None, _) => WaitCondition::Entry,
             };
             let ids = || reading.sources().map(|(_, id)| id.ok());
             if ids().any(|id| id.is_none_or(|id| row.is_write() && id.is_some())) {
@@ -86,7 +91,11 @@ impl Wait {
             (timeout, after, share, target) = (reading.timeout?, ids, reading.count, None);
         } else {
             let pops = BlockingPopArgs::parse(row, arguments).ok()?;
-            let want = if pops.kind == Kind::List { Want::Element } else { Want::Member };
+            let want = if pops.kind == Kind::List {
+                WaitCondition::Element
+            } else {
+                WaitCondition::Member
+            };
             lines = Vec::from_iter(pops.keys.take(most).map(|name| (key(name), want.clone())));
             (timeout, after, share) = (pops.timeout, Vec::new(), pops.count);
             target = pops.target.map(|(name, _)| key(name));
@@ -94,13 +103,13 @@ impl Wait {
         let (mut encoded, timeout) = (Vec::new(), Some(timeout).filter(|time| !time.is_zero()));
         request.encode(&mut encoded);
         let scope = Scope { level: Level::TENTH, ..scope };
-        Some(Wait {
+        Some(BlockingRequest {
             scope,
             request: encoded.into(),
             timeout,
-            lines,
+            queues: lines,
             after,
-            share: share as u64,
+            max_items: share as u64,
             target,
         })
     }
@@ -110,31 +119,32 @@ impl Wait {
         self.after.is_empty()
     }
 
-    /// Returns the command or the query of an attempt. After a sleep, a key of another type counts
-    /// as empty.
+    /// Returns the command or the query that attempts the request. If the client has been blocked,
+    /// a key of another type counts as empty.
     pub fn attempt(&self, node: NodeId, has_slept: bool) -> Vec<u8> {
-        let request = Arguments::again(&self.request);
+        let request = Arguments::decode_unchecked(&self.request);
         let first = if self.is_for_feed() { 1 } else { request.len() - self.after.len() };
         let given = request.clone().skip(first);
         let ids = Vec::from_iter(self.after.iter().zip(given).map(|(id, given)| {
-            id.filter(|_| given != LAST).map_or(given.to_vec(), |id| id.to_string().into())
+            id.filter(|_| given != LAST_ENTRY_ID).map_or(given.to_vec(), |id| id.to_string().into())
         }));
-        let mark = of_numbers(&[node.0, has_slept.into()]);
+        let mark = encode_numbers(&[node.0, has_slept.into()]);
         let mut words = if self.writes() { vec![TRY, &mark] } else { Vec::new() };
         let first = words.len() + first;
         words.extend(request.map(|word| word as &[u8]));
         words.splice(first..first + ids.len(), ids.iter().map(Vec::as_slice));
-        self.scope.around(&arguments::encode(words))
+        self.scope.wrap(&arguments::encode(words))
     }
 
-    /// Returns an `XREAD` as the store runs it, once a look at the revision `since` has resolved `$`.
-    pub fn reader(&self, node: NodeId, since: u64) -> Option<Reader> {
+    /// Returns the `XREAD` as a reader that the store answers itself. A probe at the revision
+    /// `since` must have resolved `$`.
+    pub fn reader(&self, node: NodeId, since: u64) -> Option<BlockedReader> {
         if self.writes() || self.is_for_feed() {
             return None;
         }
         let streams =
-            self.lines.iter().zip(&self.after).map(|((key, _), id)| Some((key.clone(), (*id)?)));
-        Some(Reader {
+            self.queues.iter().zip(&self.after).map(|((key, _), id)| Some((key.clone(), (*id)?)));
+        Some(BlockedReader {
             streams: streams.collect::<Option<_>>()?,
             query: self.attempt(node, true),
             since,
@@ -143,29 +153,35 @@ impl Wait {
 
     /// Returns the name of the consumer, for `XREADGROUP`.
     pub fn consumer(&self) -> Option<&[u8]> {
-        self.lines.first().filter(|(_, want)| want.group().is_some())?;
-        let mut request = Arguments::again(&self.request);
+        self.queues.first().filter(|(_, want)| want.group().is_some())?;
+        let mut request = Arguments::decode_unchecked(&self.request);
         request.next();
-        Reading::parse(request, true, Level::NEWEST).ok()?.group.map(|[_, consumer]| consumer)
+        StreamReadArgs::parse(request, true, Level::NEWEST)
+            .ok()?
+            .group
+            .map(|[_, consumer]| consumer)
     }
 
     /// Returns whether the request is `RAFT.CHANGES`.
     pub fn is_for_feed(&self) -> bool {
-        self.lines.first().is_some_and(|(key, _)| key.database == OF_FEED)
+        self.queues.first().is_some_and(|(key, _)| key.database == FEED_DATABASE)
     }
 
-    /// Returns whether the reply to an attempt says that there was nothing. A cursor of the feed
-    /// then moves on, past the changes that do not match.
-    pub fn goes_on_after(&mut self, reply: &[u8]) -> bool {
-        let passed = self.is_for_feed().then(|| change_feed::cursor_of_empty(reply)).flatten();
+    /// Returns whether the reply to an attempt is empty, so that the client keeps waiting. A cursor
+    /// of the feed then advances past the changes that did not match.
+    pub fn keeps_waiting_after(&mut self, reply: &[u8]) -> bool {
+        let passed =
+            self.is_for_feed().then(|| change_feed::cursor_of_empty_reply(reply)).flatten();
         passed.map(|cursor| self.after = vec![Some(cursor)]).is_some() || is_nil(reply)
     }
 
-    /// Returns the reply when the time is over.
-    pub fn nothing(&self) -> Vec<u8> {
+    /// Returns the reply for a client whose timeout has passed.
+    pub fn timeout_reply(&self) -> Vec<u8> {
         let mut reply = Vec::new();
         match self.after[..] {
-            [Some(cursor)] if self.is_for_feed() => change_feed::put_head(&mut reply, cursor, 0),
+            [Some(cursor)] if self.is_for_feed() => {
+                change_feed::put_reply_header(&mut reply, cursor, 0)
+            }
             _ => reply::null_array(&mut reply),
         }
         reply
@@ -175,9 +191,9 @@ impl Wait {
 /// Returns the command that tries a blocking write among the other requests of its client. If it
 /// finds nothing, the store defers the entry's later requests. Needs level 14.
 pub fn attempt_in_pipeline(node: NodeId, scope: Scope, request: Arguments) -> Vec<u8> {
-    let mark = of_numbers(&[node.0, IN_PIPELINE]);
+    let mark = encode_numbers(&[node.0, IN_PIPELINE]);
     let words = Vec::from_iter([TRY, &mark].into_iter().chain(request.map(|word| word as &[u8])));
-    Scope { level: Level::TENTH, ..scope }.around(&arguments::encode(words))
+    Scope { level: Level::TENTH, ..scope }.wrap(&arguments::encode(words))
 }
 
 /// Returns whether a reply says that there was nothing to take or to read.
@@ -190,35 +206,37 @@ pub(super) fn attempt(
     mut request: Arguments,
     reply: &mut Vec<u8>,
 ) -> Option<()> {
-    let ([node, kind], begin) = (numbers(request.next()?), reply.len());
+    let ([node, kind], begin) = (decode_numbers(request.next()?), reply.len());
     let is_in_pipeline = kind == IN_PIPELINE && store.state.level >= Level::FOURTEENTH;
     let (row, arguments) = table::resolve(request.clone(), store.state.level).ok()?;
-    store.request.has_slept = kind > 0 && !is_in_pipeline;
+    store.request.has_waited = kind > 0 && !is_in_pipeline;
     profiling::apply(store, Call { row, arguments, reply, find: table::find }, &request);
-    store.request.has_slept = false;
+    store.request.has_waited = false;
     store.request.is_blocked |= is_in_pipeline && is_nil(&reply[begin..]);
-    store.tell_waiters(|| {
-        let Wait { lines, .. } = Wait::of(store.request.scope, request.clone())?;
-        Some(Event::Tried { node: NodeId(node), lines, is_served: !is_nil(&reply[begin..]) })
+    store.emit_to_waiters(|| {
+        let BlockingRequest { queues: lines, .. } =
+            BlockingRequest::of(store.request.scope, request.clone())?;
+        Some(Event::Attempted { node: NodeId(node), lines, is_served: !is_nil(&reply[begin..]) })
     });
     Some(())
 }
 
-/// What a look has found for a line.
+/// The result of a probe for one wait queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Sight {
-    /// How many things there are to take.
+pub struct ProbeResult {
+    /// The number of available items.
     pub count: u64,
     /// Whether only an attempt can tell: the key holds another type or lacks the group, or it is
     /// the feed, which may refuse the cursor.
-    pub is_wrong: bool,
-    /// The id that `$` stands for. For a claim, it encodes [`claimable_in`](Sight::claimable_in).
+    pub needs_attempt: bool,
+    /// The id that `$` stands for. For a claim, it encodes
+    /// [`claimable_in`](ProbeResult::claimable_in).
     pub last: Id,
     /// The id of the newest entry, or zero.
     pub newest: Id,
 }
 
-impl Sight {
+impl ProbeResult {
     /// For a claim, returns the time after which another pending entry has been idle long enough.
     pub fn claimable_in(self) -> Option<Duration> {
         let [is_known, millis] = self.last.halves();
@@ -226,63 +244,64 @@ impl Sight {
     }
 }
 
-/// Returns about how many bytes a line takes in a look and its reply.
-pub fn size_in_look((key, want): &Line) -> usize {
+/// Returns about how many bytes a wait queue takes in a probe and its reply.
+pub fn probe_size((key, want): &WaitQueueKey) -> usize {
     key.name.len() + 64 + want.group().map_or(0, <[u8]>::len)
 }
 
-/// Returns the query of a look.
-pub fn question(lines: &[Line]) -> Vec<u8> {
+/// Encodes the probe for these wait queues.
+pub fn probe_query(lines: &[WaitQueueKey]) -> Vec<u8> {
     let heads = Vec::from_iter(lines.iter().map(|(key, want)| match want {
-        Want::Element => vec![key.database, 0],
-        Want::Member => vec![key.database, 1],
-        Want::Entry => vec![key.database, 2],
-        Want::Delivery(group) => [&[key.database, 3], &group[..]].concat(),
-        Want::Claim(group, least_idle) => {
+        WaitCondition::Element => vec![key.database, 0],
+        WaitCondition::Member => vec![key.database, 1],
+        WaitCondition::Entry => vec![key.database, 2],
+        WaitCondition::Delivery(group) => [&[key.database, 3], &group[..]].concat(),
+        WaitCondition::Claim(group, least_idle) => {
             [&[key.database, 4], &least_idle.to_le_bytes()[..], group].concat()
         }
     }));
     let words = heads.iter().zip(lines).flat_map(|(head, (key, _))| [&head[..], &key.name]);
-    encode([LOOK].into_iter().chain(words))
+    encode([PROBE].into_iter().chain(words))
 }
 
-/// Decodes the reply to a look: the store's revision, and what there is for each line.
-pub fn sights(reply: &[u8]) -> Option<(u64, impl Iterator<Item = Sight>)> {
-    let (revision, sights) = reply.strip_prefix(LOOK)?.split_first_chunk()?;
-    let sights = sights.chunks(6 * 8).map(numbers).map(|[count, is_wrong, a, b, c, d]| Sight {
-        count,
-        is_wrong: is_wrong > 0,
-        last: Id::new(a, b),
-        newest: Id::new(c, d),
-    });
+/// Decodes the reply to a probe: the store's revision, and the result for each wait queue.
+pub fn decode_probe_reply(reply: &[u8]) -> Option<(u64, impl Iterator<Item = ProbeResult>)> {
+    let (revision, sights) = reply.strip_prefix(PROBE)?.split_first_chunk()?;
+    let sights =
+        sights.chunks(6 * 8).map(decode_numbers).map(|[count, is_wrong, a, b, c, d]| ProbeResult {
+            count,
+            needs_attempt: is_wrong > 0,
+            last: Id::new(a, b),
+            newest: Id::new(c, d),
+        });
     Some((u64::from_le_bytes(*revision), sights))
 }
 
-pub(super) fn look(view: View, mut lines: Arguments, reply: &mut Vec<u8>) {
-    view.store.announce_gap();
-    reply.extend(LOOK);
+pub(super) fn answer_probe(view: View, mut lines: Arguments, reply: &mut Vec<u8>) {
+    view.store.announce_if_replaced();
+    reply.extend(PROBE);
     reply.extend(view.store.state.revision.to_le_bytes());
     while let (Some([database, want, group @ ..]), Some(key)) = (lines.next(), lines.next()) {
-        let wrong = Sight { is_wrong: true, ..Sight::default() };
-        let Sight { count, is_wrong, last, newest } =
-            see(view.of_database(*database), key, *want, group).unwrap_or(wrong);
-        reply.extend(of_numbers(
+        let wrong = ProbeResult { needs_attempt: true, ..ProbeResult::default() };
+        let ProbeResult { count, needs_attempt: is_wrong, last, newest } =
+            probe_key(view.of_database(*database), key, *want, group).unwrap_or(wrong);
+        reply.extend(encode_numbers(
             [[count, is_wrong.into()], last.halves(), newest.halves()].as_flattened(),
         ));
     }
 }
 
-fn see(view: View, key: &[u8], want: u8, group: &[u8]) -> Option<Sight> {
-    let counted = |count: usize| Sight { count: count as u64, ..Sight::default() };
+fn probe_key(view: View, key: &[u8], want: u8, group: &[u8]) -> Option<ProbeResult> {
+    let counted = |count: usize| ProbeResult { count: count as u64, ..ProbeResult::default() };
     let feed = &view.store.state.feed;
     Some(match want {
-        _ if view.scope.database == OF_FEED => {
+        _ if view.scope.database == FEED_DATABASE => {
             let newest = if feed.is_on() { feed.newest() } else { Id::MAX };
-            Sight { is_wrong: true, last: newest, newest, ..counted(0) }
+            ProbeResult { needs_attempt: true, last: newest, newest, ..counted(0) }
         }
         0 => counted(view.collection(key, Kind::List).ok()?.len()),
         1 => counted(view.collection(key, Kind::SortedSet).ok()?.len()),
-        2 => view.stream(key).ok()?.map_or(counted(0), |stream| Sight {
+        2 => view.stream(key).ok()?.map_or(counted(0), |stream| ProbeResult {
             last: stream.last,
             newest: stream.id_at(End::Back),
             ..counted(0)
@@ -294,14 +313,24 @@ fn see(view: View, key: &[u8], want: u8, group: &[u8]) -> Option<Sight> {
                 .filter(|_| view.store.state.level >= Level::THIRTEENTH)?;
             let stream = view.stream(key).ok()??;
             let (group, least_idle) = (stream.group(name)?, i64::from_le_bytes(*least_idle));
-            let (count, next) = claiming::outlook(view, (stream, group), least_idle, MOST_COUNTED);
+            let (count, next) = claiming::forecast_claimable(
+                view,
+                (stream, group),
+                least_idle,
+                MAX_COUNTED_ENTRIES,
+            );
             let last = next.map_or(Id::ZERO, |millis| Id::new(1, millis));
-            Sight { last, ..counted(count + count_undelivered(view, key, name)?) }
+            ProbeResult { last, ..counted(count + count_undelivered(view, key, name)?) }
         }
     })
 }
 
 fn count_undelivered(view: View, key: &[u8], group: &[u8]) -> Option<usize> {
     let stream = view.stream(key).ok()??;
-    Some(stream.entries(stream.group(group)?.last.after(), End::Front).take(MOST_COUNTED).count())
+    Some(
+        stream
+            .entries(stream.group(group)?.last.after(), End::Front)
+            .take(MAX_COUNTED_ENTRIES)
+            .count(),
+    )
 }

@@ -1,4 +1,5 @@
-//! Groups requests by what they are likely to cost: by their command, or by the script that they run.
+//! Groups requests by what they are likely to cost: by their command, or by the script that they
+//! run.
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -10,16 +11,16 @@ use crate::state_machine::transactions::Transaction;
 /// Set in the kinds of scripts and functions, and in no others.
 const SCRIPT: u64 = 1 << 63;
 
-/// Returns the kind of an encoded request. That of a transaction is the highest among its commands,
-/// and so that of a script if it has one.
+/// Returns the kind of an encoded request. The kind of a transaction is derived from the highest
+/// kind among its commands, so it counts as a script if it contains one.
 pub fn of(command: &[u8]) -> u64 {
     let mut request = unscoped(command);
-    if let Some(mut signed) = request.behind_name(SIGNED) {
+    if let Some(mut signed) = request.strip_name(SIGNED) {
         request = unscoped(signed.nth(1).unwrap_or_default());
     }
     match Transaction::of(&request) {
-        Some(all) => all.commands().map(|one| of_one(unscoped(one))).max().unwrap_or(0) ^ 1,
-        None => of_one(request),
+        Some(all) => all.commands().map(|one| of_command(unscoped(one))).max().unwrap_or(0) ^ 1,
+        None => of_command(request),
     }
 }
 
@@ -29,12 +30,12 @@ pub fn has_script(command: &[u8]) -> bool {
 }
 
 fn unscoped(command: &[u8]) -> Arguments<'_> {
-    let mut request = Arguments::again(command);
+    let mut request = Arguments::decode_unchecked(command);
     Scope::take(&mut request);
     request
 }
 
-fn of_one(mut request: Arguments) -> u64 {
+fn of_command(mut request: Arguments) -> u64 {
     const EVAL: u64 = of_name(b"eval");
     const EVALSHA: u64 = of_name(b"evalsha");
     const FCALL: u64 = of_name(b"fcall");
@@ -44,7 +45,7 @@ fn of_one(mut request: Arguments) -> u64 {
     }
 }
 
-/// Ignores the case of letters.
+/// Hashes a command name, ignoring case.
 const fn of_name(mut name: &[u8]) -> u64 {
     let mut kind = 0_u64;
     while let [byte, rest @ ..] = name {

@@ -1,6 +1,6 @@
-//! A store as Redis commands, as `redis-cli --pipe` sends them to any store. Executed in order they
-//! make the same keys, values and times to live. Must never write a request that a server with
-//! the default limits refuses, unless a single element of a collection needs that.
+//! Exports a store as Redis commands, in the format of `redis-cli --pipe`. Executed in order, they
+//! recreate the same keys, values and times to live. No request may exceed a server's default
+//! limits, unless a single element of a collection makes that unavoidable.
 
 use std::io::{self, Write};
 
@@ -62,7 +62,7 @@ pub fn keys(store: &Store) -> impl Iterator<Item = Key<'_>> {
     keys_where(store, &|_, _| true)
 }
 
-/// Like [`keys`], for those with a wanted database and name.
+/// Like [`keys`], but only those for whose database and name `is_wanted` returns true.
 pub fn keys_where<'a>(
     store: &'a Store,
     is_wanted: &'a dyn Fn(u8, &[u8]) -> bool,
@@ -102,7 +102,7 @@ impl Key<'_> {
 
     /// Returns whether it is a hash with fields that expire.
     pub fn has_expiring_fields(&self) -> bool {
-        matches!(self.pair.held(), Some(Value::ExpiringHash(_)))
+        matches!(self.pair.full_value(), Some(Value::ExpiringHash(_)))
     }
 
     /// Returns when it expires, in milliseconds since the UNIX epoch.
@@ -110,11 +110,12 @@ impl Key<'_> {
         self.pair.deadline().map(|deadline| deadline.moment().on_wall(self.now))
     }
 
-    /// Returns whether it, or each of its fields, has expired at such a time.
+    /// Returns whether the key, or all of its fields, will have expired at `time`, in milliseconds
+    /// since the UNIX epoch.
     pub fn has_expired(&self, time: i64) -> bool {
         let is_over = |deadline: Deadline| deadline.moment().on_wall(self.now) <= time;
         self.pair.deadline().is_some_and(is_over)
-            || matches!(self.pair.held(), Some(Value::ExpiringHash(hash))
+            || matches!(self.pair.full_value(), Some(Value::ExpiringHash(hash))
                 if hash.deadlines(0).filter(|(_, it)| is_over(*it)).count() == hash.fields.len())
     }
 
@@ -122,10 +123,10 @@ impl Key<'_> {
     pub fn payload(&self) -> Option<Vec<u8>> {
         let mut payload = Vec::new();
         self.pair.value().dump(self.now, &mut payload);
-        (payload.len() <= CHUNK).then(|| rdb::sealed(payload))
+        (payload.len() <= CHUNK).then(|| rdb::with_footer(payload))
     }
 
-    /// States the requests that make the value under another name, without the deadline.
+    /// Passes to `put` the requests that create the value under another name, without the deadline.
     pub fn requests_as(&self, name: &[u8], put: &mut dyn FnMut(&[&[u8]])) {
         self.pair.value().requests(CHUNK, self.now, &mut None, &mut |words| {
             let place = if words[0] == b"XGROUP" { 2 } else { 1 };
@@ -134,14 +135,15 @@ impl Key<'_> {
     }
 }
 
-/// States the requests that make a key.
+/// Passes to `put` the requests that create a key.
 pub(super) fn requests(pair: &Pair, now: Clock, put: &mut dyn FnMut(&[&[u8]])) {
     let on_wall = |deadline: Deadline| deadline.moment().on_wall(now).to_string();
     let mut until = pair.deadline().map(on_wall);
     // A long key leaves less room for the value.
     let room = CHUNK.saturating_sub(pair.key().len()).max(1 << 10);
     pair.value().requests(room, now, &mut until, put);
-    // Last, since to append to a key that has expired meanwhile would make it anew, with a part.
+    // The deadline is set last. Otherwise the key could expire midway, and the next append would
+    // recreate it with only a part of its value.
     if let Some(until) = until {
         put(&[b"PEXPIREAT", pair.key(), until.as_bytes()]);
     }

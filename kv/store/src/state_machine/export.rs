@@ -1,10 +1,11 @@
-//! A store as an RDB file of Redis, and the command by which a node begins to serve a replica: the
-//! copy and the effects meet at its place in the log.
+//! Exports a store as a Redis RDB file, and defines the command by which a node starts serving a
+//! replica. The replica gets a copy of the data as of that command's position in the log, and the
+//! effects of all later commands.
 
 use crc::{Digest, Table};
 
-use crate::capacity::{number, word};
-pub use crate::events::replica_output::{CloseReason, Outlet, Parts, Terms};
+use crate::capacity::{encode_decimal, parse_decimal};
+pub use crate::events::replica_output::{CloseReason, Parts, ReplicaOptions, ReplicaOutput};
 use crate::keyspace::pair::Pair;
 use crate::keyspace::replica_writer;
 use crate::keyspace::store::Store;
@@ -18,31 +19,32 @@ use crate::users::registry::Users;
 
 const COPY: &[u8] = b"raft.copy";
 
-/// Size from which on a part of a file takes no more keys, in bytes.
-const PART: usize = 64 << 10;
+/// The size in bytes at which a part of a file is full, so that the next key begins a new part.
+const PART_SIZE: usize = 64 << 10;
 
-// What may stand in a file in place of a type.
+// The RDB opcodes, which appear in a file where a value type could.
 const LIBRARY: u8 = 0xf5;
 const SIZES: u8 = 0xfb;
 const DEADLINE: u8 = 0xfc;
 const DATABASE: u8 = 0xfe;
 const END: u8 = 0xff;
 
-/// Returns the command that fills the outlet with this ticket. It changes nothing, and other nodes
-/// have no such outlet.
+/// Returns the command that starts the copy for the replica with this ticket. It changes no data,
+/// and only the replica's own node knows the ticket.
 pub fn copy(ticket: u64) -> Vec<u8> {
-    encode([COPY, &word(ticket)])
+    encode([COPY, &encode_decimal(ticket)])
 }
 
 /// Executes `RAFT.COPY`. Returns `None` for any other request, or if the ticket is not a number.
 pub(super) fn apply(store: &mut Store, request: &Arguments) -> Option<()> {
-    store.open_tap(number(request.behind_name(COPY)?.shift())?, fill);
+    store.attach_replica(parse_decimal(request.strip_name(COPY)?.shift())?, start_full_sync);
     Some(())
 }
 
-/// Gives an outlet the store's file, or closes it. Returns whether it is open.
-fn fill(store: &mut Store, outlet: &Outlet) -> bool {
-    let Terms { target, drops, .. } = outlet.terms;
+/// Passes the store's RDB file to a replica's output buffer, or closes the buffer if the export is
+/// impossible. Returns whether it is open.
+fn start_full_sync(store: &mut Store, outlet: &ReplicaOutput) -> bool {
+    let ReplicaOptions { target, skips_unsupported: drops, .. } = outlet.terms;
     match unsupported(store, target).into_iter().next().filter(|_| !drops) {
         _ if store.state.link.status.is_partial => outlet.close(CloseReason::Loading),
         Some((first, _)) => outlet.close(CloseReason::Unsupported(first)),
@@ -54,10 +56,10 @@ fn fill(store: &mut Store, outlet: &Outlet) -> bool {
     false
 }
 
-/// Returns one of each kind of thing that a target cannot hold, with their number.
+/// Returns an example and a count for each kind of data that the target does not support.
 pub fn unsupported(store: &Store, target: Target) -> Vec<(Unsupported, usize)> {
     let mut all = Vec::new();
-    if let Some((_, database, key)) = store.first_among(|it| &it.field_deadlines)
+    if let Some((_, database, key)) = store.first_deadline_among(|it| &it.field_deadlines)
         && !target.has_field_deadlines()
     {
         let count = store.state.databases.iter().map(|it| it.field_deadlines.count()).sum();
@@ -75,9 +77,9 @@ pub fn users(store: &Store) -> &Users {
     &store.state.users
 }
 
-/// Returns the store of this moment as a file, without what is [`unsupported`]. That takes hardly any
-/// time; the parts can be made on another thread. Keys that have expired but are not removed go along
-/// with their deadlines.
+/// Returns the store of this moment as a file, without what is [`unsupported`]. That takes hardly
+/// any time; the parts can be made on another thread. Keys that have expired but are not removed go
+/// along with their deadlines.
 pub fn file(store: &mut Store, target: Target) -> Parts {
     let mut head = target.magic().into_bytes();
     for source in store.state.scripts.libraries.sources().filter(|_| target.has_functions()) {
@@ -100,9 +102,10 @@ struct File {
     target: Target,
     now: Clock,
     head: Vec<u8>,
-    /// The pairs that are left, behind what begins their database. The last one is written first.
+    /// The remaining pairs of each database, with the database's header. The last database is
+    /// written first.
     databases: Vec<(Vec<u8>, Frozen<Pair>)>,
-    /// `None` after the last part.
+    /// The running checksum, or `None` after the last part.
     checksum: Option<Digest<'static, u64, Table<16>>>,
 }
 
@@ -111,7 +114,7 @@ impl Iterator for File {
 
     fn next(&mut self) -> Option<Vec<u8>> {
         let (mut part, mut payload) = (std::mem::take(&mut self.head), Vec::new());
-        while part.len() < PART
+        while part.len() < PART_SIZE
             && let Some((head, pairs)) = self.databases.last_mut()
         {
             part.append(head);
@@ -124,7 +127,7 @@ impl Iterator for File {
             let Some((kind, value)) = payload.split_first() else { continue };
             if let Some(deadline) = pair.deadline() {
                 part.push(DEADLINE);
-                part.extend(replica_writer::time_of(deadline, self.now).to_le_bytes());
+                part.extend(replica_writer::unix_millis(deadline, self.now).to_le_bytes());
             }
             part.push(*kind);
             put_string(pair.key(), &mut part);

@@ -1,5 +1,5 @@
-//! The commands and queries by which the nodes' servers keep the memory limit up, from level 10 on.
-//! They have no rows, so no client can send them.
+//! The internal commands and queries by which servers maintain the memory limit, from level 10 on.
+//! They are not in the command table, so no client can send them.
 
 use messages::{Level, NodeId};
 
@@ -7,18 +7,18 @@ use crate::capacity::{self, Capacity, Setting, VoterReport};
 use crate::events::keys::Classes;
 use crate::keyspace::store::Store;
 use crate::link::Status;
-use crate::memory::sorted_map::{numbers, of_numbers};
+use crate::memory::sorted_map::{decode_numbers, encode_numbers};
 use crate::parameters::{self, Parameters};
 use crate::protocol::arguments::{self, Arguments};
-use crate::state_machine::event_commands::Telling;
+use crate::state_machine::event_commands::NotificationSettings;
 
 const SET: &[u8] = b"raft.limit";
 const HOST: &[u8] = b"raft.host";
 const MEMORY: &[u8] = b"raft.memory";
 const PRESSURE: &[u8] = b"raft.pressure";
 const TOUCH: &[u8] = b"raft.touch";
-pub(super) const UNTOUCHING: &[u8] = b"raft.untouching";
-/// A word of a gauge with [`Gauge::can_evict`]. Older programs ignore it, and all that follow.
+pub(super) const UNTRACKED_QUERY: &[u8] = b"raft.untouching";
+/// The word that encodes [`Gauge::can_evict`]. Older versions ignore it and all words after it.
 const CAN_EVICT: &[u8] = b"evicts";
 /// Precede [`Gauge::evictable`] and [`Gauge::parameters`].
 const EVICTABLE: &[u8] = b"evictable";
@@ -27,8 +27,8 @@ const PARAMETERS: &[u8] = b"shared";
 /// The query whose reply is a [`Gauge`].
 pub const GAUGE: &[u8] = b"\x01\x0araft.gauge";
 
-/// The query whose reply is the command that reports what this node has read since the last time;
-/// it is empty if there is nothing to report.
+/// The query that collects this node's reads since the last such query. Its reply is the command
+/// that reports them, or empty if there are none.
 pub const READS: &[u8] = b"\x01\x0araft.reads";
 
 pub(super) fn encode(name: &[u8], words: impl IntoIterator<Item = Vec<u8>>) -> Vec<u8> {
@@ -36,78 +36,84 @@ pub(super) fn encode(name: &[u8], words: impl IntoIterator<Item = Vec<u8>>) -> V
     arguments::encode(words.iter().map(Vec::as_slice))
 }
 
-/// Returns the command that changes what `setting` states.
+/// Returns the command that applies the fields of `setting` that are set.
 pub fn set(setting: Setting) -> Vec<u8> {
     encode(SET, setting.words())
 }
 
-/// Returns the command that records what a voter tells of itself, or that a node is no voter.
-pub fn tell(node: NodeId, host: Option<VoterReport>) -> Vec<u8> {
-    let id = capacity::word(node.0);
+/// Returns the command that records a voter's report. With `None`, it records that the node is not
+/// a voter.
+pub fn report_host(node: NodeId, host: Option<VoterReport>) -> Vec<u8> {
+    let id = capacity::encode_decimal(node.0);
     encode(HOST, [id].into_iter().chain(host.into_iter().flat_map(VoterReport::words)))
 }
 
 /// Returns the command that records or forgets the memory of a member, without effect on the limit.
-pub fn tell_memory(node: NodeId, memory: Option<u64>) -> Vec<u8> {
-    encode(MEMORY, [node.0].into_iter().chain(memory).map(capacity::word))
+pub fn report_memory(node: NodeId, memory: Option<u64>) -> Vec<u8> {
+    encode(MEMORY, [node.0].into_iter().chain(memory).map(capacity::encode_decimal))
 }
 
 /// Returns the command that records whether a voter is short of memory.
 pub fn pressure(node: NodeId, is_short: bool) -> Vec<u8> {
-    encode(PRESSURE, [node.0, is_short.into()].map(capacity::word))
+    encode(PRESSURE, [node.0, is_short.into()].map(capacity::encode_decimal))
 }
 
-/// Returns a query with the same reply, whose reads do not count for eviction.
-pub fn untouching(query: &[u8]) -> Vec<u8> {
-    arguments::encode([UNTOUCHING, query])
+/// Wraps a query so that its reads do not count for eviction.
+pub fn untracked_query(query: &[u8]) -> Vec<u8> {
+    arguments::encode([UNTRACKED_QUERY, query])
 }
 
-/// Executes one of these commands; `None` if the request is none.
+/// Executes a command of this module. Returns `None` for any other request.
 pub(super) fn apply(store: &mut Store, mut request: Arguments) -> Option<()> {
     match (request.next()?, request.len()) {
         (SET, 2) => {
             let setting = Setting::take(&mut request)?;
             store.change_capacity(|capacity| capacity.set(setting));
-            store.evict_some();
+            store.evict_batch();
         }
         (HOST, 1) => {
-            let node = capacity::node(request.shift())?;
+            let node = capacity::parse_node_id(request.shift())?;
             store.change_capacity(|capacity| _ = capacity.hosts.remove(&node));
         }
         (HOST, 4) => {
-            let (node, used) = (capacity::node(request.shift())?, store.used());
+            let (node, used) = (capacity::parse_node_id(request.shift())?, store.used_memory());
             let host = VoterReport::take(&mut request)?;
-            store.change_capacity(|capacity| capacity.learn(node, host, used));
+            store.change_capacity(|capacity| capacity.record_report(node, host, used));
         }
         (MEMORY, 1 | 2) if store.state.level >= Level::ELEVENTH => {
-            let node = capacity::node(request.shift())?;
-            store.state.capacity.learn_uncounted(node, capacity::number(request.shift()));
+            let node = capacity::parse_node_id(request.shift())?;
+            store
+                .state
+                .capacity
+                .record_uncounted_memory(node, capacity::parse_decimal(request.shift()));
         }
         (PRESSURE, 2) if store.state.level >= Level::ELEVENTH => {
-            let (node, pressed) =
-                (capacity::node(request.shift())?, &mut store.state.capacity.pressed);
+            let (node, pressed) = (
+                capacity::parse_node_id(request.shift())?,
+                &mut store.state.capacity.under_pressure,
+            );
             _ = if request.shift() == b"1" { pressed.insert(node) } else { pressed.remove(&node) };
         }
-        (TOUCH, 1) => store.touch(request.shift())?,
+        (TOUCH, 1) => store.apply_read_report(request.shift())?,
         _ => return None,
     }
     Some(())
 }
 
-/// How full a store is.
+/// A report of a store's memory use and cluster-wide settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Gauge {
     /// The bytes that count towards the limit.
     pub used: u64,
-    /// What decides the limit.
+    /// The state from which the limit is derived.
     pub capacity: Capacity,
-    /// What is told of the events of keys.
-    pub telling: Telling,
-    /// Where the link stands.
+    /// The settings of keyspace notifications and the change feed.
+    pub notifications: NotificationSettings,
+    /// The status of the migration link.
     pub link: Status,
-    /// When it was last fed, in milliseconds since the UNIX epoch.
+    /// When the link last received data, in milliseconds since the UNIX epoch.
     pub fed_at: Option<u64>,
-    /// Whether the policy may evict a key that is there. Nodes before 0.5.0 do not say so.
+    /// Whether there is a key that the policy may evict. Nodes before 0.5.0 do not report it.
     pub can_evict: bool,
     /// The part of `used` that the policy may evict. Nodes before 0.6.0 do not report it.
     pub evictable: u64,
@@ -129,38 +135,40 @@ impl Gauge {
     /// Decodes the reply to [`GAUGE`].
     pub fn decode(reply: &[u8]) -> Option<Gauge> {
         let (head, rest) = reply.split_at_checked(3 * 8)?;
-        let [used, notified, feed_bytes] = numbers(head);
-        let telling =
-            Telling { notified: Some(Classes(notified as u16)), feed_bytes: Some(feed_bytes) };
+        let [used, notified, feed_bytes] = decode_numbers(head);
+        let telling = NotificationSettings {
+            notified: Some(Classes(notified as u16)),
+            feed_bytes: Some(feed_bytes),
+        };
         let mut rest = Arguments::decode(rest)?;
-        let mut capacity = Arguments::decode(rest.next()?)?.behind_name(capacity::MARK)?;
+        let mut capacity = Arguments::decode(rest.next()?)?.strip_name(capacity::MARK)?;
         let (capacity, link) = (Capacity::take(&mut capacity)?, Status::take(&mut rest)?);
         let after = |mark: &[u8]| rest.clone().skip_while(|word| *word != mark).nth(1);
         let parameters = after(PARAMETERS).and_then(|word| {
-            Parameters::take(&mut Arguments::decode(word)?.behind_name(parameters::MARK)?)
+            Parameters::take(&mut Arguments::decode(word)?.strip_name(parameters::MARK)?)
         });
         Some(Gauge {
-            evictable: after(EVICTABLE).and_then(capacity::number).unwrap_or(0),
+            evictable: after(EVICTABLE).and_then(capacity::parse_decimal).unwrap_or(0),
             parameters,
             used,
             capacity,
-            telling,
+            notifications: telling,
             link,
             can_evict: rest.clone().any(|word| word == CAN_EVICT),
-            fed_at: rest.next().and_then(capacity::number),
+            fed_at: rest.next().and_then(capacity::parse_decimal),
         })
     }
 }
 
 pub(super) fn put_gauge(store: &Store, reply: &mut Vec<u8>) {
-    reply.extend(of_numbers(&[
-        store.used() as u64,
+    reply.extend(encode_numbers(&[
+        store.used_memory() as u64,
         store.state.notified.0.into(),
-        store.state.feed.most,
+        store.state.feed.max_bytes,
     ]));
     let can_evict = store.can_evict().then(|| CAN_EVICT.to_vec());
     let mut words = Vec::from_iter(store.state.link.words().into_iter().chain(can_evict));
-    words.extend([EVICTABLE.to_vec(), capacity::word(store.evictable() as u64)]);
+    words.extend([EVICTABLE.to_vec(), capacity::encode_decimal(store.evictable() as u64)]);
     if store.state.level >= Level::FOURTEENTH {
         words.extend([PARAMETERS.to_vec(), store.state.parameters.encode()]);
     }
@@ -175,8 +183,8 @@ pub(super) fn put_reads(store: &Store, reply: &mut Vec<u8>) {
 }
 
 impl Store {
-    /// Returns the steps that the requests of the present entry have taken.
+    /// Returns the steps that the requests of the current entry have taken.
     pub fn steps_of_entry(&self) -> usize {
-        self.request.of_entry.earlier_steps()
+        self.request.entry_meter.earlier_steps()
     }
 }

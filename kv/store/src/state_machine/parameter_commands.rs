@@ -1,11 +1,11 @@
 //! The commands by which nodes change the cluster's [`Parameters`](crate::parameters::Parameters),
-//! from level 14 on. They have no rows, so no client can send them.
+//! from level 14 on. They are not in the command table, so no client can send them.
 
 use std::collections::BTreeSet;
 
 use messages::{Level, NodeId};
 
-use crate::capacity::{node, word};
+use crate::capacity::{encode_decimal, parse_node_id};
 use crate::keyspace::store::Store;
 use crate::parameters::{Values, decode_values, encode_values};
 use crate::protocol::arguments::Arguments;
@@ -27,19 +27,22 @@ pub fn report(
     is_replacement: bool,
     members: &BTreeSet<NodeId>,
 ) -> Vec<u8> {
-    let is_replacement = word(is_replacement.into());
-    encode(REPORT, [word(node.0), encode_values(configured), is_replacement, encode_nodes(members)])
+    let is_replacement = encode_decimal(is_replacement.into());
+    encode(
+        REPORT,
+        [encode_decimal(node.0), encode_values(configured), is_replacement, encode_nodes(members)],
+    )
 }
 
-/// Executes one of these commands. Returns `None` if the request is none.
+/// Executes a command of this module. Returns `None` for any other request.
 pub(super) fn apply(store: &mut Store, mut request: Arguments) -> Option<()> {
     let parameters = &mut store.state.parameters;
     match (request.next().filter(|_| store.state.level >= Level::FOURTEENTH)?, request.len()) {
         (SET, 1) => parameters.set(decode_values(request.shift())?),
         (REPORT, 4) => {
-            let [id, configured, is_replacement, members] = request.several();
+            let [id, configured, is_replacement, members] = request.shift_array();
             let (configured, members) = (decode_values(configured)?, decode_nodes(members)?);
-            parameters.report(node(id)?, configured, is_replacement == b"1", &members);
+            parameters.report(parse_node_id(id)?, configured, is_replacement == b"1", &members);
         }
         _ => return None,
     }

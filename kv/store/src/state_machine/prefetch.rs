@@ -1,7 +1,6 @@
-//! Brings what the next commands, or the next chunk of a snapshot, need into the processor's
-//! caches. Each step reads from all its places without deciding anything by that, so that the
-//! processor waits for memory once for all of them. `black_box` keeps the compiler from removing
-//! the reads, and from mixing the steps.
+//! Prefetches the memory that the next commands, or the next snapshot chunk, will need. Each step
+//! reads for all commands without branching on the results, so that the cache misses overlap.
+//! `black_box` keeps the compiler from removing the reads, and from interleaving the steps.
 
 use std::hint::black_box;
 
@@ -11,7 +10,7 @@ use crate::commands::table;
 use crate::keyspace::pair::Pair;
 use crate::keyspace::view::View;
 use crate::memory::collection::prefetch::{self, Access};
-use crate::memory::thin_bytes::LINE;
+use crate::memory::thin_bytes::CACHE_LINE;
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::FAST;
 use crate::protocol::scope::Scope;
@@ -23,7 +22,7 @@ pub fn first_keys(view: View, commands: &[&[u8]]) {
     let mut requests = [(); MAX_PREFETCH].map(|()| Arguments::none());
     let (mut scope, mut last) = (Scope::default(), None::<(&[u8], u64)>);
     for ((hash, request), command) in hashes.iter_mut().zip(&mut requests).zip(commands) {
-        let mut arguments = Arguments::again(command);
+        let mut arguments = Arguments::decode_unchecked(command);
         scope = Scope::take(&mut arguments).unwrap_or_default();
         *request = arguments.clone();
         let key = arguments.nth(1).unwrap_or_default();
@@ -31,15 +30,17 @@ pub fn first_keys(view: View, commands: &[&[u8]]) {
         let known = last.filter(|(before, _)| is_same(before, key));
         *hash = last.insert(known.unwrap_or_else(|| (key, view.store.state.hasher.hash(key)))).1;
     }
-    let pairs = View { scope, ..view }.database().pairs.likely(hashes);
+    let pairs = View { scope, ..view }.database().pairs.prefetch(hashes);
     let pairs = &pairs[..commands.len().min(MAX_PREFETCH)];
     values(pairs.iter().flatten().copied());
     let large = |at: usize| (*pairs.get(at)?)?.collection().filter(|all| all.is_large());
     if pairs.len() > 1 && (0..pairs.len()).any(|at| large(at).is_some()) {
         prefetch::members::<MAX_PREFETCH>(std::array::from_fn(|at| {
             let (collection, mut arguments) = (large(at)?, requests[at].clone());
-            // The others are about ranges, or about all members.
-            let row = table::find(arguments.next()?).filter(|row| row.stated.meets(FAST))?;
+            // Commands that are not `fast` work on ranges or on all members, so there is no single
+            // member to prefetch.
+            let row = table::find(arguments.next()?)
+                .filter(|row| row.listed_categories.intersects(FAST))?;
             Some(Access { collection, is_write: row.is_write(), arguments })
         }));
     }
@@ -48,7 +49,7 @@ pub fn first_keys(view: View, commands: &[&[u8]]) {
 /// Prefetches the keys and values of pairs.
 pub fn values<'a>(pairs: impl Iterator<Item = &'a Pair> + Clone) {
     pairs.clone().filter_map(Pair::short).for_each(|short| short.bytes().prefetch());
-    let spans = pairs.filter_map(Pair::held).map(|value| value.as_type().spans());
+    let spans = pairs.filter_map(Pair::full_value).map(|value| value.as_type().spans());
     black_box(spans.clone().map(|[first, _]| first.len()).fold(0, usize::wrapping_add));
     black_box(spans.flatten().map(read_lines).fold(0, u8::wrapping_add));
 }
@@ -58,10 +59,10 @@ fn is_same(one: &[u8], other: &[u8]) -> bool {
     one.last() == other.last() && one == other
 }
 
-/// Reads from the first two lines and the last. The processor fetches others by itself when they
-/// are read in order.
+/// Reads from the first two cache lines and the last one. The processor prefetches the others by
+/// itself during a sequential read.
 fn read_lines(bytes: &[u8]) -> u8 {
-    [bytes.first(), bytes.get(LINE), bytes.last()]
+    [bytes.first(), bytes.get(CACHE_LINE), bytes.last()]
         .into_iter()
         .flatten()
         .fold(0, |all, byte| all ^ byte)

@@ -1,8 +1,8 @@
-//! Shows the commands of clients to the node's stopwatch and to its count of hot keys. What a script
-//! calls counts as the script.
+//! Passes client commands to the node's slow-command timer and hot-key sampler. The commands that a
+//! script calls are attributed to the script.
 
 use crate::commands::row::{Call, Row};
-use crate::events::command_timer::Timed;
+use crate::events::command_timer::SlowCommand;
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
 use crate::protocol::arguments::Arguments;
@@ -27,7 +27,7 @@ fn note(View { store, scope, .. }: View, row: &Row, request: &Arguments, steps_b
     if let Some(took) = store.stopwatch().after_command(row.is_quick(), steps) {
         report(store, row, request.clone(), took, steps);
     }
-    if store.hot_keys().is_due() {
+    if store.hot_keys().should_sample() {
         sample(store, scope.database, row, request.clone());
     }
 }
@@ -35,7 +35,9 @@ fn note(View { store, scope, .. }: View, row: &Row, request: &Arguments, steps_b
 #[cold]
 fn report(store: &Store, row: &Row, request: Arguments, took: u64, steps: usize) {
     let shown = if row.changes_users() { 2 } else { usize::MAX };
-    store.stopwatch().report(Timed { steps, ..Timed::new(row.name, request, shown, took) });
+    store
+        .stopwatch()
+        .report(SlowCommand { steps, ..SlowCommand::new(row.name, request, shown, took) });
 }
 
 #[cold]

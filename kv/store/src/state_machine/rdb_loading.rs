@@ -1,33 +1,38 @@
-//! Keys of a file of Redis, for programs that load one: into a store that serves no node yet, or as
-//! requests for any server. No log entry comes here.
+//! Loads the keys of a Redis RDB file, either into a store that does not serve a node yet, or as
+//! requests for any server. Log entries never use this code.
 
 use machine::{Applied, MAX_PREFETCH};
 
 use crate::keyspace::pair::Pair;
 use crate::keyspace::store::Store;
-use crate::memory::deadline::{Deadline, Moment, Scale};
+use crate::memory::deadline::{Deadline, Moment, TimeBase};
 use crate::state_machine::dump;
-pub use crate::types::decoder::{Decoder, Flaw};
-pub use crate::types::rdb::{NEWEST_OF_REDIS, OF_VALKEY};
+pub use crate::types::decoder::{DecodeError, Decoder};
+pub use crate::types::rdb::{NEWEST_REDIS_VERSION, VALKEY_VERSION};
 use crate::types::value::Value;
 
 /// A key with its value and its deadline.
-pub struct Loaded(Pair);
+pub struct LoadedKey(Pair);
 
-impl Loaded {
-    /// Decodes the value of a key, which has the type with this number. `until` is its last
-    /// millisecond since the UNIX epoch.
+impl LoadedKey {
+    /// Decodes the value of a key. `form` is its RDB type number, and `until` is its deadline in
+    /// milliseconds since the UNIX epoch.
     ///
     /// # Errors
-    /// What is wrong with it, unless the decoder [notes](Decoder::take_lack) that.
+    /// If the value is invalid. Some problems are [recorded](Decoder::take_rejection) in the
+    /// decoder instead.
     pub fn read(
         decoder: &mut Decoder,
         form: u8,
         key: &[u8],
         until: Option<i64>,
-    ) -> Result<Loaded, Flaw> {
-        let at = |millis: i64| Deadline::at(Moment { millis: millis.max(1), scale: Scale::Wall });
-        Ok(Loaded(Pair::holding(Value::of_rdb(key, form, decoder)?.settled(), until.and_then(at))))
+    ) -> Result<LoadedKey, DecodeError> {
+        let at =
+            |millis: i64| Deadline::at(Moment { millis: millis.max(1), scale: TimeBase::Wall });
+        Ok(LoadedKey(Pair::from_value(
+            Value::of_rdb(key, form, decoder)?.normalized(),
+            until.and_then(at),
+        )))
     }
 
     /// The key.
@@ -35,7 +40,7 @@ impl Loaded {
         self.0.key()
     }
 
-    /// States the requests that make the key.
+    /// Passes to `put` the requests that create the key.
     pub fn requests(&self, put: &mut dyn FnMut(&[&[u8]])) {
         dump::requests(&self.0, Default::default(), put);
     }
@@ -46,18 +51,18 @@ impl Store {
     ///
     /// # Errors
     /// The first key that is there already.
-    pub fn adopt<'a>(
+    pub fn insert_loaded<'a>(
         &mut self,
         at: Applied,
         database: u8,
-        keys: &'a [Loaded],
+        keys: &'a [LoadedKey],
     ) -> Result<(), &'a [u8]> {
         let hasher = self.state.hasher;
         self.state.revision = at.revision();
         self.in_database(database, |store| {
             let hash = |place: usize| keys.get(place).map_or(0, |new| hasher.hash(new.key()));
-            store.database().pairs.likely::<MAX_PREFETCH>(std::array::from_fn(hash));
-            for Loaded(new) in keys {
+            store.database().pairs.prefetch::<MAX_PREFETCH>(std::array::from_fn(hash));
+            for LoadedKey(new) in keys {
                 let mut is_new = false;
                 let first = |pair: &mut Pair, was_there: bool| {
                     (pair.version, is_new) = (at.revision(), !was_there);
@@ -71,7 +76,7 @@ impl Store {
 
     /// Removes all keys and fields that have expired.
     pub fn remove_expired(&mut self) {
-        self.remove_due(usize::MAX);
+        self.remove_expired_keys(usize::MAX);
         self.remove_expired_fields(usize::MAX);
     }
 }

@@ -1,4 +1,4 @@
-//! The way from the bytes of one request to the call of its command.
+//! Decodes a request and dispatches it to its command.
 
 use messages::Level;
 
@@ -16,7 +16,7 @@ use crate::state_machine::{
 
 impl Store {
     /// Returns the scope and the arguments of a request. Appends an error and returns `None` if the
-    /// bytes are none.
+    /// bytes are not a valid request.
     #[inline]
     pub(super) fn decode<'a>(
         &self,
@@ -33,14 +33,14 @@ impl Store {
         Some(scope.map_or((Scope::default(), request), |scope| (scope, within)))
     }
 
-    /// Executes one command in the present scope.
+    /// Executes one command in the current scope.
     pub(super) fn execute(&mut self, request: Arguments, reply: &mut Vec<u8>) {
         let begin = reply.len();
         match call(request.clone(), self.state.level, reply) {
             Some(call) => profiling::apply(self, call, &request),
             None if self.is_metered() && !self.request.journal.is_open() => {
                 let unknown = reply.split_off(begin);
-                if self.execute_own(request, reply).is_none() {
+                if self.execute_internal(request, reply).is_none() {
                     reply.extend(unknown);
                 }
             }
@@ -48,10 +48,10 @@ impl Store {
         }
     }
 
-    /// Executes a command of the nodes themselves; `None` if the request is none. They have no rows,
-    /// so no client or script can send them.
-    fn execute_own(&mut self, request: Arguments, reply: &mut Vec<u8>) -> Option<()> {
-        if let Some(attempt) = request.behind_name(blocking_queries::TRY) {
+    /// Executes an internal command of the nodes, or returns `None` for any other request. Internal
+    /// commands are not in the command table, so no client or script can send them.
+    fn execute_internal(&mut self, request: Arguments, reply: &mut Vec<u8>) -> Option<()> {
+        if let Some(attempt) = request.strip_name(blocking_queries::TRY) {
             return blocking_queries::attempt(self, attempt, reply);
         }
         if staging::apply(self, request.clone(), reply).is_some() {

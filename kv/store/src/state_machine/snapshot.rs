@@ -8,12 +8,12 @@ use machine::Chunks;
 use messages::LogTime;
 
 use crate::capacity::{self, Capacity};
-use crate::keyspace::database::{Databases, Touch};
+use crate::keyspace::database::{AccessRecord, Databases};
 use crate::keyspace::pair::Pair;
 use crate::keyspace::state::Replicated;
 use crate::keyspace::store::Store;
 use crate::link::{self, Link};
-use crate::memory::deadline::{Deadline, Scale};
+use crate::memory::deadline::{Deadline, TimeBase};
 use crate::memory::hasher::Hasher;
 use crate::memory::table::Frozen;
 use crate::parameters::{self, Parameters};
@@ -27,14 +27,15 @@ use crate::users::registry::{self, Users};
 use crate::{feed, staged_requests, subscriptions};
 
 /// Maximum size of the pairs in a chunk, in bytes. A larger pair has a chunk of its own.
-const CHUNK: usize = 64 << 10;
+const CHUNK_SIZE: usize = 64 << 10;
 
 /// Marks a chunk of strings: each key with its string, its version, and its deadline, which may be
-/// empty. Unless they are of database 0, a byte with the number of theirs comes before them.
+/// empty. For databases other than 0, a byte with the database number comes first.
 const PAIRS: &[u8] = b"pairs";
 /// Marks a chunk of keys of the other types, from level 9 on. After the mark and the database come
-/// records: key, tag, bytes, version, deadline. A large value may take several records in a row.
-/// Only the last has its deadline, or an expired one would begin anew with each.
+/// records: key, tag, bytes, version, deadline. A large value may span several consecutive records.
+/// Only the last has the deadline, because otherwise each record of an expired value would restart
+/// it from empty.
 const TAGGED: &[u8] = b"collections";
 /// Marks the first chunk: log time, revision of the last command, and removals. If the log records
 /// wall clocks, their lead over the log time follows, as used for deadlines and as recorded last.
@@ -43,23 +44,23 @@ const FIRST: &[u8] = b"first";
 /// revision of its last swap.
 const LAYOUT: &[u8] = b"layout";
 
-/// Marks a chunk of touches, from level 10 on. After the mark and the database come, for each, its
-/// hash, its revision, and its minute and count in one number.
-const TOUCHES: &[u8] = b"touches";
+/// Marks a chunk of access records, from level 10 on. After the mark and the database, each record
+/// has its hash, its revision, and its minute and count in one number.
+const ACCESS_RECORDS: &[u8] = b"touches";
 
 /// The chunks of a store's snapshot.
 pub struct StoreChunks {
-    /// The chunks before those of keys.
+    /// The chunks of the state other than keys, which are written first.
     first: Box<dyn Iterator<Item = Vec<u8>> + Send>,
     /// The pairs that are left, by database. The last one is written first.
     databases: Vec<Peekable<Frozen<Pair>>>,
-    /// The pairs of the last database that were taken and hold no string. The last one is written
-    /// first.
+    /// The pairs of the current database that are not strings and still have to be written. The
+    /// last one is written first.
     tagged: Vec<Pair>,
-    /// Where the next record of that one begins.
+    /// The offset at which the next record of the last pair in `tagged` begins.
     from: usize,
-    /// The touches that are left, by database. The last one is written first.
-    touches: Vec<Frozen<Touch>>,
+    /// The remaining access records, by database. The last database is written first.
+    access_records: Vec<Frozen<AccessRecord>>,
 }
 
 impl StoreChunks {
@@ -71,7 +72,7 @@ impl StoreChunks {
             hasher,
             users,
             now,
-            logged_ahead,
+            logged_wall_offset,
             removals,
             revision,
             capacity,
@@ -87,7 +88,7 @@ impl StoreChunks {
         let (time, revision, removals) =
             (now.time.0.to_le_bytes(), revision.to_le_bytes(), removals.encode());
         let mut first = vec![FIRST, &time, &revision, &removals];
-        let ahead = now.ahead.map(|ahead| [ahead, *logged_ahead].map(i64::to_le_bytes));
+        let ahead = now.wall_offset.map(|ahead| [ahead, *logged_wall_offset].map(i64::to_le_bytes));
         first.extend(ahead.iter().flatten().map(|bytes| &bytes[..]));
         let mut first = vec![arguments::encode(first)];
         first.extend(layout(databases, *hasher));
@@ -97,24 +98,31 @@ impl StoreChunks {
         first.extend(event_commands::chunk(*notified, feed));
         first.extend(link.chunk());
         first.extend(parameters.chunk());
-        let first = first.into_iter().chain(subscriptions.chunks(CHUNK));
+        let first = first.into_iter().chain(subscriptions.chunks(CHUNK_SIZE));
         let first = first.chain(staged.clone().into_chunks());
         let first = Box::new(first.chain(feed.freeze().map(|block| block.chunk())));
-        let touches = databases.iter_mut().map(|each| each.touches.freeze()).collect();
+        let access_records =
+            databases.iter_mut().map(|each| each.access_records.freeze()).collect();
         let databases = databases.iter_mut().map(|each| each.pairs.freeze().peekable());
-        StoreChunks { first, databases: databases.collect(), tagged: Vec::new(), from: 0, touches }
+        StoreChunks {
+            first,
+            databases: databases.collect(),
+            tagged: Vec::new(),
+            from: 0,
+            access_records,
+        }
     }
 
-    fn next_touches(&mut self) -> Option<Vec<u8>> {
-        while let Some((left, lower)) = self.touches.split_last_mut() {
-            let numbers = left.take(CHUNK / size_of::<Touch>()).flat_map(|touch| {
+    fn next_access_records(&mut self) -> Option<Vec<u8>> {
+        while let Some((left, lower)) = self.access_records.split_last_mut() {
+            let numbers = left.take(CHUNK_SIZE / size_of::<AccessRecord>()).flat_map(|touch| {
                 [touch.hash, touch.revision, u64::from(touch.minute) << 32 | u64::from(touch.count)]
             });
             let bytes = Vec::from_iter(numbers.flat_map(u64::to_le_bytes));
             if !bytes.is_empty() {
-                return Some(arguments::encode([TOUCHES, &[lower.len() as u8], &bytes]));
+                return Some(arguments::encode([ACCESS_RECORDS, &[lower.len() as u8], &bytes]));
             }
-            self.touches.pop();
+            self.access_records.pop();
         }
         None
     }
@@ -122,7 +130,7 @@ impl StoreChunks {
     fn next_tagged(&mut self) -> Option<Vec<u8>> {
         let (mut records, mut whole) = (Vec::new(), 0);
         for pair in self.tagged.iter().rev() {
-            let record = pair.value().record(self.from, CHUNK.max(pair.key().len()));
+            let record = pair.value().record(self.from, CHUNK_SIZE.max(pair.key().len()));
             self.from = record.next.unwrap_or(0);
             records.push((pair, record));
             if self.from > 0 {
@@ -134,16 +142,17 @@ impl StoreChunks {
         let chunk = (!records.is_empty()).then(|| encode(&[TAGGED, &database], &records));
         self.tagged.truncate(self.tagged.len() - whole);
         if self.from > 0
-            && let Some(Value::Collection(rest)) = self.tagged.last_mut().and_then(Pair::held_mut)
+            && let Some(Value::Collection(rest)) =
+                self.tagged.last_mut().and_then(Pair::full_value_mut)
         {
-            rest.shed(std::mem::take(&mut self.from));
+            rest.discard_written(std::mem::take(&mut self.from));
         }
         chunk
     }
 }
 
 fn layout(databases: &Databases, hasher: Hasher) -> Option<Vec<u8>> {
-    let swaps = (0..DATABASES).map(|number| databases.get(number).swapped);
+    let swaps = (0..DATABASES).map(|number| databases.get(number).swap_revision);
     let numbers = [hasher.replicated_seed()?].into_iter().chain(swaps);
     let numbers: Vec<[u8; 8]> = numbers.map(u64::to_le_bytes).collect();
     Some(arguments::encode([LAYOUT, numbers.as_flattened()]))
@@ -152,9 +161,10 @@ fn layout(databases: &Databases, hasher: Hasher) -> Option<Vec<u8>> {
 fn read_layout(store: &mut Store, numbers: &[u8]) -> Option<()> {
     let ([seed, swaps @ ..], []) = numbers.as_chunks() else { return None };
     store.state.hasher = Hasher::replicated(u64::from_le_bytes(*seed));
-    for (number, swapped) in (0..DATABASES).zip(swaps.iter().copied().map(u64::from_le_bytes)) {
-        if swapped > 0 {
-            store.in_database(number, |store| store.database().swapped = swapped);
+    for (number, swap_revision) in (0..DATABASES).zip(swaps.iter().copied().map(u64::from_le_bytes))
+    {
+        if swap_revision > 0 {
+            store.in_database(number, |store| store.database().swap_revision = swap_revision);
         }
     }
     Some(())
@@ -162,7 +172,7 @@ fn read_layout(store: &mut Store, numbers: &[u8]) -> Option<()> {
 
 impl Chunks for StoreChunks {
     fn next(&mut self) -> Option<Vec<u8>> {
-        let early = self.first.next().or_else(|| self.next_touches());
+        let early = self.first.next().or_else(|| self.next_access_records());
         if let Some(chunk) = early.or_else(|| self.next_tagged()) {
             return Some(chunk);
         }
@@ -172,7 +182,7 @@ impl Chunks for StoreChunks {
         let mut size = 0;
         let mut fits = |pair: &Pair| {
             size += pair.size() + 24;
-            size <= CHUNK
+            size <= CHUNK_SIZE
         };
         let mut pairs = vec![left.next()?];
         if fits(&pairs[0]) {
@@ -181,7 +191,7 @@ impl Chunks for StoreChunks {
         self.tagged.extend(pairs.extract_if(.., |pair| pair.as_string().is_none()));
         prefetch::values(pairs.iter());
         let records =
-            Vec::from_iter(pairs.iter().map(|pair| (pair, pair.value().record(0, CHUNK))));
+            Vec::from_iter(pairs.iter().map(|pair| (pair, pair.value().record(0, CHUNK_SIZE))));
         let head = [PAIRS, &database];
         Some(encode(if database == [0] { &head[..1] } else { &head }, &records))
     }
@@ -201,14 +211,14 @@ fn encode(head: &[&[u8]], records: &[(&Pair, Record)]) -> Vec<u8> {
     arguments::encode(parts)
 }
 
-/// Returns whether a chunk holds keys or their touches. Such chunks come after all others.
-pub fn is_of_keys(chunk: &[u8]) -> bool {
+/// Returns whether a chunk holds keys or their access records. Such chunks come after all others.
+pub fn is_key_chunk(chunk: &[u8]) -> bool {
     Arguments::decode(chunk)
-        .is_some_and(|mut parts| [PAIRS, TAGGED, TOUCHES].contains(&parts.shift()))
+        .is_some_and(|mut parts| [PAIRS, TAGGED, ACCESS_RECORDS].contains(&parts.shift()))
 }
 
 /// Returns the key of a chunk that may continue a value of the chunk before.
-pub fn first_tagged(chunk: &[u8]) -> Option<&[u8]> {
+pub fn first_tagged_key(chunk: &[u8]) -> Option<&[u8]> {
     let mut parts = Arguments::decode(chunk)?;
     (parts.shift() == TAGGED).then(|| parts.nth(1))?
 }
@@ -222,8 +232,8 @@ pub fn read(store: &mut Store, chunk: &[u8]) -> Option<()> {
             store.state.revision = number(parts.shift())?;
             store.state.removals.read(parts.shift())?;
             if count == 5 {
-                store.state.now.ahead = Some(number(parts.shift())? as i64);
-                store.state.logged_ahead = number(parts.shift())? as i64;
+                store.state.now.wall_offset = Some(number(parts.shift())? as i64);
+                store.state.logged_wall_offset = number(parts.shift())? as i64;
             }
             Some(())
         }
@@ -239,7 +249,7 @@ pub fn read(store: &mut Store, chunk: &[u8]) -> Option<()> {
         (link::MARK, 8 | 9 | 11) => Link::read(parts).map(|link| store.state.link = link),
         (feed::MARK, 2) => store.state.feed.read(parts.shift(), parts.shift()),
         (staged_requests::MARK, 2) => store.state.staged.read(parts.shift(), parts.shift()),
-        (TOUCHES, 2) => read_touches(store, parts.shift(), parts.shift()),
+        (ACCESS_RECORDS, 2) => read_access_records(store, parts.shift(), parts.shift()),
         (registry::MARK, _) => Users::decode(chunk).map(|users| store.set_users(users)),
         (PAIRS, count) if count % 4 == 0 => read_keys(store, &[0], parts, read_pair),
         (PAIRS, count) if count % 4 == 1 => read_keys(store, parts.shift(), parts, read_pair),
@@ -248,13 +258,14 @@ pub fn read(store: &mut Store, chunk: &[u8]) -> Option<()> {
     }
 }
 
-fn read_touches(store: &mut Store, database: &[u8], bytes: &[u8]) -> Option<()> {
+fn read_access_records(store: &mut Store, database: &[u8], bytes: &[u8]) -> Option<()> {
     let &[database @ 0..DATABASES] = database else { return None };
     let (numbers, []) = bytes.as_chunks() else { return None };
-    let (touches, []) = numbers.as_chunks() else { return None };
-    for [hash, revision, both] in touches.iter().map(|touch| touch.map(u64::from_le_bytes)) {
-        let touch = Touch { hash, revision, minute: (both >> 32) as u32, count: both as u32 };
-        store.in_database(database, |store| store.database().put_touch(touch));
+    let (access_records, []) = numbers.as_chunks() else { return None };
+    for [hash, revision, both] in access_records.iter().map(|touch| touch.map(u64::from_le_bytes)) {
+        let touch =
+            AccessRecord { hash, revision, minute: (both >> 32) as u32, count: both as u32 };
+        store.in_database(database, |store| store.database().put_access_record(touch));
     }
     Some(())
 }
@@ -287,14 +298,15 @@ fn read_tagged(store: &mut Store, key: &[u8], parts: &mut Arguments) -> Option<(
     with_version(store, parts, |store, deadline| {
         let mut read = None;
         store.change(key, |pair| {
-            let value = Value::of_record(key, tag, bytes, pair.take_held());
-            read = value.map(|value| *pair = Pair::holding(value, deadline));
+            let value = Value::of_record(key, tag, bytes, pair.take_non_string());
+            read = value.map(|value| *pair = Pair::from_value(value, deadline));
         });
         read
     })
 }
 
-/// Takes a key's version and deadline, and writes as the command of that version.
+/// Decodes a key's version and deadline, and runs `write` with the store's revision set to that
+/// version.
 fn with_version(
     store: &mut Store,
     parts: &mut Arguments,
@@ -314,7 +326,7 @@ fn with_version(
 /// Decodes a deadline. Only in a log that records wall clocks can a deadline refer to them.
 fn deadline(store: &Store, number: u64) -> Option<Deadline> {
     let deadline = Deadline::of_number(number)?;
-    let known = [Scale::Log, store.state.now.scale_of_moments()];
+    let known = [TimeBase::Log, store.state.now.absolute_time_base()];
     known.contains(&deadline.moment().scale).then_some(deadline)
 }
 

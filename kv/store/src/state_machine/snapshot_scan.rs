@@ -10,12 +10,12 @@ use crate::memory::hasher::fold;
 use crate::protocol::scope::DATABASES;
 use crate::state_machine::{digests, snapshot};
 
-pub use crate::state_machine::snapshot::is_of_keys;
+pub use crate::state_machine::snapshot::is_key_chunk;
 
-/// What is known of the keys that a store has dropped.
+/// Counts and digests of the keys that the scan has restored and dropped.
 #[derive(Debug, Default)]
-pub struct Passed {
-    /// Their number.
+pub struct SnapshotScan {
+    /// The number of dropped keys.
     pub keys: usize,
     /// The wrapping sum of their digests in each database.
     sums: [u64; DATABASES as usize],
@@ -23,13 +23,13 @@ pub struct Passed {
     deep: u64,
 }
 
-impl Passed {
-    /// Restores a chunk, after dropping all keys but one that it continues.
+impl SnapshotScan {
+    /// Restores a chunk. First it drops all keys, except one whose value the chunk continues.
     ///
     /// # Errors
-    /// If it is no chunk of a store.
+    /// If the chunk is not a valid chunk of a store.
     pub fn restore(&mut self, store: &mut Store, chunk: &[u8]) -> Result<(), Unreadable> {
-        self.drop_keys(store, snapshot::first_tagged(chunk));
+        self.drop_keys(store, snapshot::first_tagged_key(chunk));
         store.restore(chunk)
     }
 
@@ -47,7 +47,7 @@ impl Passed {
                 *sum = sum.wrapping_add(digest);
                 self.deep = self.deep.wrapping_add(fold(digest, number));
             }
-            *database = Database { swapped: database.swapped, ..Database::default() };
+            *database = Database { swap_revision: database.swap_revision, ..Database::default() };
             if let Some(pair) = &kept {
                 database.change(store.state.hasher, pair.key(), || Pair::clone(pair), |_, _| ());
             }
@@ -59,7 +59,8 @@ impl Passed {
         digests::whole(store, &self.sums)
     }
 
-    /// Likewise for the deep digest, by which running nodes compare their stores.
+    /// Returns the deep digest that the store would have with these keys. Running nodes compare
+    /// their stores by it.
     pub fn deep_digest(&self, store: &mut Store) -> u64 {
         digests::deep(store).fold(self.deep, u64::wrapping_add)
     }

@@ -18,7 +18,7 @@ use crate::protocol::key_uses::WATCHED;
 use crate::protocol::reply;
 use crate::protocol::scope::{DATABASES, Scope};
 use crate::protocol::user_id::UserId;
-use crate::users::checks::{Claim, Refusal};
+use crate::users::checks::{AccessRequest, Refusal};
 use crate::users::rule::Access;
 
 /// Name of an encoded transaction.
@@ -29,8 +29,8 @@ pub(crate) const WATCH: &[u8] = b"watch";
 const ABSENT: u8 = b'!';
 /// Prefix in the version of a key outside database 0. A byte with the database's number follows.
 const DATABASE: u8 = b'@';
-/// Follows the version of a hash whose fields have deadlines, with the number of those that have
-/// not passed. An expiry changes only that.
+/// In the version of a hash with expiring fields, precedes the number of deadlines that have not
+/// passed. When a field expires, only that number changes.
 const DEADLINES: u8 = b'+';
 
 /// The reply to a transaction if a watched key has changed.
@@ -55,10 +55,11 @@ pub struct Transaction<'a> {
 }
 
 impl<'a> Transaction<'a> {
-    /// Returns the transaction that a request is, without its scope: each command has its own.
+    /// Parses a request as a transaction. The request must not include a scope, and each of its
+    /// commands has its own.
     #[inline]
     pub fn of(request: &Arguments<'a>) -> Option<Transaction<'a>> {
-        let mut commands = request.behind_name(EXEC)?;
+        let mut commands = request.strip_name(EXEC)?;
         let watched = commands.next()?;
         Some(Transaction { watched, commands })
     }
@@ -81,12 +82,12 @@ impl<'a> Transaction<'a> {
             return discard(&OUT_OF_MEMORY.into(), begin, reply);
         }
         if self.begin(store.view(), reply) {
-            store.whole_or_not(|store| {
+            store.atomically(|store| {
                 for command in self.commands {
                     let Some((scope, request)) = store.decode(command, reply) else { continue };
                     store.request.scope = scope;
                     store.execute(request, reply);
-                    if has_ended(store.view(), held, begin, reply) {
+                    if abort_if_over_limit(store.view(), held, begin, reply) {
                         return;
                     }
                 }
@@ -101,7 +102,7 @@ impl<'a> Transaction<'a> {
             for command in self.commands {
                 let Some((scope, request)) = view.store.decode(command, reply) else { continue };
                 View { scope, ..view }.execute(request, reply);
-                if has_ended(view, held, begin, reply) {
+                if abort_if_over_limit(view, held, begin, reply) {
                     return;
                 }
             }
@@ -114,15 +115,15 @@ impl<'a> Transaction<'a> {
         if !view.store.restricts(view.scope.user) {
             return Ok(());
         }
-        let user = view.store.rules_of(view.scope.user);
-        let user = view.store.state.users.get(user).ok_or(Refusal::Stranger)?;
+        let user = view.store.effective_user(view.scope.user);
+        let user = view.store.state.users.get(user).ok_or(Refusal::Unauthenticated)?;
         let may_watch =
             |key| user.permissions().any(|permissions| permissions.may_access(key, Access::NONE));
         if let Some(key) = self.watched().find(|key| !may_watch(key)) {
             return Err(Refusal::Key(key));
         }
         self.calls(view).try_for_each(|(scope, row, arguments)| {
-            view.store.check_claim(scope.user, row.claim(arguments, view.store.state.level))
+            view.store.authorize(scope.user, row.claim(arguments, view.store.state.level))
         })
     }
 
@@ -159,13 +160,13 @@ impl<'a> Transaction<'a> {
     }
 }
 
-/// Returns whether a transaction whose reply starts at `begin` has met a limit. Then an error takes
-/// the place of that reply. It has `held` so many bytes besides.
-fn has_ended(view: View, held: usize, begin: usize, reply: &mut Vec<u8>) -> bool {
+/// Returns whether the transaction has exceeded a limit, and if so replaces its reply, which starts
+/// at `begin`, with an error. `held` is the request's memory apart from that reply.
+fn abort_if_over_limit(view: View, held: usize, begin: usize, reply: &mut Vec<u8>) -> bool {
     let (meter, size) = (view.store.meter(), reply.len() - begin);
     meter.hold(held);
     if let Err(error) = view.check_reply(size, "send fewer commands at a time") {
-        view.note(&error);
+        view.record_limit_error(&error);
     }
     meter.hold(held + size);
     meter.refusal().map(|error| discard(&error, begin, reply)).is_some()
@@ -178,7 +179,7 @@ fn discard(reason: &Error, begin: usize, reply: &mut Vec<u8>) {
 }
 
 /// Returns a query for the versions of keys.
-pub fn ask_versions(keys: &[&[u8]]) -> Vec<u8> {
+pub fn versions_query(keys: &[&[u8]]) -> Vec<u8> {
     arguments::encode([&[WATCH], keys].concat())
 }
 
@@ -197,7 +198,7 @@ pub(crate) fn put_versions(view: View, keys: Arguments, reply: &mut Vec<u8>) {
     for key in keys {
         let version = match view.pair(key) {
             Some(pair) => {
-                format!("{}{}", pair.version.max(view.database().swapped), suffix(view, pair))
+                format!("{}{}", pair.version.max(view.database().swap_revision), suffix(view, pair))
             }
             None => format!("{}{}", char::from(ABSENT), view.store.state.revision),
         };
@@ -208,7 +209,7 @@ pub(crate) fn put_versions(view: View, keys: Arguments, reply: &mut Vec<u8>) {
     }
 }
 
-/// Returns what follows the version of a pair.
+/// Returns the suffix of a pair's version, which counts the unexpired field deadlines of a hash.
 fn suffix(view: View, pair: &Pair) -> String {
     let left = pair.expiring_hash().map(|it| it.count_deadlines() - it.count_expired(view.now));
     let left = left.filter(|left| *left > 0);
@@ -220,8 +221,8 @@ fn check_watch<'a>(view: View, arguments: Arguments<'a>) -> Result<(), Refusal<'
     if !view.store.restricts(view.scope.user) || view.scope.user == UserId::OPERATOR {
         return Ok(());
     }
-    let claim = Claim::new("watch", TRANSACTION.and(FAST), &WATCHED, arguments);
-    view.store.check_claim(view.scope.user, claim)
+    let claim = AccessRequest::new("watch", TRANSACTION.union(FAST), &WATCHED, arguments);
+    view.store.authorize(view.scope.user, claim)
 }
 
 /// Returns whether each key still has its version; `None` if `watched` is not a list of keys and
@@ -250,7 +251,7 @@ fn is_unchanged(view: View, key: &[u8], version: &[u8]) -> Option<bool> {
         }
         version => (view.of_database(0), version),
     };
-    let (pair, swapped) = (view.pair(key), view.database().swapped);
+    let (pair, swap_revision) = (view.pair(key), view.database().swap_revision);
     let end =
         version.iter().position(|byte| *byte == DEADLINES).filter(|_| view.store.is_metered());
     let (version, behind) = version.split_at(end.unwrap_or(version.len()));
@@ -259,11 +260,13 @@ fn is_unchanged(view: View, key: &[u8], version: &[u8]) -> Option<bool> {
     Some(match version {
         [ABSENT, since @ ..] => {
             let since = revision(since)?;
-            pair.is_none() && swapped <= since && !view.store.state.removals.may_hold(key, since)
+            pair.is_none()
+                && swap_revision <= since
+                && !view.store.state.removals.may_have_existed_since(key, since)
         }
         version => {
             let version = revision(version)?;
-            pair.is_some_and(|pair| pair.version.max(swapped) == version)
+            pair.is_some_and(|pair| pair.version.max(swap_revision) == version)
         }
     })
 }

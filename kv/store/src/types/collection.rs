@@ -3,22 +3,23 @@
 
 pub mod serialized;
 
-use crate::memory::collection::{Collection, DUPLICATED};
+use crate::memory::collection::{Collection, MAX_DUPLICATED_MEMBER};
 use crate::memory::deadline::Clock;
 use crate::memory::element::{Element, End, Kind};
 use crate::memory::hasher::{fold, hash};
 use crate::protocol::{reply, scores};
 use crate::types::decoder::{Decoded, Decoder};
-use crate::types::traits::{Made, Record, Tag, Type};
+use crate::types::traits::{Construct, Record, Tag, ValueType};
 
-/// Returns the bytes of long members that [`Type::memory`] counts twice, though they are stored once.
+/// Returns the bytes of long members that [`ValueType::memory`] counts twice, though they are
+/// stored once.
 #[inline]
 pub fn overcounted(all: &Collection) -> usize {
-    const OF_SCORE_AND_LENGTHS: usize = 10;
+    const SCORE_AND_LENGTH_BYTES: usize = 10;
     match all.kind() == Kind::SortedSet && all.is_large() {
-        true => {
-            all.size().saturating_sub(all.len() * (usize::from(DUPLICATED) + OF_SCORE_AND_LENGTHS))
-        }
+        true => all.size().saturating_sub(
+            all.len() * (usize::from(MAX_DUPLICATED_MEMBER) + SCORE_AND_LENGTH_BYTES),
+        ),
         false => 0,
     }
 }
@@ -26,12 +27,12 @@ pub fn overcounted(all: &Collection) -> usize {
 /// Returns the memory of a large collection, whose key and encoded elements take `packed` bytes.
 #[inline]
 fn memory_of_large(kind: Kind, len: usize, packed: usize) -> usize {
-    const OF_ELEMENT_IN_TREE: usize = 24;
+    const TREE_ELEMENT_OVERHEAD: usize = 24;
     let trees = if kind == Kind::SortedSet { 2 } else { 1 };
-    trees * (packed + len * OF_ELEMENT_IN_TREE)
+    trees * (packed + len * TREE_ELEMENT_OVERHEAD)
 }
 
-impl Type for Collection {
+impl ValueType for Collection {
     fn key(&self) -> &[u8] {
         self.key()
     }
@@ -78,7 +79,7 @@ impl Type for Collection {
         [self.packed().map_or(&[], |thin| thin), &[]]
     }
 
-    /// The tag has the kind and the form, the bytes are encoded elements.
+    /// The tag holds the kind and whether the collection is large. The bytes are encoded elements.
     fn record(&self, from: usize, room: usize) -> Record<'_> {
         let (mut left, mut end) = (self.elements(from..self.len(), End::Front), from);
         let mut encoded = Vec::new();
@@ -103,7 +104,7 @@ impl Type for Collection {
         _: &mut Option<String>,
         put: &mut dyn FnMut(&[&[u8]]),
     ) {
-        /// More than the lengths and the score of an element take in a request.
+        /// An upper bound for the bytes that an element's lengths and score take in a request.
         const FRAMING: usize = 48;
         type WordsOf = fn(Element) -> Vec<Vec<u8>>;
         put(&[b"DEL", self.key()]);
@@ -128,7 +129,7 @@ impl Type for Collection {
     }
 }
 
-impl Made for Collection {
+impl Construct for Collection {
     fn renamed(self, key: &[u8]) -> Collection {
         Collection::renamed(&self, key)
     }

@@ -9,27 +9,28 @@ use crate::memory::deadline::{Clock, Deadline};
 use crate::memory::element::{Element, Kind};
 use crate::memory::expiring_fields::{ExpiringHash, LATEST};
 use crate::types::decoder::{Decoded, Decoder};
-use crate::types::traits::{Made, Record, Tag, Type};
+use crate::types::traits::{Construct, Record, Tag, ValueType};
 
-const NUMBER: u8 = 5;
+const TYPE_TAG: u8 = 5;
 
-/// Bytes that the first deadline of a hash takes besides its own: a leaf of the map, and the places
-/// in the database's order of deadlines.
-pub const OF_FIRST_DEADLINE: usize = 896;
+/// The additional memory for the first field deadline of a hash: a leaf of the map, and the entries
+/// in the database's deadline index.
+pub const FIRST_DEADLINE_OVERHEAD: usize = 896;
 
 /// Bytes that a deadline takes besides two copies of its field.
-pub const OF_DEADLINE: usize = 66;
+pub const DEADLINE_OVERHEAD: usize = 66;
 
 fn memory(hash: &ExpiringHash) -> usize {
-    OF_FIRST_DEADLINE + hash.fields.key().len() + hash.fields.memory() + hash.map.memory()
+    FIRST_DEADLINE_OVERHEAD + hash.fields.key().len() + hash.fields.memory() + hash.map.memory()
 }
 
-/// The time of day of a deadline, as Redis takes it.
+/// Returns a deadline in milliseconds since the UNIX epoch, clamped to the range that Redis
+/// accepts.
 pub fn on_wall(deadline: Deadline, now: Clock) -> i64 {
     deadline.moment().on_wall(now).clamp(1, LATEST)
 }
 
-impl Type for Arc<ExpiringHash> {
+impl ValueType for Arc<ExpiringHash> {
     fn key(&self) -> &[u8] {
         self.fields.key()
     }
@@ -62,8 +63,8 @@ impl Type for Arc<ExpiringHash> {
         self.fields.spans()
     }
 
-    /// The bytes are one element: encoded fields, and encoded deadlines. These begin after the last
-    /// field, or a part of the hash could count as expired while the rest is still to come.
+    /// The bytes are one element, made of encoded fields and encoded deadlines. Deadlines begin
+    /// only after the last field. Otherwise a partly restored hash could count as expired.
     fn record(&self, from: usize, room: usize) -> Record<'_> {
         let len = self.fields.len();
         let Record { bytes: fields, next, .. } = self.fields.record(from.min(len), room);
@@ -80,7 +81,7 @@ impl Type for Arc<ExpiringHash> {
         let mut bytes = Vec::new();
         Element { member: &fields, value: &deadlines }.encode(&mut bytes);
         let next = (end < len + self.count_deadlines()).then_some(end);
-        Record { tag: Some([NUMBER, self.fields.is_large().into()]), bytes: bytes.into(), next }
+        Record { tag: Some([TYPE_TAG, self.fields.is_large().into()]), bytes: bytes.into(), next }
     }
 
     fn dump(&self, now: Clock, payload: &mut Vec<u8>) {
@@ -102,7 +103,7 @@ impl Type for Arc<ExpiringHash> {
     }
 }
 
-impl Made for Arc<ExpiringHash> {
+impl Construct for Arc<ExpiringHash> {
     fn renamed(self, key: &[u8]) -> Self {
         Arc::new(ExpiringHash {
             fields: Collection::renamed(&self.fields, key),
@@ -120,7 +121,7 @@ impl Made for Arc<ExpiringHash> {
     }
 
     fn of_record(key: &[u8], tag: Tag, mut bytes: &[u8], earlier: Option<Self>) -> Option<Self> {
-        let [NUMBER, is_large] = tag else { return None };
+        let [TYPE_TAG, is_large] = tag else { return None };
         let Element { member: fields, value: mut deadlines } = Element::take(&mut bytes)?;
         let mut hash = match earlier.map(Arc::unwrap_or_clone) {
             Some(hash) if fields.is_empty() => hash,

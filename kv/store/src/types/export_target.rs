@@ -28,7 +28,7 @@ pub enum Target {
 }
 
 impl Target {
-    /// All targets, in the order of their numbers.
+    /// All targets, in the order of their discriminants.
     pub const ALL: [Target; 4] =
         [Target::Redis62, Target::Redis70, Target::Redis74, Target::Valkey9];
 
@@ -52,17 +52,19 @@ impl Target {
         }
     }
 
-    /// Makes a type and its value a payload for `RESTORE`.
+    /// Appends the version and the checksum, which turn a type and its value into a payload for
+    /// `RESTORE`.
     pub(crate) fn seal(self, payload: &mut Vec<u8>) {
         payload.extend(self.version().to_le_bytes());
         payload.extend(CHECKSUM.checksum(payload).to_le_bytes());
     }
 
-    /// Appends the number of a type and the value, or nothing if nothing is left of the value.
-    /// Fields that have expired go along where they keep their deadlines, since a replica must have
-    /// them until it is told of their removal.
+    /// Appends the type number and the value, or nothing if all of its fields have expired. If the
+    /// target supports field deadlines, expired fields are included, because a replica must keep
+    /// them until it receives their removal.
     pub(crate) fn dump(self, value: &Value, now: Clock, payload: &mut Vec<u8>) {
-        let now = Clock { is_resting: now.is_resting || self.has_field_deadlines(), ..now };
+        let now =
+            Clock { is_expiry_paused: now.is_expiry_paused || self.has_field_deadlines(), ..now };
         match (value, self) {
             (Value::ExpiringHash(hash), _) if hash.is_over(now) => {}
             (Value::ExpiringHash(hash), _) if self != Target::Redis74 => {
@@ -74,13 +76,14 @@ impl Target {
                     Target::Redis70 => streams::STREAM,
                     Target::Redis74 | Target::Valkey9 => streams::WITH_ACTIVE_TIMES,
                 };
-                streams::put(stream, form, now.lead(), payload);
+                streams::put(stream, form, now.wall_offset_millis(), payload);
             }
             _ => value.as_type().dump(now, payload),
         }
     }
 
-    /// Valkey has a time behind each value, which is -1 for none.
+    /// Appends a hash for a target other than Redis 7.4. For Valkey, each value is followed by its
+    /// deadline, or -1 for none.
     fn dump_fields(self, hash: &ExpiringHash, now: Clock, payload: &mut Vec<u8>) {
         let has_times = self.has_field_deadlines();
         payload.push(if has_times { WITH_TIMES } else { HASH });
@@ -104,7 +107,7 @@ impl fmt::Display for Target {
     }
 }
 
-/// Takes the name and any version of a server, such as `redis-8.2.1`.
+/// Parses the name and any version of a server, such as `redis-8.2.1`.
 impl FromStr for Target {
     type Err = &'static str;
 

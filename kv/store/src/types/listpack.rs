@@ -1,9 +1,10 @@
-//! Writes Redis's listpacks, in which `DUMP` has the blocks of streams. A listpack has its
-//! size and its length, then entries, then a byte of ones.
+//! Writes Redis's listpacks, which `DUMP` uses for the blocks of streams. A listpack consists of
+//! its size, its entry count, the entries, and the byte `0xff`.
 
 use crate::protocol::reply;
 
-/// An entry's size follows it, for reading backwards. Returns the bytes that this takes.
+/// Returns the length of the trailer that follows an entry of `size` bytes. The trailer repeats the
+/// size, for reading backwards.
 pub fn trailer_size(size: usize) -> usize {
     [0, 128, 16_383, 2_097_151, 268_435_455].into_iter().filter(|step| size >= *step).count()
 }

@@ -7,7 +7,7 @@ use crate::protocol::reply;
 use crate::types::decoder::{Decoded, Decoder};
 use crate::types::listpack::trailer_size;
 
-/// The last byte of all but a set of integers.
+/// The terminator of every packed format except a set of integers.
 const END: u8 = 0xff;
 /// In a ziplist or a zipmap, a length in four bytes follows.
 const LONG: usize = 0xfe;
@@ -22,16 +22,16 @@ pub enum Packing {
 
 /// An entry of a packed string.
 #[derive(Clone, Copy)]
-pub enum Word<'a> {
+pub enum PackedEntry<'a> {
     Text(&'a [u8]),
     Number(i64),
 }
 
-impl<'a> Word<'a> {
+impl<'a> PackedEntry<'a> {
     pub fn text(self) -> Cow<'a, [u8]> {
         match self {
-            Word::Text(text) => text.into(),
-            Word::Number(number) => number.to_string().into_bytes().into(),
+            PackedEntry::Text(text) => text.into(),
+            PackedEntry::Number(number) => number.to_string().into_bytes().into(),
         }
     }
 }
@@ -46,8 +46,8 @@ pub struct PackedEntries<'a> {
     is_value: bool,
 }
 
-/// Takes a packed string, and calls `read` until that has taken all its entries. It returns `None`
-/// for invalid ones.
+/// Reads a packed string, and calls `read` until all its entries are consumed. `read` returns
+/// `None` for invalid entries.
 pub fn read(
     decoder: &mut Decoder,
     packing: Packing,
@@ -56,7 +56,7 @@ pub fn read(
     const INVALID: &str = "its packed elements are invalid";
     let string = decoder.string()?;
     let words =
-        PackedEntries::of(packing, &string).filter(|it| !(it.is_empty() && decoder.is_ninth()));
+        PackedEntries::of(packing, &string).filter(|it| !(it.is_empty() && decoder.is_level_9()));
     let Some(mut words) = words else { return decoder.check(None, INVALID) };
     while !words.is_empty() {
         let Some(read) = read(decoder, &mut words) else { return decoder.check(None, INVALID) };
@@ -90,7 +90,7 @@ impl<'a> PackedEntries<'a> {
 
     /// Takes an entry; `None` if there is no valid one.
     #[inline]
-    pub fn word(&mut self) -> Option<Word<'a>> {
+    pub fn word(&mut self) -> Option<PackedEntry<'a>> {
         match self.packing {
             Packing::Listpack => self.of_listpack(),
             Packing::Ziplist => self.of_ziplist(),
@@ -102,18 +102,18 @@ impl<'a> PackedEntries<'a> {
     /// Takes an entry that must be an integer.
     pub fn number(&mut self) -> Option<i64> {
         match self.word()? {
-            Word::Text(text) => reply::parse_decimal(text),
-            Word::Number(number) => Some(number),
+            PackedEntry::Text(text) => reply::parse_decimal(text),
+            PackedEntry::Number(number) => Some(number),
         }
     }
 
-    fn of_listpack(&mut self) -> Option<Word<'a>> {
+    fn of_listpack(&mut self) -> Option<PackedEntry<'a>> {
         let before = self.rest.len();
         let word = match self.byte()? {
-            number @ 0..0x80 => Word::Number(number as i64),
+            number @ 0..0x80 => PackedEntry::Number(number as i64),
             length @ 0x80..0xc0 => self.text(length % 64)?,
             high @ 0xc0..0xe0 => {
-                Word::Number((((high << 8 | self.byte()?) << 3) as i16 >> 3).into())
+                PackedEntry::Number((((high << 8 | self.byte()?) << 3) as i16 >> 3).into())
             }
             high @ 0xe0..0xf0 => self.byte().and_then(|low| self.text(high % 16 * 256 + low))?,
             0xf0 => self.take().and_then(|it| self.text(u32::from_le_bytes(it) as usize))?,
@@ -123,8 +123,8 @@ impl<'a> PackedEntries<'a> {
         self.text(trailer_size(before - self.rest.len())).map(|_| word)
     }
 
-    /// An entry begins with the size of the one before it.
-    fn of_ziplist(&mut self) -> Option<Word<'a>> {
+    /// Reads a ziplist entry, which begins with the size of the previous one.
+    fn of_ziplist(&mut self) -> Option<PackedEntry<'a>> {
         self.old_length()?;
         match self.byte()? {
             length @ 0..0x40 => self.text(length),
@@ -135,13 +135,13 @@ impl<'a> PackedEntries<'a> {
             0xe0 => self.integer(8),
             0xf0 => self.integer(3),
             0xfe => self.integer(1),
-            small @ 0xf1..0xfe => Some(Word::Number(small as i64 - 0xf1)),
+            small @ 0xf1..0xfe => Some(PackedEntry::Number(small as i64 - 0xf1)),
             _ => None,
         }
     }
 
-    /// A value has unused bytes behind it, and their number before it.
-    fn of_zipmap(&mut self) -> Option<Word<'a>> {
+    /// Reads a zipmap entry. A value is followed by padding, and preceded by the padding's length.
+    fn of_zipmap(&mut self) -> Option<PackedEntry<'a>> {
         let length = self.old_length()?;
         let unused = if self.is_value { self.byte()? } else { 0 };
         self.is_value = !self.is_value;
@@ -163,14 +163,14 @@ impl<'a> PackedEntries<'a> {
         self.take().map(|[byte]| byte.into())
     }
 
-    fn text(&mut self, length: usize) -> Option<Word<'a>> {
-        self.rest.split_off(..length).map(Word::Text)
+    fn text(&mut self, length: usize) -> Option<PackedEntry<'a>> {
+        self.rest.split_off(..length).map(PackedEntry::Text)
     }
 
     /// Takes a signed little-endian integer of 1 to 8 bytes.
-    fn integer(&mut self, width: usize) -> Option<Word<'a>> {
+    fn integer(&mut self, width: usize) -> Option<PackedEntry<'a>> {
         let mut bytes = [0; 8];
         bytes[8 - width..].copy_from_slice(self.rest.split_off(..width)?);
-        Some(Word::Number(i64::from_le_bytes(bytes) >> (64 - 8 * width)))
+        Some(PackedEntry::Number(i64::from_le_bytes(bytes) >> (64 - 8 * width)))
     }
 }

@@ -12,14 +12,14 @@ pub static CHECKSUM: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_RE
 const VERSION: u16 = 10;
 /// The version that Redis 7.4 writes.
 const WITH_EXPIRING_HASHES: u16 = 12;
-/// The version that Redis 8.10 writes. Level 10 reads those before it.
+/// The version that Redis 8.10 writes. Level 10 reads all earlier versions.
 pub const WITH_TEMPLATES: u16 = 15;
 /// The newest version of Redis that is read, from level 12 on.
-pub const NEWEST_OF_REDIS: u16 = WITH_TEMPLATES;
+pub const NEWEST_REDIS_VERSION: u16 = WITH_TEMPLATES;
 /// The version of Valkey 9, which is read from level 10 on.
-pub const OF_VALKEY: u16 = 80;
+pub const VALKEY_VERSION: u16 = 80;
 
-/// The only type that is written and that Redis 7.0 does not have.
+/// The only type number that this store writes and that Redis 7.0 cannot read.
 pub const EXPIRING_HASH: u8 = 24;
 
 pub const DAMAGED: &str = "ERR DUMP payload version or checksum are wrong";
@@ -65,16 +65,17 @@ pub fn put_number(number: u64, payload: &mut Vec<u8>) {
     }
 }
 
-/// Adds the checksum, and the lowest version that has the type.
-pub fn sealed(mut payload: Vec<u8>) -> Vec<u8> {
+/// Appends the lowest RDB version that supports the payload's type, and the checksum.
+pub fn with_footer(mut payload: Vec<u8>) -> Vec<u8> {
     let is_newer = payload.first() == Some(&EXPIRING_HASH);
     payload.extend(if is_newer { WITH_EXPIRING_HASHES } else { VERSION }.to_le_bytes());
     payload.extend(CHECKSUM.checksum(&payload).to_le_bytes());
     payload
 }
 
-/// Returns type and value, and the version, if that and the checksum are right.
-pub fn checked(payload: &[u8], level: Level) -> Option<(&[u8], u16)> {
+/// Splits a payload into its type and value, and its version. Returns `None` if the version is
+/// unsupported or the checksum is wrong.
+pub fn verify_footer(payload: &[u8], level: Level) -> Option<(&[u8], u16)> {
     let (summed, sum) = payload.split_last_chunk()?;
     let (value, version) = summed.split_last_chunk()?;
     // Redis takes 0 for no checksum, and 8.10 sends such payloads to its replicas.
@@ -82,7 +83,7 @@ pub fn checked(payload: &[u8], level: Level) -> Option<(&[u8], u16)> {
     let is_whole = (is_twelfth && sum == 0) || CHECKSUM.checksum(summed) == sum;
     let version = u16::from_le_bytes(*version);
     let is_known = version <= VERSION
-        || level >= Level::TENTH && (version < WITH_TEMPLATES || version == OF_VALKEY)
-        || is_twelfth && version <= NEWEST_OF_REDIS;
+        || level >= Level::TENTH && (version < WITH_TEMPLATES || version == VALKEY_VERSION)
+        || is_twelfth && version <= NEWEST_REDIS_VERSION;
     (is_whole && is_known).then_some((value, version))
 }

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use crate::memory::deadline::Clock;
 use crate::memory::element::End;
 use crate::memory::hasher::hash;
-use crate::memory::sorted_map::{numbers, of_numbers};
+use crate::memory::sorted_map::{decode_numbers, encode_numbers};
 use crate::memory::stream::{Id, Stream};
 use crate::types::decoder::{Decoded, Decoder};
-use crate::types::traits::{Made, Record, Tag, Type};
+use crate::types::traits::{Construct, Record, Tag, ValueType};
 
 const TAG: Tag = [4, 0];
 
@@ -18,11 +18,11 @@ const TAG: Tag = [4, 0];
 const COUNTERS: usize = 7 * 8;
 
 fn counters(stream: &Stream) -> Vec<u8> {
-    let counts = [stream.len, stream.added, stream.made];
-    of_numbers(&[&counts[..], &stream.last.halves(), &stream.last_deleted.halves()].concat())
+    let counts = [stream.len, stream.added, stream.last_assigned_number];
+    encode_numbers(&[&counts[..], &stream.last.halves(), &stream.last_deleted.halves()].concat())
 }
 
-impl Type for Arc<Stream> {
+impl ValueType for Arc<Stream> {
     fn key(&self) -> &[u8] {
         &self.key
     }
@@ -63,10 +63,11 @@ impl Type for Arc<Stream> {
     }
 
     fn dump(&self, now: Clock, payload: &mut Vec<u8>) {
-        serialized::put(self, serialized::STREAM, now.lead(), payload);
+        serialized::put(self, serialized::STREAM, now.wall_offset_millis(), payload);
     }
 
-    /// A pending entry whose message is gone needs one while it is claimed.
+    /// `XCLAIM` needs an existing entry, so a pending entry that was deleted gets a temporary
+    /// placeholder.
     fn requests(
         &self,
         _: usize,
@@ -88,7 +89,8 @@ impl Type for Arc<Stream> {
         gone.sort_unstable();
         gone.dedup();
         put("DEL", &[], String::new());
-        // Only this makes a stream without an entry and without an id.
+        // Creating and destroying a group is the only way to make an empty stream without using up
+        // an id.
         put("XGROUP CREATE", &[], "g 0 MKSTREAM".into());
         put("XGROUP DESTROY", &[], "g".into());
         let mut fillers = gone.iter().peekable();
@@ -110,11 +112,12 @@ impl Type for Arc<Stream> {
             let read = group.read.map_or(-1, |read| read as i64);
             put("XGROUP CREATE", &[name], format!("{} ENTRIESREAD {read}", group.last));
             for (consumer, _, pending) in
-                self.exported_consumers(group, now.lead().saturating_neg())
+                self.exported_consumers(group, now.wall_offset_millis().saturating_neg())
             {
                 put("XGROUP CREATECONSUMER", &[name, consumer], String::new());
                 for (id, pending) in pending {
-                    let (time, count) = (pending.time_of_day(now.lead()), pending.deliveries);
+                    let (time, count) =
+                        (pending.time_of_day(now.wall_offset_millis()), pending.deliveries);
                     put(
                         "XCLAIM",
                         &[name, consumer],
@@ -123,8 +126,8 @@ impl Type for Arc<Stream> {
                 }
             }
         }
-        let first = self.outermost(End::Front).map_or(Id::MAX, |entry| entry.id);
-        // A trim leaves no trace in the highest deleted id.
+        let first = self.entry_at(End::Front).map_or(Id::MAX, |entry| entry.id);
+        // Unlike `XDEL`, a trim does not change the highest deleted id.
         put("XTRIM", &[], format!("MINID {first}"));
         gone.iter().filter(|id| **id >= first).for_each(|id| put("XDEL", &[], id.to_string()));
         let Stream { last, added, last_deleted, .. } = **self;
@@ -136,7 +139,7 @@ impl Type for Arc<Stream> {
     }
 }
 
-impl Made for Arc<Stream> {
+impl Construct for Arc<Stream> {
     fn renamed(self, key: &[u8]) -> Self {
         Arc::new(Stream { key: key.into(), ..Stream::clone(&self) })
     }
@@ -151,12 +154,20 @@ impl Made for Arc<Stream> {
 
     fn of_record(key: &[u8], tag: Tag, bytes: &[u8], earlier: Option<Self>) -> Option<Self> {
         let (counters, elements) = bytes.split_at_checked(COUNTERS).filter(|_| tag == TAG)?;
-        let [len, added, made, millis, sequence, deleted_millis, deleted_sequence] =
-            numbers(counters);
+        let [len, added, last_assigned_number, millis, sequence, deleted_millis, deleted_sequence] =
+            decode_numbers(counters);
         let (last, last_deleted) =
             (Id::new(millis, sequence), Id::new(deleted_millis, deleted_sequence));
         let mut map = earlier.map(|earlier| Arc::unwrap_or_clone(earlier).map).unwrap_or_default();
         map.decode(elements)?;
-        Some(Arc::new(Stream { key: key.into(), len, last, last_deleted, added, made, map }))
+        Some(Arc::new(Stream {
+            key: key.into(),
+            len,
+            last,
+            last_deleted,
+            added,
+            last_assigned_number,
+            map,
+        }))
     }
 }

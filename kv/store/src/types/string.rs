@@ -1,4 +1,4 @@
-//! Strings. In memory one is [`Short`] or [`Long`], and no reply may depend on which.
+//! Strings. In memory one is [`ShortString`] or [`LongString`], and no reply may depend on which.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
@@ -8,53 +8,62 @@ use machine::defrag::{Defragment, Pass};
 
 use crate::memory::deadline::Clock;
 use crate::memory::hasher;
-use crate::memory::short_string::Short;
+use crate::memory::short_string::ShortString;
 use crate::protocol::reply;
 use crate::types::decoder::{Decoded, Decoder};
 use crate::types::rdb;
-use crate::types::traits::{Made, Record, Tag, Type};
+use crate::types::traits::{Construct, Record, Tag, ValueType};
 
 /// The type of a string in RDB.
 const STRING: u8 = 0;
 
 /// Maximum length of a string that Redis encodes as `embstr`.
-const EMBEDDED: usize = 44;
+const MAX_EMBSTR_LENGTH: usize = 44;
 
-/// A string that does not lie together with its key. Clones share both.
+/// A string that is allocated separately from its key. Clones share both.
 #[derive(Clone, Debug)]
-pub struct Long(Arc<Parts>);
+pub struct LongString(Arc<LongStringData>);
 
 #[derive(Debug, Default)]
-struct Parts {
+struct LongStringData {
     key: Box<[u8]>,
     string: Vec<u8>,
     /// The last count of the string as a HyperLogLog; 0 if that is unknown. Not replicated.
     count: AtomicI64,
 }
 
-impl Clone for Parts {
-    fn clone(&self) -> Parts {
-        Parts { key: self.key.clone(), string: self.string.clone(), ..Parts::default() }
+impl Clone for LongStringData {
+    fn clone(&self) -> LongStringData {
+        LongStringData {
+            key: self.key.clone(),
+            string: self.string.clone(),
+            ..LongStringData::default()
+        }
     }
 }
 
-impl Long {
-    pub fn new(key: &[u8], string: Vec<u8>) -> Long {
-        Long(Arc::new(Parts { key: key.into(), string, ..Parts::default() }))
+impl LongString {
+    pub fn new(key: &[u8], string: Vec<u8>) -> LongString {
+        LongString(Arc::new(LongStringData {
+            key: key.into(),
+            string,
+            ..LongStringData::default()
+        }))
     }
 
     pub fn string(&self) -> &[u8] {
         &self.0.string
     }
 
-    /// Copies the string before, if it is shared.
+    /// Returns the string for modification, copying it first if it is shared.
     pub fn string_mut(&mut self) -> &mut Vec<u8> {
         let parts = Arc::make_mut(&mut self.0);
         *parts.count.get_mut() = 0;
         &mut parts.string
     }
 
-    /// Returns the result of `count`, which runs only if the string has changed since the last call.
+    /// Returns the result of `count`, which runs only if the string has changed since the last
+    /// call.
     pub fn cached_count<E>(&self, count: impl FnOnce() -> Result<i64, E>) -> Result<i64, E> {
         match self.0.count.load(Relaxed) {
             0 => count().inspect(|count| self.0.count.store(*count, Relaxed)),
@@ -78,7 +87,7 @@ trait Form {
     }
 }
 
-impl Form for Short {
+impl Form for ShortString {
     fn key_and_string(&self) -> [&[u8]; 2] {
         [self.key(), self.string()]
     }
@@ -88,7 +97,7 @@ impl Form for Short {
     }
 }
 
-impl Form for Long {
+impl Form for LongString {
     fn key_and_string(&self) -> [&[u8]; 2] {
         [&self.0.key, &self.0.string]
     }
@@ -98,7 +107,7 @@ impl Form for Long {
     }
 }
 
-impl<T: Form> Type for T {
+impl<T: Form> ValueType for T {
     fn key(&self) -> &[u8] {
         self.key_and_string()[0]
     }
@@ -110,7 +119,7 @@ impl<T: Form> Type for T {
     fn encoding(&self) -> &'static str {
         match self.text() {
             text if reply::parse_decimal(text).is_some() => "int",
-            text if text.len() <= EMBEDDED => "embstr",
+            text if text.len() <= MAX_EMBSTR_LENGTH => "embstr",
             _ => "raw",
         }
     }
@@ -161,33 +170,35 @@ impl<T: Form> Type for T {
     }
 }
 
-impl Made for Long {
-    fn renamed(mut self, key: &[u8]) -> Long {
+impl Construct for LongString {
+    fn renamed(mut self, key: &[u8]) -> LongString {
         Arc::make_mut(&mut self.0).key = key.into();
         self
     }
 
-    fn copied(&self, key: &[u8]) -> Long {
-        Long::new(key, self.string().to_vec())
+    fn copied(&self, key: &[u8]) -> LongString {
+        LongString::new(key, self.string().to_vec())
     }
 
     fn of_rdb(key: &[u8], form: u8, decoder: &mut Decoder) -> Option<Decoded<Self>> {
         (form == STRING).then(|| {
             let mut string = decoder.string()?;
             string.shrink_to_fit();
-            Ok(Long::new(key, string))
+            Ok(LongString::new(key, string))
         })
     }
 
-    /// No tag means a string.
-    fn of_record(_: &[u8], _: Tag, _: &[u8], _: Option<Long>) -> Option<Long> {
+    /// Always returns `None`, because strings are not stored as tagged records.
+    fn of_record(_: &[u8], _: Tag, _: &[u8], _: Option<LongString>) -> Option<LongString> {
         None
     }
 }
 
-impl Defragment for Long {
+impl Defragment for LongString {
     fn defragment(&mut self, pass: &mut Pass) {
-        if let Some(Parts { key, string, .. }) = pass.relocate_arc(&mut self.0, std::mem::take) {
+        if let Some(LongStringData { key, string, .. }) =
+            pass.relocate_arc(&mut self.0, std::mem::take)
+        {
             key.defragment(pass);
             pass.relocate_vec(string);
         }

@@ -7,9 +7,9 @@ use machine::defrag::{Defragment, Pass};
 use crate::memory::collection::Collection;
 use crate::memory::expiring_fields::ExpiringHash;
 use crate::memory::stream::Stream;
-use crate::types::decoder::{Decoded, Decoder, Flaw};
-use crate::types::string::Long;
-use crate::types::traits::{Made, Tag, Type};
+use crate::types::decoder::{DecodeError, Decoded, Decoder};
+use crate::types::string::LongString;
+use crate::types::traits::{Construct, Tag, ValueType};
 
 /// Defines [`Value`], and each match on it that is the same for all types.
 macro_rules! types {
@@ -30,7 +30,7 @@ macro_rules! types {
 
         impl Value {
             #[inline]
-            pub fn as_type(&self) -> &dyn Type {
+            pub fn as_type(&self) -> &dyn ValueType {
                 match self {
                     $(Value::$name(value) => value,)*
                 }
@@ -52,7 +52,7 @@ macro_rules! types {
                 $(if let Some(value) = <$held>::of_rdb(key, form, decoder) {
                     return value.map(Value::$name);
                 })*
-                Err(Flaw::UnknownType(form))
+                Err(DecodeError::UnknownType(form))
             }
 
             pub fn of_record(
@@ -63,10 +63,10 @@ macro_rules! types {
             ) -> Option<Value> {
                 match earlier {
                     $(Some(Value::$name(earlier)) => {
-                        Made::of_record(key, tag, bytes, Some(earlier)).map(Value::$name)
+                        Construct::of_record(key, tag, bytes, Some(earlier)).map(Value::$name)
                     })*
                     None => None$(.or_else(|| {
-                        Made::of_record(key, tag, bytes, None).map(Value::$name)
+                        Construct::of_record(key, tag, bytes, None).map(Value::$name)
                     }))*,
                 }
             }
@@ -75,7 +75,7 @@ macro_rules! types {
 }
 
 types! {
-    String(Long),
+    String(LongString),
     Collection(Collection),
     Stream(Arc<Stream>),
     ExpiringHash(Arc<ExpiringHash>),
@@ -83,7 +83,7 @@ types! {
 
 impl Value {
     /// Makes a hash plain if none of its fields has a deadline.
-    pub fn settled(self) -> Value {
+    pub fn normalized(self) -> Value {
         match self {
             Value::ExpiringHash(hash) if hash.count_deadlines() == 0 => {
                 Value::Collection(hash.fields.clone())

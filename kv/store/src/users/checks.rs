@@ -1,4 +1,4 @@
-//! Decides whether a user may have a request executed.
+//! Decides whether a user is allowed to run a request.
 
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::{ADMIN, Categories, PUBSUB, WRITE};
@@ -13,48 +13,50 @@ use crate::users::rule::Access;
 
 /// A request, as far as permissions depend on it: its command, and the access that its keys need.
 #[derive(Clone, Debug)]
-pub struct Claim<'a> {
+pub struct AccessRequest<'a> {
     /// The name of the command or subcommand.
     pub name: &'static str,
     /// The arguments after the name.
     pub arguments: Arguments<'a>,
     categories: Categories,
     keys: Keys,
-    /// For the first key, and for the others.
+    /// The access needed for the first key, and for the other keys.
     needed: [Access; 2],
     also_writes: bool,
 }
 
-impl<'a> Claim<'a> {
+impl<'a> AccessRequest<'a> {
     /// Describes a request by the arguments after its name.
     pub fn new(
         name: &'static str,
         categories: Categories,
         keys: &KeyUses,
         arguments: Arguments<'a>,
-    ) -> Claim<'a> {
+    ) -> AccessRequest<'a> {
         let needed = keys.uses(arguments.clone()).map(Access::of);
-        Claim { name, arguments, categories, keys: keys.places, needed, also_writes: false }
+        AccessRequest { name, arguments, categories, keys: keys.places, needed, also_writes: false }
     }
 
-    /// As before level 10: all keys are read, and a command that writes may change them all.
-    pub(crate) fn roughly(self, writes: bool) -> Claim<'a> {
-        Claim { needed: [if writes { Access::BOTH } else { Access::READ }; 2], ..self }
+    /// Applies the rules from before level 10: every key needs read access, and also write access
+    /// if the command writes.
+    pub(crate) fn with_coarse_key_access(self, writes: bool) -> AccessRequest<'a> {
+        AccessRequest { needed: [if writes { Access::BOTH } else { Access::READ }; 2], ..self }
     }
 
-    /// The user also needs the right to write. Adding that category would give the command to all
-    /// who have only that.
-    pub(crate) fn also_writing(self) -> Claim<'a> {
-        Claim { also_writes: true, ..self }
+    /// Additionally requires permission for the `write` category. Adding that category to the
+    /// command instead would allow it to every user who has only `+@write`.
+    pub(crate) fn also_writing(self) -> AccessRequest<'a> {
+        AccessRequest { also_writes: true, ..self }
     }
 
-    /// Checks the request against one set of permissions. The error also says how far it got.
+    /// Checks the request against one set of permissions. The error includes the position of the
+    /// refused key or channel, or 0 for the command.
     fn check(
         &self,
         permissions: &Permissions,
         is_granted: bool,
     ) -> Result<(), (usize, Refusal<'a>)> {
-        let Claim { name, categories, keys, needed, .. } = *self;
+        let AccessRequest { name, categories, keys, needed, .. } = *self;
         let arguments = self.arguments.clone();
         // Rules of the form `+command|word` are matched against this argument.
         let first = keys.within(arguments.clone()).shift();
@@ -62,7 +64,7 @@ impl<'a> Claim<'a> {
         if !(is_granted || (may_run(categories) && (!self.also_writes || may_run(WRITE)))) {
             return Err((0, Refusal::Command(name)));
         }
-        if categories.meets(PUBSUB) {
+        if categories.intersects(PUBSUB) {
             let count = match name {
                 "publish" | "spublish" => 1,
                 "subscribe" | "psubscribe" | "ssubscribe" => arguments.len(),
@@ -84,7 +86,7 @@ impl<'a> Claim<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal<'a> {
     /// The client has to log in, or its user was deleted.
-    Stranger,
+    Unauthenticated,
     /// The user may not run this command.
     Command(&'static str),
     /// The user may not access this key.
@@ -101,7 +103,7 @@ impl Refusal<'_> {
 
     pub(crate) fn error(self) -> Error {
         let what = match self {
-            Refusal::Stranger => return "NOAUTH Authentication required.".into(),
+            Refusal::Unauthenticated => return "NOAUTH Authentication required.".into(),
             Refusal::Command(name) => format!("run the '{name}' command"),
             Refusal::Key(_) => "access one of the keys used as arguments".to_owned(),
             Refusal::Channel(_) => "access one of the channels used as arguments".to_owned(),
@@ -143,8 +145,9 @@ impl Users {
     /// Checks a request of a user.
     ///
     /// # Errors
-    /// If it must not be executed. Of several selectors, the one that got furthest gives the reason.
-    pub fn admit<'a>(&self, id: UserId, claim: Claim<'a>) -> Result<(), Refusal<'a>> {
+    /// If it must not be executed. Of several selectors, the one that got furthest gives the
+    /// reason.
+    pub fn admit<'a>(&self, id: UserId, claim: AccessRequest<'a>) -> Result<(), Refusal<'a>> {
         self.check(id, claim, false)
     }
 
@@ -152,14 +155,19 @@ impl Users {
     /// that all of `@admin` is granted.
     pub(crate) fn admit_operator_as_default<'a>(
         &self,
-        claim: Claim<'a>,
+        claim: AccessRequest<'a>,
     ) -> Result<(), Refusal<'a>> {
-        let is_granted = claim.categories.meets(ADMIN);
+        let is_granted = claim.categories.intersects(ADMIN);
         self.check(UserId::DEFAULT, claim, is_granted)
     }
 
-    fn check<'a>(&self, id: UserId, claim: Claim<'a>, is_granted: bool) -> Result<(), Refusal<'a>> {
-        let user = self.get(id).ok_or(Refusal::Stranger)?;
+    fn check<'a>(
+        &self,
+        id: UserId,
+        claim: AccessRequest<'a>,
+        is_granted: bool,
+    ) -> Result<(), Refusal<'a>> {
+        let user = self.get(id).ok_or(Refusal::Unauthenticated)?;
         let mut furthest = (0, Refusal::Command(claim.name));
         for permissions in user.permissions() {
             match claim.check(permissions, is_granted) {
@@ -171,8 +179,9 @@ impl Users {
         Err(furthest.1)
     }
 
-    /// Returns whether permissions that allow a request also allow it to read any key.
-    pub(crate) fn let_read_any_key(&self, id: UserId, claim: &Claim) -> bool {
+    /// Returns whether one of the user's permission sets allows both this request and reading every
+    /// key.
+    pub(crate) fn allows_reading_any_key(&self, id: UserId, claim: &AccessRequest) -> bool {
         let allow = |permissions: &Permissions| {
             permissions.may_read_any_key() && claim.check(permissions, false).is_ok()
         };

@@ -11,18 +11,18 @@ use crate::protocol::user_id::UserId;
 use crate::users::registry::{DEFAULT_NAME, Users};
 use crate::users::user::User;
 
-/// Name of the query for the users. The version that the asker has follows it.
-const QUESTION: &[u8] = b"raft.users";
+/// The name of the query for the users. Its argument is the version that the caller already has.
+const USERS_QUERY: &[u8] = b"raft.users";
 
 /// A handle to the newest users that a node knows of. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct Mirror(Arc<MirrorState>);
+pub struct UserMirror(Arc<MirrorState>);
 
 #[derive(Debug, Default)]
 struct MirrorState {
-    /// Spares the lock where there are no users.
+    /// Avoids taking the lock if no user was ever changed.
     has_users: AtomicBool,
-    /// Spares the lock where no node has reported a password.
+    /// Avoids taking the lock if no node has reported a password.
     has_reports: AtomicBool,
     known: Mutex<Known>,
 }
@@ -30,12 +30,12 @@ struct MirrorState {
 #[derive(Debug, Default)]
 struct Known {
     committed: Arc<Users>,
-    /// The users after all entries that the node found at its start, until the cluster has
-    /// answered.
+    /// The users as they would be after all entries in the node's log at startup. They apply until
+    /// the cluster has answered.
     presumed: Option<Arc<Users>>,
 }
 
-impl Mirror {
+impl UserMirror {
     /// Returns whether a user may have been made or changed.
     pub fn has_users(&self) -> bool {
         self.0.has_users.load(Ordering::Acquire)
@@ -53,19 +53,21 @@ impl Mirror {
         Arc::clone(newer.unwrap_or(&known.committed))
     }
 
-    /// Returns whether [`users`](Mirror::users) rests on `ACL` commands that may never be committed.
+    /// Returns whether [`users`](UserMirror::users) depends on `ACL` commands that may never be
+    /// committed.
     pub fn is_presumed(&self) -> bool {
         let version = self.users().acl_version();
         version > self.known().committed.acl_version()
     }
 
-    /// Returns a query for the users, whose reply is for [`learn`](Mirror::learn).
-    pub fn question(&self) -> Vec<u8> {
+    /// Returns a query for the users. Its reply must be passed to [`learn`](UserMirror::learn).
+    pub fn users_query(&self) -> Vec<u8> {
         let version = self.known().committed.version.to_le_bytes();
-        Scope::default().around(&arguments::encode([QUESTION, &version]))
+        Scope::default().wrap(&arguments::encode([USERS_QUERY, &version]))
     }
 
-    /// Takes the reply to a linearizable [`question`](Mirror::question). Returns whether it is one.
+    /// Updates the users from the reply to a linearizable [`Self::users_query`]. Returns
+    /// whether the reply was valid.
     pub fn learn(&self, answer: &[u8]) -> bool {
         if answer != reply::NULL {
             let Some(users) = Users::decode(answer) else { return false };
@@ -75,8 +77,8 @@ impl Mirror {
         true
     }
 
-    /// Returns the version of the users in the reply to a [`question`](Mirror::question), or zero if it
-    /// has none. Later users have a higher version.
+    /// Returns the version of the users in the reply to a [`Self::users_query`], or zero
+    /// if it has none. Later users have a higher version.
     pub fn version_in(answer: &[u8]) -> u64 {
         Users::decode(answer).map_or(0, |users| users.version)
     }
@@ -88,7 +90,7 @@ impl Mirror {
     }
 
     pub(crate) fn publish(&self, users: Arc<Users>) {
-        self.note_kinds_of_changes(&users);
+        self.update_flags(&users);
         let mut known = self.known();
         if users.version > known.committed.version {
             known.committed = users;
@@ -97,11 +99,11 @@ impl Mirror {
 
     /// Presumes that the users will be these, until the cluster has answered.
     pub(crate) fn presume(&self, users: Arc<Users>) {
-        self.note_kinds_of_changes(&users);
+        self.update_flags(&users);
         self.known().presumed = Some(users);
     }
 
-    fn note_kinds_of_changes(&self, users: &Users) {
+    fn update_flags(&self, users: &Users) {
         self.0.has_users.fetch_or(!users.are_initial(), Ordering::Release);
         self.0.has_reports.fetch_or(users.reports > 0, Ordering::Release);
     }
@@ -111,23 +113,24 @@ impl Mirror {
     }
 }
 
-/// Splits a request that states a scope, as all about users do.
+/// Splits a request into its scope and its arguments, or returns `None` if it has no scope. All
+/// requests about users have one.
 pub(crate) fn scoped(request: &[u8]) -> Option<(Scope, Arguments<'_>)> {
-    let mut request = Arguments::again(request);
+    let mut request = Arguments::decode_unchecked(request);
     Some((Scope::take(&mut request)?, request))
 }
 
-/// Returns whether a query is a [`Mirror::question`].
-pub(crate) fn is_question(query: &[u8]) -> bool {
+/// Returns whether a query is a [`UserMirror::users_query`].
+pub(crate) fn is_users_query(query: &[u8]) -> bool {
     scoped(query).is_some_and(|(_, request)| known_version(&request).is_some())
 }
 
-/// Returns the version that the asker has, if the request is a [`Mirror::question`].
+/// Returns the caller's version of the users, if the request is a [`UserMirror::users_query`].
 pub(crate) fn known_version(request: &Arguments) -> Option<u64> {
-    Some(u64::from_le_bytes(request.behind_name(QUESTION)?.shift().try_into().ok()?))
+    Some(u64::from_le_bytes(request.strip_name(USERS_QUERY)?.shift().try_into().ok()?))
 }
 
-/// Answers a [`Mirror::question`].
+/// Answers a [`UserMirror::users_query`].
 pub(crate) fn answer(users: &Users, known_version: u64, reply: &mut Vec<u8>) {
     let newer = (users.version > known_version).then(|| users.encode()).flatten();
     reply.extend_from_slice(newer.as_deref().unwrap_or(reply::NULL));

@@ -31,12 +31,13 @@ impl NodePasswords {
         *self != NodePasswords::default()
     }
 
-    /// Returns whether a report that this node has a password would tell nothing new.
-    pub fn cover(&self, node: NodeId) -> bool {
+    /// Returns whether the cluster already knows or requires that this node has a password, so that
+    /// no report is needed.
+    pub fn is_known_for(&self, node: NodeId) -> bool {
         self.is_required || self.holders.contains(&node)
     }
 
-    /// Takes a node's report. The requirement begins once all `members` have a password.
+    /// Records a node's report. A password becomes required once all `members` have one.
     pub fn report(&mut self, node: NodeId, has_password: bool, members: &BTreeSet<NodeId>) {
         if self.is_required {
             return;

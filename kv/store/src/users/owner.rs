@@ -1,14 +1,15 @@
-//! Whose reply a session keeps. Sessions know no users, and their ids can be guessed. So the reply
-//! itself names its user, and the server shows it to nobody else.
+//! Records which user owns a reply that a session stores. Sessions know nothing of users, and their
+//! ids can be guessed. So the reply itself names its user, and the server shows it to nobody else.
 
 use crate::protocol::scope::Scope;
 use crate::protocol::user_id::UserId;
 use crate::users::registry::Users;
 
-/// Begins a reply that names its user. No reply of RESP begins so.
+/// The first byte of a reply that names its user. No RESP reply begins with it.
 const MARK: u8 = b'@';
 
-/// Begins the reply to a command.
+/// Writes the owner before a command's reply, if a session will store the reply and users are
+/// configured.
 pub(crate) fn put(scope: Scope, users: &Users, reply: &mut Vec<u8>) {
     if scope.in_session && !users.are_initial() {
         reply.push(MARK);

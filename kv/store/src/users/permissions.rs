@@ -1,5 +1,5 @@
-//! Permissions for commands, keys and channels that hold together: a user's own, or one of its
-//! selectors.
+//! A set of permissions for commands, keys and channels that is checked as a unit. A user has its
+//! own set, and one for each selector.
 
 use crate::protocol::categories::Categories;
 use crate::protocol::glob;
@@ -10,9 +10,9 @@ use crate::users::rule::{Access, Grant, KeyPattern, Rule, SYNTAX};
 pub struct Permissions {
     keys: Vec<KeyPattern>,
     channels: Vec<Vec<u8>>,
-    /// Whether a command is allowed that no grant names.
+    /// Whether commands that match no grant are allowed.
     all_commands: bool,
-    /// The last one that names a command decides.
+    /// The rules for commands. The last one that matches a command decides.
     grants: Vec<Grant>,
 }
 
@@ -57,7 +57,8 @@ impl Permissions {
             Some(known) => known.access = known.access.and(new.access),
             None => self.keys.push(new),
         }
-        // Also after `%R~* ~a %W~*`: snapshots hold the rules, and `~* ~a` could not be read again.
+        // This also covers `%R~* ~a %W~*`. Snapshots store the rules as text, and `~* ~a` would
+        // fail to parse.
         if self.keys.iter().any(is_all) {
             self.keys.retain(is_all);
         }
@@ -80,7 +81,8 @@ impl Permissions {
         Ok(())
     }
 
-    /// Also drops grants that have no effect any more, so that repeated changes do not add up.
+    /// Adds a grant, and drops those that no longer have an effect, so that repeated changes do not
+    /// accumulate.
     fn add_grant(&mut self, new: Grant) {
         self.grants.retain(|old| !is_within(&old.name, &new.name));
         self.grants.push(new);
@@ -91,7 +93,7 @@ impl Permissions {
     /// Returns whether a command is allowed whose first argument is `first`.
     pub(crate) fn may_run(&self, name: &str, categories: Categories, first: &[u8]) -> bool {
         let names_it = |grant: &&Grant| match grant.category {
-            Some(category) => category.meets(categories),
+            Some(category) => category.intersects(categories),
             None => {
                 let word = grant.name.strip_prefix(name).and_then(|rest| rest.strip_prefix('|'));
                 is_within(name, &grant.name)
@@ -108,7 +110,7 @@ impl Permissions {
     /// Returns whether a single pattern gives all the access that is needed to a key.
     pub(crate) fn may_access(&self, key: &[u8], needed: Access) -> bool {
         let mut patterns = self.keys.iter().filter(|keys| keys.access.covers(needed));
-        // As a pattern of `KEYS`, a star does not match the empty key.
+        // `*` needs a special case, because as a glob pattern it does not match the empty key.
         patterns.any(|keys| keys.pattern == b"*" || glob::matches(&keys.pattern, key))
     }
 

@@ -104,12 +104,12 @@ impl Users {
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Users> {
         let id = |bytes: &[u8]| Some(UserId(u32::from_le_bytes(bytes.try_into().ok()?)));
-        let mut parts = Arguments::decode(bytes)?.behind_name(MARK)?;
+        let mut parts = Arguments::decode(bytes)?.strip_name(MARK)?;
         let version = u64::from_le_bytes(parts.next()?.try_into().ok()?);
         let mut users = Users { version, last: id(parts.next()?)?, ..Users::default() };
         for part in parts {
             let mut words = Arguments::decode(part)?;
-            if let Some(mut words) = words.behind_name(NODE_PASSWORDS) {
+            if let Some(mut words) = words.strip_name(NODE_PASSWORDS) {
                 users.reports = u64::from_le_bytes(words.next()?.try_into().ok()?);
                 users.node_passwords = NodePasswords::decode(words.next()?)?;
                 continue;

@@ -5,7 +5,7 @@ use messages::Level;
 
 use crate::protocol::categories::Categories;
 use crate::protocol::error::Error;
-use crate::protocol::key_uses::Use;
+use crate::protocol::key_uses::KeyFlags;
 use crate::protocol::reply;
 
 /// The reason why a rule with an unknown name is refused.
@@ -13,7 +13,7 @@ pub const UNKNOWN_NAME: &str = "Unknown command or category name in ACL";
 pub(super) const SYNTAX: &str = "Syntax error";
 
 /// Maximum number of rules in one request, and so in one selector.
-pub const MOST_WORDS: usize = 1024;
+pub const MAX_RULE_WORDS: usize = 1024;
 
 /// The SHA-256 of a password, in lower-case hexadecimal digits.
 pub type PasswordHash = [u8; 64];
@@ -66,13 +66,14 @@ pub(crate) struct Access {
 }
 
 impl Access {
-    /// For what tells nothing of the value, such as `EXISTS`. Any pattern allows that.
+    /// For commands that do not reveal the value, such as `EXISTS`. Any matching pattern allows
+    /// them.
     pub const NONE: Access = Access { reads: false, writes: false };
     pub const READ: Access = Access { reads: true, writes: false };
     pub const WRITE: Access = Access { reads: false, writes: true };
     pub const BOTH: Access = Access { reads: true, writes: true };
 
-    pub fn of(used: Use) -> Access {
+    pub fn of(used: KeyFlags) -> Access {
         let writes = used.iter().any(|flag| matches!(*flag, "insert" | "update" | "delete"));
         Access { reads: used.contains(&"access"), writes }
     }
@@ -99,15 +100,16 @@ pub struct Grant {
 }
 
 impl Rule {
-    /// Parses a word as a level does. A selector is one word, with blanks between its rules.
+    /// Parses a word by the rules of `level`. A selector is one word, with spaces between its
+    /// rules.
     ///
     /// # Errors
-    /// The reason why it is no rule.
+    /// The reason why the word is not a valid rule.
     pub fn parse(word: &[u8], level: Level) -> Result<Rule, &'static str> {
         match word {
             [b'(', inner @ .., b')'] if level >= Level::TENTH => {
                 let words = inner.split(|byte| *byte == b' ').filter(|word| !word.is_empty());
-                if words.clone().nth(MOST_WORDS).is_some() {
+                if words.clone().nth(MAX_RULE_WORDS).is_some() {
                     return Err("The selector has too many rules");
                 }
                 let of_permissions = |word| match Rule::parse_plain(word)? {
@@ -122,7 +124,8 @@ impl Rule {
                 words.map(of_permissions).collect::<Result<_, _>>().map(Rule::Selector)
             }
             _ if word.eq_ignore_ascii_case(b"clearselectors") => Ok(Rule::NoSelectors),
-            // Sessions keep replies, so those of level 9 stay as its program gives them.
+            // Sessions store replies, so level 9 must keep returning the errors that it originally
+            // returned.
             [b'(', ..] if level < Level::TENTH => Err("Selectors are not supported"),
             _ => match Rule::parse_plain(word)? {
                 Rule::Keys(keys) if keys.access == Access::WRITE && level < Level::TENTH => {

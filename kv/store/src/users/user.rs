@@ -4,7 +4,7 @@ use crate::users::permissions::Permissions;
 use crate::users::rule::{PasswordHash, Rule};
 
 /// Maximum number of passwords, patterns, rules for commands and selectors of one user.
-const MOST_RULES: usize = 1000;
+const MAX_RULES: usize = 1000;
 
 /// A user.
 #[derive(Clone, Debug, Default)]
@@ -13,7 +13,7 @@ pub struct User {
     pub name: Vec<u8>,
     /// Whether the user can log in.
     pub is_on: bool,
-    /// Whether every password is right.
+    /// Whether any password is accepted, as with `nopass`.
     pub takes_any_password: bool,
     /// The passwords.
     pub passwords: Vec<PasswordHash>,
@@ -37,7 +37,7 @@ impl User {
         self.apply(rule)?;
         let permissions: usize = self.permissions().map(Permissions::count).sum();
         let count = self.passwords.len() + self.selectors.len() + permissions;
-        if count > MOST_RULES { Err("A user has at most 1000 rules") } else { Ok(()) }
+        if count > MAX_RULES { Err("A user has at most 1000 rules") } else { Ok(()) }
     }
 
     fn apply(&mut self, rule: Rule) -> Result<(), &'static str> {
@@ -73,12 +73,13 @@ impl User {
         std::iter::once(&self.own).chain(&self.selectors)
     }
 
-    /// Returns whether the user may use a channel. A pattern must be one of the user's own.
+    /// Returns whether the user may use a channel. A channel pattern must equal one of the user's
+    /// patterns.
     pub fn may_use(&self, name: &[u8], is_pattern: bool) -> bool {
         self.permissions().any(|permissions| permissions.may_use(name, is_pattern))
     }
 
-    /// Returns the rules that make this user of a new one.
+    /// Returns the rules that turn a new user into this one.
     pub fn rules(&self) -> Vec<Vec<u8>> {
         let mut rules = self.flags();
         rules.extend(self.passwords.iter().map(|hash| [&b"#"[..], hash].concat()));
@@ -89,7 +90,7 @@ impl User {
         rules
     }
 
-    /// Returns the rules that say whether the user can log in, and without a password.
+    /// Returns the rules `on` or `off`, and `nopass` if it applies.
     pub fn flags(&self) -> Vec<Vec<u8>> {
         let state = if self.is_on { "on" } else { "off" };
         [state]

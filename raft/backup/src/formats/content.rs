@@ -16,7 +16,7 @@ use servers::storage::OpenError;
 use servers::storage::application::Application;
 use servers::storage::backup::{self, StandaloneFile};
 use store::Store;
-use store::snapshot_scan::Passed;
+use store::snapshot_scan::SnapshotScan;
 
 use super::chunk_copy::ChunkCopy;
 use crate::output::with_unchanged_note;
@@ -45,7 +45,7 @@ pub struct Content {
     /// The place to which that cluster was archived, if that is known.
     pub archive: Option<String>,
     /// A summary of the keys that were left in `file` instead of being loaded into the store.
-    passed: Passed,
+    passed: SnapshotScan,
     file: Option<StandaloneFile>,
     /// Replaces `file` once chunks are copied from it. It then stays open until the process exits.
     copied: Option<&'static StandaloneFile>,
@@ -183,7 +183,7 @@ impl Content {
         keys: KeyLocation,
         mut show: impl FnMut(u64),
     ) -> Result<Content, Failure> {
-        let (mut passed, mut size) = (Passed::default(), 0);
+        let (mut passed, mut size) = (SnapshotScan::default(), 0);
         let mut replicated = (Store::new(), Sessions::default());
         let read = backup::read(&file).and_then(|mut reader| {
             restore_with(&mut reader, &mut replicated, |store, chunk| {
@@ -269,7 +269,7 @@ impl Content {
 }
 
 /// Returns the deep digest of a state, including the keys that were not loaded into its store.
-pub fn deep_digest((store, sessions): &mut ReplicatedState<Store>, passed: &Passed) -> u64 {
+pub fn deep_digest((store, sessions): &mut ReplicatedState<Store>, passed: &SnapshotScan) -> u64 {
     sessions.digest_steps(false).fold(passed.deep_digest(store), u64::wrapping_add)
 }
 

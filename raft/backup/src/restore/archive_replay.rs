@@ -7,7 +7,7 @@ use messages::{Entry, LogIndex, LogPosition};
 use servers::lifecycle::offline_replay::ReplayedNode;
 use states::WallTime;
 use store::Store;
-use store::snapshot_scan::Passed;
+use store::snapshot_scan::SnapshotScan;
 
 use super::archive_reader::{Archive, END_OF_LOG, Visitor, WalkEnd};
 use super::state::State;
@@ -161,7 +161,7 @@ impl Archive {
             compared = Some(index).filter(|index| cursor.position().index == *index);
             let state = &mut replay.survivor.as_mut().expect("no step has failed").state;
             if compared.is_some()
-                && content::deep_digest(state, &Passed::default()) != recorded.digest
+                && content::deep_digest(state, &SnapshotScan::default()) != recorded.digest
             {
                 self.damaged.push(full.0);
                 return Err(data_error(format!(

@@ -47,7 +47,7 @@ pub fn create_cluster(
     protection: &Protection,
 ) -> Result<Created, Failure> {
     content.replicated.0.restart_feed(now().as_millis() as u64);
-    content.replicated.0.end_whole_link();
+    content.replicated.0.end_link_if_complete();
     if content.replicated.0.link().is_partial {
         logging::say("raft: the data are half loaded, so the new cluster will not serve them");
     }

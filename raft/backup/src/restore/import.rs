@@ -241,7 +241,7 @@ fn count_keys(cluster: &mut Cluster) -> Option<u64> {
 pub fn add_users(cluster: &mut Cluster, users: &Users) -> Result<(), String> {
     // The `reset` in each request must not lock out the clients that use the nodes' password.
     let each = users.requests.iter().map(|request| {
-        Vec::from_iter(Arguments::again(request).chain([files::KEEP_NODE_PASSWORD]))
+        Vec::from_iter(Arguments::decode_unchecked(request).chain([files::KEEP_NODE_PASSWORD]))
     });
     for words in [vec![&b"MULTI"[..]]].into_iter().chain(each).chain([vec![&b"EXEC"[..]]]) {
         let replies = match cluster.call(&words).map_err(|error| error.to_string())? {

@@ -180,7 +180,7 @@ fn detach_from_old_cluster(content: &mut Content, identity: &Identity, continues
     let moment = content.meta.wall / 1000 + identity.cluster.0 % (1 << 24);
     content.replicated.0.restart_feed(moment);
     if !continues_log {
-        content.replicated.0.end_whole_link();
+        content.replicated.0.end_link_if_complete();
     }
 }
 

@@ -35,7 +35,7 @@ use servers::storage::{self, DirectoryDisk, Identity, Superblock};
 use states::Role;
 use store::Store;
 use store::capacity::{Policy, Setting, VoterReport};
-use store::users::mirror::Mirror;
+use store::users::mirror::UserMirror;
 use tokio::sync::watch;
 
 use self::backend::NodeBackend;
@@ -67,10 +67,10 @@ pub fn start_store<M: StateMachine + 'static>(
 ) -> Result<RunningNode, NotStarted> {
     let allowance = Allowance::of(&config);
     let (config, identity) = (&config.fitted(allowance.memory(ram())), &start.identity);
-    let users = Mirror::default();
+    let users = UserMirror::default();
     let stored_users = (!config.kind().holds_data())
         .then(|| StoredUsers::load(&config.data, identity.cluster, &users));
-    let store = Store::mirrored(users.clone());
+    let store = Store::with_user_mirror(users.clone());
     let (events, machine) = (store.events(), machine(store));
     let server = server_settings(config, identity, users, security);
     let listener = ports::for_clients(config, enable_keepalive)?;
@@ -151,7 +151,7 @@ fn voter_report(config: &Config) -> VoterReport {
 fn server_settings(
     config: &Config,
     identity: &Identity,
-    users: Mirror,
+    users: UserMirror,
     security: &Security,
 ) -> redis_server::Settings {
     let member =

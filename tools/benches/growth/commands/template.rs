@@ -41,11 +41,12 @@ impl Interface {
     /// Returns whether a case can be sent this way.
     pub fn accepts(self, case: &Case) -> bool {
         let is_on_data = |words: &Command| {
-            let special = ADMIN.and(BLOCKING).and(SCRIPTING);
+            let special = ADMIN.union(BLOCKING).union(SCRIPTING);
             let row = store::rows::find(words[0].as_bytes());
             // Lua cannot unpack more than some thousand arguments.
-            row.is_some_and(|row| row.is_for_scripts() && !row.stated.meets(special))
-                && !words.iter().any(|word| word == "[[")
+            row.is_some_and(|row| {
+                row.is_allowed_in_scripts() && !row.listed_categories.intersects(special)
+            }) && !words.iter().any(|word| word == "[[")
         };
         self == Interface::Pipeline
             || matches!(&case.work, Work::Commands(commands) if commands.iter().all(is_on_data))

@@ -7,8 +7,12 @@ use super::*;
 
 type Level = fn(u32, usize) -> Budget;
 
-const RELEASED: [Level; 4] =
-    [|steps, _| Budget::new(steps), Budget::metered, Budget::with_shortcuts, Budget::strict];
+const RELEASED: [Level; 4] = [
+    |steps, _| Budget::new(steps),
+    Budget::for_level_10,
+    Budget::for_level_11,
+    Budget::for_level_12,
+];
 
 const STEPS: u32 = 1 << 22;
 const MEMORY: usize = 4 << 20;
@@ -54,7 +58,7 @@ impl ScriptHost for Recorder {
         reply: &mut Vec<u8>,
     ) -> Result<(), Exhausted> {
         words.iter().for_each(|word| self.seen.extend([word, b" "].concat()));
-        self.counts.extend(format!("{} {} ", budget.left(), budget.bytes_left()).bytes());
+        self.counts.extend(format!("{} {} ", budget.steps_left(), budget.bytes_left()).bytes());
         reply.extend(words.iter().last().unwrap());
         Ok(())
     }
@@ -90,7 +94,7 @@ impl Script {
         let mut reply = Vec::new();
         let ended = engine.run(run, recorder, &budget, &mut reply);
         recorder.seen.extend(ended.map_or_else(|ended| format!("{ended:?}").into(), |()| reply));
-        recorder.counts.extend(format!("{} ", budget.left()).bytes());
+        recorder.counts.extend(format!("{} ", budget.steps_left()).bytes());
     }
 }
 
@@ -180,7 +184,7 @@ fn scripts_keep_their_results_and_counts_at_released_levels() {
 
 /// Compares level 14 with level 13, and each run at level 14 with its repetition.
 fn differences(engines: &[Engine; 2], script: &Script, list: &[usize]) -> Option<String> {
-    let levels = [Budget::strict, Budget::with_shortest_doubles];
+    let levels = [Budget::for_level_12, Budget::for_level_14];
     let [old, new, again] = [0, 1, 1].map(|level| {
         let mut recorder = Recorder::default();
         script.run(&engines[level], list, levels[level](4 * STEPS, 4 * MEMORY), &mut recorder);

@@ -4,7 +4,7 @@ use super::metered::{MEMORY, QUEUES};
 use super::*;
 
 pub fn fourteenth() -> Budget {
-    Budget::with_shortest_doubles(1 << 26, MEMORY)
+    Budget::for_level_14(1 << 26, MEMORY)
 }
 
 /// The numbers were recorded from this implementation. They are replicated state, and must not change
@@ -40,9 +40,9 @@ fn endless_scripts_get_at_most_eight_times_the_rounds_of_level_13() {
             run_on(engine, &script, &[&long], &level(200_000, 64 << 20))
         };
         let cold = Engine::default();
-        let new = run(&cold, Budget::with_shortest_doubles);
-        assert_eq!(run(&warm, Budget::with_shortest_doubles), new, "{body}");
-        let old = run(&cold, Budget::strict);
+        let new = run(&cold, Budget::for_level_14);
+        assert_eq!(run(&warm, Budget::for_level_14), new, "{body}");
+        let old = run(&cold, Budget::for_level_12);
         assert!(matches!(&new.0[..], "Steps" | "Memory"), "{body}: {new:?}");
         assert!(new.1 <= 8 * old.1, "{body}: {old:?}, {new:?}");
     }
@@ -55,7 +55,7 @@ fn numbers_are_printed_and_raised_to_powers_as_before() {
         return redis.sha1hex(table.concat(all))";
     check_on(
         &format!("{} => $40 cd1d5753e3b3109733d1e89fa4a91ff8aba47266", powers.replace('\n', " ")),
-        || Budget::with_shortest_doubles(1 << 26, 64 << 20),
+        || Budget::for_level_14(1 << 26, 64 << 20),
     );
     check(
         "for _, n in ipairs({0, -1 / math.huge, 7, -10, 1e14 - 1, 1 - 1e14, 1e14, 2.5, 2 ^ 63}) do assert(n .. '' == ('%.14g'):format(n)) end return 1 => :1",

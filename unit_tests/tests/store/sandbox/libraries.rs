@@ -24,19 +24,19 @@ impl ScriptHost for Gauge {
 }
 
 fn fourteenth() -> Budget {
-    Budget::with_shortest_doubles(STEPS, 32 << 20)
+    Budget::for_level_14(STEPS, 32 << 20)
 }
 
 /// Returns the reply or why there is none, and the steps that the call took.
 fn call(engine: &Engine, library: &str, function: &str, budget: Budget) -> (String, u32) {
     let program = Program { sha: sha(library.as_bytes()), source: &library.as_bytes().into() };
     let run = Run { program, function: Some(function), keys: &[b"key"], arguments: &[], seed: 1 };
-    let (granted, mut reply) = (budget.left(), Vec::new());
+    let (granted, mut reply) = (budget.steps_left(), Vec::new());
     let told = match engine.run(run, &mut Gauge, &budget, &mut reply) {
         Ok(()) => String::from_utf8_lossy(&reply).replace("\r\n", " "),
         Err(ended) => format!("{ended:?}"),
     };
-    (told, granted - budget.left())
+    (told, granted - budget.steps_left())
 }
 
 const TOP_LEVEL: &str = "local count, list, nested, words = 0, {3, 1, 2}, {inner = {1}}, ('a b c'):gmatch('%a')
@@ -89,7 +89,7 @@ fn library() -> String {
 fn a_call_leaves_nothing_for_the_next() {
     let (library, warm) = (library(), Engine::default());
     let state = call(&Engine::default(), &library, "state", fourteenth());
-    let anew = call(&Engine::default(), &library, "state", Budget::strict(STEPS, 32 << 20));
+    let anew = call(&Engine::default(), &library, "state", Budget::for_level_12(STEPS, 32 << 20));
     assert_eq!(state.0, anew.0);
     assert!(state.0.contains("[0,[3,1,2],3,{\"inner\":[1]},{"), "{state:?}");
     for (at, change) in CHANGES.iter().enumerate() {
@@ -109,7 +109,7 @@ fn a_call_takes_the_same_steps_and_memory_whether_or_not_its_library_has_run() {
         }
     }
     for steps in (0..3_000).step_by(100) {
-        let small = || Budget::with_shortest_doubles(steps, 3_000);
+        let small = || Budget::for_level_14(steps, 3_000);
         call(&warm, &library, "state", fourteenth());
         let cold = call(&Engine::default(), &library, "f1", small());
         assert_eq!(call(&warm, &library, "f1", small()), cold, "{steps}");
@@ -120,7 +120,7 @@ fn a_call_takes_the_same_steps_and_memory_whether_or_not_its_library_has_run() {
 fn a_call_pays_for_a_small_share_of_the_top_level() {
     let register = |at| format!("redis.register_function('f{at}', function() return {at} end)\n");
     let library: String = (0..1000).map(register).collect();
-    let old = call(&Engine::default(), &library, "f7", Budget::strict(STEPS, 32 << 20));
+    let old = call(&Engine::default(), &library, "f7", Budget::for_level_12(STEPS, 32 << 20));
     let new = call(&Engine::default(), &library, "f7", fourteenth());
     assert_eq!([old.0, new.0], [":7 ", ":7 "]);
     assert!((old.1 / 100..old.1 / 30).contains(&new.1), "{} {}", old.1, new.1);

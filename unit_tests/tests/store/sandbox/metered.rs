@@ -7,7 +7,7 @@ pub const MEMORY: usize = 4 << 20;
 type Level = fn(u32, usize) -> Budget;
 
 pub fn small() -> Budget {
-    Budget::metered(1 << 26, MEMORY)
+    Budget::for_level_10(1 << 26, MEMORY)
 }
 
 fn check_metered(lines: &str) {
@@ -101,7 +101,7 @@ fn work_inside_lua_is_paid_for() {
     ] {
         let script = format!("{setup} while true do redis.call(':1\\r\\n') {work} end");
         for level in
-            [Budget::metered, Budget::with_shortcuts, Budget::strict, Budget::with_shortest_doubles]
+            [Budget::for_level_10, Budget::for_level_11, Budget::for_level_12, Budget::for_level_14]
         {
             let budget = level(1 << 25, MEMORY);
             let (ended, rounds, _) = run_on(&Engine::default(), &script, &[], &budget);
@@ -126,19 +126,19 @@ fn needed_memory(script: &str, level: Level, engine: &dyn Fn() -> Engine) -> usi
 #[ignore = "slow"]
 fn memory_and_steps_do_not_depend_on_earlier_runs() {
     assert_eq!(
-        costs(Budget::metered),
+        costs(Budget::for_level_10),
         [(816, 617), (83_360, 77_174), (14_567, 31_426), (15_728, 3_143), (19_352, 28_935)]
     );
     assert_eq!(
-        costs(Budget::with_shortcuts),
+        costs(Budget::for_level_11),
         [(1, 513), (82_490, 76_170), (13_431, 31_874), (13_984, 2_905), (18_216, 28_783)]
     );
     assert_eq!(
-        costs(Budget::strict),
+        costs(Budget::for_level_12),
         [(100, 513), (92_248, 76_176), (13_740, 32_034), (22_659, 2_908), (20_247, 28_795)]
     );
     assert_eq!(
-        costs(Budget::with_shortest_doubles),
+        costs(Budget::for_level_14),
         [(100, 513), (92_317, 73_080), (3_180, 27_894), (22_659, 2_905), (12_981, 18_387)]
     );
 }
@@ -165,7 +165,7 @@ fn costs(level: Level) -> [(usize, u32); 5] {
         assert_eq!(bytes, needed_memory(script, level, &used), "{script}");
         let outcome = run_on(&Engine::default(), script, &[], &small());
         assert_eq!(outcome, run_on(&used(), script, &[], &small()), "{script}");
-        (bytes, small().left() - outcome.2)
+        (bytes, small().steps_left() - outcome.2)
     })
 }
 

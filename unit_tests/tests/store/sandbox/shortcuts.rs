@@ -4,7 +4,7 @@ use super::metered::{MEMORY, QUEUES, small as tenth};
 use super::*;
 
 pub fn eleventh() -> Budget {
-    Budget::with_shortcuts(1 << 26, MEMORY)
+    Budget::for_level_11(1 << 26, MEMORY)
 }
 
 /// `show` prints any values, with the lengths of tables and the order of their keys.
@@ -121,14 +121,14 @@ fn a_script_ends_soon_after_a_shortcut_has_exceeded_the_limit() {
     let long = vec![b'0'; 1 << 20];
     for work in ["s:sub(i)", "tonumber(s)", "unpack(KEYS, 1, 7000)"] {
         let script = format!("local s = ARGV[1] for i = 1, 30 do {work} end");
-        let budget = Budget::with_shortcuts(1 << 30, 1 << 30);
+        let budget = Budget::for_level_11(1 << 30, 1 << 30);
         let all = (1 << 30) - run_on(&Engine::default(), &script, &[&long], &budget).2;
         assert!(all > 30 * 7000, "{work}: {all}");
     }
     let script = "local s = ARGV[1] for i = 1, 999 do s:sub(i) end";
     let (ended, _, left) = run_on(&Engine::default(), script, &[&long], &eleventh());
     assert_eq!(ended, "Memory");
-    assert!(((eleventh().left() - left) as usize) < MEMORY / 2, "{left}");
+    assert!(((eleventh().steps_left() - left) as usize) < MEMORY / 2, "{left}");
 }
 
 #[test]

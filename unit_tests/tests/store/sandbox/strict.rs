@@ -5,7 +5,7 @@ use super::shortcuts::eleventh;
 use super::*;
 
 pub fn twelfth() -> Budget {
-    Budget::strict(1 << 26, MEMORY)
+    Budget::for_level_12(1 << 26, MEMORY)
 }
 
 /// The texts are those of Redis 8.8. `redis/newer.rs` compares many more.
@@ -68,7 +68,7 @@ fn work_that_level_11_misses_is_paid_for() {
         ("", "cjson.decode('[' .. ('2.4703282292062327209e-324,'):rep(99) .. '1]')"),
     ];
     let steps = cases.map(|(setup, work)| {
-        let [old, new] = [Budget::with_shortcuts, Budget::strict].map(|level| {
+        let [old, new] = [Budget::for_level_11, Budget::for_level_12].map(|level| {
             let left = |work| {
                 run_on(
                     &Engine::default(),
@@ -106,7 +106,7 @@ fn from_level_14_on_the_search_for_a_nan_costs_the_same_whatever_its_sign() {
         t[struct.unpack('>d', struct.pack('>I4I4', high, 0x7ff80000 - high))] = true end \
         local nans = {zero / zero, -(zero / zero)}";
     for search in ["local x = t[nan]", "rawget(t, nan)", "pcall(next, t, nan)"] {
-        let is_same = [Budget::strict, Budget::with_shortest_doubles].map(|level| {
+        let is_same = [Budget::for_level_12, Budget::for_level_14].map(|level| {
             let [one, other] = [1, 2].map(|sign| {
                 let script =
                     format!("{colliding} local nan = nans[{sign}] for i = 1, 99 do {search} end");

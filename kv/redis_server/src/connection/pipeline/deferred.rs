@@ -77,8 +77,7 @@ impl PendingRequest {
             return Some(Postponed::MustWait);
         }
         // In a transaction, what a script returns is an element of the reply.
-        let is_script =
-            matches!(self.target, RouteTarget::Store(row) if row.stated.meets(SCRIPTING));
+        let is_script = matches!(self.target, RouteTarget::Store(row) if row.listed_categories.intersects(SCRIPTING));
         Deferral::of(reply, is_script).map(Postponed::Deferred)
     }
 }

@@ -39,7 +39,7 @@ impl Pipeline {
             let queued = transaction.into_iter().flat_map(|it| it.queued().zip(it.databases()));
             queued.chain([own]).filter_map(move |((target, request), database)| {
                 let (row, request) = match target {
-                    RouteTarget::Store(row) => (row, Arguments::again(request)),
+                    RouteTarget::Store(row) => (row, Arguments::decode_unchecked(request)),
                     RouteTarget::Session(session_request @ SessionRequest::Do { command, .. }) => {
                         (command, session_request.command(request)?)
                     }
@@ -94,9 +94,10 @@ impl Pipeline {
     pub fn read_subscription(&mut self, input: &mut &[u8], at: Time) {
         match self.parser.read(input, &mut self.bytes) {
             Ok(Progress::Request) => {
-                let mut next = Arguments::again(&self.bytes[self.pending_sizes().0..]);
-                let is_same =
-                    next.shift().eq_ignore_ascii_case(Arguments::again(&self.bytes).shift());
+                let mut next = Arguments::decode_unchecked(&self.bytes[self.pending_sizes().0..]);
+                let is_same = next
+                    .shift()
+                    .eq_ignore_ascii_case(Arguments::decode_unchecked(&self.bytes).shift());
                 if is_same && next.len() > 0 {
                     self.on_request(at, UsersFetch::NotAttempted);
                     self.batch_len = self.pending.len();

@@ -4,7 +4,7 @@
 
 use messages::Operation;
 use store::arguments::Arguments;
-use store::blocking_queries::{self, Wait};
+use store::blocking_queries::{self, BlockingRequest};
 use store::scope::Scope;
 
 use super::{PendingRequest, Pipeline};
@@ -24,8 +24,8 @@ pub(super) fn may_follow_blocked_request(request: &[u8]) -> bool {
 /// Returns whether a blocking command must go to the hub at once, and whether it may be tried in its
 /// batch instead. Neither holds for one that never waits, such as `XREAD` without `BLOCK`.
 pub(super) fn classify_blocking(request: &[u8]) -> (bool, bool) {
-    let mut request = Arguments::again(request);
-    let Some(wait) = Wait::within(1, Scope::default(), request.clone()) else {
+    let mut request = Arguments::decode_unchecked(request);
+    let Some(wait) = BlockingRequest::within(1, Scope::default(), request.clone()) else {
         return (false, false);
     };
     // The change feed never replies with nil, and `$` must be resolved to an ID before other
@@ -88,7 +88,8 @@ impl Pipeline {
 
     /// Returns the command by which the store tries a blocking write.
     pub(super) fn attempt(&self, held: &PendingRequest, request: &[u8]) -> Operation {
-        let (scope, request) = (held.scope.unwrap_or_default(), Arguments::again(request));
+        let (scope, request) =
+            (held.scope.unwrap_or_default(), Arguments::decode_unchecked(request));
         Operation::Command(blocking_queries::attempt_in_pipeline(self.node, scope, request).into())
     }
 }

@@ -17,7 +17,7 @@ use crate::memory::element::{Element, End, Kind};
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::GEO;
 use crate::protocol::error::Result;
-use crate::protocol::key_uses::{READS, REPLACES, key, unlike};
+use crate::protocol::key_uses::{READS, REPLACES, key, mixed_keys};
 use crate::protocol::keys::Keys::{Radius, Two};
 use crate::protocol::numbers::integer;
 use crate::protocol::reply::{self, SYNTAX_ERROR};
@@ -27,17 +27,17 @@ use crate::protocol::scores;
 pub const COMMANDS: &[Row] = &[
     row("geosearch", -7, NINTH, &[GEO], key(READS), PerArgument, "g frommember K byradius 2000 km")
         .reads(|view, call| list(view, call, Syntax::Options)),
-    row("geosearchstore", -8, NINTH, &[GEO], unlike(Two, REPLACES, READS), PerArgument,
+    row("geosearchstore", -8, NINTH, &[GEO], mixed_keys(Two, REPLACES, READS), PerArgument,
         "near g frommember K bybox 3000 2000 km storedist")
         .grows(|store, call| list_or_store(store, call, Syntax::Options)),
     row("georadius_ro", -6, NINTH, &[GEO], key(READS), PerArgument, "g N N 2000 km")
         .reads(|view, call| list(view, call, Syntax::Point)),
-    row("georadius", -6, NINTH, &[GEO], unlike(Radius, READS, REPLACES), PerArgument,
+    row("georadius", -6, NINTH, &[GEO], mixed_keys(Radius, READS, REPLACES), PerArgument,
         "g N N 2000 km store near")
         .event_name("georadiusstore").grows(|store, call| list_or_store(store, call, Syntax::Point)),
     row("georadiusbymember_ro", -5, NINTH, &[GEO], key(READS), PerArgument, "g K 2000 km")
         .reads(|view, call| list(view, call, Syntax::Member)),
-    row("georadiusbymember", -5, NINTH, &[GEO], unlike(Radius, READS, REPLACES), PerArgument,
+    row("georadiusbymember", -5, NINTH, &[GEO], mixed_keys(Radius, READS, REPLACES), PerArgument,
         "g K 2000 km")
         .event_name("georadiusstore").grows(|store, call| list_or_store(store, call, Syntax::Member)),
 ];
@@ -87,7 +87,7 @@ impl<'a> Search<'a> {
         let set = view.collection(arguments.shift(), Kind::SortedSet)?;
         match syntax {
             Syntax::Options => {}
-            Syntax::Member if set.is_empty() => _ = arguments.several::<3>(),
+            Syntax::Member if set.is_empty() => _ = arguments.shift_array::<3>(),
             Syntax::Member => search.take_member(arguments, set)?,
             Syntax::Point => search.point = Some(take_point(arguments)?),
         }
@@ -212,7 +212,7 @@ impl<'a> Search<'a> {
         };
         if self.vertex_count() > 0 {
             let count: usize = places().map(|places| places.len()).sum();
-            view.afford(count.saturating_mul(self.vertex_count()) / EDGES_PER_WORK_UNIT)?;
+            view.try_spend(count.saturating_mul(self.vertex_count()) / EDGES_PER_WORK_UNIT)?;
         }
         let near = if self.takes_any && view.store.state.level >= Level::FOURTEENTH {
             iter_outwards(set, place(centre.score() as u64), places().collect())
@@ -220,7 +220,7 @@ impl<'a> Search<'a> {
             Box::new(places().flat_map(|places| set.elements(places, End::Front)))
         };
         let within = near.filter_map(|element| {
-            view.spend(1 + element.size() / work_costs::BYTES);
+            view.spend(1 + element.size() / work_costs::BYTES_PER_UNIT);
             let point = Point::of_score(element.score());
             area.distance_within(centre, point).map(|distance| (element, distance))
         });

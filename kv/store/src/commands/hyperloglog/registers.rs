@@ -193,15 +193,16 @@ fn merge_registers(one: &[Register], other: &[Register]) -> Vec<Register> {
 type Changed = Option<Vec<u8>>;
 
 /// Returns `string` with the registers `added` merged in, or `None` if that changes nothing.
-pub fn rewritten(string: Option<&[u8]>, added: &[Register]) -> Result<Changed> {
+pub fn merge_by_rewriting(string: Option<&[u8]>, added: &[Register]) -> Result<Changed> {
     let old = string.map(decode).transpose()?;
     let new = merge_registers(old.as_deref().unwrap_or_default(), added);
     Ok((old.as_ref() != Some(&new)).then(|| encode(&new)))
 }
 
-/// A faster version of [`rewritten`] that decodes only the runs around each register. Returns
-/// `None` unless the string is encoded exactly as [`encode`] would encode it, and stays sparse.
-pub fn spliced(string: &[u8], added: &[Register]) -> Option<Changed> {
+/// A faster version of [`merge_by_rewriting`] that decodes only the runs around each register.
+/// Returns `None` unless the string is encoded exactly as [`encode`] would encode it, and stays
+/// sparse.
+pub fn merge_by_splicing(string: &[u8], added: &[Register]) -> Option<Changed> {
     if !(1..=MAX_SPLICES).contains(&added.len()) || string.len() > MAX_SPARSE_SIZE {
         return None;
     }

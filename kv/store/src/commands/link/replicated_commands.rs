@@ -4,7 +4,7 @@
 
 use messages::Level;
 
-use crate::commands::row::{self, Call, CommandLookup, Invalid, Row};
+use crate::commands::row::{self, Call, CommandLookup, ResolveError, Row};
 use crate::commands::streams::nack::LINK_ONLY_COMMANDS;
 use crate::keyspace::meter::OUT_OF_MEMORY;
 use crate::keyspace::store::Store;
@@ -30,21 +30,21 @@ impl Runner {
 
     /// Runs one command. An error is a single line that names the command and its key.
     pub fn run(&mut self, store: &mut Store, database: u8, request: Arguments) -> Result {
-        store.state.now.is_resting = true;
+        store.state.now.is_expiry_paused = true;
         let ran = store.in_database(database, |store| self.execute(store, request.clone()));
-        store.state.now.is_resting = false;
+        store.state.now.is_expiry_paused = false;
         ran.map_err(|error| self.add_context(&error, database, request))
     }
 
     fn resolve<'a>(
         &self,
         request: Arguments<'a>,
-    ) -> std::result::Result<(&'static Row, Arguments<'a>), Invalid> {
+    ) -> std::result::Result<(&'static Row, Arguments<'a>), ResolveError> {
         let link_only: CommandLookup = |name| {
             LINK_ONLY_COMMANDS.iter().find(|row| name.eq_ignore_ascii_case(row.name.as_bytes()))
         };
         match row::resolve(self.find, request.clone(), self.level) {
-            Err(Invalid::Unknown) => row::resolve(link_only, request, self.level),
+            Err(ResolveError::Unknown) => row::resolve(link_only, request, self.level),
             found => found,
         }
     }
@@ -52,7 +52,9 @@ impl Runner {
     fn execute(&mut self, store: &mut Store, request: Arguments) -> Result {
         self.reply.clear();
         match self.resolve(request.clone()) {
-            Ok((row, _)) if row.stated.meets(ADMIN) => return Err("ERR not a write".into()),
+            Ok((row, _)) if row.listed_categories.intersects(ADMIN) => {
+                return Err("ERR not a write".into());
+            }
             // A master replicates some reads, such as `PFCOUNT`, because they update a cache on its
             // side.
             Ok((row, _)) if !row.is_write() => {}
@@ -66,7 +68,7 @@ impl Runner {
             Err(_)
                 if store.is_lenient()
                     && request.clone().shift().eq_ignore_ascii_case(b"pfdebug") => {}
-            Err(Invalid::Unknown) => return Err("ERR this server has no such command".into()),
+            Err(ResolveError::Unknown) => return Err("ERR this server has no such command".into()),
             Err(invalid) => invalid.put(request, &mut self.reply),
         }
         match (store.meter().refusal(), &self.reply[..]) {

@@ -1,7 +1,7 @@
 //! The budget of a Lua run at each level, and the errors for exceeding it.
 
 use messages::Level;
-use scripting::{Budget, Ended, MAX_STEPS};
+use scripting::{AbortReason, Budget, MAX_STEPS};
 
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
@@ -25,7 +25,7 @@ impl RunBudget {
             None => store.request.allowance.grant(is_write)?,
         };
         let (step_limit, held) =
-            (store.meter().steps() + budget.left() as usize, store.meter().held());
+            (store.meter().steps() + budget.steps_left() as usize, store.meter().held());
         Ok(RunBudget { step_limit, held, budget, is_write })
     }
 
@@ -40,7 +40,9 @@ impl RunBudget {
     pub fn settle(&self, view: View) {
         view.store.meter().hold(self.held);
         match view.store.is_metered() {
-            true => view.store.meter().set_steps(self.step_limit - self.budget.left() as usize),
+            true => {
+                view.store.meter().set_steps(self.step_limit - self.budget.steps_left() as usize)
+            }
             false => view.store.request.allowance.settle(self.is_write, &self.budget),
         }
     }
@@ -51,28 +53,28 @@ pub fn metered(store: &Store, steps: u32) -> Option<Budget> {
     let bytes = store.state.limits.scratch;
     let left = bytes.saturating_sub(store.meter().held());
     store.is_metered().then(|| match store.state.level {
-        level if level >= Level::FOURTEENTH => Budget::with_shortest_doubles(steps, left),
-        _ if store.is_strict() => Budget::strict(steps, left),
-        Level::ELEVENTH => Budget::with_shortcuts(steps, bytes),
-        _ => Budget::metered(steps, bytes),
+        level if level >= Level::FOURTEENTH => Budget::for_level_14(steps, left),
+        _ if store.has_strict_limits() => Budget::for_level_12(steps, left),
+        Level::ELEVENTH => Budget::for_level_11(steps, bytes),
+        _ => Budget::for_level_10(steps, bytes),
     })
 }
 
 /// Returns the error for a run that was aborted.
-pub fn error(view: View, ended: Ended) -> Error {
+pub fn error(view: View, ended: AbortReason) -> Error {
     if let Some(command_error) = view.store.meter().refusal() {
         return command_error;
     }
     let stays = "what it wrote before stays";
     match (ended, view.store.is_metered()) {
-        (Ended::Invalid(text), _) => text.into(),
-        (Ended::Nesting(text), false) => format!("{text}; {stays}").into(),
-        (Ended::Steps | Ended::Memory, false) => format!(
+        (AbortReason::Invalid(text), _) => text.into(),
+        (AbortReason::Nesting(text), false) => format!("{text}; {stays}").into(),
+        (AbortReason::Steps | AbortReason::Memory, false) => format!(
             "ERR script exceeded its limit of {MAX_STEPS} steps of work and memory; {stays}"
         )
         .into(),
-        (Ended::Nesting(text), true) => Error::over_limit(text + " Not applied."),
-        (Ended::Memory, true) => view.out_of_scratch(),
-        (Ended::Steps, true) => view.out_of_steps(),
+        (AbortReason::Nesting(text), true) => Error::over_limit(text + " Not applied."),
+        (AbortReason::Memory, true) => view.out_of_scratch(),
+        (AbortReason::Steps, true) => view.out_of_steps(),
     }
 }

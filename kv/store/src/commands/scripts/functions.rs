@@ -5,10 +5,10 @@ use crate::commands::row::Price::Forbidden;
 use crate::commands::row::{Call, FIRST, NINTH, Row, help, row};
 use crate::commands::scripts::budgets::RunBudget;
 use crate::commands::scripts::{ENGINE, NOT_BUSY};
-use crate::keyspace::journal::Before;
+use crate::keyspace::journal::UndoRecord;
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
-use crate::keyspace::work_costs::OF_UNIT;
+use crate::keyspace::work_costs::STEPS_PER_UNIT;
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::{SCRIPTING, WRITE};
 use crate::protocol::error::{Error, Result};
@@ -16,7 +16,7 @@ use crate::protocol::key_uses::NO_KEYS;
 use crate::protocol::reply;
 use crate::scripts::libraries::{Libraries, Library};
 use crate::scripts::source::Source;
-use crate::types::decoder::{Allowance, Decoder};
+use crate::types::decoder::{DecodeLimits, Decoder};
 use crate::types::rdb;
 
 pub const COMMANDS: &[Row] = &[row("function", -2, FIRST, &[SCRIPTING], NO_KEYS, Forbidden, "")
@@ -73,8 +73,8 @@ fn define(view: View, name: String, text: &[u8]) -> Result<Library> {
 
 fn replace_libraries(store: &mut Store, libraries: Libraries) {
     let old = std::mem::replace(&mut store.state.scripts.libraries, libraries);
-    store.view().charge(old.all().count() * OF_UNIT);
-    store.record(Before::Libraries(old));
+    store.view().charge(old.all().count() * STEPS_PER_UNIT);
+    store.record(UndoRecord::Libraries(old));
 }
 
 fn load(store: &mut Store, call: &mut Call) -> Result {
@@ -134,7 +134,7 @@ fn dump(store: &mut Store, call: &mut Call) -> Result {
         payload.push(RDB_LIBRARY_TYPE);
         rdb::put_string(source, &mut payload);
     }
-    reply::bulk(call.reply, &rdb::sealed(payload));
+    reply::bulk(call.reply, &rdb::with_footer(payload));
     Ok(())
 }
 
@@ -151,9 +151,9 @@ fn restore(store: &mut Store, call: &mut Call) -> Result {
                     .into(),
             ),
         };
-    let (mut sources, _) = rdb::checked(payload, store.state.level).ok_or(rdb::DAMAGED)?;
+    let (mut sources, _) = rdb::verify_footer(payload, store.state.level).ok_or(rdb::DAMAGED)?;
     let allowance =
-        Allowance { level: store.state.level, room: store.state.limits.reply, work: usize::MAX };
+        DecodeLimits { level: store.state.level, room: store.state.limits.reply, work: usize::MAX };
     let (mut decoder, mut restored) = (Decoder::of_payload(&mut sources, allowance), Vec::new());
     while !decoder.is_at_end() {
         if !matches!(decoder.take(), Ok([RDB_LIBRARY_TYPE])) {

@@ -3,16 +3,16 @@
 use scripting::{Budget, CommandBuffer, Exhausted, ScriptHost};
 
 use crate::commands::databases;
-use crate::commands::row::{self, Call, CommandLookup, Invalid, Price, PriceInput, Row};
+use crate::commands::row::{self, Call, CommandLookup, Price, PriceInput, ResolveError, Row};
 use crate::keyspace::meter::OUT_OF_MEMORY;
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
-use crate::keyspace::work_costs::OF_UNIT;
+use crate::keyspace::work_costs::STEPS_PER_UNIT;
 use crate::protocol::arguments::{self, Arguments};
 use crate::protocol::categories::{CONNECTION, FAST};
 use crate::protocol::key_uses::NO_KEYS;
 use crate::protocol::reply;
-use crate::users::checks::{Claim, Refusal};
+use crate::users::checks::{AccessRequest, Refusal};
 
 /// Commands that the server handles instead of the store. A script that calls one is told that it
 /// is not allowed, rather than unknown.
@@ -40,7 +40,7 @@ const SUBSCRIBER_COMMANDS: &[&str] =
     &["psubscribe", "punsubscribe", "ssubscribe", "subscribe", "sunsubscribe", "unsubscribe"];
 
 /// The commands that scripts may call although the store does not have them.
-pub const EMULATED: &[&str] = &["ping", "echo", "time", "select"];
+pub const EMULATED_COMMANDS: &[&str] = &["ping", "echo", "time", "select"];
 
 const WRONG_ARITY: &str = "ERR Wrong number of args calling Redis command from script";
 
@@ -113,7 +113,7 @@ impl<'s> ScriptClient<'s> {
     fn is_forbidden(&self, request: &Arguments) -> bool {
         let store = self.view().store;
         match (self.find)(request.clone().shift()).filter(|row| row.level <= store.state.level) {
-            Some(row) => !row.is_for_scripts(),
+            Some(row) => !row.is_allowed_in_scripts(),
             None if store.is_metered()
                 && match_command_name(SUBSCRIBER_COMMANDS, request).is_some() =>
             {
@@ -129,17 +129,21 @@ impl<'s> ScriptClient<'s> {
         request: Arguments<'a>,
     ) -> Result<(&'static Row, Arguments<'a>), &'static str> {
         match row::resolve(self.find, request.clone(), self.view().store.state.level) {
-            Ok((row, _)) if self.is_full && row.is_for_scripts() && row.needs_memory() => {
+            Ok((row, _)) if self.is_full && row.is_allowed_in_scripts() && row.needs_memory() => {
                 Err(OUT_OF_MEMORY)
             }
-            Ok((row, arguments)) if row.is_for_scripts() && (self.may_write || !row.is_write()) => {
+            Ok((row, arguments))
+                if row.is_allowed_in_scripts() && (self.may_write || !row.is_write()) =>
+            {
                 Ok((row, arguments))
             }
             _ if self.is_forbidden(&request) => {
                 Err("ERR This Redis command is not allowed from script")
             }
             Ok(_) => Err("ERR Write commands are not allowed from read-only scripts."),
-            Err(Invalid::For(row)) if !row::takes(row.arity, request.len()) => Err(WRONG_ARITY),
+            Err(ResolveError::For(row)) if !row::arity_allows(row.arity, request.len()) => {
+                Err(WRONG_ARITY)
+            }
             Err(_) => Err("ERR Unknown Redis command called from script"),
         }
     }
@@ -147,21 +151,21 @@ impl<'s> ScriptClient<'s> {
     /// Checks the permissions of the script's user; `None` if scripts have no such command.
     fn check<'a>(&self, mut request: Arguments<'a>) -> Option<Result<(), Refusal<'a>>> {
         let View { store, scope, .. } = self.view();
-        let claim = if let Some(name) = match_command_name(EMULATED, &request) {
-            let categories = if name == "time" { FAST } else { FAST.and(CONNECTION) };
+        let claim = if let Some(name) = match_command_name(EMULATED_COMMANDS, &request) {
+            let categories = if name == "time" { FAST } else { FAST.union(CONNECTION) };
             request.next();
-            Claim::new(name, categories, &NO_KEYS, request)
+            AccessRequest::new(name, categories, &NO_KEYS, request)
         } else {
             match row::resolve(self.find, request.clone(), store.state.level) {
                 Ok((row, arguments)) => row.claim(arguments, store.state.level),
-                Err(Invalid::For(row)) => {
+                Err(ResolveError::For(row)) => {
                     request.next();
                     row.claim(request, store.state.level)
                 }
-                Err(Invalid::Unknown) => return None,
+                Err(ResolveError::Unknown) => return None,
             }
         };
-        Some(store.check_claim(scope.user, claim))
+        Some(store.authorize(scope.user, claim))
     }
 
     fn emulate(&mut self, name: &str, arguments: &[&[u8]], reply: &mut Vec<u8>) {
@@ -172,13 +176,13 @@ impl<'s> ScriptClient<'s> {
             // Use the same clock as `EXPIREAT`, because scripts pass the result to it.
             ("time", []) => {
                 let now = self.view().now;
-                let micros = now.time.0.saturating_add_signed(now.ahead.unwrap_or(0));
+                let micros = now.time.0.saturating_add_signed(now.wall_offset.unwrap_or(0));
                 reply::array(reply, 2);
                 for part in [micros / 1_000_000, micros % 1_000_000] {
                     reply::bulk(reply, part.to_string().as_bytes());
                 }
             }
-            ("select", [number]) => match databases::number(number) {
+            ("select", [number]) => match databases::parse_database_number(number) {
                 Ok(number) => {
                     self.database = number;
                     reply::ok(reply);
@@ -196,7 +200,7 @@ impl<'s> ScriptClient<'s> {
         reply: &mut Vec<u8>,
     ) -> Result<(), Exhausted> {
         if !self.view().store.state.users.are_initial()
-            && !self.view().store.is_fed()
+            && !self.view().store.is_replaying_source()
             && let Some(Err(denial)) = self.check(request.clone())
         {
             let what = match denial {
@@ -204,12 +208,12 @@ impl<'s> ScriptClient<'s> {
                     "access at least one of the keys mentioned in the command arguments"
                 }
                 Refusal::Channel(_) => "publish to the channel mentioned in the command",
-                Refusal::Command(_) | Refusal::Stranger => "run this command or subcommand",
+                Refusal::Command(_) | Refusal::Unauthenticated => "run this command or subcommand",
             };
             reply::error(reply, &format!("ERR The user executing the script can't {what}"));
             return Ok(());
         }
-        if let Some(name) = match_command_name(EMULATED, &request) {
+        if let Some(name) = match_command_name(EMULATED_COMMANDS, &request) {
             self.trace(&request);
             self.emulate(name, &request.skip(1).collect::<Vec<_>>(), reply);
             return Ok(());
@@ -224,14 +228,14 @@ impl<'s> ScriptClient<'s> {
         }
         // Bring the request's meter up to date with the steps and memory that Lua has used so far.
         let store = self.view().store;
-        let before = (store.state.limits.steps - budget.left()) as usize;
+        let before = (store.state.limits.steps - budget.steps_left()) as usize;
         store.meter().set_steps(before);
         let run_bytes = store.state.limits.scratch.saturating_sub(budget.bytes_left());
-        store.meter().hold(run_bytes + COPIES_OF_CALL * request.length());
+        store.meter().hold(run_bytes + COPIES_OF_CALL * request.byte_len());
         self.run(call);
         let meter = self.view().store.meter();
         budget.spend(meter.steps() - before)?;
-        if meter.has_refused() { budget.end() } else { Ok(()) }
+        if meter.has_refused() { budget.abort() } else { Ok(()) }
     }
 
     fn run_at_level_9(&mut self, call: Call, budget: &Budget) -> Result<(), Exhausted> {
@@ -244,7 +248,7 @@ impl<'s> ScriptClient<'s> {
         // Discard the work counted for earlier commands, or for queries that ran only on this node.
         self.view().take_spent();
         self.run(call);
-        budget.spend(self.view().take_spent().saturating_mul(OF_UNIT))?;
+        budget.spend(self.view().take_spent().saturating_mul(STEPS_PER_UNIT))?;
         budget.spend(string_steps(self.view()).saturating_sub(before))
     }
 
@@ -265,7 +269,7 @@ impl ScriptHost for ScriptClient<'_> {
     ) -> Result<(), Exhausted> {
         let mut encoded = std::mem::take(&mut self.encoded);
         arguments::encode_into(words.iter(), &mut encoded);
-        let executed = self.execute(Arguments::again(&encoded), budget, reply);
+        let executed = self.execute(Arguments::decode_unchecked(&encoded), budget, reply);
         encoded.clear();
         encoded.shrink_to(MAX_RETAINED_BUFFER_BYTES);
         self.encoded = encoded;
@@ -274,7 +278,7 @@ impl ScriptHost for ScriptClient<'_> {
 
     fn permits(&self, words: &CommandBuffer) -> Option<bool> {
         let encoded = arguments::encode(words.iter());
-        let request = Arguments::again(&encoded);
+        let request = Arguments::decode_unchecked(&encoded);
         if self.is_forbidden(&request) {
             return Some(false);
         }

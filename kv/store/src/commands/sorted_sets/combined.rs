@@ -10,13 +10,13 @@ use crate::keyspace::view::View;
 use crate::memory::element::{Element, Kind};
 use crate::protocol::categories::SORTED_SET;
 use crate::protocol::error::Result;
-use crate::protocol::key_uses::{KeyUses, READS, REPLACES, keys, unlike};
+use crate::protocol::key_uses::{KeyUses, READS, REPLACES, keys, mixed_keys};
 use crate::protocol::keys::Keys::{Counted, FirstAndCounted};
 use crate::protocol::numbers::integer;
 use crate::protocol::reply::{self, SYNTAX_ERROR};
 use crate::protocol::scores;
 
-const STORE_KEY_USES: KeyUses = unlike(FirstAndCounted, REPLACES, READS);
+const STORE_KEY_USES: KeyUses = mixed_keys(FirstAndCounted, REPLACES, READS);
 
 #[rustfmt::skip]
 pub const COMMANDS: &[Row] = &[

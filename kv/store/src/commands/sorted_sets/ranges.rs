@@ -15,7 +15,7 @@ use crate::memory::element::Kind::SortedSet;
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::{FAST, SORTED_SET};
 use crate::protocol::error::Result;
-use crate::protocol::key_uses::{DELETES, READS, REPLACES, key, unlike};
+use crate::protocol::key_uses::{DELETES, READS, REPLACES, key, mixed_keys};
 use crate::protocol::keys::Keys::Two;
 use crate::protocol::numbers::integer;
 use crate::protocol::reply::{self, SYNTAX_ERROR};
@@ -39,7 +39,7 @@ pub const COMMANDS: &[Row] = &[
         .reads(|view, call| count(view, call, RangeKind::Score)),
     row("zlexcount", 4, NINTH, &[SORTED_SET, FAST], key(READS), PerArgument, "z - +")
         .reads(|view, call| count(view, call, RangeKind::Member)),
-    row("zrangestore", -5, NINTH, &[SORTED_SET], unlike(Two, REPLACES, READS), PerArgument,
+    row("zrangestore", -5, NINTH, &[SORTED_SET], mixed_keys(Two, REPLACES, READS), PerArgument,
         "y z 0 N")
         .grows(zrangestore),
     row("zremrangebyrank", 4, NINTH, &[SORTED_SET], key(DELETES), PerArgument, "z N N")
@@ -122,7 +122,7 @@ fn resolve_range<'a>(
     if by == RangeKind::Rank {
         let (span, set) = (IndexRange::parse(first, last)?, view.collection(key, SortedSet)?);
         let ranks = span.resolve_within(set.len());
-        return Ok((set, from.part(0..set.len(), ranks.start, ranks.len())));
+        return Ok((set, from.subrange(0..set.len(), ranks.start, ranks.len())));
     }
     let (lower, upper) = if from == Front { (first, last) } else { (last, first) };
     let cuts = [Boundary::parse(view, by, lower, false)?, Boundary::parse(view, by, upper, true)?];
@@ -147,7 +147,7 @@ fn select<'a>(
     named: Option<(RangeKind, End)>,
     stores: bool,
 ) -> Result<Selection<'a>> {
-    let (bounds, (mut by, mut from)) = (arguments.several(), named.unzip());
+    let (bounds, (mut by, mut from)) = (arguments.shift_array(), named.unzip());
     let (mut shape, mut skipped, mut count) = (ReplyShape::Members, 0, -1);
     while let Some(option) = arguments.next() {
         match &option.to_ascii_uppercase()[..] {
@@ -179,7 +179,7 @@ fn select<'a>(
     let (set, indexes) = resolve_range(view, bounds, by, from)?;
     let [skipped, count] =
         [skipped, count].map(|number| usize::try_from(number).unwrap_or(usize::MAX));
-    Ok(Selection { set, indexes: from.part(indexes, skipped, count), from, shape })
+    Ok(Selection { set, indexes: from.subrange(indexes, skipped, count), from, shape })
 }
 
 fn list(view: View, call: &mut Call, named: Option<(RangeKind, End)>) -> Result {
@@ -198,18 +198,18 @@ fn zrangestore(store: &mut Store, call: &mut Call) -> Result {
 }
 
 fn count(view: View, call: &mut Call, by: RangeKind) -> Result {
-    resolve_range(view, call.arguments.several(), by, Front)
+    resolve_range(view, call.arguments.shift_array(), by, Front)
         .map(|(_, indexes)| reply::count(call.reply, indexes.len()))
 }
 
 fn remove(store: &mut Store, call: &mut Call, by: RangeKind) -> Result {
-    let bounds @ [key, _, _] = call.arguments.several();
+    let bounds @ [key, _, _] = call.arguments.shift_array();
     let (_, indexes) = resolve_range(store.view(), bounds, by, Front)?;
     store.check_old_values(key, indexes.len())?;
     reply::count(call.reply, store.edit(key, SortedSet, |set| set.remove(indexes.clone()))?);
-    store.state_change(key, |tap, _| {
+    store.replicate_change(key, |writer, _| {
         let [first, last] = [indexes.start, indexes.end - 1].map(|place| place.to_string());
-        tap.put(&[b"ZREMRANGEBYRANK", key, first.as_bytes(), last.as_bytes()]);
+        writer.put(&[b"ZREMRANGEBYRANK", key, first.as_bytes(), last.as_bytes()]);
     });
     Ok(())
 }

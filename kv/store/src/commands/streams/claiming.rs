@@ -4,7 +4,7 @@
 
 use super::pending::{idle, idle_since};
 use super::replies::put_id;
-use crate::keyspace::typed::OF_STREAM;
+use crate::keyspace::typed::STREAM_BLOCK_WORK;
 use crate::keyspace::view::View;
 use crate::memory::stream::groups::{Group, Pending};
 use crate::memory::stream::{Entry, Id, Stream};
@@ -31,13 +31,13 @@ pub fn claimable(
     most: usize,
 ) -> Result<Claimable> {
     let unindexed = if group.has_index { 0 } else { stream.count_pending(group, None) };
-    view.afford(unindexed * OF_STREAM)?;
+    view.try_spend(unindexed * STREAM_BLOCK_WORK)?;
     let mut found = Claimable { unindexed, ..Claimable::default() };
     for (delivered, id) in stream.pending_by_time(group) {
         if found.ids.len() == most || idle_since(view, delivered) < min_idle {
             break;
         }
-        view.afford(OF_STREAM)?;
+        view.try_spend(STREAM_BLOCK_WORK)?;
         if stream.entry(id).is_some() { &mut found.ids } else { &mut found.deleted }.push(id);
         view.check_gathered(found.ids.len())?;
     }
@@ -46,7 +46,7 @@ pub fn claimable(
 
 /// For a blocked consumer, returns the number of entries that may be claimable now (at most
 /// `most`), and the milliseconds until the next entry becomes claimable.
-pub fn outlook(
+pub fn forecast_claimable(
     view: View,
     (stream, group): (&Stream, Group),
     min_idle: i64,

@@ -6,14 +6,14 @@ use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, Row, TWELFTH, row};
 use crate::events::keys::KeyEvent;
 use crate::keyspace::store::Store;
-use crate::keyspace::typed::OF_STREAM;
+use crate::keyspace::typed::STREAM_BLOCK_WORK;
 use crate::keyspace::view::View;
 use crate::memory::stream::groups::Group;
-use crate::memory::stream::{Excess, Id, Stream};
+use crate::memory::stream::{Id, Stream, TrimRule};
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::{FAST, STREAM};
 use crate::protocol::error::Result;
-use crate::protocol::key_uses::{DELETES, Use, key};
+use crate::protocol::key_uses::{DELETES, KeyFlags, key};
 use crate::protocol::numbers::at_least;
 use crate::protocol::reply::{self, SYNTAX_ERROR};
 
@@ -27,7 +27,7 @@ pub const COMMANDS: &[Row] = &[
         .event_name("").writes(|store, call| delete(store, call, true)),
 ];
 
-const XACKDEL_KEY_USE: Use = &["RW", "update", "delete"];
+const XACKDEL_KEY_USE: KeyFlags = &["RW", "update", "delete"];
 
 // The replies for an id.
 const UNKNOWN: i64 = -1;
@@ -85,7 +85,7 @@ impl ReferencePolicy {
 
 /// Charges for looking up `entries` entries in the stream and in each of its groups.
 pub fn charge_lookups(view: View, stream: &Stream, entries: usize) -> Result {
-    view.afford(entries.saturating_mul((2 + stream.count_groups()) * OF_STREAM))
+    view.try_spend(entries.saturating_mul((2 + stream.count_groups()) * STREAM_BLOCK_WORK))
 }
 
 fn parse<'a>(rest: &mut Arguments<'a>) -> Result<(ReferencePolicy, Arguments<'a>)> {
@@ -116,7 +116,7 @@ fn delete(store: &mut Store, call: &mut Call, has_group: bool) -> Result {
     };
     let ids = ids::parse_all(ids)?;
     match references {
-        ReferencePolicy::Keep => store.view().afford(ids.len() * 2 * OF_STREAM)?,
+        ReferencePolicy::Keep => store.view().try_spend(ids.len() * 2 * STREAM_BLOCK_WORK)?,
         _ => charge_lookups(store.view(), stream, ids.len())?,
     }
     let changes = |id: &Id| match group {
@@ -139,7 +139,7 @@ fn delete(store: &mut Store, call: &mut Call, has_group: bool) -> Result {
     let name = name.filter(|_| references != ReferencePolicy::Delete);
     replica_effects::replicate_deletions(store, key, name, &done.acknowledged, &done.deleted);
     match done.deleted.is_empty() {
-        true => store.note(KeyEvent::ACKNOWLEDGED, key),
+        true => store.emit_key_event(KeyEvent::ACKNOWLEDGED, key),
         false => store.notify("xdel", key),
     }
     Ok(())
@@ -185,7 +185,7 @@ impl Deletions {
 pub fn trim(
     store: &mut Store,
     key: &[u8],
-    excess: Excess,
+    excess: TrimRule,
     limit: Option<u64>,
     references: ReferencePolicy,
 ) -> Result<u64> {
@@ -196,7 +196,7 @@ pub fn trim(
     let last =
         slowest.filter(|_| references == ReferencePolicy::OnlyAcknowledged).unwrap_or(Id::MAX);
     let (mut to_remove, mut has_holes, mut has_kept) = (Vec::new(), false, false);
-    'blocks: for block in stream.in_blocks() {
+    'blocks: for block in stream.entries_by_block() {
         let (gone, count) = (to_remove.len() as u64, block.len() as u64);
         if limit.is_some_and(|limit| gone + count > limit) {
             break;
@@ -204,8 +204,10 @@ pub fn trim(
         for id in block.iter().map(|entry| entry.id) {
             match excess {
                 _ if id > last => break 'blocks,
-                Excess::Above(most) if stream.len - to_remove.len() as u64 <= most => break 'blocks,
-                Excess::Before(first) if id >= first => break 'blocks,
+                TrimRule::Above(most) if stream.len - to_remove.len() as u64 <= most => {
+                    break 'blocks;
+                }
+                TrimRule::Before(first) if id >= first => break 'blocks,
                 _ => charge_lookups(view, stream, 1)?,
             }
             if references.prevents_deletion(stream, id) {
@@ -216,7 +218,8 @@ pub fn trim(
             }
         }
         view.check_gathered(to_remove.len())?;
-        if matches!(excess, Excess::Above(most) if stream.len - gone < most.saturating_add(count)) {
+        if matches!(excess, TrimRule::Above(most) if stream.len - gone < most.saturating_add(count))
+        {
             break;
         }
     }

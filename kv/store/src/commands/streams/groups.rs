@@ -6,7 +6,7 @@ use super::{ids, replica_effects};
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, Row, TENTH, container, help, row};
 use crate::keyspace::store::Store;
-use crate::memory::deadline::Scale;
+use crate::memory::deadline::TimeBase;
 use crate::memory::stream::groups::Group;
 use crate::memory::stream::{Id, Stream};
 use crate::protocol::categories::STREAM;
@@ -66,7 +66,7 @@ fn options(call: &mut Call, may_make: bool) -> Result<(bool, Option<u64>)> {
 }
 
 fn create(store: &mut Store, call: &mut Call) -> Result {
-    let [key, name, id] = call.arguments.several();
+    let [key, name, id] = call.arguments.shift_array();
     let (makes, read) = options(call, true)?;
     let stream = store.view().stream(key)?;
     let last = stream.map(|stream| stream.last).or(makes.then_some(Id::ZERO)).ok_or(NO_KEY)?;
@@ -81,7 +81,7 @@ fn create(store: &mut Store, call: &mut Call) -> Result {
 }
 
 fn setid(store: &mut Store, call: &mut Call) -> Result {
-    let [key, name, id] = call.arguments.several();
+    let [key, name, id] = call.arguments.shift_array();
     let ((_, read), (stream, _)) = (options(call, false)?, existing_group(store, key, name)?);
     let last = if id == b"$" { stream.last } else { ids::parse_bound(id, 0)? };
     store.edit_stream(key, |stream| _ = stream.set_group(name, last, read));
@@ -91,7 +91,7 @@ fn setid(store: &mut Store, call: &mut Call) -> Result {
 }
 
 fn destroy(store: &mut Store, call: &mut Call) -> Result {
-    let [key, name] = call.arguments.several();
+    let [key, name] = call.arguments.shift_array();
     let group = store.view().stream(key)?.ok_or(NO_KEY)?.group(name);
     if let Some(group) = group {
         store.edit_stream(key, |stream| stream.remove_group(name, group));
@@ -101,20 +101,20 @@ fn destroy(store: &mut Store, call: &mut Call) -> Result {
 }
 
 fn createconsumer(store: &mut Store, call: &mut Call) -> Result {
-    let [key, name, consumer] = call.arguments.several();
+    let [key, name, consumer] = call.arguments.shift_array();
     let ((stream, group), now) =
-        (existing_group(store, key, name)?, store.state.now.millis(Scale::Log));
+        (existing_group(store, key, name)?, store.state.now.millis(TimeBase::Log));
     let is_new = stream.consumer(group, consumer).is_none();
     if is_new {
         store.check_room(3 * consumer.len())?;
-        store.edit_stream(key, |stream| stream.see(group, consumer, now, None));
+        store.edit_stream(key, |stream| stream.touch_consumer(group, consumer, now, None));
     }
     reply::boolean(call.reply, is_new);
     Ok(())
 }
 
 fn delconsumer(store: &mut Store, call: &mut Call) -> Result {
-    let [key, name, consumer] = call.arguments.several();
+    let [key, name, consumer] = call.arguments.shift_array();
     let (stream, group) = existing_group(store, key, name)?;
     let released = owners_of_released(store.view(), stream, group);
     let number = stream.consumer(group, consumer).map(|known| known.number);
@@ -124,7 +124,7 @@ fn delconsumer(store: &mut Store, call: &mut Call) -> Result {
         store.edit_stream(key, |stream| stream.remove_consumer(group, consumer, number));
         if consumer.is_empty() {
             // A replica would drop the released entries too, so it gets the whole stream instead.
-            store.send_unstated();
+            store.replicate_remaining_changes();
         }
     }
     Ok(())

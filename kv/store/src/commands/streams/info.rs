@@ -7,9 +7,9 @@ use super::replies::{
 use crate::commands::collection_helpers::FEWER_ELEMENTS_HINT;
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, Row, TENTH, container, help, row};
-use crate::keyspace::typed::OF_STREAM;
+use crate::keyspace::typed::STREAM_BLOCK_WORK;
 use crate::keyspace::view::View;
-use crate::memory::deadline::Scale;
+use crate::memory::deadline::TimeBase;
 use crate::memory::element::End::{Back, Front};
 use crate::memory::stream::groups::Group;
 use crate::memory::stream::{Id, Stream};
@@ -51,7 +51,7 @@ fn existing_stream<'a>(view: View<'a>, key: &[u8]) -> Result<&'a Stream> {
 }
 
 fn put_position(view: View, reply: &mut Vec<u8>, stream: &Stream, group: Group) {
-    view.spend(OF_STREAM);
+    view.spend(STREAM_BLOCK_WORK);
     put_id(field(reply, "last-delivered-id"), group.last);
     for (name, number) in
         [("entries-read", group.read.map(|read| read as i64)), ("lag", stream.lag(group))]
@@ -75,8 +75,8 @@ fn groups(view: View, call: &mut Call) -> Result {
 }
 
 fn consumers(view: View, call: &mut Call) -> Result {
-    let [key, name] = call.arguments.several();
-    let (stream, now) = (existing_stream(view, key)?, view.now.millis(Scale::Log));
+    let [key, name] = call.arguments.shift_array();
+    let (stream, now) = (existing_stream(view, key)?, view.now.millis(TimeBase::Log));
     let group = stream.group(name).ok_or_else(|| no_group(key, name))?;
     put_array(
         view,
@@ -119,7 +119,7 @@ fn stream(view: View, call: &mut Call) -> Result {
     let Some(count) = full else {
         reply::count(field(reply, "groups"), stream.count_groups());
         for (name, end) in [("first-entry", Front), ("last-entry", Back)] {
-            match stream.outermost(end) {
+            match stream.entry_at(end) {
                 Some(entry) => put_entry(field(reply, name), entry),
                 None => reply::null(field(reply, name)),
             }
@@ -156,7 +156,7 @@ impl FullInfoReply<'_> {
             count_visible_consumers(self.view, self.stream, group),
         );
         visible_consumers(self.view, self.stream, group).try_for_each(|(name, consumer)| {
-            let to_wall_time = |time: i64| time.saturating_add(self.view.now.lead());
+            let to_wall_time = |time: i64| time.saturating_add(self.view.now.wall_offset_millis());
             reply::map(reply, 5);
             reply::bulk(field(reply, "name"), name);
             reply::integer(field(reply, "seen-time"), to_wall_time(consumer.seen));
@@ -175,7 +175,7 @@ impl FullInfoReply<'_> {
             if consumer.is_none() {
                 reply::bulk(reply, stream.name_of(group, pending.consumer));
             }
-            reply::integer(reply, pending.time_of_day(view.now.lead()));
+            reply::integer(reply, pending.time_of_day(view.now.wall_offset_millis()));
             reply::count(reply, pending.deliveries as usize);
         })?;
         view.check_reply(reply.len() - begin, FEWER_ELEMENTS_HINT)

@@ -1,8 +1,8 @@
 //! `XNACK`, and early versions of commands from Redis 8.2 and later that only a link can use:
 //! `XNACK` below level 13, and the [deletions](super::deletions) below level 12.
 //!
-//! A released entry belongs to [`NOBODY`], and has been idle since the UNIX epoch. Below level 14
-//! it is given to a *placeholder* instead: a consumer with the empty name that has never got an
+//! A released entry belongs to [`NO_CONSUMER`], and has been idle since the UNIX epoch. Below level
+//! 14 it is given to a *placeholder* instead: a consumer with the empty name that has never got an
 //! entry, and which replies hide from level 13 on. Raising the level does not visit the streams, so
 //! a placeholder keeps its entries until a client uses its name.
 
@@ -14,10 +14,10 @@ use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, Row, TENTH, THIRTEENTH, row};
 use crate::keyspace::store::Store;
 use crate::keyspace::view::View;
-use crate::memory::deadline::Scale;
+use crate::memory::deadline::TimeBase;
 use crate::memory::element::End::Front;
-use crate::memory::stream::groups::{Consumer, Group, NOBODY, Pending};
-use crate::memory::stream::{Excess, Id, Stream};
+use crate::memory::stream::groups::{Consumer, Group, NO_CONSUMER, Pending};
+use crate::memory::stream::{Id, Stream, TrimRule};
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::{FAST, STREAM};
 use crate::protocol::error::{Error, Result};
@@ -48,15 +48,15 @@ pub const LINK_ONLY_COMMANDS: &[Row] = &[
 pub fn trim(
     store: &mut Store,
     key: &[u8],
-    excess: Excess,
+    excess: TrimRule,
     references: ReferencePolicy,
 ) -> Result<u64> {
     let Some(stream) = store.view().stream(key)? else { return Ok(0) };
     let mut to_remove = Vec::new();
     for id in stream.entries(Id::ZERO..=Id::MAX, Front).map(|entry| entry.id) {
         match excess {
-            Excess::Above(most) if stream.len - to_remove.len() as u64 <= most => break,
-            Excess::Before(first) if id >= first => break,
+            TrimRule::Above(most) if stream.len - to_remove.len() as u64 <= most => break,
+            TrimRule::Before(first) if id >= first => break,
             _ => charge_lookups(store.view(), stream, 1)?,
         }
         to_remove.extend((!references.prevents_deletion(stream, id)).then_some(id));
@@ -114,11 +114,11 @@ fn inactive_unnamed(stream: &Stream, group: Group) -> Option<Consumer> {
 
 /// Returns the consumer numbers whose pending entries count as released.
 pub fn owners_of_released(view: View, stream: &Stream, group: Group) -> [u64; 2] {
-    [NOBODY, placeholder(view, stream, group).map_or(NOBODY, |consumer| consumer.number)]
+    [NO_CONSUMER, placeholder(view, stream, group).map_or(NO_CONSUMER, |consumer| consumer.number)]
 }
 
-/// Moves the placeholder's pending entries to [`NOBODY`] before a real consumer with the empty name
-/// receives entries.
+/// Moves the placeholder's pending entries to [`NO_CONSUMER`] before a real consumer with the empty
+/// name receives entries.
 pub fn vacate_placeholder(stream: &mut Stream, group: Group, name: &[u8], level: Level) {
     if name.is_empty()
         && level >= Level::FOURTEENTH
@@ -170,15 +170,21 @@ impl Release {
         charge_lookups(store.view(), stream, ids.len())?;
         let bytes = ids.len() * group.bytes_per_pending();
         store.check_room_to_drain(bytes, if forces { 0 } else { bytes })?;
-        let (now, delivered) =
-            (store.state.now.millis(Scale::Log), store.state.now.lead().saturating_neg());
+        let (now, delivered) = (
+            store.state.now.millis(TimeBase::Log),
+            store.state.now.wall_offset_millis().saturating_neg(),
+        );
         let has_nobody = store.state.level >= Level::FOURTEENTH;
         store.edit_stream(key, |stream| {
             ids.retain(|&id| {
                 let forced = || stream.entry(id).filter(|_| forces).map(|_| 0);
                 let before = stream.pending(group, id).map(|it| it.deliveries).or_else(forced);
                 let Some(before) = before else { return false };
-                let consumer = if has_nobody { NOBODY } else { stream.see(group, b"", now, None) };
+                let consumer = if has_nobody {
+                    NO_CONSUMER
+                } else {
+                    stream.touch_consumer(group, b"", now, None)
+                };
                 let deliveries = retry_count.unwrap_or_else(|| recount(before));
                 stream.deliver(group, id, Pending { consumer, delivered, deliveries });
                 true
@@ -189,7 +195,7 @@ impl Release {
 }
 
 fn xnack(store: &mut Store, call: &mut Call) -> Result {
-    let ([key, name, mode], rest) = (call.arguments.several(), &mut call.arguments);
+    let ([key, name, mode], rest) = (call.arguments.shift_array(), &mut call.arguments);
     super::pending::existing_group(store.view(), key, name)?;
     let mut release = Release::from_mode(mode).ok_or("ERR mode must be SILENT, FAIL, or FATAL")?;
     let mut words = None;
@@ -224,7 +230,7 @@ fn xnack(store: &mut Store, call: &mut Call) -> Result {
 /// Handles `XNACK` from a link below level 13. A link records errors in the replicated state, so
 /// these error messages must not change.
 fn xnack_from_link(store: &mut Store, call: &mut Call) -> Result {
-    let [key, name, mode] = call.arguments.several();
+    let [key, name, mode] = call.arguments.shift_array();
     let mut release = Release::from_mode(mode).ok_or(SYNTAX_ERROR)?;
     release.ids = parse(&mut call.arguments, |word, rest| {
         match word {

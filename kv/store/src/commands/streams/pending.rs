@@ -10,10 +10,10 @@ use super::{ids, replica_effects};
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, Row, TENTH, THIRTEENTH, row};
 use crate::keyspace::store::Store;
-use crate::keyspace::typed::OF_STREAM;
+use crate::keyspace::typed::STREAM_BLOCK_WORK;
 use crate::keyspace::view::View;
-use crate::memory::deadline::Scale;
-use crate::memory::stream::groups::{Group, NOBODY, Pending};
+use crate::memory::deadline::TimeBase;
+use crate::memory::stream::groups::{Group, NO_CONSUMER, Pending};
 use crate::memory::stream::{Id, Stream};
 use crate::protocol::categories::{FAST, STREAM};
 use crate::protocol::error::Result;
@@ -50,11 +50,11 @@ pub fn idle(view: View, pending: Pending) -> i64 {
 }
 
 pub fn idle_since(view: View, delivered: i64) -> i64 {
-    view.now.millis(Scale::Log).saturating_sub(delivered).max(0)
+    view.now.millis(TimeBase::Log).saturating_sub(delivered).max(0)
 }
 
 fn xack(store: &mut Store, call: &mut Call) -> Result {
-    let [key, name] = call.arguments.several();
+    let [key, name] = call.arguments.shift_array();
     let Some(group) = store.view().stream(key)?.and_then(|stream| stream.group(name)) else {
         reply::count(call.reply, 0);
         return Ok(());
@@ -67,19 +67,19 @@ fn xack(store: &mut Store, call: &mut Call) -> Result {
 }
 
 fn xpending(view: View, call: &mut Call) -> Result {
-    let [key, name] = call.arguments.several();
+    let [key, name] = call.arguments.shift_array();
     if call.arguments.len() == 0 {
         return summary(view, call.reply, existing_group(view, key, name)?);
     }
     let (mut min_idle, mut rest) = (0, call.arguments.clone());
-    if let Some(behind) = rest.behind_name(b"IDLE").filter(|_| (3..=6).contains(&rest.len())) {
+    if let Some(behind) = rest.strip_name(b"IDLE").filter(|_| (3..=6).contains(&rest.len())) {
         rest = behind;
         min_idle = integer(rest.shift())?;
     }
     if rest.len() < 3 || call.arguments.len() > 6 {
         return Err(SYNTAX_ERROR.into());
     }
-    let [start, end, count] = rest.several();
+    let [start, end, count] = rest.shift_array();
     let (count, ids) = (integer(count)?.max(0) as usize, ids::parse_range(start, end)?);
     let (stream, group) = existing_group(view, key, name)?;
     let released = owners_of_released(view, stream, group);
@@ -108,7 +108,7 @@ fn summary(view: View, reply: &mut Vec<u8>, (stream, group): (&Stream, Group)) -
     };
     put_id(reply, first);
     put_id(reply, last);
-    view.afford(stream.count_consumers(group) * OF_STREAM)?;
+    view.try_spend(stream.count_consumers(group) * STREAM_BLOCK_WORK)?;
     let counts = visible_consumers(view, stream, group)
         .map(|(name, each)| (name, stream.count_pending(group, Some(each.number))));
     put_array(view, reply, counts.filter(|(_, count)| *count > 0), |reply, (name, count)| {
@@ -148,7 +148,7 @@ impl Claim {
         pending: Pending,
         min_idle: i64,
     ) -> Result {
-        view.afford(2 * OF_STREAM)?;
+        view.try_spend(2 * STREAM_BLOCK_WORK)?;
         if stream.entry(id).is_none() && !self.keeps_deleted {
             self.gone.push(id);
         } else if idle(view, pending) >= min_idle || self.released.contains(&pending.consumer) {
@@ -171,9 +171,9 @@ impl Claim {
             store.mark_consumer_seen(key, group, consumer);
             return replica_effects::replicate_deliveries(store, names, &[], &[]);
         }
-        let (now, is_fed) = (store.state.now.millis(Scale::Log), store.is_fed());
+        let (now, is_fed) = (store.state.now.millis(TimeBase::Log), store.is_replaying_source());
         let (delivered, level) = (self.time.map_or(now, |time| time.min(now)), store.state.level);
-        store.note_if_new_consumer(key, group, consumer);
+        store.notify_if_new_consumer(key, group, consumer);
         store.edit_stream(key, |stream| {
             let read = match is_fed && self.last > group.last && self.taken == [self.last] {
                 // Up to Redis 7.0, a master replicates a read only as this `XCLAIM`, so advance the
@@ -184,7 +184,8 @@ impl Claim {
             stream.set_group(name, group.last.max(self.last), read);
             self.gone.iter().for_each(|id| _ = stream.acknowledge(group, *id));
             vacate_placeholder(stream, group, consumer, level);
-            let consumer = stream.see(group, consumer, now, self.taken.first().map(|_| now));
+            let consumer =
+                stream.touch_consumer(group, consumer, now, self.taken.first().map(|_| now));
             for id in &self.taken {
                 let before = stream.pending(group, *id).map_or(1, |pending| pending.deliveries);
                 let counted =
@@ -198,7 +199,7 @@ impl Claim {
 }
 
 fn xclaim(store: &mut Store, call: &mut Call) -> Result {
-    let (names @ [key, name, consumer], view) = (call.arguments.several(), store.view());
+    let (names @ [key, name, consumer], view) = (call.arguments.shift_array(), store.view());
     let (stream, group) = existing_group(view, key, name)?;
     let min_idle =
         integer(call.shift()).or(Err("ERR Invalid min-idle-time argument for XCLAIM"))?;
@@ -212,13 +213,14 @@ fn xclaim(store: &mut Store, call: &mut Call) -> Result {
                 |_| format!("ERR Invalid {} option argument for XCLAIM", name.escape_ascii());
             integer(options.next().unwrap_or_default()).map_err(invalid)
         };
-        let from_wall_time = |time: i64| (time >= 0).then(|| time.saturating_sub(view.now.lead()));
+        let from_wall_time =
+            |time: i64| (time >= 0).then(|| time.saturating_sub(view.now.wall_offset_millis()));
         match &name[..] {
             b"FORCE" => forces = true,
             b"JUSTID" => claim.wants_only_ids = true,
             b"KEEPDELETED" if store.is_lenient() => claim.keeps_deleted = true,
             b"IDLE" if has_value => {
-                claim.time = Some(view.now.millis(Scale::Log).saturating_sub(number()?))
+                claim.time = Some(view.now.millis(TimeBase::Log).saturating_sub(number()?))
                     .filter(|time| *time >= 0);
             }
             b"TIME" if has_value => claim.time = from_wall_time(number()?),
@@ -232,7 +234,8 @@ fn xclaim(store: &mut Store, call: &mut Call) -> Result {
         }
     }
     claim.released = owners_of_released(view, stream, group);
-    let forced = forces.then_some(Pending { consumer: NOBODY, delivered: i64::MIN, deliveries: 1 });
+    let forced =
+        forces.then_some(Pending { consumer: NO_CONSUMER, delivered: i64::MIN, deliveries: 1 });
     // If an id is repeated, the second claim must see the idle time that the first one set.
     let idle_after = claim.time.map_or(0, |time| idle_since(view, time));
     let is_taken_once = idle_after < min_idle && view.store.state.level >= Level::FOURTEENTH;
@@ -258,7 +261,7 @@ fn check_room(store: &Store, stream: &Stream, group: Group, consumer: &[u8], new
 fn xautoclaim(store: &mut Store, call: &mut Call) -> Result {
     /// `XAUTOCLAIM` scans at most this many pending entries for each one that it may claim.
     const SCAN_FACTOR: usize = 10;
-    let (names @ [key, name, consumer], view) = (call.arguments.several(), store.view());
+    let (names @ [key, name, consumer], view) = (call.arguments.shift_array(), store.view());
     let min_idle =
         integer(call.shift()).or(Err("ERR Invalid min-idle-time argument for XAUTOCLAIM"))?;
     let (ids, mut count, mut claim) =

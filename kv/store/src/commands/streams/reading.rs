@@ -14,11 +14,11 @@ use crate::commands::collection_helpers::FEWER_ELEMENTS_HINT;
 use crate::commands::row::Price::PerArgument;
 use crate::commands::row::{Call, Row, TENTH, THIRTEENTH, row};
 use crate::keyspace::store::Store;
-use crate::keyspace::typed::OF_STREAM;
+use crate::keyspace::typed::STREAM_BLOCK_WORK;
 use crate::keyspace::view::View;
-use crate::memory::deadline::Scale;
+use crate::memory::deadline::TimeBase;
 use crate::memory::element::End::{Back, Front};
-use crate::memory::stream::groups::{Group, OF_INDEXED, Pending};
+use crate::memory::stream::groups::{Group, Pending, TIME_INDEX_ENTRY_BYTES};
 use crate::memory::stream::{Id, Stream};
 use crate::protocol::arguments::Arguments;
 use crate::protocol::categories::{BLOCKING, STREAM};
@@ -39,24 +39,28 @@ pub const COMMANDS: &[Row] = &[
 ];
 
 /// In place of an id, asks for the last entry of a stream.
-pub const LAST: &[u8] = b"+";
+pub const LAST_ENTRY_ID: &[u8] = b"+";
 
 /// The parsed arguments of `XREAD` or `XREADGROUP`.
-pub struct Reading<'a> {
+pub struct StreamReadArgs<'a> {
     /// The argument of `BLOCK`.
     pub timeout: Option<Duration>,
     pub count: usize,
     /// The names of the group and of the consumer.
     pub group: Option<[&'a [u8]; 2]>,
     /// The argument of `CLAIM`, in milliseconds.
-    pub least_idle: Option<i64>,
+    pub min_idle: Option<i64>,
     needs_acknowledgement: bool,
     keys: Arguments<'a>,
     ids: Arguments<'a>,
 }
 
-impl<'a> Reading<'a> {
-    pub fn parse(mut rest: Arguments<'a>, has_group: bool, level: Level) -> Result<Reading<'a>> {
+impl<'a> StreamReadArgs<'a> {
+    pub fn parse(
+        mut rest: Arguments<'a>,
+        has_group: bool,
+        level: Level,
+    ) -> Result<StreamReadArgs<'a>> {
         let mut least_idle = None;
         let (mut timeout, mut count, mut group, mut needs_acknowledgement) = (None, 0, None, true);
         let only_in_group = |option| {
@@ -69,7 +73,7 @@ impl<'a> Reading<'a> {
                 (b"BLOCK", 1..) => timeout = Some(timeout_in_millis(rest.shift())?),
                 (b"COUNT", 1..) => count = integer(rest.shift())?,
                 (b"STREAMS", 1..) => break,
-                (b"GROUP", 2..) if has_group => group = Some(rest.several()),
+                (b"GROUP", 2..) if has_group => group = Some(rest.shift_array()),
                 (b"GROUP", 2..) => return Err(only_in_group("GROUP").into()),
                 (b"CLAIM", 1..) if level >= THIRTEENTH && !has_group => {
                     return Err(only_in_group("CLAIM").into());
@@ -91,17 +95,25 @@ impl<'a> Reading<'a> {
         let keys = rest.first(rest.len() / 2);
         rest.nth(keys.len() - 1);
         let count = if count > 0 { count as usize } else { usize::MAX };
-        Ok(Reading { timeout, count, group, least_idle, needs_acknowledgement, keys, ids: rest })
+        Ok(StreamReadArgs {
+            timeout,
+            count,
+            group,
+            min_idle: least_idle,
+            needs_acknowledgement,
+            keys,
+            ids: rest,
+        })
     }
 
     /// Iterates over the keys, each with the id after which it is read; `None` for `$` and `>`.
-    /// [`LAST`] counts as zero, since any entry may be the last.
+    /// [`LAST_ENTRY_ID`] counts as zero, since any entry may be the last.
     pub fn sources(&self) -> impl Iterator<Item = (&'a [u8], Result<Option<Id>>)> + use<'a> {
         let has_group = self.group.is_some();
         self.keys.clone().zip(self.ids.clone().map(move |id| match (id, has_group) {
             (b"$", false) | (b">", true) => Ok(None),
-            (LAST, false) => Ok(Some(Id::ZERO)),
-            (b"$" | LAST, true) => Err(format!("ERR The {0} ID is meaningless in the context of XREADGROUP: you want \
+            (LAST_ENTRY_ID, false) => Ok(Some(Id::ZERO)),
+            (b"$" | LAST_ENTRY_ID, true) => Err(format!("ERR The {0} ID is meaningless in the context of XREADGROUP: you want \
                 to read the history of this consumer by specifying a proper ID, or use the > ID to get new messages. \
                 The {0} ID would just return an empty result set.", id.escape_ascii()).into()),
             (b">", false) => Err("ERR The > ID can be specified only when calling XREADGROUP using the GROUP \
@@ -141,14 +153,14 @@ fn put_streams<T>(
 }
 
 fn xread(view: View, call: &mut Call) -> Result {
-    let reading = Reading::parse(call.arguments.clone(), false, view.store.state.level)?;
+    let reading = StreamReadArgs::parse(call.arguments.clone(), false, view.store.state.level)?;
     let mut filled = Vec::new();
     for ((key, id), word) in reading.sources().zip(reading.ids.clone()) {
-        view.afford(OF_STREAM)?;
+        view.try_spend(STREAM_BLOCK_WORK)?;
         if let (Some(stream), Some(id)) = (view.stream(key)?, id?)
             && stream.entries(id.after(), Front).next().is_some()
         {
-            let ids = if word == LAST { stream.id_at(Back)..=Id::MAX } else { id.after() };
+            let ids = if word == LAST_ENTRY_ID { stream.id_at(Back)..=Id::MAX } else { id.after() };
             filled.push((key, stream, ids));
         }
     }
@@ -170,7 +182,7 @@ struct Delivery {
 
 fn group_of<'a>(view: View<'a>, key: &[u8], name: &[u8]) -> Result<(&'a Stream, Group)> {
     // Below level 11, a consumer that was blocked gets the special errors that only Redis 7.0 has.
-    let has_slept = view.store.request.has_slept && view.store.state.level < Level::ELEVENTH;
+    let has_slept = view.store.request.has_waited && view.store.state.level < Level::ELEVENTH;
     let stream = view.stream(key);
     if has_slept && !matches!(stream, Ok(Some(_))) {
         return Err("UNBLOCKED the stream key no longer exists".into());
@@ -186,13 +198,13 @@ fn group_of<'a>(view: View<'a>, key: &[u8], name: &[u8]) -> Result<(&'a Stream, 
 
 fn xreadgroup(store: &mut Store, call: &mut Call) -> Result {
     let (view, level) = (store.view(), store.state.level);
-    let reading = Reading::parse(call.arguments.clone(), true, level)?;
+    let reading = StreamReadArgs::parse(call.arguments.clone(), true, level)?;
     let [name, consumer] = reading.group.unwrap_or_default();
     let (mut deliveries, mut gathered) = (Vec::new(), 0);
     // A key may be listed twice, so track each key's updated group and newly pending entries.
     let (mut earlier, mut claimed_in) = (BTreeMap::new(), BTreeSet::new());
     let (mut index_updates, mut to_index) = (Vec::new(), 0);
-    let mut least_idle = reading.least_idle;
+    let mut least_idle = reading.min_idle;
     for (key, id) in reading.sources() {
         let ((stream, group), id) = (group_of(view, key, name)?, id?);
         // Redis ignores `CLAIM` for the first stream whose history is read, and for all later ones.
@@ -219,7 +231,7 @@ fn xreadgroup(store: &mut Store, call: &mut Call) -> Result {
                     .map(|entry| entry.id),
             ),
             Some(id) => {
-                view.afford(fresh.len())?;
+                view.try_spend(fresh.len())?;
                 let is_own = |number: &u64| {
                     level < Level::FOURTEENTH
                         || !owners_of_released(view, stream, *group).contains(number)
@@ -237,7 +249,9 @@ fn xreadgroup(store: &mut Store, call: &mut Call) -> Result {
         };
         gathered += taken_over + ids.len();
         view.check_gathered(gathered)?;
-        view.afford((2 + taken_over + ids.len()) * OF_STREAM + (name.len() + consumer.len()) / 16)?;
+        view.try_spend(
+            (2 + taken_over + ids.len()) * STREAM_BLOCK_WORK + (name.len() + consumer.len()) / 16,
+        )?;
         if id.is_none() {
             *group = stream.advanced(*group, &ids);
             fresh.extend(ids.iter().filter(|_| reading.needs_acknowledgement));
@@ -257,16 +271,16 @@ fn xreadgroup(store: &mut Store, call: &mut Call) -> Result {
         .iter()
         .filter_map(|(key, (group, _))| view.stream(key).ok()??.consumer(*group, consumer));
     let name_bytes = 3 * consumer.len();
-    let needed = new + to_index * OF_INDEXED + earlier.len() * name_bytes;
+    let needed = new + to_index * TIME_INDEX_ENTRY_BYTES + earlier.len() * name_bytes;
     store.check_room_to_drain(needed, known.count() * name_bytes)?;
     put_streams(view, call.reply, &deliveries, |reply, stream, delivery| {
         delivery.put(view, reply, stream)
     })?;
-    let now = store.state.now.millis(Scale::Log);
+    let now = store.state.now.millis(TimeBase::Log);
     for (key, delivery) in
         Vec::from_iter(deliveries.into_iter().map(|(key, _, delivery)| (key, delivery)))
     {
-        store.note_if_new_consumer(key, delivery.group, consumer);
+        store.notify_if_new_consumer(key, delivery.group, consumer);
         store.edit_stream(key, |stream| delivery.record(stream, &reading, now, level));
         let mut delivered = delivery.claimed.unwrap_or_default();
         delivered.extend(delivery.ids);
@@ -310,12 +324,12 @@ impl Delivery {
         })
     }
 
-    fn record(&self, stream: &mut Stream, reading: &Reading, now: i64, level: Level) {
+    fn record(&self, stream: &mut Stream, reading: &StreamReadArgs, now: i64, level: Level) {
         let ([name, consumer], group) = (reading.group.unwrap_or_default(), self.group);
         let claimed = self.claimed.as_deref().unwrap_or_default();
         let is_active = (!self.is_history && reading.needs_acknowledgement) || !claimed.is_empty();
         vacate_placeholder(stream, group, consumer, level);
-        let consumer = stream.see(group, consumer, now, is_active.then_some(now));
+        let consumer = stream.touch_consumer(group, consumer, now, is_active.then_some(now));
         stream.set_group(name, group.last, group.read);
         let own = self.ids.iter().map(|id| (*id, self.is_history));
         for (id, was_pending) in claimed.iter().map(|id| (*id, true)).chain(own) {

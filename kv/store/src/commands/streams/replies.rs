@@ -1,14 +1,15 @@
 //! The parts of replies about streams.
 
 use crate::commands::collection_helpers::put_each;
-use crate::keyspace::typed::OF_STREAM;
+use crate::keyspace::typed::STREAM_BLOCK_WORK;
 use crate::keyspace::view::View;
 use crate::memory::stream::{Entry, Id};
 use crate::protocol::error::{Error, Result};
 use crate::protocol::reply::{self, quotable};
 
 pub fn put_id(reply: &mut Vec<u8>, id: Id) {
-    let (mut text, mut at) = ([b'-'; 2 * reply::DECIMAL + 1], 2 * reply::DECIMAL + 2);
+    let (mut text, mut at) =
+        ([b'-'; 2 * reply::MAX_DECIMAL_LENGTH + 1], 2 * reply::MAX_DECIMAL_LENGTH + 2);
     for mut half in id.halves().into_iter().rev() {
         at -= 1;
         for _ in 0..=half.checked_ilog10().unwrap_or(0) {
@@ -35,7 +36,7 @@ pub fn put_array<T>(
 ) -> Result {
     let (begin, mut count, mut header) = (reply.len(), 0, Vec::new());
     put_each(view, reply, parts.into_iter().inspect(|_| count += 1), put)?;
-    view.spend(OF_STREAM + count);
+    view.spend(STREAM_BLOCK_WORK + count);
     reply::array(&mut header, count);
     reply.splice(begin..begin, header);
     Ok(())

@@ -1,11 +1,11 @@
-//! Makes a collection of elements that come one after the other. The result is that of
-//! [`Collection::put`], which would copy a small collection for each element.
+//! Builds a collection from a sequence of elements. The result is the same as with
+//! [`Collection::put`], but that would copy a small collection for each element.
 
 use std::sync::Arc;
 
 use super::index::Index;
 use super::large::Large;
-use super::packed::{BYTES, MOST};
+use super::packed::{MAX_BYTES, MAX_ELEMENTS};
 use super::tree::Appender;
 use super::{Collection, Form};
 use crate::memory::element::{Element, Kind, set_order};
@@ -24,19 +24,19 @@ pub struct Builder<'a> {
     len: usize,
     size: usize,
     /// The elements so far, once they have outgrown the small form.
-    large: Option<Outgrown>,
+    large: Option<LargeBuilder>,
 }
 
-enum Outgrown {
+enum LargeBuilder {
     List(Box<Appender>),
     Keyed(Large),
 }
 
-impl Outgrown {
+impl LargeBuilder {
     fn put(&mut self, element: Element) -> bool {
         match self {
-            Outgrown::List(list) => list.push(element),
-            Outgrown::Keyed(large) => return large.put(element),
+            LargeBuilder::List(list) => list.push(element),
+            LargeBuilder::Keyed(large) => return large.put(element),
         }
         true
     }
@@ -78,10 +78,10 @@ impl<'a> Builder<'a> {
             Some(Err(vacant)) => Some(vacant),
             None => None,
         };
-        if self.len == MOST || self.size + new.encoded_size() > BYTES {
+        if self.len == MAX_ELEMENTS || self.size + new.encoded_size() > MAX_BYTES {
             let mut large = match self.kind {
-                Kind::List => Outgrown::List(Box::default()),
-                kind => Outgrown::Keyed(Large::new(kind, self.key)),
+                Kind::List => LargeBuilder::List(Box::default()),
+                kind => LargeBuilder::Keyed(Large::new(kind, self.key)),
             };
             self.elements().for_each(|element| _ = large.put(element));
             return self.large.insert(large).put(new);
@@ -97,8 +97,8 @@ impl<'a> Builder<'a> {
     pub fn finish(mut self) -> Collection {
         if let Some(large) = self.large.take() {
             return Collection(Form::Large(Arc::new(match large {
-                Outgrown::List(list) => Large::list(self.key, list.finish(), self.size),
-                Outgrown::Keyed(large) => large,
+                LargeBuilder::List(list) => Large::list(self.key, list.finish(), self.size),
+                LargeBuilder::Keyed(large) => large,
             })));
         }
         let small =

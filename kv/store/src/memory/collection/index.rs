@@ -1,13 +1,13 @@
 //! Finds members among the encoded elements of a small collection in constant time. A command that
 //! looks up many members makes such an index first, so that its work is not quadratic.
 
-use super::packed::MOST;
+use super::packed::MAX_ELEMENTS;
 use super::{Collection, Form};
 use crate::memory::element::Element;
 use crate::memory::hasher::hash_key;
 
 /// The table is at most half full.
-const SLOTS: usize = 2 * MOST;
+const SLOTS: usize = 2 * MAX_ELEMENTS;
 
 /// Number of lookups, and of elements, from which making an index is cheaper than scanning.
 pub const WORTH_INDEXING: usize = 8;
@@ -15,7 +15,7 @@ pub const WORTH_INDEXING: usize = 8;
 /// A hash table with linear probing. A slot holds one more than the offset of an element, or zero.
 pub struct Index([u16; SLOTS]);
 
-/// The slot in which a missing member belongs.
+/// The empty slot into which a missing member would be inserted.
 pub struct Vacant(usize);
 
 impl Index {

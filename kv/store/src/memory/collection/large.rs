@@ -11,11 +11,12 @@ use crate::memory::collection::tree::Tree;
 use crate::memory::element::{Element, Kind};
 use crate::memory::hasher;
 
-/// Number of members that are sorted at a time, to be removed.
-const SORTED: usize = 1 << 18;
+/// The number of members that are sorted and removed in one batch.
+const REMOVAL_BATCH: usize = 1 << 18;
 
-/// Maximum size of a member that both trees of a sorted set hold, in bytes. They share longer ones.
-pub const DUPLICATED: u16 = 64;
+/// Maximum size of a member that is stored separately in both trees of a sorted set, in bytes.
+/// Longer members are shared.
+pub const MAX_DUPLICATED_MEMBER: u16 = 64;
 
 #[derive(Clone, Debug)]
 pub struct Large {
@@ -29,8 +30,8 @@ pub struct Large {
     in_order: Tree,
 }
 
-/// Returns the cursor at which a scan meets a member. It needs no secret: members that collide do
-/// not make a tree deeper.
+/// Returns the scan cursor of a member. The hash needs no secret seed, because colliding members do
+/// not make the tree deeper.
 pub fn cursor(member: &[u8]) -> u64 {
     hasher::hash_key(member) >> hasher::DROPPED_BITS
 }
@@ -43,7 +44,7 @@ pub fn score_tag(score: f64) -> u64 {
 
 impl Drop for Large {
     fn drop(&mut self) {
-        if self.shown().is_expensive_to_free() {
+        if self.reply_order().is_expensive_to_free() {
             dispose([&mut self.by_cursor, &mut self.in_order].map(std::mem::take), self.size);
         }
     }
@@ -66,8 +67,8 @@ impl Large {
         Large { kind: self.kind, key: key.into(), size: self.size, by_cursor, in_order }
     }
 
-    /// The elements in the order that replies show.
-    pub fn shown(&self) -> &Tree {
+    /// Returns the tree that has the elements in the order of replies.
+    pub fn reply_order(&self) -> &Tree {
         match self.kind {
             Kind::Hash | Kind::Set => &self.by_cursor,
             Kind::List | Kind::SortedSet => &self.in_order,
@@ -87,10 +88,14 @@ impl Large {
 
     pub fn put(&mut self, new: Element) -> bool {
         let mut old = None;
-        let see_old = |each: Element| old = Some((each.encoded_size(), score_tag(each.score())));
-        let item =
-            if self.kind == Kind::SortedSet { Item::sharing(new, DUPLICATED) } else { new.into() };
-        self.by_cursor.put(cursor(new.member), item.clone(), see_old);
+        let inspect_old =
+            |each: Element| old = Some((each.encoded_size(), score_tag(each.score())));
+        let item = if self.kind == Kind::SortedSet {
+            Item::sharing(new, MAX_DUPLICATED_MEMBER)
+        } else {
+            new.into()
+        };
+        self.by_cursor.put(cursor(new.member), item.clone(), inspect_old);
         self.size = self.size + new.encoded_size() - old.map_or(0, |(size, _)| size);
         if self.kind == Kind::SortedSet {
             if let Some((_, tag)) = old.filter(|(_, tag)| *tag != score_tag(new.score())) {
@@ -101,10 +106,13 @@ impl Large {
         old.is_none()
     }
 
-    /// Moves a member that both trees share, by putting it again.
+    /// Defragments a member that both trees share, by inserting it again.
     fn relocate_member(&mut self, at: usize, pass: &mut Pass) {
         let Element { member, value } = self.by_cursor.get(at);
-        if member.len() > DUPLICATED.into() && pass.is_sparse(member) && self.by_cursor.owns(at) {
+        if member.len() > MAX_DUPLICATED_MEMBER.into()
+            && pass.is_sparse(member)
+            && self.by_cursor.owns(at)
+        {
             let (member, value) = (member.to_vec(), value.to_vec());
             self.put(Element { member: &member, value: &value });
             pass.note_moved(self.by_cursor.get(at).member);
@@ -116,7 +124,7 @@ impl Large {
         self.in_order.insert(at, 0, element);
     }
 
-    pub fn shed(&mut self, count: usize) {
+    pub fn discard_written(&mut self, count: usize) {
         match self.kind {
             Kind::Hash | Kind::Set => self.by_cursor.remove(0..count),
             Kind::List | Kind::SortedSet => {
@@ -127,7 +135,7 @@ impl Large {
     }
 
     pub fn remove(&mut self, places: Range<usize>) {
-        let (shown, len) = (self.shown(), self.shown().len());
+        let (shown, len) = (self.reply_order(), self.reply_order().len());
         let size_of = |places| shown.elements(places).map(Element::encoded_size).sum::<usize>();
         // Visits the smaller part, so that trimming a long list to a few elements is cheap.
         self.size = if places.len() > len / 2 {
@@ -140,8 +148,8 @@ impl Large {
             Kind::List => self.in_order.remove(places),
             Kind::SortedSet => {
                 // In the order of the other tree, each deletion finds its leaf in the cache.
-                for first in places.clone().step_by(SORTED) {
-                    let some = self.in_order.elements(first..places.end.min(first + SORTED));
+                for first in places.clone().step_by(REMOVAL_BATCH) {
+                    let some = self.in_order.elements(first..places.end.min(first + REMOVAL_BATCH));
                     let mut some = Vec::from_iter(some.map(|it| (cursor(it.member), it.member)));
                     some.sort_unstable_by_key(|(tag, _)| Reverse(*tag));
                     some.into_iter().for_each(|(tag, member)| self.by_cursor.delete(tag, member));

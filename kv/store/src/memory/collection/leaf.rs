@@ -6,28 +6,28 @@ use std::ops::Range;
 use machine::defrag::{Defragment, Pass};
 
 use crate::memory::element::Element;
-use crate::memory::thin_bytes::Thin;
+use crate::memory::thin_bytes::ThinBytes;
 
-/// Number of elements that one round of [`count_leading`] looks at.
-const ROUND: usize = 6;
+/// The number of elements that each of the two passes of [`count_leading`] compares.
+const SEARCH_STRIDE: usize = 6;
 /// Maximum number of a leaf's elements, and of a branch's children.
-pub const WIDTH: usize = ROUND * ROUND;
-/// Maximum size of several elements, in bytes. A larger one is alone, so no neighbour's change
-/// moves it.
-const BYTES: usize = 4 << 10;
-/// Maximum number of elements after a merge. Just enough room is left that the next change does not
-/// split the leaf again: its slots are paid for whether they are used or not.
-pub const MERGED: usize = WIDTH - 4;
+pub const WIDTH: usize = SEARCH_STRIDE * SEARCH_STRIDE;
+/// Maximum total size of a leaf's elements, in bytes. A larger element gets a leaf of its own, so
+/// that changes to its neighbours never move it.
+const MAX_BYTES: usize = 4 << 10;
+/// Maximum number of elements after a merge. It leaves just enough room that the next change does
+/// not split the leaf again, because unused slots still take memory.
+pub const MAX_MERGED_WIDTH: usize = WIDTH - 4;
 /// Size of a cache line, in bytes.
-const LINE: usize = 64;
+const CACHE_LINE: usize = 64;
 
 #[derive(Clone, Debug)]
 pub struct Leaf {
     len: usize,
     bytes: Vec<u8>,
-    /// The members that have an allocation of their own, by place. They take none of `bytes`.
-    shared: Option<Box<[Option<Thin>; WIDTH]>>,
-    /// Not behind a pointer, which would be one more wait for memory.
+    /// The members that have their own allocation, by index. They take no space in `bytes`.
+    shared: Option<Box<[Option<ThinBytes>; WIDTH]>>,
+    /// Stored inline, because a pointer would cost one more cache miss.
     slots: [Slot; WIDTH],
 }
 
@@ -35,24 +35,24 @@ pub struct Leaf {
 #[repr(C, packed(4))]
 struct Slot {
     tag: u64,
-    /// At most [`BYTES`].
+    /// At most [`MAX_BYTES`].
     start: u16,
     member_length: u16,
 }
 
-/// An element on its way into a leaf.
+/// An element that is about to be inserted into a leaf.
 #[derive(Clone)]
 pub struct Item<'a> {
-    /// Without the member, if that is shared.
+    /// The element. Its member is empty if that is in `shared`.
     inline: Element<'a>,
-    shared: Option<Thin>,
+    shared: Option<ThinBytes>,
 }
 
 impl<'a> Item<'a> {
     /// An element whose member is stored once for all clones, if it is longer than `inline` bytes.
     #[inline]
     pub fn sharing(element: Element<'a>, inline: u16) -> Item<'a> {
-        let shared = (element.member.len() > inline.into()).then(|| Thin::new(element.member));
+        let shared = (element.member.len() > inline.into()).then(|| ThinBytes::new(element.member));
         let member = if shared.is_some() { &element.member[..0] } else { element.member };
         Item { inline: Element { member, ..element }, shared }
     }
@@ -69,14 +69,15 @@ impl<'a> From<Element<'a>> for Item<'a> {
     }
 }
 
-/// Like `partition_point`, for up to [`WIDTH`] items. It waits for memory in two rounds, and not in
-/// six.
+/// Like `partition_point`, for up to [`WIDTH`] items. It needs two rounds of memory accesses, where
+/// a binary search needs six.
 #[inline]
 pub fn count_leading<T>(items: &[T], leads: impl Fn(&T) -> bool) -> usize {
     let Some(last) = items.len().checked_sub(1) else { return 0 };
     let leads = |at: usize| usize::from(leads(&items[at.min(last)]));
-    let first = ROUND * (1..ROUND).map(|round| leads(ROUND * round - 1)).sum::<usize>();
-    (first + (0..ROUND).map(|at| leads(first + at)).sum::<usize>()).min(items.len())
+    let first = SEARCH_STRIDE
+        * (1..SEARCH_STRIDE).map(|round| leads(SEARCH_STRIDE * round - 1)).sum::<usize>();
+    (first + (0..SEARCH_STRIDE).map(|at| leads(first + at)).sum::<usize>()).min(items.len())
 }
 
 impl Default for Leaf {
@@ -112,36 +113,36 @@ impl Leaf {
         if at < self.len { self.slots[at].start as usize } else { self.bytes.len() }
     }
 
-    /// Counts the elements with a lower tag, if all are in that order.
+    /// Counts the elements with a lower tag. The leaf must be sorted by tag.
     pub fn count_below(&self, tag: u64) -> usize {
         count_leading(&self.slots[..self.len], |slot| slot.tag < tag)
     }
 
-    /// Reads from each cache line of the slots.
-    pub fn touch_slots(&self) -> u64 {
-        let slots = self.slots.iter().step_by(LINE / size_of::<Slot>());
+    /// Prefetches the slots by reading from each of their cache lines.
+    pub fn prefetch_slots(&self) -> u64 {
+        let slots = self.slots.iter().step_by(CACHE_LINE / size_of::<Slot>());
         slots.fold(self.len as u64, |all, slot| all ^ slot.tag)
     }
 
-    /// Reads from the element at a place, and from the next ones if they will move.
+    /// Prefetches the element at an index, and the following ones if they will be moved.
     #[inline]
-    pub fn touch(&self, at: usize, will_move: bool) -> u8 {
+    pub fn prefetch_element(&self, at: usize, will_move: bool) -> u8 {
         let bytes = &self.bytes[self.start(at)..self.start(if will_move { WIDTH } else { at + 1 })];
         let lines = if will_move { 8 } else { 1 };
-        let touched = (0..lines).map(|line| line * LINE).chain([bytes.len().wrapping_sub(1)]);
+        let touched = (0..lines).map(|line| line * CACHE_LINE).chain([bytes.len().wrapping_sub(1)]);
         touched.fold(0, |all, at| all ^ bytes.get(at).unwrap_or(&0))
     }
 
-    /// Returns the place of this tag and member, if all are in that order, and their value if they
-    /// are there.
+    /// Returns the index where this tag and member are or belong, and the value if they are
+    /// present. The leaf must be sorted by tag and member.
     pub fn search(&self, tag: u64, member: &[u8]) -> (usize, Option<&[u8]>) {
         let mut at = self.count_below(tag);
-        // The keys of a stream share their tags.
-        while at + ROUND < self.len
-            && self.tag(at + ROUND) == tag
-            && self.get(at + ROUND).member <= member
+        // Many keys of a stream have the same tag, so skip through them in strides.
+        while at + SEARCH_STRIDE < self.len
+            && self.tag(at + SEARCH_STRIDE) == tag
+            && self.get(at + SEARCH_STRIDE).member <= member
         {
-            at += ROUND;
+            at += SEARCH_STRIDE;
         }
         while at < self.len && self.tag(at) == tag {
             let found = self.get(at);
@@ -158,10 +159,10 @@ impl Leaf {
     pub fn insert(&mut self, at: usize, tag: u64, item: &Item) -> Vec<Leaf> {
         let length = self.len;
         if self.has_room_for(item) {
-            self.place(at, tag, item);
+            self.insert_in_place(at, tag, item);
             return Vec::new();
         }
-        // What grows at an end leaves full leaves behind.
+        // Split at the edge when inserting there, so that sequential inserts leave full leaves.
         let cut = if at == 0 || at == length { at } else { length / 2 };
         let mut right = self.split_off(cut);
         if at == 0 || at < cut {
@@ -174,7 +175,7 @@ impl Leaf {
 
     #[inline]
     pub fn has_room_for(&self, item: &Item) -> bool {
-        self.len == 0 || (self.len < WIDTH && self.bytes.len() + item.inline.size() <= BYTES)
+        self.len == 0 || (self.len < WIDTH && self.bytes.len() + item.inline.size() <= MAX_BYTES)
     }
 
     /// Appends a member of a list, for which there must be room. The buffer grows freely, so the
@@ -196,10 +197,10 @@ impl Leaf {
         Leaf { len, bytes, shared, slots: self.slots }
     }
 
-    fn place(&mut self, at: usize, tag: u64, Item { inline, shared }: &Item) {
+    fn insert_in_place(&mut self, at: usize, tag: u64, Item { inline, shared }: &Item) {
         let (start, size, end) = (self.start(at), inline.size(), self.bytes.len());
         if end + size > self.bytes.capacity() {
-            self.bytes.reserve_exact(size + spare(end + size));
+            self.bytes.reserve_exact(size + spare_capacity(end + size));
         }
         self.bytes.resize(end + size, 0);
         self.bytes.copy_within(start..end, start + size);
@@ -219,14 +220,15 @@ impl Leaf {
     }
 
     #[inline]
-    fn share(&mut self, at: usize, member: &Option<Thin>) {
+    fn share(&mut self, at: usize, member: &Option<ThinBytes>) {
         if member.is_some() {
             let all = self.shared.get_or_insert_with(|| Box::new([const { None }; WIDTH]));
             all[at].clone_from(member);
         }
     }
 
-    /// Gives the element at a place another value. Returns leaves as [`insert`](Leaf::insert) does.
+    /// Replaces the value of the element at an index. Returns new leaves as
+    /// [`insert`](Leaf::insert) does.
     pub fn replace(&mut self, at: usize, item: &Item) -> Vec<Leaf> {
         let (tag, end, value) = (self.tag(at), self.start(at + 1), item.inline.value);
         if end - self.start(at) == item.inline.size() {
@@ -259,10 +261,10 @@ impl Leaf {
         self.len -= places.len();
     }
 
-    /// Gives unused room back, since the memory limit goes by the content. It makes a copy, as the
-    /// allocator would keep a block that is still half used.
+    /// Releases unused capacity, because the memory limit counts only the content. It copies the
+    /// buffer, since the allocator would keep a block that is still half used.
     fn shrink(&mut self) {
-        if self.bytes.capacity() > self.bytes.len() + spare(self.bytes.len()) * 3 / 2 {
+        if self.bytes.capacity() > self.bytes.len() + spare_capacity(self.bytes.len()) * 3 / 2 {
             self.bytes = self.bytes.clone();
         }
     }
@@ -279,10 +281,10 @@ impl Leaf {
 
     /// Returns whether the bytes of both would leave room in one leaf.
     pub fn fits_with(&self, other: &Leaf) -> bool {
-        self.bytes.len() + other.bytes.len() <= BYTES * 7 / 8
+        self.bytes.len() + other.bytes.len() <= MAX_BYTES * 7 / 8
     }
 
-    /// Appends the elements of another leaf from a place on.
+    /// Appends the elements of another leaf, starting at the index `first`.
     pub fn append(&mut self, other: &Leaf, first: usize) {
         let (from, to) = (other.start(first), self.bytes.len());
         self.bytes.reserve_exact(other.bytes.len() - from);
@@ -295,9 +297,9 @@ impl Leaf {
     }
 }
 
-/// Returns the room to grow that a leaf with so many bytes gets.
-fn spare(bytes: usize) -> usize {
-    (bytes / 8).max(48).min(BYTES.saturating_sub(bytes))
+/// Returns the spare capacity for a leaf that holds `bytes` bytes.
+fn spare_capacity(bytes: usize) -> usize {
+    (bytes / 8).max(48).min(MAX_BYTES.saturating_sub(bytes))
 }
 
 impl Defragment for Leaf {

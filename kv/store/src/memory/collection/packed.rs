@@ -7,23 +7,23 @@ use machine::defrag::{Defragment, Pass};
 
 use crate::memory::collection::large::cursor;
 use crate::memory::element::{Element, Kind, set_order};
-use crate::memory::thin_bytes::Thin;
+use crate::memory::thin_bytes::ThinBytes;
 
-/// Maximum number of elements. The form decides the order, so both limits change only with the
-/// level.
-pub const MOST: usize = 128;
+/// Maximum number of elements. The representation decides the order of elements, so changing this
+/// or [`MAX_BYTES`] needs a new level.
+pub const MAX_ELEMENTS: usize = 128;
 /// Maximum size of the encoded elements, in bytes.
-pub const BYTES: usize = 8 << 10;
+pub const MAX_BYTES: usize = 8 << 10;
 
 /// Size of what comes before the key: the kind, the number of elements, and four bytes of the key's
 /// length. As fields they would make every key of the store larger.
 const HEADER: usize = 6;
-/// Added to the kind if the collection has shrunk, and keeps the order of a large one.
+/// A flag in the kind byte: the collection was large before, and keeps the order of a large one.
 const WAS_LARGE: u8 = 0x80;
 
 #[derive(Clone, Debug)]
 pub struct Packed {
-    bytes: Thin,
+    bytes: ThinBytes,
 }
 
 impl Packed {
@@ -31,14 +31,14 @@ impl Packed {
     pub fn new(kind: Kind, was_large: bool, key: &[u8], len: u8, encoded: &[u8]) -> Packed {
         let kind = kind as u8 | if was_large { WAS_LARGE } else { 0 };
         let key_length = (key.len() as u32).to_le_bytes();
-        Packed { bytes: Thin::new(&[&[kind, len][..], &key_length, key, encoded].concat()) }
+        Packed { bytes: ThinBytes::new(&[&[kind, len][..], &key_length, key, encoded].concat()) }
     }
 
     pub fn renamed(&self, key: &[u8]) -> Packed {
         Packed::new(self.kind(), self.was_large(), key, self.len() as u8, self.encoded())
     }
 
-    pub fn bytes(&self) -> &Thin {
+    pub fn bytes(&self) -> &ThinBytes {
         &self.bytes
     }
 
@@ -72,7 +72,8 @@ impl Packed {
         self.iter().position(|element| element.member == member)
     }
 
-    /// Replaces elements by one or none. Returns false and changes nothing if there is no room.
+    /// Replaces a range of elements by `new`, or removes it. Returns false and changes nothing if
+    /// the result would be too large.
     pub fn splice(&mut self, places: Range<usize>, new: Option<Element>) -> bool {
         let mut rest = self.encoded();
         let [start, end] = [places.start, places.len()].map(|count| {
@@ -81,14 +82,15 @@ impl Packed {
         });
         let len = self.len() - places.len() + usize::from(new.is_some());
         let size = self.bytes.len() - (end - start) + new.map_or(0, Element::encoded_size);
-        let has_room = new.is_none() || (len <= MOST && size - HEADER - self.key().len() <= BYTES);
+        let has_room =
+            new.is_none() || (len <= MAX_ELEMENTS && size - HEADER - self.key().len() <= MAX_BYTES);
         if has_room {
             let mut bytes = Vec::with_capacity(size);
             bytes.extend_from_slice(&self.bytes[..start]);
             new.into_iter().for_each(|element| element.encode(&mut bytes));
             bytes.extend_from_slice(&self.bytes[end..]);
             bytes[1] = len as u8;
-            self.bytes = Thin::new(&bytes);
+            self.bytes = ThinBytes::new(&bytes);
         }
         has_room
     }

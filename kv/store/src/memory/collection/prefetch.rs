@@ -12,7 +12,7 @@ use crate::protocol::scores;
 #[derive(Clone, Copy)]
 struct Guess<'a> {
     by_cursor: (&'a Tree, u64),
-    /// The order of a sorted set, and the member's new score.
+    /// For a write to a sorted set, the tree ordered by score and the member's new score.
     rescored: Option<(&'a Tree, f64)>,
 }
 
@@ -45,6 +45,6 @@ fn guess(Access { collection, is_write, mut arguments }: Access<'_>) -> Option<G
         (Kind::SortedSet, score, Some(member)) if is_write => (member, scores::parse_bound(score)),
         (_, member, _) => (member, None),
     };
-    let rescored = score.map(|score| (large.shown(), score));
+    let rescored = score.map(|score| (large.reply_order(), score));
     Some(Guess { by_cursor: (&large.by_cursor, cursor(member)), rescored })
 }

@@ -1,6 +1,6 @@
-//! A sequence of elements in a B-tree that counts them, so that any place is found in logarithmic
-//! time. A clone shares all nodes, and a change copies only those on its path. The shape depends on
-//! the tree's history, which a snapshot does not keep: no result may depend on it.
+//! A sequence of elements in a counted B-tree, so that any index is found in logarithmic time. A
+//! clone shares all nodes, and a change copies only those on its path. The shape depends on the
+//! tree's history, which a snapshot does not keep, so no result may depend on it.
 
 use std::hint::black_box;
 use std::ops::Range;
@@ -8,7 +8,7 @@ use std::sync::{Arc, LazyLock};
 
 use machine::defrag::{Defragment, Pass};
 
-use crate::memory::collection::leaf::{Item, Leaf, MERGED, WIDTH, count_leading};
+use crate::memory::collection::leaf::{Item, Leaf, MAX_MERGED_WIDTH, WIDTH, count_leading};
 use crate::memory::element::Element;
 
 /// A tree or a subtree. Only a whole tree can be empty.
@@ -26,10 +26,10 @@ enum TreeNode {
     Branch(Arc<Vec<Tree>>),
 }
 
-/// What leads to a leaf.
+/// How an element is located in the tree.
 #[derive(Clone, Copy)]
-enum Way<'a> {
-    Place(usize),
+enum Locator<'a> {
+    Index(usize),
     /// A tag and a member, in a tree that is ordered by these.
     Key(u64, &'a [u8]),
 }
@@ -88,7 +88,7 @@ impl Tree {
         self.len > FREED_IN_PLACE && is_own(&self) && own() > self.len / 2
     }
 
-    /// Returns whether no clone shares the leaf of a place.
+    /// Returns whether the leaf that holds an index is not shared with any clone.
     pub fn owns(&self, at: usize) -> bool {
         match &self.node {
             TreeNode::Leaf(leaf) => Arc::strong_count(leaf) == 1,
@@ -105,7 +105,7 @@ impl Tree {
         leaf.get(within)
     }
 
-    /// Returns the tag and the member at a place.
+    /// Returns the tag and the member at an index.
     pub fn key(&self, at: usize) -> (u64, &[u8]) {
         let (leaf, within) = self.leaf(at);
         (leaf.tag(within), leaf.get(within).member)
@@ -124,7 +124,7 @@ impl Tree {
         })
     }
 
-    /// Returns the leaf of a place, and the place within it.
+    /// Returns the leaf that holds an index, and the index within that leaf.
     fn leaf(&self, at: usize) -> (&Leaf, usize) {
         match &self.node {
             TreeNode::Leaf(leaf) => (leaf, at),
@@ -135,8 +135,8 @@ impl Tree {
         }
     }
 
-    /// In a tree ordered by tag and member, returns the place of these, and their value if they are
-    /// there.
+    /// Returns the index where this tag and member are or belong, and the value if they are
+    /// present. The tree must be sorted by tag and member.
     #[inline(always)] // most callers need only one of the two
     pub fn search(&self, tag: u64, member: &[u8]) -> (usize, Option<&[u8]>) {
         let (mut tree, mut before) = (self, 0);
@@ -154,9 +154,8 @@ impl Tree {
         }
     }
 
-    /// Fetches the elements with these tags from their trees, and returns them or their neighbours.
-    /// All searches take each step together, so that the processor waits for memory once for all of
-    /// them.
+    /// Prefetches the elements with these tags from their trees, and returns them or their
+    /// neighbours. All searches advance in lockstep, so that their cache misses overlap.
     pub fn prefetch<const N: usize>(
         mut searches: [Option<(&Tree, u64)>; N],
         will_move: bool,
@@ -173,68 +172,75 @@ impl Tree {
                 }
             }
         }
-        black_box(leaves.map(|leaf| leaf.map(|(leaf, _)| leaf.touch_slots())));
+        black_box(leaves.map(|leaf| leaf.map(|(leaf, _)| leaf.prefetch_slots())));
         let places = leaves.map(|leaf| leaf.map(|(leaf, tag)| (leaf, leaf.count_below(tag))));
-        black_box(places.map(|place| place.map(|(leaf, at)| leaf.touch(at, will_move))));
+        black_box(places.map(|place| place.map(|(leaf, at)| leaf.prefetch_element(at, will_move))));
         places
             .map(|place| place.filter(|(leaf, at)| *at < leaf.len()).map(|(leaf, at)| leaf.get(at)))
     }
 
     /// Inserts `element` with its `tag` at position `at`.
     pub fn insert(&mut self, at: usize, tag: u64, element: Element) {
-        self.edit(Way::Place(at), |leaf, at, _| leaf.insert(at, tag, &element.into()));
+        self.edit(Locator::Index(at), |leaf, at, _| leaf.insert(at, tag, &element.into()));
     }
 
-    /// In a tree ordered by tag and member, adds an element, or shows the old one and replaces it.
-    pub fn put<'a>(&mut self, tag: u64, item: impl Into<Item<'a>>, see_old: impl FnOnce(Element)) {
+    /// Inserts an element into a tree sorted by tag and member. If it replaces one, that is passed
+    /// to `inspect_old` first.
+    pub fn put<'a>(
+        &mut self,
+        tag: u64,
+        item: impl Into<Item<'a>>,
+        inspect_old: impl FnOnce(Element),
+    ) {
         let item = &item.into();
-        self.edit(Way::Key(tag, item.member()), |leaf, at, is_there| {
+        self.edit(Locator::Key(tag, item.member()), |leaf, at, is_there| {
             if !is_there {
                 return leaf.insert(at, tag, item);
             }
-            see_old(leaf.get(at));
+            inspect_old(leaf.get(at));
             leaf.replace(at, item)
         });
     }
 
-    /// In a tree ordered by tag and member, removes these.
+    /// Removes the element with this tag and member. The tree must be sorted by both.
     pub fn delete(&mut self, tag: u64, member: &[u8]) {
         self.take(tag, member, |_| ());
     }
 
-    /// Like [`delete`](Tree::delete), and shows the element first.
-    pub fn take(&mut self, tag: u64, member: &[u8], see_old: impl FnOnce(Element)) {
-        self.edit(Way::Key(tag, member), |leaf, at, is_there| {
-            is_there.then(|| see_old(leaf.get(at)));
+    /// Like [`delete`](Tree::delete), but passes the element to `inspect_old` first.
+    pub fn take(&mut self, tag: u64, member: &[u8], inspect_old: impl FnOnce(Element)) {
+        self.edit(Locator::Key(tag, member), |leaf, at, is_there| {
+            is_there.then(|| inspect_old(leaf.get(at)));
             leaf.remove(at..at + usize::from(is_there));
             Vec::new()
         });
     }
 
-    /// Changes one leaf. `change` gets the place in it, and whether the way's key is there. It
-    /// returns the leaves that must follow this one.
-    fn edit(&mut self, way: Way, change: impl FnOnce(&mut Leaf, usize, bool) -> Vec<Leaf>) {
-        let mut siblings = self.edit_below(way, change);
+    /// Changes one leaf. `change` receives the index within the leaf, and whether the searched key
+    /// is present. It returns any new leaves to insert after this one.
+    fn edit(&mut self, locator: Locator, change: impl FnOnce(&mut Leaf, usize, bool) -> Vec<Leaf>) {
+        let mut siblings = self.edit_below(locator, change);
         if !siblings.is_empty() {
             siblings.insert(0, self.clone());
             *self = Tree::of_children(siblings);
         }
-        self.lower_root();
+        self.collapse_root();
     }
 
-    /// Returns the subtrees that must follow this one, if it had no room. It may be left empty.
+    /// Changes one leaf of this subtree, which may become empty. Returns the new subtrees to insert
+    /// after this one if it was split.
     fn edit_below(
         &mut self,
-        way: Way,
+        locator: Locator,
         change: impl FnOnce(&mut Leaf, usize, bool) -> Vec<Leaf>,
     ) -> Vec<Tree> {
         let children = match &mut self.node {
             TreeNode::Branch(children) => Arc::make_mut(children),
             TreeNode::Leaf(leaf) => {
                 let leaf = Arc::make_mut(leaf);
-                let (at, value) = match way {
-                    Way::Place(at) => (at, None),
-                    Way::Key(tag, member) => leaf.search(tag, member),
+                let (at, value) = match locator {
+                    Locator::Index(at) => (at, None),
+                    Locator::Key(tag, member) => leaf.search(tag, member),
                 };
                 let is_there = value.is_some();
                 let more = change(leaf, at, is_there);
@@ -242,15 +248,15 @@ impl Tree {
                 return Vec::from_iter(more.into_iter().map(Tree::of_leaf));
             }
         };
-        let (child, way) = match way {
-            Way::Place(at) => {
+        let (child, locator) = match locator {
+            Locator::Index(at) => {
                 let (child, within) = locate(children, at);
-                (child, Way::Place(within))
+                (child, Locator::Index(within))
             }
-            Way::Key(tag, member) => (child_of(children, tag, member), way),
+            Locator::Key(tag, member) => (child_of(children, tag, member), locator),
         };
         let (before, width) = (children[child].len, children[child].width());
-        let more = children[child].edit_below(way, change);
+        let more = children[child].edit_below(locator, change);
         let after = children[child].len;
         self.len = self.len + after + total(&more) - before;
         if after == 0 {
@@ -281,11 +287,11 @@ impl Tree {
         } else if !places.is_empty() {
             self.shrink(places);
         }
-        self.lower_root();
+        self.collapse_root();
     }
 
     /// Removes branches at the top that have one child or none.
-    fn lower_root(&mut self) {
+    fn collapse_root(&mut self) {
         while let TreeNode::Branch(children) = &self.node
             && children.len() <= 1
         {
@@ -321,7 +327,8 @@ impl Tree {
         }
     }
 
-    /// Returns a measure of the top node that falls whenever it may now fit with a neighbour.
+    /// Returns a size measure of the top node. When it falls, the node may be mergeable with a
+    /// neighbour.
     fn width(&self) -> usize {
         match &self.node {
             TreeNode::Leaf(leaf) => leaf.len() + leaf.size(),
@@ -329,12 +336,12 @@ impl Tree {
         }
     }
 
-    /// Returns one tree for two neighbours, if it would still have room.
+    /// Merges two neighbouring subtrees, if the result would still have free room.
     fn merged(&self, right: &Tree) -> Option<Tree> {
-        let both = self.len + right.len; // mostly decides without a fetch of the neighbour
+        let both = self.len + right.len; // Usually decides without loading the neighbour.
         match (&self.node, &right.node) {
             (TreeNode::Leaf(left), TreeNode::Leaf(right))
-                if both <= MERGED && left.fits_with(right) =>
+                if both <= MAX_MERGED_WIDTH && left.fits_with(right) =>
             {
                 let mut both = Leaf::clone(left);
                 both.append(right, 0);
@@ -396,7 +403,7 @@ fn last_not_above(children: &[Tree], tag: u64) -> usize {
 /// Returns the child to which a tag and a member belong.
 #[inline]
 fn child_of(children: &[Tree], tag: u64, member: &[u8]) -> usize {
-    // Tags alone are compared without a branch, and mostly they decide.
+    // Compare only the tags first. That needs no branches and usually decides.
     let last = last_not_above(children, tag);
     if children[last].first_tag != tag {
         return last;
@@ -405,7 +412,8 @@ fn child_of(children: &[Tree], tag: u64, member: &[u8]) -> usize {
         .partition_point(|child| child.first_tag < tag || child.get(0).member <= member)
 }
 
-/// Returns the child that has a place, and the place within it. The end belongs to the last child.
+/// Returns the child that holds an index, and the index within that child. The index one past the
+/// end belongs to the last child.
 fn locate(children: &[Tree], mut at: usize) -> (usize, usize) {
     let mut child = 0;
     while child + 1 < children.len() && at >= children[child].len {

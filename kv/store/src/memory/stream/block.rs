@@ -11,9 +11,10 @@ use std::iter;
 use crate::memory::stream::Id;
 use crate::protocol::arguments::{put_number, take_argument};
 
-/// A block is closed at as many entries and bytes as in Redis, so that `~` trims alike.
-const MOST_ENTRIES: u8 = 100;
-const MOST_BYTES: usize = 4096;
+/// A block is full at the same number of entries and bytes as in Redis, so that trimming with `~`
+/// removes the same entries.
+const MAX_ENTRIES: u8 = 100;
+const MAX_BYTES: usize = 4096;
 
 #[derive(Clone, Copy)]
 pub struct Block<'a> {
@@ -36,7 +37,7 @@ fn words_of(mut encoded: &[u8]) -> impl Iterator<Item = &[u8]> + Clone {
 }
 
 impl<'a> Entry<'a> {
-    /// Iterates over fields and values in turns.
+    /// Iterates over the alternating fields and values.
     pub fn words(self) -> impl Iterator<Item = &'a [u8]> + Clone {
         let mut names = self.names.map(words_of);
         words_of(self.words)
@@ -104,8 +105,8 @@ impl<'a> Block<'a> {
         words: impl Iterator<Item = &'w [u8]> + Clone,
     ) -> Option<Vec<u8>> {
         let size = self.bytes.len() + words.clone().map(|word| word.len() + 1).sum::<usize>();
-        let has_room = self.bytes.first_chunk().is_some_and(|[ever, _]| *ever < MOST_ENTRIES);
-        (has_room && size < MOST_BYTES).then(|| self.extended(id, words))
+        let has_room = self.bytes.first_chunk().is_some_and(|[ever, _]| *ever < MAX_ENTRIES);
+        (has_room && size < MAX_BYTES).then(|| self.extended(id, words))
     }
 
     fn extended<'w>(self, id: Id, words: impl Iterator<Item = &'w [u8]> + Clone) -> Vec<u8> {

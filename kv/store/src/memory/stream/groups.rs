@@ -14,11 +14,11 @@
 use std::ops::RangeInclusive;
 
 use crate::memory::element::End;
-use crate::memory::sorted_map::{numbers, of_numbers};
+use crate::memory::sorted_map::{decode_numbers, encode_numbers};
 use crate::memory::stream::{Id, Stream};
 
 const GROUPS: u8 = 1;
-const OF_GROUP: u8 = 2;
+const GROUP_DATA: u8 = 2;
 
 const CONSUMERS: u8 = 0;
 const NAMES: u8 = 1;
@@ -28,19 +28,20 @@ const BY_TIME: u8 = 4;
 
 /// The owner of the entries that `XNACK` has released, from level 14 on. No consumer has this
 /// number, and its name reads as empty.
-pub const NOBODY: u64 = 0;
+pub const NO_CONSUMER: u64 = 0;
 
 /// Bytes that a pending entry takes, at most.
-const OF_PENDING: usize = 160;
-/// Bytes that it takes in the index by time, in addition.
-pub const OF_INDEXED: usize = 72;
+const PENDING_ENTRY_BYTES: usize = 160;
+/// The additional memory of a pending entry in the index by delivery time, in bytes.
+pub const TIME_INDEX_ENTRY_BYTES: usize = 72;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Group {
     number: u64,
     /// The last id that was delivered.
     pub last: Id,
-    /// How many entries the stream has ever had up to there, if that is known.
+    /// The number of entries ever added to the stream up to `last`, if known. Redis calls it
+    /// `entries-read`.
     pub read: Option<u64>,
     /// Whether its pending entries are also ordered by the time of their delivery. The first
     /// `XREADGROUP CLAIM` creates that index, so other groups do not pay for it.
@@ -65,7 +66,7 @@ pub struct Pending {
 
 impl Group {
     fn decode(value: &[u8]) -> Group {
-        let [number, millis, sequence, read, has_index] = numbers(value);
+        let [number, millis, sequence, read, has_index] = decode_numbers(value);
         let (last, read) = (Id::new(millis, sequence), (read < u64::MAX).then_some(read));
         Group { number, last, read, has_index: has_index > 0 }
     }
@@ -74,12 +75,12 @@ impl Group {
         let [millis, sequence] = self.last.halves();
         let all = [self.number, millis, sequence, self.read.unwrap_or(u64::MAX), 1];
         // Without an index, this is the format of the levels below 13.
-        of_numbers(&all[..4 + usize::from(self.has_index)])
+        encode_numbers(&all[..4 + usize::from(self.has_index)])
     }
 
     /// Returns how many bytes a pending entry of this group takes, at most.
     pub fn bytes_per_pending(self) -> usize {
-        OF_PENDING + if self.has_index { OF_INDEXED } else { 0 }
+        PENDING_ENTRY_BYTES + if self.has_index { TIME_INDEX_ENTRY_BYTES } else { 0 }
     }
 
     fn key_by_time(self, delivered: i64, id: Id) -> Vec<u8> {
@@ -89,13 +90,13 @@ impl Group {
 
     fn key(self, parts: &[&[u8]]) -> Vec<u8> {
         let mut key = Vec::with_capacity(40);
-        key.push(OF_GROUP);
+        key.push(GROUP_DATA);
         key.extend(self.number.to_be_bytes());
         parts.iter().for_each(|part| key.extend_from_slice(part));
         key
     }
 
-    /// The beginning of the keys of pending entries: of all, or of one consumer's.
+    /// Returns the key prefix of the group's pending entries, or of one consumer's.
     fn pending(self, consumer: Option<u64>) -> Vec<u8> {
         match consumer {
             Some(number) => self.key(&[&[OWNED], &number.to_be_bytes()]),
@@ -112,20 +113,20 @@ impl Group {
 
 impl Consumer {
     fn decode(value: &[u8]) -> Consumer {
-        let [number, seen, has_got, active] = numbers(value);
+        let [number, seen, has_got, active] = decode_numbers(value);
         Consumer { number, seen: seen as i64, active: (has_got > 0).then_some(active as i64) }
     }
 }
 
 impl Pending {
-    /// Returns the time of day of the delivery, which is `lead` ahead of the log time. For a released
-    /// entry it is zero, as in Redis, however the clocks have moved since.
+    /// Returns the wall-clock time of the delivery, given that wall clocks are `lead` milliseconds
+    /// ahead of the log time. For a released entry it is always zero, as in Redis.
     pub fn time_of_day(self, lead: i64) -> i64 {
-        if self.consumer == NOBODY { 0 } else { self.delivered.saturating_add(lead) }
+        if self.consumer == NO_CONSUMER { 0 } else { self.delivered.saturating_add(lead) }
     }
 
     fn decode(value: &[u8]) -> Pending {
-        let [consumer, delivered, deliveries] = numbers(value);
+        let [consumer, delivered, deliveries] = decode_numbers(value);
         Pending { consumer, delivered: delivered as i64, deliveries }
     }
 }
@@ -136,8 +137,8 @@ fn key_of_group(name: &[u8]) -> Vec<u8> {
 
 impl Stream {
     fn new_number(&mut self) -> u64 {
-        self.made = self.made.wrapping_add(1);
-        self.made
+        self.last_assigned_number = self.last_assigned_number.wrapping_add(1);
+        self.last_assigned_number
     }
 
     pub fn group(&self, name: &[u8]) -> Option<Group> {
@@ -149,10 +150,10 @@ impl Stream {
     }
 
     pub fn groups(&self) -> impl Iterator<Item = (&[u8], Group)> {
-        self.map.behind(&[GROUPS]).map(|each| (each.member, Group::decode(each.value)))
+        self.map.with_prefix(&[GROUPS]).map(|each| (each.member, Group::decode(each.value)))
     }
 
-    /// Gives a group its position, and makes it if there is none.
+    /// Sets the position of a group, and creates the group if it does not exist.
     pub fn set_group(&mut self, name: &[u8], last: Id, read: Option<u64>) -> Group {
         let group = match self.group(name) {
             Some(known) => Group { last, read, ..known },
@@ -162,7 +163,8 @@ impl Stream {
         group
     }
 
-    /// Gives a group its index by time if it has none, and leaves these pending entries out of it.
+    /// Creates the group's index by delivery time if it is missing, and removes the entries
+    /// `left_out` from it.
     pub fn update_index(&mut self, name: &[u8], left_out: &[Id]) {
         let Some(group) = self.group(name) else { return };
         if !group.has_index {
@@ -182,7 +184,7 @@ impl Stream {
     /// without an index, this sorts all of them.
     pub fn pending_by_time(&self, group: Group) -> Box<dyn Iterator<Item = (i64, Id)> + '_> {
         if group.has_index {
-            return Box::new(self.map.behind(&group.key(&[&[BY_TIME]])).map(|each| {
+            return Box::new(self.map.with_prefix(&group.key(&[&[BY_TIME]])).map(|each| {
                 let time = each.member.first_chunk().map_or(0, |bytes| i64::from_be_bytes(*bytes));
                 (time ^ i64::MIN, Id::of_key(each.member))
             }));
@@ -207,26 +209,26 @@ impl Stream {
     }
 
     pub fn consumers(&self, group: Group) -> impl Iterator<Item = (&[u8], Consumer)> {
-        let all = self.map.behind(&group.key(&[&[CONSUMERS]]));
+        let all = self.map.with_prefix(&group.key(&[&[CONSUMERS]]));
         all.map(|each| (each.member, Consumer::decode(each.value)))
     }
 
-    /// Iterates over the consumers and their pending entries, for formats in which each entry has a
-    /// consumer. There, released entries belong to the one with the empty name. If that has to be
-    /// made up, it was last seen at `epoch`.
+    /// Iterates over the consumers and their pending entries, for export formats in which every
+    /// entry needs a consumer. Released entries are assigned to the consumer with the empty name.
+    /// If there is none, a placeholder is returned that was last seen at `epoch`.
     pub fn exported_consumers(
         &self,
         group: Group,
         epoch: i64,
     ) -> impl Iterator<Item = (&[u8], Consumer, Vec<(Id, Pending)>)> {
         let of = move |number| self.pending_among(group, Some(number), Id::ZERO..=Id::MAX);
-        let is_missing = of(NOBODY).next().is_some() && self.consumer(group, b"").is_none();
-        let stand_in = (&b""[..], Consumer { number: NOBODY, seen: epoch, active: None });
-        is_missing.then_some(stand_in).into_iter().chain(self.consumers(group)).map(
+        let is_missing = of(NO_CONSUMER).next().is_some() && self.consumer(group, b"").is_none();
+        let placeholder = (&b""[..], Consumer { number: NO_CONSUMER, seen: epoch, active: None });
+        is_missing.then_some(placeholder).into_iter().chain(self.consumers(group)).map(
             move |(name, it)| {
                 let mut pending = Vec::from_iter(of(it.number));
-                if name.is_empty() && it.number != NOBODY {
-                    pending.extend(of(NOBODY));
+                if name.is_empty() && it.number != NO_CONSUMER {
+                    pending.extend(of(NO_CONSUMER));
                 }
                 (name, it, pending)
             },
@@ -237,9 +239,15 @@ impl Stream {
         self.map.get(&group.key(&[&[NAMES], &consumer.to_be_bytes()])).unwrap_or_default()
     }
 
-    /// Notes when a consumer was seen, and perhaps when it got an entry. Makes it if there is none.
-    /// Returns its number.
-    pub fn see(&mut self, group: Group, name: &[u8], seen: i64, active: Option<i64>) -> u64 {
+    /// Records when a consumer was seen and, if `active` is given, when it got an entry. Creates
+    /// the consumer if it does not exist. Returns its number.
+    pub fn touch_consumer(
+        &mut self,
+        group: Group,
+        name: &[u8],
+        seen: i64,
+        active: Option<i64>,
+    ) -> u64 {
         let known = self.consumer(group, name);
         let number = known.map(|known| known.number).unwrap_or_else(|| {
             let number = self.new_number();
@@ -248,16 +256,16 @@ impl Stream {
         });
         let active = active.or(known.and_then(|known| known.active));
         let value = [number, seen as u64, active.is_some().into(), active.unwrap_or(0) as u64];
-        self.map.put(&group.key(&[&[CONSUMERS], name]), &of_numbers(&value));
+        self.map.put(&group.key(&[&[CONSUMERS], name]), &encode_numbers(&value));
         number
     }
 
-    /// Gives the pending entries of a consumer to [`NOBODY`].
+    /// Gives the pending entries of a consumer to [`NO_CONSUMER`].
     pub fn release_all(&mut self, group: Group, consumer: u64) {
         for (id, pending) in
             Vec::from_iter(self.pending_among(group, Some(consumer), Id::ZERO..=Id::MAX))
         {
-            self.deliver(group, id, Pending { consumer: NOBODY, ..pending });
+            self.deliver(group, id, Pending { consumer: NO_CONSUMER, ..pending });
         }
     }
 
@@ -279,7 +287,8 @@ impl Stream {
         self.map.places(&group.pending(consumer)).len()
     }
 
-    /// Returns the number of a group's pending entries with the first and the last id, if it has any.
+    /// Returns the number of a group's pending entries with the first and the last id, if it has
+    /// any.
     pub fn pending_span(&self, group: Group) -> Option<(usize, [Id; 2])> {
         let places = self.map.places(&group.pending(None));
         let mut ids = self.map.elements(places.clone()).map(|each| Id::of_key(each.member));
@@ -304,7 +313,7 @@ impl Stream {
     /// Makes an entry pending, and takes it from the consumer that had it.
     pub fn deliver(&mut self, group: Group, id: Id, pending: Pending) {
         let Pending { consumer, delivered, deliveries } = pending;
-        let value = of_numbers(&[consumer, delivered as u64, deliveries]);
+        let value = encode_numbers(&[consumer, delivered as u64, deliveries]);
         let before = self.map.replace(&group.key_of(id, None), &value, Pending::decode);
         if !group.has_index && before.is_some_and(|before| before.consumer == consumer) {
             return;
@@ -323,7 +332,7 @@ impl Stream {
         }
     }
 
-    /// Returns whether the entry was pending.
+    /// Removes an entry from the group's pending entries, and returns whether it was pending.
     pub fn acknowledge(&mut self, group: Group, id: Id) -> bool {
         let pending = self.map.take(&group.key_of(id, None), Pending::decode);
         pending.inspect(|it| self.remove_references(group, id, *it)).is_some()
@@ -334,8 +343,9 @@ impl Stream {
         self.len > 0 && self.last_deleted > Id::ZERO && self.last_deleted >= id
     }
 
-    /// Returns how many entries the stream has ever had up to an id, where Redis knows that.
-    pub fn ever_up_to(&self, id: Id, first: Id) -> Option<u64> {
+    /// Returns the number of entries ever added up to an id, in the cases where Redis can compute
+    /// it.
+    pub fn entries_added_up_to(&self, id: Id, first: Id) -> Option<u64> {
         let trimmed = self.added.saturating_sub(self.len);
         match id {
             _ if self.added == 0 => Some(0),
@@ -353,7 +363,8 @@ impl Stream {
         for &id in ids {
             let counted =
                 group.read.filter(|_| group.last >= first && !self.has_holes_from(group.last));
-            group.read = counted.map(|read| read + 1).or_else(|| self.ever_up_to(id, first));
+            group.read =
+                counted.map(|read| read + 1).or_else(|| self.entries_added_up_to(id, first));
             group.last = id;
         }
         group
@@ -366,7 +377,7 @@ impl Stream {
             return Some(self.len as i64);
         }
         let counted = group.read.filter(|_| !self.has_holes_from(group.last));
-        let read = counted.or_else(|| self.ever_up_to(group.last, first))?;
+        let read = counted.or_else(|| self.entries_added_up_to(group.last, first))?;
         Some(self.added.wrapping_sub(read) as i64)
     }
 }

@@ -6,24 +6,24 @@ use std::sync::Arc;
 use machine::defrag::{Defragment, Pass};
 
 /// Number of words for the tags of a bucket.
-const WORDS: usize = 3;
+const TAG_WORDS: usize = 3;
 
 /// Number of elements in a bucket that have a tag. Further ones, which are rare with a good hash,
 /// are compared one by one.
-const LANES: usize = 8 * WORDS;
+const LANES: usize = 8 * TAG_WORDS;
 
-/// Number of places for elements by which a bucket grows. More would leave more places
-/// unused; fewer would copy more often.
-const STEP: usize = 3;
+/// The number of slots by which a bucket grows. More would leave more slots unused, and fewer would
+/// cause more copying.
+const GROWTH_STEP: usize = 3;
 
-const LOWEST: u64 = u64::from_ne_bytes([1; 8]);
-const HIGHEST: u64 = LOWEST << 7;
+const LOW_BITS: u64 = u64::from_ne_bytes([1; 8]);
+const HIGH_BITS: u64 = LOW_BITS << 7;
 
 /// One byte, or lane, for each of the first elements: zero if there is none, otherwise the highest
-/// bit and seven bits of the hash. Lane `i` is byte `i / WORDS` of word `i % WORDS`, so that one
-/// word can hold a bit for each lane ([`Lanes`]).
+/// bit and seven bits of the hash. Lane `i` is byte `i / TAG_WORDS` of word `i % TAG_WORDS`, so
+/// that one word can hold a bit for each lane ([`Lanes`]).
 #[derive(Clone, Debug, Default)]
-struct Tags([u64; WORDS]);
+struct Tags([u64; TAG_WORDS]);
 
 impl Tags {
     fn of(hash: u64) -> u8 {
@@ -31,7 +31,7 @@ impl Tags {
     }
 
     fn set(&mut self, lane: usize, tag: u8) {
-        let (word, shift) = (lane % WORDS, lane / WORDS * 8);
+        let (word, shift) = (lane % TAG_WORDS, lane / TAG_WORDS * 8);
         self.0[word] = self.0[word] & !(0xff << shift) | u64::from(tag) << shift;
     }
 
@@ -39,10 +39,10 @@ impl Tags {
     /// matches.
     #[inline]
     fn lanes_with(&self, tag: u8) -> Lanes {
-        let wanted = LOWEST * u64::from(tag);
+        let wanted = LOW_BITS * u64::from(tag);
         self.lanes(|word| {
             let zero_where_equal = word ^ wanted;
-            zero_where_equal.wrapping_sub(LOWEST) & !zero_where_equal
+            zero_where_equal.wrapping_sub(LOW_BITS) & !zero_where_equal
         })
     }
 
@@ -53,8 +53,8 @@ impl Tags {
 
     #[inline]
     fn lanes(&self, mark: impl Fn(u64) -> u64) -> Lanes {
-        let mark = |at: usize| (mark(self.0[at]) & HIGHEST) >> (7 - at);
-        Lanes((0..WORDS).fold(0, |lanes, at| lanes | mark(at)))
+        let mark = |at: usize| (mark(self.0[at]) & HIGH_BITS) >> (7 - at);
+        Lanes((0..TAG_WORDS).fold(0, |lanes, at| lanes | mark(at)))
     }
 }
 
@@ -68,12 +68,12 @@ impl Iterator for Lanes {
     fn next(&mut self) -> Option<usize> {
         let bit = self.0.trailing_zeros() as usize;
         self.0 &= self.0.checked_sub(1)?;
-        Some(bit / 8 * WORDS + bit % 8)
+        Some(bit / 8 * TAG_WORDS + bit % 8)
     }
 }
 
-/// Elements with their tags. The tags lie in the table's own memory, the elements behind a pointer.
-/// So a search reads the tags, and then hardly more than the element that it finds.
+/// Elements with their tags. The tags are stored inline in the table, and the elements behind a
+/// pointer. So a search reads the tags, and then usually only the matching element.
 #[derive(Clone, Debug)]
 pub struct Bucket<T> {
     tags: Tags,
@@ -84,7 +84,7 @@ impl<T> Bucket<T> {
     /// A bucket with these elements, each given with its hash.
     pub fn new(hashed: Vec<(u64, T)>) -> Bucket<T> {
         let mut tags = Tags::default();
-        let room = hashed.len().next_multiple_of(STEP);
+        let room = hashed.len().next_multiple_of(GROWTH_STEP);
         let mut hashed = hashed.into_iter();
         let mut next = |lane| {
             let (hash, element) = hashed.next()?;
@@ -101,18 +101,19 @@ impl<T> Bucket<T> {
         self.elements.iter().flatten()
     }
 
-    /// Returns the place of the element with this hash that `is_it` accepts.
+    /// Returns the slot index of the element with this hash that `is_match` accepts.
     #[inline]
-    pub fn position(&self, hash: u64, mut is_it: impl FnMut(&T) -> bool) -> Option<usize> {
+    pub fn position(&self, hash: u64, mut is_match: impl FnMut(&T) -> bool) -> Option<usize> {
         for lane in self.tags.lanes_with(Tags::of(hash)) {
             if let Some(Some(element)) = self.elements.get(lane)
-                && is_it(element)
+                && is_match(element)
             {
                 return Some(lane);
             }
         }
         let without_tag = self.elements.get(LANES..)?;
-        let place = without_tag.iter().position(|place| place.as_ref().is_some_and(&mut is_it))?;
+        let place =
+            without_tag.iter().position(|place| place.as_ref().is_some_and(&mut is_match))?;
         Some(LANES + place)
     }
 
@@ -121,26 +122,26 @@ impl<T> Bucket<T> {
         self.elements.get(at)?.as_ref()
     }
 
-    /// Returns the place where an element with this hash probably is, without looking at it.
+    /// Returns the slot that probably holds the element with this hash, without reading the slot.
     #[inline]
-    pub fn likely_place(&self, hash: u64) -> &Option<T> {
+    pub fn likely_slot(&self, hash: u64) -> &Option<T> {
         let lane = self.tags.lanes_with(Tags::of(hash)).next();
         lane.and_then(|lane| self.elements.get(lane)).unwrap_or(&None)
     }
 
-    /// Reads from both cache lines in which the bucket may lie.
+    /// Prefetches the bucket by reading from both cache lines that it may span.
     #[inline]
-    pub fn ends(&self) -> u64 {
-        self.tags.0[WORDS - 1] ^ self.elements.as_ptr().addr() as u64
+    pub fn prefetch_tags(&self) -> u64 {
+        self.tags.0[TAG_WORDS - 1] ^ self.elements.as_ptr().addr() as u64
     }
 
     /// Number of buckets that share the elements. A change reads it to decide whether to copy them.
     #[inline]
-    pub fn sharers(&self) -> usize {
+    pub fn share_count(&self) -> usize {
         Arc::strong_count(&self.elements)
     }
 
-    /// Returns the first place without an element, which may be one after the last.
+    /// Returns the index of the first empty slot, which may be one past the end.
     fn free(&self) -> usize {
         if let Some(lane) = self.tags.free().next() {
             return lane;
@@ -161,7 +162,8 @@ impl<T: Clone> Bucket<T> {
         let at = self.free();
         if at >= self.elements.len() {
             let mut old = self.take().into_iter();
-            self.elements = (0..(at + 1).next_multiple_of(STEP)).map(|_| old.next()?).collect();
+            self.elements =
+                (0..(at + 1).next_multiple_of(GROWTH_STEP)).map(|_| old.next()?).collect();
         }
         if at < LANES {
             self.tags.set(at, Tags::of(hash));
@@ -177,9 +179,9 @@ impl<T: Clone> Bucket<T> {
         element
     }
 
-    /// Returns whether half of the places would suffice.
-    pub fn is_roomy(&self) -> bool {
-        self.elements.len() > 2 * STEP && self.iter().count() * 2 <= self.elements.len()
+    /// Returns whether at least half of the slots are unused, so that the bucket should shrink.
+    pub fn is_sparse(&self) -> bool {
+        self.elements.len() > 2 * GROWTH_STEP && self.iter().count() * 2 <= self.elements.len()
     }
 
     /// Removes and returns all elements; copies them if they are shared.

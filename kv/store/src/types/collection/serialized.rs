@@ -9,8 +9,8 @@ use crate::memory::collection::builder::Builder;
 use crate::memory::element::{Element, Kind};
 use crate::protocol::arguments::take_argument;
 use crate::protocol::scores;
-use crate::types::decoder::{Decoded, Decoder, Flaw};
-use crate::types::packed::{self, PackedEntries, Packing, Word};
+use crate::types::decoder::{DecodeError, Decoded, Decoder};
+use crate::types::packed::{self, PackedEntries, PackedEntry, Packing};
 use crate::types::rdb::{put_length, put_string};
 
 const LIST: u8 = 1;
@@ -21,33 +21,33 @@ const SORTED_SET: u8 = 5;
 /// How the elements of a type of RDB are laid out.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Layout {
-    /// Their number, and each of them.
+    /// A count, followed by that many elements.
     Plain,
-    /// Likewise, with scores as text.
+    /// Like `Plain`, with scores as text.
     TextScores,
     Packed(Packing),
     /// A number of ziplists.
     Ziplists,
-    /// A number of nodes, each of which says what it holds.
+    /// A count, followed by that many quicklist nodes, each preceded by its container type.
     Nodes,
-    /// The fields of a hash, or the id of a template that has them, and then its values. Those that
-    /// are packed begin with such an id in either case.
+    /// The fields of a hash, or the id of a template with the fields, followed by the values.
+    /// Packed values begin with a template id in either case.
     Template {
         is_shared: bool,
         is_packed: bool,
     },
 }
 
-// What a node of a list holds.
+// The container types of a quicklist node.
 const ONE_MEMBER: u64 = 1;
 const LISTPACK: u64 = 2;
 
-// How a hash states its own template.
+// The encodings of the fields in a hash that has its own template.
 const PACKED_FIELDS: u64 = 0;
 const PLAIN_FIELDS: u64 = 1;
 
 /// The types that level 9 reads.
-const OF_NINTH: [u8; 8] = [LIST, SET, HASH, SORTED_SET, 11, 16, 17, 18];
+const LEVEL_9_TYPES: [u8; 8] = [LIST, SET, HASH, SORTED_SET, 11, 16, 17, 18];
 
 fn layout(form: u8, decoder: &Decoder) -> Option<(Kind, Layout)> {
     Some(match form {
@@ -95,10 +95,14 @@ pub fn put(collection: &Collection, payload: &mut Vec<u8>) {
 /// Decodes a value of the type with this number; `None` if that is no collection.
 pub fn read(key: &[u8], form: u8, decoder: &mut Decoder) -> Option<Decoded<Collection>> {
     let (kind, layout) =
-        layout(form, decoder).filter(|_| !decoder.is_ninth() || OF_NINTH.contains(&form))?;
+        layout(form, decoder).filter(|_| !decoder.is_level_9() || LEVEL_9_TYPES.contains(&form))?;
     let mut all = Builder::new(kind, key);
     let read = read_all(&mut all, layout, decoder);
-    Some(read.and_then(|()| Some(all.finish()).filter(|all| !all.is_empty()).ok_or(Flaw::Empty)))
+    Some(
+        read.and_then(|()| {
+            Some(all.finish()).filter(|all| !all.is_empty()).ok_or(DecodeError::Empty)
+        }),
+    )
 }
 
 fn read_all(all: &mut Builder, layout: Layout, decoder: &mut Decoder) -> Decoded<()> {
@@ -114,13 +118,13 @@ fn read_all(all: &mut Builder, layout: Layout, decoder: &mut Decoder) -> Decoded
         Layout::Nodes => match decoder.number()? {
             ONE_MEMBER => read_element(all, layout, decoder, &mut buffers),
             LISTPACK => read_packed(all, Packing::Listpack, decoder),
-            _ => Err(Flaw::Invalid("a node of the list is of no known kind")),
+            _ => Err(DecodeError::Invalid("a node of the list is of no known kind")),
         },
         _ => read_element(all, layout, decoder, &mut buffers),
     })
 }
 
-/// Returns the fields of a template, each behind its length.
+/// Returns the fields of a template, each prefixed with its length.
 fn read_fields(decoder: &mut Decoder) -> Decoded<Rc<[u8]>> {
     let mut fields = Vec::new();
     match decoder.number()? {
@@ -128,7 +132,7 @@ fn read_fields(decoder: &mut Decoder) -> Decoded<Rc<[u8]>> {
             Some(decoder.add_name(&mut fields, &words.word()?.text()))
         })?,
         PLAIN_FIELDS => fields = decoder.names()?,
-        _ => return Err(Flaw::Invalid("the fields of the hash are in no known form")),
+        _ => return Err(DecodeError::Invalid("the fields of the hash are in no known form")),
     }
     Ok(fields.into())
 }
@@ -174,7 +178,7 @@ fn read_element(
             decoder.string_into(value)?;
             add(all, Element { member, value }, decoder)
         }
-        Kind::List | Kind::Set => add(all, Element::bare(member), decoder),
+        Kind::List | Kind::Set => add(all, Element::without_value(member), decoder),
         Kind::SortedSet if layout == Layout::TextScores => {
             add_scored(all, member, text_score(decoder)?, decoder)
         }
@@ -203,17 +207,19 @@ fn add_packed(
     let member = &*words.word()?.text();
     Some(match all.kind {
         Kind::Hash => add(all, Element { member, value: &words.word()?.text() }, decoder),
-        Kind::List | Kind::Set => add(all, Element::bare(member), decoder),
+        Kind::List | Kind::Set => add(all, Element::without_value(member), decoder),
         Kind::SortedSet => match words.word()? {
-            Word::Number(score) => add_scored(all, member, score as f64, decoder),
-            Word::Text(score) => add_scored(all, member, scores::parse(score).ok()?, decoder),
+            PackedEntry::Number(score) => add_scored(all, member, score as f64, decoder),
+            PackedEntry::Text(score) => {
+                add_scored(all, member, scores::parse(score).ok()?, decoder)
+            }
         },
     })
 }
 
 fn add_scored(all: &mut Builder, member: &[u8], score: f64, decoder: &mut Decoder) -> Decoded<()> {
     if score.is_nan() {
-        return Err(Flaw::Invalid("a score is no number"));
+        return Err(DecodeError::Invalid("a score is no number"));
     }
     add(all, Element { member, value: &(score + 0.0).to_le_bytes() }, decoder)
 }
@@ -223,5 +229,5 @@ fn add(all: &mut Builder, element: Element, decoder: &mut Decoder) -> Decoded<()
     let (size, memory) = all
         .totals_if_large()
         .map_or((0, 0), |(len, size)| (size, memory_of_large(all.kind, len, all.key.len() + size)));
-    decoder.grown(size, memory)
+    decoder.check_growth(size, memory)
 }

@@ -1,5 +1,5 @@
-//! Streams in Redis's RDB format. Writes the type of Redis 7.0, and reads all. `lead` is by how many
-//! milliseconds its times of day are ahead of the log time.
+//! Streams in Redis's RDB format. It writes the type of Redis 7.0, and reads all types. RDB stores
+//! wall-clock times, which are `lead` milliseconds ahead of the log time.
 
 use std::collections::BTreeMap;
 use std::iter;
@@ -7,15 +7,15 @@ use std::iter;
 use messages::Level;
 
 use crate::memory::element::End;
-use crate::memory::stream::groups::{Group, NOBODY, Pending};
+use crate::memory::stream::groups::{Group, NO_CONSUMER, Pending};
 use crate::memory::stream::{Entry, Id, OpenBlock, Stream};
 use crate::protocol::arguments::{self, take_argument};
-use crate::types::decoder::{Decoded, Decoder, Flaw};
+use crate::types::decoder::{DecodeError, Decoded, Decoder};
 use crate::types::listpack::Listpack;
 use crate::types::packed::{self, PackedEntries, Packing};
 use crate::types::rdb::{put_length, put_number, put_string};
 
-// Each type has all that the one before it has.
+// The RDB type numbers of streams. Each type extends the previous one.
 pub const WITHOUT_COUNTERS: u8 = 15;
 pub const STREAM: u8 = 19;
 pub const WITH_ACTIVE_TIMES: u8 = 21;
@@ -36,7 +36,7 @@ fn put_id(id: Id, payload: &mut Vec<u8>) {
 pub fn put(stream: &Stream, form: u8, lead: i64, payload: &mut Vec<u8>) {
     payload.push(form);
     put_length(stream.blocks().len(), payload);
-    for entries in stream.in_blocks() {
+    for entries in stream.entries_by_block() {
         put_string(&entries.first().map_or(0, |first| first.id.0).to_be_bytes(), payload);
         put_string(&listpack_of(&entries).unwrap_or_default(), payload);
     }
@@ -54,7 +54,8 @@ pub fn put(stream: &Stream, form: u8, lead: i64, payload: &mut Vec<u8>) {
     }
 }
 
-/// The first entry gives the others their base and, mostly, the names of their fields.
+/// Encodes a block. The first entry provides the base id, and the field names for all entries that
+/// have the same ones.
 fn listpack_of(entries: &[Entry]) -> Option<Vec<u8>> {
     let (first, mut out) = (entries.first()?, Listpack::new());
     let names = first.words().step_by(2);
@@ -109,7 +110,7 @@ fn put_group(stream: &Stream, group: Group, form: u8, lead: i64, payload: &mut V
 }
 
 /// A stream that is being decoded.
-struct Reading<'a, 'b> {
+struct StreamDecoder<'a, 'b> {
     stream: Stream,
     form: u8,
     decoder: &'a mut Decoder<'b>,
@@ -122,14 +123,14 @@ type Unowned = BTreeMap<Id, (i64, u64)>;
 /// Decodes a value of the type with this number; `None` if that is no stream.
 pub fn read(key: &[u8], form: u8, decoder: &mut Decoder) -> Option<Decoded<Stream>> {
     let is_stream = matches!(form, WITHOUT_COUNTERS | STREAM | WITH_ACTIVE_TIMES)
-        || matches!(form, WITH_PRODUCERS | WITH_RELEASED) && !decoder.is_of_valkey();
-    (is_stream && !decoder.is_ninth()).then(|| {
-        let mut reading = Reading { stream: Stream::new(key), form, decoder };
+        || matches!(form, WITH_PRODUCERS | WITH_RELEASED) && !decoder.is_valkey();
+    (is_stream && !decoder.is_level_9()).then(|| {
+        let mut reading = StreamDecoder { stream: Stream::new(key), form, decoder };
         reading.all().map(|()| reading.stream)
     })
 }
 
-/// Takes so many entries of a listpack, and encodes them as arguments.
+/// Reads `count` entries of a listpack, and encodes them as arguments.
 fn take_words(words: &mut PackedEntries, count: i64) -> Option<Vec<u8>> {
     let mut encoded = Vec::with_capacity(128);
     for _ in 0..count {
@@ -140,23 +141,23 @@ fn take_words(words: &mut PackedEntries, count: i64) -> Option<Vec<u8>> {
     Some(encoded)
 }
 
-fn each_of(mut encoded: &[u8]) -> impl Iterator<Item = &[u8]> + Clone {
+fn split_words(mut encoded: &[u8]) -> impl Iterator<Item = &[u8]> + Clone {
     iter::from_fn(move || take_argument(&mut encoded))
 }
 
 /// The beginning of a block: its id, and the fields that most of its entries have.
-struct Head {
+struct BlockHeader {
     base: Id,
     count: i64,
     names: Vec<u8>,
 }
 
-impl Head {
-    fn read(base: &[u8], words: &mut PackedEntries) -> Option<Head> {
+impl BlockHeader {
+    fn read(base: &[u8], words: &mut PackedEntries) -> Option<BlockHeader> {
         let base = Id(u128::from_be_bytes(base.try_into().ok()?));
         let (_, _, count) = (words.number()?, words.number()?, words.number()?);
         let names = take_words(words, count)?;
-        (words.number()? == 0).then_some(Head { base, count, names })
+        (words.number()? == 0).then_some(BlockHeader { base, count, names })
     }
 
     /// Takes an entry, and adds it unless it is deleted. Returns the size of its words.
@@ -179,21 +180,22 @@ impl Head {
         words.number()?;
         if flags & DELETED == 0 {
             (id > stream.last && !own.is_empty()).then_some(())?;
-            let mut names = each_of(names);
-            let all = each_of(&own).flat_map(move |word| names.next().into_iter().chain([word]));
-            stream.gather(open, id, all);
+            let mut names = split_words(names);
+            let all =
+                split_words(&own).flat_map(move |word| names.next().into_iter().chain([word]));
+            stream.add_buffered(open, id, all);
         }
         Some(own.len() + names.len())
     }
 }
 
-impl Reading<'_, '_> {
+impl StreamDecoder<'_, '_> {
     fn grown(&mut self) -> Decoded<()> {
-        self.decoder.grown(self.stream.map.size(), self.stream.memory())
+        self.decoder.check_growth(self.stream.map.size(), self.stream.memory())
     }
 
     fn time(&mut self) -> Decoded<i64> {
-        Ok(self.decoder.time()?.saturating_sub(self.decoder.now.lead()))
+        Ok(self.decoder.time()?.saturating_sub(self.decoder.now.wall_offset_millis()))
     }
 
     fn id(&mut self) -> Decoded<Id> {
@@ -209,7 +211,8 @@ impl Reading<'_, '_> {
         (0..self.decoder.number()?).try_for_each(|_| self.block(&mut open))?;
         self.stream.close(open);
         let (len, last) = (self.decoder.number()?, self.id()?);
-        // Early versions of Redis have counted some deleted entries, and later ones keep that count.
+        // Early versions of Redis have counted some deleted entries, and later ones keep that
+        // count.
         let fits = len >= self.stream.len && last >= self.stream.last;
         (self.stream.last, self.stream.added) = (last, len);
         if self.form >= STREAM {
@@ -228,11 +231,11 @@ impl Reading<'_, '_> {
         let (base, stream, mut head) = (self.decoder.string()?, &mut self.stream, None);
         packed::read(self.decoder, Packing::Listpack, |decoder, words| {
             let size = match &head {
-                None => head.insert(Head::read(&base, words)?).names.len(),
+                None => head.insert(BlockHeader::read(&base, words)?).names.len(),
                 Some(head) => head.add(words, stream, open)?,
             };
             let spent = decoder.spend(size / BYTES, 0);
-            Some(spent.and_then(|()| decoder.grown(stream.map.size(), stream.memory())))
+            Some(spent.and_then(|()| decoder.check_growth(stream.map.size(), stream.memory())))
         })
     }
 
@@ -242,7 +245,7 @@ impl Reading<'_, '_> {
         self.decoder.check(is_new.then_some(()), "it has a group twice")?;
         let read = match self.form >= STREAM {
             true => Some(self.decoder.number()?).filter(|read| *read <= i64::MAX as u64),
-            false => self.stream.ever_up_to(last, self.stream.id_at(End::Front)),
+            false => self.stream.entries_added_up_to(last, self.stream.id_at(End::Front)),
         };
         let group = self.stream.set_group(&name, last, read);
         self.grown()?;
@@ -254,9 +257,9 @@ impl Reading<'_, '_> {
         for _ in 0..self.decoder.number()? {
             let (name, seen) = (self.decoder.string()?, self.time()?);
             let active = if self.form >= WITH_ACTIVE_TIMES { self.time()? } else { seen };
-            let lead = self.decoder.now.lead();
+            let lead = self.decoder.now.wall_offset_millis();
             let active = Some(active).filter(|time| time.saturating_add(lead) != NEVER);
-            let consumer = self.stream.see(group, &name, seen, active);
+            let consumer = self.stream.touch_consumer(group, &name, seen, active);
             let count = self.decoder.number()?;
             self.deliver(group, consumer, count, &mut unowned)?;
             if name.is_empty() && self.decoder.has_level(Level::FOURTEENTH) {
@@ -266,8 +269,13 @@ impl Reading<'_, '_> {
         let released = if self.form >= WITH_RELEASED { self.decoder.number()? } else { 0 };
         if released > 0 {
             let consumer = match self.decoder.has_level(Level::FOURTEENTH) {
-                true => NOBODY,
-                false => self.stream.see(group, b"", -self.decoder.now.lead(), None),
+                true => NO_CONSUMER,
+                false => self.stream.touch_consumer(
+                    group,
+                    b"",
+                    -self.decoder.now.wall_offset_millis(),
+                    None,
+                ),
             };
             self.deliver(group, consumer, released, &mut unowned)?;
         }
@@ -276,10 +284,10 @@ impl Reading<'_, '_> {
 
     /// Undoes what [`Stream::exported_consumers`] has done for the consumer with the empty name.
     fn recover_released(&mut self, group: Group, consumer: u64, seen: i64) {
-        let epoch = self.decoder.now.lead().saturating_neg();
+        let epoch = self.decoder.now.wall_offset_millis().saturating_neg();
         let own = self.stream.pending_among(group, Some(consumer), Id::ZERO..=Id::MAX);
         for (id, pending) in Vec::from_iter(own.filter(|(_, it)| it.delivered == epoch)) {
-            self.stream.deliver(group, id, Pending { consumer: NOBODY, ..pending });
+            self.stream.deliver(group, id, Pending { consumer: NO_CONSUMER, ..pending });
         }
         if seen == epoch && self.stream.count_pending(group, Some(consumer)) == 0 {
             self.stream.remove_consumer(group, b"", consumer);
@@ -291,13 +299,14 @@ impl Reading<'_, '_> {
         (0..count).try_for_each(|_| {
             let (id, (delivered, deliveries)) = all
                 .remove_entry(&self.raw_id()?)
-                .ok_or(Flaw::Invalid("a consumer has an entry that is not pending"))?;
+                .ok_or(DecodeError::Invalid("a consumer has an entry that is not pending"))?;
             self.stream.deliver(to, id, Pending { consumer, delivered, deliveries });
             self.grown()
         })
     }
 
-    /// Reads what `XADD … IDMP` remembers, between two settings and two counts.
+    /// Reads the producer state of `XADD … IDMP`, which is preceded by two settings and followed by
+    /// two counts.
     fn producers(&mut self) -> Decoded<()> {
         (_, _) = (self.decoder.number()?, self.decoder.number()?);
         for _ in 0..self.decoder.number()? {
@@ -305,7 +314,7 @@ impl Reading<'_, '_> {
             self.grown()?;
             for _ in 0..self.decoder.number()? {
                 (_, _) = (self.decoder.string()?, self.id()?);
-                self.decoder.lacks(Flaw::Producers)?;
+                self.decoder.reject_value(DecodeError::Producers)?;
             }
         }
         (_, _) = (self.decoder.number()?, self.decoder.number()?);

@@ -50,7 +50,7 @@ impl<'a> KeyChanges<'a> {
         let (mut changes, mut has_unreported) = (Vec::new(), false);
         for event in self.events.take() {
             has_unreported |= matches!(event, Event::AllChanged | Event::Gap);
-            let Event::Noted { notes, .. } = event else { continue };
+            let Event::KeyEvents { notes, .. } = event else { continue };
             let selected =
                 notes.iter().filter(|(it, name)| self.selection.contains(it.database, name));
             for (note, name) in selected {

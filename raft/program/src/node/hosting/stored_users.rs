@@ -12,7 +12,7 @@ use bytes::Bytes;
 use messages::ClusterId;
 use servers::os::pool::Pool;
 use servers::storage;
-use store::users::mirror::Mirror;
+use store::users::mirror::UserMirror;
 
 /// The name of the file. It holds a checksum of the rest, the cluster's id, and the leader's
 /// answer. Both numbers are little-endian.
@@ -44,7 +44,7 @@ struct LatestAnswer {
 impl StoredUsers {
     /// Loads the users stored for this cluster into `mirror`. If the file is unreadable, only the
     /// cluster's secret allows a login until a leader has answered.
-    pub fn load(directory: &Path, cluster: ClusterId, mirror: &Mirror) -> Arc<StoredUsers> {
+    pub fn load(directory: &Path, cluster: ClusterId, mirror: &UserMirror) -> Arc<StoredUsers> {
         let path = directory.join(FILE_NAME);
         let is_readable = match fs::read(&path) {
             Ok(bytes) => {
@@ -61,10 +61,10 @@ impl StoredUsers {
         Arc::new(StoredUsers { directory, cluster, newest, writing })
     }
 
-    /// Stores the leader's answer to [`Mirror::question`] if it has newer users, or else retries an
-    /// answer that could not be stored.
+    /// Stores the leader's answer to [`UserMirror::users_query`] if it has newer users, or else
+    /// retries an answer that could not be stored.
     pub async fn save(self: &Arc<Self>, answer: &Bytes, pool: &Pool) {
-        let version = Mirror::version_in(answer);
+        let version = UserMirror::version_in(answer);
         let is_due = self.with_newest(|newest| {
             if version > newest.version {
                 (newest.version, newest.unsaved) = (version, Some(answer.clone()));
