@@ -2,10 +2,10 @@ build
 program=(--raft "$PWD/target/debug/raft")
 
 step "leaders that are killed, paused and cut off, and clients that do not notice"
-target/debug/unnoticed_faults --times 5 "${program[@]}"
+target/debug/chaos --profile failover --times 5 "${program[@]}"
 
 step "partial network partitions"
-target/debug/half_networks --rounds 4 "${program[@]}"
+target/debug/chaos --profile partitions --times 4 "${program[@]}"
 
 step "three minutes of faults on five processes"
 debian strace faketime

@@ -1,4 +1,4 @@
 build
 
 step "random pairs of heavy workloads beside a light client"
-target/debug/mixed_loads --duration "${MIXED_DURATION:-3m}" ${MIXED_RAFT:+--raft "$MIXED_RAFT"}
+target/debug/chaos --profile mixed --minutes "${MIXED_MINUTES:-3}" ${MIXED_RAFT:+--raft "$MIXED_RAFT"}

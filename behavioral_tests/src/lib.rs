@@ -1,11 +1,8 @@
 //! Shared code of the tests and tools that run whole clusters. Processes are only ever observed as
 //! their clients and the operating system see them, never from within.
 //!
-//! - [`chaos`]: a cluster under faults of all kinds, with a check that it is linearizable;
-//! - [`soak`]: applications under those faults for any duration, with a check for leaks;
+//! - [`chaos`]: workloads on a cluster under faults, in any combination, each with its checks;
 //! - [`random_operator`]: the manual's procedures in a random order, mixed with faults;
-//! - [`mixed`]: pairs of heavy workloads, which must not harm another client;
-//! - [`counts`]: a counter that must not lose an increment while nodes are killed;
 //! - [`rolling_upgrade`], with [`every_command`] as its load and [`same_data`] as its check;
 //! - [`keys`]: the key-value store in the simulator; [`subject`]: that or a machine on disk;
 //! - [`defects`]: known defects, seeded to check that tests find them;
@@ -20,16 +17,12 @@ pub mod chaos;
 pub mod cluster_options;
 pub mod command_line;
 #[cfg(feature = "processes")]
-pub mod counts;
-#[cfg(feature = "processes")]
 pub mod defects;
 #[cfg(feature = "processes")]
 pub mod directory;
 #[cfg(feature = "processes")]
 pub mod every_command;
 pub mod keys;
-#[cfg(feature = "processes")]
-pub mod mixed;
 #[cfg(feature = "processes")]
 pub mod operator;
 #[cfg(feature = "processes")]
@@ -40,6 +33,4 @@ pub mod random_operator;
 pub mod rolling_upgrade;
 #[cfg(feature = "processes")]
 pub mod same_data;
-#[cfg(feature = "processes")]
-pub mod soak;
 pub mod subject;

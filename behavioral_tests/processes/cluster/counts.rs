@@ -1,44 +1,17 @@
 //! No acknowledged count is lost when leaders, and then all nodes, are killed.
 
-use behavioral_tests::counts::{self, Plan, Report, violations};
+use behavioral_tests::chaos::profiles::Profile;
+use behavioral_tests::chaos::workloads::counts::violations;
 
-use crate::common::cluster::builder;
+use super::chaos::run;
 
-const COUNTS: usize = 2_000;
-
-fn run(sessions: bool) -> Report {
-    let report = counts::run(&Plan {
-        cluster: builder(3, &[]),
-        counts: COUNTS as u64,
-        clients: 8,
-        sessions,
-        leader_kills: 2,
-        kills_of_all: 2,
-    });
-    let report = report.unwrap_or_else(|error| panic!("{error:#}"));
-    assert_eq!(report.answers.len(), COUNTS);
-    report
-}
-
+/// In sessions, the final counter also equals the number of increments reported as applied, and
+/// none that was reported as not applied ever takes effect.
 #[test]
 #[ignore = "slow"]
 fn two_killed_leaders_and_two_kills_of_all_lose_no_count() {
-    let report = run(false);
-    let found = violations(&report.answers, report.uncertain, &report.finals);
-    assert!(found.is_empty(), "{found:?}\n{report}");
-    assert!(report.uncertain > 0, "the kills interrupted no client\n{report}");
-}
-
-/// The final counter equals the number of increments reported as applied, and none that was
-/// reported as not applied ever takes effect.
-#[test]
-#[ignore = "slow"]
-fn in_sessions_every_count_counts_once() {
-    let report = run(true);
-    let found = violations(&report.answers, 0, &report.finals);
-    assert!(found.is_empty(), "{found:?}\n{report}");
-    let [lost, _, repeated] = report.in_sessions;
-    assert!(lost > 0 && repeated > 0, "the kills interrupted no client\n{report}");
+    let report = run(Profile::named("counts").expect("a profile"), &[]);
+    assert!(report.failures.is_empty(), "{report:#?}");
 }
 
 #[test]

@@ -1,51 +1,98 @@
-//! Causes real faults in a real cluster while clients record what they see: nodes are killed,
-//! paused, restarted, cut off and replaced, links are slow, disks fail, fill up or are lost, files
-//! are damaged, clocks jump, lists are edited, and old hosts return. Exits 1 if the history is not
-//! linearizable, a node ended without a reason, a healthy majority stalled, too few operations were
-//! acknowledged, or the cluster does not recover; the directory is then kept.
-//! `--seed` repeats which faults are drawn, not their effects. Builds `raft` first, or
-//! takes `--raft PATH`.
+//! Runs workloads on a real cluster under real faults; see `docs/internals/chaos.md`. Exits 1 if a
+//! check fails; the directory is then kept. `--seed` repeats which faults are chosen, not their
+//! effects. Builds `raft` first, or takes `--raft PATH`.
 
-use std::process::ExitCode;
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+use std::path::{self, PathBuf};
+use std::process::{Command, ExitCode};
 use std::time::Duration;
+use std::{env, fs};
 
 use anyhow::{Result, ensure};
-use behavioral_tests::chaos::options::FaultOptions;
-use behavioral_tests::chaos::{self, Plan, kinds};
+use behavioral_tests::chaos::faults::Fault;
+use behavioral_tests::chaos::profiles::{Length, Profile};
+use behavioral_tests::chaos::workloads::Kind;
+use behavioral_tests::chaos::{self, Plan, kinds, needs};
 use behavioral_tests::cluster_options::{ClusterOptions, conclude};
 use behavioral_tests::command_line;
-use console::argument_parsers;
+use behavioral_tests::operator::run_to_end;
+use console::{argument_parsers, signals};
 use structopt::StructOpt;
 use structopt::clap::AppSettings;
 
-/// Injects faults into a cluster of real processes, and checks that what clients see is
-/// linearizable
+/// Runs workloads on a cluster of real processes under faults, and checks what they see
 #[derive(Debug, StructOpt)]
 #[structopt(
     name = "chaos",
     setting = AppSettings::DisableVersion,
-    after_help = "EXAMPLE:\n    chaos --minutes 3 --nodes 5 --without disk-full,clocks"
+    after_help = "EXAMPLES:\n    chaos --minutes 3 --nodes 5 --without disk-full,clocks\n    \
+                  chaos --profile soak --minutes 90 --from ../old/raft\n    \
+                  chaos --profile partitions --workloads history --times 4"
 )]
 struct Options {
-    /// Duration in minutes, 0.05 to 10000
-    #[structopt(long, value_name = "M", default_value = "3", parse(try_from_str = minutes))]
-    minutes: f64,
+    /// Defaults for the other options: random, soak, mixed, counts, failover or partitions
+    #[structopt(long, value_name = "NAME", default_value = "random", parse(try_from_str = Profile::named))]
+    profile: Profile,
+    /// Workloads, which run at the same time
+    #[structopt(long, value_name = "NAME", require_delimiter = true, parse(try_from_str = Kind::named))]
+    workloads: Vec<Kind>,
+    /// Faults, one for each round in turn
+    #[structopt(long, value_name = "NAME", require_delimiter = true, parse(try_from_str = Fault::named))]
+    faults: Vec<Fault>,
+    /// Duration in minutes, 0.05 to 100000
+    #[structopt(long, value_name = "M", parse(try_from_str = minutes))]
+    minutes: Option<f64>,
+    /// Number of passes through the faults, instead of a duration
+    #[structopt(long, value_name = "N", conflicts_with = "minutes")]
+    times: Option<std::num::NonZeroUsize>,
     /// Number of nodes, 3 to 9
-    #[structopt(long, value_name = "N", default_value = "5", parse(try_from_str = nodes))]
-    nodes: u16,
+    #[structopt(long, value_name = "N", parse(try_from_str = nodes))]
+    nodes: Option<u16>,
     /// Makes the last node a witness, 40 ms away and with 128 MiB of memory
     #[structopt(long)]
     witness: bool,
-    /// Longest duration of one fault, 1s to 15s
-    #[structopt(long, value_name = "DURATION", default_value = "3s", parse(try_from_str = longest))]
-    longest: Duration,
     /// Leaders' lease for reads
-    #[structopt(long, value_name = "DURATION", default_value = "25ms", parse(try_from_str = argument_parsers::duration))]
-    lease: Duration,
-    #[structopt(flatten)]
-    faults: FaultOptions,
+    #[structopt(long, value_name = "DURATION", parse(try_from_str = argument_parsers::duration))]
+    lease: Option<Duration>,
+    /// Longest duration of one random fault, 1s to 15s
+    #[structopt(long, value_name = "DURATION", parse(try_from_str = longest))]
+    longest: Option<Duration>,
+    /// Kinds of random faults to leave out
+    #[structopt(long, value_name = "KIND", require_delimiter = true, parse(try_from_str = kinds::named))]
+    without: Vec<&'static str>,
+    /// Seed for the choice of faults and loads [default: random]
+    #[structopt(long, value_name = "N")]
+    seed: Option<u64>,
+    /// Starts on this older `raft`, 0.5.0 or later, and upgrades before the faults
+    #[structopt(long, value_name = "PATH", parse(from_os_str))]
+    from: Option<PathBuf>,
     #[structopt(flatten)]
     cluster: ClusterOptions,
+}
+
+impl Options {
+    /// Returns the named profile with the changes that the other options make.
+    fn profile(&self) -> Profile {
+        let mut profile = self.profile.clone();
+        if !self.workloads.is_empty() {
+            profile.workloads = self.workloads.iter().copied().collect();
+        }
+        if !self.faults.is_empty() {
+            profile.faults.clone_from(&self.faults);
+        }
+        let time = self.minutes.map(|it| Length::Time(Duration::from_secs_f64(it * 60.0)));
+        let passes = self.times.map(|it| Length::Passes(it.get()));
+        profile.without.extend(&self.without);
+        Profile {
+            length: time.or(passes).unwrap_or(profile.length),
+            nodes: self.nodes.unwrap_or(profile.nodes),
+            has_witness: self.witness,
+            lease: self.lease.unwrap_or(profile.lease),
+            longest: self.longest.unwrap_or(profile.longest),
+            ..profile
+        }
+    }
 }
 
 fn main() -> ExitCode {
@@ -53,8 +100,8 @@ fn main() -> ExitCode {
 }
 
 fn minutes(text: &str) -> Result<f64, String> {
-    let number = text.parse().ok().filter(|minutes| (0.05..=10_000.0).contains(minutes));
-    number.ok_or_else(|| format!("'{text}': expected 0.05 to 10000"))
+    let number = text.parse().ok().filter(|minutes| (0.05..=100_000.0).contains(minutes));
+    number.ok_or_else(|| format!("'{text}': expected 0.05 to 100000"))
 }
 
 fn longest(text: &str) -> Result<Duration, String> {
@@ -69,83 +116,83 @@ fn nodes(text: &str) -> Result<u16, String> {
 }
 
 fn run(options: Options) -> Result<()> {
-    let (program, seed, without) = options.faults.prepare(&options.cluster)?;
-    let given = ClusterOptions { raft: Some(program), data: options.cluster.data.clone() };
-    let (cluster, directory) = given.cluster(options.nodes, "chaos-")?;
+    let profile = options.profile();
+    profile.validate()?;
+    let program = prepare(&options.cluster, &profile.random_kinds())?;
+    let first = path::absolute(options.from.as_deref().unwrap_or(&program))?;
+    for program in [&first, &program] {
+        run_to_end(Command::new(program).arg("--version"))?;
+    }
+    let given = ClusterOptions { raft: Some(first), ..options.cluster };
+    let (cluster, directory) = given.cluster(profile.nodes, "chaos-")?;
+    let has_plots = profile.workloads.contains(&Kind::Growth);
     let plan = Plan {
-        cluster: cluster.witness(options.witness),
-        directory: std::path::absolute(directory.path())?,
-        seed,
-        time: Duration::from_secs_f64(options.minutes * 60.0),
-        longest: options.longest,
-        lease: options.lease,
-        without,
+        profile,
+        cluster,
+        program,
+        upgrades: options.from.is_some(),
+        directory: path::absolute(directory.path())?,
+        seed: options.seed.unwrap_or_else(|| rand::random_range(0..1_000_000)),
+        interrupt: signals::end_at_first()?,
     };
-    println!("data            {}", plan.directory.display());
-    println!("seed            {}", plan.seed);
+    println!("directory {}\nseed      {}", plan.directory.display(), plan.seed);
     let checked = chaos::run(&plan).and_then(|report| {
-        println!("{report}");
         ensure!(report.failures.is_empty(), "{}", report.failures.join("; "));
         Ok(())
     });
     if checked.is_err() {
         directory.keep();
-        println!(
-            "kept            {}: faults.txt, history.txt, nN.stderr",
-            plan.directory.display()
-        );
-        println!("again           {}", command(&options, plan.seed));
+        println!("FAILED    logs, faults.txt and data are in {}", plan.directory.display());
+        println!("again     with the same options and --seed {}", plan.seed);
+    } else if has_plots {
+        directory.keep();
+        fs::remove_dir_all(plan.data())?;
+        println!("passed    plots and logs are in {}", plan.directory.display());
+    } else {
+        println!("passed");
     }
     checked
 }
 
-fn command(options: &Options, seed: u64) -> String {
-    let mut command = format!(
-        "cargo run --release -p behavioral_tests --bin chaos -- --minutes {} --nodes {} --lease {}us \
-         --longest {}ms --seed {seed}",
-        options.minutes,
-        options.nodes,
-        options.lease.as_micros(),
-        options.longest.as_millis()
-    );
-    if options.witness {
-        command.push_str(" --witness");
+/// Returns the program `raft`. If the faults need mounts of their own, this process first starts
+/// again with such.
+fn prepare(cluster: &ClusterOptions, kinds: &BTreeSet<&str>) -> Result<PathBuf> {
+    needs::check_programs(kinds)?;
+    let program = path::absolute(cluster.program()?)?;
+    if needs::lacks_own_mounts(kinds) {
+        let mut arguments: Vec<OsString> = env::args_os().skip(1).collect();
+        if cluster.raft.is_none() {
+            arguments.splice(..0, ["--raft".into(), program.clone().into_os_string()]);
+        }
+        needs::enter_own_mounts(&arguments)?;
     }
-    if let Some(without) = &options.faults.without {
-        let without: Vec<String> = without.iter().map(|kind| kinds::word(kind)).collect();
-        command.push_str(&format!(" --without {}", without.join(",")));
-    }
-    if let Some(raft) = &options.cluster.raft {
-        command.push_str(&format!(" --raft {}", raft.display()));
-    }
-    command
+    Ok(program)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn read(line: &str) -> Result<Options, structopt::clap::Error> {
-        Options::from_iter_safe(["chaos"].into_iter().chain(line.split_whitespace()))
+    fn read(line: &str) -> Result<Profile, structopt::clap::Error> {
+        let words = ["chaos"].into_iter().chain(line.split_whitespace());
+        Options::from_iter_safe(words).map(|options| options.profile())
     }
 
     #[test]
     fn three_minutes_on_five_nodes_unless_told_otherwise() {
-        let options = read("").expect("options");
-        assert_eq!((options.minutes, options.nodes, options.faults.seed), (3.0, 5, None));
-        assert_eq!(
-            (options.faults.without, options.cluster.raft, options.cluster.data),
-            (None, None, None)
-        );
+        let profile = read("").expect("options");
+        assert_eq!((profile.length, profile.nodes), (Length::Time(Duration::from_secs(180)), 5));
+        assert!(profile.without.is_empty());
     }
 
     #[test]
-    fn the_command_for_another_time_says_what_this_one_did() {
-        let line = "--minutes 0.5 --nodes 3 --witness --seed 7 --without disk-full,clocks --raft /bin/raft";
-        let again = command(&read(line).expect("options"), 7);
-        let (_, words) = again.split_once(" -- ").expect("words of the program");
-        let words = format!("{:?}", read(words).expect("options"));
-        assert_eq!(words, format!("{:?}", read(line).expect("options")));
+    fn options_change_a_profile() {
+        let line =
+            "--profile soak --workloads cache --faults none,kill-all --times 2 --without clocks";
+        let profile = read(line).expect("options");
+        assert_eq!(profile.workloads, [Kind::Cache].into());
+        assert_eq!(profile.faults, [Fault::None, Fault::KillAll]);
+        assert_eq!((profile.length, profile.without.len()), (Length::Passes(2), 3));
     }
 
     #[test]
@@ -153,9 +200,13 @@ mod tests {
         for line in [
             "--minutes 0.01",
             "--minutes NaN",
+            "--minutes 1 --times 1",
             "--nodes 2",
             "--nodes 10",
             "--longest 50ms",
+            "--profile weather",
+            "--workloads weather",
+            "--faults weather",
             "--without weather",
             "--without clocks disk-full",
             "--data",

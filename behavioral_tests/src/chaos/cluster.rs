@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, ExitStatus};
+use std::process::ExitStatus;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -162,9 +162,9 @@ impl FaultyCluster {
         self.cluster.nodes.iter().map(|node| node.log.clone()).collect()
     }
 
-    /// Lets another process end with the cluster.
-    pub fn watch(&mut self, process: &Child) -> Result<()> {
-        self.cluster.watch(process)
+    /// Returns the cluster itself. A node that is killed through it counts as an unexplained exit.
+    pub fn inner(&mut self) -> &mut Cluster {
+        &mut self.cluster
     }
 
     /// Restarts a node with another program.
@@ -322,7 +322,7 @@ impl FaultyCluster {
     ///
     /// # Errors
     /// If data cannot be copied back, or a node has logged a panic.
-    pub fn end(mut self) -> Result<()> {
+    pub fn shut_down(mut self) -> Result<()> {
         let logs = self.logs().into_iter().chain([self.old_hosts_log()]);
         let logs = Vec::from_iter(logs.map(|log| (fs::read(&log).unwrap_or_default(), log)));
         drop(self.mess);

@@ -42,6 +42,10 @@ pub fn word(kind: &str) -> String {
 }
 
 /// Returns the kind of fault that a word on a command line stands for.
-pub fn of_word(word: &str) -> Option<&'static str> {
-    all().into_iter().find(|kind| self::word(kind) == word)
+///
+/// # Errors
+/// Lists the words, if this is none of them.
+pub fn named(word: &str) -> Result<&'static str, String> {
+    let words = Vec::from_iter(all().into_iter().map(self::word));
+    super::by_name(&Vec::from_iter(words.iter().map(String::as_str).zip(all())), word)
 }

@@ -5,14 +5,12 @@ use std::process::{Command, Output};
 
 use console::exit::USAGE;
 
-const TOOLS: [&str; 7] = [
+const TOOLS: [&str; 5] = [
     env!("CARGO_BIN_EXE_chaos"),
-    env!("CARGO_BIN_EXE_mixed_loads"),
     env!("CARGO_BIN_EXE_mutations"),
     env!("CARGO_BIN_EXE_random_operator"),
     env!("CARGO_BIN_EXE_rolling_upgrade"),
     env!("CARGO_BIN_EXE_simulate"),
-    env!("CARGO_BIN_EXE_soak"),
 ];
 
 fn run(tool: &str, word: &str) -> Output {

@@ -10,10 +10,12 @@ use std::{fs, mem};
 use anyhow::{Context, Result, ensure};
 use console::units;
 
-use super::growth::{self, MIN_LENGTH, Point, Verdict};
-use super::workloads::Workloads;
-use super::{NODES, RETENTION, locked, plot};
-use crate::chaos::{Processes, is_retained};
+use super::trend::{self, MIN_LENGTH, Point, Verdict};
+use super::{RETENTION, plot};
+use crate::chaos::cluster::Processes;
+use crate::chaos::locked;
+use crate::chaos::small_disk::is_retained;
+use crate::chaos::threads::Threads;
 
 pub const PLOTS: &str = "soak.svg";
 const MAX_SAMPLES: usize = 2_000;
@@ -23,7 +25,7 @@ const MIB: f64 = (1 << 20) as f64;
 /// Something of a node that is measured.
 pub struct Resource {
     pub name: &'static str,
-    /// See [`growth::judge`]. `None` if it may grow.
+    /// See [`trend::judge`]. `None` if it may grow.
     noise: Option<f64>,
     outlives_process: bool,
 }
@@ -56,14 +58,14 @@ pub struct Timeline {
 
 /// Starts the thread that takes samples and refreshes the files.
 pub fn record(
-    workloads: &mut Workloads,
+    threads: &mut Threads,
     timeline: &Arc<Mutex<Timeline>>,
     processes: &Processes,
     directory: &Path,
 ) {
     let (timeline, processes, directory) =
         (timeline.clone(), processes.clone(), directory.to_owned());
-    workloads.spawn("measurements", move |worker| {
+    threads.spawn("measurements", move |worker| {
         let (mut saved, mut interval) = (Instant::now(), Duration::ZERO);
         while worker.pace(interval) {
             let nodes = locked(&processes).clone().into_iter();
@@ -126,6 +128,14 @@ impl Timeline {
         self.faults.insert(kind.to_owned());
     }
 
+    /// Marks a fault that is given as `kind: targets`, and returns the text with its time.
+    pub fn note(&mut self, fault: &str) -> String {
+        if let Some((kind, _)) = fault.split_once(':') {
+            self.mark(kind);
+        }
+        format!("{}.{}  {fault}", self.clock(), self.start.elapsed().subsec_millis() / 100)
+    }
+
     fn push(&mut self, sample: Sample) {
         self.samples.push(sample);
         if self.samples.len() == MAX_SAMPLES {
@@ -140,7 +150,8 @@ impl Timeline {
 
     /// Returns each node with its use of one of the [`RESOURCES`].
     pub fn series(&self, resource: usize) -> impl Iterator<Item = (usize, Vec<Point>)> {
-        (1..=NODES.into()).map(move |node| {
+        let nodes = self.samples.iter().flat_map(|sample| sample.nodes.keys().copied()).max();
+        (1..=nodes.unwrap_or(0)).map(move |node| {
             let points = self.samples.iter().filter_map(|sample| {
                 let (pid, values) = sample.nodes.get(&node)?;
                 let incarnation = if RESOURCES[resource].outlives_process { 0 } else { *pid };
@@ -157,7 +168,7 @@ impl Timeline {
             let Some(noise) = *noise else { continue };
             let mut findings = Vec::new();
             for (node, points) in self.series(resource) {
-                match growth::judge(&points, noise) {
+                match trend::judge(&points, noise) {
                     Verdict::TooShort => {}
                     Verdict::Bounded => findings.push(format!("none at node {node}")),
                     Verdict::Grows(levels) => {

@@ -1,4 +1,4 @@
-//! The heavy workloads. Each is one step that several clients repeat. Keys with a TTL may be evicted;
+//! The heavy loads. Each is one step that several clients repeat. Keys with a TTL may be evicted;
 //! all others must stay.
 
 use std::sync::LazyLock;
@@ -11,27 +11,27 @@ use client::Reply;
 use super::Connection;
 
 /// A kind of load.
-pub struct Workload {
+pub struct Load {
     pub name: &'static str,
     pub clients: usize,
     /// Gets a client's connection and its number.
     pub step: fn(&mut Connection, usize) -> Result<()>,
 }
 
-pub const WORKLOADS: &[Workload] = &[
-    Workload { name: "pipelines", clients: 8, step: pipelines },
-    Workload { name: "expensive reads", clients: 32, step: expensive_reads },
-    Workload { name: "expiry", clients: 16, step: expiry },
-    Workload { name: "eviction", clients: 2, step: |connection, _| add_small_keys(connection) },
-    Workload { name: "scripts", clients: 8, step: scripts },
-    Workload { name: "blocking consumers", clients: 16, step: blocking_consumers },
-    Workload { name: "subscribers", clients: 8, step: subscribers },
-    Workload { name: "large values", clients: 8, step: large_values },
-    Workload { name: "a slow reader", clients: 1, step: slow_reader },
-    Workload { name: IMPATIENT, clients: 32, step: impatient_client },
+pub const LOADS: &[Load] = &[
+    Load { name: "pipelines", clients: 8, step: pipelines },
+    Load { name: "expensive reads", clients: 32, step: expensive_reads },
+    Load { name: "expiry", clients: 16, step: expiry },
+    Load { name: "eviction", clients: 2, step: |connection, _| add_small_keys(connection) },
+    Load { name: "scripts", clients: 8, step: scripts },
+    Load { name: "blocking consumers", clients: 16, step: blocking_consumers },
+    Load { name: "subscribers", clients: 8, step: subscribers },
+    Load { name: "large values", clients: 8, step: large_values },
+    Load { name: "a slow reader", clients: 1, step: slow_reader },
+    Load { name: IMPATIENT, clients: 32, step: impatient_client },
 ];
 
-/// The name of the workload that offers more work than the cluster can do.
+/// The name of the load that offers more work than the cluster can do.
 pub const IMPATIENT: &str = "impatient clients";
 
 /// Number of members in each of the sets that the expensive reads intersect.
@@ -58,7 +58,7 @@ pub fn prepare(connection: &mut Connection) -> Result<()> {
     Ok(())
 }
 
-fn random_key(prefix: &str) -> String {
+pub fn random_key(prefix: &str) -> String {
     format!("{prefix}:{:x}", rand::random::<u32>())
 }
 

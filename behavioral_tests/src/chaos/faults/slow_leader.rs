@@ -1,15 +1,17 @@
 //! A round in which the leader's links slow down under a load that the other nodes could carry.
 
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use client::Reply;
+use client::{Client, Reply};
 use testbed::Cluster;
 
-use super::Connection;
+use crate::chaos::clients::Clients;
+use crate::cluster_options::TIMEOUT;
 
 /// What each link from the leader carries, in bytes per second. Two of them make 10 Mbit/s.
 const RATE: u64 = 625_000;
@@ -20,21 +22,18 @@ const PAUSE: Duration = Duration::from_secs(1);
 const LIMIT: Duration = Duration::from_secs(30);
 
 /// Returns the time until another node leads, and the clients' writes succeed again.
-pub fn run(cluster: &mut Cluster, leader: usize) -> Result<Duration> {
-    let addresses = cluster.addresses();
-    let followers = Vec::from_iter((1..=addresses.len()).filter(|node| *node != leader));
-    let (is_over, served) = (&AtomicBool::new(false), &AtomicUsize::new(0));
-    let result = thread::scope(|scope| {
-        for node in followers.iter().cycle().take(CLIENTS) {
-            scope.spawn(|| write_pages(&addresses[*node - 1], served, is_over));
-        }
-        followers.iter().for_each(|node| cluster.links.throttle(leader, *node, Some(RATE)));
-        let result = await_service(cluster, leader, served);
-        is_over.store(true, Relaxed);
-        result
-    });
-    cluster.links.heal();
-    result
+pub fn inject(cluster: &mut Cluster, leader: usize, followers: &[usize]) -> Result<Duration> {
+    let (mut clients, served) = (Clients::new(), Arc::new(AtomicUsize::new(0)));
+    for node in followers.iter().cycle().take(CLIENTS) {
+        let (address, served) = (cluster.node(*node).address.clone(), Arc::clone(&served));
+        clients.spawn(move |continues| {
+            write_pages(&address, &served, continues);
+            Ok(())
+        });
+    }
+    followers.iter().for_each(|node| cluster.links.throttle(leader, *node, Some(RATE)));
+    let outage = await_service(cluster, leader, &served)?;
+    clients.join().map(|_| outage)
 }
 
 fn await_service(cluster: &mut Cluster, leader: usize, served: &AtomicUsize) -> Result<Duration> {
@@ -50,12 +49,12 @@ fn await_service(cluster: &mut Cluster, leader: usize, served: &AtomicUsize) -> 
 }
 
 /// Failed writes are expected, and only go uncounted.
-fn write_pages(address: &str, served: &AtomicUsize, is_over: &AtomicBool) {
+fn write_pages(address: &str, served: &AtomicUsize, continues: &dyn Fn() -> bool) {
     let value = "x".repeat(VALUE_BYTES);
-    while !is_over.load(Relaxed) {
+    while continues() {
         let write = ["SET", "slow-link", &value, "EX", "60"];
-        let reply = Connection::open(address).and_then(|mut it| it.call(&write));
-        served.fetch_add(usize::from(matches!(reply, Ok(Reply::Status(_)))), Relaxed);
+        let reply = Client::connect(address, TIMEOUT).map(|mut it| it.call(&write));
+        served.fetch_add(usize::from(matches!(reply, Ok(Ok(Reply::Status(_))))), Relaxed);
         thread::sleep(PAUSE);
     }
 }

@@ -1,15 +1,7 @@
-//! The threads that use the cluster, and what they report. A request may fail at any time, but a
-//! wrong result ends its thread, and with it the run.
-
-pub mod backups;
-pub mod cache;
-pub mod counters;
-pub mod jobs;
-mod ledger;
-pub mod streams;
+//! The threads that use the cluster throughout a run, and what they report. A request may fail at
+//! any time, but a wrong result ends its thread, and with it the run.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
@@ -20,11 +12,11 @@ use client::Reply;
 use client::cluster::Cluster;
 
 use super::locked;
-use counters::Counters;
-use ledger::Ledger;
+use super::workloads::counters::Counters;
+use super::workloads::ledger::Ledger;
 
 /// Maximum time to wait for a reply: longer than any pause of a node.
-const TIMEOUT: Duration = Duration::from_secs(10);
+pub const TIMEOUT: Duration = Duration::from_secs(10);
 /// A client moves to the next node after this many requests, on average.
 const REQUESTS_PER_CONNECTION: u32 = 100;
 
@@ -32,22 +24,22 @@ const REQUESTS_PER_CONNECTION: u32 = 100;
 pub type Progress = BTreeMap<&'static str, u64>;
 
 #[derive(Default)]
-pub struct Workloads {
+pub struct Threads {
     shared: Arc<Shared>,
     threads: Vec<(&'static str, JoinHandle<Result<()>>)>,
     ledgers: Vec<(&'static str, Arc<Mutex<Ledger>>)>,
 }
 
 #[derive(Default)]
-struct Shared {
-    stopping: AtomicBool,
+pub struct Shared {
+    pub stopping: AtomicBool,
     progress: Mutex<Progress>,
     last_errors: Mutex<BTreeMap<&'static str, String>>,
-    latencies: Mutex<Vec<Duration>>,
-    counters: Counters,
+    pub latencies: Mutex<Vec<Duration>>,
+    pub counters: Counters,
 }
 
-impl Workloads {
+impl Threads {
     /// Starts a thread that need not count successes.
     pub fn spawn(
         &mut self,
@@ -59,7 +51,7 @@ impl Workloads {
     }
 
     /// Starts a thread that must count successes whenever there is no fault.
-    fn start(
+    pub fn start(
         &mut self,
         name: &'static str,
         work: impl FnOnce(&Worker) -> Result<()> + Send + 'static,
@@ -68,7 +60,7 @@ impl Workloads {
         self.spawn(name, work);
     }
 
-    fn ledger(&mut self, name: &'static str) -> Arc<Mutex<Ledger>> {
+    pub fn ledger(&mut self, name: &'static str) -> Arc<Mutex<Ledger>> {
         Arc::clone(&self.ledgers.push_mut((name, Arc::default())).1)
     }
 
@@ -113,17 +105,10 @@ impl Workloads {
     }
 }
 
-impl fmt::Display for Workloads {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let counts = self.progress().into_iter().map(|(name, count)| format!("{name} {count}"));
-        f.write_str(&Vec::from_iter(counts).join(" · "))
-    }
-}
-
 /// What one thread knows of the run.
 pub struct Worker {
-    name: &'static str,
-    shared: Arc<Shared>,
+    pub name: &'static str,
+    pub shared: Arc<Shared>,
 }
 
 impl Worker {
@@ -142,16 +127,16 @@ impl Worker {
         std::mem::take(&mut locked(&self.shared.latencies))
     }
 
-    fn count(&self) {
+    pub fn count(&self) {
         *locked(&self.shared.progress).entry(self.name).or_default() += 1;
     }
 
-    fn note(&self, error: impl ToString) {
+    pub fn note(&self, error: impl ToString) {
         locked(&self.shared.last_errors).insert(self.name, error.to_string());
     }
 
     /// Sends a command once. Returns `None` after an error that a fault can explain.
-    fn call(&self, cluster: &mut Cluster, command: &str) -> Result<Option<Reply>> {
+    pub fn call(&self, cluster: &mut Cluster, command: &str) -> Result<Option<Reply>> {
         let words = Vec::from_iter(command.split(' '));
         let result = match cluster.call(&words) {
             Ok(Reply::Error(error)) => {
@@ -168,11 +153,11 @@ impl Worker {
 }
 
 /// Returns whether a fault can explain an error. `OOM` also stands for full disks.
-fn is_transient(error: &str) -> bool {
+pub fn is_transient(error: &str) -> bool {
     let codes = ["UNCERTAIN", "CLUSTERDOWN", "LOADING", "TRYAGAIN", "OOM"];
     codes.iter().any(|code| error.starts_with(code)) && !error.contains("maxmemory")
 }
 
-fn client(addresses: &[String]) -> Result<Cluster> {
+pub fn client(addresses: &[String]) -> Result<Cluster> {
     Ok(Cluster::new(Some(&addresses.join(",")))?.with_timeout(TIMEOUT))
 }

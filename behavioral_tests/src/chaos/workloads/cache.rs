@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use client::Reply;
 
-use super::{Workloads, client};
+use crate::chaos::threads::{Threads, client};
 
 const PAUSE: Duration = Duration::from_millis(200);
 /// Number of requests without a pause at the start, which reach the memory limit.
@@ -14,9 +14,9 @@ const FILL: u64 = 300;
 /// Number of keys that get half of the requests. The other half go to keys that never return.
 const HOT_KEYS: u64 = 30;
 
-pub fn start(workloads: &mut Workloads, addresses: &[String]) -> Result<()> {
+pub fn start(threads: &mut Threads, addresses: &[String]) -> Result<()> {
     let mut cluster = client(addresses)?;
-    workloads.start("cache", move |worker| {
+    threads.start("cache", move |worker| {
         let pause = |turn| if turn < FILL { Duration::ZERO } else { PAUSE };
         for turn in (0..).take_while(|turn| worker.pace(pause(*turn))) {
             let is_hot = turn >= FILL && rand::random();

@@ -5,12 +5,14 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
-use client::{Client, Reply};
+use client::Reply;
 use linearizability::kv::Command;
 use testbed::history::{History, Outcome, Session};
 
-use super::{TIMEOUT, Worker, Workloads, is_transient, locked};
-use crate::counts::out_of_bounds;
+use super::counts::{out_of_bounds, read};
+use super::{Run, Workload};
+use crate::chaos::locked;
+use crate::chaos::threads::{TIMEOUT, Worker, is_transient};
 use crate::operator::retry;
 
 const KEYS: [&str; 2] = ["counter-a", "counter-b"];
@@ -49,28 +51,38 @@ impl Counters {
     /// Checks that a node has at least these values, and no increment that was never sent.
     pub fn check(&self, address: &str, least: Values) -> Result<()> {
         for ((key, count), least) in KEYS.into_iter().zip(&self.0).zip(least) {
-            let value =
-                retry(|| match Client::connect(address, TIMEOUT)?.call(&["GET", key])? {
-                    Reply::Bulk(value) => Ok(String::from_utf8(value)?.parse()?),
-                    Reply::Nil => Ok(0),
-                    other => bail!("{address} answers GET {key} with {other:?}"),
-                })?;
+            let value = retry(|| read(address, key.as_bytes()))?;
             locked(count).check(least, value, &format!("{key} at {address}"))?;
         }
         Ok(())
     }
 }
 
-pub fn start(workloads: &mut Workloads, addresses: &[String]) {
+/// The workload, which reads the counters through each node whenever the cluster is healthy.
+pub struct Check;
+
+impl Workload for Check {
+    fn check_recovery(&mut self, run: &mut Run) -> Result<()> {
+        let counters = run.threads.counters();
+        run.operator.addresses.iter().try_for_each(|it| counters.check(it, counters.acknowledged()))
+    }
+
+    fn check_data(&mut self, run: &mut Run) -> Result<()> {
+        self.check_recovery(run)
+    }
+}
+
+pub(super) fn start(run: &mut Run) -> Check {
     for (place, key) in KEYS.into_iter().enumerate() {
-        let addresses = addresses.to_vec();
-        workloads.start(key, move |worker| {
+        let addresses = run.operator.addresses.clone();
+        run.threads.start(key, move |worker| {
             while worker.pace(PAUSE) {
                 run_session(worker, &addresses, &worker.shared.counters.0[place])?;
             }
             Ok(())
         });
     }
+    Check
 }
 
 fn run_session(worker: &Worker, addresses: &[String], count: &Mutex<Count>) -> Result<()> {

@@ -89,7 +89,8 @@ fn draw_curves(
     }))?;
     chart.configure_mesh().max_light_lines(0).y_labels(6).label_style(FONT).draw()?;
     // In reverse, so that the node that lives longest is on top.
-    for (row, ((name, lines), colour)) in curves.iter().zip(&COLOURS).enumerate().rev() {
+    let colours = (0..curves.len()).map(|row| &COLOURS[row % COLOURS.len()]);
+    for (row, ((name, lines), colour)) in curves.iter().zip(colours).enumerate().rev() {
         for line in lines {
             let points = line.iter().map(|(seconds, value)| (seconds / 60.0, *value));
             chart.draw_series(LineSeries::new(points, colour))?;

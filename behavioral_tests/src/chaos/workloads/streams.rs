@@ -8,22 +8,24 @@ use anyhow::Result;
 use client::Reply;
 use client::cluster::Cluster;
 
-use super::{Ledger, Worker, Workloads, client, locked};
+use super::ledger::Ledger;
+use crate::chaos::locked;
+use crate::chaos::threads::{Threads, Worker, client};
 
 const GROUPS: [&str; 2] = ["group-a", "group-b"];
 const PAUSE: Duration = Duration::from_millis(250);
 /// More messages than are sent within the ledger's deadline.
 const MAX_LENGTH: u64 = 1_000;
 
-pub fn start(workloads: &mut Workloads, addresses: &[String]) -> Result<()> {
-    let ledgers = GROUPS.map(|group| workloads.ledger(group));
+pub fn start(threads: &mut Threads, addresses: &[String]) -> Result<()> {
+    let ledgers = GROUPS.map(|group| threads.ledger(group));
     for (group, ledger) in GROUPS.into_iter().zip(&ledgers) {
         let (mut cluster, ledger) = (client(addresses)?, Arc::clone(ledger));
         cluster.call(&["XGROUP", "CREATE", "stream", group, "0", "MKSTREAM"])?;
-        workloads.start(group, move |worker| consume(worker, cluster, &ledger));
+        threads.start(group, move |worker| consume(worker, cluster, &ledger));
     }
     let mut cluster = client(addresses)?;
-    workloads.start("stream", move |worker| {
+    threads.start("stream", move |worker| {
         for number in (0_u64..).take_while(|_| worker.pace(PAUSE)) {
             let add = format!("XADD stream MAXLEN ~ {MAX_LENGTH} * number {number}");
             if worker.call(&mut cluster, &add)?.is_some() {
