@@ -139,7 +139,8 @@ fn the_first_entry_of_a_term_steps_log_time_to_what_a_majority_has_reached() {
 /// The leader of term 2 has not counted an outage that the leader of term 1 had seen pass.
 #[test]
 fn log_time_of_an_earlier_leader_counts_only_as_far_as_wall_clocks_confirm() {
-    let (mut node, _) = Node::start(1, 3, Config::default(), Time(0));
+    let config = Config { first_level: Level::NEWEST, ..Config::default() };
+    let (mut node, _) = Node::start(1, 3, config, Time(0));
     let heartbeat =
         Heartbeat { log_time: LogTime(9_000_000), ..Heartbeat::new(Round(1), LogIndex(0)) };
     let first = Entry { payload: Payload::RaiseLevel(Level::NEWEST), ..entry(at(1, 2), 1_000) };
