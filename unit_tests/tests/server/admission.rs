@@ -100,6 +100,17 @@ fn a_burst_is_admitted_up_to_a_budget_and_the_rest_follows_in_order() {
     }
 }
 
+/// Small values would otherwise be estimated like the large ones, and queue behind them.
+#[test]
+fn large_commands_do_not_delay_small_ones_of_the_same_name() {
+    let large = format!("set 900 {}", "x".repeat(100_000));
+    for node in [1, 2] {
+        let mut cluster = stalled_after(&["set 0", &large]);
+        assert_eq!(burst(&mut cluster, node, &large, 5).0, 1);
+        assert_eq!(burst(&mut cluster, node, "set 0", 50).0, 50);
+    }
+}
+
 #[test]
 fn the_leader_bounds_the_work_of_all_nodes_together() {
     let mut cluster = stalled_after(&["slow 900"]);

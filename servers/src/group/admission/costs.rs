@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 use states::{Micros, Time};
 
+use crate::machine::StateMachine;
+
 /// Reads the clock by which entries are timed. It comes from the driver, so that a simulation can
 /// supply virtual time.
 pub type Stopwatch = Arc<dyn Fn() -> Time + Send + Sync>;
@@ -22,6 +24,17 @@ const UNKNOWN_WINDOW_LIFETIME: Micros = Micros(2_000_000);
 /// The heaviest light and medium writes take these fractions of a budget.
 const LIGHT_PER_BUDGET: u64 = 128;
 const MEDIUM_PER_BUDGET: u64 = 4;
+
+/// Commands below this size are of one size class. Each further class holds four times the size.
+const SMALL_COMMAND_BYTES: usize = 4096;
+
+/// Returns the kind under which a command is timed: the machine's kind, divided by size. Otherwise
+/// large values would raise the estimate of small ones, which would then queue behind them.
+pub(crate) fn kind_of(machine: &impl StateMachine, command: &[u8]) -> u64 {
+    let size_class = (command.len() / SMALL_COMMAND_BYTES).checked_ilog(4).map_or(0, |it| it + 1);
+    // Machines may number their kinds from 0, so the class goes into the high bits.
+    machine.command_kind(command) ^ (u64::from(size_class) << 56)
+}
 
 /// A class of writes by cost. Writes compete for admission only within their lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use messages::{LogIndex, Operation};
 use states::{Micros, RequestId, Role, Time};
 
 use super::Server;
-use crate::group::admission::costs::{Costs, Lane, Stopwatch, WriteCost};
+use crate::group::admission::costs::{Costs, Lane, Stopwatch, WriteCost, kind_of};
 use crate::group::admission::{self, Overload};
 use crate::group::api::{Outcome, Token};
 use crate::group::requests::pending::{Grouping, Requester};
@@ -26,7 +26,7 @@ impl<M: StateMachine> Server<M> {
         let Some(costs) = &self.applier.costs else { return WriteCost::NONE };
         let request = &self.requests.pending[id];
         let commands = request.operations.iter().filter_map(Operation::command);
-        let kinds = commands.map(|command| self.applier.machine.command_kind(command));
+        let kinds = commands.map(|command| kind_of(&self.applier.machine, command));
         costs.estimate(kinds, request.grouping == Grouping::Shared)
     }
 

@@ -5,7 +5,7 @@ use states::Time;
 
 use super::items::items_of;
 use super::{Applier, Progress};
-use crate::group::admission::costs::Costs;
+use crate::group::admission::costs::{Costs, kind_of};
 use crate::machine::StateMachine;
 
 impl<M: StateMachine> Applier<M> {
@@ -22,7 +22,7 @@ impl<M: StateMachine> Applier<M> {
             (Some(done), _) if done.items > 0 => {
                 took.0 += done.took.0;
                 let commands = items_of(entry).iter().filter_map(Item::command);
-                costs.record(commands.map(|command| self.machine.command_kind(command)), took);
+                costs.record(commands.map(|command| kind_of(&self.machine, command)), took);
             }
             (None, Some(progress)) => progress.took.0 += took.0,
             _ => {}
