@@ -114,11 +114,7 @@ impl Transport {
 
     /// Returns whether nodes can authenticate each other over it with `cluster.secret`.
     pub fn supports_secret(self) -> bool {
-        #[cfg(feature = "libzmq")]
-        if self == Transport::LibZmq {
-            return false;
-        }
-        true
+        matches!(self, Transport::ZeroMq | Transport::Tcp)
     }
 
     /// Returns a network of this kind. `peers` has the members' addresses by their names.

@@ -48,7 +48,7 @@ pub enum WorkerReport<M> {
     Event(BackgroundEvent),
     /// A restored snapshot, which the driver passes to [`Server::set_restored_state`].
     ///
-    /// [`Server::set_restored_state`]: crate::group::server::Server::restored
+    /// [`Server::set_restored_state`]: crate::group::server::Server::set_restored_state
     Restored(SnapshotMeta, ReplicatedState<M>),
     /// The result of a self-check, which the driver passes to the server.
     SelfChecked(Option<Box<Rebuilt<M>>>),

@@ -66,7 +66,9 @@ use tokio::io::unix::AsyncFd;
 use zmq::{DONTWAIT, Message, POLLIN, Socket, SocketType};
 
 use self::link::{Descriptor, Link, Names, set_common_options, watch};
-use super::{Change, Counts, Lane, MAX_FRAME, Network, OpenError, Record, Sent, Transport};
+use super::{
+    Change, DropCounts, Lane, MAX_FRAME, Network, OpenError, Record, SendResult, Transport,
+};
 use crate::net::dns;
 
 /// Maximum number of frames that ZeroMQ holds for one inbound connection.
@@ -160,16 +162,16 @@ impl LibZmq {
 }
 
 impl Transport for LibZmq {
-    fn send(&mut self, to: NodeId, lane: Lane, frame: Vec<u8>) -> Sent {
+    fn send(&mut self, to: NodeId, lane: Lane, frame: Vec<u8>) -> SendResult {
         if frame.len() > MAX_FRAME {
             self.record.counts.oversize += 1;
-            return Sent::Dropped;
+            return SendResult::Dropped;
         }
         match self.links.get_mut(&(lane, to)) {
             Some(link) => link.send(frame, &mut self.record),
             None => {
                 self.record.counts.unconnected += 1;
-                Sent::Dropped
+                SendResult::Dropped
             }
         }
     }
@@ -224,7 +226,7 @@ impl Transport for LibZmq {
         for link in self.links.values_mut() {
             link.poll_changes(context, &mut self.record);
         }
-        if self.record.changes.take_news() {
+        if self.record.changes.take_changed() {
             return Poll::Ready(());
         }
         // Errors are left to `receive`. Waiting after one could last forever.
@@ -237,14 +239,14 @@ impl Transport for LibZmq {
         Poll::Ready(())
     }
 
-    fn counts(&self) -> Counts {
+    fn counts(&self) -> DropCounts {
         self.record.counts
     }
 }
 
 fn open_router(context: &zmq::Context, listen: &str) -> Result<Socket, OpenError> {
     let resolve = |error| OpenError::Resolve { address: listen.to_owned(), error };
-    let addresses = dns::resolve_within(listen, dns::SLOW_LOOKUP).map_err(resolve)?;
+    let addresses = dns::resolve_within(listen, dns::LOOKUP_TIMEOUT).map_err(resolve)?;
     let router = context.socket(SocketType::ROUTER).map_err(sockets)?;
     router_options(&router).map_err(sockets)?;
     for address in addresses {

@@ -83,7 +83,7 @@ impl Dispute {
 /// Something that the server has to do.
 #[derive(Debug, PartialEq)]
 pub enum HealthAction {
-    /// Store whether the directory is [suspect](crate::lifecycle::Found::is_suspect).
+    /// Store whether the directory is [suspect](crate::lifecycle::InspectedNode::is_suspect).
     MarkSuspect(bool),
     /// Store that the directory holds wrong data.
     MarkWrong,

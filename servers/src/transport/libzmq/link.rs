@@ -12,7 +12,7 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use zmq::{DONTWAIT, POLLOUT, Socket, SocketEvent, SocketType};
 
-use crate::transport::{Change, MAX_FRAME, Record, Sent};
+use crate::transport::{Change, MAX_FRAME, Record, SendResult};
 
 /// Maximum number of frames that ZeroMQ holds for one outbound connection.
 const HIGH_WATER: i32 = 64;
@@ -110,7 +110,7 @@ impl Link {
         })
     }
 
-    pub fn send(&mut self, frame: Vec<u8>, record: &mut Record) -> Sent {
+    pub fn send(&mut self, frame: Vec<u8>, record: &mut Record) -> SendResult {
         if !self.backlog.is_empty() {
             self.flush(record);
         }
@@ -121,15 +121,15 @@ impl Link {
         if self.state != ConnectionState::Connected {
             record.counts.unconnected += 1;
             self.missed();
-            return Sent::Dropped;
+            return SendResult::Dropped;
         }
         if self.backlog_bytes + frame.len() > BACKLOG_BYTES {
             record.counts.full += 1;
-            return Sent::Dropped;
+            return SendResult::Dropped;
         }
         self.backlog_bytes += frame.len();
         self.backlog.push_back(frame);
-        Sent::Queued
+        SendResult::Queued
     }
 
     /// Sends as much of the backlog as there is space for.
@@ -138,7 +138,7 @@ impl Link {
         while !self.backlog.is_empty() && self.has_room() {
             if let Some(frame) = self.backlog.pop_front() {
                 self.backlog_bytes -= frame.len();
-                let lost = self.send_now(frame, record) == Sent::Dropped;
+                let lost = self.send_now(frame, record) == SendResult::Dropped;
                 record.counts.lost += u64::from(lost);
             }
         }
@@ -150,12 +150,12 @@ impl Link {
 
     /// Passes a frame to ZeroMQ, which had space a moment ago. If it has none now, the connection
     /// is gone, and the frame with it.
-    fn send_now(&self, frame: Vec<u8>, record: &mut Record) -> Sent {
+    fn send_now(&self, frame: Vec<u8>, record: &mut Record) -> SendResult {
         match self.dealer.send(frame, DONTWAIT) {
-            Ok(()) => Sent::Queued,
+            Ok(()) => SendResult::Queued,
             Err(_) => {
                 record.counts.unconnected += 1;
-                Sent::Dropped
+                SendResult::Dropped
             }
         }
     }
