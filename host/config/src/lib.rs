@@ -114,7 +114,11 @@ impl Transport {
 
     /// Returns whether nodes can authenticate each other over it with `cluster.secret`.
     pub fn supports_secret(self) -> bool {
-        matches!(self, Transport::ZeroMq | Transport::Tcp)
+        match self {
+            #[cfg(feature = "libzmq")]
+            Transport::LibZmq => false,
+            _ => true,
+        }
     }
 
     /// Returns a network of this kind. `peers` has the members' addresses by their names.

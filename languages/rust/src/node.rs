@@ -10,7 +10,7 @@ use config::Config;
 use messages::{Level, NodeId};
 use runtime::node_settings::node_settings;
 use servers::group::status::Leadership;
-use servers::lifecycle::{Start, creation};
+use servers::lifecycle::{StartParameters, creation};
 use servers::node::mailbox::Mailbox;
 use servers::node::start::RunningNode;
 use servers::storage::Options;
@@ -81,9 +81,9 @@ pub fn start(
         max_busy: Duration::ZERO, // the protocol has no reply without a call
         ..Config::default()
     };
-    let start = Start {
+    let start = StartParameters {
         identity,
-        above: creation::present(),
+        above: creation::current_incarnation(),
         is_rolled_back: false,
         is_detached: false,
         members: Vec::new(),

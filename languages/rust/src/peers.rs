@@ -13,7 +13,7 @@ use log::{info, warn};
 use messages::frame::{self, Header};
 use messages::{Boot, Content, Envelope, GroupId, Message, NodeId, SnapshotReply, Term};
 use servers::storage::Identity;
-use servers::transport::{Change, Counts, Lane, Network, Sent, Transport};
+use servers::transport::{Change, DropCounts, Lane, Network, SendResult, Transport};
 use tokio::sync::mpsc::{self, UnboundedSender, error::TrySendError};
 use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
@@ -56,7 +56,7 @@ struct State {
     arrived: VecDeque<Arrived>,
     waker: Option<Waker>,
     links: BTreeMap<NodeId, Link>,
-    counts: Counts,
+    counts: DropCounts,
 }
 
 enum Arrived {
@@ -239,20 +239,20 @@ impl Peers {
         state.arrive(Arrived::Frame(frame.into()));
     }
 
-    fn send_content(&self, to: NodeId, content: Content) -> Sent {
+    fn send_content(&self, to: NodeId, content: Content) -> SendResult {
         match content {
             Content::Raft { term, message } => {
                 self.send_message(to, convert::to_proto(term, message))
             }
             // The reply below would make a dead node look alive.
-            Content::SnapshotPart(_) if !self.is_connected(to) => Sent::Dropped,
+            Content::SnapshotPart(_) if !self.is_connected(to) => SendResult::Dropped,
             Content::SnapshotPart(part) => {
                 let term = part.term.0;
                 let (reply, whole) = self.state().links.entry(to).or_default().outgoing.take(&part);
                 self.deliver(to, reply);
                 match whole {
                     Some(kind) => self.send_message(to, PeerMessage { term, kind: Some(kind) }),
-                    None => Sent::Queued,
+                    None => SendResult::Queued,
                 }
             }
             Content::SnapshotPartReply(reply) => {
@@ -262,7 +262,7 @@ impl Peers {
                 let part = wanted.and_then(|it| it.part(reply.next_offset));
                 drop(state);
                 part.into_iter().for_each(|part| self.deliver(to, part));
-                Sent::Queued
+                SendResult::Queued
             }
             // Clients ask the leader themselves, and the log stays at the first level.
             Content::Forward(_)
@@ -277,7 +277,7 @@ impl Peers {
             | Content::HealthReport(_)
             | Content::ForwardReply(_)
             | Content::ForwardReplyPart(_)
-            | Content::ForwardReplyAck(_) => Sent::Dropped,
+            | Content::ForwardReplyAck(_) => SendResult::Dropped,
         }
     }
 
@@ -285,18 +285,18 @@ impl Peers {
         self.state().links.get(&peer).is_some_and(|link| link.sender.is_some())
     }
 
-    fn send_message(&self, to: NodeId, message: PeerMessage) -> Sent {
+    fn send_message(&self, to: NodeId, message: PeerMessage) -> SendResult {
         let mut state = self.state();
         let sender = state.links.get(&to).and_then(|link| link.sender.clone());
         match sender.map(|sender| sender.try_send(Ok(message))) {
-            Some(Ok(())) => Sent::Queued,
+            Some(Ok(())) => SendResult::Queued,
             Some(Err(TrySendError::Full(_))) => {
                 state.counts.full += 1;
-                Sent::Dropped
+                SendResult::Dropped
             }
             Some(Err(TrySendError::Closed(_))) | None => {
                 state.counts.unconnected += 1;
-                Sent::Dropped
+                SendResult::Dropped
             }
         }
     }
@@ -367,10 +367,10 @@ impl State {
 }
 
 impl Transport for Peers {
-    fn send(&mut self, to: NodeId, _: Lane, frame: Vec<u8>) -> Sent {
+    fn send(&mut self, to: NodeId, _: Lane, frame: Vec<u8>) -> SendResult {
         let envelopes = frame::decode_envelopes(&frame.into()).expect("a frame of this node");
         let sent = envelopes.into_iter().map(|envelope| self.send_content(to, envelope.content));
-        sent.max_by_key(|sent| *sent == Sent::Dropped).unwrap_or(Sent::Queued)
+        sent.max_by_key(|sent| *sent == SendResult::Dropped).unwrap_or(SendResult::Queued)
     }
 
     fn receive(&mut self) -> Option<Bytes> {
@@ -408,7 +408,7 @@ impl Transport for Peers {
         Poll::Pending
     }
 
-    fn counts(&self) -> Counts {
+    fn counts(&self) -> DropCounts {
         self.state().counts
     }
 }

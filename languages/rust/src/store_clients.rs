@@ -15,7 +15,7 @@ use messages::Operation;
 use prost::Message;
 use servers::group::api::{Batch, Outcome};
 use servers::group::requests::pending::Placement;
-use servers::lifecycle::Standing;
+use servers::lifecycle::LifecycleStatus;
 use servers::machine::StateMachine;
 use servers::node::mailbox::Mailbox;
 use servers::os::clock;
@@ -49,7 +49,7 @@ const ATTEMPTS: usize = 100;
 #[derive(Clone)]
 pub struct StoreClients {
     mailbox: Mailbox,
-    lifecycle_status: watch::Receiver<Standing>,
+    lifecycle_status: watch::Receiver<LifecycleStatus>,
     address: String,
 }
 
@@ -60,7 +60,7 @@ pub struct StoreClients {
 pub fn start(
     address: &str,
     mailbox: Mailbox,
-    lifecycle_status: watch::Receiver<Standing>,
+    lifecycle_status: watch::Receiver<LifecycleStatus>,
 ) -> anyhow::Result<()> {
     let listener = TcpListener::bind(address);
     let listener =
