@@ -57,6 +57,8 @@ pub struct Script {
     pub hold: Semaphore,
     /// Batches without commands are refused.
     pub is_deaf: AtomicBool,
+    /// The node has lost its disk and then its leader, before it had caught up.
+    pub is_stranded: AtomicBool,
 }
 
 /// A batch as the store received it.
@@ -111,12 +113,13 @@ impl Backend for Fake {
     }
 
     fn status(&self) -> Status {
+        let is_stranded = self.script.is_stranded.load(Ordering::SeqCst);
         Status {
             id: NodeId(11),
-            role: Role::Leader,
+            role: if is_stranded { Role::Follower } else { Role::Leader },
             term: Term(3),
-            leader: Some(NodeId(11)),
-            forgetful: false,
+            leader: (!is_stranded).then_some(NodeId(11)),
+            forgetful: is_stranded,
             commit_index: LogIndex(5),
             applied_index: LogIndex(4),
             last: LogPosition::new(6, 3),
@@ -284,6 +287,7 @@ pub fn open_at(level: Level, adjust: impl FnOnce(&mut Settings)) -> Open {
         batches: Mutex::default(),
         hold: Semaphore::new(0),
         is_deaf: AtomicBool::new(false),
+        is_stranded: AtomicBool::new(false),
     });
     let (stop, stopped) = oneshot::channel();
     let (led, leaders) = unbounded_channel();

@@ -58,6 +58,29 @@ fn unnoticed(server: &Open, admin: &mut Client<TcpStream>, change: &str) {
     server.script.is_deaf.store(false, Ordering::SeqCst);
 }
 
+/// Waiting for a leader would outlast the timeout of `raft recover`, which would then take the node
+/// for lost.
+#[test]
+fn a_recovery_that_only_a_leader_could_authorize_is_refused_at_once() {
+    let server = with_password();
+    let [mut admin, mut ann] = [server.connect(), server.connect()];
+    talk(&mut admin, "auth secret => +OK\nacl setuser ann on >pw +@all => +OK");
+    let set_stranded = |is_stranded| {
+        server.script.is_deaf.store(is_stranded, Ordering::SeqCst);
+        server.script.is_stranded.store(is_stranded, Ordering::SeqCst);
+    };
+    let admitted = "raft.takeover => -ERR this server takes part in no takeover";
+
+    set_stranded(true);
+    talk(&mut ann, "auth ann pw => +OK");
+    let refusal = ann.text("raft.takeover");
+    assert!(refusal.starts_with("-NOAUTH this node is running"), "{refusal}");
+    talk(&mut admin, &format!("auth secret => +OK\n{admitted}"));
+
+    set_stranded(false);
+    talk(&mut ann, admitted);
+}
+
 #[test]
 fn a_script_has_the_permissions_of_its_user() {
     let server = open(|_| {});

@@ -192,8 +192,10 @@ impl Admission {
                 {
                     None
                 }
-                Kind::Fetch(Fetch::Snapshot | Fetch::Verification | Fetch::Takeover)
-                | Kind::Fetch(Fetch::StaleBackup | Fetch::Digests)
+                Kind::Fetch(Fetch::Takeover | Fetch::StaleBackup) => {
+                    may_be_stale.then_some(FetchPolicy::ForRecovery)
+                }
+                Kind::Fetch(Fetch::Snapshot | Fetch::Verification | Fetch::Digests)
                 | Kind::Clients
                 | Kind::MessageStream
                 | Kind::Subscription(..) => may_be_stale.then_some(FetchPolicy::UnlessLeaderless),

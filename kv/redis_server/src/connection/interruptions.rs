@@ -12,7 +12,7 @@ use super::admission::UsersFetch;
 use crate::backend::Backend;
 use crate::background::user_sync;
 use crate::replies::{OperationInfo, Replies};
-use crate::server::access::FetchPolicy;
+use crate::server::access::{FetchPolicy, USERS_ARE_UNKNOWN_ERROR};
 
 /// How a connection continues after an interruption.
 pub enum Resume {
@@ -65,6 +65,9 @@ impl<B: Backend> Connection<B> {
             } else {
                 UsersFetch::Skipped(policy)
             });
+        }
+        if policy == FetchPolicy::ForRecovery && self.backend.status().leader.is_none() {
+            return Ok(UsersFetch::Failed(USERS_ARE_UNKNOWN_ERROR.to_vec()));
         }
         let Err(outcome) =
             access_control.update_users(self.submit(access_control.users_query(arrived)).await?)

@@ -29,6 +29,12 @@ pub const PASSWORD_IS_MISSING: &str = "this node has no password, but its cluste
     client.password (RAFT_CLIENT_PASSWORD), and restart it. To do without, log in with the \
     cluster's secret or at a node that has a password, and run: raft cli acl setuser default nopass";
 
+/// The reply to a command for disaster recovery that only a leader could authorize.
+pub const USERS_ARE_UNKNOWN_ERROR: &[u8] = b"-NOAUTH this node is running, but its users may be \
+    outdated, and there is no leader to ask. Log in with the cluster's secret, or with the node's \
+    client.password. If it has neither, restart it with RAFT_CLIENT_PASSWORD, and pass that in \
+    RAFT_PASSWORD\r\n";
+
 const PASSWORD_IS_REVOKED: &str = "client.password no longer logs clients in, because ACL SETUSER has \
     removed it from the user default. Replace it with a password of that user, or add it again";
 
@@ -57,6 +63,9 @@ pub enum FetchPolicy {
     Always,
     /// Like `Always`, unless no leader is known and nothing suggests that the users have changed.
     UnlessLeaderless,
+    /// Like `UnlessLeaderless`, but for commands that are sent when no leader is expected back. They
+    /// are refused at once instead of waiting for one.
+    ForRecovery,
     /// Like `Always`, if this node could carry out an admin request before it has applied its log.
     BeforeAdminRequest,
 }
@@ -190,7 +199,7 @@ impl AccessControl {
         match policy {
             FetchPolicy::IfLeaderKnown => false,
             FetchPolicy::Always => true,
-            FetchPolicy::UnlessLeaderless => {
+            FetchPolicy::UnlessLeaderless | FetchPolicy::ForRecovery => {
                 status.leader.is_some() || status.forgetful || self.mirror.is_presumed()
             }
             FetchPolicy::BeforeAdminRequest => {
