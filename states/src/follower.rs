@@ -16,8 +16,8 @@ pub struct Follower {
     /// The leader of the current term and when it was last heard from, or `None` if no leader is
     /// known.
     leader: Option<LeaderContact>,
-    /// When the election timer expires. `None` if no timer is running, as on most nodes that are
-    /// not eligible to campaign.
+    /// When the election timer expires. `None` if no timer is running, because this node
+    /// knows no leader and is not eligible to campaign.
     pub(crate) deadline: Option<Time>,
     /// Tracks whether a lost connection suggests that the leader has failed, which triggers an
     /// early election.

@@ -208,8 +208,8 @@ impl State {
     }
 
     /// Returns when the server must next deliver `Input::Timeout`. Returns `None` if no timer is
-    /// running: on a follower without an election timer, such as a learner, and on a candidate
-    /// whose own vote is not durable yet.
+    /// running: on a follower that has no leader and may not campaign, and on a candidate whose
+    /// own vote is not durable yet.
     pub fn deadline(&self) -> Option<Time> {
         match self {
             State::Follower(follower) => follower.deadline(),

@@ -33,12 +33,10 @@ pub(crate) fn on_heartbeat(replica: &mut Replica, heartbeat: Heartbeat) -> Heart
 
 /// Returns whether a follower runs an election timer. In plain Raft, every voter does.
 ///
-/// A standby (a learner at another site) or a witness (a voter without a state machine) never
-/// starts an election. It runs the timer only to forget a silent leader, so that it notices when it
-/// is partitioned.
+/// A node that may not campaign, such as a learner, a witness or a voter that has lost its data,
+/// runs the timer only to forget a silent leader. Otherwise it would name that leader forever.
 pub(crate) fn has_election_timer(replica: &Replica, knows_leader: bool) -> bool {
-    let never_leads = !replica.node_kind().can_lead();
-    replica.may_campaign() || (knows_leader && never_leads)
+    replica.may_campaign() || knows_leader
 }
 
 /// Called when a node adopts a higher term. Plain Raft has nothing more to do.

@@ -1,7 +1,8 @@
 //! Empty logs, cut tails, and leaders that contradict committed entries.
 
 use messages::{
-    FenceRecord, Heartbeat, Level, LogIndex, LogTime, Message, NodeId, Round, TermStart,
+    FenceRecord, Heartbeat, Learner, Level, LogIndex, LogTime, Membership, Message, NodeId, Round,
+    TermStart,
 };
 use rules::Cluster;
 use rules::inputs::{self, at};
@@ -172,4 +173,29 @@ fn a_candidate_that_installs_a_fence_drops_its_votes() {
     meta.fences.push(FenceRecord { node: NodeId(3), index: LogIndex(4), emptied_at: LogTime(0) });
     cluster.input(1, Input::SnapshotRestored(meta));
     assert_eq!(cluster.node(1).role(), Role::Follower);
+}
+
+#[test]
+fn a_node_that_may_not_campaign_forgets_a_silent_leader() {
+    let mut cluster = serving(3, Level::NEWEST);
+    let (emptied, learner) = (3, 4);
+    cluster.add(learner);
+    let learners = [Learner { node: NodeId(learner), joins: false, replaces: [].into() }].into();
+    cluster.change(1, Membership { learners, ..Membership::of([1, 2, 3].map(NodeId)) });
+    cluster.settle();
+    cluster.replace_disk(emptied, None);
+    // Without node 2, the emptied node cannot be readmitted.
+    cluster.crash(2);
+    beat(&mut cluster, 1, 3);
+    assert!(replica(&mut cluster, emptied).is_recovering());
+
+    for (silence, leader) in [(Micros(1), Some(NodeId(1))), (Micros(10_000_000), None)] {
+        cluster.advance(silence);
+        for id in [emptied, learner] {
+            cluster.input(id, Input::Timeout);
+            let own = replica(&mut cluster, id).clone();
+            assert_eq!(cluster.node(id).raft.state().leader(&own), leader, "node {id}");
+            assert_eq!(cluster.node(id).role(), Role::Follower);
+        }
+    }
 }
