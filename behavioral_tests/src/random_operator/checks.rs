@@ -179,7 +179,12 @@ impl Deployment<'_> {
             let error = outcome.error("does not name the expected voters");
             bail!("{error}\nexpected: {expected:?}");
         }
-        let voters = self.wait_for("the cluster has no leader", Self::status)?.voters();
+        // A follower that lags may still name the previous leader, and its voters.
+        let voters = self.wait_for("the cluster has no leader", |this| {
+            let status = this.status()?;
+            ensure!(status.leader.as_ref() == Some(&status.node), "the leader does not answer");
+            Ok(status.voters())
+        })?;
         ensure!(voters == expected, "{}\n{voters:?} vote", outcome.error("names other voters"));
         Ok(())
     }
