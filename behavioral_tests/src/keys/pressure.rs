@@ -68,7 +68,7 @@ impl Pressure {
     /// Draws a query.
     pub fn query(chance: &mut Chance) -> Bytes {
         match chance.below(6) {
-            0 => Bytes::from_static(memory_commands::GAUGE),
+            0 => Bytes::from_static(memory_commands::GAUGE_QUERY),
             _ => in_database_1(&[b"strlen", chance.below(BALLAST.0).to_string().as_bytes()]).into(),
         }
     }
@@ -77,8 +77,8 @@ impl Pressure {
     pub fn on_reply(&mut self, request: &[u8], reply: &Bytes) -> Result<(), Violation> {
         let is_named = |name| arguments::Arguments::has_name(request, name);
         self.is_limited |= is_named(b"raft.limit") && reply == "+OK\r\n";
-        if let Some(gauge) =
-            memory_commands::Gauge::decode(reply).filter(|_| request == memory_commands::GAUGE)
+        if let Some(gauge) = memory_commands::Gauge::decode(reply)
+            .filter(|_| request == memory_commands::GAUGE_QUERY)
             && gauge.capacity.limit().is_some_and(|limit| gauge.used > limit + BALLAST.1)
         {
             return Err(format!("memory: {gauge:?} is above its limit"));

@@ -41,7 +41,7 @@ impl StaleEpochs {
             .then_some(self.next_check)
     }
 
-    /// Returns the epochs to end now.
+    /// Returns the epochs that have been stale for long enough, and must now be ended.
     pub fn find_expired(
         &mut self,
         own: Epoch,

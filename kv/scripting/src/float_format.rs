@@ -88,7 +88,7 @@ fn power_of_ten(index: usize) -> (u128, i32) {
     })
 }
 
-/// Returns the digits of a positive number, and the exponent of ten of the last one.
+/// Returns `(digits, exponent)` such that the positive `number` is `digits * 10^exponent`.
 fn grisu2_digits(number: f64) -> (u128, i32) {
     const IMPLICIT_BIT: u64 = 1 << 52;
     let (stored, biased) =

@@ -358,7 +358,7 @@ impl View<'_> {
             self.store.meter().end_request(self.store.request.tracer.end(reply, begin));
         } else if query == databases::KEYSPACE_QUERY {
             databases::put_keyspace(self.store, reply);
-        } else if query == memory_commands::GAUGE {
+        } else if query == memory_commands::GAUGE_QUERY {
             memory_commands::put_gauge(self.store, reply);
         } else if query == memory_commands::READS {
             memory_commands::put_reads(self.store, reply);

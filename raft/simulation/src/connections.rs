@@ -136,7 +136,7 @@ impl<W: Workload> World<W> {
     }
 
     /// A node learns that a connection was lost or made. With a profile it greets the peer, like
-    /// the real driver; ordinary seeds stand for lost greetings.
+    /// the real driver. Ordinary seeds omit the greeting, to simulate its loss.
     pub(crate) fn on_connection(
         &mut self,
         node: usize,

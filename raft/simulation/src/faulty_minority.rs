@@ -21,7 +21,7 @@ use crate::workload::Workload;
 use crate::world::{Event, World};
 
 /// Time between the last fault and the check, in microseconds. Wrong data is found in this time.
-const INCUBATION: u64 = 2_500_000;
+const CHECK_DELAY_MICROS: u64 = 2_500_000;
 /// Number of election timeouts after which a leader must have committed or rolled back its change.
 const LONGEST_CHANGE: u64 = 3;
 
@@ -143,7 +143,7 @@ impl<W: Workload> World<W> {
             let pause = self.thief.random_range(0..longest);
             self.run_until(pause, |_| false)?;
         }
-        self.run_until(INCUBATION, |_| false)?;
+        self.run_until(CHECK_DELAY_MICROS, |_| false)?;
         if self.check_majority_serves(sick)? {
             self.report.coverage.add_extra(SERVED_BESIDE_SICK);
             self.check_change_ends(sick)?;

@@ -87,7 +87,7 @@ impl<W: Workload> World<W> {
         Ok(false)
     }
 
-    /// The node's first uncommitted entry, if it is a padded one and on no other disk.
+    /// The node's first uncommitted entry, if it is larger than `PADDING` and on no other disk.
     fn old_tail(&mut self, node: usize) -> Option<LogPosition> {
         let log = self.nodes[node].replica()?.log();
         let entry =

@@ -1,5 +1,5 @@
-//! Checks what a node shows from turn to turn: what may only grow, and what must stay within its
-//! limits. Earlier turns are remembered here, not asked of the node.
+//! Checks each node after every turn: values such as its term may only grow, and its queues must
+//! stay within their limits. The checker keeps the previous values itself.
 
 use std::collections::VecDeque;
 

@@ -160,8 +160,9 @@ fn examine_log(disk: &impl Disk, resident: usize) -> Result<ExaminedLog, OpenErr
     Ok(reader.conclude(broken))
 }
 
-/// Reads a segment's file. From the first page that the disk cannot read, it returns zeros, and the
-/// damage. That is never taken for a torn write, since nothing tells what the page held.
+/// Reads a segment's file. If a page is unreadable, the rest of the result is filled with zeros,
+/// and the damage is returned too. Such damage never counts as a torn write, since the page may
+/// have held synced entries.
 fn read_file(disk: &impl Disk, name: &str) -> Result<(Vec<u8>, Option<Damage>), WalError> {
     let error = match disk.read(name) {
         Ok(bytes) => return Ok((bytes, None)),

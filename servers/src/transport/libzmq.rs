@@ -75,7 +75,7 @@ use crate::net::dns;
 const INBOUND_HIGH_WATER: i32 = 1_024;
 /// Maximum number of malformed messages that one call of `receive` skips, so that a flood of them
 /// cannot block a turn.
-const SKIPPED_AT_ONCE: u32 = 64;
+const MAX_SKIPPED_MESSAGES: u32 = 64;
 /// Size below which a received frame is copied, in bytes. A larger one shares ZeroMQ's buffer and
 /// keeps it in memory.
 const COPIED_BELOW: usize = 4096;
@@ -177,7 +177,7 @@ impl Transport for LibZmq {
     }
 
     fn receive(&mut self) -> Option<Bytes> {
-        for _ in 0..SKIPPED_AT_ONCE {
+        for _ in 0..MAX_SKIPPED_MESSAGES {
             let Some(routing_id) = self.receive_part() else {
                 self.record.changes.mark_reportable();
                 return None;

@@ -127,7 +127,7 @@ fn apply(store: &mut Store, at: Applied, request: &Request, marks: &mut Marks) {
 
 fn gauge(store: &Store) -> Gauge {
     let mut reply = Vec::new();
-    store.query(memory_commands::GAUGE, &mut reply);
+    store.query(memory_commands::GAUGE_QUERY, &mut reply);
     Gauge::decode(&reply).expect("a gauge")
 }
 

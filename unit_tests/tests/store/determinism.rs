@@ -92,7 +92,7 @@ fn outcome(store: &mut Store, millis: u64, request: &[u8]) -> (String, usize, Ve
     (
         reply.escape_ascii().to_string(),
         store.steps_of_entry(),
-        query(store, memory_commands::GAUGE),
+        query(store, memory_commands::GAUGE_QUERY),
         digests,
     )
 }

@@ -87,7 +87,7 @@ impl Node {
     }
 
     pub fn gauge(&self) -> Gauge {
-        Gauge::decode(&self.query(memory_commands::GAUGE)).unwrap()
+        Gauge::decode(&self.query(memory_commands::GAUGE_QUERY)).unwrap()
     }
 
     pub fn data(&self) -> (Vec<u8>, u64) {

@@ -51,7 +51,7 @@ pub async fn run_query(
 /// Updates the server's cached gauge, parameters and link state from this node's own store, which
 /// may be behind the leader.
 pub async fn refresh_local_gauge(server: &RedisServer, backend: &impl Backend) {
-    let reply = run_query(memory_commands::GAUGE, Some(ANY_STALENESS), server, backend).await;
+    let reply = run_query(memory_commands::GAUGE_QUERY, Some(ANY_STALENESS), server, backend).await;
     if let Some(gauge) = reply.and_then(|reply| Gauge::decode(&reply)) {
         gauge.parameters.iter().for_each(|parameters| server.apply_cluster_parameters(parameters));
         server.link.update(&gauge, (server.settings.clock)(), (server.settings.wall)());
@@ -71,7 +71,7 @@ pub async fn read_gauge_if_leader_known(
 /// Like [`read_gauge_if_leader_known`], but waits for a leader as any request does.
 pub async fn read_gauge(server: &RedisServer, backend: &impl Backend) -> Result<Gauge, Outcome> {
     let outcome =
-        submit(Operation::Query(memory_commands::GAUGE.into()), None, server, backend).await;
+        submit(Operation::Query(memory_commands::GAUGE_QUERY.into()), None, server, backend).await;
     let Outcome::Done { replies, .. } = &outcome else { return Err(outcome) };
     let gauge = replies.first().and_then(|reply| Gauge::decode(reply)).ok_or(Outcome::Busy)?;
     gauge.parameters.iter().for_each(|parameters| server.apply_cluster_parameters(parameters));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use messages::Operation;
 use servers::group::api::{Batch, Outcome};
 use servers::os::lazy_timer;
-use store::memory_commands::{GAUGE, Gauge};
+use store::memory_commands::{GAUGE_QUERY, Gauge};
 
 use crate::backend::Backend;
 use crate::server::RedisServer;
@@ -20,7 +20,7 @@ pub async fn sync_on_witness(server: &RedisServer, backend: &impl Backend) {
     }
     loop {
         lazy_timer::sleep(POLL_INTERVAL).await;
-        let operations = vec![Operation::Query(GAUGE.into())];
+        let operations = vec![Operation::Query(GAUGE_QUERY.into())];
         let batch = Batch { arrived: (server.settings.clock)(), operations, stale: None };
         if server.is_leader_known()
             && let Outcome::Done { replies, .. } = backend.ask_leader(batch).await

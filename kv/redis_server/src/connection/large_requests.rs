@@ -10,7 +10,7 @@ use bytes::Bytes;
 use messages::Operation;
 use servers::group::api::{Batch, Outcome};
 use servers::group::apply::sessions::SessionAnswer;
-use store::memory_commands::{GAUGE, Gauge};
+use store::memory_commands::{GAUGE_QUERY, Gauge};
 use store::reply::{self, parse_decimal};
 use store::staging::{self, ENVELOPE, IDLE_SECONDS, INTERRUPTED, NO_ROOM};
 use store::{MAX_UNSTAGED, OUT_OF_MEMORY};
@@ -178,7 +178,7 @@ impl<B: Backend> Transfer<B> {
 
     /// Checks the request's size against the members' memory, as committed by the leader.
     async fn check_size(&self, size: usize) -> Result<(), Refusal> {
-        let queries = vec![Operation::Query(GAUGE.into())];
+        let queries = vec![Operation::Query(GAUGE_QUERY.into())];
         let deadline = Instant::now() + MEMORY_REPORT_TIMEOUT;
         let limit = loop {
             let replies = replies_of(self.submit_when_room(queries.clone()).await)?;

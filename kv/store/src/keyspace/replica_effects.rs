@@ -61,8 +61,8 @@ impl Store {
         }
     }
 
-    /// Attaches a replica if this node has the output buffer with this ticket, and `fill` accepts
-    /// it.
+    /// Attaches a replica if this node has the output buffer that `ticket` identifies, and `fill`
+    /// returns true for that buffer.
     pub(crate) fn attach_replica(
         &mut self,
         ticket: u64,

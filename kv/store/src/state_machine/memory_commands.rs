@@ -25,7 +25,7 @@ const EVICTABLE: &[u8] = b"evictable";
 const PARAMETERS: &[u8] = b"shared";
 
 /// The query whose reply is a [`Gauge`].
-pub const GAUGE: &[u8] = b"\x01\x0araft.gauge";
+pub const GAUGE_QUERY: &[u8] = b"\x01\x0araft.gauge";
 
 /// The query that collects this node's reads since the last such query. Its reply is the command
 /// that reports them, or empty if there are none.
@@ -132,7 +132,7 @@ impl Gauge {
         !self.can_evict && self.capacity.limit().is_some_and(|limit| self.used > limit)
     }
 
-    /// Decodes the reply to [`GAUGE`].
+    /// Decodes the reply to [`GAUGE_QUERY`].
     pub fn decode(reply: &[u8]) -> Option<Gauge> {
         let (head, rest) = reply.split_at_checked(3 * 8)?;
         let [used, notified, feed_bytes] = decode_numbers(head);

@@ -105,7 +105,7 @@ impl ValueType for Collection {
         put: &mut dyn FnMut(&[&[u8]]),
     ) {
         /// An upper bound for the bytes that an element's lengths and score take in a request.
-        const FRAMING: usize = 48;
+        const ELEMENT_OVERHEAD_BYTES: usize = 48;
         type WordsOf = fn(Element) -> Vec<Vec<u8>>;
         put(&[b"DEL", self.key()]);
         let (name, words_of): (_, WordsOf) = match self.kind() {
@@ -121,7 +121,7 @@ impl ValueType for Collection {
             let (mut words, mut size) = (vec![name.into(), self.key().to_vec()], 0);
             while let Some(next) = elements.next_if(|next| size == 0 || size + next.size() <= room)
             {
-                size += next.size() + FRAMING;
+                size += next.size() + ELEMENT_OVERHEAD_BYTES;
                 words.extend(words_of(next));
             }
             put(&Vec::from_iter(words.iter().map(Vec::as_slice)));

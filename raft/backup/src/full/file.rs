@@ -102,7 +102,7 @@ pub fn take(
     users.map(Target::finish).transpose()?;
     let size = units::rounded_size(size);
     let summary = format!("{shown}: {}, {size}", content.describe());
-    // The other formats never have users.
+    // The note is about omitted ACL users, which only our own format can store.
     let note = settings.keys.filter(|_| settings.format == Format::Raft).and_then(Selection::note);
     Ok([summary].into_iter().chain(note).chain(caveats).collect())
 }

@@ -107,7 +107,7 @@ impl<W: Workload> World<W> {
         Some(report::own(names, &server.status(), server.self_check()))
     }
 
-    /// Returns what another host reads in the reply of a running node.
+    /// Returns a running node's reply to `RAFT.STATUS`, as another host parses it.
     pub(super) fn report_for_others(&self, node: usize) -> Option<Report> {
         let (server, names) = (self.nodes[node].server()?, self.names_of(node)?);
         let (mut status, check) = (server.status(), server.self_check());

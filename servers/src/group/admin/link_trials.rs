@@ -27,7 +27,7 @@ const TRIALS_TO_LOSE: u32 = 2;
 const REACH_MARGIN: u64 = 16;
 /// A follower must carry this many times the data that the leader has been replicating. The
 /// leader's probes wait behind that data, so on equal hosts its reach is poor too.
-const THROUGHPUT_MARGIN: u64 = 4;
+const REQUIRED_THROUGHPUT_FACTOR: u64 = 4;
 
 /// The state of the probes that one voter sends in one trial.
 #[derive(Debug)]
@@ -130,7 +130,7 @@ impl TrialSeries {
             // A probe crosses its link twice.
             let is_better = |reach: u64| {
                 reach >= (REACH_MARGIN * own_reach).max(1)
-                    && 2 * reach >= THROUGHPUT_MARGIN * sent_per_probe_time
+                    && 2 * reach >= REQUIRED_THROUGHPUT_FACTOR * sent_per_probe_time
             };
             Vec::from_iter(self.reaches.iter().filter(|it| is_better(*it.1)).map(|it| *it.0))
         };

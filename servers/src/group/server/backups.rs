@@ -7,7 +7,8 @@ use crate::group::health::backups::{CheckResult, CheckedSnapshot};
 use crate::machine::StateMachine;
 
 impl<M: StateMachine> Server<M> {
-    /// Requests a snapshot at the next deep check, or without one if that does not come.
+    /// Requests a snapshot at the next deep check. If no check happens in time, the snapshot is
+    /// taken unchecked.
     pub(crate) fn request_checked_snapshot(&mut self) {
         if !matches!(self.health.checked_snapshot, CheckedSnapshot::Waiting { .. }) {
             self.health.checked_snapshot =

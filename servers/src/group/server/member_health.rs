@@ -17,7 +17,7 @@ use crate::group::health::verdict::{Evidence, Situation};
 use crate::machine::StateMachine;
 
 impl<M: StateMachine> Server<M> {
-    /// Returns the internal part of this node's status.
+    /// Returns the details of this node's health that the public `Status` omits.
     pub fn self_check(&self) -> SelfCheck {
         let (replica, log) = (self.replica(), self.replica().log());
         let emptied_ago = replica.membership().all().filter_map(|node| {

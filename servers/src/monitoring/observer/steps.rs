@@ -19,7 +19,8 @@ pub struct Step {
     pub about: Option<NodeId>,
     /// The term of the message.
     pub term: Option<Term>,
-    /// The node's Raft state after the turn, unless the step was an input of that turn.
+    /// The node's Raft state after it has handled the batch of inputs. `None` if this step is
+    /// one of those inputs.
     pub stand: Option<RaftSummary>,
 }
 

@@ -83,7 +83,7 @@ const CHECKS: [Check; 29] = [
     wrong_clocks,
     health::wrong_data_or_damaged_log,
     health::check_disputed,
-    health::check_undecided,
+    health::check_unresolved_differences,
     health::check_machine,
     health::check_differing_results,
     witness::check_budget,

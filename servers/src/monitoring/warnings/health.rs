@@ -88,7 +88,7 @@ pub(super) fn check_disputed(view: &View<'_>) -> Vec<Finding> {
 }
 
 /// Finds the nodes that differ from this node while neither is shown to be wrong.
-pub(super) fn check_undecided(view: &View<'_>) -> Vec<Finding> {
+pub(super) fn check_unresolved_differences(view: &View<'_>) -> Vec<Finding> {
     if view.facts.dispute.is_some_and(Dispute::awaits_rebuild)
         || view.facts.machine.resolves_differences
     {

@@ -24,7 +24,7 @@ impl Session {
             let cut = apart(from, to).then_some(Cut::Silent);
             self.cluster.links.set_cut(from, to, cut);
         }
-        let mut shown: Vec<String> = groups.iter().map(|group| list(group)).collect();
+        let mut shown: Vec<String> = groups.iter().map(|group| format_group(group)).collect();
         let alone = (1..=self.cluster.nodes.len()).filter(|node| group(*node).is_none());
         shown.extend(alone.map(|node| node.to_string()));
         self.describe_cut(&format!("partitioned {}", shown.join(" | ")), led, start)
@@ -103,7 +103,7 @@ impl Session {
     }
 }
 
-fn list(group: &[usize]) -> String {
+fn format_group(group: &[usize]) -> String {
     let names: Vec<String> = group.iter().map(usize::to_string).collect();
     names.join(",")
 }

@@ -124,7 +124,8 @@ impl OnDisk {
         self.run("sync", |database| database.sync())
     }
 
-    /// Returns the error that invalidates the newest digest. Only final once its steps have ended.
+    /// Returns the error that invalidates the newest digest. An error can still appear while the
+    /// digest is being computed.
     pub fn digest_error(&self) -> Option<&io::Error> {
         self.digest_error.get()
     }
