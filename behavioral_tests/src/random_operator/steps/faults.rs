@@ -84,10 +84,14 @@ impl Deployment<'_> {
     /// Ends all faults, for a procedure that needs every node.
     pub(super) fn repair_all(&mut self) -> Result<()> {
         if self.has_faults() {
-            self.shuffled(self.faulty()).into_iter().try_for_each(|host| self.bring_up(host))?;
+            self.bring_up_faulty()?;
             self.await_health()?;
         }
         Ok(())
+    }
+
+    pub(super) fn bring_up_faulty(&mut self) -> Result<()> {
+        self.shuffled(self.faulty()).into_iter().try_for_each(|host| self.bring_up(host))
     }
 
     pub(super) fn crash_leader(&mut self) -> Result<()> {

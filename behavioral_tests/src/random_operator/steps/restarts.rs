@@ -50,7 +50,8 @@ impl Deployment<'_> {
         program: Option<&PathBuf>,
     ) -> Result<()> {
         if self.spare_among(&self.voters()) == Some(0) {
-            self.repair_all()?;
+            // This does not wait for health, since a warning may end only with the restart.
+            self.bring_up_faulty()?;
         }
         for host in self.shuffled(hosts) {
             if let Some(program) = program {
