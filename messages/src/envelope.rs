@@ -157,6 +157,11 @@ pub struct Forward {
     /// The generation of the sender's data directory. If the leader has fenced (invalidated) that
     /// generation, a read index request does not count as the sender's confirmation of leadership.
     pub directory_generation: LogIndex,
+    /// The leader must no longer append a batch whose latest attempt has a lower request id. The
+    /// sender raises this when it stops waiting for a write, so that the write cannot take effect
+    /// after its client's next one. Zero if the sender revokes nothing, in which case the leader
+    /// must append its batches in the order of their arrival.
+    pub revoked_below: u64,
 }
 
 /// One request in a client's batch.

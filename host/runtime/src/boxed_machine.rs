@@ -183,6 +183,14 @@ impl StateMachine for BoxedMachine {
         self.0.command_kind(command)
     }
 
+    fn runs_script(&self, command: &[u8]) -> bool {
+        self.0.runs_script(command)
+    }
+
+    fn is_refusal(&self, reply: &[u8]) -> bool {
+        self.0.is_refusal(reply)
+    }
+
     fn name_command(&self, command: &[u8]) -> Option<String> {
         self.0.name_command(command)
     }

@@ -186,6 +186,7 @@ impl<B: Backend> Connection<B> {
             }
             if let Some(barrier) = self.find_barrier() {
                 Box::pin(self.wait_at_barrier(barrier)).await?;
+                self.limit_waits_after_delay();
             }
             let batching = self.batching();
             let mut outcome = match self.plan_submission() {

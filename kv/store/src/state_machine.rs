@@ -100,6 +100,14 @@ impl StateMachine for Store {
         command_kinds::of(command)
     }
 
+    fn runs_script(&self, command: &[u8]) -> bool {
+        command_kinds::has_script(command)
+    }
+
+    fn is_refusal(&self, reply: &[u8]) -> bool {
+        command_kinds::is_refusal(reply)
+    }
+
     fn prefetch(&self, commands: &[&[u8]]) {
         prefetch::first_keys(self.view(), commands);
     }

@@ -67,8 +67,8 @@ record! { Envelope [group, content] }
 
 kinds! { Content {
     1 [term, message] (Raft { term, message })
-    2 [number, leader_term, operations, first = 0, takes_parts = false, batch = 0, floor = 0; generation]
-        (Forward(Forward { request_id: number, leader_term, operations, first_attempt_request_id: first, accepts_reply_in_parts: takes_parts, batch_number: batch, lowest_pending_batch: floor, directory_generation: generation }))
+    2 [number, leader_term, operations, first = 0, takes_parts = false, batch = 0, floor = 0; generation; revoked_below]
+        (Forward(Forward { request_id: number, leader_term, operations, first_attempt_request_id: first, accepts_reply_in_parts: takes_parts, batch_number: batch, lowest_pending_batch: floor, directory_generation: generation, revoked_below }))
     3 [number, outcome] (ForwardReply(ForwardReply { request_id: number, outcome }))
     4 [term, meta, size, offset, bytes]
         (SnapshotPart(SnapshotPart { term, meta, file_size: size, offset, bytes }))

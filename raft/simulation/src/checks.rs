@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use bytes::Bytes;
-use messages::{Entry, LogIndex, LogPosition, NodeId, Term};
+use messages::{Boot, Entry, LogIndex, LogPosition, NodeId, Term};
 use servers::group::apply::sessions::Limits;
 use servers::machine::StateMachine;
 use states::Log;
@@ -53,6 +53,11 @@ pub struct SafetyChecker<M> {
     reference_changed_without_command: bool,
     /// The numbers of the commands whose clients were told that they will never take effect.
     refused_commands: BTreeSet<u64>,
+    /// For each client and process, the commands that have ended there as uncertain since the last
+    /// acknowledged one.
+    uncertain_commands: BTreeMap<(usize, NodeId, Boot), Vec<u64>>,
+    /// The uncertain commands that a later one of their connection has passed.
+    overtaken_commands: BTreeSet<u64>,
     /// An independent model of sessions and deduplication, which decides which committed commands
     /// take effect.
     session_model: ExactlyOnceModel,
@@ -102,6 +107,8 @@ impl<M: StateMachine> SafetyChecker<M> {
             reference: Reference::new(machine),
             reference_changed_without_command: false,
             refused_commands: BTreeSet::new(),
+            uncertain_commands: BTreeMap::new(),
+            overtaken_commands: BTreeSet::new(),
             session_model: ExactlyOnceModel::new(limits),
             session_digests: BTreeMap::new(),
         }

@@ -99,6 +99,17 @@ impl<W: Workload> World<W> {
         Ok(())
     }
 
+    /// Returns the cost of a client's next commands, and how long they have waited behind its
+    /// earlier ones, in microseconds. In a burst of slow commands, every other client mixes quick
+    /// ones with slow ones that have little time left, so that its commands could pass each other.
+    pub(crate) fn draw_cost_and_wait(&mut self, client: usize) -> (u32, u64) {
+        match self.clients.cost {
+            cost if cost == 0 || client.is_multiple_of(2) => (cost, 0),
+            _ if self.thief.random_bool(0.5) => (0, 0),
+            cost => (cost, self.thief.random_range(1_500_000..2_500_000)),
+        }
+    }
+
     /// Lets a client that has just asked give up later, if clients are impatient.
     pub(crate) fn schedule_client_timeout(&mut self, client: usize) {
         if let Some((patience, asked)) =

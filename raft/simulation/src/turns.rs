@@ -158,6 +158,12 @@ impl<W: Workload> World<W> {
             return self.on_abandoned_outcome(&asked, &outcome);
         }
         self.note_outcome(node, client, &outcome);
+        if let Some((asked, server)) =
+            self.clients.pending_batch(client).zip(self.nodes[node].server())
+        {
+            let connection = (client, server.replica().id, server.incarnation());
+            self.checks.check_order(connection, &asked.operations, &outcome)?;
+        }
         self.clients.on_outcome(client, outcome, &mut self.checks)?;
         let at = self.now + self.random.random_range(0..self.conditions.think);
         self.schedule(at, Event::Ask { client });

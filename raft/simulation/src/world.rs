@@ -462,8 +462,11 @@ impl<W: Workload> World<W> {
         self.lengths.push_back((self.now, all));
         let aged = self.length_at(self.nodes[node].time_before(self.now, MAX_READ_AGE));
         let floor = LowerBounds { all, node: applied, aged };
+        let (cost, waited) = self.draw_cost_and_wait(client);
+        let usual_cost = std::mem::replace(&mut self.clients.cost, cost);
         let (operations, stale) =
             self.clients.next_batch(client, &mut self.random, &self.conditions, floor);
+        self.clients.cost = usual_cost;
         self.trace(|| {
             format!(
                 "client {client} asks {}: {}",
@@ -472,7 +475,7 @@ impl<W: Workload> World<W> {
             )
         });
         self.observed.on_client_request(client, self.now, &operations, stale.is_some());
-        let arrived = Time(self.nodes[node].clock(self.now));
+        let arrived = Time(self.nodes[node].clock(self.now).saturating_sub(waited));
         self.nodes[node].submit_batch(client, Batch { arrived, operations, stale });
         self.schedule_client_timeout(client);
         self.wake(node);

@@ -302,6 +302,18 @@ pub trait StateMachine: Send {
         self.name_command(command).map_or(0, |name| hash_bytes(name.as_bytes()))
     }
 
+    /// Returns whether a command runs code that a client has supplied. New kinds of such commands
+    /// can arrive without end, so they wait for admission apart from other new kinds.
+    fn runs_script(&self, _command: &[u8]) -> bool {
+        false
+    }
+
+    /// Returns whether a reply says that its command was refused before it did its work. The time
+    /// of such a command does not make its [kind](Self::command_kind) count as quick.
+    fn is_refusal(&self, _reply: &[u8]) -> bool {
+        false
+    }
+
     /// Returns the name of a command for the server log, without its arguments.
     fn name_command(&self, _command: &[u8]) -> Option<String> {
         None

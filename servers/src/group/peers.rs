@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use messages::health::{DataCondition, HealthReport};
-use messages::{Boot, Forward, HandshakeRequest, NodeId};
+use messages::{BatchOrigin, Boot, Forward, HandshakeRequest, NodeId};
 use states::{Micros, Time};
 
 /// Maximum size of an address, in bytes: the longest host name and a port.
@@ -55,6 +55,7 @@ struct Peer {
 struct AdmittedCopy {
     incarnation: Boot,
     number: u64,
+    revoked_below: u64,
 }
 
 impl Peers {
@@ -138,9 +139,27 @@ impl Peers {
         let is_new = |seen: &AdmittedCopy| (incarnation, number) > (seen.incarnation, seen.number);
         let is_admitted = number > 0 && peer.copy.as_ref().is_none_or(is_new);
         if is_admitted {
-            peer.copy = Some(AdmittedCopy { incarnation, number });
+            peer.copy =
+                Some(AdmittedCopy { incarnation, number, revoked_below: forward.revoked_below });
         }
         is_admitted
+    }
+
+    /// Returns whether a peer revokes the writes that it gives up. Only then may its later writes
+    /// pass earlier ones.
+    pub fn revokes_writes(&self, peer: NodeId) -> bool {
+        self.newest_copy(peer).is_some_and(|newest| newest.revoked_below > 0)
+    }
+
+    /// Returns whether the sender of a batch has revoked the copy with this number.
+    pub fn is_revoked(&self, origin: &BatchOrigin, number: u64) -> bool {
+        self.newest_copy(origin.node).is_some_and(|newest| {
+            (origin.incarnation, number) < (newest.incarnation, newest.revoked_below)
+        })
+    }
+
+    fn newest_copy(&self, peer: NodeId) -> Option<&AdmittedCopy> {
+        self.0.get(&peer)?.copy.as_ref()
     }
 
     /// Returns when the peer was last heard.

@@ -370,6 +370,7 @@ fn forward(choices: &mut Choices, near: &Near) -> Forward {
         batch_number: batch,
         lowest_pending_batch: floor,
         directory_generation: LogIndex(0),
+        revoked_below: number_ / 3,
     }
 }
 

@@ -1,10 +1,12 @@
 //! Requests that the store defers are submitted again, and no others.
 
+use std::sync::atomic::Ordering;
+
 use messages::Level;
 use servers::group::api::Outcome;
 
 use crate::resp_server::{open_at, pipeline, request};
-use crate::waiting::next;
+use crate::waiting::{await_sleepers, next};
 
 const LEVELS: [Level; 2] = [Level::THIRTEENTH, Level::FOURTEENTH];
 
@@ -121,4 +123,19 @@ fn a_write_that_is_deferred_as_a_whole_is_submitted_again() {
         server.script.outcomes.lock().unwrap().push_back(Outcome::Done { replies, position: None });
         assert_eq!(client.text("incr n"), format!(":{count}\r\n"));
     }
+}
+
+#[test]
+fn a_blocking_command_waits_also_behind_reads_that_a_write_has_overtaken() {
+    let server = open_at(Level::NEWEST, |_| {});
+    server.script.shows_newest_level.store(true, Ordering::SeqCst);
+    let mut client = server.connect();
+    let replies = [format!("-{SPENT}\r\n\x01"), "+OK\r\n".to_owned(), "*-1\r\n".to_owned()];
+    let replies = replies.map(Into::into).to_vec();
+    server.script.outcomes.lock().unwrap().push_back(Outcome::Done { replies, position: None });
+    client.send(&pipeline("get large \n set a 1 \n blpop q 0"));
+    assert_eq!([(); 2].map(|()| next(&mut client)), [format!("-{SPENT}"), "+OK".to_owned()]);
+    await_sleepers(&server, 1);
+    server.connect().call("rpush q job");
+    assert_eq!(next(&mut client), "*2 $1 q $3 job");
 }

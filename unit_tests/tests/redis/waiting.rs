@@ -119,6 +119,23 @@ fn whatever_gives_a_key_elements_wakes_its_waiter() {
     }
 }
 
+/// Without a leader, a batch waits in the node, and takes effect even if its client has left.
+#[test]
+fn a_pop_shares_a_batch_only_while_a_leader_is_known() {
+    for (is_led, commands) in [(true, 2), (false, 1)] {
+        let server = open(|_| {});
+        server.script.shows_newest_level.store(true, std::sync::atomic::Ordering::SeqCst);
+        let mut client = server.connect();
+        client.call("rpush q job");
+        server.set_led(is_led);
+        let before = server.batches().len();
+        client.send(&pipeline("set a 1 \n blpop q 0"));
+        assert_eq!([(); 2].map(|()| next(&mut client)), ["+OK", "*2 $1 q $3 job"]);
+        let first = server.batches()[before..].iter().map(|it| it.commands).find(|it| *it > 0);
+        assert_eq!(first, Some(commands));
+    }
+}
+
 #[test]
 fn a_client_that_has_gone_pops_nothing() {
     let server = open(|_| {});

@@ -11,21 +11,31 @@ use servers::machine::{Applied, Chunks, StateMachine, Unreadable, one_chunk};
 use states::Time;
 use unit_tests::driver::Cluster;
 
-use crate::bench::command;
+use crate::bench::{command, forward, query};
 
 thread_local! {
     static WORK: Cell<u64> = const { Cell::new(0) };
 }
 
-/// The command `name 30 label` is of the kind `name`, and takes 30 ms by the stopwatch.
+/// The command `name 30 label` is of the kind `name`, and takes 30 ms by the stopwatch. It is
+/// refused if its label is `refused`, and is a script if its name begins with `eval`.
 #[derive(Default)]
 struct Sleeper(Vec<String>);
 
 impl StateMachine for Sleeper {
-    fn apply(&mut self, _: Applied, command: &[u8], _: &mut Vec<u8>) {
+    fn apply(&mut self, _: Applied, command: &[u8], reply: &mut Vec<u8>) {
         let text = str::from_utf8(command).unwrap();
         WORK.set(WORK.get() + text.split(' ').nth(1).unwrap().parse::<u64>().unwrap() * 1_000);
         self.0.push(text.to_owned());
+        reply.extend_from_slice(command);
+    }
+
+    fn runs_script(&self, command: &[u8]) -> bool {
+        command.starts_with(b"eval")
+    }
+
+    fn is_refusal(&self, reply: &[u8]) -> bool {
+        reply.ends_with(b" refused")
     }
 
     fn name_command(&self, command: &[u8]) -> Option<String> {
@@ -54,7 +64,11 @@ impl StateMachine for Sleeper {
 /// Node 1 leads. All nodes have timed these commands, and then their disks stop, so that whatever
 /// is admitted stays in the log unapplied.
 fn stalled_after(known: &[&str]) -> Cluster<Sleeper> {
-    let mut cluster = Cluster::at_level(3, Level::NEWEST, &ServerSettings::default());
+    stalled_at(Level::NEWEST, known)
+}
+
+fn stalled_at(level: Level, known: &[&str]) -> Cluster<Sleeper> {
+    let mut cluster = Cluster::at_level(3, level, &ServerSettings::default());
     (1..=3).for_each(|node| cluster.server_mut(node).set_stopwatch(Arc::new(|| Time(WORK.get()))));
     for text in known {
         cluster.submit(1, vec![command(text)]);
@@ -126,6 +140,98 @@ fn light_and_new_commands_pass_a_queue_of_heavy_ones() {
     assert_eq!(burst(&mut cluster, 1, "slow 900", 50).0, 1);
     assert_eq!(burst(&mut cluster, 1, "quick 0", 20).0, 20);
     assert_eq!(burst(&mut cluster, 2, "new 0", 1).0, 1);
+}
+
+#[test]
+fn a_new_command_passes_a_queue_of_new_scripts() {
+    for node in [1, 2] {
+        let mut cluster = stalled_after(&[]);
+        assert_eq!(burst(&mut cluster, 1, "eval1 900", 5).0, 1);
+        assert_eq!(burst(&mut cluster, node, "eval2 900", 5).0, 0);
+        assert_eq!(burst(&mut cluster, node, "new 0", 5).0, 1);
+    }
+}
+
+#[test]
+fn a_write_that_timed_out_never_takes_effect_after_the_next_one_of_its_client() {
+    let blockers = [("slow 900", "slow 900 old"), ("new 0", "newer 0 old"), ("a 20", "a 20 old")];
+    for level in [Level::FIRST, Level::NEWEST] {
+        for (blocker, old) in blockers {
+            for (node, waited) in [(1, 0), (1, 300), (2, 0), (2, 300)] {
+                let mut cluster = stalled_at(level, &["slow 900", "a 20", "quick 0"]);
+                burst(&mut cluster, 1, blocker, 5);
+                // An older request keeps the node's low-water mark below the write.
+                burst(&mut cluster, node, "quick 0", 1);
+                let first = cluster.submit_late(node, 2_490 - waited, vec![command(old)]);
+                cluster.run_for(waited + 20);
+                assert!(cluster.outcome(first).is_some() && !is_done(&cluster, first));
+                let second = cluster.submit(node, vec![command("quick 0 new")]);
+                cluster.run_for(10);
+                resume(&mut cluster);
+                assert!(is_done(&cluster, second));
+                let applied = &cluster.machine(1).0;
+                let place = |text| applied.iter().position(|it| it == text);
+                assert!(place(old) < place("quick 0 new"), "node {node}, {level}: {applied:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_waiting_write_survives_later_writes_and_the_timeout_of_an_earlier_one() {
+    let mut cluster = stalled_after(&["slow 900", "quick 0"]);
+    burst(&mut cluster, 1, "slow 900", 1);
+    let earlier = cluster.submit_late(2, 2_490, vec![command("quick 0")]);
+    let (_, waiting) = burst(&mut cluster, 2, "slow 900", 1);
+    cluster.run_for(10);
+    assert!(matches!(cluster.outcome(earlier), Some(Outcome::Uncertain { .. })));
+    assert_eq!(burst(&mut cluster, 2, "quick 0", 1).0, 1);
+    resume(&mut cluster);
+    assert!(is_done(&cluster, waiting[0]));
+}
+
+#[test]
+fn the_writes_of_a_node_that_revokes_nothing_are_appended_in_order() {
+    let mut cluster = stalled_after(&["slow 900", "quick 0"]);
+    burst(&mut cluster, 1, "slow 900", 1);
+    let term = cluster.server(1).replica().term();
+    let writes = [(1, "slow 900 old"), (2, "quick 0 new")];
+    cluster.deliver(2, 1, writes.map(|(id, it)| forward(id, term, vec![command(it)])).to_vec());
+    cluster.run_for(10);
+    resume(&mut cluster);
+    assert_eq!(cluster.machine(1).0[3..], ["slow 900 old", "quick 0 new"]);
+}
+
+#[test]
+fn a_quick_refusal_does_not_make_a_kind_light() {
+    let refused = "script 0 refused";
+    for (known, admitted) in [
+        (&[refused][..], 1),
+        (&["script 100", refused, refused], 1),
+        (&["script 0", "script 1000 refused"], 1),
+        (&["script 0", refused], 50),
+    ] {
+        let mut cluster = stalled_after(known);
+        assert_eq!(burst(&mut cluster, 1, "script 100", 50).0, admitted, "after {known:?}");
+    }
+}
+
+#[test]
+fn a_request_that_has_spent_its_time_behind_others_is_not_told_that_there_is_no_leader() {
+    for (node, waited) in [(1, 2_500), (1, 2_499), (2, 2_500), (2, 2_499)] {
+        let mut cluster = stalled_after(&[]);
+        let read = cluster.submit_late(node, waited, vec![query("a")]);
+        cluster.turn(node);
+        cluster.pass_time(1);
+        cluster.turn(node);
+        assert_eq!(cluster.outcome(read), Some(&Outcome::Busy), "node {node} after {waited} ms");
+    }
+    let mut cluster = stalled_after(&[]);
+    cluster.isolate(2);
+    cluster.run_for(1_000);
+    let read = cluster.submit_late(2, 2_500, vec![query("a")]);
+    cluster.run_for(1);
+    assert!(matches!(cluster.outcome(read), Some(Outcome::NoLeader { .. })));
 }
 
 #[test]

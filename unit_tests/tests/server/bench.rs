@@ -107,6 +107,7 @@ pub fn forward(number: u64, leader_term: Term, operations: Vec<Operation>) -> Co
         batch_number: number,
         lowest_pending_batch: 0,
         directory_generation: LogIndex(0),
+        revoked_below: 0,
     })
 }
 

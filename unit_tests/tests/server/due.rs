@@ -145,7 +145,7 @@ fn no_entry_is_appended_for_a_read_that_has_timed_out() {
     for at in [2, 3, 1] {
         bench.turn(at);
     }
-    assert!(matches!(bench.outcome(late), Some(Outcome::NoLeader { .. })));
+    assert_eq!(bench.outcome(late), Some(&Outcome::Busy));
     bench.run_for(10);
     assert_eq!(entries(&bench), before);
 }

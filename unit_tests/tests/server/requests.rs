@@ -334,7 +334,7 @@ fn a_batch_that_expired_before_its_turn_is_not_appended() {
     let last = bench.server(1).replica().log().last();
     let token = bench.submit_late(1, 2_500, vec![command("a")]);
     bench.run_for(10);
-    assert!(matches!(bench.outcome(token), Some(Outcome::NoLeader { .. })));
+    assert_eq!(bench.outcome(token), Some(&Outcome::Busy));
     assert_eq!(bench.server(1).replica().log().last(), last);
 }
 
@@ -605,6 +605,7 @@ fn envelopes_of_another_group_are_ignored() {
         batch_number: 1,
         lowest_pending_batch: 1,
         directory_generation: LogIndex(0),
+        revoked_below: 0,
     };
     let envelope = Envelope { group: GroupId(7), content: Content::Forward(forward) };
     let (from, incarnation) = (NodeId(1), bench.server(1).incarnation());

@@ -316,6 +316,7 @@ fn forward_of(bytes: usize) -> Envelope {
             batch_number: 1,
             lowest_pending_batch: 1,
             directory_generation: LogIndex(0),
+            revoked_below: 0,
         }),
     )
 }

@@ -130,6 +130,7 @@ fn forward(first: u64, takes_parts: bool) -> Content {
         batch_number: batch,
         lowest_pending_batch: floor,
         directory_generation: LogIndex(0),
+        revoked_below: 0,
     })
 }
 
@@ -525,8 +526,9 @@ fn fencing_cases() -> Vec<Case> {
         case("message/heartbeat/start", Message::Heartbeat(heartbeat)),
         case(
             "content/forward/generation",
-            Content::Forward(Forward { directory_generation: index, ..plain }),
+            Content::Forward(Forward { directory_generation: index, ..plain.clone() }),
         ),
+        case("content/forward/revoked", Content::Forward(Forward { revoked_below: 10, ..plain })),
     ]
 }
 

@@ -64,6 +64,7 @@ impl<B: Backend> Connection<B> {
                         return Ok(());
                     }
                     estimate = estimate.saturating_mul(2).max(MIN_ESTIMATE_BYTES);
+                    self.limit_waits_after_delay();
                 }
             }
             batching = Batching::Fixed;

@@ -23,14 +23,23 @@ impl<B: Backend> Connection<B> {
         self.requests.limit_waits(first);
     }
 
+    /// Decides again after the batch was delayed, since the client or the leader may be gone.
+    pub(super) fn limit_waits_after_delay(&mut self) {
+        if self.requests.attempts_blocking_write() {
+            self.limit_waits_in_batch();
+        }
+    }
+
     /// Returns the index of the first blocking command that only the hub may try.
     fn first_untried_command(&self) -> Option<usize> {
         let server = &self.permit.server;
         // Monitors would be shown the requests after an empty attempt twice, and the
         // invalidations for a client that tracks keys would be held back for the whole wait.
+        // Without a leader the batch would wait, and then pop even if its client has left.
         let may_try = self.backend.status().level >= Level::FOURTEENTH
             && !monitors::any_connected(server)
             && !self.is_tracking()
+            && server.is_leader_known()
             && !self.input.is_closed();
         let hub = server.shared_hub.as_ref().filter(|_| may_try).map(|it| it.hub.borrow());
         let mut commands =

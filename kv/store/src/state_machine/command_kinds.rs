@@ -4,6 +4,7 @@
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::protocol::arguments::Arguments;
+use crate::protocol::deferral::Deferral;
 use crate::protocol::scope::Scope;
 use crate::state_machine::event_commands::SIGNED;
 use crate::state_machine::transactions::Transaction;
@@ -11,15 +12,15 @@ use crate::state_machine::transactions::Transaction;
 /// Set in the kinds of scripts and functions, and in no others.
 const SCRIPT: u64 = 1 << 63;
 
-/// Returns the kind of an encoded request. The kind of a transaction is derived from the highest
-/// kind among its commands, so it counts as a script if it contains one.
+/// Returns the kind of an encoded request. That of a transaction is derived from one of its
+/// scripts, or else from the set of its commands.
 pub fn of(command: &[u8]) -> u64 {
     let mut request = unscoped(command);
     if let Some(mut signed) = request.strip_name(SIGNED) {
         request = unscoped(signed.nth(1).unwrap_or_default());
     }
     match Transaction::of(&request) {
-        Some(all) => all.commands().map(|one| of_command(unscoped(one))).max().unwrap_or(0) ^ 1,
+        Some(all) => of_transaction(all.commands().map(|one| of_command(unscoped(one)))),
         None => of_command(request),
     }
 }
@@ -27,6 +28,26 @@ pub fn of(command: &[u8]) -> u64 {
 /// Returns whether an encoded request runs a script or a function.
 pub fn has_script(command: &[u8]) -> bool {
     of(command) & SCRIPT != 0
+}
+
+/// Returns whether a reply says that its request did not run.
+pub fn is_refusal(reply: &[u8]) -> bool {
+    const ERRORS: [&str; 5] = ["NOSCRIPT", "ERR Function not found", "OOM", "NOPERM", "EXECABORT"];
+    reply.strip_prefix(b"-").is_some_and(|error| {
+        ERRORS.iter().any(|start| error.starts_with(start.as_bytes()))
+            || Deferral::of(reply, false).is_some()
+    })
+}
+
+/// Combines the kinds of a transaction's commands, whatever their order and number.
+fn of_transaction(kinds: impl Iterator<Item = u64>) -> u64 {
+    let (mut highest, mut set) = (0, 0_u64);
+    for kind in kinds {
+        // A Bloom filter, with three bits for each kind.
+        let [a, b, c, ..] = xxh3_64(&kind.to_le_bytes()).to_le_bytes().map(|it| 1_u64 << (it % 63));
+        (highest, set) = (highest.max(kind), set | a | b | c);
+    }
+    if highest & SCRIPT != 0 { highest ^ 1 } else { set }
 }
 
 fn unscoped(command: &[u8]) -> Arguments<'_> {

@@ -2,7 +2,8 @@
 //! all committed commands that have taken effect, as executed by the reference state machine.
 
 use bytes::Bytes;
-use messages::{Entry, NodeId, Operation, Payload, SessionId, split_origin};
+use messages::{Boot, Entry, NodeId, Operation, Payload, SessionId, split_origin};
+use servers::group::api::Outcome;
 use servers::machine::{Applied, StateMachine};
 
 use super::{AppliedState, SafetyChecker, Violation};
@@ -95,6 +96,11 @@ impl<M: StateMachine> SafetyChecker<M> {
             if self.refused_commands.contains(&number) {
                 return Err(format!("outcome: {number} was refused, and committed afterwards"));
             }
+            if self.overtaken_commands.contains(&number) {
+                return Err(format!(
+                    "order: {number} takes effect after its client's next command"
+                ));
+            }
         }
         Ok(())
     }
@@ -129,6 +135,33 @@ impl<M: StateMachine> SafetyChecker<M> {
             Some(_) => Err(format!("outcome: {number} was committed, and refused afterwards")),
             None => Ok(()),
         }
+    }
+
+    /// Checks that the commands which a client sends to one process take effect in that order, or
+    /// not at all. Commands of sessions are exempt, since their clients repeat them.
+    pub fn check_order(
+        &mut self,
+        connection: (usize, NodeId, Boot),
+        operations: &[Operation],
+        outcome: &Outcome,
+    ) -> Result<(), Violation> {
+        let mut numbers = operations.iter().filter_map(|operation| match operation {
+            Operation::Command(command) => Some(number_of(command)),
+            _ => None,
+        });
+        if let Outcome::Uncertain { .. } = outcome {
+            self.uncertain_commands.entry(connection).or_default().extend(numbers);
+        } else if let (Outcome::Done { .. }, Some(later)) = (outcome, numbers.next()) {
+            let positions = &self.history_position_by_command_id;
+            for earlier in self.uncertain_commands.remove(&connection).unwrap_or_default() {
+                match positions.get(&earlier) {
+                    None => self.overtaken_commands.extend([earlier]),
+                    position if position < positions.get(&later) => {}
+                    Some(_) => return Err(format!("order: {earlier} took effect after {later}")),
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Returns the number of committed commands, whether or not they were acknowledged. An

@@ -47,11 +47,17 @@ pub enum Lane {
     Heavy,
     /// Writes with a kind of command that has not run yet.
     Unknown,
+    /// Like `Unknown`, for writes that run a script.
+    UnknownScript,
 }
 
 impl Lane {
     /// All lanes, in the order of their numbers.
-    pub const ALL: [Lane; 4] = [Lane::Light, Lane::Medium, Lane::Heavy, Lane::Unknown];
+    pub const ALL: [Lane; 5] =
+        [Lane::Light, Lane::Medium, Lane::Heavy, Lane::Unknown, Lane::UnknownScript];
+
+    /// The lanes of writes that have no estimate.
+    pub const UNKNOWN: [Lane; 2] = [Lane::Unknown, Lane::UnknownScript];
 }
 
 /// The estimated cost of one write.
@@ -126,6 +132,11 @@ impl Costs {
         }
     }
 
+    /// Returns whether an entry that took this long counts as light.
+    pub fn is_light(&self, took: Micros) -> bool {
+        self.lane_of(took.0 * 1_000) == Lane::Light
+    }
+
     fn lane_of(&self, nanos: u64) -> Lane {
         match nanos {
             _ if nanos <= self.budget / LIGHT_PER_BUDGET => Lane::Light,
@@ -193,6 +204,6 @@ impl Costs {
     /// Returns whether a write that waits in this lane does so because of overload, and not only
     /// out of caution.
     pub fn is_overloaded(&self, lane: Lane) -> bool {
-        lane != Lane::Unknown || self.was_last_unknown_slow
+        !Lane::UNKNOWN.contains(&lane) || self.was_last_unknown_slow
     }
 }

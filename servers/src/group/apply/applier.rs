@@ -112,6 +112,8 @@ struct Progress {
     outcome: Option<EntryOutcome>,
     /// Time spent applying the entry so far.
     took: Micros,
+    /// The places of the items that the state machine has refused, in ascending order.
+    refused: Vec<usize>,
 }
 
 impl<M: StateMachine> Applier<M> {
@@ -444,8 +446,11 @@ impl<M: StateMachine> Applier<M> {
                     }
                     self.prefetched = self.prefetched.saturating_sub(1);
                     let reply = &mut self.replies.buffer;
-                    let state = (&mut self.machine, &mut self.sessions);
+                    let (state, begin) = ((&mut self.machine, &mut self.sessions), reply.len());
                     apply_item(state, at, item, reply, &mut self.changes, &mut progress.outcome);
+                    if self.machine.is_refusal(&reply[begin..]) {
+                        progress.refused.push(at.place);
+                    }
                     progress.items += 1;
                 }
                 (_, None) => {} // a command without an item: another batch was appended

@@ -12,6 +12,9 @@
 //! A copy without a reply may only be slow, so a *poll* follows it: a copy without the operations.
 //! A leader that has the batch sends its result to the poll. A leader that lacks the batch takes
 //! the poll for a read index request, and its answer tells this node to send the batch again.
+//!
+//! The leader may keep a copy waiting for admission while later ones pass. A client that was told
+//! "uncertain" sends its next write, so every later copy *revokes* those of the uncertain write.
 
 use std::collections::BTreeMap;
 
@@ -43,6 +46,8 @@ const LONG_BATCHES_PER_WINDOW: usize = 64;
 pub struct ForwardedCopies {
     /// Number of the next copy.
     next: u64,
+    /// See [`Forward::revoked_below`].
+    revoked_below: u64,
     out: BTreeMap<u64, InFlightCopy>,
     /// Size of the batches in `out`.
     bytes: usize,
@@ -88,6 +93,7 @@ impl ForwardedCopies {
     pub fn new(settings: &ServerSettings, heartbeat: Micros) -> ForwardedCopies {
         ForwardedCopies {
             next: (mix(settings.incarnation.0) >> 2) + 1,
+            revoked_below: 1,
             out: BTreeMap::new(),
             bytes: 0,
             window: settings.forward_window_bytes,
@@ -125,6 +131,7 @@ impl ForwardedCopies {
         }
         let number = self.add(InFlightCopy::new(id, requests[id].bytes, None));
         requests.count_copy(id);
+        requests.set_last_sent(id, number);
         let repeat = self.overdue_at(&requests[id], now);
         Some(Forward {
             request_id: number,
@@ -136,6 +143,7 @@ impl ForwardedCopies {
             batch_number: id.0,
             lowest_pending_batch: requests.low_water_mark(),
             directory_generation,
+            revoked_below: self.revoked_below,
         })
     }
 
@@ -154,6 +162,7 @@ impl ForwardedCopies {
         };
         self.out.get_mut(&copy.number)?.polls.push(self.next);
         let number = self.add(InFlightCopy::new(id, 0, Some(copy.number)));
+        requests.set_last_sent(id, number);
         let repeat = self.overdue_at(&requests[id], now);
         let first = requests.set_forwarded(id, ForwardedCopy { repeat, ..copy });
         let poll = Forward {
@@ -165,6 +174,7 @@ impl ForwardedCopies {
             batch_number: id.0,
             lowest_pending_batch: requests.low_water_mark(),
             directory_generation,
+            revoked_below: self.revoked_below,
         };
         Some((copy.to, poll))
     }
@@ -296,6 +306,12 @@ impl ForwardedCopies {
             ids.extend(appended.filter(|id| requests[*id].may_repeat()));
         }
         ids
+    }
+
+    /// Makes sure that a write which is given up takes effect before all that are forwarded from
+    /// now on, or never.
+    pub fn revoke(&mut self, request: &Request) {
+        self.revoked_below = self.revoked_below.max(request.last_sent + 1);
     }
 
     /// Forgets a copy and its polls. Replies to them are ignored from now on.

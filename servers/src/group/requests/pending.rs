@@ -144,6 +144,11 @@ impl Requests {
         request.copies = (request.copies + u32::from(is_batch)).min(MAX_BACKOFF_DOUBLINGS);
     }
 
+    /// Records the number of a copy or poll that is about to be sent.
+    pub fn set_last_sent(&mut self, id: RequestId, number: u64) {
+        self.waiting_mut(id).last_sent = number;
+    }
+
     /// Notes that a copy was sent. Returns the number of the first copy for the same leader and
     /// term. For a read index request, returns the number of this copy, since each copy is
     /// answered.

@@ -7,7 +7,7 @@ use super::Server;
 use crate::group::admission::costs::{Costs, Lane, Stopwatch, WriteCost, kind_of};
 use crate::group::admission::{self, Overload};
 use crate::group::api::{Outcome, Token};
-use crate::group::requests::pending::{Grouping, Requester};
+use crate::group::requests::pending::{Grouping, Request, Requester};
 use crate::group::requests::proposals::refused;
 use crate::machine::StateMachine;
 
@@ -25,9 +25,14 @@ impl<M: StateMachine> Server<M> {
     fn estimate(&self, id: RequestId) -> WriteCost {
         let Some(costs) = &self.applier.costs else { return WriteCost::NONE };
         let request = &self.requests.pending[id];
-        let commands = request.operations.iter().filter_map(Operation::command);
-        let kinds = commands.map(|command| kind_of(&self.applier.machine, command));
-        costs.estimate(kinds, request.grouping == Grouping::Shared)
+        let machine = &self.applier.machine;
+        let commands = || request.operations.iter().filter_map(Operation::command);
+        let kinds = commands().map(|command| kind_of(machine, command));
+        let mut work = costs.estimate(kinds, request.grouping == Grouping::Shared);
+        if work.lane == Lane::Unknown && commands().any(|command| machine.runs_script(command)) {
+            work.lane = Lane::UnknownScript;
+        }
+        work
     }
 
     /// Admits a new write of this node's client, or makes it wait.
@@ -62,6 +67,16 @@ impl<M: StateMachine> Server<M> {
             return None;
         }
         let work = request.admitted.unwrap_or_else(|| self.estimate(id));
+        if let Requester::Peer { copy, .. } = request.requester
+            && !self.peers.revokes_writes(copy.node)
+        {
+            // In a queue, the write could be passed by the next one of the same client.
+            if self.is_log_backlogged() {
+                self.reply(id, Outcome::Busy);
+                return None;
+            }
+            return Some(work);
+        }
         let is_open = self.admission.of_log.is_open(work.lane) && !self.is_log_backlogged();
         self.admit_to_log_if(is_open, id, work)
     }
@@ -77,6 +92,15 @@ impl<M: StateMachine> Server<M> {
             self.admission.of_log.enqueue(work.lane, id);
         }
         is_admitted.then_some(work)
+    }
+
+    /// Returns whether the node that forwarded a write has revoked it. Its client's next write may
+    /// then be in the log already.
+    pub(super) fn is_revoked(&self, request: &Request) -> bool {
+        let Requester::Peer { copy, origin: Some(origin), .. } = request.requester else {
+            return false;
+        };
+        self.peers.is_revoked(&origin, copy.number)
     }
 
     /// Returns whether an entry has outlasted the client timeout. A new one would do so too, whether
@@ -137,7 +161,8 @@ impl<M: StateMachine> Server<M> {
     /// Tells the estimates whether writes of unknown kinds wait. Called before entries are applied.
     pub(super) fn note_waiting_unknown(&mut self) {
         let gates = [&self.admission.of_clients, &self.admission.of_log];
-        let has_waiting = gates.iter().any(|gate| gate.has_waiting_in(Lane::Unknown));
+        let has_waiting =
+            Lane::UNKNOWN.into_iter().any(|lane| gates.iter().any(|it| it.has_waiting_in(lane)));
         if let Some(costs) = &mut self.applier.costs {
             costs.set_waiting_unknown(has_waiting, self.now);
         }

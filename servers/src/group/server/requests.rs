@@ -70,6 +70,7 @@ impl<M: StateMachine> Server<M> {
         let expires = arrived + self.settings.client_timeout;
         let mut request = Request::new(Requester::Client(token), operations, arrived, expires);
         (request.placement, request.grouping) = (placement, grouping);
+        request.is_late = expires < self.now + replica.config.election;
         let is_fresh =
             |age| self.requests.read_index_requests.is_fresh(age, self.now, self.applied());
         let local = !request.writes
@@ -252,7 +253,7 @@ impl<M: StateMachine> Server<M> {
     }
 
     /// Passes a request to the local Raft state, as a proposal or a read. Rejects it instead if
-    /// this node's data is suspect, or if it is a write and the leader is applying backpressure.
+    /// this node's data is suspect, or if it is a write that was revoked or meets backpressure.
     /// `work` is given for a write at the leader.
     pub(super) fn submit_admitted(&mut self, id: RequestId, work: Option<WriteCost>) {
         if self.health.own.withholds_data() || self.is_saving() {
@@ -266,7 +267,8 @@ impl<M: StateMachine> Server<M> {
         }
         let (request, logged) = (&self.requests.pending[id], self.applier.bytes_since_snapshot());
         if work.is_some()
-            && (self.outruns_replay()
+            && (self.is_revoked(request)
+                || self.outruns_replay()
                 || !self.snapshots.local.admit_write(&request.operations, logged, self.now))
         {
             return self.on_raft_answer(id, Answer::Busy);

@@ -48,18 +48,23 @@ impl Pipeline {
         (index == 0).then_some(reason)
     }
 
-    /// Returns the index of the first postponed request and the reason, unless a later write has
-    /// been applied.
+    /// Returns the index of the first postponed request and the reason. Skips the reads that a
+    /// later write has overtaken, since they would see that write if they ran again.
     fn first_postponed(&self, replies: &[Bytes]) -> Option<(usize, Postponed)> {
         let asked =
             self.pending[..self.batch_len].iter().enumerate().filter(|(_, it)| it.kind.is_some());
-        let mut results =
-            asked.zip(replies).map(|((index, held), reply)| (index, held, held.postponed(reply)));
-        let (index, first, reason) = results.find(|(.., reason)| reason.is_some())?;
-        // Once the store has deferred a write, it defers all later ones.
-        let is_overtaken = !first.writes()
-            && results.find(|(_, held, _)| held.writes()).is_some_and(|(.., it)| it.is_none());
-        reason.filter(|_| !is_overtaken).map(|reason| (index, reason))
+        let mut first = None;
+        for ((index, held), reply) in asked.zip(replies) {
+            let postponed = held.postponed(reply).map(|reason| (index, reason));
+            match postponed {
+                // Once the store has deferred a write, it defers all later ones.
+                Some(_) if held.writes() => return first.or(postponed),
+                Some(_) => first = first.or(postponed),
+                None if held.writes() => first = None,
+                None => {}
+            }
+        }
+        first
     }
 }
 

@@ -51,6 +51,14 @@ impl<M: StateMachine> StateMachine for ObservedMachine<M> {
         self.machine.command_kind(command)
     }
 
+    fn runs_script(&self, command: &[u8]) -> bool {
+        self.machine.runs_script(command)
+    }
+
+    fn is_refusal(&self, reply: &[u8]) -> bool {
+        self.machine.is_refusal(reply)
+    }
+
     fn on_recovered(&self, command: &[u8]) {
         self.machine.on_recovered(command);
     }

@@ -1,6 +1,6 @@
 //! Times entries, so that [admission](crate::group::admission) knows what commands cost.
 
-use messages::{Entry, Item};
+use messages::Entry;
 use states::Time;
 
 use super::items::items_of;
@@ -21,7 +21,12 @@ impl<M: StateMachine> Applier<M> {
         match (done, &mut self.progress) {
             (Some(done), _) if done.items > 0 => {
                 took.0 += done.took.0;
-                let commands = items_of(entry).iter().filter_map(Item::command);
+                // A quick refusal says nothing about what the command costs when it runs.
+                let skipped = if costs.is_light(took) { &done.refused[..] } else { &[] };
+                let items = items_of(entry).iter().enumerate();
+                let commands = items
+                    .filter(|(place, _)| skipped.binary_search(place).is_err())
+                    .filter_map(|(_, item)| item.command());
                 costs.record(commands.map(|command| kind_of(&self.machine, command)), took);
             }
             (None, Some(progress)) => progress.took.0 += took.0,

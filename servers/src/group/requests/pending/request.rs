@@ -43,10 +43,15 @@ pub struct Request {
     /// Number of copies sent so far, at most `MAX_BACKOFF_DOUBLINGS`. Stays zero for a read index
     /// request.
     pub copies: u32,
+    /// The number of the latest copy or poll, or zero if there was none.
+    pub last_sent: u64,
     /// The first copy that was sent to the present leader in its term.
     pub(super) first: Option<ForwardedCopy>,
     /// Time when the first bytes of the batch were read.
     pub arrived: Time,
+    /// Whether the batch reached this server with too little time left to tell that a leader is
+    /// missing.
+    pub is_late: bool,
     /// When the request times out, and is answered with whatever is known by then.
     pub expires: Time,
     /// The request's stage.
@@ -185,8 +190,10 @@ impl Request {
             grouping: Grouping::Atomic,
             may_still_apply: false,
             copies: 0,
+            last_sent: 0,
             first: None,
             arrived,
+            is_late: false,
             expires,
             stage: RequestStage::Unplaced { avoid: None },
             bytes,

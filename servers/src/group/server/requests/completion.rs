@@ -4,7 +4,7 @@
 use messages::{Content, ForwardOutcome, ForwardReply, NotAppended};
 use states::RequestId;
 
-use crate::group::api::{NodeRefusal, Outcome};
+use crate::group::api::{NodeRefusal, Outcome, Token};
 use crate::group::requests::pending::{PeerCopy, Placement, Request, RequestStage, Requester};
 use crate::group::requests::proposals::{refused, timed_out};
 use crate::group::server::Server;
@@ -54,10 +54,23 @@ impl<M: StateMachine> Server<M> {
                 RequestStage::Unplaced { .. } if self.requests.forwarded.holds_back(&request) => {
                     refused(&request, Outcome::Busy)
                 }
-                _ => timed_out(&request, self.now, self.replica(), &self.peers),
+                _ => match timed_out(&request, self.now, self.replica(), &self.peers) {
+                    // It has spent its time behind other requests, not waiting for a leader.
+                    Outcome::NoLeader { .. } if request.is_late && self.has_active_leader() => {
+                        Outcome::Busy
+                    }
+                    outcome => outcome,
+                },
             };
-            self.outbox.replies.push((token, outcome));
+            self.reply_to_client(token, &request, outcome);
         }
+    }
+
+    fn reply_to_client(&mut self, token: Token, request: &Request, outcome: Outcome) {
+        if matches!(outcome, Outcome::Uncertain { .. }) {
+            self.requests.forwarded.revoke(request);
+        }
+        self.outbox.replies.push((token, outcome));
     }
 
     pub(in crate::group::server) fn has_active_leader(&self) -> bool {
@@ -68,7 +81,7 @@ impl<M: StateMachine> Server<M> {
     pub(in crate::group::server) fn reply(&mut self, id: RequestId, outcome: Outcome) {
         let Some(request) = self.remove_request(id) else { return };
         match request.requester {
-            Requester::Client(token) => self.outbox.replies.push((token, outcome)),
+            Requester::Client(token) => self.reply_to_client(token, &request, outcome),
             Requester::Peer { copy, .. } => {
                 if let Some(short) = self.requests.long_replies.reply(copy, outcome, self.now) {
                     self.reply_to_peer(copy, short);
